@@ -28,11 +28,20 @@ pub(crate) struct Reserve {
     full: Arc<AtomicBool>,
     /// So many voters are short that no quorum could go on.
     quorum_full: Arc<AtomicBool>,
+    /// The last look failed, and the log has said so.
+    failing: Arc<AtomicBool>,
 }
 
 impl Reserve {
     pub(crate) fn new(dir: PathBuf, bytes: u64, metrics: Metrics) -> Self {
-        Self { dir, bytes, metrics, full: Arc::default(), quorum_full: Arc::default() }
+        Self {
+            dir,
+            bytes,
+            metrics,
+            full: Arc::default(),
+            quorum_full: Arc::default(),
+            failing: Arc::default(),
+        }
     }
 
     /// Whether a node may soon be short that has so much free space and such a reserve.
@@ -78,25 +87,25 @@ impl Reserve {
     /// Compares the free space with the reserve.
     pub(crate) async fn look(&self) {
         let this = self.clone();
-        match runtime::blocking(move || this.measure()).await {
-            Some(Ok((free, needed))) => self.tell(free, needed),
-            Some(Err(error)) => tracing::warn!(%error, "free disk space is not known"),
-            None => {}
+        let Some(measured) = runtime::blocking(move || this.measure()).await else { return };
+        let failed_before = self.failing.swap(measured.is_err(), Ordering::AcqRel);
+        if let (Err(error), false) = (measured, failed_before) {
+            tracing::warn!(%error, "no disk space is reserved: releases may fail when other programs fill the disk");
         }
     }
 
-    fn measure(&self) -> io::Result<(u64, bool)> {
+    fn measure(&self) -> io::Result<()> {
         let free = self.free()?;
+        // First, because a file system without `fallocate` fails below.
+        self.tell(free, free < self.bytes);
         if free < self.bytes / 2 {
             // Others take what is left: from here on only this space is sure.
             self.hold(0)?;
-            return Ok((free, true));
-        }
-        // Not before there is so much that taking it does not bring the node back to here.
-        if free >= self.bytes.saturating_mul(3) {
+        } else if free >= self.bytes.saturating_mul(3) {
+            // Not before there is so much that taking it does not make the node short again.
             self.hold(self.bytes)?;
         }
-        Ok((free, free < self.bytes))
+        Ok(())
     }
 
     fn free(&self) -> io::Result<u64> {
