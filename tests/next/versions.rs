@@ -1,6 +1,7 @@
 //! A cluster on its way from this release to the next one, each node a real process: what the
 //! leader proposes meanwhile, and what becomes of a node that stays behind.
 
+use leasehold_core::Command;
 use leasehold_harness::{Cluster, Nodes, Refused, ask, within};
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,6 +13,8 @@ const NEXT: &str = env!("CARGO_BIN_EXE_leasehold-next");
 const PATIENCE: Duration = Duration::from_secs(120);
 /// As `leasehold serve --help` has it.
 const OUTDATED: Option<i32> = Some(78);
+
+const LEVEL: u64 = Command::NEWEST as u64;
 
 type Files = BTreeMap<String, Vec<u8>>;
 
@@ -45,8 +48,12 @@ fn says(cluster: &Cluster, id: u64, what: &str) {
     within(PATIENCE, what, || cluster.node(id).said().contains(what).then_some(()));
 }
 
-fn level(cluster: &Cluster, id: u64) -> u64 {
-    cluster.client(id).metric("leasehold_command_level ")
+/// The metric is up to a second old.
+fn at_level(cluster: &Cluster, id: u64, level: u64) {
+    let found = || cluster.client(id).metric("leasehold_command_level ");
+    within(PATIENCE, &format!("node {id} is at level {level}"), || {
+        (found() == level).then_some(())
+    });
 }
 
 /// Takes a lock through one node and sees it on all.
@@ -100,7 +107,7 @@ fn a_cluster_is_upgraded_node_by_node_and_nothing_older_comes_back() {
     let between = take(&cluster, last, "between");
     assert!(between > first, "{between} > {first}");
     for id in 1..=3 {
-        assert_eq!(level(&cluster, id), 1, "node {id}");
+        at_level(&cluster, id, LEVEL);
     }
     // One that is away may come back as old as it was.
     cluster.kill9(last);
@@ -112,7 +119,7 @@ fn a_cluster_is_upgraded_node_by_node_and_nothing_older_comes_back() {
     cluster.restart(last);
     says(&cluster, cluster.leader(), "a newer command was applied");
     for id in 1..=3 {
-        within(PATIENCE, "the level rises", || (level(&cluster, id) == 2).then_some(()));
+        at_level(&cluster, id, LEVEL + 1);
     }
     let after = take(&cluster, last, "after");
     assert!(after > between, "{after} > {between}");
@@ -141,7 +148,7 @@ fn a_cluster_is_upgraded_node_by_node_and_nothing_older_comes_back() {
 fn a_node_alone_goes_to_the_next_release_and_not_back() {
     let mut cluster = nodes(THIS).start(1);
     let token = take(&cluster, 1, "r");
-    assert_eq!(level(&cluster, 1), 1);
+    at_level(&cluster, 1, LEVEL);
     run_from(&mut cluster, 1, NEXT);
     says(&cluster, 1, "a newer command was applied");
     assert_eq!(cluster.client(1).holders("r"), [token]);

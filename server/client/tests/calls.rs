@@ -21,6 +21,9 @@ fn targets(fake: &Fake) -> Vec<String> {
 fn page(received: &Received) -> Reply {
     let at: u64 = received.parameter("cursor").map_or(0, |cursor| cursor.parse().expect("ours"));
     let item = ClientSummary {
+        address: None,
+        metadata: None,
+        renewed_at: None,
         client_id: format!("c{at}").into(),
         principal: "p".into(),
         leases: at,

@@ -213,7 +213,14 @@ async fn lease_service(
             let (lease_id, ttl_ms, expires_in_ms) = (HexId(7), 120_000, valid_for_ms);
             Reply::json(
                 200,
-                &LeaseOpened { lease_id, client_id, ttl_ms, expires_in_ms, valid_for_ms },
+                &LeaseOpened {
+                    remaining_ms: None,
+                    lease_id,
+                    client_id,
+                    ttl_ms,
+                    expires_in_ms,
+                    valid_for_ms,
+                },
             )
         }
         ("POST", "/v1/acquire-lock") => {
@@ -235,6 +242,7 @@ fn kept_alive(
     draining_grants: Vec<DrainingGrant<'static>>,
 ) -> Reply {
     let kept = KeptAlive {
+        remaining_ms: None,
         lease_id: HexId(7),
         expires_in_ms: Some(LONG_MS),
         valid_for_ms: Some(LONG_MS),
@@ -323,6 +331,7 @@ async fn what_is_told_of_a_grant_before_its_guard_is_there_counts() {
 #[tokio::test]
 async fn a_renewal_that_calls_its_own_grant_draining_does_not_extend_it() {
     let renewed = Renewed {
+        remaining_ms: None,
         expires_in_ms: LONG_MS,
         valid_for_ms: LONG_MS,
         ended_grants: Vec::new(),

@@ -212,7 +212,17 @@ fn opened() -> Reply {
     let (ttl_ms, expires_in_ms, valid_for_ms) = (60_000, 60_000, 60_000);
     let client_id = "c".into();
     let lease_id = HexId(7);
-    Reply::json(200, &LeaseOpened { lease_id, client_id, ttl_ms, expires_in_ms, valid_for_ms })
+    Reply::json(
+        200,
+        &LeaseOpened {
+            remaining_ms: None,
+            lease_id,
+            client_id,
+            ttl_ms,
+            expires_in_ms,
+            valid_for_ms,
+        },
+    )
 }
 
 #[tokio::test]

@@ -157,6 +157,7 @@ impl Step<'_> {
             ttl_cap_ms: asked.ttl_cap_ms,
             policies: asked.policies.clone(),
             metadata: asked.metadata.clone(),
+            address: asked.address,
             draining: false,
         });
         self.remember_live(&grant.owner, grant.request_id.as_ref(), fingerprint, Got::Grant(token));
@@ -191,6 +192,7 @@ impl Step<'_> {
             keep_place: asked.keep_place,
             behalf,
             metadata: asked.metadata.clone(),
+            address: asked.address,
             ttl_cap_ms: asked.ttl_cap_ms,
             policies: asked.policies.clone(),
         });
@@ -269,6 +271,7 @@ impl Step<'_> {
             ttl_cap_ms: ticket.ttl_cap_ms,
             policies: ticket.policies.clone(),
             metadata: ticket.metadata.clone(),
+            address: ticket.address,
             draining: false,
         });
         self.request_got(&ticket.owner, ticket.request_id.as_ref(), Got::Grant(token));

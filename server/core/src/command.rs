@@ -7,6 +7,7 @@
 use crate::ids::{ClusterId, LeaseId, Revision, TicketId, Token};
 use crate::limits::{DomainLimits, Limits};
 use crate::name::{Owner, RequestId, ResourceName};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// What stands around the commands of one log entry.
@@ -96,6 +97,8 @@ pub struct Acquire {
     pub ttl_cap_ms: Option<u64>,
     /// What the policies said.
     pub policies: Option<Arc<[PolicyVerdict]>>,
+    /// The address that the request came from.
+    pub address: Option<IpAddr>,
 }
 
 /// Opens a lease that can hold many grants.
@@ -109,6 +112,8 @@ pub struct OpenLease {
     pub ttl_ms: u64,
     /// What the client attached.
     pub metadata: Option<Metadata>,
+    /// The address that the request came from.
+    pub address: Option<IpAddr>,
 }
 
 /// Names a grant and, as far as the caller said, who asks.
@@ -229,6 +234,8 @@ pub enum Stage {
     Begun,
     /// It was not made.
     Refused,
+    /// It was made.
+    Done,
 }
 
 /// What a change is conditional on.
@@ -390,13 +397,33 @@ pub enum Command {
         /// The term of the decision.
         term: u64,
     },
+    /// Makes every later token higher than `floor`, for storage that has seen another service.
+    RaiseTokenFloor {
+        /// A floor at or below the newest token changes nothing.
+        floor: u64,
+    },
+    /// When leases were last renewed, by the leader's wall clock. Renewals are not in the log, so
+    /// this is how the history learns of them. It counts for the rest of its entry.
+    NoteRenewals(Vec<(LeaseId, u64)>),
 }
 
 impl Command {
     /// The version that every cluster begins with.
     pub const FIRST: u16 = 1;
+    /// Adds client addresses, last renewals, the token floor and [`Stage::Done`].
+    pub const SECOND: u16 = 2;
     /// The highest version that this build applies.
-    pub const NEWEST: u16 = 1;
+    pub const NEWEST: u16 = Self::SECOND;
+
+    /// Drops what is only for display and too new for `level`, so that a cluster goes on granting
+    /// while it is upgraded.
+    pub fn fit_to_level(&mut self, level: u16) {
+        match self {
+            Self::Acquire(asked) if level < Self::SECOND => asked.address = None,
+            Self::OpenLease(asked) if level < Self::SECOND => asked.address = None,
+            _ => {}
+        }
+    }
 
     /// The lowest version that a node must know to apply this one as it was meant.
     ///
@@ -407,6 +434,14 @@ impl Command {
     pub fn version(&self) -> u16 {
         match self {
             Self::RaiseLevel { to } => *to,
+            Self::RaiseTokenFloor { .. } | Self::NoteRenewals(_) => Self::SECOND,
+            Self::Acquire(asked) if asked.address.is_some() => Self::SECOND,
+            Self::OpenLease(asked) if asked.address.is_some() => Self::SECOND,
+            Self::Administer(order)
+                if matches!(order.action, Action::ChangeCluster { stage: Stage::Done, .. }) =>
+            {
+                Self::SECOND
+            }
             Self::Acquire(_)
             | Self::Release(_)
             | Self::OpenLease(_)

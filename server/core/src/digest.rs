@@ -10,6 +10,7 @@ use crate::name::Owner;
 use crate::outcome::Grant;
 use crate::row::{EndedRow, EndedWhat, Got, LeaseRow, LiveRequest, Row, Ticket};
 use crate::snapshot::{how_number, token_number};
+use std::net::IpAddr;
 
 const PRIME: u64 = 0x0000_0100_0000_01b3;
 
@@ -105,6 +106,14 @@ impl Digest {
             Row::Ticket(ticket) => self.ticket(ticket),
             Row::Live(request) => self.live(request),
             Row::Ended(ended) => self.ended(ended),
+        }
+        // Nothing for a row without one, so that releases without addresses agree on its digest.
+        if let Some(address) = row.address() {
+            let bits = match address {
+                IpAddr::V4(address) => address.to_ipv6_mapped().to_bits(),
+                IpAddr::V6(address) => address.to_bits(),
+            };
+            self.word(9).word(bits as u64).word((bits >> 64) as u64);
         }
     }
 

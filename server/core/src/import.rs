@@ -141,8 +141,16 @@ impl Import {
         if row.ending.is_some() {
             self.state.ending.insert(row.id);
         }
-        let plain = row.metadata.is_none() && row.ending.is_none() && row.lost.is_empty();
-        let extra = LeaseExtra { metadata: row.metadata, ending: row.ending, lost: row.lost };
+        let plain = row.metadata.is_none()
+            && row.address.is_none()
+            && row.ending.is_none()
+            && row.lost.is_empty();
+        let extra = LeaseExtra {
+            metadata: row.metadata,
+            address: row.address,
+            ending: row.ending,
+            lost: row.lost,
+        };
         let content = if row.single {
             Content::Single(NOTHING_YET)
         } else {

@@ -25,7 +25,8 @@ impl Step<'_> {
             content: Content::Many { grants: 0, tickets: 0 },
             extra: None,
         };
-        if asked.metadata.is_some() {
+        if asked.metadata.is_some() || asked.address.is_some() {
+            lease.extra_mut().address = asked.address;
             lease.extra_mut().metadata = asked.metadata.clone();
         }
         self.state.metadata_bytes += metadata_bytes(asked.metadata.as_ref());

@@ -108,6 +108,7 @@ mod tests {
 
     fn take(i: u64) -> Command {
         Command::Acquire(Box::new(Acquire {
+            address: None,
             resource: resource(i),
             owner: owner(),
             basis: Basis::Single { lease: LeaseId(i.into()), ttl_ms: 1_000 },

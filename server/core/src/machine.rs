@@ -1,10 +1,11 @@
 //! The one entrance: a log entry goes in, outcomes and events come out.
 
 use crate::command::{Command, Header};
-use crate::ids::Revision;
+use crate::ids::{LeaseId, Revision};
 use crate::limits::Limits;
 use crate::outcome::{Applied, Event, EventKind, Outcome, Refusal};
 use crate::state::State;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// All locks, leases, lines and remembered requests.
@@ -41,11 +42,13 @@ pub(crate) struct Step<'a> {
     pub(crate) state: &'a mut State,
     term: u64,
     events: &'a mut Vec<Event>,
+    /// What [`Command::NoteRenewals`] said in this entry.
+    pub(crate) renewals: BTreeMap<LeaseId, u64>,
 }
 
 impl<'a> Step<'a> {
     pub(crate) fn new(state: &'a mut State, term: u64, events: &'a mut Vec<Event>) -> Self {
-        Self { state, term, events }
+        Self { state, term, events, renewals: BTreeMap::new() }
     }
 }
 
@@ -78,6 +81,11 @@ impl Step<'_> {
             Command::ConfirmEnded { lease, tokens } => self.confirm_ended(*lease, tokens),
             Command::RaiseLevel { to } => self.raise_level(*to),
             Command::EndHold { .. } => self.end_hold(),
+            Command::RaiseTokenFloor { floor } => self.raise_token_floor(*floor),
+            Command::NoteRenewals(renewals) => {
+                self.renewals.extend(renewals.iter().copied());
+                Outcome::Done { more: false }
+            }
         }
     }
 

@@ -6,6 +6,7 @@
 use crate::command::{Administer, EndedHow, LeftHow, Metadata, Mode, PolicyVerdict};
 use crate::ids::{LeaseId, Revision, TicketId, Token};
 use crate::name::{Owner, RequestId, ResourceName};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// A live grant. Shared, because the state, the answer and the event all name it.
@@ -43,6 +44,8 @@ pub struct Grant {
     pub metadata: Option<Metadata>,
     /// An operator asked for its end: it is not renewed any more.
     pub draining: bool,
+    /// The address that the request came from.
+    pub address: Option<IpAddr>,
 }
 
 /// A grant that ended, for the history.
@@ -54,6 +57,10 @@ pub struct GrantRecord {
     pub how: EndedHow,
     /// When, by the proposer's wall clock.
     pub ended_at_ms: u64,
+    /// The last renewal that the leader at its end had received, by that leader's wall clock.
+    pub renewed_at_ms: Option<u64>,
+    /// What the client attached to its lease.
+    pub lease_metadata: Option<Metadata>,
 }
 
 /// What an operator did, for the audit.

@@ -1,13 +1,13 @@
 //! Giving a grant back, and what every end of a grant has in common.
 
 use crate::acquire::metadata_bytes;
-use crate::command::{EndedHow, GrantRef};
+use crate::command::{Command, EndedHow, GrantRef};
 use crate::ids::Token;
 use crate::machine::Step;
 use crate::name::ResourceName;
 use crate::outcome::{EventKind, Grant, GrantRecord, Outcome, Refusal};
 use crate::row::{EndedWhat, LostGrant};
-use crate::state::Item;
+use crate::state::{Item, Lease};
 use std::sync::Arc;
 
 impl Step<'_> {
@@ -61,7 +61,16 @@ impl Step<'_> {
         self.take_off_lease(grant.lease, Item::Grant(grant.token));
         self.note_loss(grant, how);
         self.request_ended(&grant.owner, grant.request_id.as_ref(), Some(grant.token), how);
-        let record = GrantRecord { grant: grant.clone(), how, ended_at_ms: self.now_ms() };
+        // Records travel between members, and an older release could not read this one.
+        let with_lease = !grant.single && self.state.head.level >= Command::SECOND;
+        let lease = with_lease.then(|| self.state.leases.get(&grant.lease)).flatten();
+        let record = GrantRecord {
+            grant: grant.clone(),
+            how,
+            ended_at_ms: self.now_ms(),
+            renewed_at_ms: self.renewals.get(&grant.lease).copied(),
+            lease_metadata: lease.and_then(Lease::metadata),
+        };
         self.emit(EventKind::Ended(Arc::new(record)));
     }
 

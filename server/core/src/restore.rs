@@ -19,7 +19,9 @@ use std::fmt;
 
 /// Above every number that was given out after the state was seen last, as far as nobody knows
 /// better: at a million a second these last for twelve days.
-const JUMP: u64 = 1 << 40;
+pub const JUMP: u64 = 1 << 40;
+/// The highest token floor: it leaves room for [`JUMP`] more grants.
+pub const FLOOR_MAX: u64 = Token::LIMIT - 1 - JUMP;
 /// And for each millisecond since then as many more as no service gives out: so the same state,
 /// brought back twice by a clock that goes forward, never gives the same number twice.
 const JUMP_A_MS: u64 = 1_000;
@@ -56,7 +58,7 @@ pub enum RestoreError {
         /// The newest token that the state gave out.
         counter: u64,
     },
-    /// No token reaches 2^53.
+    /// The floor leaves too few tokens below 2^53.
     FloorTooHigh {
         /// The floor that was asked for.
         floor: u64,
@@ -81,7 +83,11 @@ impl fmt::Display for RestoreError {
                  tokens would be issued twice"
             ),
             Self::FloorTooHigh { floor } => {
-                write!(f, "the token floor {floor} is not below 2^53, where tokens end")
+                write!(
+                    f,
+                    "the token floor {floor} leaves no room below 2^53, where tokens end: the highest \
+                 floor is {FLOOR_MAX}"
+                )
             }
             Self::ClockBehind { by_ms } => write!(
                 f,
@@ -144,7 +150,7 @@ impl LockTable {
         if token_floor < counter {
             return Err(RestoreError::FloorTooLow { floor: token_floor, counter });
         }
-        if token_floor >= Token::LIMIT {
+        if token_floor > FLOOR_MAX.max(counter) {
             return Err(RestoreError::FloorTooHigh { floor: token_floor });
         }
         // An earlier restore may not have been waited for to its end.
@@ -206,6 +212,12 @@ impl Step<'_> {
             self.end_within(id, how, &mut budget, &mut touched);
         }
         touched.iter().for_each(|resource| self.drop_idle(resource));
+    }
+
+    /// Skipping tokens is always safe: they only have to rise.
+    pub(crate) fn raise_token_floor(&mut self, floor: u64) -> Outcome {
+        self.state.head.last_token = self.state.head.last_token.max(floor.min(FLOOR_MAX));
+        Outcome::Done { more: false }
     }
 
     /// The leader's clock says that nobody can believe any more in what was before the restore.

@@ -9,6 +9,7 @@ use crate::ids::{ClusterId, LeaseId, TicketId, Token};
 use crate::limits::{DomainSettings, Limits};
 use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::Grant;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// One piece of the state.
@@ -35,6 +36,19 @@ pub enum Row {
     Live(LiveRequest),
     /// A request or lease that ended and is still remembered.
     Ended(EndedRow),
+}
+
+impl Row {
+    /// The address of the client, where the row has one.
+    #[must_use]
+    pub fn address(&self) -> Option<IpAddr> {
+        match self {
+            Self::Lease(lease) => lease.address,
+            Self::Grant(grant) => grant.address,
+            Self::Ticket(ticket) => ticket.address,
+            _ => None,
+        }
+    }
 }
 
 /// The counters.
@@ -95,6 +109,8 @@ pub struct LeaseRow {
     pub ending: Option<EndedHow>,
     /// Grants that ended without the client's doing, until it confirms that it knows.
     pub lost: Vec<LostGrant>,
+    /// The address that opened it. A lease for one grant has none: the grant has it.
+    pub address: Option<IpAddr>,
 }
 
 /// A grant that ended without its client's doing while its lease lives on.
@@ -147,6 +163,8 @@ pub struct Ticket {
     pub ttl_cap_ms: Option<u64>,
     /// What the policies said.
     pub policies: Option<Arc<[PolicyVerdict]>>,
+    /// The address that the request came from.
+    pub address: Option<IpAddr>,
 }
 
 /// The request behind a live ticket or grant.

@@ -93,7 +93,8 @@ impl Lease {
             longest_ttl_ms: self.longest_ttl_ms,
             single: self.single(),
             opened_at_ms: self.opened_at_ms,
-            metadata: extra.and_then(|extra| extra.metadata.clone()),
+            metadata: self.metadata(),
+            address: extra.and_then(|extra| extra.address),
             ending: extra.and_then(|extra| extra.ending),
             lost: extra.map(|extra| extra.lost.clone()).unwrap_or_default(),
         }

@@ -91,6 +91,7 @@ pub(crate) struct LeaseExtra {
     pub(crate) metadata: Option<crate::command::Metadata>,
     pub(crate) ending: Option<EndedHow>,
     pub(crate) lost: Vec<LostGrant>,
+    pub(crate) address: Option<std::net::IpAddr>,
 }
 
 /// What stands on a lease.
@@ -237,6 +238,10 @@ impl Lease {
 
     pub(crate) fn ending(&self) -> Option<EndedHow> {
         self.extra.as_ref().and_then(|extra| extra.ending)
+    }
+
+    pub(crate) fn metadata(&self) -> Option<crate::command::Metadata> {
+        self.extra.as_ref()?.metadata.clone()
     }
 
     pub(crate) fn extra_mut(&mut self) -> &mut LeaseExtra {

@@ -1,7 +1,7 @@
 //! What readers see of one thing: copies of small parts, never more than was asked for. Lists are
 //! in [`list`](crate::list).
 
-use crate::command::{Acquire, Mode};
+use crate::command::{Acquire, Metadata, Mode};
 use crate::ids::{ClusterId, LeaseId, TicketId, Token};
 use crate::limits::{DomainSettings, Limits};
 use crate::list::Slice;
@@ -10,6 +10,7 @@ use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::{Blockers, Bound as BoundOf, Grant, Refusal};
 use crate::row::{Got, LostGrant, Ticket};
 use crate::state::{Content, Item, Lease, Lock, Request, RequestKey};
+use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -54,6 +55,10 @@ pub struct LeaseView {
     pub tickets_total: usize,
     /// Grants that ended without the client's doing.
     pub lost: Vec<LostGrant>,
+    /// The address that opened it.
+    pub address: Option<IpAddr>,
+    /// What the client attached to the request that opened it.
+    pub metadata: Option<Metadata>,
 }
 
 /// How much there is of everything.
@@ -301,6 +306,12 @@ impl LockTable {
         }
     }
 
+    /// What the client attached to a lease for many grants.
+    #[must_use]
+    pub fn lease_metadata(&self, id: LeaseId) -> Option<Metadata> {
+        self.state.leases.get(&id)?.metadata()
+    }
+
     /// Grants of a living lease that ended without its client's doing.
     #[must_use]
     pub fn lost_on(&self, id: LeaseId) -> &[LostGrant] {
@@ -339,7 +350,21 @@ impl LockTable {
     }
 
     fn lease_view_of(&self, id: LeaseId, lease: &Lease, shown: usize) -> LeaseView {
+        let opened_with = match lease.content {
+            Content::Single(Item::Grant(token)) => {
+                self.grant(token).map(|one| (one.address, one.metadata.clone()))
+            }
+            Content::Single(Item::Ticket(id)) => {
+                self.ticket(id).map(|one| (one.address, one.metadata.clone()))
+            }
+            Content::Many { .. } => {
+                lease.extra.as_ref().map(|one| (one.address, one.metadata.clone()))
+            }
+        };
+        let (address, metadata) = opened_with.unwrap_or_default();
         let mut view = LeaseView {
+            address,
+            metadata,
             id,
             owner: lease.owner.clone(),
             ttl_ms: lease.ttl_ms,

@@ -132,6 +132,7 @@ impl Drawer {
                 owner: owner(seed.who),
                 ttl_ms: ttl(seed),
                 metadata: metadata(seed),
+                address: address(seed),
             }),
             64..66 => Command::Renew {
                 grant: grant_ref(seed, grant.as_deref(), table),
@@ -165,7 +166,8 @@ impl Drawer {
                     [usize::from(seed.flags) % 3];
                 Command::Leave { ticket, attachment, how, term }
             }
-            91..95 => Command::Continue { lease: table.ending_leases().next().unwrap_or(lease) },
+            91..92 => Command::NoteRenewals(vec![(lease, self.header.at_ms - 1)]),
+            92..95 => Command::Continue { lease: table.ending_leases().next().unwrap_or(lease) },
             95..96 => Command::Trim {
                 ended_before_ms: self.header.at_ms.saturating_sub(u64::from(seed.pick) % 2_000),
                 history_before_ms: u64::from(seed.flags % 2),
@@ -175,6 +177,9 @@ impl Drawer {
                 limits: Box::new(new_limits(seed, table.limits())),
             },
             96..97 if seed.pick % 7 == 1 => Command::RaiseLevel { to: seed.flags % 4 },
+            96..97 if seed.pick % 7 == 2 => {
+                Command::RaiseTokenFloor { floor: u64::from(seed.flags % 64) }
+            }
             96..97 => Command::SetLimits(Box::new(new_limits(seed, table.limits()))),
             97..98 if seed.pick.is_multiple_of(5) => order(Action::RevokeLease { lease }),
             97..98 if seed.pick.is_multiple_of(11) => change_cluster(seed),
@@ -221,6 +226,7 @@ impl Drawer {
             keep_place: seed.pick % 32 == 4,
             holding,
             metadata: metadata(seed),
+            address: address(seed),
             priority: if self.priorities && bit(7) { (seed.pick % 3) as u8 } else { 0 },
             ttl_cap_ms: (seed.pick % 32 == 5).then_some(1_000),
             policies: None,
@@ -382,4 +388,8 @@ fn new_limits(seed: Seed, now: &Limits) -> Limits {
     ];
     let value = (seed.pick % 10).to_string();
     changed(now, &[(name[usize::from(seed.flags) % name.len()], &value)])
+}
+
+fn address(seed: Seed) -> Option<std::net::IpAddr> {
+    (seed.flags % 3 == 1).then(|| [10, 0, 0, seed.what].into())
 }

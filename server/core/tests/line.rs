@@ -2,13 +2,14 @@
 //!
 //! ```text
 //! acquire R by=A [as=P] (lease=ID ttl=N | on=ID) [shared] [wait] [req=ID] [prio=N] [claim=N]
-//!         [keep] [cap=N] [holding=R#T,R#T] [meta=k:v,k:v]
+//!         [keep] [cap=N] [holding=R#T,R#T] [meta=k:v,k:v] [from=IP]
 //! release R T [by=A]           renew R T ttl=N [by=A]      force R T drain|now   revoke L
 //! open ID by=A ttl=N [meta=..] end ID [by=A]               continue ID
 //! cancel REQ by=A              detach TICKET N             leave TICKET N HOW
 //! expire ID ID ..              drained T                   passon T N
 //! trim ended=N history=N       limits k=N ..               domain D queue_max=N|none [if=N|absent]
 //! confirm ID T,T               level N                     unhold
+//! floor N                      renewed ID:MS ID:MS ..
 //! ```
 //!
 //! Whoever has no `as=` is of the principal `dev`. What a leader decides from its memory carries
@@ -109,6 +110,7 @@ pub(crate) fn parse(line: &str, term: u64, limits: &Limits) -> Command {
             owner: words.owner(),
             ttl_ms: words.number("ttl").expect("ttl="),
             metadata: words.metadata(),
+            address: words.number("from"),
         }),
         "end" => Command::EndLease { lease: lease(words.at(1)), caller: words.caller() },
         "cancel" => Command::CancelWait { owner: words.owner(), request_id: request(words.at(1)) },
@@ -160,6 +162,11 @@ pub(crate) fn parse(line: &str, term: u64, limits: &Limits) -> Command {
             lease: lease(words.at(1)),
             tokens: words.at(2).split(',').map(|token| Token(number(token))).collect(),
         },
+        "floor" => Command::RaiseTokenFloor { floor: number(words.at(1)) },
+        "renewed" => {
+            let pairs = words.plain.iter().filter_map(|word| word.split_once(':'));
+            Command::NoteRenewals(pairs.map(|(id, at)| (lease(id), number(at))).collect())
+        }
         "level" => Command::RaiseLevel { to: number(words.at(1)) },
         other => panic!("no such command: {other:?} in {line:?}"),
     }
@@ -185,6 +192,7 @@ fn acquire(words: &Words<'_>) -> Acquire {
         keep_place: words.has("keep"),
         holding: holding.filter_map(|one| one.split_once('#')).map(held).collect(),
         metadata: words.metadata(),
+        address: words.number("from"),
         priority: words.number("prio").unwrap_or(0),
         ttl_cap_ms: words.number("cap"),
         policies: None,

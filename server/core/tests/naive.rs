@@ -60,6 +60,7 @@ pub(crate) struct Naive {
     /// Oldest first.
     ended: Vec<Ended>,
     events: Vec<Event>,
+    renewals: BTreeMap<LeaseId, u64>,
 }
 
 impl Naive {
@@ -74,6 +75,7 @@ impl Naive {
     pub(crate) fn apply(&mut self, header: Header, commands: &[Command]) -> Applied {
         self.now_ms = self.now_ms.max(header.at_ms);
         self.term = header.term;
+        self.renewals.clear();
         let outcomes = commands.iter().map(|command| self.run(command)).collect();
         Applied { outcomes, events: std::mem::take(&mut self.events) }
     }
@@ -162,6 +164,14 @@ impl Naive {
                     lease.lost.retain(|lost| !tokens.contains(&lost.token));
                     DONE
                 })
+            }
+            Command::RaiseTokenFloor { floor } => {
+                self.last_token = self.last_token.max(*floor);
+                DONE
+            }
+            Command::NoteRenewals(all) => {
+                self.renewals.extend(all.iter().copied());
+                DONE
             }
             Command::RaiseLevel { to } => {
                 self.level = self.level.max(*to);

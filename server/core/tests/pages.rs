@@ -317,6 +317,7 @@ fn unborn(owner: &Arc<Owner>, resource: &ResourceName) -> Ticket {
         claim_ms: None,
         keep_place: false,
         behalf: None,
+        address: None,
         metadata: None,
         ttl_cap_ms: None,
         policies: None,

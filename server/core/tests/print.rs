@@ -32,7 +32,7 @@ fn body(command: &Command) -> String {
         Command::Release(grant) => format!("release {}", grant_ref(grant)),
         Command::Renew { grant, ttl_ms } => format!("renew {} ttl={ttl_ms}", grant_ref(grant)),
         Command::OpenLease(open) => {
-            let meta = metadata(open.metadata.as_ref());
+            let meta = metadata(open.metadata.as_ref()) + &address(open.address);
             format!("open {:x} {} ttl={}{meta}", open.lease.0, owner(&open.owner), open.ttl_ms)
         }
         Command::EndLease { lease, caller } => format!("end {:x}{}", lease.0, caller_of(caller)),
@@ -63,6 +63,10 @@ fn body(command: &Command) -> String {
             format!("confirm {:x} {}", lease.0, tokens.join(","))
         }
         Command::RaiseLevel { to } => format!("level {to}"),
+        Command::RaiseTokenFloor { floor } => format!("floor {floor}"),
+        Command::NoteRenewals(all) => all
+            .iter()
+            .fold("renewed".to_owned(), |text, (id, at)| format!("{text} {:x}:{at}", id.0)),
     }
 }
 
@@ -97,7 +101,7 @@ fn acquire(asked: &Acquire) -> String {
             asked.holding.iter().map(|one| format!("{}#{}", one.resource, one.token)).collect();
         push(&mut text, format_args!(" holding={}", held.join(",")));
     }
-    text + &metadata(asked.metadata.as_ref())
+    text + &metadata(asked.metadata.as_ref()) + &address(asked.address)
 }
 
 /// What an operator does, as a scenario writes it.
@@ -162,6 +166,10 @@ fn metadata(metadata: Option<&Metadata>) -> String {
     let Some(pairs) = metadata else { return String::new() };
     let pairs: Vec<String> = pairs.iter().map(|(key, value)| format!("{key}:{value}")).collect();
     format!(" meta={}", pairs.join(","))
+}
+
+fn address(address: Option<std::net::IpAddr>) -> String {
+    address.map(|address| format!(" from={address}")).unwrap_or_default()
 }
 
 fn left(how: LeftHow) -> &'static str {

@@ -44,6 +44,8 @@ pub(crate) async fn attention(ask: Ask) -> Answered {
         leader: ask.node().leader().is_some(),
         storage_full: stats.storage_full,
         hold_ms: stats.hold_ms,
+        last_token: stats.last_token.0,
+        outside_token: stats.outside_token,
         unreachable: ask.node().members_unreachable(),
         panics: ask.app.metrics.panics.get(),
         usage: &usage,

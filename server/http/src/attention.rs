@@ -9,6 +9,9 @@ pub(crate) struct Seen<'a> {
     pub(crate) leader: bool,
     pub(crate) storage_full: bool,
     pub(crate) hold_ms: u64,
+    pub(crate) last_token: u64,
+    /// The highest token that storage or a token floor is known to have.
+    pub(crate) outside_token: u64,
     /// Other members that do not answer.
     pub(crate) unreachable: u64,
     pub(crate) panics: u64,
@@ -23,8 +26,14 @@ const ROLLING: &[&str] = &["history_max", "remembered_max"];
 
 /// The worst first.
 pub(crate) fn concerns(seen: &Seen<'_>) -> Vec<Concern<'static>> {
-    let one_each =
-        [no_leader(seen), storage_full(seen), on_hold(seen), unreachable(seen), panicked(seen)];
+    let one_each = [
+        no_leader(seen),
+        storage_full(seen),
+        on_hold(seen),
+        tokens_behind(seen),
+        unreachable(seen),
+        panicked(seen),
+    ];
     let mut concerns: Vec<_> =
         one_each.into_iter().flatten().chain(seen.usage.iter().filter_map(near)).collect();
     concerns.sort_by(|a, b| (a.severity, &a.code).cmp(&(b.severity, &b.code)));
@@ -65,6 +74,23 @@ fn on_hold(seen: &Seen<'_>) -> Option<Concern<'static>> {
             .into(),
         value: seen.hold_ms,
         threshold: 0,
+    })
+}
+
+fn tokens_behind(seen: &Seen<'_>) -> Option<Concern<'static>> {
+    let Seen { last_token, outside_token, .. } = *seen;
+    (outside_token > last_token).then(|| Concern {
+        severity: Severity::Warning,
+        code: "tokens_behind".into(),
+        message: format!(
+            "Storage, a fence check or this node's token floor names token {outside_token}, and \
+             this service is at {last_token}. Storage that an earlier service has used refuses \
+             lower tokens: restart every node with `--token-floor auto --fence-url URL` or \
+             `--token-floor N`."
+        )
+        .into(),
+        value: last_token,
+        threshold: outside_token,
     })
 }
 
@@ -129,6 +155,8 @@ mod tests {
         leader: true,
         storage_full: false,
         hold_ms: 0,
+        last_token: 7,
+        outside_token: 7,
         unreachable: 0,
         panics: 0,
         usage: &[],
@@ -142,6 +170,8 @@ mod tests {
                 leader: false,
                 storage_full: true,
                 hold_ms: 9,
+                last_token: 7,
+                outside_token: 8,
                 unreachable: 1,
                 panics: 2,
                 usage: &[],
@@ -152,6 +182,7 @@ mod tests {
                 (Severity::Warning, "handler_panicked".to_owned()),
                 (Severity::Warning, "members_unreachable".to_owned()),
                 (Severity::Warning, "on_hold".to_owned()),
+                (Severity::Warning, "tokens_behind".to_owned()),
             ]
         );
     }

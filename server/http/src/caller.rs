@@ -3,7 +3,7 @@
 use leasehold_core::command;
 use leasehold_core::{ClientId, Owner, Principal};
 use leasehold_node::Operator;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 /// What a caller may do. Each role may do what the ones before it may.
@@ -85,9 +85,19 @@ impl Caller {
         Owner { principal: self.principal.clone(), client }
     }
 
+    /// The machine that it calls from.
+    pub(crate) fn address(&self) -> Option<IpAddr> {
+        self.source.map(|source| source.ip().to_canonical())
+    }
+
     /// The caller as the audit names it.
     pub(crate) fn operator(&self, reason: Arc<str>) -> Operator {
-        let source = self.source.map_or_else(|| "unknown".to_owned(), |from| from.to_string());
+        let source = match self.source {
+            // A proxy names no port.
+            Some(from) if from.port() == 0 => from.ip().to_string(),
+            Some(from) => from.to_string(),
+            None => "unknown".to_owned(),
+        };
         Operator { by: self.principal.clone(), source: Arc::from(source), reason }
     }
 

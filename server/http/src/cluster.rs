@@ -1,7 +1,7 @@
 //! `/v1/cluster`: which nodes there are, how they are, and changes to them.
 //!
-//! A change leaves two marks in the audit at most: that it was begun, before anything is done, since
-//! a leader that is removed or hands over writes nothing afterwards; and that it was refused.
+//! A change leaves two marks in the audit: that it was begun, before anything is done, and that it
+//! was done or refused. After a change of leader the next one writes that it was done.
 
 use crate::answer::{Answer, Answered};
 use crate::ask::Ask;
@@ -9,7 +9,7 @@ use crate::fault::Fault;
 use crate::from_wire;
 use crate::to_wire;
 use leasehold_core::command::ClusterChange;
-use leasehold_core::command::Stage::{Begun, Refused};
+use leasehold_core::command::Stage::{Begun, Done, Refused};
 use leasehold_node::Operator;
 use leasehold_wire::{self as wire, Code, NodeStanding};
 use std::future::Future;
@@ -85,9 +85,12 @@ where
     };
     note(operator.clone(), Begun).await?;
     let done = run.await.map_err(Fault::from);
-    if done.as_ref().is_err_and(|fault| fault.problem.code != Code::OutcomeUnknown) {
-        // The refusal is told in any case; a leader that has just lost its place cannot note it.
-        let _ = note(operator, Refused).await;
-    }
+    let stage = match &done {
+        Ok(_) => Done,
+        Err(fault) if fault.problem.code == Code::OutcomeUnknown => return done,
+        Err(_) => Refused,
+    };
+    // The result is answered in any case; a leader that has just lost its place cannot note it.
+    let _ = note(operator, stage).await;
     done
 }

@@ -218,7 +218,10 @@ fn enter(
         browser::check_origin(http.method(), headers)?;
         accept::check(headers, route.gives())?;
     }
-    let caller = Caller { source: http.peer_addr(), ..app.anonymous.clone() };
+    let source = http
+        .peer_addr()
+        .map(|peer| crate::source::of(peer, headers, &app.settings.trusted_proxies));
+    let caller = Caller { source, ..app.anonymous.clone() };
     admit(app, route, &caller)?;
     Ok((caller, ask::call(headers, received)?))
 }

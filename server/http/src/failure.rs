@@ -5,8 +5,8 @@ pub(crate) mod cluster;
 
 use crate::fault::Fault;
 use crate::to_wire;
-use leasehold_core::ids::Token;
-use leasehold_core::outcome::{Blockers, Bound, CycleStep, Refusal};
+use leasehold_core::command::Holding;
+use leasehold_core::outcome::{Blockers, Bound, CycleStep, Grant, Refusal};
 use leasehold_node::{Failure, Gone, Holder, WaitTimeout};
 use leasehold_wire::{self as wire, Code, Problem, Time};
 
@@ -36,6 +36,7 @@ pub(crate) fn problem(failure: Failure) -> Problem<'static> {
         }
         Failure::WaitTimeout(timeout) => wait_timeout(&timeout),
         Failure::Gone(gone) => self::gone(gone),
+        Failure::NotHolding { named, grant } => not_holding(&named, grant.as_deref()),
         Failure::NoLeader => no_leader("nobody leads the cluster at the moment"),
         Failure::NotReady => soon(Code::NotReady, "the node has not applied its log yet"),
         Failure::AboveLevel { needs, level } => retry(
@@ -149,8 +150,8 @@ fn no_leader(detail: &'static str) -> Problem<'static> {
 }
 
 fn blocked(blockers: &Blockers) -> Problem<'static> {
-    let holders = blockers.holders.iter().map(|grant| to_wire::holder_of(grant, None)).collect();
-    held(holders, blockers.holders_total, blockers.queue_length)
+    let holders: Vec<Holder> = blockers.holders.iter().cloned().map(Holder::from).collect();
+    held(to_wire::holders(&holders), blockers.holders_total, blockers.queue_length)
 }
 
 fn held(
@@ -158,11 +159,7 @@ fn held(
     total: usize,
     queue_length: usize,
 ) -> Problem<'static> {
-    let detail = match (holders.first(), total) {
-        (Some(holder), 1) => format!("the lock is held by {}", holder.client_id),
-        (Some(_), _) => format!("the lock is held by {total} clients"),
-        (None, _) => "others stand in line for the lock".to_owned(),
-    };
+    let detail = who_holds(&holders, total);
     Problem {
         holders: Some(holders),
         holders_total: Some(total),
@@ -171,12 +168,43 @@ fn held(
     }
 }
 
+fn who_holds(holders: &[wire::Holder<'_>], total: usize) -> String {
+    match (holders.first(), total) {
+        (Some(wire::Holder { client_id, address: Some(address), .. }), 1) => {
+            format!("the lock is held by {client_id} from {address}")
+        }
+        (Some(holder), 1) => format!("the lock is held by {}", holder.client_id),
+        (Some(_), _) => format!("the lock is held by {total} clients"),
+        (None, _) => "others stand in line for the lock".to_owned(),
+    }
+}
+
+fn not_holding(named: &Holding, grant: Option<&Grant>) -> Problem<'static> {
+    let Holding { resource, token } = named;
+    let why = match grant {
+        None => "that token was never issued".to_owned(),
+        Some(grant) if grant.resource != *resource => {
+            "that token is of another resource".to_owned()
+        }
+        Some(grant) => {
+            format!("{} holds that: ask with its client_id, or leave it out", grant.owner.client)
+        }
+    };
+    let detail = format!("`holding` names token {token} of {resource}, but {why}");
+    with_field("holding", Problem::new(400, Code::InvalidRequest, detail))
+}
+
 fn wait_timeout(timeout: &WaitTimeout) -> Problem<'static> {
-    let detail = format!("no grant within {} ms", timeout.waited_ms);
+    let holders = to_wire::holders(&timeout.holders);
+    let detail = format!(
+        "no grant within {} ms: {}",
+        timeout.waited_ms,
+        who_holds(&holders, timeout.holders_total)
+    );
     Problem {
         waited_ms: Some(timeout.waited_ms),
         position: Some(timeout.position),
-        holders: Some(to_wire::holders(&timeout.holders)),
+        holders: Some(holders),
         holders_total: Some(timeout.holders_total),
         queue_length: Some(timeout.queue_length),
         ..Problem::new(409, Code::WaitTimeout, detail)
@@ -242,17 +270,13 @@ fn gone(gone: Gone) -> Problem<'static> {
             }
         }
         Gone::Forgotten => Problem::new(410, Code::GrantEnded, "the grant has ended long ago"),
-        Gone::Never { holders } => never(&holders),
+        Gone::Never { asked, holders } => never(&asked, &holders),
     }
 }
 
-fn never(holders: &[Holder]) -> Problem<'static> {
-    let detail = match holders.first().map(|holder| holder.grant.token) {
-        Some(Token(token)) => {
-            format!("the token is not the caller's grant of this resource; {token} holds it")
-        }
-        None => "the token is not the caller's grant of this resource; nobody holds it".to_owned(),
-    };
+fn never(Holding { resource, token }: &Holding, holders: &[Holder]) -> Problem<'static> {
+    let holder = holders.first().map_or("nobody".to_owned(), |one| one.grant.token.to_string());
+    let detail = format!("token {token} does not hold {resource}; {holder} does");
     Problem {
         holders: Some(to_wire::holders(holders)),
         ..Problem::new(409, Code::NotHolder, detail)

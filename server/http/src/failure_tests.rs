@@ -1,6 +1,8 @@
 //! Every failure beside the status, code and fields that it becomes.
 
 use super::*;
+use leasehold_core::Token;
+use leasehold_core::command::Holding;
 use leasehold_core::command::{EndedHow, Mode};
 use leasehold_core::outcome::{Grant, GrantRecord};
 use leasehold_core::{ClientId, LeaseId, Owner, Principal, RequestId, ResourceName};
@@ -15,6 +17,7 @@ fn owner() -> Arc<Owner> {
 
 fn grant() -> Arc<Grant> {
     Arc::new(Grant {
+        address: None,
         token: Token(33),
         resource: ResourceName::parse("invoice/42").expect("legal"),
         owner: owner(),
@@ -35,7 +38,7 @@ fn grant() -> Arc<Grant> {
 }
 
 fn holder() -> Holder {
-    Holder { grant: grant(), expires_in_ms: Some(9) }
+    Holder { lease_metadata: None, renewed_at_ms: None, grant: grant(), expires_in_ms: Some(9) }
 }
 
 /// All that a problem says beyond its status and code, as JSON without what is always there.
@@ -147,7 +150,13 @@ fn a_bound_that_is_reached() {
 #[test]
 fn a_grant_or_lease_that_is_gone() {
     let ended = "ended_at:1970-01-01T00:00:00.009Z,how:expired";
-    let record = GrantRecord { grant: grant(), how: EndedHow::Expired, ended_at_ms: 9 };
+    let record = GrantRecord {
+        lease_metadata: None,
+        renewed_at_ms: None,
+        grant: grant(),
+        how: EndedHow::Expired,
+        ended_at_ms: 9,
+    };
     check(
         Failure::Gone(Gone::Known(Arc::new(record))),
         410,
@@ -155,9 +164,18 @@ fn a_grant_or_lease_that_is_gone() {
         &format!("{{{ended},token:33}}"),
     );
     check(Failure::Gone(Gone::Forgotten), 410, Code::GrantEnded, "{}");
-    check(Failure::Gone(Gone::Never { holders: vec![] }), 409, Code::NotHolder, "{holders:[]}");
+    let asked = Holding {
+        resource: leasehold_core::ResourceName::parse("r").expect("a name"),
+        token: Token(1),
+    };
     check(
-        Failure::Gone(Gone::Never { holders: vec![holder()] }),
+        Failure::Gone(Gone::Never { asked: asked.clone(), holders: vec![] }),
+        409,
+        Code::NotHolder,
+        "{holders:[]}",
+    );
+    check(
+        Failure::Gone(Gone::Never { asked: asked.clone(), holders: vec![holder()] }),
         409,
         Code::NotHolder,
         &format!("{{holders:[{HOLDER}]}}"),

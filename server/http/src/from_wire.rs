@@ -5,7 +5,7 @@ use leasehold_core::command::{self, Basis, ForceWhen, GrantRef, Holding};
 use leasehold_core::limits::DomainLimits;
 use leasehold_core::name::NameError;
 use leasehold_core::{ClientId, LeaseId, Limits, Owner, RequestId, ResourceName, Token};
-use leasehold_node::{Node, Operation};
+use leasehold_node::{Node, Operation, Timing};
 use leasehold_wire::{self as wire, Invalid, schema};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -48,6 +48,7 @@ pub(crate) fn acquire(
         keep_place: shape.keep_place,
         holding: holding(&shape.holding)?,
         metadata: shape.metadata.map(metadata),
+        address: rules.caller.address(),
         priority: 0,
         ttl_cap_ms: None,
         policies: None,
@@ -88,6 +89,7 @@ pub(crate) fn open_lease(
         owner: rules.caller.owner(client_id(&shape.client_id)?),
         ttl_ms: ttl_ms(shape.ttl_ms, &rules.limits)?,
         metadata: shape.metadata.map(metadata),
+        address: rules.caller.address(),
         lease: rules.ids.new_lease_id(),
     })
 }
@@ -254,7 +256,13 @@ fn token(number: u64) -> Result<Token, Invalid> {
 }
 
 fn ttl_ms(number: u64, limits: &Limits) -> Result<u64, Invalid> {
-    number_within("ttl_ms", number, limits.ttl_min_ms, limits.ttl_max_ms)
+    let Limits { ttl_min_ms: min, ttl_max_ms: max, .. } = *limits;
+    if number < min && [Timing::LAN, Timing::WAN].iter().any(|timing| timing.ttl_min_ms() == min) {
+        let what =
+            format!("is {number}, and must be from {min} (two elections of this cluster) to {max}");
+        return Err(Invalid::field("ttl_ms", what, format!("{min} to {max}")));
+    }
+    number_within("ttl_ms", number, min, max)
 }
 
 fn wait_ms(number: u64) -> Result<u64, Invalid> {

@@ -16,10 +16,9 @@ pub(crate) fn live(_: Ask) -> Ready<Answered> {
 
 /// Whether a load balancer should send requests here.
 pub(crate) fn ready_to_serve(ask: Ask) -> Ready<Answered> {
-    let waits_for = ask.node().waits_for();
-    let ready_now = !ask.app.stopping() && waits_for.is_none() && ask.node().is_ready();
-    let not_ready = || Err(Fault::not_ready(waits_for.as_deref()));
-    ready(if ready_now { Ok(healthy()) } else { not_ready() })
+    let stopping = ask.app.stopping().then(|| "its end: it is stopping".to_owned());
+    let unready = stopping.or_else(|| ask.node().unready());
+    ready(unready.map_or_else(|| Ok(healthy()), |what| Err(Fault::not_ready(Some(&what)))))
 }
 
 /// Everything that the registry knows, in Prometheus' text format.

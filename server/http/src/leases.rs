@@ -23,6 +23,7 @@ pub(crate) async fn open(ask: Ask) -> Answered {
         ttl_ms,
         expires_in_ms: validity.expires_in_ms,
         valid_for_ms: validity.valid_for_ms,
+        remaining_ms: Some(validity.remaining_ms),
     };
     Ok(Answer::json(&shape).at(opened.revision))
 }
@@ -57,6 +58,7 @@ fn kept(lease: LeaseId, renewed: &Result<Renewed, Failure>) -> KeptAlive<'static
         lease_id: to_wire::hex(lease),
         expires_in_ms: None,
         valid_for_ms: None,
+        remaining_ms: None,
         code: None,
         ended_grants: Vec::new(),
         draining_grants: Vec::new(),
@@ -65,6 +67,7 @@ fn kept(lease: LeaseId, renewed: &Result<Renewed, Failure>) -> KeptAlive<'static
         Ok(renewed) => {
             kept.expires_in_ms = Some(renewed.validity.expires_in_ms);
             kept.valid_for_ms = Some(renewed.validity.valid_for_ms);
+            kept.remaining_ms = Some(renewed.validity.remaining_ms);
             kept.ended_grants = to_wire::ended_grants(&renewed.lost);
             kept.draining_grants = to_wire::draining_grants(&renewed.draining);
         }

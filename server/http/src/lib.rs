@@ -70,6 +70,7 @@ mod rim;
 mod routes;
 pub mod server;
 mod settings;
+mod source;
 #[cfg(test)]
 mod testing;
 mod to_wire;

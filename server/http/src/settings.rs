@@ -39,6 +39,8 @@ pub struct Settings {
     /// How long a stopping server goes on listening, so that load balancers see that it is not
     /// ready any more before connections are refused.
     pub linger: Duration,
+    /// Proxies whose `X-Forwarded-For` names the client.
+    pub trusted_proxies: Vec<ipnet::IpNet>,
 }
 
 impl Default for Settings {
@@ -58,6 +60,7 @@ impl Default for Settings {
             watch_streams_max: 1_000,
             idle_timeout: Duration::from_secs(75),
             linger: Duration::from_millis(500),
+            trusted_proxies: Vec::new(),
         }
     }
 }

@@ -5,14 +5,14 @@ pub(crate) mod history;
 
 use leasehold_core::LeaseId;
 use leasehold_core::command::{EndedHow, LeftHow, Metadata, Mode, PolicyVerdict};
-use leasehold_core::list::ClientView;
 use leasehold_core::outcome::{CycleStep, Grant};
 use leasehold_core::row::LostGrant;
 use leasehold_node::{
-    DrainingGrant, FenceStatus, Granted, Holder, LeaseStatus, LockStatus, LockSummary, Page,
-    Released, Renewed, WaiterStatus,
+    ClientStatus, DrainingGrant, FenceStatus, Granted, Holder, LeaseStatus, LockStatus,
+    LockSummary, Page, Released, Renewed, WaiterStatus,
 };
 use leasehold_wire::{self as wire, HexId, Time};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 pub(crate) fn granted(granted: &Granted) -> wire::Grant<'_> {
@@ -26,6 +26,7 @@ pub(crate) fn granted(granted: &Granted) -> wire::Grant<'_> {
         ttl_ms: granted.ttl_ms,
         expires_in_ms: granted.validity.expires_in_ms,
         valid_for_ms: granted.validity.valid_for_ms,
+        remaining_ms: Some(granted.validity.remaining_ms),
         granted_at: Time(grant.granted_at_ms),
         waited_ms: granted.waited_ms,
         policies: policies(grant.policies.as_deref()),
@@ -50,6 +51,7 @@ pub(crate) fn renewed(renewed: &Renewed) -> wire::Renewed<'static> {
     wire::Renewed {
         expires_in_ms: renewed.validity.expires_in_ms,
         valid_for_ms: renewed.validity.valid_for_ms,
+        remaining_ms: Some(renewed.validity.remaining_ms),
         ended_grants: ended_grants(&renewed.lost),
         draining_grants: draining_grants(&renewed.draining),
     }
@@ -88,7 +90,7 @@ pub(crate) fn lock(status: &LockStatus) -> wire::Lock<'_> {
     wire::Lock {
         resource: status.resource.as_str().into(),
         state: state(&status.holders),
-        holders: status.holders.iter().map(holder_in_full).collect(),
+        holders: holders(&status.holders),
         queue: status.queue.iter().map(waiter).collect(),
         queue_length: status.queue_length,
         last_token: status.last_token.map(|token| token.0),
@@ -99,7 +101,7 @@ pub(crate) fn locks(page: &Page<LockSummary>) -> wire::Page<'_, wire::LockSummar
     let item = |summary: &LockSummary| wire::LockSummary {
         resource: owned(summary.resource.as_str()),
         state: state(&summary.holders),
-        holders: holders(&summary.holders),
+        holders: summary.holders.iter().map(holder_in_brief).collect(),
         holders_total: summary.holders_total,
         queue_length: summary.queue_length,
     };
@@ -122,29 +124,39 @@ pub(crate) fn waiter(waiter: &WaiterStatus) -> wire::Waiter<'_> {
         priority: waiter.priority,
         waiting_ms: waiter.waiting_ms,
         attached: waiter.attached,
+        address: address(waiter.address),
+        metadata: waiter.metadata.as_ref().map(metadata),
     }
 }
 
 pub(crate) fn holders(holders: &[Holder]) -> Vec<wire::Holder<'static>> {
-    holders.iter().map(|holder| holder_of(&holder.grant, holder.expires_in_ms)).collect()
+    let in_full = |holder: &Holder| wire::Holder {
+        metadata: holder.grant.metadata.as_ref().map(metadata),
+        lease_metadata: holder.lease_metadata.as_ref().map(metadata),
+        ..holder_in_brief(holder)
+    };
+    holders.iter().map(in_full).collect()
 }
 
-/// A holder without what its client attached.
-pub(crate) fn holder_of(grant: &Grant, expires_in_ms: Option<u64>) -> wire::Holder<'static> {
+/// Without metadata: a page of locks has up to 8,000 holders.
+fn holder_in_brief(holder: &Holder) -> wire::Holder<'static> {
+    let grant = &holder.grant;
     wire::Holder {
         client_id: owned(grant.owner.client.as_str()),
         token: grant.token.0,
         mode: mode(grant.mode),
         granted_at: Time(grant.granted_at_ms),
-        expires_in_ms,
+        expires_in_ms: holder.expires_in_ms,
         draining: grant.draining,
         metadata: None,
+        lease_metadata: None,
+        address: address(grant.address),
+        renewed_at: holder.renewed_at_ms.map(Time),
     }
 }
 
-fn holder_in_full(holder: &Holder) -> wire::Holder<'static> {
-    let attached = holder.grant.metadata.as_ref().map(metadata);
-    wire::Holder { metadata: attached, ..holder_of(&holder.grant, holder.expires_in_ms) }
+fn address(address: Option<IpAddr>) -> Option<std::borrow::Cow<'static, str>> {
+    address.map(|address| address.to_string().into())
 }
 
 fn metadata(pairs: &Metadata) -> wire::Metadata<'static> {
@@ -180,6 +192,9 @@ fn lease_summary(status: &LeaseStatus) -> wire::Lease<'_> {
         waiting_total: status.waiting_total,
         grants: None,
         waiting_for: None,
+        address: address(status.address),
+        renewed_at: status.renewed_at_ms.map(Time),
+        metadata: status.metadata.as_ref().map(metadata),
     }
 }
 
@@ -191,13 +206,16 @@ pub(crate) fn leases(page: &Page<LeaseStatus>) -> wire::Page<'_, wire::Lease<'_>
     }
 }
 
-pub(crate) fn clients(page: &Page<ClientView>) -> wire::Page<'_, wire::ClientSummary<'_>> {
-    let item = |view: &ClientView| wire::ClientSummary {
+pub(crate) fn clients(page: &Page<ClientStatus>) -> wire::Page<'_, wire::ClientSummary<'_>> {
+    let item = |ClientStatus { view, lease }: &ClientStatus| wire::ClientSummary {
         client_id: owned(view.owner.client.as_str()),
         principal: owned(view.owner.principal.as_str()),
         leases: view.leases.into(),
         grants: view.grants.into(),
         waiting: view.tickets.into(),
+        address: lease.as_ref().and_then(|lease| address(lease.address)),
+        renewed_at: lease.as_ref().and_then(|lease| lease.renewed_at_ms).map(Time),
+        metadata: lease.as_ref().and_then(|lease| lease.metadata.as_ref()).map(metadata),
     };
     wire::Page {
         items: page.items.iter().map(item).collect(),

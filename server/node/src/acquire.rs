@@ -33,6 +33,7 @@ impl Node {
         if !self.is_repeat(&asked) {
             self.check_storage()?;
         }
+        self.check_holding(&asked).await?;
         asked.wait = wait_ms > 0;
         let patient = self.first_look(&asked).map_err(|refusal| self.explain(refusal))?;
         let request_id = asked.request_id.clone();
@@ -84,6 +85,27 @@ impl Node {
         }
     }
 
+    /// Refuses a `holding` that the search for deadlocks would pass over. A grant that has ended
+    /// is no mistake: its client may not know yet.
+    pub(crate) async fn check_holding(&self, asked: &Acquire) -> Result<(), Failure> {
+        let find_mistake = || {
+            asked.holding.iter().find_map(|named| {
+                let table = self.inner.shared.table.read();
+                let grant = table.grant(named.token);
+                let wrong = grant.map_or(named.token > table.last_token(), |grant| {
+                    grant.resource != named.resource || *grant.owner != asked.owner
+                });
+                wrong.then(|| Failure::NotHolding { named: named.clone(), grant: grant.cloned() })
+            })
+        };
+        if find_mistake().is_none() {
+            return Ok(());
+        }
+        // A deposed leader does not know the newest tokens.
+        self.inner.confirmer.confirm().await?;
+        find_mistake().map_or(Ok(()), Err)
+    }
+
     /// A repeat of what lives takes no room that is not taken already.
     fn is_repeat(&self, asked: &Acquire) -> bool {
         let Some(id) = &asked.request_id else { return false };
@@ -105,6 +127,7 @@ impl Node {
         call: Call,
         patient: bool,
     ) -> Result<(Waiting<'_>, oneshot::Receiver<Answer>), Failure> {
+        self.check_token_floor()?;
         let cell = Cell::new();
         let (answer, told) = oneshot::channel();
         let has_request_id = asked.request_id.is_some();
@@ -195,9 +218,12 @@ impl Node {
         }
     }
 
+    /// The caller does not hold the table.
     pub(crate) fn holder(&self, grant: &Arc<leasehold_core::outcome::Grant>) -> Holder {
         let expires_in_ms = self.inner.hub.grant_expires_in_ms(grant.lease, grant.token);
-        Holder { expires_in_ms, grant: grant.clone() }
+        let renewed_at_ms = self.inner.hub.renewed_at_ms(grant.lease);
+        let lease_metadata = self.inner.shared.table.read().lease_metadata(grant.lease);
+        Holder { grant: grant.clone(), expires_in_ms, renewed_at_ms, lease_metadata }
     }
 
     /// A refusal with what only the leader's clock knows, and counted if it names a bound.
@@ -226,8 +252,13 @@ impl Node {
 pub(crate) fn validity(call: Call, promised: Instant, deadline: Instant) -> Validity {
     let valid = runtime::ms(promised.saturating_duration_since(call.received));
     let margin = 20 + valid.div_ceil(100);
-    let left = deadline.saturating_duration_since(runtime::now());
-    Validity { expires_in_ms: runtime::ms(left), valid_for_ms: valid.saturating_sub(margin) }
+    let now = runtime::now();
+    let left = |until: Instant| runtime::ms(until.saturating_duration_since(now));
+    Validity {
+        expires_in_ms: left(deadline),
+        valid_for_ms: valid.saturating_sub(margin),
+        remaining_ms: left(promised).saturating_sub(margin),
+    }
 }
 
 /// Refusals that promise nothing are given from the leader's present state, without an entry: a

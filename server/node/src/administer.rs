@@ -139,7 +139,7 @@ impl Node {
         }
     }
 
-    /// Records that a change of the cluster is about to be made, or was refused.
+    /// Records that a change of the cluster is about to be made, was made, or was refused.
     ///
     /// # Errors
     /// As of any change; then it must not be made.

@@ -1,10 +1,11 @@
 //! What the node answers to the rim: values that carry a validity, and the few ways in which a
 //! question stays undecided.
 
-use leasehold_core::command::Mode;
+use leasehold_core::command::{Holding, Metadata, Mode};
 use leasehold_core::outcome::{Grant, GrantRecord, Refusal};
 use leasehold_core::row::LostGrant;
 use leasehold_core::{LeaseId, RequestId, ResourceName, Token};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -36,6 +37,8 @@ pub struct Validity {
     pub expires_in_ms: u64,
     /// Milliseconds for which the client may act, from the sending of this request.
     pub valid_for_ms: u64,
+    /// What is left of `valid_for_ms` now.
+    pub remaining_ms: u64,
 }
 
 /// A lock that was granted.
@@ -75,6 +78,16 @@ pub struct Holder {
     pub grant: Arc<Grant>,
     /// Milliseconds until its lease may end, where that is known: only the leader has a clock.
     pub expires_in_ms: Option<u64>,
+    /// The last renewal that the leader received, by its wall clock.
+    pub renewed_at_ms: Option<u64>,
+    /// What the client attached to its lease.
+    pub lease_metadata: Option<Metadata>,
+}
+
+impl From<Arc<Grant>> for Holder {
+    fn from(grant: Arc<Grant>) -> Self {
+        Self { grant, expires_in_ms: None, renewed_at_ms: None, lease_metadata: None }
+    }
 }
 
 /// A renewal that was answered.
@@ -128,6 +141,8 @@ pub enum Gone {
     Forgotten,
     /// This token was never a grant of this resource, or not of this client.
     Never {
+        /// The resource and the token that were asked about.
+        asked: Holding,
         /// The present holders.
         holders: Vec<Holder>,
     },
@@ -151,6 +166,13 @@ pub enum Failure {
     WaitTimeout(Box<WaitTimeout>),
     /// The grant asked about is not live.
     Gone(Gone),
+    /// `holding` names a grant that is not the caller's.
+    NotHolding {
+        /// What it names.
+        named: Holding,
+        /// The live grant with that token; nothing if the token was never issued.
+        grant: Option<Arc<Grant>>,
+    },
     /// Nobody leads.
     NoLeader,
     /// The node has not applied its log yet.
@@ -211,6 +233,10 @@ pub struct WaiterStatus {
     pub waiting_ms: u64,
     /// Whether a live request waits for it.
     pub attached: bool,
+    /// The address that the request came from.
+    pub address: Option<IpAddr>,
+    /// What the client attached.
+    pub metadata: Option<Metadata>,
 }
 
 /// One page of something.
@@ -260,6 +286,12 @@ pub struct LeaseStatus {
     pub waiting_for: Vec<ResourceName>,
     /// How many there are.
     pub waiting_total: usize,
+    /// The address that the request came from.
+    pub address: Option<IpAddr>,
+    /// The last renewal that the leader received, by its wall clock.
+    pub renewed_at_ms: Option<u64>,
+    /// What the client attached.
+    pub metadata: Option<Metadata>,
 }
 
 /// Whether a token is good.

@@ -62,6 +62,12 @@ impl Node {
             if matches!(operation, Operation::Renew(..)) {
                 self.settle_all(call, &mut pending, &mut results, &mut untold).await;
             }
+            if let Operation::Acquire(asked) = &operation
+                && let Err(failure) = self.check_holding(asked).await
+            {
+                pending.push(Pending::Failed(failure));
+                continue;
+            }
             pending.push(self.begin(call, operation));
             if matches!(pending.last(), Some(Pending::Renew(..))) {
                 self.settle_all(call, &mut pending, &mut results, &mut untold).await;

@@ -13,13 +13,14 @@ use crate::runtime;
 use crate::state::Shared;
 use crate::types::{Batch, CallBack, CommittedLeader, TypeConfig};
 use futures_util::FutureExt as _;
-use leasehold_core::Command;
+use leasehold_core::command::{Action, GrantRef};
+use leasehold_core::{Command, LeaseId, LockTable};
 use openraft::errors::{ClientWriteError, ForwardReason};
 use parking_lot::Mutex;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, oneshot, watch};
 
 /// How long a batch is offered again while Raft says that its lease has run out.
 const RETRY_FOR: Duration = Duration::from_secs(5);
@@ -129,15 +130,21 @@ impl Batcher {
 
     /// Queues a command. Nothing moves before [`Batcher::kick`], so that commands that belong
     /// together can be queued together. Whoever calls this does not hold the table.
-    pub(crate) fn push(&self, class: Class, proposal: Proposal) -> Result<(), NotQueued> {
+    pub(crate) fn push(&self, class: Class, mut proposal: Proposal) -> Result<(), NotQueued> {
+        let table = self.shared.table.read();
+        // What is applied is committed, and a level never falls: what it allows stays allowed.
+        let level = table.level();
+        proposal.command.fit_to_level(level);
         let needs = proposal.command.version();
-        if needs > Command::FIRST {
-            // What is applied is committed, and a level never falls: once true, this stays so.
-            let level = self.shared.table.read().level();
-            if needs > level {
-                return Err(NotQueued::AboveLevel { needs, level });
-            }
+        if needs > level {
+            return Err(NotQueued::AboveLevel { needs, level });
         }
+        if level >= Command::SECOND {
+            let leases = ended_by(&proposal.command, &table).iter();
+            proposal.renewals =
+                leases.filter_map(|id| Some((*id, self.hub.renewed_at_ms(*id)?))).collect();
+        }
+        drop(table);
         Ok(self.proposals.push(class, proposal)?)
     }
 
@@ -221,6 +228,11 @@ impl Batcher {
         let seq = gate.seq;
         let mut commands = Vec::with_capacity(proposals.len());
         let mut replies = Vec::with_capacity(proposals.len());
+        let renewals: Vec<_> = proposals.iter().flat_map(|one| &one.renewals).copied().collect();
+        if !renewals.is_empty() {
+            commands.push(Command::NoteRenewals(renewals));
+            replies.push(ReplyTo::Once(oneshot::channel().0));
+        }
         for proposal in proposals {
             self.metrics.queued.observe((cut - proposal.queued).as_secs_f64());
             commands.push(proposal.command);
@@ -334,6 +346,25 @@ impl Batcher {
             }
         }
     }
+}
+
+/// The leases whose grants a command may end.
+fn ended_by<'a>(command: &'a Command, table: &'a LockTable) -> &'a [LeaseId] {
+    let of_grant = |token| table.grant(token).map(|grant| &grant.lease);
+    let lease = match command {
+        Command::Expire { leases, .. } => return leases,
+        Command::EndLease { lease, .. } | Command::Continue { lease } => Some(lease),
+        Command::Release(GrantRef { token, .. })
+        | Command::EndDrained { token, .. }
+        | Command::PassOn { token, .. } => of_grant(*token),
+        Command::Administer(order) => match &order.action {
+            Action::ForceRelease { token, .. } => of_grant(*token),
+            Action::RevokeLease { lease } => Some(lease),
+            _ => None,
+        },
+        _ => None,
+    };
+    lease.map_or(&[], std::slice::from_ref)
 }
 
 impl std::fmt::Debug for Batcher {

@@ -1,6 +1,7 @@
 //! What a node is told when it starts.
 
 use crate::propose::QueueSettings;
+use crate::token_floor::TokenFloor;
 use leasehold_core::{Command, Limits};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -42,6 +43,8 @@ pub struct NodeConfig {
     pub commands: u16,
     /// Log entries from one digest of the state to the next, at which nodes compare; 0 for none.
     pub digest_every: u64,
+    /// Above which token this node grants when it leads.
+    pub token_floor: TokenFloor,
 }
 
 /// Other nodes, and the way to them.
@@ -123,6 +126,7 @@ impl NodeConfig {
             audit_max: 100_000,
             commands: Command::NEWEST,
             digest_every: 16_384,
+            token_floor: TokenFloor::default(),
         }
     }
 

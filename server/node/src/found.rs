@@ -170,10 +170,19 @@ impl Node {
             () = self.tell_what_is_missing() => {}
         }
         // Whoever leads first writes the entry that founds it.
-        while self.cluster().is_none() {
+        while self.cluster().is_none() || self.prepares_alone() {
             runtime::sleep(LOOK_AGAIN).await;
         }
         Ok(())
+    }
+
+    /// A node alone raises its level and its token floor before it serves. In a cluster both may
+    /// have to wait for a member that is away.
+    fn prepares_alone(&self) -> bool {
+        let members = self.inner.raft.server_metrics().borrow_watched().membership_config.clone();
+        let level = self.inner.shared.table.read().level();
+        members.nodes().map(|(id, _)| *id).eq([self.inner.id])
+            && (level < self.inner.identity.knows() || self.check_token_floor().is_err())
     }
 
     /// Never returns.

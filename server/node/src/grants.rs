@@ -1,13 +1,16 @@
 //! How it was: every grant that is live or remembered, and whether it was valid at an instant.
 
-use crate::answer::{AtRevision, Call, Failure, Page};
+use crate::answer::{AtRevision, Call, Failure, Holder, Page};
 use crate::history::{Cursor, Filter, History};
 use crate::node::Node;
-use leasehold_core::command::EndedHow;
-use leasehold_core::outcome::{Grant, GrantRecord};
+use leasehold_core::command::{Action, Administer, EndedHow, Metadata};
+use leasehold_core::outcome::{AuditResult, Grant, GrantRecord};
 use leasehold_core::{ClientId, LockTable, Piece, ResourceName, Token};
 use std::fmt;
 use std::sync::Arc;
+
+/// Records of the audit that are read at a time.
+const AUDIT_PAGE: usize = 256;
 
 /// Which grants.
 #[derive(Debug, Clone, Default)]
@@ -51,6 +54,12 @@ pub struct GrantSeen {
     pub ended: Option<(EndedHow, u64)>,
     /// Milliseconds until its lease may end, if it is live.
     pub expires_in_ms: Option<u64>,
+    /// The last renewal that the leader received, by its wall clock.
+    pub renewed_at_ms: Option<u64>,
+    /// What the client attached to its lease.
+    pub lease_metadata: Option<Metadata>,
+    /// The operator's order that ended it, while the audit has it.
+    pub ended_by: Option<Administer>,
 }
 
 impl GrantSeen {
@@ -61,12 +70,36 @@ impl GrantSeen {
         let ended = self.ended.is_some_and(|(_, ended_at_ms)| ended_at_ms <= at_ms);
         self.grant.granted_at_ms <= at_ms && !ended
     }
+
+    fn lacks_order(&self) -> bool {
+        matches!(self.ended, Some((EndedHow::Forced | EndedHow::Revoked, _)))
+            && self.ended_by.is_none()
+    }
+
+    fn was_ended_by(&self, action: &Action) -> bool {
+        match (self.ended, action) {
+            (Some((EndedHow::Forced, _)), Action::ForceRelease { token, .. }) => {
+                *token == self.grant.token
+            }
+            (Some((EndedHow::Revoked, _)), Action::RevokeLease { lease }) => {
+                *lease == self.grant.lease
+            }
+            _ => false,
+        }
+    }
 }
 
 impl From<Arc<GrantRecord>> for GrantSeen {
     fn from(record: Arc<GrantRecord>) -> Self {
         let ended = Some((record.how, record.ended_at_ms));
-        Self { grant: Arc::clone(&record.grant), ended, expires_in_ms: None }
+        Self {
+            grant: Arc::clone(&record.grant),
+            ended,
+            expires_in_ms: None,
+            renewed_at_ms: record.renewed_at_ms,
+            lease_metadata: record.lease_metadata.clone(),
+            ended_by: None,
+        }
     }
 }
 
@@ -177,7 +210,7 @@ impl Node {
                 .into_iter()
                 .filter(|record| seen.iter().all(|live| live.grant.token != record.grant.token))
                 .collect::<Vec<_>>();
-            seen.extend(ended.into_iter().map(GrantSeen::from));
+            seen.extend(self.with_orders(ended).await?);
             next = cursor.map(|cursor| Place::Ended(Some(cursor)));
         }
         let next = next.map(|place| place.to_string());
@@ -222,7 +255,9 @@ impl Node {
         let value = match live {
             Some(grant) => Ok(self.seen(grant)),
             None => match self.record(token).await? {
-                Some(record) => Ok(record.into()),
+                Some(record) => {
+                    self.with_orders(vec![record]).await?.pop().ok_or(NoGrant::Forgotten)
+                }
                 None if token > issued || token == Token(0) => Err(NoGrant::NeverIssued),
                 None => Err(NoGrant::Forgotten),
             },
@@ -231,8 +266,34 @@ impl Node {
     }
 
     fn seen(&self, grant: Arc<Grant>) -> GrantSeen {
-        let expires_in_ms = self.holder(&grant).expires_in_ms;
-        GrantSeen { grant, ended: None, expires_in_ms }
+        let Holder { grant, expires_in_ms, renewed_at_ms, lease_metadata } = self.holder(&grant);
+        GrantSeen {
+            grant,
+            ended: None,
+            expires_in_ms,
+            renewed_at_ms,
+            lease_metadata,
+            ended_by: None,
+        }
+    }
+
+    /// Adds from the audit who forced or revoked these grants.
+    async fn with_orders(&self, records: Vec<Arc<GrantRecord>>) -> Result<Vec<GrantSeen>, Failure> {
+        let mut seen: Vec<GrantSeen> = records.into_iter().map(GrantSeen::from).collect();
+        let mut before = None;
+        while let Some(since_ms) =
+            seen.iter().filter(|one| one.lacks_order()).map(|one| one.grant.granted_at_ms).min()
+        {
+            let page = self.read_history(move |history| history.audit(before, AUDIT_PAGE)).await?;
+            for one in seen.iter_mut().filter(|one| one.lacks_order()) {
+                let done = page.iter().filter(|audited| audited.record.result == AuditResult::Done);
+                let mut orders = done.map(|audited| &audited.record.order);
+                one.ended_by = orders.find(|order| one.was_ended_by(&order.action)).cloned();
+            }
+            let Some(last) = page.last().filter(|last| last.at_ms >= since_ms) else { break };
+            before = Some(last.revision);
+        }
+        Ok(seen)
     }
 }
 

@@ -15,19 +15,19 @@ use crate::confirm::Confirmer;
 use crate::contact::Contact;
 use crate::history::History;
 use crate::hub::Hub;
-use crate::hub::cell::ReplyTo;
 use crate::level::Raising;
 use crate::metrics::Metrics;
 use crate::peers::Identity;
-use crate::propose::{Class, Proposal};
 use crate::runtime;
 use crate::state::Shared;
+use crate::takeover::Takeover;
+use crate::token_floor::TokenFloor;
 use crate::types::{CommittedLeader, LeaderId, LogId, Vote, VoteAsk};
-use leasehold_core::{ClusterId, Command, Limits};
+use leasehold_core::Limits;
 use openraft::async_runtime::WatchReceiver;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// To step down takes one write to the log file.
@@ -49,6 +49,7 @@ pub(crate) struct Leadership {
     pub(crate) history: History,
     /// The limits of a cluster that is founded here.
     pub(crate) seed: Limits,
+    pub(crate) token_floor: TokenFloor,
 }
 
 /// An election that this node won.
@@ -150,24 +151,25 @@ impl Leadership {
         // The table is held, so that no entry of this term is applied before its deadlines start.
         let table = self.shared.table.read();
         self.hub.begin(leader.term, won_at, &table);
+        let revision = table.revision();
         drop(table);
         self.metrics.leader_changes.inc();
         self.metrics.leading.set(1);
         tracing::info!(term = leader.term, "leading");
         self.leading.send_replace(Some(leader));
-        let order = Order {
+        let takeover = Takeover {
+            id: self.id,
+            leader,
+            raft: self.raft.clone(),
             shared: self.shared.clone(),
             batcher: self.batcher.clone(),
+            history: self.history.clone(),
             leading: self.leading.subscribe(),
+            revision,
+            seed: self.seed.clone(),
+            timing: self.timing,
+            token_floor: self.token_floor,
         };
-        let (seed, timing) = (self.seed.clone(), self.timing);
-        let is_alone = self.raft.voter_ids().count() < 2;
-        runtime::spawn(async move {
-            order.found(seed).await;
-            if !is_alone {
-                order.raise_ttl_min(timing).await;
-            }
-        });
         let raising = Raising {
             raft: self.raft.clone(),
             shared: self.shared.clone(),
@@ -175,7 +177,7 @@ impl Leadership {
             identity: self.identity.clone(),
             leading: self.leading.subscribe(),
         };
-        runtime::spawn(raising.run(leader));
+        runtime::spawn(takeover.run(raising));
         true
     }
 
@@ -251,49 +253,6 @@ pub(crate) async fn step_down(raft: &crate::Raft, id: u64, of: CommittedLeader) 
         Some(Ok(told)) => tracing::debug!(term, granted = told.vote_granted, "stepped down"),
         Some(Err(error)) => tracing::warn!(%error, "raft has stopped"),
         None => tracing::warn!("stepping down waits for the disk"),
-    }
-}
-
-/// What a new leader sees to as long as it leads.
-struct Order {
-    shared: Arc<Shared>,
-    batcher: Arc<Batcher>,
-    leading: watch::Receiver<Option<CommittedLeader>>,
-}
-
-impl Order {
-    fn leads(&self) -> bool {
-        self.leading.borrow().is_some()
-    }
-
-    /// Gives a new cluster its id and its limits, unless it has them. Whoever leads first does it:
-    /// the founder may be gone before its entry is committed.
-    async fn found(&self, seed: Limits) {
-        let cluster = ClusterId(runtime::random());
-        while self.shared.table.read().cluster().is_none() && self.leads() {
-            self.offer(Command::Found { cluster, limits: Box::new(seed.clone()) }).await;
-        }
-    }
-
-    /// The limits suit the cluster, also after its elections were made longer.
-    async fn raise_ttl_min(&self, timing: Timing) {
-        while self.leads() {
-            let raised = timing.raised(self.shared.table.read().limits());
-            let Some(raised) = raised else { return };
-            self.offer(Command::SetLimits(Box::new(raised))).await;
-        }
-    }
-
-    /// Returns when it was answered, or when it is time to offer it again.
-    async fn offer(&self, command: Command) {
-        let (reply, answer) = oneshot::channel();
-        let proposal = Proposal::new(command, ReplyTo::Once(reply), None);
-        if self.batcher.push(Class::End, proposal).is_ok() {
-            self.batcher.kick();
-            let _ = answer.await;
-        } else {
-            runtime::sleep(LOOK_AGAIN).await;
-        }
     }
 }
 

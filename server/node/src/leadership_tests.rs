@@ -87,7 +87,7 @@ async fn a_dead_leader_is_not_named_although_nobody_else_can_be_elected() {
     let [other, last] = others(&cluster, leader)[..] else { panic!("three nodes") };
     let node = cluster.nodes[&last].clone();
     until(|| node.leader() == Some(leader)).await;
-    assert!(node.is_ready());
+    assert!(node.unready().is_none());
     cluster.stop(other).await;
     cluster.stop(leader).await;
     until(|| node.leader().is_none()).await;
@@ -95,7 +95,7 @@ async fn a_dead_leader_is_not_named_although_nobody_else_can_be_elected() {
     assert_eq!(by_its_vote, Some(leader), "Raft knows no better");
     let told = node.watch(Call::now(), WatchFilter::All, None).await;
     assert!(matches!(told, Err(Failure::NoLeader)), "{told:?}");
-    assert!(node.is_ready(), "an election must not empty a load balancer");
+    assert!(node.unready().is_none(), "an election must not empty a load balancer");
     let age = node.age().expect("it has heard of a leader");
     until(|| node.age() > Some(age)).await;
     cluster.shutdown().await;

@@ -112,6 +112,13 @@ impl Raising {
         }
     }
 
+    /// One attempt.
+    pub(crate) async fn try_once(&self) {
+        if let Some(Round::Raise(to)) = self.round().await {
+            self.raise(to).await;
+        }
+    }
+
     fn level(&self) -> u16 {
         self.shared.table.read().level()
     }

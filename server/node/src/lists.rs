@@ -58,6 +58,18 @@ pub struct LeasesFilter {
     pub after: Option<LeasesAfter>,
 }
 
+/// How many leases of a client are looked at to say where it is.
+const LEASES_SAMPLED: usize = 16;
+
+/// A client in a list.
+#[derive(Debug, Clone)]
+pub struct ClientStatus {
+    /// What it has.
+    pub view: ClientView,
+    /// Of its first leases, the one that was renewed or opened last.
+    pub lease: Option<LeaseStatus>,
+}
+
 /// Which clients are listed.
 #[derive(Debug, Clone, Default)]
 pub struct ClientsFilter {
@@ -209,6 +221,16 @@ impl Node {
         Ok(AtRevision { value, revision })
     }
 
+    fn client_status(&self, view: ClientView) -> ClientStatus {
+        let leases =
+            self.inner.shared.table.read().leases(Some(&view.owner.client), None, LEASES_SAMPLED);
+        let own = leases.items.into_iter().filter(|lease| lease.owner == view.owner);
+        let lease = own
+            .map(|lease| self.lease_status(lease))
+            .max_by_key(|lease| lease.renewed_at_ms.unwrap_or(lease.opened_at_ms));
+        ClientStatus { view, lease }
+    }
+
     /// Owners with a lease, a page at a time, by label.
     ///
     /// # Errors
@@ -218,14 +240,14 @@ impl Node {
         _call: Call,
         filter: ClientsFilter,
         stale: bool,
-    ) -> Result<AtRevision<Page<ClientView>>, Failure> {
+    ) -> Result<AtRevision<Page<ClientStatus>>, Failure> {
         self.fresh(stale).await?;
         let table = self.inner.shared.table.read();
         let slice = table.clients(filter.client.as_ref(), filter.after.as_ref(), filter.limit);
         let (revision, total) = (table.revision(), table.clients_total() as u64);
         drop(table);
         let value = Page {
-            items: slice.items,
+            items: slice.items.into_iter().map(|view| self.client_status(view)).collect(),
             next: slice.next.as_ref().map(write_owner),
             total: filter.client.is_none().then_some(total),
         };

@@ -40,11 +40,20 @@ pub(crate) struct Proposal {
     pub(crate) deadline: Option<Instant>,
     pub(crate) queued: Instant,
     patient: bool,
+    /// The last renewals of the leases whose grants the command may end.
+    pub(crate) renewals: Vec<(leasehold_core::LeaseId, u64)>,
 }
 
 impl Proposal {
     pub(crate) fn new(command: Command, reply: ReplyTo, deadline: Option<Instant>) -> Self {
-        Self { command, reply, deadline, queued: runtime::now(), patient: false }
+        Self {
+            command,
+            reply,
+            deadline,
+            queued: runtime::now(),
+            patient: false,
+            renewals: Vec::new(),
+        }
     }
 
     /// It does not hurry a batch along, but goes with the next one that somebody else needs.
@@ -251,7 +260,8 @@ fn command_bytes(command: &Command) -> usize {
             };
             FIXED + words + target
         }
-        Command::Expire { leases, .. } => FIXED + leases.len() * 20,
+        // With the last renewal of each.
+        Command::Expire { leases, .. } => FIXED + leases.len() * 48,
         Command::ConfirmEnded { tokens, .. } => FIXED + tokens.len() * 10,
         Command::CancelWait { owner, request_id } => {
             FIXED + owner_bytes(owner) + request_id.as_str().len()

@@ -114,6 +114,9 @@ impl Node {
             ttl_ms: view.ttl_ms,
             opened_at_ms: view.opened_at_ms,
             single: view.single,
+            address: view.address,
+            renewed_at_ms: self.inner.hub.renewed_at_ms(view.id),
+            metadata: view.metadata,
             earliest_end_in_ms: left,
             // Another leader would start it anew, after an election that has yet to happen, and with
             // the longest TTL that anybody can have been promised.
@@ -139,6 +142,9 @@ impl Node {
         self.fresh(false).await?;
         let (live, revision) = {
             let table = self.inner.shared.table.read();
+            if token > table.last_token() {
+                self.inner.token_floor.note_unissued(token);
+            }
             (table.exclusive_token(&resource), table.revision())
         };
         let highest_token = match live {
@@ -160,5 +166,7 @@ pub(crate) fn waiter(position: usize, ticket: &Arc<Ticket>, now_ms: u64) -> Wait
         priority: ticket.priority,
         waiting_ms: now_ms.saturating_sub(ticket.asked_at_ms),
         attached: ticket.attached,
+        address: ticket.address,
+        metadata: ticket.metadata.clone(),
     }
 }

@@ -3,7 +3,7 @@
 use crate::answer::{AtRevision, Call, Failure, Gone, Released};
 use crate::node::{Node, Told};
 use crate::propose::Class;
-use leasehold_core::command::{EndedHow, GrantRef};
+use leasehold_core::command::{EndedHow, GrantRef, Holding};
 use leasehold_core::outcome::{Blockers, Outcome, Refusal};
 use leasehold_core::{Command, Owner, RequestId};
 
@@ -69,6 +69,7 @@ impl Node {
             table.holders(&asked.resource).take(Blockers::SHOWN).cloned().collect();
         drop(table);
         Failure::Gone(Gone::Never {
+            asked: Holding { resource: asked.resource.clone(), token: asked.token },
             holders: grants.iter().map(|grant| self.holder(grant)).collect(),
         })
     }

@@ -17,6 +17,8 @@ pub struct Stats {
     pub revision: u64,
     /// The newest token.
     pub last_token: Token,
+    /// The highest token that storage or a token floor is known to have; 0 if none is known.
+    pub outside_token: u64,
     /// The oldest change that a watcher can still be told of.
     pub oldest_change: Option<u64>,
     /// Every bound.
@@ -61,6 +63,7 @@ impl Node {
             clients,
             revision,
             last_token,
+            outside_token: self.inner.token_floor.highest_outside(),
             oldest_change,
             usage,
             storage_full,

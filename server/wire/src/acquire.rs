@@ -126,7 +126,12 @@ pub struct Grant<'a> {
     /// Milliseconds until the service may end it, as the service counts.
     pub expires_in_ms: u64,
     /// Milliseconds for which the client may act, counted from the sending of this request.
+    /// It includes the wait in line, so never count it from the answer.
     pub valid_for_ms: u64,
+    /// What was left of `valid_for_ms` when the answer was made. Counted from the sending of the
+    /// request it is always safe; counted from the answer, take off the time the answer travelled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remaining_ms: Option<u64>,
     /// When it was granted.
     pub granted_at: Time,
     /// How long this request waited.

@@ -29,6 +29,6 @@ pub struct AuditRecord<'a> {
     pub reason: Cow<'a, str>,
     /// `done`, or why nothing was: `not_live` (the token held nothing there), `no_lease`,
     /// `version_differs`, `full`. Of a change of the cluster, which is not decided where this is
-    /// recorded: `begun`, and a second record `refused` if it was not made.
+    /// recorded: `begun`, and a second record `done` or `refused`.
     pub result: Cow<'a, str>,
 }

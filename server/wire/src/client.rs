@@ -1,5 +1,7 @@
 //! `GET /v1/clients`: who has anything.
 
+use crate::metadata::Metadata;
+use crate::time::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -17,4 +19,14 @@ pub struct ClientSummary<'a> {
     pub grants: u64,
     /// How many places in lines.
     pub waiting: u64,
+    /// The IP address of one lease: of its first 16, the one renewed or opened last. The list of
+    /// leases has them all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<Cow<'a, str>>,
+    /// The last renewal of that lease.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub renewed_at: Option<Time>,
+    /// What the client attached to that lease.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<Metadata<'a>>,
 }

@@ -46,6 +46,29 @@ pub struct GrantRecord<'a> {
     /// What the client attached.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Metadata<'a>>,
+    /// What the client attached to its lease.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lease_metadata: Option<Metadata<'a>>,
+    /// The IP address that the request came from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<Cow<'a, str>>,
+    /// The last renewal; absent if the leader, now or at its end, had received none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub renewed_at: Option<Time>,
+    /// The operator who forced or revoked it, while the audit has that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended_by: Option<EndedBy<'a>>,
+}
+
+/// The operator who ended a grant.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct EndedBy<'a> {
+    /// Who.
+    pub principal: Cow<'a, str>,
+    /// From which address.
+    pub source: Cow<'a, str>,
+    /// Why.
+    pub reason: Cow<'a, str>,
 }
 
 /// Whether a grant still stands.

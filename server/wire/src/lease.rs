@@ -49,6 +49,10 @@ pub struct LeaseOpened<'a> {
     pub expires_in_ms: u64,
     /// Milliseconds for which the client may act, counted from the sending of this request.
     pub valid_for_ms: u64,
+    /// What was left of `valid_for_ms` when the answer was made. Counted from the sending of the
+    /// request it is always safe; counted from the answer, take off the time the answer travelled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remaining_ms: Option<u64>,
 }
 
 /// `POST /v1/leases/{id}/keep-alive`; the body may be left out.
@@ -119,6 +123,10 @@ pub struct KeptAlive<'a> {
     /// Grants of the lease that an operator lets run out: this renewal does not keep them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub draining_grants: Vec<DrainingGrant<'a>>,
+    /// What was left of `valid_for_ms` when the answer was made. Counted from the sending of the
+    /// request it is always safe; counted from the answer, take off the time the answer travelled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remaining_ms: Option<u64>,
 }
 
 /// One result a lease, in order.
@@ -163,6 +171,15 @@ pub struct Lease<'a> {
     /// The resources that it waits for, at most 1,000; left out in a page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<Vec<Cow<'a, str>>>,
+    /// The IP address that the request came from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<Cow<'a, str>>,
+    /// The last renewal; absent if the present leader has received none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub renewed_at: Option<Time>,
+    /// What the client attached.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<Metadata<'a>>,
 }
 
 /// A grant that stands on a lease.

@@ -62,7 +62,7 @@ pub use event::{Event, EventKind, Gap};
 pub use fence::{FenceCheck, FenceChecked};
 pub use force_release::{ForceRelease, ForceReleased, ForceWhen};
 pub use health::Health;
-pub use history::{EndedHow, GrantRecord, GrantState};
+pub use history::{EndedBy, EndedHow, GrantRecord, GrantState};
 pub use id::HexId;
 pub use lease::{
     KeepAlive, KeepAliveMany, KeptAlive, KeptAliveMany, Lease, LeaseEnded, LeaseGrant, LeaseOpened,

@@ -69,9 +69,18 @@ pub struct Holder<'a> {
     /// An operator asked for its end: it is not renewed any more.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub draining: bool,
-    /// What the client attached; left out in problems and pages.
+    /// What the client attached; left out in pages of locks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Metadata<'a>>,
+    /// What the client attached to its lease.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lease_metadata: Option<Metadata<'a>>,
+    /// The IP address that the request came from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<Cow<'a, str>>,
+    /// The last renewal; absent if the present leader has received none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub renewed_at: Option<Time>,
 }
 
 /// Who stands in line.
@@ -89,4 +98,10 @@ pub struct Waiter<'a> {
     pub waiting_ms: u64,
     /// Whether a live request waits; if not, the place is kept for a while.
     pub attached: bool,
+    /// The IP address that the request came from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<Cow<'a, str>>,
+    /// What the client attached.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<Metadata<'a>>,
 }

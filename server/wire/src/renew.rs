@@ -55,6 +55,10 @@ pub struct Renewed<'a> {
     /// Grants of the same lease that an operator lets run out: this renewal does not keep them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub draining_grants: Vec<DrainingGrant<'a>>,
+    /// What was left of `valid_for_ms` when the answer was made. Counted from the sending of the
+    /// request it is always safe; counted from the answer, take off the time the answer travelled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remaining_ms: Option<u64>,
 }
 
 /// A grant that is not renewed any more while its lease is.

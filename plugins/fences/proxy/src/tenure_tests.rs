@@ -44,6 +44,10 @@ fn ended(token: u64, by: &str, how: EndedHow, ago: Duration) -> GrantRecord<'sta
 
 fn live(token: u64, by: &str) -> GrantRecord<'static> {
     GrantRecord {
+        renewed_at: None,
+        address: None,
+        ended_by: None,
+        lease_metadata: None,
         resource: "fence-proxy/http://a:80".into(),
         token,
         client_id: by.to_owned().into(),

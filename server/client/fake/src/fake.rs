@@ -131,6 +131,7 @@ impl Reply {
         let asked = received.json();
         let text = |name: &str| asked[name].as_str().unwrap_or_default().to_owned();
         let grant = leasehold_wire::Grant {
+            remaining_ms: None,
             resource: text("resource").into(),
             token,
             lease_id: leasehold_wire::HexId(token.into()),
@@ -150,6 +151,7 @@ impl Reply {
     #[must_use]
     pub fn renewed(valid_for_ms: u64) -> Self {
         let renewed = leasehold_wire::Renewed {
+            remaining_ms: None,
             expires_in_ms: valid_for_ms,
             valid_for_ms,
             ended_grants: Vec::new(),

@@ -85,6 +85,7 @@ impl Table {
         };
         self.tokens += 1;
         let grant = Grant {
+            remaining_ms: None,
             resource: asked.resource.clone().into_owned().into(),
             token: self.tokens,
             lease_id,
@@ -116,6 +117,7 @@ impl Table {
             return Reply::code(410, Code::GrantEnded);
         }
         let renewed = Renewed {
+            remaining_ms: None,
             expires_in_ms: VALID_FOR_MS,
             valid_for_ms: VALID_FOR_MS,
             ended_grants: Vec::new(),
@@ -145,6 +147,7 @@ impl Table {
 
     fn open(&mut self, asked: &OpenLease<'_>) -> Reply {
         let opened = LeaseOpened {
+            remaining_ms: None,
             lease_id: self.new_lease(),
             client_id: asked.client_id.clone(),
             ttl_ms: asked.ttl_ms,
@@ -166,6 +169,7 @@ impl Table {
             return Reply::json(200, &LeaseEnded { ended: true });
         }
         let kept = KeptAlive {
+            remaining_ms: None,
             lease_id,
             expires_in_ms: Some(VALID_FOR_MS),
             valid_for_ms: Some(VALID_FOR_MS),
@@ -179,6 +183,9 @@ impl Table {
     fn lock(&self, resource: &str) -> Reply {
         let resource = resource.replace("%2F", "/");
         let holder = self.held.get(&resource).map(|grant| Holder {
+            address: None,
+            lease_metadata: None,
+            renewed_at: None,
             client_id: grant.client_id.clone(),
             token: grant.token,
             mode: Mode::Exclusive,

@@ -220,6 +220,7 @@ impl Naive {
             keep_place: asked.keep_place,
             behalf: (!behalf.is_empty()).then(|| behalf.into()),
             metadata: asked.metadata.clone(),
+            address: asked.address,
             ttl_cap_ms: asked.ttl_cap_ms,
             policies: asked.policies.clone(),
         }
@@ -301,6 +302,7 @@ impl Naive {
             ttl_cap_ms: asked.ttl_cap_ms,
             policies: asked.policies.clone(),
             metadata: asked.metadata.clone(),
+            address: asked.address,
             draining: false,
         });
         let ttl_ms = lease.ttl_ms;

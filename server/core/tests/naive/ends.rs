@@ -17,6 +17,7 @@ impl Naive {
     pub(super) fn grant_ended(&mut self, grant: &Arc<Grant>, how: EndedHow) {
         self.grants.retain(|one| one.token != grant.token);
         let lease = self.leases.get_mut(&grant.lease).expect("a grant stands on a lease");
+        let lease_metadata = lease.metadata.clone().filter(|_| self.level >= 2);
         if lease.single {
             self.leases.remove(&grant.lease);
         } else if lease.ending.is_none() && matches!(how, EndedHow::Forced | EndedHow::PassedOn) {
@@ -24,7 +25,13 @@ impl Naive {
             lease.lost.push(LostGrant { resource, token, how, ended_at_ms: self.now_ms });
         }
         self.request_ended(&grant.owner, grant.request_id.as_ref(), Some(grant.token), how);
-        let record = GrantRecord { grant: grant.clone(), how, ended_at_ms: self.now_ms };
+        let record = GrantRecord {
+            grant: grant.clone(),
+            how,
+            ended_at_ms: self.now_ms,
+            renewed_at_ms: self.renewals.get(&grant.lease).copied(),
+            lease_metadata,
+        };
         self.tell(EventKind::Ended(Arc::new(record)));
     }
 

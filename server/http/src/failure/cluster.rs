@@ -27,6 +27,10 @@ pub(crate) fn membership(error: &MembershipError) -> Problem<'static> {
         E::NoSuchNode { .. } => {
             with_field("id", Problem::new(404, Code::NotFound, error.to_string()))
         }
+        E::Removed { .. } => Problem {
+            reason: Some("id_retired".into()),
+            ..with_field("id", Problem::new(404, Code::NotFound, error.to_string()))
+        },
         E::InProgress { .. } => retry(CHANGED_MS, conflict("in_progress")),
         E::Behind { .. } => retry(CHANGED_MS, conflict("behind")),
         E::NotHeardOf { .. } => retry(CHANGED_MS, conflict("not_heard_of")),

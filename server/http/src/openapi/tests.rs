@@ -6,6 +6,7 @@ use super::{entries, problems};
 use crate::failure;
 use crate::routes::{Answers, Body, Class, Route, TABLE};
 use leasehold_core::command::EndedHow;
+use leasehold_core::command::Holding;
 use leasehold_core::outcome::{Blockers, Bound, Refusal};
 use leasehold_core::{ClientId, RequestId, ResourceName};
 use leasehold_node::{Failure, Gone};
@@ -233,7 +234,11 @@ fn refusals() -> Vec<(Failure, &'static [&'static str])> {
 fn what_the_rules_may_refuse_is_listed_where_they_do() {
     let document = served();
     let gone = Failure::Gone(Gone::Forgotten);
-    let never = Failure::Gone(Gone::Never { holders: vec![] });
+    let asked = Holding {
+        resource: leasehold_core::ResourceName::parse("r").expect("a name"),
+        token: leasehold_core::Token(1),
+    };
+    let never = Failure::Gone(Gone::Never { asked, holders: vec![] });
     let grants: &[&str] = &["renew-lock", "release-lock", "force-release"];
     for (failure, names) in refusals().into_iter().chain([(gone, grants), (never, grants)]) {
         for route in TABLE.iter().filter(|route| names.contains(&route.name)) {

@@ -120,6 +120,14 @@ pub(crate) fn grant_record(seen: &GrantSeen, at_ms: Option<u64>) -> wire::GrantR
         valid: at_ms.map(|at_ms| seen.was_valid_at(at_ms)),
         policies: super::policies(grant.policies.as_deref()),
         metadata: grant.metadata.as_ref().map(super::metadata),
+        lease_metadata: seen.lease_metadata.as_ref().map(super::metadata),
+        address: super::address(grant.address),
+        renewed_at: seen.renewed_at_ms.map(Time),
+        ended_by: seen.ended_by.as_ref().map(|order| wire::EndedBy {
+            principal: order.by.as_str().into(),
+            source: (&*order.source).into(),
+            reason: (&*order.reason).into(),
+        }),
     }
 }
 

@@ -10,6 +10,7 @@ use leasehold_core::command::{Acquire, Basis, GrantRef, Holding};
 use leasehold_core::name::NameError;
 use leasehold_core::{LeaseId, RequestId, ResourceName, Token};
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct StoredAcquire<'a> {
@@ -63,7 +64,10 @@ pub(super) fn acquire_out(acquire: &Acquire) -> StoredAcquire<'_> {
     }
 }
 
-pub(super) fn acquire_in(stored: StoredAcquire<'_>) -> Result<Acquire, DecodeError> {
+pub(super) fn acquire_in(
+    stored: StoredAcquire<'_>,
+    address: Option<IpAddr>,
+) -> Result<Acquire, DecodeError> {
     let lease = lease_in(stored.lease);
     let holding = stored.holding.into_iter().map(holding_in).collect::<Result<_, _>>();
     Ok(Acquire {
@@ -80,6 +84,7 @@ pub(super) fn acquire_in(stored: StoredAcquire<'_>) -> Result<Acquire, DecodeErr
         keep_place: stored.keep_place,
         holding: holding.map_err(DecodeError::Name)?,
         metadata: metadata_in(stored.metadata),
+        address,
         priority: stored.priority,
         ttl_cap_ms: stored.ttl_cap_ms,
         policies: verdicts_in(stored.policies),

@@ -23,7 +23,14 @@ enum StoredAction<'a> {
     ForceRelease { resource: &'a str, token: u64, now: bool },
     RevokeLease { lease: LeaseBytes },
     SetDomain { domain: &'a str, limits: Option<StoredLimitsOfDomain>, expected: StoredExpected },
-    ChangeCluster { change: StoredChange, refused: bool },
+    ChangeCluster { change: StoredChange, stage: StoredStage },
+}
+
+#[derive(Serialize, Deserialize, Clone, Copy)]
+enum StoredStage {
+    Begun,
+    Refused,
+    Done,
 }
 
 #[derive(Serialize, Deserialize, Clone, Copy)]
@@ -74,7 +81,11 @@ fn action_out(action: &Action) -> StoredAction<'_> {
                 ClusterChange::Remove { node } => StoredChange::Remove(*node),
                 ClusterChange::Transfer { node } => StoredChange::Transfer(*node),
             },
-            refused: *stage == Stage::Refused,
+            stage: match stage {
+                Stage::Begun => StoredStage::Begun,
+                Stage::Refused => StoredStage::Refused,
+                Stage::Done => StoredStage::Done,
+            },
         },
     }
 }
@@ -105,14 +116,18 @@ fn action_in(stored: StoredAction<'_>) -> Result<Action, DecodeError> {
                 StoredExpected::Version(version) => Expected::Version(Revision(version)),
             },
         },
-        StoredAction::ChangeCluster { change, refused } => Action::ChangeCluster {
+        StoredAction::ChangeCluster { change, stage } => Action::ChangeCluster {
             change: match change {
                 StoredChange::Add(node) => ClusterChange::Add { node },
                 StoredChange::Promote(node) => ClusterChange::Promote { node },
                 StoredChange::Remove(node) => ClusterChange::Remove { node },
                 StoredChange::Transfer(node) => ClusterChange::Transfer { node },
             },
-            stage: if refused { Stage::Refused } else { Stage::Begun },
+            stage: match stage {
+                StoredStage::Begun => Stage::Begun,
+                StoredStage::Refused => Stage::Refused,
+                StoredStage::Done => Stage::Done,
+            },
         },
     })
 }

@@ -14,18 +14,14 @@ use super::words::{
 use leasehold_core::command::OpenLease;
 use leasehold_core::{Command, RequestId, TicketId, Token};
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum StoredCommand<'a> {
     #[serde(borrow)]
     Acquire(Box<StoredAcquire<'a>>),
     Release(StoredGrantRef<'a>),
-    OpenLease {
-        lease: LeaseBytes,
-        owner: StoredOwner<'a>,
-        ttl_ms: u64,
-        metadata: Option<StoredMetadata<'a>>,
-    },
+    OpenLease(StoredOpen<'a>),
     Renew {
         grant: StoredGrantRef<'a>,
         ttl_ms: u64,
@@ -85,17 +81,53 @@ pub(super) enum StoredCommand<'a> {
     EndHold {
         term: u64,
     },
+    AcquireFrom(Box<StoredAcquire<'a>>, IpAddr),
+    OpenLeaseFrom(StoredOpen<'a>, IpAddr),
+    RaiseTokenFloor {
+        floor: u64,
+    },
+    NoteRenewals(Vec<(LeaseBytes, u64)>),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct StoredOpen<'a> {
+    lease: LeaseBytes,
+    #[serde(borrow)]
+    owner: StoredOwner<'a>,
+    ttl_ms: u64,
+    #[serde(borrow)]
+    metadata: Option<StoredMetadata<'a>>,
+}
+
+fn open_out(open: &OpenLease) -> StoredOpen<'_> {
+    StoredOpen {
+        lease: lease_out(open.lease),
+        owner: owner_out(&open.owner),
+        ttl_ms: open.ttl_ms,
+        metadata: metadata_out(open.metadata.as_ref()),
+    }
+}
+
+fn open_in(stored: StoredOpen<'_>, address: Option<IpAddr>) -> Result<OpenLease, DecodeError> {
+    Ok(OpenLease {
+        lease: lease_in(stored.lease),
+        owner: owner_in(&stored.owner)?,
+        ttl_ms: stored.ttl_ms,
+        metadata: metadata_in(stored.metadata),
+        address,
+    })
 }
 
 pub(super) fn command_out(command: &Command) -> StoredCommand<'_> {
     match command {
-        Command::Acquire(acquire) => StoredCommand::Acquire(Box::new(acquire_out(acquire))),
+        Command::Acquire(acquire) => match acquire.address {
+            None => StoredCommand::Acquire(Box::new(acquire_out(acquire))),
+            Some(from) => StoredCommand::AcquireFrom(Box::new(acquire_out(acquire)), from),
+        },
         Command::Release(grant) => StoredCommand::Release(grant_ref_out(grant)),
-        Command::OpenLease(open) => StoredCommand::OpenLease {
-            lease: lease_out(open.lease),
-            owner: owner_out(&open.owner),
-            ttl_ms: open.ttl_ms,
-            metadata: metadata_out(open.metadata.as_ref()),
+        Command::OpenLease(open) => match open.address {
+            None => StoredCommand::OpenLease(open_out(open)),
+            Some(from) => StoredCommand::OpenLeaseFrom(open_out(open), from),
         },
         Command::Renew { grant, ttl_ms } => {
             StoredCommand::Renew { grant: grant_ref_out(grant), ttl_ms: *ttl_ms }
@@ -141,21 +173,22 @@ pub(super) fn command_out(command: &Command) -> StoredCommand<'_> {
         },
         Command::RaiseLevel { to } => StoredCommand::RaiseLevel { to: *to },
         Command::EndHold { term } => StoredCommand::EndHold { term: *term },
+        Command::RaiseTokenFloor { floor } => StoredCommand::RaiseTokenFloor { floor: *floor },
+        Command::NoteRenewals(all) => StoredCommand::NoteRenewals(
+            all.iter().map(|(id, at_ms)| (lease_out(*id), *at_ms)).collect(),
+        ),
     }
 }
 
 pub(super) fn command_in(stored: StoredCommand<'_>) -> Result<Command, DecodeError> {
     Ok(match stored {
-        StoredCommand::Acquire(acquire) => Command::Acquire(Box::new(acquire_in(*acquire)?)),
-        StoredCommand::Release(grant) => Command::Release(grant_ref_in(&grant)?),
-        StoredCommand::OpenLease { lease, owner, ttl_ms, metadata } => {
-            Command::OpenLease(OpenLease {
-                lease: lease_in(lease),
-                owner: owner_in(&owner)?,
-                ttl_ms,
-                metadata: metadata_in(metadata),
-            })
+        StoredCommand::Acquire(acquire) => Command::Acquire(Box::new(acquire_in(*acquire, None)?)),
+        StoredCommand::AcquireFrom(acquire, from) => {
+            Command::Acquire(Box::new(acquire_in(*acquire, Some(from))?))
         }
+        StoredCommand::Release(grant) => Command::Release(grant_ref_in(&grant)?),
+        StoredCommand::OpenLease(open) => Command::OpenLease(open_in(open, None)?),
+        StoredCommand::OpenLeaseFrom(open, from) => Command::OpenLease(open_in(open, Some(from))?),
         StoredCommand::Renew { grant, ttl_ms } => {
             Command::Renew { grant: grant_ref_in(&grant)?, ttl_ms }
         }
@@ -196,5 +229,9 @@ pub(super) fn command_in(stored: StoredCommand<'_>) -> Result<Command, DecodeErr
         },
         StoredCommand::RaiseLevel { to } => Command::RaiseLevel { to },
         StoredCommand::EndHold { term } => Command::EndHold { term },
+        StoredCommand::RaiseTokenFloor { floor } => Command::RaiseTokenFloor { floor },
+        StoredCommand::NoteRenewals(all) => Command::NoteRenewals(
+            all.into_iter().map(|(id, at_ms)| (lease_in(id), at_ms)).collect(),
+        ),
     })
 }

@@ -87,6 +87,56 @@ fn history_records_keep_their_bytes() {
 }
 
 #[test]
+fn what_the_second_version_adds_keeps_its_bytes() {
+    use leasehold_core::command::{Action, Stage};
+    use leasehold_core::row::Row;
+    use std::sync::Arc;
+    let (v4, v6) = ("10.0.0.7".parse().ok(), "fd00::7".parse().ok());
+    let mut commands = samples::commands();
+    commands.retain_mut(|command| {
+        match command {
+            Command::Acquire(asked) => asked.address = v4,
+            Command::OpenLease(asked) => asked.address = v6,
+            Command::Administer(order) => {
+                if let Action::ChangeCluster { stage, .. } = &mut order.action {
+                    *stage = Stage::Done;
+                }
+            }
+            _ => {}
+        }
+        command.version() == Command::SECOND
+    });
+    commands.push(Command::RaiseTokenFloor { floor: 1 << 40 });
+    commands.push(Command::NoteRenewals(vec![(leasehold_core::LeaseId(7), 1_767_225_620_000)]));
+    let payload = crate::types::Payload::Normal(samples::batch(commands));
+    let entry = crate::types::Entry { log_id: samples::log_id(9, 301), payload };
+    let bytes = appended(|out| encode_entry(&entry, out));
+    assert_eq!(decode_entry(&bytes).expect("it was just written"), entry);
+    let mut encodings = vec![("Entry".to_owned(), bytes)];
+
+    for mut row in samples::rows() {
+        match &mut row {
+            Row::Lease(lease) => lease.address = v6,
+            Row::Grant(grant) => Arc::make_mut(grant).address = v4,
+            Row::Ticket(ticket) => Arc::make_mut(ticket).address = v4,
+            _ => continue,
+        }
+        let bytes = appended(|out| encode_row(&row, out));
+        assert_eq!(decode_row(&bytes).expect("it was just written"), row);
+        encodings.push((first_word(&format!("{row:?}")), bytes));
+    }
+
+    let mut record = samples::record(41, "payments/invoice/42", "worker-1", 1_767_225_630_000);
+    Arc::make_mut(&mut record.grant).address = v4;
+    record.renewed_at_ms = Some(1_767_225_620_000);
+    record.lease_metadata = Some([("pod".into(), "w-1".into())].into());
+    let bytes = appended(|out| encode_record(&record, out));
+    assert_eq!(decode_record(&bytes).expect("it was just written"), record);
+    encodings.push(("Record".to_owned(), bytes));
+    check("second.hex", &encodings);
+}
+
+#[test]
 fn what_raft_keeps_keeps_its_bytes() {
     let (vote, id, head) = (samples::vote(), samples::log_id(9, 301), samples::slot_head());
     let encodings = [encode_vote(&vote), encode_log_id(id), encode_slot(&head)];

@@ -150,6 +150,25 @@ pub(crate) fn read_bare<'a, T: Deserialize<'a>>(
     Ok(value)
 }
 
+/// Appends fields that a later release added to a value. Nothing is written while they are unset,
+/// so the value keeps the bytes that an older release reads.
+fn write_tail<T: Serialize + Default + PartialEq>(tail: &T, out: &mut Vec<u8>) {
+    if *tail != T::default() {
+        write_bare(tail, out);
+    }
+}
+
+/// Reads what [`write_bare`] and [`write_tail`] wrote, all of it.
+fn read_with_tail<'a, V: Deserialize<'a>, T: Deserialize<'a> + Default>(
+    format: Format,
+    bytes: &'a [u8],
+) -> Result<(V, T), DecodeError> {
+    let what = format.what;
+    let (value, rest) =
+        postcard::take_from_bytes(bytes).map_err(|cause| DecodeError::Malformed { what, cause })?;
+    Ok((value, if rest.is_empty() { T::default() } else { read_bare(format, rest)? }))
+}
+
 /// A buffer of the caller, used again and again: `postcard::to_extend` would take it by value.
 struct Grow<'a>(&'a mut Vec<u8>);
 

@@ -10,10 +10,11 @@ use super::words::{
     ended_in, ended_out, lease_in, lease_out, metadata_in, metadata_out, owner_in, owner_out,
     resource_in,
 };
-use super::{DecodeError, Format, read_bare, write_bare};
+use super::{DecodeError, Format, read_with_tail, write_bare, write_tail};
 use leasehold_core::row::{EndedRow, EndedWhat, Got, Head, LeaseRow, LiveRequest, LostGrant, Row};
 use leasehold_core::{RequestId, TicketId, Token};
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 pub(crate) const ROW: Format = Format { what: "snapshot row", version: 1 };
@@ -87,10 +88,12 @@ enum StoredWhat<'a> {
 /// Appends the row, without a version byte.
 pub(crate) fn encode_row(row: &Row, out: &mut Vec<u8>) {
     write_bare(&row_out(row), out);
+    write_tail(&row.address(), out);
 }
 
 pub(crate) fn decode_row(bytes: &[u8]) -> Result<Row, DecodeError> {
-    row_in(read_bare(ROW, bytes)?)
+    let (row, address) = read_with_tail(ROW, bytes)?;
+    row_in(row, address)
 }
 
 fn row_out(row: &Row) -> StoredRow<'_> {
@@ -130,7 +133,7 @@ fn row_out(row: &Row) -> StoredRow<'_> {
     }
 }
 
-fn row_in(stored: StoredRow<'_>) -> Result<Row, DecodeError> {
+fn row_in(stored: StoredRow<'_>, address: Option<IpAddr>) -> Result<Row, DecodeError> {
     Ok(match stored {
         StoredRow::Head {
             cluster,
@@ -158,9 +161,9 @@ fn row_in(stored: StoredRow<'_>) -> Result<Row, DecodeError> {
         StoredRow::Domain { domain, settings } => {
             Row::Domain { domain: Arc::from(domain), settings: domain_in(settings) }
         }
-        StoredRow::Lease(lease) => Row::Lease(lease_row_in(lease)?),
-        StoredRow::Grant(grant) => Row::Grant(Arc::new(grant_in(grant)?)),
-        StoredRow::Ticket(ticket) => Row::Ticket(Arc::new(ticket_in(ticket)?)),
+        StoredRow::Lease(lease) => Row::Lease(lease_row_in(lease, address)?),
+        StoredRow::Grant(grant) => Row::Grant(Arc::new(grant_in(grant, address)?)),
+        StoredRow::Ticket(ticket) => Row::Ticket(Arc::new(ticket_in(ticket, address)?)),
         StoredRow::Live { owner, id, fingerprint, got } => Row::Live(LiveRequest {
             owner: Arc::new(owner_in(&owner)?),
             id: id_in(id)?,
@@ -190,7 +193,7 @@ fn lease_row_out(lease: &LeaseRow) -> StoredLease<'_> {
     }
 }
 
-fn lease_row_in(stored: StoredLease<'_>) -> Result<LeaseRow, DecodeError> {
+fn lease_row_in(stored: StoredLease<'_>, address: Option<IpAddr>) -> Result<LeaseRow, DecodeError> {
     Ok(LeaseRow {
         id: lease_in(stored.id),
         owner: Arc::new(owner_in(&stored.owner)?),
@@ -199,6 +202,7 @@ fn lease_row_in(stored: StoredLease<'_>) -> Result<LeaseRow, DecodeError> {
         single: stored.single,
         opened_at_ms: stored.opened_at_ms,
         metadata: metadata_in(stored.metadata),
+        address,
         ending: stored.ending.map(ended_in),
         lost: stored.lost.into_iter().map(lost_in).collect::<Result<_, _>>()?,
     })

@@ -10,6 +10,7 @@ use leasehold_core::limits::{DomainLimits, DomainSettings, Limits};
 use leasehold_core::outcome::Grant;
 use leasehold_core::{RequestId, Revision, TicketId, Token};
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 #[derive(Serialize, Deserialize)]
@@ -59,7 +60,10 @@ pub(super) fn grant_out(grant: &Grant) -> StoredGrant<'_> {
     }
 }
 
-pub(super) fn grant_in(stored: StoredGrant<'_>) -> Result<Grant, DecodeError> {
+pub(super) fn grant_in(
+    stored: StoredGrant<'_>,
+    address: Option<IpAddr>,
+) -> Result<Grant, DecodeError> {
     Ok(Grant {
         token: Token(stored.token),
         resource: resource_in(stored.resource)?,
@@ -76,6 +80,7 @@ pub(super) fn grant_in(stored: StoredGrant<'_>) -> Result<Grant, DecodeError> {
         ttl_cap_ms: stored.ttl_cap_ms,
         policies: verdicts_in(stored.policies),
         metadata: metadata_in(stored.metadata),
+        address,
         draining: stored.draining,
     })
 }

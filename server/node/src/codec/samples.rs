@@ -82,6 +82,7 @@ pub(crate) fn acquire(name: &str) -> Acquire {
         keep_place: true,
         holding: vec![Holding { resource: resource("a"), token: Token(7) }],
         metadata: Some(metadata()),
+        address: None,
         priority: 5,
         ttl_cap_ms: Some(60_000),
         policies: Some(verdicts()),
@@ -122,6 +123,7 @@ pub(crate) fn commands() -> Vec<Command> {
             owner: owner("worker-1"),
             ttl_ms: 30_000,
             metadata: Some(metadata()),
+            address: None,
         }),
         Command::Renew { grant: grant_ref(), ttl_ms: 45_000 },
         Command::EndLease { lease: LEASE, caller: caller() },
@@ -201,13 +203,20 @@ pub(crate) fn grant(token: u64, name: &str, client: &str) -> Grant {
         ttl_cap_ms: Some(60_000),
         policies: Some(verdicts()),
         metadata: Some(metadata()),
+        address: None,
         draining: true,
     }
 }
 
 pub(crate) fn record(token: u64, name: &str, client: &str, ended_at_ms: u64) -> GrantRecord {
     let grant = Arc::new(grant(token, name, client));
-    GrantRecord { grant, how: EndedHow::PassedOn, ended_at_ms }
+    GrantRecord {
+        lease_metadata: None,
+        renewed_at_ms: None,
+        grant,
+        how: EndedHow::PassedOn,
+        ended_at_ms,
+    }
 }
 
 /// Every kind of row.
@@ -228,6 +237,7 @@ pub(crate) fn rows() -> Vec<Row> {
         keep_place: true,
         behalf: Some(Arc::from([LeaseId(5)])),
         metadata: Some(metadata()),
+        address: None,
         ttl_cap_ms: Some(60_000),
         policies: Some(verdicts()),
     };
@@ -271,6 +281,7 @@ pub(crate) fn rows() -> Vec<Row> {
             single: false,
             opened_at_ms: AT_MS,
             metadata: Some(metadata()),
+            address: None,
             ending: Some(EndedHow::Revoked),
             lost: vec![lost],
         }),

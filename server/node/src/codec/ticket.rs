@@ -9,6 +9,7 @@ use super::words::{
 use leasehold_core::row::Ticket;
 use leasehold_core::{RequestId, TicketId};
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 #[derive(Serialize, Deserialize)]
@@ -58,7 +59,10 @@ pub(super) fn ticket_out(ticket: &Ticket) -> StoredTicket<'_> {
     }
 }
 
-pub(super) fn ticket_in(stored: StoredTicket<'_>) -> Result<Ticket, DecodeError> {
+pub(super) fn ticket_in(
+    stored: StoredTicket<'_>,
+    address: Option<IpAddr>,
+) -> Result<Ticket, DecodeError> {
     Ok(Ticket {
         id: TicketId(stored.id),
         resource: resource_in(stored.resource)?,
@@ -75,6 +79,7 @@ pub(super) fn ticket_in(stored: StoredTicket<'_>) -> Result<Ticket, DecodeError>
         keep_place: stored.keep_place,
         behalf: stored.behalf.map(|ids| ids.into_iter().map(lease_in).collect()),
         metadata: metadata_in(stored.metadata),
+        address,
         ttl_cap_ms: stored.ttl_cap_ms,
         policies: verdicts_in(stored.policies),
     })

@@ -48,6 +48,7 @@ fn record(dice: &mut Dice, n: u64, resources: u64, clients: u64) -> Arc<GrantRec
         claim_ms: None,
         ttl_cap_ms: None,
         policies: None,
+        address: None,
         metadata: None,
         ..(*sample.grant).clone()
     };

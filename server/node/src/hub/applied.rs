@@ -9,8 +9,8 @@ use super::{Hub, Memory, OnItsWay, Sleeper};
 use crate::runtime;
 use crate::state::Sink;
 use crate::types::Batch;
-use leasehold_core::command::LeftHow;
-use leasehold_core::outcome::{EventKind, Grant, Outcome, Refusal};
+use leasehold_core::command::{EndedHow, LeftHow};
+use leasehold_core::outcome::{Event, EventKind, Grant, Outcome, Refusal};
 use leasehold_core::{Applied, Command, LockTable, TicketId, Token};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,8 +35,15 @@ impl Sink for Hub {
             None => (runtime::now(), Vec::new()),
         };
         memory.count_stall(handed);
-        let mut step = Step { memory: &mut memory, handed, table, unclaimed: BTreeMap::new() };
-        step.run(batch, applied, replies);
+        let Applied { outcomes, events } = applied;
+        let mut step = Step {
+            memory: &mut memory,
+            handed,
+            table,
+            events: &events,
+            unclaimed: BTreeMap::new(),
+        };
+        step.run(batch, outcomes, replies);
         let sooner = memory.due.next() != before;
         drop(memory);
         if sooner {
@@ -51,15 +58,16 @@ struct Step<'a> {
     memory: &'a mut Memory,
     handed: Instant,
     table: &'a LockTable,
+    events: &'a [Event],
     /// Grants of this entry that no live request was told of yet, and when they pass on.
     unclaimed: BTreeMap<Token, (Instant, Arc<Grant>)>,
 }
 
 impl Step<'_> {
-    fn run(&mut self, batch: &Batch, applied: Applied, replies: Vec<ReplyTo>) {
+    fn run(&mut self, batch: &Batch, outcomes: Vec<Outcome>, replies: Vec<ReplyTo>) {
         // First the places in line: a later command of this entry may grant to one of them.
         let mut direct = Vec::with_capacity(replies.len());
-        for (reply, outcome) in replies.into_iter().zip(applied.outcomes) {
+        for (reply, outcome) in replies.into_iter().zip(outcomes) {
             match (reply, outcome) {
                 (ReplyTo::Acquire(acquirer), Outcome::Queued { ticket, attachment, .. }) => {
                     self.queued(acquirer, ticket, attachment);
@@ -67,7 +75,7 @@ impl Step<'_> {
                 (reply, outcome) => direct.push((reply, outcome)),
             }
         }
-        for event in &applied.events {
+        for event in self.events {
             self.happened(&event.kind);
         }
         for (reply, outcome) in direct {
@@ -284,9 +292,13 @@ impl Step<'_> {
         grant: &Arc<Grant>,
     ) {
         cell.advance(Phase::Over);
+        let how = self.events.iter().find_map(|event| match &event.kind {
+            EventKind::Ended(record) if record.grant.token == grant.token => Some(record.how),
+            _ => None,
+        });
         let refusal = Refusal::RequestEnded {
             token: Some(grant.token),
-            how: leasehold_core::command::EndedHow::Expired,
+            how: how.unwrap_or(EndedHow::Expired),
             ended_at_ms: self.table.at_ms(),
         };
         let _ = answer.send(Answer::Outcome {

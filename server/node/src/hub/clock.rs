@@ -8,6 +8,7 @@
 //! leadership, or was frozen) is added to every deadline. It is kept as one growing sum, which
 //! each entry compares with the sum at its last renewal.
 
+use crate::runtime;
 use leasehold_core::LeaseId;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -30,6 +31,8 @@ const HELD_BACK: Duration = Duration::from_millis(50);
 pub(crate) struct Timed {
     /// The anchor: receipt of the last renewal, or hand-over of the granting entry.
     base: Instant,
+    /// Whether `base` is a renewal, and not the grant or the takeover of this leader.
+    renewed: bool,
     pub(super) ttl: Duration,
     /// The sum of outages at `base`.
     outages: Duration,
@@ -88,6 +91,7 @@ impl LeaseClock {
         let queued = old.map_or(bound, |old| old.queued.min(bound));
         let timed = Timed {
             base,
+            renewed: old.is_some(),
             ttl,
             outages: self.outages,
             floor: before.unwrap_or(base),
@@ -112,6 +116,7 @@ impl LeaseClock {
             && received > timed.base
         {
             timed.base = received;
+            timed.renewed = true;
             timed.outages = outages;
             timed.floor = before.unwrap_or(received);
         }
@@ -131,6 +136,12 @@ impl LeaseClock {
     /// What the service counts: outages included.
     pub(crate) fn deadline(&self, id: LeaseId) -> Option<Instant> {
         self.leases.get(&id).map(|timed| self.deadline_of(timed))
+    }
+
+    /// The last renewal that this leader received, by its wall clock. For display only.
+    pub(crate) fn renewed_at_ms(&self, id: LeaseId) -> Option<u64> {
+        let timed = self.leases.get(&id).filter(|timed| timed.renewed)?;
+        Some(runtime::wall_clock_ms().saturating_sub(runtime::ms(runtime::since(timed.base))))
     }
 
     /// What the client may count on: outages are the service's gift, not its promise.

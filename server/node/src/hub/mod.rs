@@ -245,6 +245,11 @@ impl Hub {
         self.memory().clock.deadline(lease)
     }
 
+    /// The last renewal of a lease, which only the leader knows.
+    pub(crate) fn renewed_at_ms(&self, lease: LeaseId) -> Option<u64> {
+        self.memory().clock.renewed_at_ms(lease)
+    }
+
     /// Asks the keeper to do something at `at`, if the term in which that was decided lasts.
     pub(crate) fn add_due(&self, term: u64, at: Instant, due: Due) {
         let mut memory = self.memory();
@@ -373,7 +378,7 @@ mod tests {
             principal: Principal::parse("anonymous").expect("a name"),
             client: ClientId::parse("w1").expect("a name"),
         };
-        let open = OpenLease { lease: LEASE, owner, ttl_ms: 60_000, metadata: None };
+        let open = OpenLease { lease: LEASE, owner, ttl_ms: 60_000, address: None, metadata: None };
         table.apply(Header { term: 1, at_ms: 1 }, &[Command::OpenLease(open)]);
         let hub = Hub::new();
         hub.begin(2, won_at, &table);

@@ -60,7 +60,7 @@ impl Node {
 
     /// Whether the record of what operators did has a removal of that id, for as far as it goes
     /// back. One that was refused is none.
-    async fn was_removed(&self, id: u64) -> Result<bool, MembershipError> {
+    pub(super) async fn was_removed(&self, id: u64) -> Result<bool, MembershipError> {
         let (mut before, mut refused) = (None, 0);
         loop {
             let page = self.audit(Call::now(), before, AUDIT_PAGE).await;
@@ -73,7 +73,7 @@ impl Node {
                         match stage {
                             Stage::Refused => refused += 1,
                             Stage::Begun if refused > 0 => refused -= 1,
-                            Stage::Begun => return Ok(true),
+                            Stage::Begun | Stage::Done => return Ok(true),
                         }
                     }
                     _ => {}

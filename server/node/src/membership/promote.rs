@@ -25,6 +25,9 @@ impl Node {
 
     async fn promote_learner(self, id: u64) -> Result<(), MembershipError> {
         let base = self.base()?;
+        if !base.nodes.contains_key(&id) && self.was_removed(id).await? {
+            return Err(MembershipError::Removed { id });
+        }
         base.member(id)?;
         if base.voters.contains(&id) {
             return Ok(());

@@ -27,6 +27,12 @@ pub enum MembershipError {
         /// The id.
         id: u64,
     },
+    /// The member with this id was removed.
+    #[error("node {id} was removed from this cluster; an id is used once")]
+    Removed {
+        /// The id.
+        id: u64,
+    },
     /// Nobody answers where the new node should be.
     #[error("no node answers at {address}: {cause}. Is it running, with this as its peer_listen?")]
     Unreachable {

@@ -28,6 +28,7 @@ use crate::reserve::Reserve;
 use crate::runtime;
 use crate::state::Shared;
 use crate::status::{Reporter, Survey};
+use crate::token_floor::FloorWatch;
 use crate::types::CommittedLeader;
 use leasehold_core::{Command, LeaseId, Limits, Outcome};
 use std::sync::Arc;
@@ -71,7 +72,9 @@ pub(crate) struct Inner {
     pub(crate) reserve: Reserve,
     fatal: Fatal,
     opened: parking_lot::Mutex<Option<Opened>>,
-    ready: parking_lot::Mutex<Option<Instant>>,
+    pub(crate) token_floor: FloorWatch,
+    /// When a leader was last known, and who that is unless it has been lost since.
+    last_leader: parking_lot::Mutex<Option<(Instant, Option<u64>)>>,
 }
 
 impl std::fmt::Debug for Node {
@@ -92,20 +95,44 @@ impl Node {
         self.inner.id
     }
 
-    /// The log is applied, and somebody leads or did so a moment ago.
+    /// What the node waits for while a load balancer should leave it out; nothing if it is ready.
     #[must_use]
-    pub fn is_ready(&self) -> bool {
+    pub fn unready(&self) -> Option<String> {
         if self.inner.hub.is_refusing() {
-            return false;
+            return Some("its end: it is stopping".to_owned());
         }
         self.note_leader();
-        self.inner.ready.lock().is_some_and(|last| runtime::since(last) < READY_WITHOUT_LEADER)
+        let since = self.inner.last_leader.lock().map(|(at, _)| runtime::since(at));
+        self.waits_for().or_else(|| match since {
+            Some(since) if since < READY_WITHOUT_LEADER => None,
+            Some(since) => Some(format!(
+                "a leader: it has had none for {} s, and cannot reach {} of the other members",
+                since.as_secs(),
+                self.members_unreachable()
+            )),
+            None => Some("its first leader".to_owned()),
+        })
     }
 
-    /// Keeps when somebody was last known to lead: the grace without a leader counts from then.
+    /// Logs each change of leader, and keeps when there last was one.
     pub(crate) fn note_leader(&self) {
-        if self.leader().is_some() {
-            *self.inner.ready.lock() = Some(runtime::now());
+        let mut last = self.inner.last_leader.lock();
+        match (self.leader(), *last) {
+            (Some(leader), before) => {
+                if before.is_none_or(|(_, known)| known != Some(leader)) {
+                    let after_ms = before.map(|(at, _)| runtime::ms(runtime::since(at)));
+                    tracing::info!(leader, after_ms, "the cluster has a leader");
+                }
+                *last = Some((runtime::now(), Some(leader)));
+            }
+            (None, Some((at, Some(last_leader)))) if !self.inner.hub.is_refusing() => {
+                tracing::warn!(
+                    last_leader,
+                    "leader lost: nothing is granted or renewed until a quorum elects one"
+                );
+                *last = Some((at, None));
+            }
+            (None, _) => {}
         }
     }
 

@@ -23,6 +23,7 @@ use crate::reserve::Reserve;
 use crate::runtime;
 use crate::state::StateMachine;
 use crate::status::{Reporter, Survey};
+use crate::token_floor::FloorWatch;
 use crate::types::CommittedLeader;
 use futures_util::FutureExt as _;
 use leasehold_core::Limits;
@@ -217,6 +218,11 @@ impl Node {
             last_token = table.last_token().0,
             "the state is complete"
         );
+        if table.last_token().0 == 0 {
+            tracing::info!(
+                "tokens start at 1: storage that an earlier service has used needs --token-floor"
+            );
+        }
         let in_force = Limits::clone(table.limits());
         // The cluster raises it by itself when it grows.
         let ttl_min_ms = in_force.ttl_min_ms;
@@ -271,7 +277,8 @@ impl Node {
             stop_peers,
             fatal,
             opened: parking_lot::Mutex::new(Some(opened)),
-            ready: parking_lot::Mutex::new(None),
+            token_floor: FloorWatch::new(config.token_floor),
+            last_leader: parking_lot::Mutex::new(None),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -293,6 +300,7 @@ impl Node {
             identity: inner.identity.clone(),
             history: inner.history.clone(),
             seed: config.limits.clone(),
+            token_floor: config.token_floor,
         };
         self.spawn_vital("leadership", leadership.run());
         self.spawn_vital("digests", self.clone().compare_digests(config.dir.clone()));

@@ -29,6 +29,7 @@ pub(crate) fn acquire(node: &Node, resource: &str) -> command::Acquire {
         claim_ms: None,
         keep_place: false,
         holding: Vec::new(),
+        address: None,
         metadata: None,
         priority: 0,
         ttl_cap_ms: None,

@@ -30,6 +30,9 @@ pub(crate) struct DirHold {
 
 /// Takes the directory for this process, making it if it is not there.
 pub(crate) fn take(dir: &Path) -> Result<DirHold, OpenError> {
+    if let Some(file) = dir.ancestors().find(|path| path.is_file()) {
+        return Err(OpenError::NotADirectory { path: file.to_owned() });
+    }
     fs::create_dir_all(dir)
         .map_err(|cause| io_error(dir, "could not make the directory", cause))?;
     let path = dir.join(LOCK);

@@ -131,6 +131,12 @@ pub enum OpenError {
         #[source]
         cause: io::Error,
     },
+    /// A file stands where the directory, or one above it, has to be.
+    #[error("{} is a file, not a directory", path.display())]
+    NotADirectory {
+        /// The file.
+        path: PathBuf,
+    },
     /// Another process has the directory.
     #[error("{}: another process uses this data directory", path.display())]
     InUse {

@@ -35,6 +35,9 @@ fn metadata() -> Metadata<'static> {
 
 fn holder() -> Holder<'static> {
     Holder {
+        address: None,
+        lease_metadata: None,
+        renewed_at: None,
         client_id: "w1".into(),
         token: 33,
         mode: Mode::Exclusive,
@@ -47,6 +50,7 @@ fn holder() -> Holder<'static> {
 
 fn grant() -> Grant<'static> {
     Grant {
+        remaining_ms: None,
         resource: "invoice/42".into(),
         token: 34,
         lease_id: LEASE,
@@ -140,6 +144,7 @@ fn renew_and_its_answer() {
     check("renew_least", &least);
     check("renew_most", &Renew { client_id: Some("w1".into()), ttl_ms: Some(20_000), ..least });
     let renewed = Renewed {
+        remaining_ms: None,
         expires_in_ms: 10_000,
         valid_for_ms: 9_990,
         ended_grants: vec![],
@@ -187,6 +192,7 @@ fn batch_and_its_answer() {
     let release = RawOperation { token: Some(34), ..raw(Verb::Release) };
     check("batch", &Batch { operations: vec![acquire, renew, release] });
     let renewed = Renewed {
+        remaining_ms: None,
         expires_in_ms: 10_000,
         valid_for_ms: 9_990,
         ended_grants: vec![],

@@ -9,6 +9,7 @@ fn leases_and_their_answers() {
     check(
         "lease_opened",
         &LeaseOpened {
+            remaining_ms: None,
             lease_id: LEASE,
             client_id: "w1".into(),
             ttl_ms: 30_000,
@@ -20,6 +21,7 @@ fn leases_and_their_answers() {
     let many = KeepAliveMany { lease_ids: vec![LEASE.to_string().into()], client_id: None };
     check("keep_alive_many", &many);
     let kept = KeptAlive {
+        remaining_ms: None,
         lease_id: LEASE,
         expires_in_ms: Some(30_000),
         valid_for_ms: Some(29_990),
@@ -28,6 +30,7 @@ fn leases_and_their_answers() {
         draining_grants: vec![draining_grant()],
     };
     let lost = KeptAlive {
+        remaining_ms: None,
         lease_id: HexId(7),
         expires_in_ms: None,
         valid_for_ms: None,
@@ -42,6 +45,9 @@ fn leases_and_their_answers() {
 #[test]
 fn a_lease_as_a_reader_sees_it() {
     let lease = Lease {
+        address: None,
+        metadata: None,
+        renewed_at: None,
         lease_id: LEASE,
         client_id: "w1".into(),
         ttl_ms: 30_000,
@@ -67,6 +73,8 @@ fn a_lease_as_a_reader_sees_it() {
 #[test]
 fn locks_as_readers_see_them() {
     let waiter = Waiter {
+        address: None,
+        metadata: None,
         position: 1,
         client_id: "w2".into(),
         mode: Mode::Shared,
@@ -146,6 +154,10 @@ fn every_kind_of_event_reads_as_it_is_written_and_an_unknown_one_is_read() {
 #[test]
 fn grants_as_the_history_has_them() {
     let live = GrantRecord {
+        renewed_at: None,
+        address: None,
+        ended_by: None,
+        lease_metadata: None,
         resource: "invoice/42".into(),
         token: 34,
         client_id: "w1".into(),
@@ -184,6 +196,8 @@ fn grants_as_the_history_has_them() {
 #[test]
 fn why_a_client_waits() {
     let waiter = Waiter {
+        address: None,
+        metadata: None,
         position: 2,
         client_id: "w2".into(),
         mode: Mode::Exclusive,
@@ -238,6 +252,9 @@ fn why_a_client_waits() {
 #[test]
 fn clients_as_readers_see_them() {
     let client = ClientSummary {
+        address: None,
+        metadata: None,
+        renewed_at: None,
         client_id: "w1".into(),
         principal: "anonymous".into(),
         leases: 1,

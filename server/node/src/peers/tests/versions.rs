@@ -1,7 +1,7 @@
 //! Nodes of several releases: what they agree on before they talk, and which commands they know.
 
 use super::{Cluster, caught_up, open, runtime, start, token};
-use crate::answer::Failure;
+use crate::answer::{Call, Failure};
 use crate::codec::{self, About, Hello, Unwelcome, Welcome};
 use crate::config::NodeConfig;
 use crate::hub::cell::ReplyTo;
@@ -10,6 +10,7 @@ use crate::node::Node;
 use crate::peers::{Line, LineError, framed};
 use bytes::Bytes;
 use futures_util::{SinkExt as _, StreamExt as _};
+use leasehold_core::command::Acquire;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
@@ -64,6 +65,10 @@ async fn a_member_that_knows_less_or_does_not_answer_holds_the_level() {
     let node = cluster.nodes[&leader].clone();
     let held = round(&node).await;
     assert_eq!(held, Some(Round::Held { old: vec![3], silent: vec![] }));
+    // An address would make it a command that node 3 cannot read.
+    let asked =
+        Acquire { address: Some([10, 0, 0, 7].into()), ..crate::node::tests::acquire(&node, "r") };
+    assert_eq!(node.acquire(Call::now(), asked, 0).await.expect("it is free").grant.address, None);
     let refused = node.propose_version(2).await;
     assert!(matches!(refused, Err(Failure::AboveLevel { needs: 2, level: 1 })), "{refused:?}");
     if leader != 3 {

@@ -1,0 +1,91 @@
+//! Tokens for storage that has seen an earlier service, and would refuse this one's as stale.
+
+use crate::answer::Failure;
+use crate::node::Node;
+use crate::runtime;
+use leasehold_core::restore::{FLOOR_MAX, JUMP};
+use leasehold_core::{Command, LockTable, Token};
+use parking_lot::Mutex;
+use std::time::{Duration, Instant};
+
+/// How long a fence check of a token that was never issued counts as a sign. It may be a typo.
+const REMEMBERED: Duration = Duration::from_secs(600);
+
+/// Above which token a leader grants. Once a cluster has passed its floor, the floor changes
+/// nothing, so the setting can stay.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct TokenFloor {
+    /// The newest token has to be at least this.
+    least: u64,
+    /// Where it is raised to otherwise; 0 only reports it.
+    raise_to: u64,
+}
+
+impl TokenFloor {
+    /// Every token is above `floor`.
+    #[must_use]
+    pub fn at(floor: u64) -> Self {
+        let floor = floor.min(FLOOR_MAX);
+        Self { least: floor, raise_to: floor }
+    }
+
+    /// Well above what storage has `seen`: the earlier service may have issued tokens that never
+    /// reached it.
+    #[must_use]
+    pub fn above(seen: u64) -> Self {
+        Self { least: seen.max(1), raise_to: seen.saturating_add(JUMP).min(FLOOR_MAX) }
+    }
+
+    /// The same floor; the node reports when storage has `seen` more than was issued.
+    #[must_use]
+    pub fn having_seen(self, seen: u64) -> Self {
+        Self { least: self.least.max(seen), ..self }
+    }
+
+    /// The floor that has yet to be put in force.
+    pub(crate) fn pending(self, table: &LockTable) -> Option<u64> {
+        (table.last_token().0 < self.least.min(self.raise_to)).then_some(self.raise_to)
+    }
+}
+
+/// The floor of a running node, and signs that it needs one.
+#[derive(Debug)]
+pub(crate) struct FloorWatch {
+    floor: TokenFloor,
+    unissued: Mutex<Option<(Token, Instant)>>,
+}
+
+impl FloorWatch {
+    pub(crate) fn new(floor: TokenFloor) -> Self {
+        Self { floor, unissued: Mutex::new(None) }
+    }
+
+    /// Storage asked about a token that this cluster has not issued.
+    pub(crate) fn note_unissued(&self, token: Token) {
+        *self.unissued.lock() = Some((token, runtime::now()));
+    }
+
+    /// The highest token that is known to exist outside of this cluster.
+    pub(crate) fn highest_outside(&self) -> u64 {
+        let asked = self.unissued.lock().filter(|(_, at)| runtime::since(*at) < REMEMBERED);
+        asked.map_or(0, |(token, _)| token.0).max(self.floor.least)
+    }
+}
+
+impl Node {
+    /// Nothing is granted before the floor is in force.
+    pub(crate) fn check_token_floor(&self) -> Result<(), Failure> {
+        let floor = self.inner.token_floor.floor;
+        if floor.raise_to == 0 {
+            return Ok(());
+        }
+        let table = self.inner.shared.table.read();
+        match (floor.pending(&table), table.level()) {
+            (None, _) => Ok(()),
+            (_, level @ ..Command::SECOND) => {
+                Err(Failure::AboveLevel { needs: Command::SECOND, level })
+            }
+            _ => Err(Failure::NotReady),
+        }
+    }
+}
