@@ -25,8 +25,9 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
 }
 
 fn table(records: &[AuditRecord<'static>]) -> Table {
-    let mut table =
-        Table::new(&["WHEN", "WHO", "FROM", "ACTION", "TARGET", "TOKEN", "RESULT", "REASON"]);
+    let mut table = Table::new(&[
+        "WHEN", "WHO", "FROM", "ACTION", "TARGET", "TOKEN", "RESULT", "REVISION", "REASON",
+    ]);
     for one in records {
         table.row([
             when::both(one.happened_at),
@@ -36,6 +37,7 @@ fn table(records: &[AuditRecord<'static>]) -> Table {
             one.target.clone().into_owned(),
             one.token.map(|token| token.to_string()).unwrap_or_default(),
             one.result.clone().into_owned(),
+            one.revision.clone().into_owned(),
             one.reason.clone().into_owned(),
         ]);
     }

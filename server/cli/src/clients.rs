@@ -2,6 +2,7 @@
 
 use crate::args;
 use crate::failure::Failure;
+use crate::holder;
 use crate::pages;
 use crate::service::Service;
 use crate::table::Table;
@@ -27,7 +28,16 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
 }
 
 fn table(clients: &[ClientSummary<'static>]) -> Table {
-    let mut table = Table::new(&["CLIENT", "LEASES", "GRANTS", "WAITING", "PRINCIPAL"]);
+    let mut table = Table::new(&[
+        "CLIENT",
+        "LEASES",
+        "GRANTS",
+        "WAITING",
+        "PRINCIPAL",
+        "FROM",
+        "RENEWED",
+        "NOTE",
+    ]);
     for one in clients {
         table.row([
             one.client_id.clone().into_owned(),
@@ -35,6 +45,9 @@ fn table(clients: &[ClientSummary<'static>]) -> Table {
             one.grants.to_string(),
             one.waiting.to_string(),
             one.principal.clone().into_owned(),
+            holder::address(one.address.as_deref()),
+            holder::renewed(one.renewed_at),
+            holder::note(None, &[&one.metadata]),
         ]);
     }
     table

@@ -7,10 +7,12 @@ use crate::output::shown;
 use crate::service::Service;
 use crate::table::Table;
 use clap::{Arg, ArgMatches, Command, value_parser};
+use leasehold_client::{Answer, Error};
 use leasehold_wire::{
-    AddNode, ChangeNode, Cluster, ClusterNode, NodeChanged, NodeRole, NodeStanding,
+    AddNode, ChangeNode, Cluster, ClusterNode, Code, NodeChanged, NodeRole, NodeStanding,
     TransferLeadership,
 };
+use std::time::{Duration, Instant};
 
 const AFTER: &str = "\
 A node is added as a learner: it gets everything and has no vote. Once it has caught up it is
@@ -23,7 +25,7 @@ Examples:
 Replace node 3, which is gone for good, by a new one under an id that was never used:
   leasehold cluster remove 3 --reason 'its disk died'
   leasehold serve --node-id 4 --peer-listen 10.0.0.4:7171 --join http://10.0.0.1:7070   # over there
-  leasehold cluster promote 4";
+  leasehold cluster promote 4 --wait 5m";
 
 pub(crate) fn command() -> Command {
     Command::new("cluster")
@@ -48,6 +50,11 @@ pub(crate) fn command() -> Command {
             Command::new("promote")
                 .about("Give a node a vote, once it has caught up")
                 .arg(node("Its id"))
+                .arg(
+                    args::wait()
+                        .default_value("0s")
+                        .help("How long to wait for it to join and catch up"),
+                )
                 .arg(reason()),
         )
         .subcommand(
@@ -80,14 +87,17 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
     let client = &service.client;
     let changed = match given.subcommand() {
         Some(("status", _)) => {
-            return service.show(&service.get::<Cluster<'static>>("/v1/cluster", &[]).await?, told);
+            return service
+                .show(&service.get::<Cluster<'static>>("/v1/cluster", &[]).await?, |cluster| {
+                    format!("{}\n\n{}", told(cluster), details(cluster))
+                });
         }
         Some(("add", given)) => {
             let (id, reason) = (id(given), given_reason(given));
             let peer_addr = args::text(given, "peer-addr").unwrap_or_default().into();
             client.add_node(&AddNode { id, peer_addr, reason }).await?
         }
-        Some(("promote", given)) => client.promote_node(&change(given)).await?,
+        Some(("promote", given)) => promote(given, service).await?,
         Some(("remove", given)) => client.remove_node(&change(given)).await?,
         Some(("transfer", given)) => return transfer(given, service).await,
         _ => return Err(Failure::Usage("status, add, promote, remove or transfer?".to_owned())),
@@ -105,6 +115,30 @@ fn given_reason(given: &ArgMatches) -> Option<std::borrow::Cow<'_, str>> {
 
 fn change(given: &ArgMatches) -> ChangeNode<'_> {
     ChangeNode { id: id(given), reason: given_reason(given) }
+}
+
+/// Asks again, once a second, while the refusal is one that passes.
+async fn promote(given: &ArgMatches, service: &Service) -> Result<Answer<NodeChanged>, Error> {
+    let (began, wait) =
+        (Instant::now(), given.get_one::<Duration>("wait").copied().unwrap_or_default());
+    let passes = |error: &Error| {
+        error.problem().is_some_and(|problem| {
+            problem.retry_after_ms.is_some()
+                || (problem.code == Code::NotFound && problem.reason.is_none())
+        })
+    };
+    let mut told = service.output == crate::output::Output::Json;
+    loop {
+        match service.client.promote_node(&change(given)).await {
+            Err(error) if passes(&error) && began.elapsed() < wait => {
+                if !std::mem::replace(&mut told, true) {
+                    crate::complain(&format!("waiting: {error}"));
+                }
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+            answer => return answer,
+        }
+    }
 }
 
 async fn transfer(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
@@ -148,6 +182,38 @@ fn told(cluster: &Cluster<'_>) -> String {
     format!("Cluster {id}: {leads}, {}.\n\n{table}", majority(cluster))
 }
 
+fn details(cluster: &Cluster<'_>) -> Table {
+    let mut table = Table::new(&[
+        "NODE",
+        "LOG",
+        "COMMITTED",
+        "SNAPSHOT",
+        "REVISION",
+        "UP",
+        "DISK FREE",
+        "PROFILE",
+        "COMMANDS",
+        "COMMIT",
+    ]);
+    let number = |number: Option<u64>| number.map(|number| number.to_string()).unwrap_or_default();
+    let text = |text: Option<&str>| text.unwrap_or_default().to_owned();
+    for node in cluster.nodes.iter().filter(|node| node.role != NodeRole::Unreachable) {
+        table.row([
+            node.id.to_string(),
+            number(node.log_index),
+            number(node.committed_index),
+            number(node.snapshot_index),
+            text(node.revision.as_deref()),
+            crate::when::left(node.uptime_ms),
+            node.disk_free_bytes.map(|bytes| format!("{} MiB", bytes >> 20)).unwrap_or_default(),
+            text(node.raft_profile.as_deref()),
+            number(node.commands_version.map(u64::from)),
+            text(node.commit.as_deref()),
+        ]);
+    }
+    table
+}
+
 /// How many voters may still go.
 fn majority(cluster: &Cluster<'_>) -> String {
     let voters = || cluster.nodes.iter().filter(|node| node.voter);
@@ -168,7 +234,7 @@ const BEHIND: u64 = 100;
 fn notes(node: &ClusterNode<'_>, cluster: &Cluster<'_>, newest: u64) -> Vec<String> {
     let mut notes = Vec::new();
     if node.id == cluster.this_node {
-        notes.push("answers".to_owned());
+        notes.push("gave this answer".to_owned());
     }
     if !node.voter && node.role != NodeRole::Learner {
         notes.push("has no vote".to_owned());

@@ -41,7 +41,10 @@ fn a_cluster_that_is_well_says_how_much_it_can_lose() {
     assert_eq!(lines.next(), Some(""));
     assert!(lines.next().is_some_and(|head| head.starts_with("NODE  ROLE")), "{text}");
     assert!(text.contains("2     follower"), "{text}");
-    assert!(text.lines().any(|line| line.starts_with("2 ") && line.ends_with("answers")), "{text}");
+    assert!(
+        text.lines().any(|line| line.starts_with("2 ") && line.ends_with("gave this answer")),
+        "{text}"
+    );
     assert!(text.lines().any(|line| line.starts_with("3 ") && line.ends_with('-')), "{text}");
 }
 
@@ -60,7 +63,8 @@ fn whatever_is_odd_about_a_node_is_noted() {
     });
     let text = read(None, vec![with(node(2, "follower"), odd), silent, node(4, "learner")]);
     assert!(text.starts_with("Cluster 0123: nobody leads, only 1 of 2 voters answer, and 2 are"));
-    let note = "answers; waits for its log; 1000 entries behind; disk full; clock 1m1s behind";
+    let note =
+        "gave this answer; waits for its log; 1000 entries behind; disk full; clock 1m1s behind";
     assert!(text.contains(note), "{text}");
     assert!(text.contains("no answer\\u{1b}[2J"), "{text}");
 }
@@ -71,7 +75,10 @@ fn timing_is_noted_where_it_is_not_the_same() {
         with(node(id, "follower"), serde_json::json!({ "raft_profile": profile }))
     };
     let text = read(Some(1), vec![profiled(1, "lan"), profiled(2, "wan"), node(3, "follower")]);
-    assert!(text.contains("answers; raft profile wan") && text.contains("profile lan"), "{text}");
+    assert!(
+        text.contains("gave this answer; raft profile wan") && text.contains("profile lan"),
+        "{text}"
+    );
     let text = read(Some(1), vec![profiled(1, "lan"), profiled(2, "lan"), node(3, "follower")]);
     assert!(!text.contains("profile"), "{text}");
 }

@@ -240,6 +240,33 @@ fn seen(given: &ArgMatches) -> Result<Option<(u64, String)>, Failure> {
     Ok(highest)
 }
 
+/// Why the highest token of a storage is not known.
+#[derive(Debug)]
+pub struct Unread {
+    /// For people.
+    pub why: String,
+    /// The code to exit with.
+    pub exit_code: u8,
+}
+
+/// The highest token that any of these stores has seen; 0 if none.
+///
+/// # Errors
+/// One of them refused, or did not answer within ten seconds.
+pub async fn highest_seen(urls: &[String], ca_file: Option<&Path>) -> Result<u64, Unread> {
+    let mut highest = 0;
+    for (number, url) in (1..).zip(urls) {
+        let found = tokio::time::timeout(Duration::from_secs(10), highest_at(url, ca_file)).await;
+        let silent = || leasehold_fences::Error::Unreachable("no answer within 10s".to_owned());
+        let found = found.unwrap_or_else(|_| Err(silent().into())).map_err(|failure| Unread {
+            why: format!("--fence-url number {number}: {}", failure.detail()),
+            exit_code: failure.exit_code(),
+        })?;
+        highest = highest.max(found.unwrap_or(0));
+    }
+    Ok(highest)
+}
+
 async fn highest_at(url: &str, ca_file: Option<&Path>) -> Result<Option<u64>, Failure> {
     let is = |schemes: [&str; 2]| schemes.iter().any(|scheme| url.starts_with(scheme));
     if is(["postgres://", "postgresql://"]) {

@@ -1,7 +1,10 @@
 //! What goes wrong, as a line for people or the problem for programs, and the exit code for it.
 
-use crate::exit;
+use crate::duration::human;
+use crate::output::shown;
+use crate::{exit, holder};
 use leasehold_client::Error;
+use leasehold_wire::Problem;
 use serde::Serialize;
 use std::io;
 
@@ -52,7 +55,10 @@ impl Failure {
     /// What happened, for people.
     pub(crate) fn detail(&self) -> String {
         match self {
-            Self::Service(error) => error.to_string(),
+            Self::Service(error) => match error.problem() {
+                Some(problem) => with_fields(shown(&error.to_string()), problem),
+                None => error.to_string(),
+            },
             Self::Store(error) => error.to_string(),
             Self::Usage(detail)
             | Self::Held(detail)
@@ -100,6 +106,34 @@ impl Failure {
     }
 }
 
+/// Adds what the fields of a problem say beyond its sentence.
+fn with_fields(mut sentence: String, problem: &Problem<'_>) -> String {
+    let mut more = Vec::new();
+    for one in problem.holders.iter().flatten() {
+        let (name, facts) = (holder::name(one), holder::facts(one));
+        if sentence.ends_with(&format!("held by {name}")) {
+            sentence = format!("{sentence} ({facts})");
+        } else {
+            more.push(format!("held by {name} ({facts})"));
+        }
+    }
+    more.extend(problem.queue_length.filter(|all| *all > 0).map(|all| match problem.position {
+        Some(position) => format!("place {position} of {all} in line"),
+        None => format!("{all} in line"),
+    }));
+    for step in problem.cycle.iter().flatten() {
+        more.push(format!("{} waits for {}", shown(&step.client_id), shown(&step.resource)));
+    }
+    let how = shown(problem.how.as_deref().unwrap_or("ended"));
+    more.extend(problem.ended_at.map(|at| format!("{how} at {at}")));
+    let allowed = problem.allowed.as_deref().filter(|allowed| !sentence.contains(allowed));
+    more.extend(allowed.map(|allowed| format!("allowed: {}", shown(allowed))));
+    more.extend(problem.retry_after_ms.map(|ms| format!("try again in {}", human(ms))));
+    let trace = problem.trace_id.as_deref().filter(|_| problem.status == 500);
+    more.extend(trace.map(|id| format!("trace id {}", shown(id))));
+    more.iter().fold(sentence, |all, one| format!("{all}; {one}"))
+}
+
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         Self::Service(Box::new(error))
@@ -115,7 +149,7 @@ impl From<leasehold_fences::Error> for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use leasehold_wire::{Code, Problem};
+    use leasehold_wire::Code;
 
     fn of(code: Code) -> Failure {
         Error::from(Problem::new(400, code, "why")).into()

@@ -3,6 +3,7 @@
 use crate::args;
 use crate::duration::human;
 use crate::failure::Failure;
+use crate::holder;
 use crate::pages;
 use crate::service::Service;
 use crate::table::Table;
@@ -47,10 +48,20 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
 }
 
 fn table(grants: &[GrantRecord<'static>]) -> Table {
-    // Only a question about a time has an answer in the last column.
-    let asked = grants.iter().any(|one| one.valid.is_some());
-    let head = ["TOKEN", "LOCK", "CLIENT", "MODE", "GRANTED", "STATE", "VALID THEN"];
-    let mut table = Table::new(if asked { &head } else { &head[..6] });
+    let mut table = Table::new(&[
+        "TOKEN",
+        "LOCK",
+        "CLIENT",
+        "MODE",
+        "GRANTED",
+        "STATE",
+        "VALID THEN",
+        "WAITED",
+        "PRINCIPAL",
+        "FROM",
+        "RENEWED",
+        "NOTE",
+    ]);
     for one in grants {
         table.row([
             one.token.to_string(),
@@ -60,9 +71,20 @@ fn table(grants: &[GrantRecord<'static>]) -> Table {
             when::both(one.granted_at),
             state(one),
             one.valid.map(|valid| if valid { "yes" } else { "no" }.to_owned()).unwrap_or_default(),
+            human(one.granted_at.0.saturating_sub(one.asked_at.0)),
+            one.principal.clone().into_owned(),
+            holder::address(one.address.as_deref()),
+            holder::renewed(one.renewed_at),
+            holder::note(ended_by(one).as_deref(), &[&one.metadata, &one.lease_metadata]),
         ]);
     }
-    table
+    // Only a question about a time has an answer there.
+    if grants.iter().any(|one| one.valid.is_some()) { table } else { table.without("VALID THEN") }
+}
+
+fn ended_by(grant: &GrantRecord<'_>) -> Option<String> {
+    let by = grant.ended_by.as_ref()?;
+    Some(format!("{} by {} from {}: {}", how(grant.how?), by.principal, by.source, by.reason))
 }
 
 fn state(grant: &GrantRecord<'_>) -> String {

@@ -3,12 +3,16 @@
 use crate::args;
 use crate::duration::human;
 use crate::failure::Failure;
+use crate::holder;
+use crate::output::shown;
 use crate::pages;
 use crate::service::Service;
 use crate::table::Table;
 use crate::when;
 use clap::{Arg, ArgMatches, Command};
-use leasehold_wire::{HexId, KeepAlive, KeptAlive, Lease, LeaseOpened, OpenLease};
+use leasehold_wire::{
+    DrainingGrant, EndedGrant, HexId, KeepAlive, KeptAlive, Lease, LeaseOpened, OpenLease,
+};
 use std::time::Duration;
 
 const AFTER: &str = "\
@@ -85,17 +89,43 @@ async fn open(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     };
     let opened = service.client.open_lease_raw(&asked).await?;
     service.show_value(&opened.value, |opened: &LeaseOpened<'_>| {
-        format!("{}  valid for {}", opened.lease_id, human(opened.valid_for_ms))
+        format!(
+            "{}  valid for {}",
+            opened.lease_id,
+            human(opened.remaining_ms.unwrap_or(opened.valid_for_ms))
+        )
     })
 }
 
 async fn keep_alive(id: HexId, service: &Service) -> Result<(), Failure> {
     let path = format!("/v1/leases/{id}/keep-alive");
     let kept = service.post::<KeptAlive<'static>>(&path, &KeepAlive::default()).await?;
-    service.show(&kept, |kept| match kept.valid_for_ms {
-        Some(left) => format!("valid for {}", human(left)),
-        None => "kept".to_owned(),
+    service.show(&kept, |kept| {
+        let valid = when::left(kept.remaining_ms.or(kept.valid_for_ms));
+        format!("valid for {valid}{}", losses(&kept.ended_grants, &kept.draining_grants))
     })
+}
+
+/// A line for each grant of a lease that its renewal did not keep.
+pub(crate) fn losses(ended: &[EndedGrant<'_>], draining: &[DrainingGrant<'_>]) -> String {
+    let ended = ended.iter().map(|one| {
+        format!(
+            "\n{}: token {} has ended: {} at {}",
+            shown(&one.resource),
+            one.token,
+            shown(&one.how),
+            one.ended_at
+        )
+    });
+    let draining = draining.iter().map(|one| {
+        format!(
+            "\n{}: token {} is draining, valid for {}",
+            shown(&one.resource),
+            one.token,
+            human(one.valid_for_ms)
+        )
+    });
+    ended.chain(draining).collect()
 }
 
 /// The service compares the label of the client. Whoever knows the secret id need not know it.
@@ -127,10 +157,16 @@ fn told(lease: &Lease<'_>) -> String {
         ]);
     }
     let summary = self::table(std::slice::from_ref(lease));
+    let waits: String = lease
+        .waiting_for
+        .iter()
+        .flatten()
+        .map(|name| format!("\nIt waits for {}.", shown(name)))
+        .collect();
     if table.is_empty() {
-        format!("{summary}\n\nIt holds nothing.")
+        format!("{summary}\n\nIt holds nothing.{waits}")
     } else {
-        format!("{summary}\n\n{table}")
+        format!("{summary}\n\n{table}{waits}")
     }
 }
 
@@ -144,6 +180,9 @@ fn table(leases: &[Lease<'_>]) -> Table {
         "AT MOST",
         "HOLDS",
         "WAITS FOR",
+        "FROM",
+        "RENEWED",
+        "NOTE",
     ]);
     for one in leases {
         table.row([
@@ -155,6 +194,9 @@ fn table(leases: &[Lease<'_>]) -> Table {
             human(one.latest_end_in_ms),
             one.grants_total.to_string(),
             one.waiting_total.to_string(),
+            holder::address(one.address.as_deref()),
+            holder::renewed(one.renewed_at),
+            holder::note(one.single.then_some("for one grant"), &[&one.metadata]),
         ]);
     }
     table

@@ -13,7 +13,8 @@
 //! | `completions` | for shells |
 //! | `args`, `service`, `duration` | what several commands take |
 //! | [`descriptors`] | what whoever serves connections needs of the system |
-//! | `output`, `table`, `when` | answers, for people and for programs |
+//! | [`log`] | lines that never wait for their reader |
+//! | `output`, `table`, `when`, `holder` | answers, for people and for programs |
 //! | `failure`, [`exit`] | what goes wrong, and the exit codes |
 //!
 //! What must stay true: standard output holds the answer and nothing else, standard error
@@ -39,9 +40,11 @@ mod fence;
 pub mod fence_proxy;
 mod force_release;
 mod grants;
+mod holder;
 mod leases;
 mod lock;
 mod locks;
+pub mod log;
 mod output;
 mod pages;
 mod recover;

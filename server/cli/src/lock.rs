@@ -2,6 +2,7 @@
 
 use crate::args;
 use crate::failure::Failure;
+use crate::holder;
 use crate::output::shown;
 use crate::service::Service;
 use crate::table::Table;
@@ -50,7 +51,8 @@ fn told(lock: &Lock<'_>) -> String {
 }
 
 pub(crate) fn holders(holders: &[Holder<'_>]) -> Table {
-    let mut table = Table::new(&["HOLDER", "TOKEN", "MODE", "SINCE", "ENDS IN", "NOTE"]);
+    let mut table =
+        Table::new(&["HOLDER", "TOKEN", "MODE", "SINCE", "ENDS IN", "FROM", "RENEWED", "NOTE"]);
     for one in holders {
         table.row([
             one.client_id.clone().into_owned(),
@@ -58,21 +60,16 @@ pub(crate) fn holders(holders: &[Holder<'_>]) -> Table {
             mode(one.mode),
             when::both(one.granted_at),
             when::left(one.expires_in_ms),
-            note(one),
+            holder::address(one.address.as_deref()),
+            holder::renewed(one.renewed_at),
+            holder::note_of(one),
         ]);
     }
     table
 }
 
-fn note(holder: &Holder<'_>) -> String {
-    let draining = holder.draining.then(|| "draining".to_owned());
-    let pairs = holder.metadata.iter().flat_map(|pairs| &pairs.0);
-    let pairs = pairs.map(|(name, value)| format!("{name}={value}"));
-    draining.into_iter().chain(pairs).collect::<Vec<_>>().join(" ")
-}
-
 pub(crate) fn waiters(waiters: &[Waiter<'_>]) -> Table {
-    let mut table = Table::new(&["#", "WAITER", "MODE", "PRIORITY", "WAITS FOR", "NOTE"]);
+    let mut table = Table::new(&["#", "WAITER", "MODE", "PRIORITY", "WAITS FOR", "FROM", "NOTE"]);
     for one in waiters {
         table.row([
             one.position.to_string(),
@@ -80,7 +77,11 @@ pub(crate) fn waiters(waiters: &[Waiter<'_>]) -> Table {
             mode(one.mode),
             one.priority.to_string(),
             when::left(Some(one.waiting_ms)),
-            if one.attached { String::new() } else { "connection lost, place kept".to_owned() },
+            holder::address(one.address.as_deref()),
+            holder::note(
+                (!one.attached).then_some("connection lost, place kept"),
+                &[&one.metadata],
+            ),
         ]);
     }
     table

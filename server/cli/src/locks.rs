@@ -2,6 +2,7 @@
 
 use crate::args;
 use crate::failure::Failure;
+use crate::holder;
 use crate::pages;
 use crate::service::Service;
 use crate::table::Table;
@@ -50,7 +51,9 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
 }
 
 fn table(locks: &[LockSummary<'static>]) -> Table {
-    let mut table = Table::new(&["LOCK", "HOLDER", "TOKEN", "SINCE", "ENDS IN", "WAITING"]);
+    let mut table = Table::new(&[
+        "LOCK", "HOLDER", "TOKEN", "SINCE", "ENDS IN", "WAITING", "MODE", "FROM", "RENEWED", "NOTE",
+    ]);
     for lock in locks {
         let first = lock.holders.first();
         let more = lock.holders_total.saturating_sub(1);
@@ -65,6 +68,10 @@ fn table(locks: &[LockSummary<'static>]) -> Table {
             first.map(|one| when::ago(one.granted_at)).unwrap_or_default(),
             when::left(first.and_then(|one| one.expires_in_ms)),
             lock.queue_length.to_string(),
+            first.map(|one| crate::lock::mode(one.mode)).unwrap_or_default(),
+            holder::address(first.and_then(|one| one.address.as_deref())),
+            holder::renewed(first.and_then(|one| one.renewed_at)),
+            first.map(holder::note_of).unwrap_or_default(),
         ]);
     }
     table

@@ -45,16 +45,19 @@ pub(crate) fn shown(text: &str) -> String {
     for c in text.chars() {
         if steers(c) { shown.extend(c.escape_default()) } else { shown.push(c) }
     }
-    shown
+    // A space at an end cannot be seen otherwise.
+    if text.starts_with(' ') || text.ends_with(' ') { format!("\"{shown}\"") } else { shown }
 }
 
 /// Control characters, and what is invisible and changes the order or the place of its neighbours:
 /// with it a name could be shown as another one.
 fn steers(c: char) -> bool {
     c.is_control()
+        || (c.is_whitespace() && c != ' ')
         || matches!(c,
             '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}'
-            | '\u{feff}')
+            | '\u{feff}' | '\u{ad}' | '\u{34f}' | '\u{115f}' | '\u{1160}' | '\u{180e}' | '\u{3164}'
+            | '\u{ffa0}' | '\u{e0000}'..='\u{e007f}')
 }
 
 /// A remark that is not part of what was asked for: on a terminal only.
@@ -67,6 +70,12 @@ pub(crate) fn remark(text: &impl Display) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_does_not_look_like_another() {
+        assert_eq!(shown("payments/42 "), "\"payments/42 \"");
+        assert_eq!(shown("pay\u{ad}ments\u{a0}4 2"), "pay\\u{ad}ments\\u{a0}4 2");
+    }
 
     #[test]
     fn nothing_that_is_shown_steers_the_terminal() {

@@ -28,7 +28,8 @@ fn told(stats: &Stats<'_>) -> String {
     };
     let head = format!(
         "Node {} ({}) {leader}, up for {}, at revision {}, last token {}.\n\
-         {} locks, {} grants, {} waiters, {} leases, {} clients, {} watch streams.",
+         {} locks, {} grants, {} waiters, {} leases, {} clients, {} watch streams.\n\
+         Cluster {}; the oldest event that is kept is {}.",
         stats.node_id,
         shown(&stats.version),
         human(stats.uptime_ms),
@@ -40,6 +41,8 @@ fn told(stats: &Stats<'_>) -> String {
         stats.leases,
         stats.clients,
         stats.watch_streams,
+        shown(stats.cluster_id.as_deref().unwrap_or_default()),
+        shown(stats.oldest_event.as_deref().unwrap_or_default()),
     );
     let mut bounds = Table::new(&["BOUND", "USED", "OF"]);
     for one in &stats.usage {

@@ -2,26 +2,54 @@
 
 use crate::output::shown;
 use std::fmt;
+use std::io::IsTerminal as _;
+
+/// The widest cell on a terminal: one long name must not push every row over the edge.
+const CELL_MAX: usize = 60;
 
 /// Rows under a head.
 #[derive(Debug)]
 pub(crate) struct Table {
     rows: Vec<Vec<String>>,
+    on_terminal: bool,
 }
 
 impl Table {
     pub(crate) fn new(head: &[&str]) -> Self {
-        Self { rows: vec![head.iter().map(|&name| name.to_owned()).collect()] }
+        Self {
+            rows: vec![head.iter().map(|&name| name.to_owned()).collect()],
+            on_terminal: std::io::stdout().is_terminal(),
+        }
     }
 
     /// Cells that have no head are left out.
     pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
         let columns = self.rows.first().map_or(0, Vec::len);
-        self.rows.push(cells.iter().take(columns).map(|cell| shown(cell)).collect());
+        let mut row: Vec<String> = cells.iter().take(columns).map(|cell| shown(cell)).collect();
+        if self.on_terminal {
+            // The last cell pushes no other.
+            row.iter_mut().rev().skip(1).for_each(shorten);
+        }
+        self.rows.push(row);
+    }
+
+    pub(crate) fn without(mut self, head: &str) -> Self {
+        if let Some(column) = self.rows[0].iter().position(|name| name == head) {
+            self.rows.iter_mut().for_each(|row| drop(row.remove(column)));
+        }
+        self
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.rows.len() == 1
+    }
+}
+
+/// In the middle, because names differ at their ends.
+fn shorten(cell: &mut String) {
+    let starts: Vec<usize> = cell.char_indices().map(|(at, _)| at).collect();
+    if starts.len() > CELL_MAX {
+        cell.replace_range(starts[CELL_MAX / 2 - 1]..starts[starts.len() - CELL_MAX / 2], "…");
     }
 }
 
@@ -51,6 +79,17 @@ impl fmt::Display for Table {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_name_is_shortened_on_a_terminal_only() {
+        let name = format!("a{}z", "é".repeat(255));
+        let short = format!("a{}…{}z", "é".repeat(28), "é".repeat(29));
+        for (on_terminal, first) in [(true, &short), (false, &name)] {
+            let mut table = Table { on_terminal, ..Table::new(&["LOCK", "NOTE"]) };
+            table.row([name.clone(), name.clone()]);
+            assert_eq!(table.rows[1], [first.clone(), name.clone()]);
+        }
+    }
 
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {

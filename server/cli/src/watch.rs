@@ -81,8 +81,16 @@ fn sentence(event: &Event<'_>) -> String {
     parts.extend([&event.resource, &event.domain].into_iter().flatten().map(|text| shown(text)));
     parts.extend(event.token.map(|token| format!("token {token}")));
     let named = [("client", &event.client_id), ("how", &event.how), ("by", &event.by)];
-    let named = named.into_iter().chain([("did", &event.action), ("because", &event.reason)]);
+    let named = named.into_iter().chain([
+        ("did", &event.action),
+        ("because", &event.reason),
+        ("result", &event.result),
+    ]);
     parts
         .extend(named.filter_map(|(name, text)| Some(format!("{name} {}", shown(text.as_ref()?)))));
+    parts.extend(event.mode.map(crate::lock::mode));
+    parts.extend(event.ttl_ms.map(|ms| format!("ttl {}", crate::duration::human(ms))));
+    parts.extend(event.priority.map(|priority| format!("priority {priority}")));
+    parts.extend(event.granted_at.map(|at| format!("granted at {at}")));
     parts.join("  ")
 }

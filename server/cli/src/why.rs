@@ -35,11 +35,19 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
 fn told(why: &Why<'_>) -> String {
     let mut parts = vec![shown(&why.explanation)];
     if let Some(waiter) = &why.waiter {
-        parts.push(format!("It has waited for {}.", human(waiter.waiting_ms)));
+        parts.push(format!(
+            "It has waited for {}.\n{}",
+            human(waiter.waiting_ms),
+            waiters(std::slice::from_ref(waiter))
+        ));
     }
     if !why.holders.is_empty() {
         parts.push(holders(&why.holders).to_string());
     }
+    if why.holders_total > why.holders.len() {
+        parts.push(format!("{} hold it in all.", why.holders_total));
+    }
+    parts.extend(why.request_id.as_deref().map(|id| format!("Its request id is {}.", shown(id))));
     if !why.ahead.is_empty() {
         parts.push(format!("Ahead of it, {} in all:\n{}", why.ahead_total, waiters(&why.ahead)));
     }
@@ -49,6 +57,11 @@ fn told(why: &Why<'_>) -> String {
     let reached = why.limits.iter().filter(|limit| limit.used >= limit.max);
     for limit in reached {
         parts.push(format!("{} is used up: {} of {}", limit.name, limit.used, limit.max));
+    }
+    let bounds: Vec<_> =
+        why.limits.iter().map(|one| format!("{} {} of {}", one.name, one.used, one.max)).collect();
+    if !bounds.is_empty() {
+        parts.push(format!("Bounds: {}.", bounds.join(", ")));
     }
     parts.join("\n\n")
 }

@@ -1,0 +1,47 @@
+//! Who a client is, for people: its address, its last renewal, what it attached.
+
+use crate::duration::human;
+use crate::output::shown;
+use crate::when;
+use leasehold_wire::{Holder, Metadata, Time};
+
+pub(crate) fn address(address: Option<&str>) -> String {
+    address.unwrap_or_default().to_owned()
+}
+
+pub(crate) fn renewed(at: Option<Time>) -> String {
+    at.map(when::ago).unwrap_or_default()
+}
+
+/// A remark, and then `name=value` for each pair.
+pub(crate) fn note(remark: Option<&str>, attached: &[&Option<Metadata<'_>>]) -> String {
+    let word = |text: &str| {
+        if text.contains([' ', '=', '"']) { format!("{text:?}") } else { text.to_owned() }
+    };
+    let pairs = attached.iter().copied().flatten().flat_map(|pairs| &pairs.0);
+    let pairs = pairs.map(|(name, value)| format!("{}={}", word(name), word(value)));
+    remark.map(str::to_owned).into_iter().chain(pairs).collect::<Vec<_>>().join(" ")
+}
+
+pub(crate) fn note_of(holder: &Holder<'_>) -> String {
+    note(holder.draining.then_some("draining"), &[&holder.metadata, &holder.lease_metadata])
+}
+
+/// `w1 from 10.0.0.7`
+pub(crate) fn name(holder: &Holder<'_>) -> String {
+    let from = holder.address.as_deref().map(|at| format!(" from {}", shown(at)));
+    format!("{}{}", shown(&holder.client_id), from.unwrap_or_default())
+}
+
+/// All that is known of a holder beside its name.
+pub(crate) fn facts(holder: &Holder<'_>) -> String {
+    let mut facts = vec![
+        format!("token {}", holder.token),
+        crate::lock::mode(holder.mode),
+        format!("granted {}", when::ago(holder.granted_at)),
+    ];
+    facts.extend(holder.renewed_at.map(|at| format!("renewed {}", when::ago(at))));
+    facts.extend(holder.expires_in_ms.map(|ms| format!("ends in {}", human(ms))));
+    facts.extend(Some(note_of(holder)).filter(|note| !note.is_empty()));
+    shown(&facts.join(", "))
+}

@@ -1,0 +1,130 @@
+//! Standard output and error of a process that must never wait for their readers.
+//!
+//! Each stream has a bounded queue and a thread. A line that finds the queue full is dropped and
+//! counted.
+
+use parking_lot::{Condvar, Mutex};
+use std::collections::VecDeque;
+use std::fmt::Display;
+use std::io::{self, Write};
+use std::sync::Once;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+/// How long an exit waits for the last lines.
+const FLUSH_WITHIN: Duration = Duration::from_secs(1);
+
+/// Standard output.
+pub static STDOUT: Stream = Stream::new(|line| io::stdout().write_all(line));
+/// Standard error.
+pub static STDERR: Stream = Stream::new(|line| io::stderr().write_all(line));
+
+/// One stream.
+#[derive(Debug)]
+pub struct Stream {
+    write: fn(&[u8]) -> io::Result<()>,
+    queue: Mutex<Queue>,
+    changed: Condvar,
+    thread: Once,
+    max_bytes: AtomicUsize,
+}
+
+#[derive(Debug)]
+struct Queue {
+    lines: VecDeque<Vec<u8>>,
+    /// Of those lines, and of the one that is being written.
+    bytes: usize,
+    /// Dropped lines that the log has not told of.
+    untold: u64,
+}
+
+/// Lines that were dropped, or could not be written.
+pub static DROPPED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
+    let help = "Log lines that were dropped because their reader did not take them";
+    prometheus::IntCounter::new("leasehold_log_lines_dropped_total", help).expect("a legal name")
+});
+
+/// Waits for the queued lines, a second at most. For the end of the process.
+pub fn flush() {
+    let deadline = Instant::now() + FLUSH_WITHIN;
+    for stream in [&STDOUT, &STDERR] {
+        stream.changed.wait_while_until(
+            &mut stream.queue.lock(),
+            |queue| queue.bytes > 0,
+            deadline,
+        );
+    }
+}
+
+impl Stream {
+    const fn new(write: fn(&[u8]) -> io::Result<()>) -> Self {
+        Self {
+            write,
+            queue: Mutex::new(Queue { lines: VecDeque::new(), bytes: 0, untold: 0 }),
+            changed: Condvar::new(),
+            thread: Once::new(),
+            max_bytes: AtomicUsize::new(1 << 20),
+        }
+    }
+
+    /// Sets how much may wait for the reader.
+    pub fn set_max_bytes(&self, bytes: usize) {
+        self.max_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Queues a line.
+    pub fn line(&'static self, text: impl Display) {
+        self.push(format!("{text}\n").into_bytes());
+    }
+
+    fn push(&'static self, line: Vec<u8>) {
+        // Without its thread the queue fills, and lines are counted as dropped.
+        self.thread.call_once(|| {
+            drop(std::thread::Builder::new().name("log".to_owned()).spawn(|| self.drain()))
+        });
+        let mut queue = self.queue.lock();
+        if queue.bytes >= self.max_bytes.load(Ordering::Relaxed) {
+            return queue.count_dropped();
+        }
+        queue.bytes += line.len();
+        queue.lines.push_back(line);
+        self.changed.notify_all();
+    }
+
+    fn drain(&self) {
+        loop {
+            let mut queue = self.queue.lock();
+            self.changed.wait_while(&mut queue, |queue| queue.lines.is_empty());
+            let line = queue.lines.pop_front().unwrap_or_default();
+            let written = parking_lot::MutexGuard::unlocked(&mut queue, || (self.write)(&line));
+            queue.bytes -= line.len();
+            self.changed.notify_all();
+            if written.is_err() {
+                queue.count_dropped();
+            } else if queue.lines.is_empty() && queue.untold > 0 {
+                let lines = std::mem::take(&mut queue.untold);
+                drop(queue);
+                tracing::warn!(lines, "log lines were dropped: their reader did not take them");
+            }
+        }
+    }
+}
+
+impl Queue {
+    fn count_dropped(&mut self) {
+        self.untold += 1;
+        DROPPED.inc();
+    }
+}
+
+/// Each write is one whole line, as `tracing_subscriber` makes them.
+impl Write for &'static Stream {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.push(line.to_vec());
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
