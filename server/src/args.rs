@@ -26,6 +26,10 @@ environment (LEASEHOLD_ and the key in upper case), then flags. --print-config s
 and where it came from. Settings marked (new cluster) are replicated: they count when a cluster is
 founded and change nothing later.
 
+Storage that an earlier service has used refuses the low tokens of a new one. Give every node
+--token-floor auto and a --fence-url for each PostgreSQL or Redis, or --token-floor N. A cluster
+that has passed its floor is not changed, so both can stay.
+
 LEASEHOLD_LOG chooses what is logged to standard error, e.g. `warn,leasehold=info`;
 `info,leasehold_http::refused=info` tells of every refused request with its trace_id.
 
@@ -64,6 +68,7 @@ pub fn command() -> Command {
         .arg_required_else_help(true)
         .subcommand(serve())
         .subcommands(leasehold_cli::commands())
+        .mut_subcommands(crate::usage::reflow)
 }
 
 fn serve() -> Command {

@@ -3,6 +3,8 @@
 //! | file | does |
 //! | --- | --- |
 //! | [`args`] | the command line |
+//! | [`usage`] | help that fits the terminal, and advice on a mistyped command line |
+//! | `token_floor` | asks storage for the highest token that it has seen |
 //! | [`settings`] | every setting: its key, default and meaning; raw to resolved |
 //! | `join` | asks a running cluster to take this node in |
 //! | [`data`] | backups and data directories, for the commands that bring them back |
@@ -15,3 +17,5 @@ mod join;
 pub mod serve;
 pub mod settings;
 pub mod telemetry;
+mod token_floor;
+pub mod usage;

@@ -1,19 +1,25 @@
 //! `leasehold`: a distributed lock service with fencing tokens.
 
 use leasehold_cli::fence_proxy;
-use leasehold_server::{args, data::Files, serve, telemetry};
+use leasehold_server::{args, data::Files, serve, telemetry, usage};
 use std::process::ExitCode;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    let code = run();
+    leasehold_cli::log::flush();
+    code
+}
+
+fn run() -> ExitCode {
     let matches = match args::command().try_get_matches() {
         Ok(matches) => matches,
         Err(error) => {
             // Help and version come this way too, and are no mistakes.
             let code = if error.use_stderr() { args::exit::USAGE } else { 0 };
-            let _ = error.print();
+            let _ = usage::with_advice(error, std::env::args_os()).print();
             return ExitCode::from(code);
         }
     };

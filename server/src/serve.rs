@@ -2,9 +2,10 @@
 
 use crate::args::exit;
 use crate::settings::{Raw, Settings};
-use crate::{join, telemetry};
+use crate::{join, telemetry, token_floor};
 use clap::ArgMatches;
 use leasehold_cli::fence_proxy::stop_signal;
+use leasehold_cli::log;
 use leasehold_core::{Command, Limits};
 use leasehold_http::{Server, Sockets};
 use leasehold_node::{Metrics, Node, OpenError, Outdated, Removed, StartError, StorageFault};
@@ -31,13 +32,18 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
     });
     let raw = Raw::gather(given, environment);
     if given.get_flag("print-config") {
-        say(raw.print().trim_end());
+        let _ = write!(std::io::stdout(), "{}", raw.print());
     }
     let mut settings = match raw.resolve() {
         Ok(settings) => settings,
         Err(mistakes) => return wrong_settings(&mistakes),
     };
     settings.node.commands = commands;
+    log::STDERR.set_max_bytes(settings.log_queue_bytes);
+    telemetry::start(settings.json_log);
+    if !raw.unknown_variables().is_empty() {
+        tracing::warn!(variables = ?raw.unknown_variables(), "these variables name no setting and are ignored");
+    }
     if given.get_flag("print-config") {
         return ExitCode::SUCCESS;
     }
@@ -45,7 +51,6 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
         say("the settings are right");
         return ExitCode::SUCCESS;
     }
-    telemetry::start(settings.json_log);
     raise_descriptor_limit(settings.http.connections_max);
     let runtime = match tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -59,8 +64,11 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
 }
 
 async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode {
+    // From the start: process 1 would not even die of a signal that it does not listen for.
+    let mut stop = tokio::spawn(stop_signal());
     let registry = Registry::new();
-    let metrics = match Metrics::new(&registry) {
+    let counted = registry.register(Box::new(log::DROPPED.clone()));
+    let metrics = match counted.and_then(|()| Metrics::new(&registry)) {
         Ok(metrics) => metrics,
         Err(error) => return failed(&error),
     };
@@ -72,6 +80,11 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
     if let Some(address) = sockets.addresses().first().filter(|_| settings.http_as_bound) {
         settings.node.http = address.to_string();
     }
+    let (floor, doubt) = tokio::select! {
+        found = token_floor::find(&settings) => found,
+        _ = &mut stop => return ExitCode::SUCCESS,
+    };
+    settings.node.token_floor = floor;
     let node = match Node::open(&settings.node, metrics).await {
         Ok(node) => node,
         Err(error @ StartError::Open(OpenError::Outdated { .. })) => {
@@ -80,6 +93,16 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
         }
         Err(error) => return failed(&error),
     };
+    match doubt {
+        Some(doubt) if node.is_empty() && settings.join.is_empty() => {
+            node.shutdown().await;
+            complain(&doubt.why);
+            return ExitCode::from(doubt.exit_code);
+        }
+        // Locks must come back after an outage even if the storage does not.
+        Some(doubt) => tracing::warn!(why = doubt.why, "the cluster exists: starting all the same"),
+        None => {}
+    }
     // From here on probes are answered: whoever restarts a node that says nothing would restart
     // one that waits for the others.
     let server = match listen(sockets, &settings, &node, registry, raw) {
@@ -91,7 +114,7 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
     };
     let end = tokio::select! {
         end = take_part(&settings, &node, started) => end,
-        () = stop_signal() => End::Asked,
+        _ = stop => End::Asked,
         removed = node.removed() => End::Removed(removed),
         outdated = node.outdated() => End::Outdated(outdated),
         fault = node.storage_failed() => End::Disk(fault),
@@ -171,7 +194,8 @@ fn listen(
     if let Some(address) = server.ops_address() {
         say(&format!("health and metrics on http://{address}"));
     }
-    say(&format!("data in {}", settings.node.dir.display()));
+    let dir = &settings.node.dir;
+    say(&format!("data in {}", std::path::absolute(dir).as_ref().unwrap_or(dir).display()));
     Ok(server)
 }
 
@@ -236,11 +260,10 @@ pub(crate) fn chain(error: &dyn Error) -> String {
     text
 }
 
-/// A closed standard output is no reason to stop serving.
 fn say(line: &str) {
-    let _ = writeln!(std::io::stdout(), "{line}");
+    log::STDOUT.line(line);
 }
 
 fn complain(line: &str) {
-    let _ = writeln!(std::io::stderr(), "leasehold: {line}");
+    log::STDERR.line(format_args!("leasehold: {line}"));
 }

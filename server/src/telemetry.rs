@@ -1,5 +1,7 @@
-//! Log lines on standard error.
+//! Log lines on standard error. Nothing waits for their reader.
 
+use leasehold_cli::log;
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::IsTerminal as _;
 use tracing_subscriber::EnvFilter;
 
@@ -13,10 +15,21 @@ pub fn start(json: bool) {
     let lines = tracing_subscriber::fmt()
         .with_ansi(colours)
         .with_env_filter(filter)
-        // Whoever reads the log may go away, and its disk may be full. The complaint about that
-        // would go to the same place, and fail with a panic.
+        // Those would be written past the queue.
         .log_internal_errors(false)
-        .with_writer(std::io::stderr);
+        .with_writer(|| &log::STDERR);
+    std::panic::set_hook(Box::new(|panic| {
+        let thread = std::thread::current();
+        let name = thread.name().unwrap_or_default();
+        log::STDERR.line(format_args!("thread '{name}' {panic}"));
+        let backtrace = Backtrace::capture();
+        if backtrace.status() == BacktraceStatus::Captured {
+            log::STDERR.line(backtrace);
+        }
+        if name == "main" {
+            log::flush();
+        }
+    }));
     // An error means that a test has set a subscriber before.
     let _ = if json { lines.json().try_init() } else { lines.with_target(false).try_init() };
 }

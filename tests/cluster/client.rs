@@ -200,6 +200,9 @@ fn an_operator_changes_who_belongs_to_the_cluster_and_who_leads() {
     assert_eq!(told, (Some(0), format!("node {heir} leads\n"), String::new()));
     assert_eq!(cluster.leader(), heir);
 
+    within(PATIENCE, "the new leader records the transfer", || {
+        (cluster.client(heir).get("/v1/audit").ok()["items"][0]["result"] == "done").then_some(())
+    });
     let told = said(&run(&cluster, &["promote", &leader.to_string()]));
     assert_eq!(told, (Some(0), format!("node {leader} has a vote\n"), String::new()));
     let (code, _, error) = said(&run(&cluster, &["promote", "9"]));
@@ -228,13 +231,19 @@ fn an_operator_changes_who_belongs_to_the_cluster_and_who_leads() {
     assert_eq!(
         deeds,
         [
+            format!("remove_node node {leader} it is gone done"),
             format!("remove_node node {leader} it is gone begun"),
             "add_node node 4  refused".to_owned(),
             "add_node node 4  begun".to_owned(),
             "promote_node node 9  refused".to_owned(),
             "promote_node node 9  begun".to_owned(),
+            format!("promote_node node {leader}  done"),
             format!("promote_node node {leader}  begun"),
+            format!("transfer_leadership node {heir} patching done"),
             format!("transfer_leadership node {heir} patching begun"),
         ]
     );
+    let (code, _, error) = said(&run(&cluster, &["promote", &leader.to_string(), "--wait", "1h"]));
+    assert_eq!(code, Some(1), "{error}");
+    assert!(error.contains("was removed from this cluster; an id is used once"), "{error}");
 }

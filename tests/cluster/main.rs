@@ -5,6 +5,7 @@ mod client;
 mod faults;
 mod hand_over;
 mod kill;
+mod leaderless;
 mod lifetime;
 mod membership;
 mod place;

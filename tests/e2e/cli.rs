@@ -45,7 +45,7 @@ fn text(bytes: &[u8]) -> String {
 
 /// What it printed, after it did what it was asked to.
 #[track_caller]
-fn printed(server: &Server, args: &[&str]) -> String {
+pub(crate) fn printed(server: &Server, args: &[&str]) -> String {
     let output = leasehold(server, args);
     assert_eq!(output.status.code(), Some(0), "{args:?}: {}", text(&output.stderr));
     assert_eq!(text(&output.stderr), "", "{args:?}");
@@ -62,7 +62,7 @@ fn document(server: &Server, args: &[&str]) -> Value {
 
 /// What it complained of, with nothing on standard output.
 #[track_caller]
-fn refused(server: &Server, args: &[&str], code: i32) -> String {
+pub(crate) fn refused(server: &Server, args: &[&str], code: i32) -> String {
     let output = leasehold(server, args);
     let said = text(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "{args:?}: {said}");

@@ -15,12 +15,14 @@ const NEXT: u16 = Command::NEWEST + 1;
 
 fn main() -> ExitCode {
     let matches = args::command().get_matches();
-    match matches.subcommand() {
+    let code = match matches.subcommand() {
         Some(("serve", given)) => serve::main_knowing(given, NEXT, |node| {
             tokio::spawn(propose(node));
         }),
         _ => ExitCode::from(args::exit::USAGE),
-    }
+    };
+    leasehold_cli::log::flush();
+    code
 }
 
 async fn propose(node: Node) {

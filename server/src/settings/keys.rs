@@ -26,6 +26,11 @@ impl Key {
         self.value.ends_with(",...")
     }
 
+    /// Its value as it may be shown: the address of a store may hold a password.
+    pub(super) fn shown<'a>(&self, value: &'a str) -> &'a str {
+        if self.name == "fence_url" && !value.is_empty() { "(hidden)" } else { value }
+    }
+
     pub(super) fn is_number(&self) -> bool {
         matches!(self.value, "N" | "MS" | "BYTES")
     }
@@ -91,6 +96,31 @@ pub const KEYS: &[Key] = &[
         "Timing between nodes in one building, or in several towns",
     ),
     key("hosts", "NAMES", "", "Host names under which browsers reach this node, with commas"),
+    key(
+        "trusted_proxies",
+        "ADDR,...",
+        "",
+        "Proxies whose X-Forwarded-For names the client: IP addresses, or networks like 10.0.0.0/8",
+    ),
+    key(
+        "token_floor",
+        "N|auto",
+        "",
+        "Every token is above this one; auto is 2^40 above the highest at each fence_url",
+    ),
+    key(
+        "fence_url",
+        "URL,...",
+        "",
+        "A PostgreSQL or Redis with a fence, asked for its highest token at each start",
+    ),
+    key("ca_file", "FILE", "", "Authorities to trust for fence_url [the machine's]"),
+    key(
+        "log_queue_bytes",
+        "BYTES",
+        "1048576",
+        "Log lines that wait for a slow reader; more are dropped and counted",
+    ),
     key("log_format", "text|json", "text", "How log lines are written to standard error"),
     key("http_workers", "N", "0", "Threads that speak HTTP; 0 is one a core"),
     key("connections_max", "N", "15000", "Open connections"),
@@ -140,7 +170,12 @@ pub const KEYS: &[Key] = &[
         "33554432",
         "Log bytes after which a snapshot is written, at least",
     ),
-    key("ttl_min_ms", "MS", "500", "Shortest TTL (new cluster)"),
+    key(
+        "ttl_min_ms",
+        "MS",
+        "500",
+        "Shortest TTL; with peers at least two elections, 1600 on lan and 6000 on wan (new cluster)",
+    ),
     key("ttl_max_ms", "MS", "86400000", "Longest TTL (new cluster)"),
     key("queue_max", "N", "256", "Waiters for one resource (new cluster)"),
     key("client_waiters_max", "N", "10000", "Waiting requests of one client (new cluster)"),

@@ -16,4 +16,4 @@ mod tests;
 
 pub use keys::{KEYS, Key};
 pub use raw::{Mistake, Origin, Raw};
-pub use resolve::Settings;
+pub use resolve::{Floor, Settings};

@@ -37,6 +37,7 @@ impl fmt::Display for Origin {
 pub struct Raw {
     pub(super) values: BTreeMap<&'static str, (String, Origin)>,
     mistakes: Vec<Mistake>,
+    unknown_variables: Vec<String>,
 }
 
 /// A setting that cannot be used.
@@ -55,12 +56,16 @@ impl Raw {
     #[must_use]
     pub fn gather(flags: &ArgMatches, environment: impl Iterator<Item = (String, String)>) -> Self {
         let defaults = KEYS.iter().map(|key| (key.name, (key.default.to_owned(), Origin::Default)));
-        let mut raw = Self { values: defaults.collect(), mistakes: Vec::new() };
+        let mut raw = Self {
+            values: defaults.collect(),
+            mistakes: Vec::new(),
+            unknown_variables: Vec::new(),
+        };
         let mut mistakes = Vec::new();
         if let Some(path) = flags.get_one::<PathBuf>("config") {
             raw.take_file(path, &mut mistakes);
         }
-        raw.take_environment(environment, &mut mistakes);
+        raw.take_environment(environment);
         for key in KEYS {
             if let Some(values) = flags.get_many::<String>(key.name) {
                 let values: Vec<&str> = values.map(String::as_str).collect();
@@ -97,11 +102,7 @@ impl Raw {
         }
     }
 
-    fn take_environment(
-        &mut self,
-        environment: impl Iterator<Item = (String, String)>,
-        mistakes: &mut Vec<Mistake>,
-    ) {
+    fn take_environment(&mut self, environment: impl Iterator<Item = (String, String)>) {
         for (variable, value) in environment {
             let Some(name) = variable.strip_prefix("LEASEHOLD_") else { continue };
             // The client's own variables live under the same prefix, and those of the fence proxy.
@@ -114,9 +115,16 @@ impl Raw {
                 Some(key) => {
                     self.values.insert(key.name, (value, Origin::Environment(variable)));
                 }
-                None => mistakes.push(Mistake(format!("{variable}: there is no such setting"))),
+                None => self.unknown_variables.push(variable),
             }
         }
+    }
+
+    /// Variables with our prefix that name no setting. They are no mistakes, because others write
+    /// the environment too: Kubernetes sets `LEASEHOLD_PORT` beside a Service named `leasehold`.
+    #[must_use]
+    pub fn unknown_variables(&self) -> &[String] {
+        &self.unknown_variables
     }
 
     /// Each setting with its value and origin, a line each.
@@ -125,7 +133,8 @@ impl Raw {
         let lines = KEYS.iter().map(|key| {
             let (value, origin) = &self.values[key.name];
             let number = value.parse::<i64>().ok().filter(|_| key.is_number());
-            let value = number.map_or_else(|| toml::Value::from(&**value), toml::Value::from);
+            let value =
+                number.map_or_else(|| toml::Value::from(key.shown(value)), toml::Value::from);
             // A path may hold anything, and a line of a comment ends where the line does.
             let origin = origin.to_string().replace(char::is_control, "?");
             format!("{} = {value}  # {origin}\n", key.name)
@@ -143,7 +152,7 @@ impl Raw {
             let cluster = replicated.get(key.name).map(ToString::to_string);
             let (value, origin) = match cluster.filter(|value| value != given.trim()) {
                 Some(value) => (value, "cluster".to_owned()),
-                None => (given.clone(), origin.to_string()),
+                None => (key.shown(given).to_owned(), origin.to_string()),
             };
             Setting { name: key.name.into(), value: value.into(), origin: origin.into() }
         });

@@ -1,11 +1,13 @@
 //! What the texts mean.
 
 use super::{Mistake, Origin, Raw};
+use ipnet::IpNet;
 use leasehold_core::Limits;
+use leasehold_core::restore::FLOOR_MAX;
 use leasehold_node::{NodeConfig, PeerConfig, QueueSettings, Timing};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
@@ -28,6 +30,23 @@ pub struct Settings {
     pub json_log: bool,
     /// How long a stop waits for answers.
     pub drain: Duration,
+    /// Bytes of log lines that may wait for their reader.
+    pub log_queue_bytes: usize,
+    /// Above which token to grant.
+    pub token_floor: Option<Floor>,
+    /// Stores that are asked for their highest token.
+    pub fence_urls: Vec<String>,
+    /// The authorities that vouch for them.
+    pub fence_ca_file: Option<PathBuf>,
+}
+
+/// A token floor as it was typed.
+#[derive(Debug, Clone, Copy)]
+pub enum Floor {
+    /// This token.
+    At(u64),
+    /// Well above what the stores have seen.
+    Auto,
 }
 
 /// All values, or all mistakes together with those that are known already.
@@ -79,7 +98,64 @@ impl Reader<'_> {
         };
         let drain = Duration::from_millis(self.at_least(0, "drain_ms"));
         let http_as_bound = self.text("advertise_http").is_empty();
-        Settings { node, http: self.http(), http_as_bound, join, json_log, drain }
+        Settings {
+            node,
+            http: self.http(),
+            http_as_bound,
+            join,
+            json_log,
+            drain,
+            log_queue_bytes: self.at_least(4_096, "log_queue_bytes"),
+            token_floor: self.token_floor(),
+            fence_urls: self.fence_urls(),
+            fence_ca_file: Some(self.text("ca_file"))
+                .filter(|file| !file.is_empty())
+                .map(PathBuf::from),
+        }
+    }
+
+    fn token_floor(&mut self) -> Option<Floor> {
+        let text = self.text("token_floor");
+        let what = match (text.trim(), text.trim().parse()) {
+            ("", _) => return None,
+            ("auto", _) if !self.list("fence_url").is_empty() => return Some(Floor::Auto),
+            (_, Ok(floor @ 0..=FLOOR_MAX)) => return Some(Floor::At(floor)),
+            ("auto", _) => {
+                "auto asks the storage: name it with --fence-url, or give a number".to_owned()
+            }
+            _ => format!("{text:?} is neither auto nor a whole number up to {FLOOR_MAX}"),
+        };
+        self.wrong("token_floor", &what);
+        None
+    }
+
+    /// A comma may also stand inside an address, between its hosts or in its password.
+    fn fence_urls(&mut self) -> Vec<String> {
+        let parts = self.list("fence_url");
+        let urls: Vec<String> =
+            parts.chunk_by(|_, next| !next.contains("://")).map(|url| url.join(",")).collect();
+        let schemes = ["postgres://", "postgresql://", "redis://", "rediss://"];
+        if !urls.iter().all(|url| schemes.iter().any(|scheme| url.starts_with(scheme))) {
+            self.wrong("fence_url", &format!("each starts with one of {}", schemes.join(" ")));
+        }
+        if urls.is_empty() && !self.text("ca_file").is_empty() {
+            self.wrong("ca_file", "it is for fence_url, and there is none");
+        }
+        urls
+    }
+
+    fn trusted_proxies(&mut self) -> Vec<IpNet> {
+        let mut networks = Vec::new();
+        for item in self.list("trusted_proxies") {
+            match item.parse().or_else(|_| item.parse::<IpAddr>().map(IpNet::from)) {
+                Ok(network) => networks.push(network),
+                Err(_) => self.wrong(
+                    "trusted_proxies",
+                    &format!("{item:?} is not like 10.0.0.7 or 10.0.0.0/8"),
+                ),
+            }
+        }
+        networks
     }
 
     fn timing(&mut self) -> Timing {
@@ -196,6 +272,7 @@ impl Reader<'_> {
             listen: self.addresses("listen"),
             ops_listen: self.addresses("ops_listen").into_iter().next(),
             hosts: self.list("hosts"),
+            trusted_proxies: self.trusted_proxies(),
             workers: if workers > 0 { workers } else { default.workers },
             connections_max: self.at_least(1, "connections_max"),
             body_max: self.at_least(1_024, "body_max_bytes"),

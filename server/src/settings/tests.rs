@@ -78,8 +78,29 @@ fn what_the_cluster_has_counts_and_is_told_as_such() {
 }
 
 #[test]
-fn unknown_keys_are_mistakes() {
-    assert!(raw(&[], &[("LEASEHOLD_QUEUE_MAXX", "1")]).resolve().is_err());
+fn variables_of_a_kubernetes_service_are_named_and_stop_nothing() {
+    let raw = raw(
+        &[],
+        &[("LEASEHOLD_PORT", "tcp://10.0.0.1:7070"), ("LEASEHOLD_SERVICE_HOST", "10.0.0.1")],
+    );
+    raw.resolve().expect("no mistakes");
+    assert_eq!(raw.unknown_variables(), ["LEASEHOLD_PORT", "LEASEHOLD_SERVICE_HOST"]);
+}
+
+#[test]
+fn addresses_of_stores_stay_whole_and_are_never_shown() {
+    let urls = ["postgres://owner:sesame@a,b/shop", "redis://c"];
+    let raw = raw(&["--fence-url", urls[0], "--fence-url", urls[1]], &[]);
+    assert_eq!(raw.resolve().expect("no mistakes").fence_urls, urls);
+    assert!(!format!("{} {:?}", raw.print(), raw.shown(&Limits::default())).contains("sesame"));
+}
+
+#[test]
+fn a_token_floor_that_cannot_work_is_refused() {
+    for (floor, said) in [("auto", "--fence-url"), ("9007199254740991", "up to 9006099743113215")] {
+        let mistakes = raw(&["--token-floor", floor], &[]).resolve().expect_err(floor);
+        assert!(mistakes[0].0.contains(said), "{mistakes:?}");
+    }
 }
 
 #[test]

@@ -1,0 +1,92 @@
+//! Help that fits the terminal, and advice on a mistyped command line.
+
+use clap::Command;
+use clap::error::{ContextKind, ContextValue, Error};
+use std::ffi::OsString;
+
+/// What other programs call our commands.
+const SYNONYMS: [(&str, &str); 6] = [
+    ("start", "serve"),
+    ("server", "serve"),
+    ("run", "exec"),
+    ("unlock", "release"),
+    ("history", "grants"),
+    ("list", "locks"),
+];
+
+/// Joins the lines of each paragraph, so that the parser can wrap them to the terminal.
+pub(crate) fn reflow(command: Command) -> Command {
+    let command = command.mut_subcommands(reflow);
+    let Some(text) = command.get_after_help().map(ToString::to_string) else { return command };
+    // Indented lines are examples and tables.
+    let is_prose = |line: &&str| !line.is_empty() && !line.starts_with(' ');
+    let lines: Vec<&str> = text.lines().collect();
+    let paragraphs = lines.chunk_by(|one, next| is_prose(one) && is_prose(next));
+    command.after_help(paragraphs.map(|lines| lines.join(" ")).collect::<Vec<_>>().join("\n"))
+}
+
+/// Suggests what was probably meant, and never an internal command.
+#[must_use]
+pub fn with_advice(mut error: Error, typed: impl Iterator<Item = OsString>) -> Error {
+    let typed: Vec<String> = typed.map(|word| word.to_string_lossy().into_owned()).collect();
+    let first = typed.get(1).map_or("", String::as_str);
+    let is = |kind, word: &str| error.get(kind).is_some_and(|value| value.to_string() == word);
+    if is(ContextKind::InvalidSubcommand, first) {
+        let mut similar = match error.remove(ContextKind::SuggestedSubcommand) {
+            Some(ContextValue::Strings(names)) => names,
+            _ => Vec::new(),
+        };
+        let whole = crate::args::command();
+        similar.retain(|name| whole.find_subcommand(name).is_some_and(|one| !one.is_hide_set()));
+        if let Some((_, ours)) = SYNONYMS.iter().find(|(theirs, _)| *theirs == first) {
+            similar = vec![(*ours).to_owned()];
+        }
+        if !similar.is_empty() {
+            error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(similar));
+        }
+    } else if is(ContextKind::InvalidArg, "--port") {
+        let words = typed.iter().flat_map(|word| word.split('='));
+        let port = words.skip_while(|word| *word != "--port").nth(1);
+        let port: u16 = port.and_then(|port| port.parse().ok()).unwrap_or(7070);
+        let flag = if ["serve", "fence-proxy"].contains(&first) {
+            "--listen "
+        } else {
+            "--server http://"
+        };
+        let advice = format!("did you mean `{flag}127.0.0.1:{port}`?");
+        error.remove(ContextKind::SuggestedArg);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![advice.into()]));
+    }
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn said(line: &str) -> String {
+        let command = crate::args::command().term_width(200);
+        let error = command.try_get_matches_from(line.split(' ')).expect_err("nothing to run");
+        with_advice(error, line.split(' ').map(Into::into)).to_string()
+    }
+
+    #[test]
+    fn a_mistyped_line_is_told_what_to_type() {
+        for (line, advice) in [
+            ("leasehold start", "'serve'"),
+            ("leasehold exec-st", "'exec'"),
+            ("leasehold serve --port 21090", "`--listen 127.0.0.1:21090`"),
+            ("leasehold locks --port=81", "`--server http://127.0.0.1:81`"),
+        ] {
+            let said = said(line);
+            assert!(said.contains(advice) && !said.contains("exec-starter"), "{said}");
+        }
+    }
+
+    #[test]
+    fn paragraphs_fill_the_terminal_and_examples_keep_their_lines() {
+        let help = said("leasehold lock --help");
+        assert!(help.contains("could not be written, 75 the lock was not got (held"), "{help}");
+        assert!(help.contains("Example:\n  leasehold lock "), "{help}");
+    }
+}

@@ -1,0 +1,85 @@
+//! The log: nothing waits for its reader, and it says a thing once.
+
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+use std::time::Duration;
+
+use leasehold_harness::{Server, ask, eventually, within};
+use rustix::fs::{CWD, Mode, mkfifoat};
+
+use crate::configured;
+
+const DROPPED: &str = "leasehold_log_lines_dropped_total ";
+
+/// A node whose standard error is a full pipe, and the other end of that pipe.
+fn with_a_full_pipe() -> (Server, File) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let pipe = dir.path().join("log");
+    mkfifoat(CWD, &pipe, Mode::RWXU).expect("a pipe");
+    let reader = File::options().read(true).write(true).open(&pipe).expect("it is there");
+    let server = configured()
+        .through(["sh", "-c", r#"exec "$@" 2>"$PIPE""#, "sh"].map(str::to_owned).into())
+        .env("PIPE", &pipe)
+        .env("LEASEHOLD_LOG", Path::new("info,openraft=off"))
+        .start();
+    let (mut client, path) = (server.client(), format!("/{}", "x".repeat(4_000)));
+    for _ in 0..600 {
+        client.get(&path).problem(404, "not_found");
+    }
+    assert!(client.metric(DROPPED) > 0);
+    (server, reader)
+}
+
+#[test]
+fn a_node_whose_log_nobody_reads_serves_and_stops() {
+    let (mut server, _reader) = with_a_full_pipe();
+    server.client().get("/livez").ok();
+    server.client().acquire(&ask("r", "a", 10_000)).token();
+    server.begin_stop();
+    assert_eq!(server.finish_stop(Duration::from_secs(60)).code(), Some(0));
+}
+
+#[test]
+fn a_reader_that_comes_back_is_told_how_many_lines_it_missed() {
+    let (server, reader) = with_a_full_pipe();
+    let mut lines = BufReader::new(reader).lines().map_while(Result::ok);
+    let told = lines.find(|line| line.contains("lines were dropped")).expect("a line");
+    assert!(told.ends_with(&format!("lines={}", server.client().metric(DROPPED))), "{told}");
+}
+
+#[test]
+fn without_fallocate_free_space_is_measured_and_the_log_says_so_once() {
+    let mut server = configured().flag("--reserve-bytes", 4_096).start();
+    let reserve = server.data_dir().join("reserve");
+    eventually("there is a reserve", || reserve.exists());
+    server.kill9();
+    std::fs::remove_file(&reserve).expect("it is there");
+    // `fallocate` fails on a device as it does on ext3.
+    std::os::unix::fs::symlink("/dev/null", &reserve).expect("a link");
+    server.restart();
+    let mut client = server.client();
+    // The task that expires this lease looks at the disk five times meanwhile.
+    client.acquire(&ask("r", "a", 1_000)).token();
+    within(Duration::from_secs(60), "it expires", || client.holders("r").is_empty().then_some(()));
+    assert!(client.metric("leasehold_storage_free_bytes ") > 0);
+    assert_eq!(server.said().matches("no disk space is reserved").count(), 1);
+}
+
+#[test]
+fn the_data_directory_is_named_by_its_whole_path_or_as_the_file_that_it_is() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let serve = |data: &str| {
+        let script =
+            format!(r#"cd "$DIR" && exec "$0" serve --listen 127.0.0.1:0 --data-dir {data}"#);
+        configured().env("DIR", dir.path()).through(vec!["sh".into(), "-c".into(), script])
+    };
+    let (server, whole) =
+        (serve("./here").start(), dir.path().canonicalize().expect("it is there"));
+    eventually("the path is told", || {
+        server.said().contains(&format!("data in {}/here\n", whole.display()))
+    });
+    std::fs::write(dir.path().join("afile"), "").expect("a file");
+    let refused = serve("./afile").try_start().expect_err("a file");
+    assert!(refused.output.contains("./afile is a file, not a directory"), "{}", refused.output);
+}
