@@ -22,7 +22,7 @@
 
 DO $kit$
 DECLARE
-    ours constant integer := 2;
+    ours constant integer := 3;
     theirs integer := 0;
     path constant pg_catalog.text := pg_catalog.current_setting('search_path');
     patience constant pg_catalog.text := pg_catalog.current_setting('lock_timeout');
@@ -145,9 +145,12 @@ BEGIN
                     JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attname = m.part AND NOT a.attisdropped)
                 AND NOT EXISTS (SELECT FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid
                     WHERE f.proname = 'version' AND f.pronargs = 0 AND obj_description(f.oid, 'pg_proc') ~ '^version [0-9]{1,9}$')
-                THEN 1 ELSE 2 END,
+                THEN 1
+                WHEN EXISTS (SELECT FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid
+                    WHERE f.proname = 'version' AND f.pronargs = 0 AND obj_description(f.oid, 'pg_proc') = 'version 3')
+                THEN 3 ELSE 2 END,
                 EXISTS (SELECT FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid WHERE f.proname = 'version' AND f.pronargs = 0
-                    AND substring(obj_description(f.oid, 'pg_proc') FROM '^version ([0-9]{1,9})$')::integer > 2)
+                    AND substring(obj_description(f.oid, 'pg_proc') FROM '^version ([0-9]{1,9})$')::integer > 3)
         ), known AS (
             SELECT f.oid, c.name, c.arguments FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid AND f.prokind = 'f'
             JOIN call AS c ON (c.name, c.arguments) = (f.proname, oidvectortypes(f.proargtypes))
@@ -336,6 +339,11 @@ BEGIN
         INSERT INTO leasehold.kit (version) VALUES (2);
     END IF;
 
+    -- Version 3 changes only functions, so this upgrade does not wait for a holder.
+    IF theirs < 3 THEN
+        INSERT INTO leasehold.kit (version) VALUES (3);
+    END IF;
+
     -- What there is of the tokens stays -------------------------------------------------------------
 
     CREATE OR REPLACE FUNCTION leasehold.keep() RETURNS trigger LANGUAGE plpgsql AS $body$
@@ -409,7 +417,9 @@ BEGIN
         IF seen.token > token THEN
             PERFORM leasehold.refuse('LH001', 'stale_token',
                 format('token %s of "%s" is stale: the highest one seen is %s', token, resource, seen.token),
-                'Somebody else holds the lock by now. Give up this work, and acquire the lock anew.',
+                'Somebody else holds the lock by now. Give up this work, and acquire the lock anew. '
+                || 'If a fresh grant is refused too, a new Leasehold service may be in front of used storage: '
+                || 'start it on empty data directories with `leasehold serve --token-floor auto --fence-url URL`.',
                 resource, token, seen.token);
         ELSIF once AND seen.used >= token THEN
             PERFORM leasehold.refuse('LH002', 'token_used',
@@ -441,6 +451,7 @@ BEGIN
     #variable_conflict use_column
     DECLARE
         before bigint;
+        idle_max pg_catalog.text := pg_catalog.current_setting('idle_in_transaction_session_timeout');
     BEGIN
         IF (guard.token OPERATOR(pg_catalog.>) 0 AND guard.token OPERATOR(pg_catalog.<=) 9007199254740991
             AND pg_catalog.octet_length(guard.resource) OPERATOR(pg_catalog.<=) 512) IS NOT TRUE THEN
@@ -450,6 +461,16 @@ BEGIN
         -- has settled for.
         IF pg_catalog.current_setting('synchronous_commit') OPERATOR(pg_catalog.=) 'off' THEN
             PERFORM pg_catalog.set_config('synchronous_commit', 'on', true);
+        END IF;
+        -- A client that freezes with the row locked would block every later holder, so the server ends
+        -- its session: when it sends no statement, or stops reading a result. A server that lacks the
+        -- socket option would log each attempt to set it. An assignment is cheaper than PERFORM.
+        IF idle_max OPERATOR(pg_catalog.=) '0' THEN
+            idle_max := pg_catalog.set_config('idle_in_transaction_session_timeout', '30s', true);
+        END IF;
+        IF pg_catalog.current_setting('tcp_user_timeout') OPERATOR(pg_catalog.=) '0'
+            AND pg_catalog.version() OPERATOR(pg_catalog.~~) '%linux%' THEN
+            idle_max := pg_catalog.set_config('tcp_user_timeout', idle_max, true);
         END IF;
         INSERT INTO leasehold.fence AS f (resource, token, changed_at)
             VALUES (guard.resource, guard.token, pg_catalog.now())
@@ -476,6 +497,7 @@ BEGIN
     #variable_conflict use_column
     DECLARE
         before bigint;
+        idle_max text := current_setting('idle_in_transaction_session_timeout');
     BEGIN
         PERFORM leasehold.check_request(guard.resource, guard.token, guard.mode);
         IF guard.strict IS NULL THEN
@@ -486,6 +508,13 @@ BEGIN
         END IF;
         IF current_setting('synchronous_commit') = 'off' THEN
             PERFORM set_config('synchronous_commit', 'on', true);
+        END IF;
+        -- The same limits as in the plain guard. Every other call that locks the row runs one of the two.
+        IF idle_max = '0' THEN
+            idle_max := set_config('idle_in_transaction_session_timeout', '30s', true);
+        END IF;
+        IF current_setting('tcp_user_timeout') = '0' AND version() LIKE '%linux%' THEN
+            idle_max := set_config('tcp_user_timeout', idle_max, true);
         END IF;
         INSERT INTO leasehold.fence AS f (resource, token, used, changed_at)
             VALUES (guard.resource, guard.token, guard.token, now())

@@ -9,6 +9,8 @@
 --   SET leasehold.forget_tokens = 'yes';   forgets the tokens: from then on, and also after a later
 --                                          installation, a holder whose lock ended long ago can write.
 --                                          Safe once every process that held a lock has ended.
+--
+-- Behind a connection pooler, write BEGIN; SET LOCAL ...; then this script; then COMMIT.
 
 DO $kit$
 DECLARE
@@ -88,9 +90,12 @@ BEGIN
                     JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attname = m.part AND NOT a.attisdropped)
                 AND NOT EXISTS (SELECT FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid
                     WHERE f.proname = 'version' AND f.pronargs = 0 AND obj_description(f.oid, 'pg_proc') ~ '^version [0-9]{1,9}$')
-                THEN 1 ELSE 2 END,
+                THEN 1
+                WHEN EXISTS (SELECT FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid
+                    WHERE f.proname = 'version' AND f.pronargs = 0 AND obj_description(f.oid, 'pg_proc') = 'version 3')
+                THEN 3 ELSE 2 END,
                 EXISTS (SELECT FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid WHERE f.proname = 'version' AND f.pronargs = 0
-                    AND substring(obj_description(f.oid, 'pg_proc') FROM '^version ([0-9]{1,9})$')::integer > 2)
+                    AND substring(obj_description(f.oid, 'pg_proc') FROM '^version ([0-9]{1,9})$')::integer > 3)
         ), known AS (
             SELECT f.oid, c.name, c.arguments FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid AND f.prokind = 'f'
             JOIN call AS c ON (c.name, c.arguments) = (f.proname, oidvectortypes(f.proargtypes))

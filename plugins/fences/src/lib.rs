@@ -9,11 +9,12 @@
 //! | `tally`, [`Report`] | what comes of the races, and what is found |
 //! | [`Wanted`], [`Own`] | what to test, and how |
 //! | [`Stop`] | asking a test to stop, so that it tidies up |
-//! | `tls`, [`Error`] | whom to trust, and what goes wrong |
+//! | `tls`, `ca_file`, [`Error`] | whom to trust, and what goes wrong |
 //!
 //! What must stay true: a test touches only resources and tables of its own, and says what it could
 //! not remove; no password gets into an error.
 
+mod ca_file;
 mod error;
 pub mod postgres;
 mod races;
@@ -24,6 +25,7 @@ mod tally;
 mod tls;
 mod wanted;
 
+pub use ca_file::authorities;
 pub use error::Error;
 pub use races::Race;
 pub use report::{Finding, Report, Row, Severity, Stopped, Verdict, Weight};

@@ -1,50 +1,39 @@
 //! Whom to trust at the other end.
 
+use crate::ca_file::authorities;
 use crate::error::Error;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore};
-use std::fs;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{
+    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, RootCertStore,
+    SignatureScheme, WantsVerifier,
+};
 use std::path::Path;
 use std::sync::Arc;
-
-/// Certificates are small; a larger file is another file.
-const CA_FILE_MAX: u64 = 4 * 1024 * 1024;
+use x509_cert::Certificate;
+use x509_cert::der::{Decode as _, Encode as _};
+use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 /// Trusts the authorities of the machine, or those in `ca_file` alone.
 pub(crate) fn config(ca_file: Option<&Path>) -> Result<ClientConfig, Error> {
     let roots = match ca_file {
-        Some(path) => from_file(path)?,
+        Some(path) => authorities(path)?,
         None => of_the_machine(),
     };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
+    Ok(builder()?.with_root_certificates(roots).with_no_client_auth())
+}
+
+/// Encrypts, and accepts any certificate. Only for a client that would accept no TLS at all.
+pub(crate) fn unverified() -> Result<ClientConfig, Error> {
+    let any = AnyCertificate(ring::default_provider().signature_verification_algorithms);
+    Ok(builder()?.dangerous().with_custom_certificate_verifier(Arc::new(any)).with_no_client_auth())
+}
+
+fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, Error> {
+    ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
-        .map_err(|error| Error::Usage(format!("TLS: {error}")))?;
-    Ok(config.with_root_certificates(roots).with_no_client_auth())
-}
-
-/// The file as it is, for a client that reads it itself.
-pub(crate) fn pem(path: &Path) -> Result<Vec<u8>, Error> {
-    let wrong = |what: String| Error::Usage(format!("{}: {what}", path.display()));
-    let size = fs::metadata(path).map_err(|error| wrong(error.to_string()))?.len();
-    if size > CA_FILE_MAX {
-        return Err(wrong("too large for certificates".to_owned()));
-    }
-    fs::read(path).map_err(|error| wrong(error.to_string()))
-}
-
-fn from_file(path: &Path) -> Result<RootCertStore, Error> {
-    let wrong = |what: String| Error::Usage(format!("{}: {what}", path.display()));
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(&pem(path)?) {
-        let certificate = certificate.map_err(|error| wrong(format!("{error:?}")))?;
-        roots.add(certificate).map_err(|error| wrong(error.to_string()))?;
-    }
-    if roots.is_empty() {
-        return Err(wrong("there is no certificate in it".to_owned()));
-    }
-    Ok(roots)
+        .map_err(|error| Error::Usage(format!("TLS: {error}")))
 }
 
 /// What cannot be read is left out: a connection that needs it says so.
@@ -52,4 +41,56 @@ fn of_the_machine() -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     roots
+}
+
+/// Checks only that the server has the key of its certificate, which SCRAM channel binding relies on.
+#[derive(Debug)]
+struct AnyCertificate(WebPkiSupportedAlgorithms);
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        let key = public_key(certificate)?.subject_public_key;
+        // In TLS 1.2 a scheme does not name the curve, so it stands for several algorithms.
+        let schemes = self.0.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
+        let valid = schemes.flat_map(|(_, algorithms)| *algorithms).any(|algorithm| {
+            algorithm.verify_signature(key.raw_bytes(), message, signed.signature()).is_ok()
+        });
+        valid.then(HandshakeSignatureValid::assertion).ok_or(CertificateError::BadSignature.into())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        let key = public_key(certificate)?.to_der().map_err(|_| CertificateError::BadEncoding)?;
+        verify_tls13_signature_with_raw_key(message, &key.into(), signed, &self.0)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_schemes()
+    }
+}
+
+/// The parser of rustls refuses X.509 version 1, which `openssl x509 -req` makes and libpq accepts.
+fn public_key(certificate: &[u8]) -> Result<SubjectPublicKeyInfoOwned, CertificateError> {
+    let parsed = Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    Ok(parsed.tbs_certificate.subject_public_key_info)
 }

@@ -266,7 +266,7 @@ fn a_removal_claims_nothing_that_did_not_happen() {
         sql(&server, &format!("SELECT leasehold.seal('r', 50); {deed}"));
         if kept {
             let (removed, _) = told(&["remove", "--postgres", &url]);
-            assert_eq!((&removed["before"], &removed["tokens_kept"]), (&2.into(), &true.into()));
+            assert_eq!((&removed["before"], &removed["tokens_kept"]), (&3.into(), &true.into()));
             assert_eq!(removed["tokens_forgotten"], false, "{removed}");
         } else {
             is_given_up_only_when_told_so(&url);

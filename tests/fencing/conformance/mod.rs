@@ -9,14 +9,18 @@
 //! | `rights` | rights and things of others around the kit |
 //! | `triggers` | triggers on the tables of users |
 //! | `whole` | parts of the kit that are gone, renamed or locked |
+//! | `pooler` | every command through PgBouncer |
+//! | `warnings` | frozen holders, settings that undo others, flags without effect |
 //! | `tls` | whom a store is taken for |
 
 mod interruptions;
 mod kit;
+mod pooler;
 mod rights;
 mod statements;
 mod tls;
 mod triggers;
+mod warnings;
 mod whole;
 mod widths;
 
@@ -77,11 +81,14 @@ fn with_kit() -> Postgres {
 
 /// Runs SQL of the test itself; the first column of the rows that come back.
 fn sql(server: &Postgres, statements: &str) -> Vec<String> {
+    sql_at(&server.url(), statements)
+}
+
+fn sql_at(url: &str, statements: &str) -> Vec<String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime can be made").block_on(async {
-        let (client, connection) = tokio_postgres::connect(&server.url(), tokio_postgres::NoTls)
-            .await
-            .expect("it listens");
+        let (client, connection) =
+            tokio_postgres::connect(url, tokio_postgres::NoTls).await.expect("it listens");
         let _connection = tokio::spawn(connection);
         let messages = client.simple_query(statements).await.expect("the statements are right");
         let rows = messages.iter().filter_map(|message| match message {

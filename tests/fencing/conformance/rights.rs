@@ -131,7 +131,7 @@ fn no_command_runs_what_others_put_into_the_path() {
     let (report, _) = told(&[&test[..], &["--race", "paused-holder"]].concat());
     assert_eq!(report["stopped"], Value::Null, "{report}");
     let (removed, code) = told(&["remove", "--postgres", &url, "--unprotect"]);
-    assert_eq!((&removed["before"], code), (&2.into(), Some(0)), "{removed}");
+    assert_eq!((&removed["before"], code), (&3.into(), Some(0)), "{removed}");
 }
 
 /// A kit may be a fake of whoever made the schema.

@@ -1,6 +1,7 @@
 //! Whom a store is taken for: the one that an authority vouches for, and nobody else.
 
 use std::path::Path;
+use std::process::Command;
 
 use leasehold_harness::certificate::{self, CERTIFICATE};
 use leasehold_harness::postgres::Postgres;
@@ -48,8 +49,8 @@ fn a_database_is_the_one_that_its_authority_vouches_for() {
         distrusted(&["--postgres", &url, "--ca-file", &stranger]);
         distrusted(&["--postgres", &url]);
     }
-    // Where TLS is not asked for it is taken if it is there, and not without a look at who it is.
-    distrusted(&["--postgres", &server.url()]);
+    // An authority that was named counts with `prefer` as well.
+    distrusted(&["--postgres", &server.url(), "--ca-file", &stranger]);
     let plain = format!("{}?sslmode=disable", server.url());
     let (_, detail, _) = refused(&["status", "--postgres", &plain]);
     assert!(detail.contains("28000"), "this server takes nothing but TLS: {detail}");
@@ -95,4 +96,61 @@ fn a_store_that_does_not_speak_tls_is_not_spoken_to_without() {
     let url = server.url().replace("redis://", "rediss://");
     let (code, detail, exit) = refused(&["status", "--redis", &url]);
     assert_eq!((code.as_str(), exit), ("store_unavailable", Some(69)), "{detail}");
+}
+
+#[track_caller]
+fn shell(dir: &Path, script: &str) {
+    let output =
+        Command::new("sh").args(["-ec", script]).current_dir(dir).output().expect("a shell");
+    assert!(output.status.success(), "{script}: {}", super::text(&output.stderr));
+}
+
+#[test]
+fn prefer_accepts_any_certificate() {
+    let mut server = Postgres::start_with_tls("DNS:db.example");
+    let data = server.authority().with_file_name("");
+    let installs = |url: &str| assert_eq!(told(&["install", "--postgres", url]).1, Some(0));
+    installs(&format!("{}?sslmode=prefer", server.url()));
+    let version_1 = "openssl req -new -newkey rsa:2048 -nodes -keyout key.pem -subj /CN=db -out csr
+        openssl x509 -req -in csr -signkey key.pem -out certificate.pem";
+    for change in [version_1, "echo \"ssl_max_protocol_version = 'TLSv1.2'\" >> postgresql.conf"] {
+        server.kill9();
+        shell(&data, change);
+        server.restart();
+        installs(&server.url());
+    }
+}
+
+#[test]
+fn a_ca_file_in_another_form_is_read_or_named() {
+    let server = Redis::builder().tls("IP:127.0.0.1").start();
+    let ((home, _), url) = (stranger(), server.tls_url());
+    std::fs::copy(server.authority(), home.path().join("ca")).expect("it can be copied");
+    let [given, converted] = ["given", "converted.pem"].map(|name| text(&home.path().join(name)));
+    let trusts = |file: &str| {
+        assert_eq!(told(&["install", "--redis", &url, "--ca-file", file]).1, Some(0));
+    };
+    for (make, what) in [
+        ("openssl x509 -in ca -outform DER", "in DER, not in PEM; convert it: "),
+        ("iconv -t UTF-16 ca", "UTF-16; convert it: "),
+        ("openssl crl2pkcs7 -nocrl -certfile ca", "PKCS #7 bundle; convert it: "),
+        ("head -c 200 ca", "number 1 is cut off"),
+        ("cat ca; sed 3d ca", "number 2 is damaged"),
+        ("cat key.pem", "a private key"),
+        ("true", "no certificate in it"),
+    ] {
+        shell(home.path(), &format!("({make}) > given"));
+        let (_, detail, exit) = refused(&["status", "--redis", &url, "--ca-file", &given]);
+        assert!(exit == Some(64) && detail.contains(what), "{make}: {detail}");
+        if let Some((_, command)) = detail.split_once("convert it: ") {
+            shell(home.path(), command);
+            trusts(&converted);
+        }
+    }
+    for files in ["ca", "certificate.pem ca"] {
+        let with_marks =
+            format!(r"for f in {files}; do printf '\357\273\277'; cat $f; done > given");
+        shell(home.path(), &with_marks);
+        trusts(&given);
+    }
 }

@@ -9,7 +9,9 @@ use tokio_postgres::{AsyncMessage, Client, Error, NoTls};
 
 /// The kit as it is shipped.
 pub(super) const INSTALL: &str = include_str!("../../../plugins/fences/postgres/install.sql");
-/// Its removal.
+/// Version 2, byte for byte as it was released.
+pub(crate) const KIT_2: &str = include_str!("kit-2.sql");
+/// The removal of the kit.
 pub(super) const REMOVE: &str = include_str!("../../../plugins/fences/postgres/remove.sql");
 
 /// What a waiting session may take to show up as waiting, on a loaded machine.

@@ -55,7 +55,7 @@ async fn calls_without_their_tables_get_no_empty_fence() {
                 "{undo}"
             );
             let rows = "SELECT count(*) FROM leasehold.kit";
-            assert_eq!(number(&admin, rows).await, Some(2), "{undo}");
+            assert_eq!(number(&admin, rows).await, Some(3), "{undo}");
         }
     }
 }

@@ -236,3 +236,12 @@ async fn the_fence_forgets_nothing_by_accident() {
     }
     assert_eq!(number(&admin, "SELECT leasehold.highest_token('a')").await, Some(5));
 }
+
+#[tokio::test]
+async fn the_hint_for_a_stale_token_names_a_new_service() {
+    let (_server, admin) = installed().await;
+    run(&admin, "SELECT leasehold.seal('a', 5000)").await;
+    let error = admin.batch_execute("SELECT leasehold.seal('a', 1)").await.expect_err("stale");
+    let hint = error.as_db_error().and_then(|error| error.hint()).expect("a hint");
+    assert!(hint.contains("leasehold serve --token-floor auto --fence-url"), "{hint}");
+}

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use leasehold_harness::postgres::Postgres;
 
 use super::fixture::{
-    INSTALL, REMOVE, installed, noticed, number, refused, refused_as, run, session, state,
+    INSTALL, KIT_2, REMOVE, installed, noticed, number, refused, refused_as, run, session, state,
     with_invoices, with_token,
 };
 
@@ -21,8 +21,8 @@ async fn installing_again_changes_nothing_and_waits_for_nobody() {
     run(&admin, INSTALL).await;
     run(&busy, "COMMIT").await;
     assert_eq!(number(&admin, "SELECT leasehold.highest_token('a')").await, Some(34));
-    assert_eq!(number(&admin, "SELECT leasehold.version()::bigint").await, Some(2));
-    assert_eq!(number(&admin, "SELECT count(*) FROM leasehold.kit").await, Some(2));
+    assert_eq!(number(&admin, "SELECT leasehold.version()::bigint").await, Some(3));
+    assert_eq!(number(&admin, "SELECT count(*) FROM leasehold.kit").await, Some(3));
 }
 
 #[tokio::test]
@@ -37,7 +37,7 @@ async fn many_installers_at_once_install_it_once() {
         installer.await.expect("it does not panic").expect("it installs or finds it installed");
     }
     let admin = session(&server).await;
-    assert_eq!(number(&admin, "SELECT count(*) FROM leasehold.kit").await, Some(2));
+    assert_eq!(number(&admin, "SELECT count(*) FROM leasehold.kit").await, Some(3));
 }
 
 #[tokio::test]
@@ -71,9 +71,35 @@ async fn an_older_kit_is_upgraded_under_its_users_and_no_token_is_lost() {
         let highest = format!("SELECT leasehold.highest_token('{resource}')");
         assert_eq!(number(&admin, &highest).await, Some(token));
     }
-    assert_eq!(number(&admin, "SELECT leasehold.version()::bigint").await, Some(2));
+    assert_eq!(number(&admin, "SELECT leasehold.version()::bigint").await, Some(3));
     assert_eq!(refused(&admin, "SELECT leasehold.seal('before', 33)").await.1["highest_token"], 34);
     run(&admin, "SELECT leasehold.guard('before', 34, true)").await;
+}
+
+#[tokio::test]
+async fn kit_2_is_upgraded_under_an_open_transaction_and_keeps_tokens_rights_and_triggers() {
+    let server = Postgres::start();
+    let (admin, holder) = (session(&server).await, session(&server).await);
+    run(&admin, KIT_2).await;
+    run(
+        &admin,
+        "CREATE TABLE t (r text); SELECT leasehold.protect('t', 'r'), leasehold.guard('once', 7, true);
+        CREATE ROLE app; GRANT USAGE ON SCHEMA leasehold TO app; GRANT ALL ON t TO app",
+    )
+    .await;
+    run(&holder, "SET ROLE app; PREPARE guard AS SELECT leasehold.guard('a', 34)").await;
+    run(&holder, "BEGIN; EXECUTE guard").await;
+    assert_eq!(noticed(&server, INSTALL).await, []);
+    run(&holder, "COMMIT; BEGIN; EXECUTE guard").await;
+    let limit = "SELECT setting::bigint FROM pg_settings WHERE name ~ '^idle_in_transaction'";
+    assert_eq!(number(&holder, limit).await, Some(30_000));
+    run(&holder, "COMMIT").await;
+    assert_eq!(number(&holder, "SELECT leasehold.version()::bigint").await, Some(3));
+    assert_eq!(refused_as(&holder, "SELECT leasehold.guard('a', 33)").await, "LH001");
+    assert_eq!(refused_as(&holder, "SELECT leasehold.guard('once', 7, true)").await, "LH002");
+    assert_eq!(refused_as(&holder, "INSERT INTO t VALUES ('a')").await, "LH003");
+    run(&holder, &with_token("a", 34, "INSERT INTO t VALUES ('a')")).await;
+    assert_eq!(refused_as(&admin, KIT_2).await, "55000");
 }
 
 #[tokio::test]
@@ -93,15 +119,15 @@ async fn an_upgrade_gives_up_rather_than_hold_up_everybody() {
 #[tokio::test]
 async fn a_newer_kit_is_left_alone() {
     let (_server, admin) = installed().await;
-    run(&admin, "INSERT INTO leasehold.kit (version) VALUES (3)").await;
+    run(&admin, "INSERT INTO leasehold.kit (version) VALUES (4)").await;
     let error = admin.batch_execute(INSTALL).await.expect_err("it is refused");
     assert_eq!(state(&error), "55000");
     let said = error.as_db_error().expect("the server says it").message();
-    assert!(said.contains("version 3") && said.contains("older version 2"), "{said}");
+    assert!(said.contains("version 4") && said.contains("older version 3"), "{said}");
     // Nor is anything of it called strange.
     run(
         &admin,
-        "COMMENT ON FUNCTION leasehold.version() IS 'version 3';
+        "COMMENT ON FUNCTION leasehold.version() IS 'version 4';
         CREATE FUNCTION leasehold.later() RETURNS void LANGUAGE sql AS 'SELECT'",
     )
     .await;

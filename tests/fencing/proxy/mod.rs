@@ -12,6 +12,7 @@ mod restored;
 mod rule;
 mod scripted;
 mod succession;
+mod surroundings;
 mod tokens;
 mod upstreams;
 

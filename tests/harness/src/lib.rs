@@ -13,6 +13,7 @@ mod disk;
 mod history;
 mod network;
 pub mod nginx;
+pub mod pgbouncer;
 mod ports;
 pub mod postgres;
 pub mod process;

@@ -234,7 +234,7 @@ fn initialise(data: &Path) {
 }
 
 /// PostgreSQL refuses to run as root, so root runs it as the user that its package has made.
-fn as_its_user(program: &Path) -> Command {
+pub(crate) fn as_its_user(program: &Path) -> Command {
     if !geteuid().is_root() {
         return Command::new(program);
     }
@@ -243,7 +243,7 @@ fn as_its_user(program: &Path) -> Command {
     command
 }
 
-fn give_away(dir: &Path) {
+pub(crate) fn give_away(dir: &Path) {
     if geteuid().is_root() {
         run(Command::new("chown").arg("postgres:postgres").arg(dir));
     }

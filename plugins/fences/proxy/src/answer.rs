@@ -11,7 +11,7 @@ use crate::outgoing::Outgoing;
 use crate::problem::{Code, Problem};
 use crate::rules::{Demand, Rules};
 use crate::settings::Limits;
-use crate::shown::Shown;
+use crate::shown::{Shown, TOKEN};
 use crate::upstream::{Failure, Upstream};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Either, Full};
@@ -22,6 +22,7 @@ use hyper::{Method, Request, Response, StatusCode, Version};
 use leasehold_client::fence::{Fence as _, RedbFence, Refused, Stats, Usage};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
@@ -48,6 +49,8 @@ pub(crate) struct Answerer {
     pub(crate) seats: Arc<Semaphore>,
     pub(crate) authority: String,
     pub(crate) metrics: Arc<Metrics>,
+    /// Writes that came with a token on a path that is not protected.
+    pub(crate) ignored_tokens: AtomicU64,
 }
 
 impl Answerer {
@@ -92,7 +95,10 @@ impl Answerer {
         let origin = Origin::of(head, &self.authority)?;
         let demand = self.rules.demand(head)?;
         let write = match &demand {
-            Demand::Nothing => None,
+            Demand::Nothing => {
+                self.warn_of_ignored_token(head);
+                None
+            }
             Demand::Seal(shown) => self.seal(shown).await.map(|()| None)?,
             Demand::Write(shown) => {
                 headers::check_connection(&head.headers)?;
@@ -112,6 +118,23 @@ impl Answerer {
             return Err(Problem::new(Code::InvalidRequest, "no body"));
         };
         self.exchange(sent, body, write).await
+    }
+
+    /// A writer that sends a token believes that it is fenced, so a pattern is probably wrong.
+    fn warn_of_ignored_token(&self, head: &Parts) {
+        if !head.headers.contains_key(TOKEN) || self.rules.read_methods.contains(&head.method) {
+            return;
+        }
+        let count = self.ignored_tokens.fetch_add(1, Ordering::Relaxed) + 1;
+        // Some clients send the token with everything; they must not fill the log.
+        if count.is_power_of_two() {
+            tracing::warn!(
+                method = %head.method,
+                path = head.uri.path(),
+                count,
+                "a write with a Fencing-Token passes unchecked: no --protect pattern covers it"
+            );
+        }
     }
 
     /// Lets a write through, and nothing of it before: stale tokens first, for they are refused
@@ -158,7 +181,7 @@ impl Answerer {
                 Problem::on_hold(resource, *token, held_for).retry_after(*retry_after)
             }
             Refused::Stale { resource, token, highest } if *highest == floor => {
-                Problem::below_floor(resource, *token, floor)
+                Problem::below_floor(resource, *token, floor).or_new_service()
             }
             _ => refused(why),
         }
@@ -270,7 +293,9 @@ fn read_leftover(head: &Parts, mut body: Incoming) {
 fn refused(refused: Refused) -> Problem {
     let detail = refused.to_string();
     let problem = match &refused {
-        Refused::Stale { resource, token, highest } => Problem::stale(resource, *token, *highest),
+        Refused::Stale { resource, token, highest } => {
+            Problem::stale(resource, *token, *highest).or_new_service()
+        }
         Refused::Used { resource, token, .. } => {
             Problem::about(Code::TokenUsed, resource, *token, detail)
         }

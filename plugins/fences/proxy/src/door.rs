@@ -2,13 +2,16 @@
 
 use crate::answer::Answerer;
 use crate::patient::Patient;
+use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper::{Request, Version};
+use hyper_util::rt::TokioTimer;
 use hyper_util::server::graceful::{GracefulConnection, GracefulShutdown};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
@@ -68,7 +71,8 @@ fn connection(
     // Small answers must not wait for company; without it they only arrive later.
     let _ = stream.set_nodelay(true);
     let limits = &answerer.limits;
-    let stream = Patient::new(TokioIo::new(stream), limits.client_timeout);
+    let close_delimited = Arc::<AtomicBool>::default();
+    let stream = Patient::new(stream, limits.client_timeout, Arc::clone(&close_delimited));
     let answerer = Arc::clone(answerer);
     let mut http = Builder::new();
     // hyper panics below its own least size.
@@ -78,9 +82,16 @@ fn connection(
         .max_buf_size(limits.head_max.max(8 * 1024));
     http.serve_connection(
         stream,
-        service_fn(move |request| {
+        service_fn(move |request: Request<Incoming>| {
             let answerer = Arc::clone(&answerer);
-            async move { Ok::<_, Infallible>(answerer.answer(request, client.ip()).await) }
+            let close_delimited = Arc::clone(&close_delimited);
+            async move {
+                let no_chunks = request.version() == Version::HTTP_10;
+                let answer = answerer.answer(request, client.ip()).await;
+                let no_length = answer.body().size_hint().exact().is_none();
+                close_delimited.store(no_chunks && no_length, Ordering::Relaxed);
+                Ok::<_, Infallible>(answer)
+            }
         }),
     )
 }

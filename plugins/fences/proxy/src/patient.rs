@@ -2,21 +2,41 @@
 
 use crate::stall::Stall;
 use hyper::rt::{Read, ReadBufCursor, Write};
+use hyper_util::rt::TokioIo;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::net::TcpStream;
 
 /// Without it a client that never reads its answer would keep a write in flight for ever.
 #[derive(Debug)]
-pub(crate) struct Patient<T> {
-    stream: T,
+pub(crate) struct Patient {
+    stream: TokioIo<TcpStream>,
     stall: Stall,
+    /// Set while an answer is under way whose end only the close of the connection marks.
+    close_delimited: Arc<AtomicBool>,
 }
 
-impl<T> Patient<T> {
-    pub(crate) fn new(stream: T, patience: Duration) -> Self {
-        Self { stream, stall: Stall::new(patience) }
+/// A plain close would pass off a cut answer as complete, so the client gets a reset.
+impl Drop for Patient {
+    fn drop(&mut self) {
+        if self.close_delimited.load(Ordering::Relaxed) {
+            // Fails only if the connection is gone already.
+            let _ = self.stream.inner().set_zero_linger();
+        }
+    }
+}
+
+impl Patient {
+    pub(crate) fn new(
+        stream: TcpStream,
+        patience: Duration,
+        close_delimited: Arc<AtomicBool>,
+    ) -> Self {
+        Self { stream: TokioIo::new(stream), stall: Stall::new(patience), close_delimited }
     }
 
     fn judge<V>(
@@ -33,7 +53,7 @@ impl<T> Patient<T> {
     }
 }
 
-impl<T: Read + Unpin> Read for Patient<T> {
+impl Read for Patient {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -43,7 +63,7 @@ impl<T: Read + Unpin> Read for Patient<T> {
     }
 }
 
-impl<T: Write + Unpin> Write for Patient<T> {
+impl Write for Patient {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -59,6 +79,8 @@ impl<T: Write + Unpin> Write for Patient<T> {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // hyper shuts down after a complete answer, and drops the stream after a broken one.
+        self.close_delimited.store(false, Ordering::Relaxed);
         let shut = Pin::new(&mut self.stream).poll_shutdown(cx);
         self.judge(cx, shut)
     }

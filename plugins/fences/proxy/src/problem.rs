@@ -144,6 +144,17 @@ impl Problem {
         Self { highest_token, ..Self::about(Code::StaleToken, resource, token, detail) }
     }
 
+    /// Adds the other cause of a stale token. Only for a refusal by the fence: if the service knows
+    /// the higher token, it is not new.
+    pub(crate) fn or_new_service(mut self) -> Self {
+        self.detail.push_str(
+            "; if a fresh grant is refused too, a new Leasehold service may be in front of used \
+             storage: start it on empty data directories with `leasehold serve --token-floor N`, \
+             where N is at least the highest token of the old service",
+        );
+        self
+    }
+
     /// A newer token while none passes, whatever the resource.
     #[must_use]
     pub fn on_hold(resource: &str, token: u64, left: Duration) -> Self {

@@ -50,7 +50,6 @@ impl Proxy {
     /// [`StartError::Setting`] says what to change.
     pub fn check(settings: &Settings) -> Result<(), StartError> {
         lock_of(settings)?;
-        tls::config(settings.upstream_ca.as_deref()).map_err(StartError::Setting)?;
         settings.limits.check().map_err(StartError::Setting)
     }
 
@@ -62,7 +61,7 @@ impl Proxy {
     pub async fn start(settings: Settings, home: Home, client: Client) -> Result<Self, StartError> {
         let limits = settings.limits.clone();
         let lock = lock_of(&settings)?;
-        let tls = tls::config(settings.upstream_ca.as_deref()).map_err(StartError::Setting)?;
+        let tls = tls::config(settings.upstream_ca.as_ref()).map_err(StartError::Setting)?;
         let metrics = Metrics::new(&limits);
         let metrics = metrics.map_err(|error| StartError::Setting(error.to_string()))?;
         // Whoever has the file is the only process on this directory.
@@ -103,6 +102,7 @@ impl Proxy {
             gate,
             upstream: Arc::new(upstream),
             seats: Arc::new(Semaphore::new(limits.connections_max)),
+            ignored_tokens: 0.into(),
             authority: settings.upstream.authority(),
             metrics,
             limits,

@@ -2,8 +2,8 @@
 
 use crate::rules::Rules;
 use crate::target::Target;
+use rustls::RootCertStore;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::time::Duration;
 
 const LOCK_TTL_MIN: Duration = Duration::from_secs(1);
@@ -20,7 +20,7 @@ pub struct Settings {
     /// What the upstream is called in the proxy's lock, if not by its URL.
     pub upstream_name: Option<String>,
     /// Who may have signed the upstream's certificate, if not those that the machine trusts.
-    pub upstream_ca: Option<PathBuf>,
+    pub upstream_ca: Option<RootCertStore>,
     /// Where clients come in.
     pub listen: SocketAddr,
     /// Where health and metrics are, if anywhere.

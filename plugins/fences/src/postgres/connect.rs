@@ -4,22 +4,22 @@ use crate::error::{Error, chain};
 use crate::tls;
 use std::path::Path;
 use std::time::Duration;
+use tokio_postgres::config::SslMode;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config, SimpleQueryMessage};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Whatever the server's settings are: literals mean what they say, notices stay away, and nothing
-/// that is left behind blocks anybody for long. And whatever others have made in the schemas of the
-/// path: a better match there than that of the system would run with the rights of this session. And
-/// each statement sees what was committed before it, which the scripts ask for: what somebody commits
-/// while one of them waits is not missed.
-const SETTINGS: &str = "SET search_path = pg_catalog, pg_temp; \
-     SET default_transaction_isolation = 'read committed'; \
-     SET standard_conforming_strings = on; SET client_min_messages = warning; \
-     SET statement_timeout = '60s'; SET lock_timeout = '30s'; \
-     SET idle_in_transaction_session_timeout = '60s'";
+/// What our own SQL relies on, whatever the role has set. The path is pinned because a better match
+/// in somebody's schema would run with the rights of this session.
+const SETTINGS: [&str; 5] = [
+    "search_path = pg_catalog, pg_temp",
+    "standard_conforming_strings = on",
+    "client_min_messages = warning",
+    "statement_timeout = '60s'",
+    "lock_timeout = '30s'",
+];
 
 /// Where a database is.
 #[derive(Clone)]
@@ -37,7 +37,7 @@ impl std::fmt::Debug for Database {
 impl Database {
     /// From a URL or a connection string, as `psql` takes it. With `sslmode=require` or stricter
     /// the certificate of the server is always verified, against `ca_file` or the machine's
-    /// authorities.
+    /// authorities. With `prefer`, the default, it is verified only if there is a `ca_file`.
     ///
     /// # Errors
     /// [`Error::Usage`] when the address or the file cannot be understood.
@@ -47,10 +47,17 @@ impl Database {
             text.replace(&format!("sslmode={mode}"), "sslmode=require")
         });
         let mut config: Config = address.parse().map_err(|error: tokio_postgres::Error| {
+            let why = chain(&error);
+            let cure = if why.contains("sslrootcert") {
+                "; give that file as --ca-file"
+            } else if why.contains("sslmode") {
+                "; write disable, prefer, require, verify-ca or verify-full"
+            } else {
+                ""
+            };
             Error::Usage(format!(
-                "the address of the database: {}; it looks like \
-                 postgres://USER:PASSWORD@HOST:PORT/DATABASE, or host=HOST dbname=DATABASE",
-                chain(&error)
+                "the address of the database: {why}{cure}; it looks like \
+                 postgres://USER:PASSWORD@HOST:PORT/DATABASE, or host=HOST dbname=DATABASE"
             ))
         })?;
         if config.get_connect_timeout().is_none() {
@@ -59,7 +66,17 @@ impl Database {
         if config.get_application_name().is_none() {
             config.application_name("leasehold");
         }
-        Ok(Self { config, tls: MakeRustlsConnect::new(tls::config(ca_file)?) })
+        let tls = match (config.get_ssl_mode(), ca_file) {
+            (SslMode::Prefer, None) => tls::unverified()?,
+            _ => tls::config(ca_file)?,
+        };
+        Ok(Self { config, tls: MakeRustlsConnect::new(tls) })
+    }
+
+    /// Whether the address rules out a connection without TLS.
+    #[must_use]
+    pub fn requires_tls(&self) -> bool {
+        self.config.get_ssl_mode() == SslMode::Require
     }
 
     /// The same with another name for those who list sessions.
@@ -69,17 +86,31 @@ impl Database {
         Self { config, tls: self.tls.clone() }
     }
 
+    /// A connection whose settings last for the session. Behind a pooler they would reach other
+    /// clients, so the caller runs `pooler::require_sessions` first.
+    pub(crate) async fn session(&self) -> Result<Client, Error> {
+        let client = self.connect().await?;
+        let set = format!(
+            "{}SET default_transaction_isolation = 'read committed'; \
+             SET idle_in_transaction_session_timeout = '60s'",
+            settings("SESSION")
+        );
+        client.batch_execute(&set).await.map_err(|error| failure(&error))?;
+        Ok(client)
+    }
+
+    /// A connection on which nothing is set: SQL goes through [`rows`], [`value`] or [`transaction`].
     pub(crate) async fn connect(&self) -> Result<Client, Error> {
         // A port may accept and never answer: what is set counts for the first step only.
         let most = self.config.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
-        let connected = tokio::time::timeout(most, self.session()).await;
+        let connected = tokio::time::timeout(most, self.open()).await;
         connected.unwrap_or_else(|_| {
             let told = "no connection to the database: it takes one and does not answer";
             Err(Error::Unreachable(told.to_owned()))
         })
     }
 
-    async fn session(&self) -> Result<Client, Error> {
+    async fn open(&self) -> Result<Client, Error> {
         let connected = self.config.connect(self.tls.clone()).await;
         let (client, connection) = connected.map_err(|error| match error.as_db_error() {
             Some(_) => failure(&error),
@@ -91,7 +122,8 @@ impl Database {
         })?;
         // It ends with the client, and whoever uses the client learns what went wrong.
         tokio::spawn(connection);
-        client.batch_execute(SETTINGS).await.map_err(|error| failure(&error))?;
+        // A pooler accepts a login even if it has no server connection to give.
+        client.batch_execute("SELECT 1").await.map_err(|error| failure(&error))?;
         Ok(client)
     }
 }
@@ -130,13 +162,23 @@ pub(crate) async fn as_the_system_has_it(client: &Client) -> Result<(), Error> {
     client.batch_execute(pin).await.map_err(|error| failure(&error))
 }
 
-/// From here on locks are waited for as the role and the database have it, and else as the scripts do.
-pub(crate) async fn as_the_database_waits(client: &Client) -> Result<(), Error> {
-    client.batch_execute("RESET lock_timeout").await.map_err(|error| failure(&error))
+fn settings(scope: &str) -> String {
+    SETTINGS.map(|setting| format!("SET {scope} {setting}; ")).concat()
+}
+
+/// Our own SQL with its settings, as one message. The server runs a message as one transaction, so a
+/// pooler cannot split it and no setting outlives it. READ COMMITTED lets the scripts see what was
+/// committed while they waited.
+pub(crate) fn transaction(sql: &str) -> String {
+    format!("SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {}{sql}", settings("LOCAL"))
 }
 
 /// The rows of a query of our own, as text.
 pub(crate) async fn rows(client: &Client, sql: &str) -> Result<Vec<Vec<Option<String>>>, Error> {
+    query(client, &transaction(sql)).await
+}
+
+async fn query(client: &Client, sql: &str) -> Result<Vec<Vec<Option<String>>>, Error> {
     let answer = client.simple_query(sql).await.map_err(|error| failure(&error))?;
     let rows = answer.iter().filter_map(|message| match message {
         SimpleQueryMessage::Row(row) => {
@@ -149,7 +191,16 @@ pub(crate) async fn rows(client: &Client, sql: &str) -> Result<Vec<Vec<Option<St
 
 /// The first column of the first row.
 pub(crate) async fn value(client: &Client, sql: &str) -> Result<Option<String>, Error> {
-    Ok(rows(client, sql).await?.into_iter().next().and_then(|row| row.into_iter().next().flatten()))
+    value_in_session(client, &transaction(sql)).await
+}
+
+/// The same with the settings that the session has, and inside its transaction if one is open.
+pub(crate) async fn value_in_session(client: &Client, sql: &str) -> Result<Option<String>, Error> {
+    Ok(query(client, sql)
+        .await?
+        .into_iter()
+        .next()
+        .and_then(|row| row.into_iter().next().flatten()))
 }
 
 #[cfg(test)]

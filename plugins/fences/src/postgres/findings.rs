@@ -1,6 +1,7 @@
 //! What a database has that weakens a fence, without racing anything.
 
 use super::connect::{rows, value};
+use super::frozen;
 use super::protected::{self, Protected};
 use super::scripts::VERSION;
 use super::strange::{self, Strange};
@@ -116,6 +117,10 @@ const POWER: &str = "SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname = cu
 const UNAWAITED: &str = "SELECT count(*) > 0 AND current_setting('synchronous_standby_names') = '' \
      FROM pg_catalog.pg_stat_replication";
 
+/// Whether commits of this role skip the synchronous standbys. The guard raises only `off`.
+const SKIPS_STANDBYS: &str = "SELECT current_setting('synchronous_standby_names') <> '' \
+     AND current_setting('synchronous_commit') = 'local'";
+
 /// What can be seen with the rights of this connection.
 pub(super) async fn of(
     client: &Client,
@@ -137,6 +142,14 @@ pub(super) async fn of(
              synchronous_standby_names, or seal anew before anybody writes",
         ));
     }
+    if value(client, SKIPS_STANDBYS).await?.as_deref() == Some("t") {
+        found.push(Finding::new(
+            Severity::Warning,
+            "async_replica",
+            "synchronous_commit is local, so no commit waits for synchronous_standby_names",
+            "set synchronous_commit = on, or a failover can lose the highest tokens",
+        ));
+    }
     if value(client, POWER).await?.as_deref() == Some("t") {
         found.push(Finding::new(
             Severity::Note,
@@ -150,6 +163,7 @@ pub(super) async fn of(
     if let Some(version) = version {
         found.extend(of_the_kit(client, version).await?);
     }
+    found.extend(frozen::findings(client, version).await?);
     // Also where the kit was removed: the next one goes on from the tokens that were kept.
     found.extend(of_rights(client).await?);
     found.extend(of_members(client).await?);

@@ -1,6 +1,6 @@
 //! The kit: installing it, looking at it, removing it.
 
-use super::connect::{Database, as_the_database_waits, failure, rows, value};
+use super::connect::{Database, failure, rows, transaction, value};
 use super::protected::{self, Protected};
 use super::scripts::{INSTALL, REMOVE, VERSION};
 use super::{findings, strange};
@@ -9,6 +9,9 @@ use crate::report::Finding;
 use serde::Serialize;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
+
+/// The scripts wait for locks as long as the role says, and have their own limit where it sets none.
+const ROLE_LOCK_TIMEOUT: &str = "SET LOCAL lock_timeout TO DEFAULT;";
 
 /// What an installation did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -71,21 +74,22 @@ pub async fn install(database: &Database, roles: &[String]) -> Result<Installed,
     let client = database.connect().await?;
     let before = seen(&client).await?.map(|(version, _)| version);
     let taken_over = if before.is_none() { tokens(&client).await? } else { None };
-    as_the_database_waits(&client).await?;
     // One message is one transaction: a role that there is not leaves everything as it was.
-    let script = format!("{INSTALL}{}", grants(roles));
+    let script = transaction(&format!("{ROLE_LOCK_TIMEOUT}{}", install_script(roles)));
     client.batch_execute(&script).await.map_err(|error| not_installed(&error))?;
     let now = seen(&client).await?.map_or(VERSION, |(version, _)| version);
     Ok(Installed { before, version: now, granted: roles.to_vec(), taken_over })
 }
 
-fn grants(roles: &[String]) -> String {
+/// The SQL that installs the kit and lets `roles` use it.
+#[must_use]
+pub fn install_script(roles: &[String]) -> String {
     let grant = |role: &String| {
         let public = role.eq_ignore_ascii_case("public");
         let role = if public { "PUBLIC".to_owned() } else { identifier(role) };
         format!("GRANT USAGE ON SCHEMA leasehold TO {role};\n")
     };
-    roles.iter().map(grant).collect()
+    format!("{INSTALL}{}", roles.iter().map(grant).collect::<String>())
 }
 
 /// What is there, from the catalog alone: what is called `leasehold` may be anybody's, and none of
@@ -226,16 +230,14 @@ pub async fn remove(database: &Database, how: Removal) -> Result<Removed, Error>
     };
     let (tokens, there) = (tokens(&client).await?, has_tokens(&client).await?);
     let tables = names(&client, TABLES).await?;
-    as_the_database_waits(&client).await?;
-    for (name, wanted) in
-        [("leasehold.unprotect", how.unprotect), ("leasehold.forget_tokens", how.forget_tokens)]
-    {
-        if wanted {
-            let set = format!("SELECT set_config('{name}', 'yes', false)");
-            client.batch_execute(&set).await.map_err(|error| failure(&error))?;
-        }
-    }
-    client.batch_execute(REMOVE).await.map_err(|error| not_removed(&error))?;
+    // "no" is set too: another client may have left a "yes" on a pooled connection.
+    let [unprotect, forget] =
+        [how.unprotect, how.forget_tokens].map(|wanted| if wanted { "yes" } else { "no" });
+    let script = transaction(&format!(
+        "{ROLE_LOCK_TIMEOUT} SET LOCAL leasehold.unprotect = '{unprotect}'; \
+         SET LOCAL leasehold.forget_tokens = '{forget}'; {REMOVE}"
+    ));
+    client.batch_execute(&script).await.map_err(|error| not_removed(&error))?;
     let kept = has_tokens(&client).await?;
     let tables_left = names(&client, TABLES).await?;
     let tables_removed = tables.into_iter().filter(|table| !tables_left.contains(table)).collect();
@@ -278,7 +280,8 @@ const TABLES: &str = "SELECT 'leasehold.' || c.relname FROM pg_catalog.pg_class 
      WHERE n.nspname = 'leasehold' AND c.relname IN ('fence', 'kit') ORDER BY 1";
 
 /// The version of a kit that has lost the call that tells it.
-const UNSAID: &str = "SELECT CASE WHEN bool_or(p.proname = 'fenced') THEN 2 ELSE 1 END \
+const UNSAID: &str = "SELECT CASE WHEN bool_or(p.prosrc ~ 'idle_in_transaction') THEN 3 \
+     WHEN bool_or(p.proname = 'fenced') THEN 2 ELSE 1 END \
      FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS n ON n.oid = p.pronamespace \
      WHERE n.nspname = 'leasehold' AND p.proname IN ('seal', 'guard', 'fenced') HAVING count(*) > 0";
 

@@ -8,7 +8,7 @@ pub const INSTALL: &str = include_str!("../../postgres/install.sql");
 /// What removes it.
 pub const REMOVE: &str = include_str!("../../postgres/remove.sql");
 /// The version that [`INSTALL`] installs.
-pub const VERSION: i64 = 2;
+pub const VERSION: i64 = 3;
 
 /// What is in the schema or on the tables of the kit and not of its making, and what it made and is gone:
 /// what it is, the statement that sets it right if there is one, whether installing does, and whether it

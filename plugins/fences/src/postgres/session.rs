@@ -82,7 +82,7 @@ impl Connection {
         script: &Arc<Script>,
         isolation: Isolation,
     ) -> Result<Self, Error> {
-        let client = database.connect().await?;
+        let client = database.session().await?;
         let level = isolation.name();
         let set = format!("SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL {level}");
         client.batch_execute(&set).await.map_err(|error| failure(&error))?;
@@ -262,7 +262,7 @@ impl Session for Connection {
     async fn waits(&mut self, number: i32) -> Result<bool, Error> {
         let sql =
             format!("SELECT EXISTS (SELECT FROM pg_locks WHERE pid = {number} AND NOT granted)");
-        Ok(super::connect::value(&self.client, &sql).await?.as_deref() == Some("t"))
+        Ok(super::connect::value_in_session(&self.client, &sql).await?.as_deref() == Some("t"))
     }
 }
 

@@ -1,11 +1,13 @@
 //! The test: makes what it needs, races, and tidies up whatever happened.
 
-use super::connect::{Database, as_the_system_has_it, as_the_user_has_it, failure, rows, value};
+use super::connect::{
+    Database, as_the_system_has_it, as_the_user_has_it, failure, rows, value, value_in_session,
+};
 use super::findings;
 use super::schemas::{Schema, of_the_kit, of_the_user, row};
 use super::session::{Connection, Isolation};
 use super::statement::Statement;
-use super::{kit, strange};
+use super::{kit, pooler, strange};
 use crate::error::Error;
 use crate::races::advice::Words;
 use crate::races::lane::Lane;
@@ -145,7 +147,8 @@ impl<'a> Test<'a> {
     async fn new(database: &Database, wanted: &'a Wanted) -> Result<Self, Error> {
         let place = format!("{PREFIX}{:08x}", fastrand::u32(..));
         let database = database.named(&place);
-        let admin = database.connect().await?;
+        pooler::require_sessions(&database).await?;
+        let admin = database.session().await?;
         take_turn(&admin).await?;
         // Not with resources that somebody has: no token would be left for them. The columns of the
         // kit are what they are, and its rows stay.
@@ -251,7 +254,7 @@ impl<'a> Test<'a> {
         let mut finds = false;
         for statement in of_the_user(own).script.read {
             let sql = statement.fill(Holder { resource, token: token.max(1) }, 0);
-            finds |= value(&self.admin, &sql).await.is_ok_and(|found| found.is_some());
+            finds |= value_in_session(&self.admin, &sql).await.is_ok_and(|found| found.is_some());
         }
         as_the_system_has_it(&self.admin).await?;
         Ok(finds)
@@ -440,7 +443,7 @@ impl<'a> Test<'a> {
 
     async fn try_to_tidy(&mut self, version: Option<i64>) -> Result<Vec<String>, Error> {
         if self.admin.is_closed() {
-            self.admin = self.database.connect().await?;
+            self.admin = self.database.session().await?;
         }
         // A holder whose round was given up may still wait for a lock, or have one.
         self.execute(&format!(

@@ -1,7 +1,7 @@
 //! An address, and sessions at it.
 
+use crate::ca_file;
 use crate::error::Error;
-use crate::tls;
 use ::redis::aio::MultiplexedConnection;
 use ::redis::{AsyncConnectionConfig, Client, ErrorKind, RedisError, TlsCertificates, Value};
 use std::path::Path;
@@ -38,9 +38,8 @@ impl Server {
         if !address.starts_with("rediss://") {
             return Err(Error::Usage("a CA file is for a rediss:// address".to_owned()));
         }
-        // Whether there is a certificate in it shows here, and not in a handshake that fails.
-        tls::config(ca_file)?;
-        let certificates = TlsCertificates { client_tls: None, root_cert: Some(tls::pem(path)?) };
+        let certificates =
+            TlsCertificates { client_tls: None, root_cert: Some(ca_file::pem(path)?) };
         Client::build_with_tls(address, certificates).map(Self).map_err(wrong)
     }
 

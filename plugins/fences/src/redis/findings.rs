@@ -21,6 +21,8 @@ pub(super) async fn of(
         let advice = "run `leasehold fence install`";
         found.push(Finding::new(Severity::Warning, "kit_old", detail, advice));
     }
+    // Hosted servers often hide CONFIG and still answer INFO.
+    found.extend(of_replicas(connection).await);
     let Some(policy) = setting(connection, "maxmemory-policy").await else {
         found.push(Finding::new(
             Severity::Note,
@@ -35,7 +37,13 @@ pub(super) async fn of(
     let appended = setting(connection, "appendonly").await.unwrap_or_default();
     let synced = setting(connection, "appendfsync").await.unwrap_or_default();
     found.extend(of_persistence(&appended, &synced));
-    found.extend(of_replicas(connection).await);
+    if setting(connection, "no-appendfsync-on-rewrite").await.as_deref() == Some("yes") {
+        let detail = "no-appendfsync-on-rewrite is yes: Redis does not sync during a background \
+                      save or rewrite, whatever appendfsync says";
+        let advice = "set no-appendfsync-on-rewrite no, or a crash during a save loses tokens \
+                      that were acknowledged";
+        found.push(Finding::new(Severity::Warning, "not_durable", detail, advice));
+    }
     Ok(found)
 }
 
@@ -66,6 +74,12 @@ async fn of_replicas(connection: &mut MultiplexedConnection) -> Option<Finding> 
     let mut ask = cmd("INFO");
     ask.arg("replication");
     let told = text(&ask.query_async::<Value>(connection).await.ok()?)?;
+    if told.lines().any(|line| line.trim() == "role:slave") {
+        let detail = "this server is a replica: its tokens may lag, and its settings say nothing \
+                      about the primary";
+        let advice = "give the address of the primary, here and as --fence-url";
+        return Some(Finding::new(Severity::Warning, "is_replica", detail, advice));
+    }
     let replicas = told.lines().find_map(|line| line.strip_prefix("connected_slaves:"))?.trim();
     (replicas != "0").then(|| {
         let detail =

@@ -3,7 +3,8 @@
 use crate::args::{filter, text};
 use crate::duration::duration;
 use crate::failure::Failure;
-use crate::{exit, service};
+use crate::output::Output;
+use crate::{complain, exit, service};
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser};
 use leasehold_fences::{Race, postgres, redis};
@@ -15,6 +16,10 @@ const REDIS: &str = "LEASEHOLD_REDIS";
 const AFTER: &str = "\
 An address with a password is better given in the environment, where the list of processes does not
 show it.
+
+PostgreSQL: sslmode=prefer, the default, accepts any certificate unless --ca-file is given;
+sslmode=require verifies it. install, status and remove work through PgBouncer in every mode; test
+needs a direct connection or session mode.
 
 Example:
   leasehold fence install --postgres postgres://owner@db/shop --grant-to app
@@ -92,7 +97,18 @@ impl Store {
         };
         match known {
             (Some(address), None) => {
-                Ok(Self::Postgres(postgres::Database::new(&address, ca_file)?))
+                let database = postgres::Database::new(&address, ca_file)?;
+                // With JSON output, programs parse standard error.
+                if ca_file.is_some()
+                    && !database.requires_tls()
+                    && matches!(service::wanted(given), Output::Human)
+                {
+                    complain(
+                        "warning: --ca-file has no effect on a connection without TLS, which this \
+                         address allows: write sslmode=require",
+                    );
+                }
+                Ok(Self::Postgres(database))
             }
             (None, Some(address)) => Ok(Self::Redis(redis::Server::new(&address, ca_file)?)),
             (None, None) => Err(Failure::Usage(format!(

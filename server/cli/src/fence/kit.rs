@@ -2,11 +2,11 @@
 
 use super::args::Store;
 use crate::args::text;
-use crate::exit;
 use crate::failure::Failure;
 use crate::output::{self, Output, shown};
 use crate::service::{json, wanted};
 use crate::table::Table;
+use crate::{complain, exit};
 use clap::ArgMatches;
 use leasehold_fences::{Finding, Severity, postgres, redis};
 use serde::Serialize;
@@ -14,18 +14,22 @@ use std::process::ExitCode;
 
 /// Prints what would be installed.
 pub(super) fn print(given: &ArgMatches) -> Result<(), Failure> {
-    let redis_named = text(given, "redis").is_some();
-    let text = match text(given, "kind") {
-        Some("redis") => redis::INSTALL,
-        _ if redis_named => redis::INSTALL,
-        _ => postgres::INSTALL,
-    };
-    output::line(&text.trim_end())
+    let roles = roles(given);
+    if text(given, "kind") != Some("redis") && text(given, "redis").is_none() {
+        return output::line(&postgres::install_script(&roles).trim_end());
+    }
+    if !roles.is_empty() {
+        complain("warning: --grant-to has no effect on Redis, which has its ACL");
+    }
+    output::line(&redis::INSTALL.trim_end())
+}
+
+fn roles(given: &ArgMatches) -> Vec<String> {
+    given.get_many::<String>("grant-to").unwrap_or_default().cloned().collect()
 }
 
 pub(super) async fn install(store: &Store, given: &ArgMatches) -> Result<(), Failure> {
-    let roles: Vec<String> =
-        given.get_many::<String>("grant-to").unwrap_or_default().cloned().collect();
+    let roles = roles(given);
     match store {
         Store::Postgres(database) => {
             let done = postgres::install(database, &roles).await?;

@@ -79,6 +79,11 @@ fn wish(store: &Store, given: &ArgMatches) -> Result<Wanted, Failure> {
     if of_postgres && matches!(store, Store::Redis(_)) {
         return Err(Failure::Usage("--autocommit and --isolation are for PostgreSQL".to_owned()));
     }
+    if given.value_source("lanes") == Some(ValueSource::CommandLine)
+        && given.contains_id("resource")
+    {
+        complain("warning: --lanes has no effect with --resource: each resource is one lane");
+    }
     let own = text(given, "write").is_some().then(|| Own {
         setup: all(given, "setup"),
         cleanup: all(given, "cleanup"),

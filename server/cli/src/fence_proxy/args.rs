@@ -7,6 +7,7 @@ use crate::service;
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser as _};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use leasehold_fence_proxy::{Limits, MakesOnly, Pattern, Rules, Settings, Target};
+use leasehold_fences::authorities;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -35,6 +36,7 @@ with 75. After an unclean stop newer tokens wait the longer of --upstream-settle
 Settings are taken from defaults, then --config FILE (TOML, one `key = value` a line; a key is a
 flag with _ for -, times are texts such as 30s in quotes, several values a list), then the environment
 (LEASEHOLD_FENCE_PROXY_ and the key in upper case, several values with ; between them), then flags.
+An unknown variable is a warning; an unknown flag or key is an error.
 
 LEASEHOLD_LOG chooses what is logged; `info,leasehold_fence_proxy::refused=info` tells of every
 refused request with its trace_id.
@@ -193,7 +195,10 @@ pub(super) fn settings(given: &ArgMatches) -> Result<Settings, Failure> {
     Ok(Settings {
         upstream: upstream.map_err(|why| Failure::Usage(format!("--upstream: {why}")))?,
         upstream_name: text("upstream-name").map(str::to_owned),
-        upstream_ca: given.get_one::<PathBuf>("upstream-ca").cloned(),
+        upstream_ca: given
+            .get_one::<PathBuf>("upstream-ca")
+            .map(|file| authorities(file))
+            .transpose()?,
         listen: address("listen").unwrap_or(SocketAddr::from(([127, 0, 0, 1], 7080))),
         ops_listen: address("ops-listen"),
         rules: rules(given)?,
@@ -201,6 +206,25 @@ pub(super) fn settings(given: &ArgMatches) -> Result<Settings, Failure> {
         strict: given.get_flag("strict"),
         limits: limits(given)?,
     })
+}
+
+/// A warning for each setting that another one leaves without effect.
+pub(super) fn without_effect(given: &ArgMatches, settings: &Settings) -> Vec<String> {
+    let unchecked = "with --check-tokens off";
+    [
+        ("upstream-ca", !settings.upstream.tls(), "on an http:// upstream: write https:// for TLS"),
+        ("checks-max", !settings.check_tokens, unchecked),
+        ("check-timeout", !settings.check_tokens, unchecked),
+        (
+            "makes-only",
+            !given.contains_id("protect"),
+            "without --protect: every write needs a token",
+        ),
+    ]
+    .into_iter()
+    .filter(|(flag, unused, _)| *unused && given.contains_id(flag))
+    .map(|(flag, _, why)| format!("--{flag} has no effect {why}"))
+    .collect()
 }
 
 fn rules(given: &ArgMatches) -> Result<Rules, Failure> {

@@ -30,13 +30,16 @@ pub const NAME: &str = "fence-proxy";
 /// # Errors
 /// Every mistake in them is told on standard error, and this is the code to exit with.
 pub fn complete(given: &ArgMatches) -> Result<ArgMatches, ExitCode> {
-    // Variables of others may hold anything; ours are text.
-    let environment = std::env::vars_os().filter_map(|(key, value)| {
-        Some((key.into_string().ok()?, value.to_string_lossy().into_owned()))
-    });
-    sources::complete(given, environment).map_err(|failure| {
+    sources::complete(given, environment()).map_err(|failure| {
         complain_of(&failure, service::wanted(given));
         ExitCode::from(failure.exit_code())
+    })
+}
+
+/// Variables of others may hold anything; ours are text.
+fn environment() -> impl Iterator<Item = (String, String)> {
+    std::env::vars_os().filter_map(|(key, value)| {
+        Some((key.into_string().ok()?, value.to_string_lossy().into_owned()))
     })
 }
 
@@ -57,7 +60,17 @@ pub(crate) fn main(given: &ArgMatches) -> ExitCode {
 }
 
 fn run(given: &ArgMatches) -> Result<(), Failure> {
+    // First, because a misspelt variable may be why a setting is missing.
+    for variable in sources::unknown(environment()) {
+        tracing::warn!(
+            variable,
+            "unknown variable ignored; `leasehold fence-proxy --help` lists the settings"
+        );
+    }
     let settings = args::settings(given)?;
+    for warning in args::without_effect(given, &settings) {
+        tracing::warn!("{warning}");
+    }
     let dir = given.get_one::<PathBuf>("data-dir").cloned().unwrap_or_default();
     // Before there is anything in the directory, as a start that comes to nothing leaves it.
     Proxy::check(&settings).map_err(not_started)?;
@@ -126,6 +139,7 @@ fn say(proxy: &Proxy, upstream: &str, dir: &Path) {
     lines.extend(
         proxy.ops_address().map(|address| format!("health and metrics on http://{address}")),
     );
+    let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
     lines.push(format!("highest tokens in {}", dir.display()));
     let _ = writeln!(std::io::stdout(), "{}", lines.join("\n"));
 }

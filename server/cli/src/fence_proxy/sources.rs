@@ -25,6 +25,11 @@ const NOT_IN_FILES: [&str; 3] = ["config", "help", "version"];
 /// Where the service is has variables of its own, which count before a file.
 const OF_THE_SERVICE: [(&str, &str); 2] = [("server", SERVER), ("credential-file", CREDENTIAL)];
 
+/// Flags that have no variable with our prefix, and what to use. These stay errors: a proxy that
+/// ignored them would ask another service, or run without its rules.
+const MISPLACED: [(&str, &str); 3] =
+    [("server", SERVER), ("credential_file", "--credential-file"), ("config", "--config")];
+
 /// The values of one flag, and where they stand.
 struct Said {
     values: Vec<String>,
@@ -103,16 +108,30 @@ fn read_environment(
 ) {
     for (variable, value) in environment {
         let Some(key) = variable.strip_prefix(PREFIX) else { continue };
-        let flag = flag_of(&key.to_ascii_lowercase(), command);
-        // The service has variables of its own.
-        let Some(flag) = flag.filter(|flag| OF_THE_SERVICE.iter().all(|(name, _)| name != flag))
-        else {
-            mistakes.push(format!("{variable}: there is no such setting"));
+        let key = key.to_ascii_lowercase();
+        if let Some((_, cure)) = MISPLACED.iter().find(|(name, _)| *name == key) {
+            mistakes.push(format!("{variable}: there is no such setting; use {cure}"));
             continue;
-        };
+        }
+        let Some(flag) = flag_of(&key, command) else { continue };
         let values = value.split(BETWEEN).map(|value| value.trim().to_owned()).collect();
         said.insert(flag, Said { values, origin: variable.clone() });
     }
+}
+
+/// The variables with our prefix that are no setting and that Kubernetes has not injected.
+pub(super) fn unknown(environment: impl Iterator<Item = (String, String)>) -> Vec<String> {
+    let command = command();
+    let names: Vec<String> = environment.map(|(name, _)| name).collect();
+    // Each Service NAME yields NAME_SERVICE_HOST, NAME_SERVICE_PORT* and NAME_PORT*.
+    let injected = |name: &str| {
+        let services = names.iter().filter_map(|name| name.strip_suffix("SERVICE_HOST"));
+        let mut rests = services.filter_map(|service| name.strip_prefix(service));
+        rests.any(|rest| rest.starts_with("SERVICE_") || rest.starts_with("PORT"))
+    };
+    let no_setting = |key: &str| flag_of(&key.to_ascii_lowercase(), &command).is_none();
+    let unknown = names.iter().filter(|name| name.strip_prefix(PREFIX).is_some_and(no_setting));
+    unknown.filter(|name| !injected(name)).cloned().collect()
 }
 
 /// A key is a flag with `_` for `-`.

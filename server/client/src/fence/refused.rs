@@ -11,6 +11,9 @@ use std::time::Duration;
 #[non_exhaustive]
 pub enum Refused {
     /// A newer token was seen: whoever writes with this one has lost the lock.
+    ///
+    /// If fresh grants are refused too, a new service may be in front of used storage. It has to be
+    /// founded with `leasehold serve --token-floor N`, at or above the highest token of the old one.
     Stale {
         /// What is written.
         resource: String,

@@ -1,0 +1,67 @@
+//! Where a holder that freezes inside its transaction blocks later holders.
+
+use super::connect::{rows, value};
+use crate::error::Error;
+use crate::report::{Finding, Severity};
+use tokio_postgres::Client;
+
+/// The first version of the kit whose guard sets a limit itself.
+const LIMITS_SINCE: i64 = 3;
+
+/// The login roles that may use the kit, if there is one, and have no idle limit in this database. A
+/// setting of our own role hides the server's default, which then counts as no limit.
+const UNLIMITED: &str = "WITH setting AS (\
+     SELECT s.setrole, s.setdatabase, split_part(c, '=', 2) AS value \
+     FROM pg_db_role_setting AS s, unnest(s.setconfig) AS c \
+     WHERE split_part(c, '=', 1) = 'idle_in_transaction_session_timeout' \
+     AND s.setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))) \
+     SELECT string_agg(quote_ident(r.rolname), ', ' ORDER BY r.rolname) FROM pg_roles AS r \
+     WHERE r.rolcanlogin AND has_database_privilege(r.oid, current_database(), 'CONNECT') \
+     AND has_schema_privilege(r.oid, to_regnamespace('leasehold')::oid, 'USAGE') IS NOT FALSE \
+     AND coalesce((SELECT s.value FROM setting AS s WHERE s.setrole IN (0, r.oid) \
+     ORDER BY s.setrole DESC, s.setdatabase DESC LIMIT 1), \
+     (SELECT reset_val FROM pg_settings WHERE name = 'idle_in_transaction_session_timeout' \
+     AND NOT EXISTS (SELECT FROM setting WHERE pg_get_userbyid(setrole) = session_user)), \
+     '0') !~ '[1-9]'";
+
+/// Transactions that have locked a row of the fence and wait for their client: process, role, state,
+/// seconds in that state, and sessions blocked. Other roles' states need `pg_read_all_stats`.
+const STALLED: &str = "SELECT a.pid, quote_ident(a.usename), a.state, \
+     floor(extract(epoch FROM now() - a.state_change)), \
+     (SELECT count(*) FROM pg_locks AS w WHERE NOT w.granted AND a.pid = ANY (pg_blocking_pids(w.pid))) \
+     FROM pg_stat_activity AS a JOIN pg_locks AS l ON l.pid = a.pid \
+     JOIN pg_class AS c ON c.oid = l.relation JOIN pg_namespace AS n ON n.oid = c.relnamespace \
+     WHERE a.datname = current_database() AND n.nspname = 'leasehold' AND c.relname = 'fence' \
+     AND l.mode = 'RowExclusiveLock' AND l.granted AND a.wait_event_type = 'Client' \
+     AND a.state_change < now() - interval '3 seconds' ORDER BY a.state_change LIMIT 20";
+
+/// The roles that could block later holders without end, and the sessions that are stalled now.
+pub(super) async fn findings(client: &Client, version: Option<i64>) -> Result<Vec<Finding>, Error> {
+    let mut found = Vec::new();
+    if version.is_none_or(|version| version < LIMITS_SINCE)
+        && let Some(roles) = value(client, UNLIMITED).await?
+    {
+        let detail = format!(
+            "a holder that freezes inside its transaction blocks all later holders: no \
+             idle_in_transaction_session_timeout was found for {roles}"
+        );
+        let advice = "run `leasehold fence install`: the current guard sets a limit; for SQL that \
+                      does not call the kit, ALTER ROLE name SET \
+                      idle_in_transaction_session_timeout = '30s'";
+        found.push(Finding::new(Severity::Warning, "idle_unlimited", detail, advice));
+    }
+    found.extend(rows(client, STALLED).await?.iter().filter_map(|row| stalled(row)));
+    Ok(found)
+}
+
+fn stalled(row: &[Option<String>]) -> Option<Finding> {
+    let [Some(pid), Some(role), Some(state), Some(seconds), Some(blocked)] = row else {
+        return None;
+    };
+    let detail = format!(
+        "backend {pid} of {role} locks a row of the fence and waits for its client ({state} for \
+         {seconds} s); sessions blocked: {blocked}"
+    );
+    let advice = format!("if that client is frozen: SELECT pg_terminate_backend({pid})");
+    Some(Finding::new(Severity::Warning, "holder_stalled", detail, advice))
+}
