@@ -5,7 +5,6 @@ use crate::backoff;
 use crate::builder::SPAN_MAX;
 use crate::call::{Call, Repeat};
 use crate::client::Client;
-use crate::clock::BootInstant;
 use crate::error::Error;
 use crate::guard::Guard;
 use crate::lease;
@@ -20,11 +19,16 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
 const TTL: Duration = Duration::from_secs(10);
-/// The longest wait of one request; longer ones are several requests.
-const PART_MAX: Duration = Duration::from_millis(wire::Acquire::WAIT_MS_MAX);
+/// The longest wait of one request; longer ones are several requests. Proxies and load balancers
+/// commonly cut a silent request after 30 to 60 s.
+const PART_MAX: Duration = Duration::from_secs(25);
+/// How much of a wait is spent on servers that cannot serve. The client's budget comes on top.
+const OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// The shortest: without a wait, a request that stands in line already would be answered as if
 /// it had not waited, and its place would be kept.
 const PART_MIN: Duration = Duration::from_millis(1);
+/// The highest backoff step between two parts: 400 ms, well within the claim window.
+const SPREAD: u32 = 3;
 /// How long an acquire that nobody waits for any more is tidied up behind.
 const TIDY_BUDGET: Duration = Duration::from_secs(10);
 
@@ -44,12 +48,14 @@ pub struct Acquire {
     holding: Vec<(String, u64)>,
     claim: Option<Duration>,
     request_id: Option<String>,
+    keep_place: bool,
 }
 
 #[derive(Debug, Clone)]
 enum Basis {
     Ttl(Duration),
     Lease(Arc<lease::Shared>),
+    LeaseId(String),
 }
 
 impl Acquire {
@@ -64,6 +70,7 @@ impl Acquire {
             holding: Vec::new(),
             claim: None,
             request_id: None,
+            keep_place: false,
         }
     }
 
@@ -92,6 +99,9 @@ impl Acquire {
     }
 
     /// How long to stand in line, however long: not at all unless it is said otherwise.
+    ///
+    /// The client asks in requests of at most 25 s that keep the place in line. If the line is
+    /// full, it tries again as the service advises until the wait is over.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = wait.min(SPAN_MAX);
         self
@@ -130,6 +140,20 @@ impl Acquire {
         self
     }
 
+    /// Puts the grant on a lease that the caller keeps alive, also during the wait: see
+    /// [`Client::open_lease_raw`]. The TTL is that of the lease.
+    pub fn lease_id(mut self, lease_id: impl Into<String>) -> Self {
+        self.basis = Basis::LeaseId(lease_id.into());
+        self
+    }
+
+    /// Keeps the place in line for the service's claim window after the wait is over, for a repeat
+    /// with the same [`Acquire::request_id`].
+    pub fn keep_place(mut self) -> Self {
+        self.keep_place = true;
+        self
+    }
+
     /// Asks, and has the guard renew what was granted.
     ///
     /// # Errors
@@ -140,7 +164,7 @@ impl Acquire {
         let client = self.client.clone();
         let claimed = self.claim.is_some();
         let lease = match &self.basis {
-            Basis::Ttl(_) => None,
+            Basis::Ttl(_) | Basis::LeaseId(_) => None,
             Basis::Lease(lease) => Some(Arc::clone(lease)),
         };
         Ok(Guard::new(&client, self.grant().await?, lease, claimed))
@@ -159,18 +183,25 @@ impl Acquire {
         let deadline = wait_ends + self.client.budget;
         let mut tidy = Tidy::new(&self, &request_id)?;
         let mut late = false;
-        for part in 0.. {
+        let mut early = 0;
+        loop {
             let asked = Instant::now();
             let left = wait_ends.saturating_duration_since(asked);
             let last = left <= PART_MAX;
             match self.ask(&request_id, left, last, deadline).await {
-                Ok(granted) if !is_over(&granted) => {
+                Ok(granted) if !granted.valid_until().has_passed() => {
                     tidy.armed = false;
                     return Ok(granted);
                 }
                 // The answer was on its way for too long; a repeat confirms the grant.
                 Ok(_) => late = true,
                 Err(Error::WaitTimeout(_)) if !last => {}
+                // A refusal without `retry_after_ms` does not pass with time.
+                Err(full @ Error::Shed(_)) if !left.is_zero() && full.retry_after().is_some() => {
+                    let left = wait_ends.saturating_duration_since(Instant::now());
+                    sleep(backoff::pause(SPREAD, full.retry_after()).min(left)).await;
+                    continue;
+                }
                 Err(Error::Unavailable { .. }) if late => break,
                 Err(error) => {
                     tidy.armed = self.leaves_something(&error);
@@ -179,7 +210,8 @@ impl Acquire {
             }
             if asked.elapsed() < PART_MAX / 2 {
                 // Whoever ends a part so early may do so again at once.
-                sleep(backoff::pause(part, None)).await;
+                sleep(backoff::pause(early, None)).await;
+                early = SPREAD.min(early + 1);
             }
         }
         Err(too_late(request_id))
@@ -194,9 +226,8 @@ impl Acquire {
         deadline: Instant,
     ) -> Result<Answer<Grant<'static>>, Error> {
         let wait = if self.wait.is_zero() { self.wait } else { left.clamp(PART_MIN, PART_MAX) };
-        let call = self.call(request_id, wait, !last)?;
-        // A part of a longer wait has its own end, and the same slack as the whole.
-        let deadline = deadline.min(Instant::now() + wait + self.client.budget);
+        let call = self.call(request_id, wait, !last || self.keep_place)?;
+        let deadline = deadline.min(Instant::now() + OUTAGE_MAX + self.client.budget);
         self.client.run_until(&call, deadline).await?.read()
     }
 
@@ -204,6 +235,7 @@ impl Acquire {
         let (ttl_ms, lease_id) = match &self.basis {
             Basis::Ttl(ttl) => (Some(ms(*ttl)), None),
             Basis::Lease(lease) => (None, Some(lease.id().to_string().into())),
+            Basis::LeaseId(id) => (None, Some(id.as_str().into())),
         };
         let pair = |(name, value): &(String, String)| (name.clone().into(), value.clone().into());
         let body = wire::Acquire {
@@ -247,11 +279,6 @@ impl IntoFuture for Acquire {
 
 fn held((resource, token): &(String, u64)) -> Holding<'_> {
     Holding { resource: resource.into(), token: *token }
-}
-
-fn is_over(granted: &Answer<Grant<'static>>) -> bool {
-    let valid_for = Duration::from_millis(granted.valid_for_ms);
-    BootInstant::now() >= granted.sent.saturating_add(valid_for)
 }
 
 fn too_late(request_id: String) -> Error {

@@ -27,12 +27,14 @@ impl Alarm {
     }
 
     /// Readable from `due` on, at once if that has passed, and no more for what was set before.
+    /// A later jump of the wall clock does not move it: set it again every
+    /// [`BootInstant::JUMP_CHECK`].
     ///
     /// # Errors
     /// As of the kernel; none is known.
     pub fn set(&self, due: Option<BootInstant>) -> io::Result<()> {
         let never = Timespec { tv_sec: 0, tv_nsec: 0 };
-        let it_value = due.map_or(never, timespec);
+        let it_value = due.map_or(never, |due| timespec(due.as_of(BootInstant::now())));
         let due = Itimerspec { it_interval: never, it_value };
         timerfd_settime(&self.0, TimerfdTimerFlags::ABSTIME, &due)?;
         Ok(())

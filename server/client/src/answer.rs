@@ -1,7 +1,9 @@
 //! An answer, with what stands beside it.
 
 use crate::clock::BootInstant;
+use crate::wire::{Grant, LeaseOpened, Renewed};
 use std::ops::Deref;
+use std::time::Duration;
 
 /// What the service answered. Reads like the shape itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,3 +37,24 @@ impl<T> Answer<T> {
         }
     }
 }
+
+macro_rules! with_validity {
+    ($($shape:ident),+) => {$(
+        impl Answer<$shape<'_>> {
+            /// The instant at which the validity that this answer states is over.
+            #[must_use]
+            pub fn valid_until(&self) -> BootInstant {
+                self.sent.saturating_add(Duration::from_millis(self.valid_for_ms))
+            }
+
+            /// How long the caller may still act, from now on. `valid_for_ms` is more: it counts
+            /// from the sending of the request, and so includes the wait in line.
+            #[must_use]
+            pub fn remaining(&self) -> Duration {
+                self.valid_until().remaining()
+            }
+        }
+    )+};
+}
+
+with_validity!(Grant, Renewed, LeaseOpened);

@@ -32,22 +32,19 @@ impl Belief {
     /// What may be believed at this moment. Reads the clock: no task has to have run for it.
     #[must_use]
     pub fn state(&self) -> State {
-        let mut validity = self.shared.validity.lock();
-        let now = BootInstant::now();
-        validity.settle(now);
-        validity.state(now)
+        self.look(Validity::state)
     }
 
     /// How long the present validity still lasts; zero once it is lost.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        self.shared.validity.lock().remaining(BootInstant::now())
+        self.look(Validity::remaining)
     }
 
     /// The instant at which the present validity is over.
     #[must_use]
     pub fn valid_until(&self) -> BootInstant {
-        self.shared.validity.lock().until()
+        self.look(|validity, _| validity.until())
     }
 
     /// Resolves once it is lost, with the reason: at the latest when the validity is over.
@@ -85,7 +82,7 @@ impl Belief {
     /// Why it is lost, if it is.
     #[must_use]
     pub fn lost_now(&self) -> Option<Lost> {
-        self.shared.validity.lock().lost(BootInstant::now())
+        self.look(Validity::lost)
     }
 
     pub(crate) fn confirm(&self, sent: BootInstant, valid_for: Duration) {
@@ -102,6 +99,18 @@ impl Belief {
 
     pub(crate) fn end(&self, why: Lost) {
         self.change(|validity, now| validity.end(now, why));
+    }
+
+    /// Settles first, so that a loss stays final when the wall clock jumps back again.
+    fn look<T>(&self, look: impl FnOnce(&Validity, BootInstant) -> T) -> T {
+        let mut validity = self.shared.validity.lock();
+        let now = BootInstant::now();
+        let before = validity.until();
+        validity.settle(now);
+        if validity.until() != before {
+            self.shared.changes.send_modify(|count| *count = count.wrapping_add(1));
+        }
+        look(&validity, now)
     }
 
     fn change(&self, change: impl FnOnce(&mut Validity, BootInstant)) {

@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::error::Error;
 use crate::servers::Servers;
-use crate::transport::Transport;
+use crate::transport::{OnWarning, Transport};
 use hyper::header::HeaderValue;
 use std::fmt;
 use std::time::Duration;
@@ -17,6 +17,7 @@ pub struct Builder {
     servers: Vec<String>,
     client_id: Option<String>,
     credential: Option<String>,
+    on_warning: OnWarning,
     times: Times,
 }
 
@@ -41,7 +42,8 @@ impl Default for Builder {
             connect: Duration::from_secs(2),
             silence: Duration::from_secs(45),
         };
-        Self { servers: Vec::new(), client_id: None, credential: None, times }
+        let on_warning = |warning: &str| tracing::warn!(warning, "the lock service warns");
+        Self { servers: Vec::new(), client_id: None, credential: None, on_warning, times }
     }
 }
 
@@ -89,6 +91,14 @@ impl Builder {
         self
     }
 
+    /// Receives each warning of the service once, such as that it does not check the credential.
+    /// Left out: warnings are logged through `tracing`.
+    #[must_use]
+    pub fn on_warning(mut self, report: fn(&str)) -> Self {
+        self.on_warning = report;
+        self
+    }
+
     /// How long a call may take with all its repeats: 15 s unless it is said otherwise. Time in
     /// line comes on top.
     #[must_use]
@@ -132,7 +142,7 @@ impl Builder {
         if client_id.is_empty() || client_id.len() > 256 {
             return Err(Error::invalid("client_id", "the client id must have 1 to 256 bytes"));
         }
-        let transport = Transport::new(self.times.connect, credential);
+        let transport = Transport::new(self.times.connect, credential, self.on_warning);
         Ok(Client::new_with(servers, transport, client_id, self.times))
     }
 }

@@ -24,6 +24,9 @@ const TIMEOUT_MS_MAX: u64 = 86_400_000;
 /// A wait in line ends by the service's own clock, with a proper answer, before ours cuts it off.
 const WAIT_SLACK: Duration = Duration::from_millis(250);
 
+/// A wait that was cut after this long had reached the line: a proxy's idle timeout ended it.
+const STOOD_MIN: Duration = Duration::from_millis(500);
+
 /// When a call may be sent again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repeat {
@@ -135,9 +138,14 @@ impl Client {
     pub(crate) async fn run_until(&self, call: &Call, deadline: Instant) -> Result<Done, Error> {
         let (mut failures, mut doubt) = (0, false);
         let mut said = None;
+        let fast_deadline = self.fail_fast.map(|limit| Instant::now() + limit);
+        // Attempts in a row that found no service.
+        let mut absent = 0;
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            let failure = match self.once(call, self.patience(call, failures), left).await {
+            let begun = Instant::now();
+            let left = deadline.saturating_duration_since(begun);
+            let patience = self.patience(call, failures);
+            let failure = match self.once(call, patience, left).await {
                 Ok(done) => return Ok(done),
                 Err(failure) => failure,
             };
@@ -147,9 +155,25 @@ impl Client {
                 return Err(failure.into_error(call.repeat, call.request_id.as_deref(), doubt));
             }
             failures += 1;
-            let pause = self.pause(&failure, failures);
-            let left = deadline.saturating_duration_since(Instant::now());
-            if pause >= left {
+            absent = match failure {
+                Failure::Refused(_) => 0,
+                // It may only be slow, and gets more time in the next round.
+                Failure::Silent(_) if patience < self.inner.times.attempt => 0,
+                _ => absent + 1,
+            };
+            let stood = call.wait_ends.is_some() && begun.elapsed() >= STOOD_MIN;
+            let mut pause = match failure {
+                // The place in line is kept for the claim window only.
+                Failure::Unanswered(_) if stood => Duration::ZERO,
+                _ => self.pause(&failure, failures),
+            };
+            let now = Instant::now();
+            let fast_deadline = fast_deadline.filter(|_| absent >= self.servers());
+            if let Some(end) = fast_deadline {
+                pause = pause.min(end.saturating_duration_since(now));
+            }
+            let left = deadline.saturating_duration_since(now);
+            if pause >= left || fast_deadline.is_some_and(|end| now >= end) {
                 let failure = failure.or_what_was(said);
                 return Err(failure.into_error(call.repeat, call.request_id.as_deref(), doubt));
             }

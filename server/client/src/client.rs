@@ -31,13 +31,14 @@ use std::time::Duration;
 #[derive(Clone)]
 pub struct Client {
     pub(crate) inner: Arc<Inner>,
+    client_id: Arc<str>,
     pub(crate) budget: Duration,
+    pub(crate) fail_fast: Option<Duration>,
 }
 
 pub(crate) struct Inner {
     pub(crate) servers: Servers,
     pub(crate) transport: Transport,
-    pub(crate) client_id: String,
     pub(crate) times: Times,
     pub(crate) search: Search,
 }
@@ -45,7 +46,7 @@ pub(crate) struct Inner {
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client")
-            .field("client_id", &self.inner.client_id)
+            .field("client_id", &self.client_id)
             .field("servers", &self.inner.servers)
             .finish_non_exhaustive()
     }
@@ -73,19 +74,50 @@ impl Client {
         times: Times,
     ) -> Self {
         let search = Search::default();
-        let inner = Inner { servers, transport, client_id, times, search };
-        Self { inner: Arc::new(inner), budget: times.budget }
+        let inner = Inner { servers, transport, times, search };
+        Self {
+            inner: Arc::new(inner),
+            client_id: client_id.into(),
+            budget: times.budget,
+            fail_fast: None,
+        }
     }
 
     /// The same client, whose calls may take this long with all their repeats.
     #[must_use]
     pub fn with_budget(&self, budget: Duration) -> Self {
-        Self { inner: Arc::clone(&self.inner), budget: budget.min(SPAN_MAX) }
+        Self { budget: budget.min(SPAN_MAX), ..self.clone() }
+    }
+
+    /// The same client, whose calls are not repeated after `limit` if none of the servers answers.
+    /// A service that answers, if only that it has no leader yet, still gets the whole budget. So
+    /// do watches and backups.
+    #[must_use]
+    pub fn failing_fast(&self, limit: Duration) -> Self {
+        Self { fail_fast: Some(limit.min(SPAN_MAX)), ..self.clone() }
+    }
+
+    /// The same connections and credential under another label.
+    #[must_use]
+    pub fn with_client_id(&self, client_id: &str) -> Self {
+        Self { client_id: client_id.into(), ..self.clone() }
+    }
+
+    /// The servers that this client asks.
+    #[must_use]
+    pub fn server_urls(&self) -> &[String] {
+        self.inner.servers.bases()
+    }
+
+    /// Whether any request of this client has got an answer other than a server error.
+    #[must_use]
+    pub fn was_served(&self) -> bool {
+        self.inner.transport.was_served()
     }
 
     /// The label under which the service knows this client.
     #[must_use]
     pub fn client_id(&self) -> &str {
-        &self.inner.client_id
+        &self.client_id
     }
 }

@@ -138,9 +138,13 @@ pub(crate) fn refusal(whole: &Whole) -> Failure {
     match serde_json::from_slice::<Problem<'static>>(&whole.body) {
         Ok(problem) => Failure::Refused(Box::new(problem)),
         // A proxy on the way that lost its server: the request may have gone through.
-        Err(_) if matches!(whole.status.as_u16(), 502..=504) => {
-            Failure::Unanswered(format!("status {} without a problem", whole.status))
-        }
-        Err(_) => Failure::Nonsense(format!("status {} without a problem", whole.status)),
+        Err(_) if matches!(whole.status.as_u16(), 502..=504) => Failure::Unanswered(format!(
+            "a proxy answered {} in place of the service",
+            whole.status
+        )),
+        Err(_) => Failure::Nonsense(format!(
+            "the answer, {}, is not from Leasehold: check the server URL and any proxy",
+            whole.status
+        )),
     }
 }

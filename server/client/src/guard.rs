@@ -154,7 +154,7 @@ impl Guard {
     }
 
     /// Resolves once it is lost, with the reason: at the latest when the validity is over, also
-    /// after a suspend.
+    /// after a suspend. A pause by a hypervisor counts once the wall clock has jumped ahead.
     pub async fn lost(&self) -> Lost {
         self.belief.lost().await
     }

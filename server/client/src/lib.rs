@@ -55,7 +55,8 @@
 //! What must stay true:
 //!
 //! - A holder never believes longer than the instant at which the confirmed request was sent +
-//!   its `valid_for_ms`. See [`validity`].
+//!   its `valid_for_ms`. See [`validity`]. The exception is a machine that a hypervisor paused:
+//!   it believes until its wall clock jumps ahead or the service answers. See [`BootInstant`].
 //! - A call that may have taken effect is repeated only with the same `request_id`, or where
 //!   doing it twice is doing it once.
 //! - No call outlives its budget, and no place in line and no lock outlives the call that asked

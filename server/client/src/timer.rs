@@ -3,9 +3,12 @@
 use crate::alarm::Alarm;
 use crate::clock::BootInstant;
 use std::io;
+use std::sync::LazyLock;
+use std::thread;
 use std::time::Duration;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
+use tokio::sync::watch;
 
 /// How long to sleep at once where the machine has no timer left.
 const STEP_MAX: Duration = Duration::from_millis(100);
@@ -16,14 +19,37 @@ const STEP_MAX: Duration = Duration::from_millis(100);
 /// machine sleeps, so it would wake its task hours late after a suspend. A timer descriptor on
 /// `CLOCK_BOOTTIME` is due the moment the machine wakes up.
 pub(crate) async fn sleep_until(instant: BootInstant) {
-    while BootInstant::now() < instant {
-        if wait(instant).await.is_err() {
-            // No descriptor left. Short steps read the right clock often enough.
-            let left = instant.saturating_since(BootInstant::now());
-            tokio::time::sleep(left.min(STEP_MAX)).await;
+    let mut jumps = JUMPS.subscribe();
+    while !instant.has_passed() {
+        tokio::select! {
+            _ = jumps.changed() => {}
+            waited = wait(instant) => if waited.is_err() {
+                // No descriptor left. Short steps read the right clock often enough.
+                tokio::time::sleep(instant.remaining().min(STEP_MAX)).await;
+            },
         }
     }
 }
+
+/// Changes when the wall clock jumps ahead. One thread checks for the whole process, so that the
+/// cost does not grow with the number of locks and does not depend on one runtime.
+static JUMPS: LazyLock<watch::Sender<()>> = LazyLock::new(|| {
+    let mut last = BootInstant::now();
+    let checker = thread::Builder::new().name("leasehold-clock".to_owned()).spawn(move || {
+        loop {
+            thread::sleep(BootInstant::JUMP_CHECK);
+            let now = BootInstant::now();
+            if now.jump_since(last).is_some() {
+                JUMPS.send_replace(());
+            }
+            last = now;
+        }
+    });
+    if let Err(error) = checker {
+        tracing::warn!(%error, "no thread for the wall clock: a jump is seen at the next renewal");
+    }
+    watch::Sender::new(())
+});
 
 #[allow(deprecated, reason = "sound here: what is registered owns its descriptor")]
 async fn wait(instant: BootInstant) -> io::Result<()> {

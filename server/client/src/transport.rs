@@ -8,8 +8,8 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::client::legacy::Client as Pool;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use std::error::Error as _;
-use std::fmt::Write as _;
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// More than any page can have.
@@ -21,10 +21,19 @@ const PROBE_AFTER: Duration = Duration::from_secs(10);
 const PROBE_EVERY: Duration = Duration::from_secs(5);
 const PROBES: u32 = 3;
 
+/// How many different warnings one client reports.
+const WARNINGS_MAX: usize = 16;
+
+/// Receives the text of a `Leasehold-Warning` header.
+pub(crate) type OnWarning = fn(&str);
+
 /// Connections to all servers. A TLS connector would stand in place of [`HttpConnector`].
 pub(crate) struct Transport {
     pool: Pool<HttpConnector, Full<Bytes>>,
     credential: Option<HeaderValue>,
+    on_warning: OnWarning,
+    warned: Mutex<Vec<String>>,
+    served: AtomicBool,
 }
 
 /// Why there is no answer.
@@ -45,11 +54,15 @@ pub(crate) struct Whole {
 }
 
 impl Transport {
-    pub(crate) fn new(connect: Duration, credential: Option<HeaderValue>) -> Self {
+    pub(crate) fn new(
+        connect: Duration,
+        credential: Option<HeaderValue>,
+        on_warning: OnWarning,
+    ) -> Self {
         let mut connector = HttpConnector::new();
         connector.set_connect_timeout(Some(connect));
         connector.set_nodelay(true);
-        // A request that stands in line is silent for a minute; whether its server is still there
+        // A request that stands in line is silent for long; whether its server is still there
         // only the kernel can ask.
         connector.set_keepalive(Some(PROBE_AFTER));
         connector.set_keepalive_interval(Some(PROBE_EVERY));
@@ -58,7 +71,20 @@ impl Transport {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_MAX)
             .build(connector);
-        Self { pool, credential }
+        Self { pool, credential, on_warning, warned: Mutex::default(), served: false.into() }
+    }
+
+    pub(crate) fn was_served(&self) -> bool {
+        self.served.load(Ordering::Relaxed)
+    }
+
+    fn warn_once(&self, warning: &str) {
+        let mut warned = self.warned.lock();
+        if warned.len() < WARNINGS_MAX && !warned.iter().any(|known| known == warning) {
+            warned.push(warning.to_owned());
+            drop(warned);
+            (self.on_warning)(warning);
+        }
     }
 
     /// Sends a request and reads the head of the answer.
@@ -70,10 +96,21 @@ impl Transport {
             request.headers_mut().insert(AUTHORIZATION, credential.clone());
         }
         let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
-        self.pool.request(request).await.map_err(|error| {
-            let told = format!("{server}: {}", chain(&error));
-            if error.is_connect() { Cut::NotSent(told) } else { Cut::Sent(told) }
-        })
+        let answer = self.pool.request(request).await.map_err(|error| {
+            let told = format!("{server}: {}", cause(&error));
+            if error.is_connect() {
+                Cut::NotSent(format!("cannot connect to {told}"))
+            } else {
+                Cut::Sent(told)
+            }
+        })?;
+        if !answer.status().is_server_error() {
+            self.served.store(true, Ordering::Relaxed);
+        }
+        for warning in answer.headers().get_all("leasehold-warning") {
+            self.warn_once(&String::from_utf8_lossy(warning.as_bytes()));
+        }
+        Ok(answer)
     }
 
     /// Sends a request and reads the whole answer.
@@ -90,14 +127,10 @@ pub(crate) async fn whole(body: Incoming) -> Result<Bytes, String> {
     collected.map(http_body_util::Collected::to_bytes).map_err(|error| error.to_string())
 }
 
-/// What happened, with every cause: the library's own first line says next to nothing.
-fn chain(error: &hyper_util::client::legacy::Error) -> String {
-    let mut told = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        // Writing to a string cannot fail.
-        let _ = write!(told, ": {error}");
-        cause = error.source();
+/// The innermost cause: the library's own layers say next to nothing.
+fn cause(mut error: &dyn std::error::Error) -> String {
+    while let Some(source) = error.source() {
+        error = source;
     }
-    told
+    error.to_string()
 }

@@ -4,6 +4,7 @@
 //!
 //! - Nothing is believed longer than the instant at which some request was *sent* + the
 //!   `valid_for_ms` of the answer to that very request, however late the answer came.
+//! - A wall clock that jumps ahead counts as time passed; one that jumps back adds none.
 //! - Lost is final: no later answer and no earlier clock reading brings belief back.
 //! - What is draining is never believed in for longer than before.
 //! - Belief ends before the first byte of a release leaves.
@@ -79,13 +80,17 @@ impl Validity {
     /// How much of it is left; zero if it is lost.
     #[must_use]
     pub fn remaining(&self, now: BootInstant) -> Duration {
-        if self.lost.is_some() { Duration::ZERO } else { self.until.saturating_since(now) }
+        if self.lost.is_some() {
+            Duration::ZERO
+        } else {
+            self.until.as_of(now).saturating_since(now)
+        }
     }
 
     /// What may be believed at `now`.
     #[must_use]
     pub fn state(&self, now: BootInstant) -> State {
-        if self.lost.is_some() || now >= self.until {
+        if self.lost.is_some() || now >= self.until.as_of(now) {
             State::Lost
         } else if self.confirmed {
             State::Held
@@ -99,7 +104,7 @@ impl Validity {
     pub fn lost(&self, now: BootInstant) -> Option<Lost> {
         match &self.lost {
             Some(lost) => Some(lost.clone()),
-            None => (now >= self.until).then_some(Lost::ValidityOver),
+            None => (now >= self.until.as_of(now)).then_some(Lost::ValidityOver),
         }
     }
 
@@ -107,7 +112,7 @@ impl Validity {
     pub fn confirm(&mut self, now: BootInstant, sent: BootInstant, valid_for: Duration) {
         self.settle(now);
         if self.lost.is_none() && !self.draining {
-            self.until = self.until.max(sent.saturating_add(valid_for));
+            self.until = self.until.max(sent.saturating_add(valid_for).as_of(now));
             self.confirmed = true;
             // The answer may have been on its way for longer than it is good for.
             self.settle(now);
@@ -135,6 +140,7 @@ impl Validity {
 
     /// Makes a passed deadline final, whatever the clock says later.
     pub fn settle(&mut self, now: BootInstant) {
+        self.until = self.until.as_of(now);
         if self.lost.is_none() && now >= self.until {
             self.lost = Some(Lost::ValidityOver);
         }

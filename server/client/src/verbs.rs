@@ -176,6 +176,9 @@ pub fn new_request_id() -> Result<String, Error> {
 }
 
 fn raw(operation: Operation<'_>) -> Result<RawOperation<'_>, Error> {
+    if matches!(&operation, Operation::Acquire(asked) if asked.wait_ms > 0 || asked.keep_place) {
+        tracing::warn!("an acquire in a batch never waits: wait_ms and keep_place are ignored");
+    }
     let bare = |op, resource| RawOperation {
         op,
         resource,

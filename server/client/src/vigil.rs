@@ -1,6 +1,6 @@
 //! Whether a server is still there that is silent for a good reason.
 //!
-//! A request that stands in line and a watch with nothing to tell hear nothing for a minute, and a
+//! A request that stands in line and a watch with nothing to tell hear nothing for long, and a
 //! server whose process is frozen looks the same: the kernel keeps its connections alive. So while
 //! one of them waits, the server is asked something that it answers at once. Only where there is
 //! another server to turn to.

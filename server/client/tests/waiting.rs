@@ -1,6 +1,6 @@
 //! Standing in line: parts of a long wait, and nothing left behind by who gave up.
 
-use leasehold_client::wire::{Code, Release, Released, WaitCancelled};
+use leasehold_client::wire::{Code, Problem, Release, Released, WaitCancelled};
 use leasehold_client::{Client, Error};
 use leasehold_client_fake::{Fake, Received, Reply};
 use std::time::Duration;
@@ -18,7 +18,7 @@ fn count(received: &[Received], path: &str) -> usize {
 #[tokio::test]
 async fn a_long_wait_is_several_requests_that_keep_the_place() {
     let (fake, client) = fake(|_| Reply::code(409, Code::WaitTimeout)).await;
-    let wait = Duration::from_millis(60_200);
+    let wait = Duration::from_millis(25_200);
     let error = client.acquire("r").wait(wait).grant().await.expect_err("no grant");
     assert!(matches!(error, Error::WaitTimeout(_)), "{error:?}");
 
@@ -26,18 +26,18 @@ async fn a_long_wait_is_several_requests_that_keep_the_place() {
     let (last, parts) = asked.split_last().expect("some requests");
     assert!(!parts.is_empty());
     for part in parts {
-        assert_eq!((&part["wait_ms"], &part["keep_place"]), (&60_000.into(), &true.into()));
+        assert_eq!((&part["wait_ms"], &part["keep_place"]), (&25_000.into(), &true.into()));
         assert_eq!(part["request_id"], last["request_id"]);
     }
     // The last one leaves the line before it is answered.
     assert_eq!(last.get("keep_place"), None);
     let last_wait = last["wait_ms"].as_u64().expect("a wait");
-    assert!((1..=60_000).contains(&last_wait), "{last_wait}");
+    assert!((1..=25_000).contains(&last_wait), "{last_wait}");
     // What the server is told is the end of the wait, not of the client's patience.
     for request in fake.received() {
         let told: u64 =
             request.header("leasehold-timeout-ms").expect("it").parse().expect("a number");
-        assert!(told <= 60_250, "{told}");
+        assert!(told <= 25_250, "{told}");
     }
     assert_eq!(count(&fake.received(), "/v1/cancel-wait"), 0);
 }
@@ -45,11 +45,11 @@ async fn a_long_wait_is_several_requests_that_keep_the_place() {
 #[tokio::test]
 async fn a_short_wait_is_one_request() {
     let (fake, client) = fake(|_| Reply::code(409, Code::WaitTimeout)).await;
-    let error = client.acquire("r").wait(Duration::from_secs(60)).grant().await;
+    let error = client.acquire("r").wait(Duration::from_secs(25)).grant().await;
     assert!(matches!(error, Err(Error::WaitTimeout(_))), "{error:?}");
     let asked: Vec<_> = fake.received().iter().map(Received::json).collect();
     assert_eq!(asked.len(), 1);
-    assert_eq!((&asked[0]["wait_ms"], asked[0].get("keep_place")), (&60_000.into(), None));
+    assert_eq!((&asked[0]["wait_ms"], asked[0].get("keep_place")), (&25_000.into(), None));
 }
 
 #[tokio::test]
@@ -180,5 +180,18 @@ async fn all_that_can_be_asked_for_is_sent() {
         ("request_id", "mine".into()),
     ] {
         assert_eq!(asked[field], value, "{field}");
+    }
+}
+
+#[tokio::test]
+async fn a_full_line_is_tried_again_only_within_a_wait_and_if_the_service_advises_it() {
+    for (wait_ms, retry_after_ms, repeated) in
+        [(0, Some(1), false), (60_000, None, false), (300, Some(3_600_000), true)]
+    {
+        let full = Problem { retry_after_ms, ..Problem::new(429, Code::Shed, "full") };
+        let (fake, client) = fake(move |_| Reply::problem(&full)).await;
+        let refused = client.acquire("r").wait(Duration::from_millis(wait_ms)).grant().await;
+        assert!(matches!(refused, Err(Error::Shed(_))), "{refused:?}");
+        assert_eq!(fake.received().len(), if repeated { 2 } else { 1 }, "{wait_ms}");
     }
 }
