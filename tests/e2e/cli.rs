@@ -235,7 +235,6 @@ fn a_lock_is_got_on_a_lease_and_with_what_is_held_named() {
     let token = document(&server, &on)["token"].to_string();
     assert_eq!(document(&server, &["leases", "show", id])["grants_total"], 1);
     refused(&server, &["acquire", "b", "--lease", id, "--ttl", "5s"], 64);
-    refused(&server, &["acquire", "b", "--lease", id, "--wait", "61s"], 64);
 
     let theirs = client.acquire(&ask("b", "other", 60_000)).token();
     let held = format!("b={theirs}");

@@ -9,17 +9,17 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 use leasehold_harness::process::{children, client_of, lives, signal, state};
-use leasehold_harness::{Client, Server, eventually, within};
+use leasehold_harness::{Client, Server, ask, eventually, json, with, within};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::server;
+use crate::{configured, server};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 /// A user who may not signal the processes of root.
 const NOBODY: u32 = 65_534;
 
-fn exec(server: &Server, flags: &[&str], script: &str) -> Command {
+pub(crate) fn exec(server: &Server, flags: &[&str], script: &str) -> Command {
     let mut command = client_of(env!("CARGO_BIN_EXE_leasehold"), server);
     command.arg("exec").args(flags).args(["--", "sh", "-c", script]);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -27,16 +27,16 @@ fn exec(server: &Server, flags: &[&str], script: &str) -> Command {
 }
 
 #[track_caller]
-fn run(mut command: Command) -> Output {
+pub(crate) fn run(mut command: Command) -> Output {
     command.output().expect("the binary is there")
 }
 
-fn text(bytes: &[u8]) -> String {
+pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
 /// Starts `exec` with a script that leaves a mark, and waits for the mark.
-fn started(server: &Server, flags: &[&str], script: &str) -> (Child, TempDir) {
+pub(crate) fn started(server: &Server, flags: &[&str], script: &str) -> (Child, TempDir) {
     let dir = TempDir::new().expect("a directory");
     let mark = dir.path().join("mark");
     let script = format!("echo $$ > {}; {script}", mark.display());
@@ -45,12 +45,12 @@ fn started(server: &Server, flags: &[&str], script: &str) -> (Child, TempDir) {
     (child, dir)
 }
 
-fn job(dir: &TempDir) -> u32 {
+pub(crate) fn job(dir: &TempDir) -> u32 {
     let pid = fs::read_to_string(dir.path().join("mark")).expect("the job left a mark");
     pid.trim().parse().expect("a process id")
 }
 
-fn finish(mut child: Child) -> Output {
+pub(crate) fn finish(mut child: Child) -> Output {
     within(PATIENCE, "exec ends", || child.try_wait().expect("the process is ours"));
     child.wait_with_output().expect("the process is ours")
 }
@@ -113,9 +113,9 @@ fn a_lock_that_is_not_got_is_75_and_wrong_use_is_64() {
         assert_eq!(output.status.code(), Some(64), "{flags:?}: {}", text(&output.stderr));
         assert_eq!(text(&output.stdout), "", "{flags:?}");
     }
-    let mut nobody = exec(&server, &["--resource", "r", "--wait", "0s"], "echo ran");
+    let mut nobody = exec(&server, &["--resource", "r", "--wait", "0s", "-E", "0"], "echo ran");
     let output = run_with(&mut nobody, "http://127.0.0.1:1");
-    assert_eq!(output.status.code(), Some(75), "{}", text(&output.stderr));
+    assert_eq!(output.status.code(), Some(75), "loud even with -E: {}", text(&output.stderr));
     assert!(text(&output.stderr).starts_with("leasehold: unavailable: "));
 }
 
@@ -181,6 +181,9 @@ fn what_the_command_leaves_running_ends_before_the_lock_is_given_back() {
     assert_eq!(output.status.code(), Some(5));
     let pid = fs::read_to_string(left).expect("it was started").trim().parse().expect("a number");
     assert!(!lives(pid), "{:?}", state(pid));
+    let said = text(&output.stderr);
+    assert!(said.starts_with("leasehold: stopped: r: ") && said.lines().count() == 1, "{said}");
+    assert!(said.contains(&format!("(pid {pid})")), "{said}");
     assert_eq!(server.client().lock("r")["state"], "free");
 }
 
@@ -452,4 +455,48 @@ fn a_guardian_that_dies_takes_the_job_with_it() {
     assert_eq!(output.status.code(), Some(76));
     assert!(text(&output.stderr).contains("guardian"), "{}", text(&output.stderr));
     assert!(!lives(job(&dir)));
+}
+
+#[test]
+fn a_conflict_exit_code_makes_a_held_lock_quiet_and_changes_nothing_else() {
+    let server = server();
+    server.client().acquire(&ask("r", "other", 60_000)).token();
+    for (flags, code) in [
+        (&["-r", "r", "--wait", "0s", "-E", "0"][..], 0),
+        (&["-r", "r", "--wait", "1300ms", "--conflict-exit-code", "9"], 9),
+        (&["-r", "free", "-E", "0"], 3),
+    ] {
+        let output = run(exec(&server, flags, "exit 3"));
+        assert_eq!((output.status.code(), &*text(&output.stderr)), (Some(code), ""), "{flags:?}");
+    }
+    assert_eq!(run(exec(&server, &["-r", "r", "-E", "256"], ":")).status.code(), Some(64));
+}
+
+#[test]
+fn metadata_and_a_ttl_in_two_units_reach_the_service() {
+    let server = server();
+    let flags = ["-r", "r", "--ttl", "1m30s", "--metadata", "run=a=b", "--metadata", "by=cron"];
+    let (child, _dir) = started(&server, &flags, "exec sleep 600");
+    let mut client = server.client();
+    assert_eq!(client.lock("r")["holders"][0]["metadata"], json!({"run": "a=b", "by": "cron"}));
+    assert_eq!(client.get("/v1/leases").ok()["items"][0]["ttl_ms"], 90_000);
+    signal(child.id(), Signal::TERM);
+    finish(child);
+}
+
+#[test]
+fn a_full_line_is_tried_again_until_the_wait_is_over() {
+    let server = configured().flag("--queue-max", 1).start();
+    let (mut holder, mut first) = (server.client(), server.client());
+    let token = holder.acquire(&ask("r", "holder", 60_000)).token();
+    first.begin_acquire(&with(ask("r", "first", 60_000), json!({"wait_ms": 20_000})));
+    eventually("the line is full", || holder.queue_length("r") == 1);
+    let mut child = exec(&server, &["-r", "r"], "echo ran").spawn().expect("it starts");
+    let line = crate::notices::first_line(&mut child);
+    assert!(line.starts_with("leasehold: waiting "), "{line}");
+    let quiet = run(exec(&server, &["-r", "r", "--wait", "50ms", "-E", "9"], ":"));
+    assert_eq!((quiet.status.code(), &*text(&quiet.stderr)), (Some(9), ""));
+    holder.let_go("r", token);
+    holder.let_go("r", first.finish().token());
+    assert_eq!(text(&finish(child).stdout), "ran\n");
 }

@@ -3,17 +3,18 @@
 use crate::duration::{duration, human};
 use crate::failure::Failure;
 use crate::output;
-use crate::service::{ATTEMPT_MAX, Service};
-use crate::{args, when};
+use crate::service::Service;
+use crate::{args, nesting, notice, waiting, when};
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use leasehold_wire::{Acquire, Grant, Holding, Metadata, Mode};
+use leasehold_wire::{Grant, Mode};
 use std::time::Duration;
 
 const AFTER: &str = "\
-Prints the token and the time for which the lock is valid, counted from before the request was sent.
+Prints the token and how long the lock is still valid, by the clock of this machine. In JSON,
+valid_for_ms counts from the sending of the request, so it includes the wait in line.
 Nothing renews it: see `renew`, or `exec`, which does all of that.
 
-With --lease or --keep-place the wait is that of one request: 60s at most.
+A wait may have any length. With --lease, keep the lease alive meanwhile.
 
 Examples:
   leasehold acquire payments/invoice/42 --ttl 30s --wait 5s --output json
@@ -40,14 +41,7 @@ pub(crate) fn command() -> Command {
                 .value_name("ID")
                 .help("Makes a repeat find the same grant [default: a random one]"),
         )
-        .arg(
-            Arg::new("metadata")
-                .long("metadata")
-                .value_name("NAME=VALUE")
-                .action(ArgAction::Append)
-                .value_parser(pair)
-                .help("A string pair that readers of the lock see; may be given several times"),
-        )
+        .arg(args::metadata())
         .arg(
             Arg::new("claim")
                 .long("claim")
@@ -75,71 +69,37 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
-    let grant = if args::text(given, "lease").is_some() || given.get_flag("keep-place") {
-        in_one_request(given, service).await?
-    } else {
-        in_any_number(given, service).await?
+    let client = &service.client;
+    let resource = args::text(given, "resource").unwrap_or_default();
+    let wait = span(given, "wait").unwrap_or_default();
+    let mut asked = client.acquire(resource).wait(wait).mode(mode(given));
+    asked = match args::text(given, "lease") {
+        Some(lease) => asked.lease_id(lease),
+        None => asked.ttl(span(given, "ttl").unwrap_or_default()),
     };
-    service.show_value(&grant, told)
-}
-
-/// Waits for as long as it takes, and leaves nothing behind.
-async fn in_any_number(given: &ArgMatches, service: &Service) -> Result<Grant<'static>, Failure> {
-    let mut asked = service
-        .client
-        .acquire(args::text(given, "resource").unwrap_or_default())
-        .ttl(span(given, "ttl").unwrap_or_default())
-        .wait(span(given, "wait").unwrap_or_default())
-        .mode(mode(given));
+    if given.get_flag("keep-place") {
+        if wait.is_zero() {
+            notice::warning("--keep-place has no effect without a wait: add --wait TIME");
+        }
+        asked = asked.keep_place();
+    }
     if let Some(id) = args::text(given, "request-id") {
         asked = asked.request_id(id);
     }
     if let Some(claim) = span(given, "claim") {
         asked = asked.claim(claim);
     }
-    for (name, value) in pairs(given) {
+    for (name, value) in args::pairs(given) {
         asked = asked.metadata(name, value);
     }
-    for (resource, token) in holding(given) {
+    // The label stays the caller's own inside `exec`: its leases and request ids belong to it.
+    let outers = nesting::check(client, resource, mode(given)).await?;
+    for (resource, token) in holding(given).chain(&nesting::holding(outers, client.client_id())) {
         asked = asked.holding_token(resource, *token);
     }
-    Ok(asked.grant().await?.value)
-}
-
-/// Asks for what belongs to the caller afterwards: a lease of its own, a place in line.
-async fn in_one_request(given: &ArgMatches, service: &Service) -> Result<Grant<'static>, Failure> {
-    let wait = span(given, "wait").unwrap_or_default();
-    if args::ms(wait) > Acquire::WAIT_MS_MAX {
-        let detail = "--wait: at most 60s together with --lease or --keep-place";
-        return Err(Failure::Usage(detail.to_owned()));
-    }
-    let client_id = service.client.client_id().to_owned();
-    let lease_id = args::text(given, "lease");
-    let pair = |(name, value): &(String, String)| (name.clone().into(), value.clone().into());
-    let metadata: Vec<_> = pairs(given).map(pair).collect();
-    let held = |(resource, token): &(String, u64)| Holding {
-        resource: resource.clone().into(),
-        token: *token,
-    };
-    let asked = Acquire {
-        resource: args::text(given, "resource").unwrap_or_default().into(),
-        client_id: client_id.as_str().into(),
-        ttl_ms: lease_id.is_none().then(|| span(given, "ttl").map(args::ms)).flatten(),
-        lease_id: lease_id.map(Into::into),
-        mode: mode(given),
-        wait_ms: args::ms(wait),
-        request_id: Some(match args::text(given, "request-id") {
-            Some(id) => id.into(),
-            None => leasehold_client::new_request_id()?.into(),
-        }),
-        claim_ms: span(given, "claim").map(args::ms),
-        keep_place: given.get_flag("keep-place"),
-        holding: holding(given).map(held).collect(),
-        metadata: (!metadata.is_empty()).then_some(Metadata(metadata)),
-    };
-    let patience = wait + ATTEMPT_MAX;
-    let client = Service::new(given, Some(client_id.clone()), patience)?.client;
-    Ok(client.with_budget(patience).post("/v1/acquire-lock", &asked).await?.value)
+    let line = async { Some(waiting::for_lock(client, resource, wait).await) };
+    let granted = waiting::announced(asked.grant(), line).await?;
+    service.show_value(&granted.value, |grant| told(grant, granted.remaining()))
 }
 
 fn span(given: &ArgMatches, name: &str) -> Option<Duration> {
@@ -150,29 +110,20 @@ fn mode(given: &ArgMatches) -> Mode {
     given.get_one("mode").copied().unwrap_or_default()
 }
 
-fn pairs(given: &ArgMatches) -> impl Iterator<Item = &(String, String)> {
-    given.get_many("metadata").into_iter().flatten()
-}
-
 fn holding(given: &ArgMatches) -> impl Iterator<Item = &(String, u64)> {
     given.get_many("holding").into_iter().flatten()
 }
 
-fn told(grant: &Grant<'_>) -> String {
+fn told(grant: &Grant<'_>, remaining: Duration) -> String {
     let mode = if grant.mode == Mode::Shared { "shared" } else { "exclusive" };
     format!(
         "{}: token {}, {mode}, valid for {}, granted {} to {}",
         output::shown(&grant.resource),
         grant.token,
-        human(grant.valid_for_ms),
+        human(args::ms(remaining)),
         when::ago(grant.granted_at),
         output::shown(&grant.client_id),
     )
-}
-
-fn pair(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
-    Ok((name.to_owned(), value.to_owned()))
 }
 
 /// The name may have a `=` in it, the token has none.

@@ -3,7 +3,7 @@
 use crate::duration::duration;
 use clap::builder::PossibleValuesParser;
 use clap::builder::TypedValueParser as _;
-use clap::{Arg, ArgMatches};
+use clap::{Arg, ArgAction, ArgMatches};
 use leasehold_wire::Mode;
 use std::time::Duration;
 
@@ -43,6 +43,24 @@ pub(crate) fn mode() -> Arg {
         .default_value("exclusive")
         .help("exclusive, or shared: many readers, no writer")
         .hide_possible_values(true)
+}
+
+pub(crate) fn metadata() -> Arg {
+    let pair = |text: &str| {
+        let pair = text.split_once('=').ok_or("write NAME=VALUE");
+        pair.map(|(name, value)| (name.to_owned(), value.to_owned()))
+    };
+    Arg::new("metadata")
+        .long("metadata")
+        .value_name("NAME=VALUE")
+        .action(ArgAction::Append)
+        .value_parser(pair)
+        .help("A string pair that readers of the lock see; may be given several times")
+}
+
+/// The values of [`metadata`].
+pub(crate) fn pairs(given: &ArgMatches) -> impl Iterator<Item = &(String, String)> {
+    given.get_many("metadata").into_iter().flatten()
 }
 
 /// A flag that narrows a list down.

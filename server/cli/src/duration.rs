@@ -1,27 +1,50 @@
-//! Durations and shares as people write them: `500ms`, `10s`, `5m`, `2h`, `20%`.
+//! Durations and shares as people write them: `500ms`, `10s`, `1.5s`, `1m30s`, `20%`.
 
 use std::time::Duration;
 
 const UNITS: &[(&str, u64)] =
     &[("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
+const FORM: &str = "write each number with a unit, the largest first: 500ms, 1.5s, 1m30s, 2h, 1d";
+const TOO_LONG: &str = "it is too long";
 
-/// Reads a duration. A plain number is refused: whether it means seconds or milliseconds is a
+/// Reads a duration, also all that [`human`] prints. A plain number is refused: its unit would be a
 /// guess that costs somebody a lock.
 ///
 /// # Errors
 /// Says what is wrong and what would be right, for people.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    if unit.is_empty() && !number.is_empty() {
+    let numeric = |c: char| c.is_ascii_digit() || c == '.';
+    if text.chars().all(numeric) && text.parse::<f64>().is_ok() {
         return Err(format!("{text} of what? write {text}s for seconds or {text}ms"));
     }
-    let unit = UNITS.iter().find(|(name, _)| *name == unit).map(|(_, ms)| *ms);
-    let (Some(unit), Ok(number)) = (unit, number.parse::<u64>()) else {
-        return Err("write a whole number and a unit: 500ms, 10s, 5m, 2h, 1d".to_owned());
-    };
-    let ms = number.checked_mul(unit).ok_or("it is too long")?;
-    Ok(Duration::from_millis(ms))
+    let (mut rest, mut units, mut total) = (text, UNITS, 0_u64);
+    loop {
+        let (number, after) = rest.split_at(rest.find(|c| !numeric(c)).unwrap_or(rest.len()));
+        let (unit, after) = after.split_at(after.find(numeric).unwrap_or(after.len()));
+        let at = units.iter().position(|(name, _)| *name == unit).ok_or(FORM)?;
+        total = total.checked_add(milliseconds(number, units[at].1)?).ok_or(TOO_LONG)?;
+        if after.is_empty() {
+            return Ok(Duration::from_millis(total));
+        }
+        // Only smaller units may follow: `1m30m` is a typing error.
+        (rest, units) = (after, &units[..at]);
+    }
+}
+
+/// A decimal number of units, exactly.
+fn milliseconds(number: &str, unit_ms: u64) -> Result<u64, &'static str> {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
+    if whole.is_empty() || fraction.is_empty() || fraction.contains('.') {
+        return Err(FORM);
+    }
+    let scale = fraction.bytes().try_fold(1_u128, |scale, _| scale.checked_mul(10));
+    let digits = format!("{whole}{fraction}").parse::<u128>().ok();
+    let scaled = digits.and_then(|digits| digits.checked_mul(unit_ms.into()));
+    let (scaled, scale) = scaled.zip(scale).ok_or(TOO_LONG)?;
+    if !scaled.is_multiple_of(scale) {
+        return Err("it is not a whole number of milliseconds");
+    }
+    u64::try_from(scaled / scale).map_err(|_| TOO_LONG)
 }
 
 /// A share of something, in whole percent.
@@ -75,9 +98,16 @@ mod tests {
 
     #[test]
     fn durations_are_read_with_their_unit() {
-        for (text, ms) in
-            [("500ms", 500), ("0s", 0), ("10s", 10_000), ("5m", 300_000), ("2h", 7_200_000)]
-        {
+        for (text, ms) in [
+            ("500ms", 500),
+            ("0s", 0),
+            ("1m30s", 90_000),
+            ("1.05s", 1_050),
+            ("0.5h1ms", 1_800_001),
+            ("10s", 10_000),
+            ("5m", 300_000),
+            ("2h", 7_200_000),
+        ] {
             assert_eq!(duration(text), Ok(Duration::from_millis(ms)), "{text}");
         }
         assert_eq!(duration("1d"), Ok(Duration::from_secs(86_400)));
@@ -87,7 +117,20 @@ mod tests {
     fn anything_else_is_refused_with_a_hint() {
         let hint = duration("10").expect_err("no unit");
         assert!(hint.contains("10s") && hint.contains("10ms"), "{hint}");
-        for text in ["", "s", "-1s", "1.5s", "10 s", "10S", "1h30m", "9999999999999999999s"] {
+        for text in [
+            "",
+            "s",
+            "-1s",
+            "1.5ms",
+            "1..5s",
+            "1,5s",
+            "10 s",
+            "10S",
+            "1m30",
+            "1m30m",
+            "1s1m",
+            "9999999999999999999s",
+        ] {
             assert!(duration(text).is_err(), "{text}");
         }
         assert!(duration("999999999999999999h").expect_err("too long").contains("too long"));
@@ -118,6 +161,7 @@ mod tests {
             (90_000_000, "1d1h"),
         ] {
             assert_eq!(human(ms), text);
+            assert_eq!(duration(text).map(crate::args::ms).map(human).as_deref(), Ok(text));
         }
     }
 }

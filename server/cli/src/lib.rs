@@ -15,6 +15,9 @@
 //! | [`descriptors`] | what whoever serves connections needs of the system |
 //! | [`log`] | lines that never wait for their reader |
 //! | `output`, `table`, `when`, `holder` | answers, for people and for programs |
+//! | `notice`, `waiting` | warnings on standard error, and what a command waits for |
+//! | `nesting` | the locks of the `exec` commands around this process |
+//! | [`init`] | the duties of process 1 in a container |
 //! | `failure`, [`exit`] | what goes wrong, and the exit codes |
 //!
 //! What must stay true: standard output holds the answer and nothing else, standard error
@@ -41,10 +44,13 @@ pub mod fence_proxy;
 mod force_release;
 mod grants;
 mod holder;
+pub mod init;
 mod leases;
 mod lock;
 mod locks;
 pub mod log;
+mod nesting;
+mod notice;
 mod output;
 mod pages;
 mod recover;
@@ -54,6 +60,7 @@ mod restore;
 mod service;
 mod stats;
 mod table;
+mod waiting;
 mod watch;
 mod when;
 mod why;
@@ -122,20 +129,24 @@ pub fn commands() -> impl Iterator<Item = Command> {
 /// what it can do to files of a node.
 #[must_use]
 pub fn main(name: &str, given: &ArgMatches, whole: Command, data: &dyn Data) -> ExitCode {
-    if exec::is_part(name) {
-        return exec::main(name, given);
+    if !exec::is_part(name) {
+        init::reap_orphans();
     }
     if name == fence_proxy::NAME {
         return fence_proxy::main(given);
+    }
+    notice::set_output(service::wanted(innermost(given)));
+    if exec::is_part(name) {
+        return exec::main(name, given);
     }
     if name == fence::NAME {
         return fence::main(given);
     }
     let done = match VERBS.iter().find(|verb| (verb.command)().get_name() == name) {
-        Some(verb) => call(given, async |given, service| (verb.run)(given, service).await),
+        Some(verb) => call(name, given, async |given, service| (verb.run)(given, service).await),
         None => match name {
             backup::NAME => {
-                call(given, async |given, service| backup::run(given, service, data).await)
+                call(name, given, async |given, service| backup::run(given, service, data).await)
             }
             restore::NAME => restore::run(given, data),
             recover::NAME => recover::run(given, data),
@@ -152,17 +163,41 @@ pub fn main(name: &str, given: &ArgMatches, whole: Command, data: &dyn Data) -> 
 }
 
 fn call(
+    name: &str,
     given: &ArgMatches,
     run: impl AsyncFnOnce(&ArgMatches, &Service) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::Local(error.to_string()))?;
-    runtime.block_on(async {
+    let done = runtime.block_on(async {
         let innermost = innermost(given);
         let client_id = args::text(innermost, "client-id").map(str::to_owned);
-        let service = Service::new(innermost, client_id, service::ATTEMPT_MAX)?;
-        run(given, &service).await
-    })
+        let mut service = Service::new(innermost, client_id, service::ATTEMPT_MAX)?;
+        if only_reads(name, given) {
+            service.client = service.client.failing_fast(service::FAIL_FAST);
+        }
+        let client = &service.client;
+        // `acquire` has a line of its own, which names the holder.
+        let line = async {
+            (name != "acquire" && !client.was_served()).then(|| waiting::for_service(client))
+        };
+        tokio::select! {
+            biased;
+            never = init::exit_on_signal() => never,
+            done = waiting::announced(run(given, &service), line) => done,
+        }
+    });
+    // A name lookup that hangs must not delay the exit.
+    runtime.shutdown_background();
+    done
+}
+
+/// `watch` and `backup` are not among these: they run unattended and should outlast a restart.
+fn only_reads(name: &str, given: &ArgMatches) -> bool {
+    const READS: [&str; 9] =
+        ["lock", "locks", "why", "grants", "clients", "stats", "attention", "config", "audit"];
+    READS.contains(&name)
+        || matches!(given.subcommand_name(), Some("list" | "show" | "get" | "status"))
 }
 
 /// Flags of the service may stand behind a command of a command.
@@ -181,5 +216,6 @@ fn complain_of(failure: &Failure, output: Output) {
 
 /// A line on standard error. If nobody can read it, nobody can be told.
 fn complain(line: &str) {
-    let _ = writeln!(std::io::stderr(), "leasehold: {line}");
+    // One write, so that the output of a job cannot split the line.
+    let _ = std::io::stderr().write_all(format!("leasehold: {line}\n").as_bytes());
 }

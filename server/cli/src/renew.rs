@@ -9,6 +9,8 @@ use leasehold_wire::Renewed;
 use std::time::Duration;
 
 const AFTER: &str = "\
+Prints how long the lock is still valid, by the clock of this machine.
+
 Example:
   leasehold renew payments/invoice/42 34";
 
@@ -31,5 +33,6 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         ttl_ms: ttl.map(args::ms),
     };
     let renewed = service.post::<Renewed<'static>>("/v1/renew-lock", &body).await?;
-    service.show(&renewed, |renewed| format!("valid for {}", human(renewed.valid_for_ms)))
+    service
+        .show(&renewed, |it| format!("valid for {}", human(renewed.remaining_ms(it.valid_for_ms))))
 }

@@ -2,8 +2,9 @@
 
 use crate::failure::Failure;
 use crate::output::{self, Output};
+use crate::{args, notice};
 use clap::{Arg, ArgAction, ArgMatches, value_parser};
-use leasehold_client::{Answer, Client, Error};
+use leasehold_client::{Answer, BootInstant, Client, Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -58,6 +59,9 @@ pub(crate) fn output_flag() -> Arg {
 
 /// How long one attempt of a call may take; a wait in line comes on top.
 pub(crate) const ATTEMPT_MAX: Duration = Duration::from_secs(5);
+/// How long a command that only reads tries servers that are not there: enough for a server that
+/// the line before it has started.
+pub(crate) const FAIL_FAST: Duration = Duration::from_millis(750);
 
 /// A client of the service, and how its answers are wanted.
 #[derive(Debug)]
@@ -71,6 +75,14 @@ pub(crate) struct Service {
 pub(crate) struct Told<T> {
     pub(crate) raw: Box<RawValue>,
     pub(crate) value: T,
+    sent: BootInstant,
+}
+
+impl<T> Told<T> {
+    /// What is left now of a `valid_for_ms` in this answer.
+    pub(crate) fn remaining_ms(&self, valid_for_ms: u64) -> u64 {
+        args::ms(self.sent.saturating_add(Duration::from_millis(valid_for_ms)).remaining())
+    }
 }
 
 impl Service {
@@ -84,6 +96,9 @@ impl Service {
             .servers(servers(given)?)
             .client_id(client_id.unwrap_or_else(own_label))
             .attempt_timeout(attempt);
+        if notice::is_set_up() {
+            builder = builder.on_warning(notice::warning);
+        }
         if let Some(credential) = credential(given)? {
             builder = builder.credential(credential);
         }
@@ -156,7 +171,7 @@ pub(crate) fn told<T: DeserializeOwned>(
         let detail = format!("the answer is not what was asked for: {error}");
         Failure::from(Error::Transport { detail })
     })?;
-    Ok(Told { value, raw: answer.value })
+    Ok(Told { value, raw: answer.value, sent: answer.sent })
 }
 
 /// How the answer is wanted; known before anything can go wrong with the rest.
@@ -181,7 +196,12 @@ fn servers(given: &ArgMatches) -> Result<Vec<String>, Failure> {
 fn credential(given: &ArgMatches) -> Result<Option<String>, Failure> {
     match given.get_one::<PathBuf>("credential-file") {
         Some(path) => from_file(path).map(Some),
-        None => Ok(variable(CREDENTIAL)?.filter(|credential| !credential.is_empty())),
+        None => {
+            if notice::is_set_up() && std::env::var_os("LEASEHOLD_CREDENTIAL_FILE").is_some() {
+                notice::warning("LEASEHOLD_CREDENTIAL_FILE is ignored: use --credential-file FILE");
+            }
+            Ok(variable(CREDENTIAL)?.filter(|credential| !credential.is_empty()))
+        }
     }
 }
 

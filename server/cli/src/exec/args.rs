@@ -15,6 +15,7 @@ CMD gets these variables:
   FENCING_RESOURCE  the name of the lock, as it is; percent-encode it for the Fencing-Resource header
   FENCING_TOKEN     the token: send it along with every write, so that storage can refuse stale ones
   FENCING_MODE      exclusive or shared
+  FENCING_HELD      for exec and acquire inside CMD: asking for the same lock is would_deadlock
 LEASEHOLD_CREDENTIAL is kept from it: a CMD that calls the service itself needs a --credential-file.
 
 The lock is renewed at a third of the TTL. If a renewal is not confirmed, exec says so once. If none
@@ -23,10 +24,13 @@ less half of it, so that nothing runs any more when somebody else may be let in.
 away for less than TTL x 2/3 - margin is not noticed: by the time that a renewal fails, a third of
 the TTL is over. A longer TTL or a smaller margin bears a longer absence.
 
+A wall clock that jumps ahead counts as time passed. A machine that a hypervisor has paused notices
+nothing until its wall clock is stepped or the next renewal is due.
+
 CMD runs in a process group of its own. All of what this says is about that group:
   - SIGTERM, INT, HUP, QUIT, USR1, USR2, WINCH, TSTP and CONT are passed on to it.
   - When CMD ends, what it left running in the group gets SIGTERM, and SIGKILL five seconds later;
-    only then the lock is given back.
+    only then the lock is given back. One line names these processes.
   - While CMD is stopped (SIGSTOP, Ctrl-Z) the lock is not renewed: a job that does not work does
     not keep others waiting. If it goes on in time nothing is lost.
   - A second process, the guardian, kills the group if exec itself is killed, and stops it in time if
@@ -39,20 +43,21 @@ CMD runs in a process group of its own. All of what this says is about that grou
   - If what runs as another user is still in the group a second after SIGKILL, exec says so and ends.
     The lock is not given back then, nor renewed any more: it ends with its TTL.
 
-If input and output are the terminal, CMD gets it, and Ctrl-C and Ctrl-Z go to CMD. While exec waits
-for the lock, Ctrl-Z stops exec, which stays in line: if it is still stopped when its turn comes, the
-lock passes on when its TTL is over.
+CMD can use the terminal, also in a pipeline. Ctrl-C, Ctrl-Z, fg and bg act on the whole pipeline.
+While exec waits for the lock, Ctrl-Z stops exec: if it is still stopped when its turn comes, it
+loses that turn.
 
 Exit codes: that of CMD (128 and the number of the signal if one ended it); 127 no such command,
 126 not executable; 75 the lock was not got, or the wait for it was interrupted; 76 the lock was
-lost and CMD stopped; 64 wrong use; 70 the job could not be started.
+lost and CMD stopped; 64 wrong use; 70 the job could not be started. With -E, a lock that
+somebody else holds gives that code and no message; a service that is down still gives 75.
 
 Example, in a crontab on several machines:
-  0 3 * * *  leasehold exec --resource nightly --ttl 30s --wait 0s -- ./nightly.sh";
+  0 3 * * *  leasehold exec --resource nightly --ttl 30s --wait 0s -E 0 -- ./nightly.sh";
 
 /// `exec` and its hidden parts.
 pub(crate) fn commands() -> [Command; 3] {
-    let part = |name| Command::new(name).hide(true).arg(command_arg());
+    let part = |name| Command::new(name).hide(true).arg(service::output_flag()).arg(command_arg());
     [exec(), part(GUARDIAN), part(STARTER)]
 }
 
@@ -91,7 +96,16 @@ fn exec() -> Command {
                 .default_value("60s")
                 .help("How long to stand in line for the lock; 0s tries once. Servers that cannot be reached are tried for 15s more"),
         )
+        .arg(
+            Arg::new("conflict-exit-code")
+                .long("conflict-exit-code")
+                .short('E')
+                .value_name("CODE")
+                .value_parser(value_parser!(u8))
+                .help("Wait in silence, and exit with this code (0 to 255) if somebody else still holds the lock"),
+        )
         .arg(args::mode())
+        .arg(args::metadata())
         .arg(
             Arg::new("lease-margin")
                 .long("lease-margin")
@@ -100,7 +114,7 @@ fn exec() -> Command {
                 .default_value("20%")
                 .help("The share of the TTL that stopping CMD may take"),
         )
-        .arg(args::client_id().help("The label of the holder [default: USER@HOST/PID]"))
+        .arg(args::client_id().help("The label of the holder [default: USER@HOST/PID, or that of the exec around this one]"))
         .arg(command_arg())
         .args(service::flags())
 }
@@ -111,7 +125,8 @@ pub(crate) struct Wanted {
     pub(crate) ask: Ask,
     /// How long stopping may take.
     pub(crate) margin: Duration,
-    pub(crate) client_id: String,
+    pub(crate) client_id: Option<String>,
+    pub(crate) conflict_exit_code: Option<u8>,
     pub(crate) command: Vec<OsString>,
 }
 
@@ -125,7 +140,6 @@ impl Wanted {
             ));
         }
         let share = given.get_one::<Share>("lease-margin");
-        let own = || format!("{}/{}", service::own_label(), std::process::id());
         Ok(Self {
             margin: share.map_or(ttl / 5, |share| share.of(ttl)),
             ask: Ask {
@@ -134,8 +148,11 @@ impl Wanted {
                 ttl,
                 wait: span("wait"),
                 request_id: leasehold_client::new_request_id()?,
+                metadata: args::pairs(given).cloned().collect(),
+                holding: Vec::new(),
             },
-            client_id: given.get_one::<String>("client-id").cloned().unwrap_or_else(own),
+            client_id: given.get_one::<String>("client-id").cloned(),
+            conflict_exit_code: given.get_one("conflict-exit-code").copied(),
             command: command_of(given),
         })
     }

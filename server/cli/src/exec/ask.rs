@@ -2,9 +2,10 @@
 
 use super::signals::{Signals, ends};
 use super::terminal;
+use crate::service::FAIL_FAST;
 use leasehold_client::{Acquire, Answer, Client, Error};
 use leasehold_wire::{Grant, Mode};
-use rustix::process::Signal;
+use rustix::process::{Signal, WaitOptions, wait};
 use std::time::Duration;
 
 /// How long tidying up may take.
@@ -18,6 +19,9 @@ pub(crate) struct Ask {
     pub(crate) ttl: Duration,
     pub(crate) wait: Duration,
     pub(crate) request_id: String,
+    pub(crate) metadata: Vec<(String, String)>,
+    /// The grants of the `exec` commands around this one.
+    pub(crate) holding: Vec<(String, u64)>,
 }
 
 /// How an attempt to get the lock ended.
@@ -36,19 +40,20 @@ impl Ask {
         loop {
             let signal = tokio::select! {
                 granted = &mut granted => return self.settle(client, granted).await,
-                signal = signals.next() => signal,
+                caught = signals.next() => caught.signal,
             };
             if signal == Signal::TSTP {
                 // The place in line is that of the request, and outlives the connection.
                 terminal::stop();
             }
+            if signal == Signal::CHILD {
+                // Process 1 inherits orphans before it has a job.
+                while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
+            }
             if ends(signal) {
-                // The request that waits goes on meanwhile: if the grant comes first, it is
-                // known and can be given back, instead of standing until its TTL is over.
-                let leaving = async { tokio::join!(self.leave(client), &mut granted).1 };
-                if let Ok(Ok(grant)) = tokio::time::timeout(GRACE, leaving).await {
-                    give_back(client, &grant).await;
-                }
+                // `granted` is not polled again: it would retry, and join the line anew.
+                let client = client.failing_fast(FAIL_FAST);
+                let _ = tokio::time::timeout(GRACE, self.undo(&client)).await;
                 return Ok(Got::Interrupted);
             }
         }
@@ -67,7 +72,13 @@ impl Ask {
 
     /// The same request at every call, as far as the service compares it.
     fn request(&self, client: &Client) -> Acquire {
-        let asked = client.acquire(&*self.resource).ttl(self.ttl).mode(self.mode);
+        let mut asked = client.acquire(&*self.resource).ttl(self.ttl).mode(self.mode);
+        for (name, value) in &self.metadata {
+            asked = asked.metadata(name, value);
+        }
+        for (resource, token) in &self.holding {
+            asked = asked.holding_token(resource, *token);
+        }
         asked.request_id(&*self.request_id)
     }
 

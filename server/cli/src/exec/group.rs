@@ -5,8 +5,13 @@
 //! does not either: so a signal to the group cannot hit somebody who got the number later.
 
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, kill_process_group, test_kill_process};
+use rustix::process::{Pid, Signal, getpid, kill_process_group, test_kill_process};
 use std::fs;
+
+/// How many processes a message names.
+const NAMED_MAX: usize = 5;
+/// Bounds a walk up the process table, which changes meanwhile.
+const ANCESTORS_MAX: usize = 1024;
 
 /// A process group, named by its first process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,6 +54,30 @@ impl Group {
             && running.all(|process| test_kill_process(process) == Err(Errno::PERM))
     }
 
+    /// Its running processes, for a message. None if there are none.
+    pub(crate) fn describe(self) -> Option<String> {
+        let mut all = self.running().filter_map(|process| {
+            let pid = process.as_raw_pid();
+            let name = fs::read(format!("/proc/{pid}/comm")).ok()?;
+            Some(format!("{} (pid {pid})", String::from_utf8_lossy(&name).trim_end()))
+        });
+        let named = all.by_ref().take(NAMED_MAX).collect::<Vec<_>>().join(", ");
+        match all.count() {
+            0 => (!named.is_empty()).then_some(named),
+            more => Some(format!("{named} and {more} more")),
+        }
+    }
+
+    /// Whether this process started the group's first process, directly or not.
+    pub(crate) fn descends_from_us(self) -> bool {
+        let parent = |pid: &i32| {
+            let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
+            fields(&stat)?.nth(1)?.parse().ok()
+        };
+        let ancestors = std::iter::successors(parent(&self.0.as_raw_pid()), parent);
+        ancestors.take(ANCESTORS_MAX).any(|pid| pid == getpid().as_raw_pid())
+    }
+
     fn running(self) -> impl Iterator<Item = Pid> {
         let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
         processes.filter_map(move |entry| {
@@ -60,12 +89,16 @@ impl Group {
     }
 }
 
+/// The fields of `/proc/PID/stat` that follow the name.
+fn fields(stat: &[u8]) -> Option<impl Iterator<Item = &str>> {
+    // The name in parentheses may hold anything, parentheses and spaces too.
+    let name_ends = stat.windows(2).rposition(|two| two == b") ")?;
+    Some(std::str::from_utf8(&stat[name_ends + 2..]).ok()?.split(' '))
+}
+
 /// Whether a line of `/proc/PID/stat` tells of a process of `group` that has not ended.
 fn runs_in(stat: &[u8], group: i32) -> bool {
-    // The name in parentheses may hold anything, parentheses and spaces too.
-    let Some(name_ends) = stat.windows(2).rposition(|two| two == b") ") else { return false };
-    let Ok(rest) = std::str::from_utf8(&stat[name_ends + 2..]) else { return false };
-    let mut fields = rest.split(' ');
+    let Some(mut fields) = fields(stat) else { return false };
     let (state, _parent, of_group) = (fields.next(), fields.next(), fields.next());
     !matches!(state, Some("Z" | "X" | "x"))
         && of_group.and_then(|of| of.parse().ok()) == Some(group)

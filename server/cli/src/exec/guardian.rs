@@ -14,11 +14,11 @@ use super::group::Group;
 use super::link::Link;
 use super::message::{Order, Report, Schedule};
 use super::{STARTER, myself};
-use crate::complain;
+use crate::notice;
 use leasehold_client::{Alarm, BootInstant};
 use nix::sys::signal::{SigSet, Signal as Number};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use rustix::event::{PollFd, PollFlags, poll};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, WaitIdStatus, waitid};
 use std::collections::VecDeque;
 use std::ffi::OsString;
@@ -32,7 +32,7 @@ pub(crate) fn main(command: &[OsString]) -> ExitCode {
     match guard(command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            complain(&format!("the guardian failed: {error}"));
+            notice::plain("local_failure", &format!("the guardian failed: {error}"));
             ExitCode::FAILURE
         }
     }
@@ -132,7 +132,9 @@ impl Guardian {
             PollFd::new(&self.children, PollFlags::IN),
             PollFd::new(&self.alarm, PollFlags::IN),
         ];
-        match poll(&mut descriptors, None) {
+        // The alarm does not notice a jump of the wall clock.
+        let check = Timespec::try_from(BootInstant::JUMP_CHECK).ok();
+        match poll(&mut descriptors, check.as_ref()) {
             Ok(_) | Err(rustix::io::Errno::INTR) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -141,12 +143,11 @@ impl Guardian {
     /// Ends the job where its time is over. Goes by the clock alone, so that it does the right
     /// thing first after a suspend or a freeze.
     fn enforce(&mut self) {
-        let now = BootInstant::now();
-        if now >= self.schedule.kill() && !self.killed {
+        if self.schedule.kill().has_passed() && !self.killed {
             self.group.signal(Signal::KILL);
             (self.asked, self.killed) = (true, true);
             self.reports.push_back(Report::Killed);
-        } else if now >= self.schedule.term() && !self.asked {
+        } else if self.schedule.term().has_passed() && !self.asked {
             self.group.signal(Signal::TERM);
             self.asked = true;
             self.reports.push_back(Report::Asked);
@@ -161,16 +162,20 @@ impl Guardian {
         let unreaped = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         if let Ok(Some(status)) = waitid(leader, unreaped) {
             self.ended = true;
-            self.reports.push_back(Report::ended(code(status)));
+            self.reports.push_back(Report::Ended {
+                code: code(status),
+                at: BootInstant::now(),
+                interrupted: status.terminating_signal() == Some(Signal::INT.as_raw()),
+            });
             return;
         }
         let leader = WaitId::Pid(self.group.leader());
         let paused = WaitIdOptions::STOPPED | WaitIdOptions::CONTINUED | WaitIdOptions::NOHANG;
         if let Ok(Some(status)) = waitid(leader, paused) {
-            let stopped = status.stopped();
             // Of what nobody reads only the last counts.
-            self.reports.retain(|one| !matches!(one, Report::Stopped | Report::Continued));
-            self.reports.push_back(if stopped { Report::Stopped } else { Report::Continued });
+            self.reports.retain(|one| !matches!(one, Report::Stopped(_) | Report::Continued));
+            self.reports
+                .push_back(status.stopping_signal().map_or(Report::Continued, Report::Stopped));
         }
     }
 
@@ -209,7 +214,10 @@ impl Guardian {
     /// First the kill, and nothing before it, not even a look at what there is to kill.
     fn avenge(&self) {
         self.group.signal(Signal::KILL);
-        complain("lost: `leasehold exec` died, so its guardian killed what was left of the job");
+        notice::coded(
+            "lost",
+            "`leasehold exec` died, so its guardian killed what was left of the job",
+        );
     }
 }
 

@@ -54,7 +54,7 @@ pub(crate) async fn keep(
     let mut budget = patience;
     loop {
         let due = kept.sent.saturating_add(kept.ask.ttl / 3);
-        sleep(due.saturating_since(BootInstant::now())).await;
+        due.reached().await;
         if paused.wait_for(|paused| !*paused).await.is_err() {
             return;
         }
@@ -63,8 +63,7 @@ pub(crate) async fn keep(
             Ok(answer) => {
                 kept.sent = answer.sent;
                 budget = patience;
-                let valid_for = Duration::from_millis(answer.valid_for_ms);
-                (News::Renewed(answer.sent.saturating_add(valid_for)), Duration::ZERO)
+                (News::Renewed(answer.valid_until()), Duration::ZERO)
             }
             Err(error) => {
                 budget = budget_after(&error, patience);

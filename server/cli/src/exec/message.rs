@@ -4,14 +4,13 @@ use leasehold_client::BootInstant;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// When the job has to be ended, unless a later schedule comes first. Nanoseconds on the clock
-/// that runs through a suspend.
+/// When the job has to be ended, unless a later schedule comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Schedule {
     /// From here on it is asked to end.
-    term_ns: u64,
+    term: BootInstant,
     /// From here on it is made to.
-    kill_ns: u64,
+    kill: BootInstant,
 }
 
 impl Schedule {
@@ -21,24 +20,16 @@ impl Schedule {
     pub(crate) fn new(until: BootInstant, margin: Duration) -> Self {
         let term = until.saturating_sub(margin);
         let kill = until.saturating_sub(margin / 2);
-        Self { term_ns: nanos(term), kill_ns: nanos(kill) }
+        Self { term, kill }
     }
 
     pub(crate) fn term(self) -> BootInstant {
-        instant(self.term_ns)
+        self.term
     }
 
     pub(crate) fn kill(self) -> BootInstant {
-        instant(self.kill_ns)
+        self.kill
     }
-}
-
-fn nanos(instant: BootInstant) -> u64 {
-    u64::try_from(instant.since_start().as_nanos()).unwrap_or(u64::MAX)
-}
-
-fn instant(nanos: u64) -> BootInstant {
-    BootInstant::from_start(Duration::from_nanos(nanos))
 }
 
 /// From `exec` to its guardian, and in the first case further on to the starter.
@@ -66,8 +57,8 @@ pub(crate) enum Report {
     Group(i32),
     /// The last schedule has arrived.
     Heard,
-    /// The job's first process was stopped, as by SIGSTOP or Ctrl-Z.
-    Stopped,
+    /// The job's first process was stopped by the signal with this number.
+    Stopped(i32),
     /// It goes on.
     Continued,
     /// The guardian asked the group to end.
@@ -79,19 +70,10 @@ pub(crate) enum Report {
         /// As shells tell it: 128 and the number of the signal, if one ended it.
         code: u8,
         /// When the guardian saw it.
-        at_ns: u64,
+        at: BootInstant,
+        /// Whether SIGINT ended it.
+        interrupted: bool,
     },
-}
-
-impl Report {
-    pub(crate) fn ended(code: u8) -> Self {
-        Self::Ended { code, at_ns: nanos(BootInstant::now()) }
-    }
-
-    /// The instant in [`Report::Ended`].
-    pub(crate) fn at(at_ns: u64) -> BootInstant {
-        instant(at_ns)
-    }
 }
 
 #[cfg(test)]

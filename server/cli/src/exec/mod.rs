@@ -21,7 +21,8 @@
 //! What must stay true:
 //!
 //! - Nothing of the job's process group runs when the validity of the lock is over, as long as
-//!   one of exec and guardian can run: each of them ends it alone.
+//!   one of exec and guardian can run: each of them ends it alone. A pause by a hypervisor counts
+//!   only once the wall clock has jumped ahead.
 //! - The job does not begin before its guardian watches, nor when there is no time left.
 //! - The lock is given back only when nothing of the group is left, and only if the job ended
 //!   by itself.
@@ -41,23 +42,25 @@ mod terminal;
 
 pub(crate) use args::{commands, is_part};
 
-use crate::complain;
-use crate::exit;
 use crate::failure::Failure;
-use crate::service::Service;
+use crate::service::{Service, own_label};
+use crate::{exit, nesting, notice, waiting};
 use args::Wanted;
 use ask::{Got, give_back};
 use clap::ArgMatches;
-use leasehold_client::{BootInstant, Client};
+use leasehold_client::{Client, Error};
 use leasehold_wire::Grant;
-use nix::sys::signal::{SigSet, Signal as Number};
-use rustix::process::{getpid, set_child_subreaper};
+use rustix::process::{Signal, getpid, set_child_subreaper};
 use signals::Signals;
 use std::ffi::OsString;
+use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 use supervisor::{OTHERS_RUN, Supervisor, Verdict};
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
 
 const GUARDIAN: &str = "exec-guardian";
 const STARTER: &str = "exec-starter";
@@ -79,15 +82,27 @@ fn command_of(given: &ArgMatches) -> Vec<OsString> {
 fn myself(part: &str) -> Command {
     let mut command = Command::new("/proc/self/exe");
     command.arg0("leasehold").arg(part);
+    if notice::is_json() {
+        command.arg("--output=json");
+    }
     command
+}
+
+#[expect(deprecated, reason = "its successor is unsafe; our types own their descriptors")]
+fn watched<T: AsRawFd>(owner: T) -> io::Result<AsyncFd<T>> {
+    AsyncFd::with_interest(owner, Interest::READABLE)
 }
 
 fn run(given: &ArgMatches) -> ExitCode {
     let outcome = Wanted::from(given).and_then(|wanted| {
-        prepare()?;
+        // If the guardian dies, its child must become ours and not that of a stranger who reaps it.
+        set_child_subreaper(Some(getpid())).map_err(|error| Failure::Local(error.to_string()))?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| Failure::Local(error.to_string()))?;
-        runtime.block_on(lock_and_run(&wanted, given))
+        let outcome = runtime.block_on(lock_and_run(wanted, given));
+        // A name lookup that hangs must not delay the exit.
+        runtime.shutdown_background();
+        outcome
     });
     outcome.unwrap_or_else(|failure| {
         crate::complain_of(&failure, crate::service::wanted(given));
@@ -100,26 +115,38 @@ fn run(given: &ArgMatches) -> ExitCode {
     })
 }
 
-/// What has to be so before there are threads or children.
-fn prepare() -> Result<(), Failure> {
-    let mut blocked = SigSet::empty();
-    // A process that takes the terminal back stands in its background.
-    blocked.add(Number::SIGTTOU);
-    blocked.thread_block().map_err(|error| Failure::Local(error.to_string()))?;
-    // If the guardian dies, its child must become ours and not that of a stranger who reaps it.
-    set_child_subreaper(Some(getpid())).map_err(|error| Failure::Local(error.to_string()))
-}
-
-async fn lock_and_run(wanted: &Wanted, given: &ArgMatches) -> Result<ExitCode, Failure> {
+async fn lock_and_run(mut wanted: Wanted, given: &ArgMatches) -> Result<ExitCode, Failure> {
     // A renewal must not hang for longer than the next one is away.
     let patience = keeper::patience(wanted.ask.ttl);
-    let client = Service::new(given, Some(wanted.client_id.clone()), patience)?.client;
+    let own = || format!("{}/{}", own_label(), std::process::id());
+    let label = wanted.client_id.clone().unwrap_or_else(own);
+    let mut client = Service::new(given, Some(label), patience)?.client;
     let mut signals = Signals::catch().map_err(|error| Failure::Local(error.to_string()))?;
-    let grant = match wanted.ask.get(&client, &mut signals).await? {
-        Got::Lock(grant) => *grant,
-        Got::Interrupted => {
-            complain(&format!("interrupted while waiting for {}", wanted.ask.resource));
+    let outers = nesting::check(&client, &wanted.ask.resource, wanted.ask.mode).await?;
+    if let (None, Some(outer)) = (&wanted.client_id, outers.last()) {
+        // The service sees a deadlock through the outer locks only under their label.
+        client = client.with_client_id(&outer.client_id);
+    }
+    wanted.ask.holding = nesting::holding(outers, client.client_id());
+    let wanted @ Wanted { ask, conflict_exit_code, .. } = &wanted;
+    let line = async {
+        match conflict_exit_code {
+            None => Some(waiting::for_lock(&client, &ask.resource, ask.wait).await),
+            Some(_) => None,
+        }
+    };
+    let grant = match waiting::announced(ask.get(&client, &mut signals), line).await {
+        Ok(Got::Lock(grant)) => *grant,
+        Ok(Got::Interrupted) => {
+            notice::plain(
+                "interrupted",
+                &format!("interrupted while waiting for {}", ask.resource),
+            );
             return Ok(ExitCode::from(exit::NOT_GOT));
+        }
+        Err(error) => {
+            let code = conflict_exit_code.filter(|_| is_conflict(&error));
+            return code.map(ExitCode::from).ok_or_else(|| error.into());
         }
     };
     let verdict = match Supervisor::start(wanted, &client, &grant, signals) {
@@ -127,6 +154,15 @@ async fn lock_and_run(wanted: &Wanted, given: &ArgMatches) -> Result<ExitCode, F
         Err(error) => Verdict::NotStarted(error.to_string()),
     };
     Ok(conclude(wanted, &client, &grant, verdict).await)
+}
+
+/// Whether the only obstacle is that others hold the lock or stand in its line.
+fn is_conflict(error: &Error) -> bool {
+    match error {
+        Error::Held(_) | Error::WaitTimeout(_) => true,
+        Error::Shed(problem) => problem.reason.as_deref() == Some("queue_full"),
+        _ => false,
+    }
 }
 
 /// Gives back what may be given back, and says what has to be said.
@@ -138,27 +174,43 @@ async fn conclude(
 ) -> ExitCode {
     let resource = &wanted.ask.resource;
     match verdict {
-        Verdict::Ended { code, until } => {
-            let left = until.saturating_since(BootInstant::now()).min(Duration::from_secs(5));
+        Verdict::Ended { code, until, leftovers, interrupt } => {
+            let left = until.remaining().min(Duration::from_secs(5));
             let client = client.with_budget(left);
             if let Err(error) = client.release(&grant.resource, grant.token).await {
-                complain(&format!(
-                    "{resource} could not be given back and ends by itself: {error}"
-                ));
+                notice::plain(
+                    "not_released",
+                    &format!("{resource} could not be given back and ends by itself: {error}"),
+                );
+            }
+            if let Some(leftovers) = leftovers {
+                notice::coded(
+                    "stopped",
+                    &format!(
+                        "{resource}: {leftovers}, left running by the job; \
+                     start with setsid what has to outlive the lock"
+                    ),
+                );
+            }
+            if let Some(target) = interrupt {
+                signals::raise(Signal::INT, target);
             }
             ExitCode::from(code)
         }
         Verdict::Left { code } => {
-            complain(&format!("{resource} is not given back and ends by itself: {OTHERS_RUN}"));
+            notice::plain(
+                "not_released",
+                &format!("{resource} is not given back and ends by itself: {OTHERS_RUN}"),
+            );
             ExitCode::from(code)
         }
         Verdict::NotStarted(why) => {
             give_back(client, grant).await;
-            complain(&format!("the job could not be started: {why}"));
+            notice::plain("not_started", &format!("the job could not be started: {why}"));
             ExitCode::from(exit::FAILED)
         }
         Verdict::Lost(why) => {
-            complain(&format!("lost: {resource}: {why}"));
+            notice::coded("lost", &format!("{resource}: {why}"));
             ExitCode::from(exit::LOST)
         }
     }

@@ -1,10 +1,18 @@
 //! The signals that `exec` passes on.
+//!
+//! They are blocked and read from a descriptor. They keep their default action that way, so `exec`
+//! can stop or die by the same signal as its job, which is what a shell looks at.
 
-use rustix::process::Signal;
+use super::watched;
+use nix::libc::SI_KERNEL;
+use nix::sys::signal::{SigSet, Signal as Number};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use rustix::process::{Signal, getpid, kill_current_process_group, kill_process};
 use std::fs;
-use std::future::poll_fn;
+use std::future::pending;
 use std::io;
-use std::task::Poll;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
 use tokio::signal::unix::{self, SignalKind, signal};
 
 const PASSED_ON: &[Signal] = &[
@@ -16,39 +24,89 @@ const PASSED_ON: &[Signal] = &[
     Signal::USR2,
     Signal::WINCH,
     Signal::TSTP,
+    Signal::TTIN,
+    Signal::TTOU,
     Signal::CONT,
 ];
 
 /// Those of the signals that were not ignored when this process was started, and the deaths of
 /// children.
 #[derive(Debug)]
-pub(crate) struct Signals(Vec<(Signal, unix::Signal)>);
+pub(crate) struct Signals {
+    passed_on: AsyncFd<SignalFd>,
+    /// A handler, because it also undoes an inherited "ignore", under which no child can be awaited.
+    children: unix::Signal,
+}
+
+/// A signal that has arrived.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Caught {
+    pub(crate) signal: Signal,
+    /// The terminal sent it, and so to our whole process group.
+    pub(crate) from_terminal: bool,
+}
+
+/// The receivers of a signal that `exec` raises.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Target {
+    Exec,
+    /// The process group of `exec`: its pipeline, and the script that runs it.
+    Pipeline,
+}
 
 impl Signals {
-    /// Starts to catch them. What is ignored stays so, for the job as well: `nohup` and shells
-    /// without job control rely on it.
+    /// Starts to catch them; call it before any thread starts. What is ignored stays so, for the
+    /// job as well: `nohup` and shells without job control rely on it.
     pub(crate) fn catch() -> io::Result<Self> {
-        let ignored = ignored();
-        let caught = PASSED_ON.iter().filter(|one| !bit(ignored, one.as_raw()));
-        caught
-            .chain([&Signal::CHILD])
-            .map(|&one| Ok((one, signal(SignalKind::from_raw(one.as_raw()))?)))
-            .collect::<io::Result<_>>()
-            .map(Self)
+        let ignored = own_mask("SigIgn:");
+        let caught = set(PASSED_ON.iter().copied().filter(|one| !bit(ignored, one.as_raw())));
+        caught.thread_block()?;
+        let flags = SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK;
+        let passed_on = watched(SignalFd::with_flags(&caught, flags)?)?;
+        Ok(Self { passed_on, children: signal(SignalKind::child())? })
     }
 
-    /// The next one. Can be dropped and called again without loss.
-    pub(crate) async fn next(&mut self) -> Signal {
-        poll_fn(|context| {
-            for (number, stream) in &mut self.0 {
-                if stream.poll_recv(context).is_ready() {
-                    return Poll::Ready(*number);
-                }
-            }
-            Poll::Pending
-        })
-        .await
+    /// The next one that `exec` did not send itself. Can be dropped and called again without loss.
+    pub(crate) async fn next(&mut self) -> Caught {
+        tokio::select! {
+            caught = read(&self.passed_on) => caught,
+            _ = self.children.recv() => Caught { signal: Signal::CHILD, from_terminal: false },
+        }
     }
+}
+
+async fn read(signals: &AsyncFd<SignalFd>) -> Caught {
+    let one =
+        |from: &SignalFd| from.read_signal()?.ok_or(io::Error::from(io::ErrorKind::WouldBlock));
+    while let Ok(info) = signals.async_io(Interest::READABLE, one).await {
+        if info.ssi_pid != std::process::id()
+            && let Some(signal) = Signal::from_named_raw(info.ssi_signo.cast_signed())
+        {
+            return Caught { signal, from_terminal: info.ssi_code == SI_KERNEL };
+        }
+    }
+    pending().await
+}
+
+/// Sends a signal and takes its default action. After a stop signal this returns when `exec` is
+/// continued, or at once where no shell could continue it: there the kernel drops the signal.
+pub(crate) fn raise(signal: Signal, target: Target) {
+    let _ = match target {
+        Target::Exec => kill_process(getpid(), signal),
+        Target::Pipeline => kill_current_process_group(signal),
+    };
+    let only = set([signal]);
+    let _ = only.thread_unblock();
+    let _ = only.thread_block();
+}
+
+/// Whether it has arrived and was not read yet.
+pub(crate) fn is_pending(signal: Signal) -> bool {
+    bit(own_mask("ShdPnd:"), signal.as_raw())
+}
+
+fn set(signals: impl IntoIterator<Item = Signal>) -> SigSet {
+    signals.into_iter().filter_map(|one| Number::try_from(one.as_raw()).ok()).collect()
 }
 
 /// Whether a signal asks this process to end.
@@ -56,12 +114,12 @@ pub(crate) fn ends(signal: Signal) -> bool {
     matches!(signal, Signal::TERM | Signal::INT | Signal::HUP | Signal::QUIT)
 }
 
-fn ignored() -> u64 {
-    mask(&fs::read_to_string("/proc/self/status").unwrap_or_default())
+fn own_mask(name: &str) -> u64 {
+    mask(&fs::read_to_string("/proc/self/status").unwrap_or_default(), name)
 }
 
-fn mask(status: &str) -> u64 {
-    let line = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+fn mask(status: &str, name: &str) -> u64 {
+    let line = status.lines().find_map(|line| line.strip_prefix(name));
     line.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default()
 }
 
@@ -75,9 +133,10 @@ mod tests {
 
     #[test]
     fn the_mask_of_ignored_signals_is_read() {
-        let mask = mask("Name:\tx\nSigBlk:\t0000000000000000\nSigIgn:\t0000000000001001\n");
+        let mask =
+            mask("Name:\tx\nSigBlk:\t0000000000000000\nSigIgn:\t0000000000001001\n", "SigIgn:");
         assert!(bit(mask, Signal::HUP.as_raw()) && bit(mask, Signal::PIPE.as_raw()));
         assert!(!bit(mask, Signal::TERM.as_raw()));
-        assert_eq!(super::mask(""), 0);
+        assert_eq!(super::mask("", "SigIgn:"), 0);
     }
 }

@@ -6,9 +6,7 @@
 use super::link::Link;
 use super::message::Order;
 use super::terminal;
-use crate::complain;
-use crate::exit;
-use leasehold_client::BootInstant;
+use crate::{exit, notice};
 use nix::sys::signal::SigSet;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 use std::ffi::OsString;
@@ -25,18 +23,18 @@ pub(crate) fn main(command: &[OsString]) -> ExitCode {
             let mut command = Command::new(program);
             command.args(arguments).stdin(input).stdout(output).stderr(error);
             let error = command.exec();
-            complain(&format!("{}: {error}", program.display()));
+            notice::plain("not_started", &format!("{}: {error}", program.display()));
             ExitCode::from(match error.kind() {
                 io::ErrorKind::NotFound => exit::COMMAND_NOT_FOUND,
                 _ => exit::COMMAND_NOT_EXECUTABLE,
             })
         }
         Ok(None) => {
-            complain("the lock left no time to start the job");
+            notice::plain("not_started", "the lock left no time to start the job");
             ExitCode::from(exit::LOST)
         }
         Err(error) => {
-            complain(&format!("the job could not be started: {error}"));
+            notice::plain("not_started", &format!("the job could not be started: {error}"));
             ExitCode::from(exit::LOST)
         }
     }
@@ -67,13 +65,14 @@ fn permission(link: &Link) -> io::Result<Option<[OwnedFd; 3]>> {
         terminal::give_to_own_group(&descriptors[0]);
     }
     SigSet::empty().thread_set_mask()?;
-    Ok((BootInstant::now() < schedule.term()).then_some(descriptors))
+    Ok((!schedule.term().has_passed()).then_some(descriptors))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::exec::message::Schedule;
+    use leasehold_client::BootInstant;
     use std::os::fd::AsFd as _;
     use std::time::Duration;
 

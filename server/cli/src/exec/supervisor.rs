@@ -5,27 +5,28 @@ use super::group::Group;
 use super::keeper::{self, Kept, News};
 use super::link::Link;
 use super::message::{Order, Report, Schedule};
-use super::signals::Signals;
+use super::signals::{Caught, Signals, Target};
 use super::terminal::Terminal;
-use super::{GUARDIAN, myself};
-use crate::complain;
+use super::{GUARDIAN, myself, watched};
 use crate::duration::human;
-use crate::service;
-use leasehold_client::{Alarm, Answer, BootInstant, Client};
+use crate::{args, nesting, notice, service};
+use leasehold_client::{Answer, BootInstant, Client};
 use leasehold_wire::{Grant, Mode};
 use rustix::process::{Pid, Signal, WaitOptions, wait};
 use std::future::pending;
 use std::io;
 use std::ops::RangeInclusive;
-use std::os::fd::{AsFd as _, AsRawFd};
+use std::os::fd::AsFd as _;
 use std::os::unix::process::CommandExt as _;
 use std::time::Duration;
-use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
+/// How long what CMD left running is left alone: a daemon may be about to call `setsid`, a `tee`
+/// about to write its last line.
+const LEFTOVER_GRACE: Duration = Duration::from_millis(100);
 /// How long what CMD left running has to end before it is killed.
 const LEFTOVER_PATIENCE: Duration = Duration::from_secs(5);
 /// How long what may not be signalled is waited for after the others were killed.
@@ -49,6 +50,10 @@ pub(crate) enum Verdict {
         code: u8,
         /// The end of that validity.
         until: BootInstant,
+        /// The processes that it left running, which were stopped.
+        leftovers: Option<String>,
+        /// Who gets SIGINT after the release, if Ctrl-C ended the job.
+        interrupt: Option<Target>,
     },
     /// The job ended by itself, but in its group run processes that may not be signalled.
     Left {
@@ -66,7 +71,7 @@ enum Event {
     /// The guardian said something; nothing if it died.
     Report(Option<Report>),
     News(News),
-    Signal(Signal),
+    Signal(Caught),
     /// The guardian should have killed the group by now, and has not said so.
     Overdue,
 }
@@ -79,7 +84,8 @@ pub(crate) struct Supervisor {
     guardian_lives: bool,
     /// Whether the children of this process may be reaped.
     reaping: bool,
-    alarm: AsyncFd<Alarm>,
+    /// [`Event::Overdue`] has happened.
+    was_overdue: bool,
     keeper: AbortHandle,
     news: mpsc::Receiver<News>,
     paused: watch::Sender<bool>,
@@ -99,8 +105,8 @@ pub(crate) struct Supervisor {
     warned: bool,
     /// Why the lock is not valid any longer, as far as it is known.
     reason: Option<String>,
-    /// The stop signal of our own suspension is not for the job.
-    own_stop_pending: bool,
+    /// The processes that were still running when the job had ended.
+    leftovers: Option<String>,
 }
 
 impl Supervisor {
@@ -111,10 +117,9 @@ impl Supervisor {
         grant: &Answer<Grant<'static>>,
         signals: Signals,
     ) -> io::Result<Self> {
-        let until = grant.sent.saturating_add(Duration::from_millis(grant.valid_for_ms));
-        let terminal = Terminal::ours();
+        let until = grant.valid_until();
+        let terminal = Terminal::open();
         let (link, theirs) = Link::pair()?;
-        let alarm = Alarm::new()?;
         let mode = if grant.mode == Mode::Shared { "shared" } else { "exclusive" };
         let guardian = myself(GUARDIAN)
             .arg("--")
@@ -122,6 +127,7 @@ impl Supervisor {
             .env("FENCING_RESOURCE", &*grant.resource)
             .env("FENCING_TOKEN", grant.token.to_string())
             .env("FENCING_MODE", mode)
+            .env(nesting::VARIABLE, nesting::for_job(grant)?)
             .env_remove(service::CREDENTIAL)
             .process_group(0)
             .stdin(theirs)
@@ -129,7 +135,7 @@ impl Supervisor {
         let guardian = Pid::from_child(&guardian);
         let order = Order::Start {
             schedule: Schedule::new(until, wanted.margin),
-            terminal: terminal.is_some(),
+            terminal: terminal.as_ref().is_some_and(Terminal::goes_to_job),
             guardian: guardian.as_raw_pid(),
         };
         let (input, output, error) = (io::stdin(), io::stdout(), io::stderr());
@@ -144,14 +150,14 @@ impl Supervisor {
             sent: grant.sent,
         };
         let keeper = tokio::spawn(keeper::keep(kept, pause, tell)).abort_handle();
-        let supervisor = Self {
+        Ok(Self {
             resource: wanted.ask.resource.clone(),
             margin: wanted.margin,
             line: watched(link)?,
             guardian,
             guardian_lives: true,
             reaping: true,
-            alarm: watched(alarm)?,
+            was_overdue: false,
             keeper,
             news,
             paused,
@@ -165,10 +171,8 @@ impl Supervisor {
             unheard: 0,
             warned: false,
             reason: None,
-            own_stop_pending: false,
-        };
-        supervisor.set_alarm();
-        Ok(supervisor)
+            leftovers: None,
+        })
     }
 
     /// Watches until the job has ended one way or the other and nothing of it is left.
@@ -183,25 +187,28 @@ impl Supervisor {
             Some(group) => self.clear_away(group).await,
             None => true,
         };
-        let _ = self.line.get_ref().send(&Order::Farewell, &[]);
         if let Some(terminal) = &self.terminal {
             terminal.take_back();
         }
+        let _ = self.line.get_ref().send(&Order::Farewell, &[]);
         match verdict {
             Verdict::Ended { code, .. } if !cleared => Verdict::Left { code },
             // The validity may have moved on while the leftovers were cleared away.
-            Verdict::Ended { code, .. } => Verdict::Ended { code, until: self.until },
+            Verdict::Ended { code, interrupt, .. } => {
+                Verdict::Ended { code, until: self.until, leftovers: self.leftovers, interrupt }
+            }
             Verdict::Lost(why) if !cleared => Verdict::Lost(format!("{why}, but {OTHERS_RUN}")),
             other => other,
         }
     }
 
     async fn next(&mut self) -> Event {
+        let overdue = self.overdue();
         tokio::select! {
             // What the guardian says goes first: it was there in time, where we were not.
             biased;
             report = report(&self.line), if self.guardian_lives => Event::Report(report),
-            () = due(&self.alarm) => Event::Overdue,
+            () = overdue.reached(), if !self.was_overdue => Event::Overdue,
             signal = self.signals.next() => Event::Signal(signal),
             Some(news) = self.news.recv() => Event::News(news),
             else => pending().await,
@@ -216,6 +223,7 @@ impl Supervisor {
             Event::Overdue => {
                 // The guardian is frozen or stuck, or all of us were. Nobody may be let in while
                 // the job runs.
+                self.was_overdue = true;
                 self.stop();
                 self.signal(Signal::KILL);
                 return Some(self.lost());
@@ -232,7 +240,9 @@ impl Supervisor {
                     self.signal(signal);
                 }
             }
-            Some(Report::Stopped) => self.fall_asleep(),
+            Some(Report::Stopped(signal)) => {
+                self.fall_asleep(Signal::from_named_raw(signal).unwrap_or(Signal::STOP))
+            }
             Some(Report::Continued) => {
                 self.asleep = false;
                 self.pause_or_go_on();
@@ -242,8 +252,8 @@ impl Supervisor {
                 self.pause_or_go_on();
             }
             Some(Report::Asked | Report::Killed) => self.stop(),
-            Some(Report::Ended { code, at_ns }) => {
-                return Some(self.judge(code, Report::at(at_ns)));
+            Some(Report::Ended { code, at, interrupted }) => {
+                return Some(self.judge(code, at, interrupted));
             }
             None => {
                 self.guardian_lives = false;
@@ -268,29 +278,36 @@ impl Supervisor {
     }
 
     /// The job's first process has ended at `at`.
-    fn judge(&self, code: u8, at: BootInstant) -> Verdict {
-        if self.stopped || at >= self.until {
+    fn judge(&self, code: u8, at: BootInstant, interrupted: bool) -> Verdict {
+        if self.stopped || at >= self.until.as_of(at) {
             return self.lost();
         }
-        Verdict::Ended { code, until: self.until }
+        let terminal = self.terminal.as_ref();
+        let interrupt = terminal.and_then(|it| it.interrupt_target(code, interrupted));
+        Verdict::Ended { code, until: self.until, leftovers: None, interrupt }
     }
 
     fn lost(&self) -> Verdict {
         let reason = self.reason.as_deref();
         let reason = reason.unwrap_or("exec could not run in time to renew it");
-        Verdict::Lost(format!("{reason}; the job was ended"))
+        let jump = BootInstant::now().jump_since(self.until).map(|jump| {
+            format!(
+                "the wall clock jumped ahead by {}, which counts as time passed; ",
+                human(args::ms(jump))
+            )
+        });
+        Verdict::Lost(format!("{}{reason}; the job was ended", jump.unwrap_or_default()))
     }
 
     fn heed_news(&mut self, news: News) {
         match news {
-            // Lost is final, and the alarm is about to say so.
-            News::Renewed(_) if BootInstant::now() >= self.until => {}
+            // Lost is final, and `Overdue` is about to say so.
+            News::Renewed(_) if self.until.has_passed() => {}
             News::Renewed(until) => {
                 self.until = self.until.max(until);
                 (self.reason, self.warned) = (None, false);
                 let schedule = Schedule::new(self.until, self.margin);
                 let _ = self.line.get_ref().send(&Order::Until(schedule), &[]);
-                self.set_alarm();
                 self.unheard += 1;
                 self.pause_or_go_on();
             }
@@ -311,38 +328,36 @@ impl Supervisor {
     }
 
     fn warn(&mut self, word: &str, why: &str) {
-        let left = self.until.saturating_sub(self.margin).saturating_since(BootInstant::now());
+        let left = self.until.saturating_sub(self.margin).remaining();
         if !std::mem::replace(&mut self.warned, true) {
-            let left = human(crate::args::ms(left));
-            complain(&format!(
-                "{word}: {}: {why}; the job is stopped in {left} at the latest",
-                self.resource
-            ));
+            let left = human(args::ms(left));
+            notice::coded(
+                word,
+                &format!("{}: {why}; the job is stopped in {left} at the latest", self.resource),
+            );
         }
     }
 
-    fn heed_signal(&mut self, signal: Signal) {
-        match signal {
-            Signal::CHILD => self.reap(),
-            Signal::TSTP if std::mem::take(&mut self.own_stop_pending) => {}
-            Signal::CONT => {
-                if let (Some(terminal), Some(group)) = (&self.terminal, self.group) {
-                    terminal.hand_on(group);
-                }
-                self.signal(Signal::CONT);
-            }
-            other => self.signal(other),
+    fn heed_signal(&mut self, caught: Caught) {
+        let for_job = match (caught.signal, &mut self.terminal) {
+            (Signal::CHILD, _) => return self.reap(),
+            (_, Some(terminal)) => terminal.pass_on(caught, self.group),
+            (signal, None) => Some(signal),
+        };
+        if let Some(signal) = for_job {
+            self.signal(signal);
         }
     }
 
-    /// The job was stopped: the lock is not renewed, and on a terminal the shell gets its prompt.
-    fn fall_asleep(&mut self) {
+    /// The job was stopped. Unless it only needed the terminal, its lock is not renewed.
+    fn fall_asleep(&mut self, signal: Signal) {
+        if let (Some(terminal), Some(group)) = (&mut self.terminal, self.group)
+            && terminal.job_stopped(signal, group)
+        {
+            return self.signal(Signal::CONT);
+        }
         self.asleep = true;
         self.pause_or_go_on();
-        if let Some(terminal) = &self.terminal {
-            self.own_stop_pending = true;
-            terminal.suspend();
-        }
     }
 
     /// The lock is renewed for a job that works and is guarded. A guardian that is frozen would
@@ -363,6 +378,8 @@ impl Supervisor {
 
     fn signal(&mut self, signal: Signal) {
         match self.group {
+            // `exec` may have been stopped too, for longer than the lock lasted.
+            Some(_) if signal == Signal::CONT && self.overdue().has_passed() => {}
             Some(group) => group.signal(signal),
             None if self.early.contains(&signal) => {}
             None => self.early.push(signal),
@@ -386,23 +403,24 @@ impl Supervisor {
         self.until.saturating_sub(self.margin / 4)
     }
 
-    fn set_alarm(&self) {
-        let _ = self.alarm.get_ref().set(Some(self.overdue()));
-    }
-
     /// Returns when nothing of the group can run any more: true. What was asked to end because of
     /// the lock has until the end of the margin; what a job that ended left behind is asked here.
     /// False if processes that may not be signalled run on after that.
     async fn clear_away(&mut self, group: Group) -> bool {
-        let mut patience = BootInstant::now().saturating_add(LEFTOVER_PATIENCE);
+        let begun = BootInstant::now();
+        let grace = begun.saturating_add(LEFTOVER_GRACE);
+        let mut patience = grace.saturating_add(LEFTOVER_PATIENCE);
+        let mut asked = self.stopped;
         if self.stopped {
-            patience = patience.min(self.overdue());
-        } else if group.is_alive() {
-            group.signal(Signal::TERM);
+            patience = patience.min(self.overdue().as_of(begun).max(begun));
         }
         let mut pause = *LOOK_AGAIN.start();
         while group.is_alive() {
             let now = BootInstant::now();
+            if now >= grace && !std::mem::replace(&mut asked, true) {
+                self.leftovers = group.describe();
+                group.signal(Signal::TERM);
+            }
             if now >= patience {
                 group.signal(Signal::KILL);
             }
@@ -422,11 +440,6 @@ impl Supervisor {
     }
 }
 
-#[expect(deprecated, reason = "its successor is unsafe; both our types own their descriptor")]
-fn watched<T: AsRawFd>(owner: T) -> io::Result<AsyncFd<T>> {
-    AsyncFd::with_interest(owner, Interest::READABLE)
-}
-
 /// The next report, or the end of the guardian.
 async fn report(line: &AsyncFd<Link>) -> Option<Report> {
     loop {
@@ -437,16 +450,6 @@ async fn report(line: &AsyncFd<Link>) -> Option<Report> {
             Ok(Err(error)) if error.kind() == io::ErrorKind::Interrupted => {}
             Ok(Err(_)) => return None,
             Err(_would_block) => {}
-        }
-    }
-}
-
-async fn due(alarm: &AsyncFd<Alarm>) {
-    loop {
-        let Ok(mut ready) = alarm.readable().await else { return pending().await };
-        // It may have been set anew since it was due.
-        if let Ok(Ok(())) = ready.try_io(|alarm| alarm.get_ref().ring()) {
-            return;
         }
     }
 }

@@ -1,0 +1,39 @@
+//! The duties of process 1 of a PID namespace, as in a container without an init.
+
+use rustix::process::{WaitOptions, getpid, wait};
+use std::future::pending;
+use std::thread;
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// As process 1, reaps the orphans that health checks and shells leave in the container. Only for
+/// commands that start no children of their own.
+pub fn reap_orphans() {
+    if !getpid().is_init() {
+        return;
+    }
+    // Zombies are no reason to refuse the start.
+    let _ = thread::Builder::new().name("reaper".to_owned()).spawn(|| {
+        loop {
+            // Without children `wait` fails at once.
+            if wait(WaitOptions::empty()).is_err() {
+                thread::sleep(Duration::from_secs(1));
+            }
+        }
+    });
+}
+
+/// As process 1, exits on SIGTERM and SIGINT: the kernel drops them if there is no handler.
+pub(crate) async fn exit_on_signal<T>() -> T {
+    if getpid().is_init()
+        && let Ok(mut term) = signal(SignalKind::terminate())
+        && let Ok(mut interrupt) = signal(SignalKind::interrupt())
+    {
+        let kind = tokio::select! {
+            _ = term.recv() => SignalKind::terminate(),
+            _ = interrupt.recv() => SignalKind::interrupt(),
+        };
+        std::process::exit(128 + kind.as_raw_value());
+    }
+    pending().await
+}

@@ -1,0 +1,124 @@
+//! The locks of the `exec` commands that this process runs inside.
+//!
+//! An environment can outlive its `exec` and can reach a command that uses another service. So an
+//! entry counts only if its `exec` still runs in this session and the service shows its grant.
+
+use crate::notice;
+use crate::output::shown;
+use crate::service::FAIL_FAST;
+use leasehold_client::{Client, Error};
+use leasehold_wire::{Code, CycleStep, Grant, Holder, Mode, Problem};
+use rustix::io::Errno;
+use rustix::process::{Pid, getpid, test_kill_process};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// Not `LEASEHOLD_...`: a job may be `leasehold serve`, which reads those as settings.
+pub(crate) const VARIABLE: &str = "FENCING_HELD";
+/// So many entries with the longest names fit into the 128 KiB of one variable.
+const DEPTH_MAX: usize = 64;
+/// How long the service has to confirm a grant: enough for an election.
+const LOOKUP: Duration = Duration::from_secs(3);
+
+/// The lock of one enclosing `exec`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Outer {
+    resource: String,
+    token: u64,
+    pub(crate) client_id: String,
+    mode: Mode,
+    /// Tells the grant from one with the same token and label at another service.
+    granted_at_ms: u64,
+    pid: i32,
+    session: i32,
+}
+
+impl Outer {
+    /// A process that left with `setsid` outlives the job, so it may wait for the job's lock.
+    fn encloses_this_process(&self) -> bool {
+        let runs = |pid| test_kill_process(pid) != Err(Errno::SRCH);
+        self.session == session() && Pid::from_raw(self.pid.max(0)).is_some_and(runs)
+    }
+
+    fn is(&self, holder: &Holder<'_>) -> bool {
+        (holder.token, &*holder.client_id, holder.granted_at.0)
+            == (self.token, &*self.client_id, self.granted_at_ms)
+    }
+
+    fn deadlock(&self) -> Error {
+        let detail = format!(
+            "{} is held by the `leasehold exec` that runs this command ({}, token {}): \
+             do not lock it again inside the job",
+            shown(&self.resource),
+            shown(&self.client_id),
+            self.token,
+        );
+        let step = CycleStep {
+            client_id: self.client_id.clone().into(),
+            resource: self.resource.clone().into(),
+        };
+        Problem { cycle: Some(vec![step]), ..Problem::new(409, Code::WouldDeadlock, detail) }.into()
+    }
+}
+
+/// The value of [`VARIABLE`] for a job that runs under `grant`.
+pub(crate) fn for_job(grant: &Grant<'_>) -> serde_json::Result<String> {
+    let mut all = inherited();
+    all.push(Outer {
+        resource: grant.resource.to_string(),
+        token: grant.token,
+        client_id: grant.client_id.to_string(),
+        mode: grant.mode,
+        granted_at_ms: grant.granted_at.0,
+        pid: getpid().as_raw_pid(),
+        session: session(),
+    });
+    serde_json::to_string(&all[all.len().saturating_sub(DEPTH_MAX)..])
+}
+
+/// The enclosing locks at this service, the outermost first. Fails with `would_deadlock` if one of
+/// them excludes the wanted lock; the service cannot see that where the labels differ.
+pub(crate) async fn check(
+    client: &Client,
+    resource: &str,
+    mode: Mode,
+) -> Result<Vec<Outer>, Error> {
+    let client = client.with_budget(LOOKUP).failing_fast(FAIL_FAST);
+    let mut held = Vec::new();
+    for outer in inherited() {
+        // The acquire that follows has more patience, and reports what is wrong.
+        let Ok(lock) = client.lock(&outer.resource).await else { break };
+        if !lock.holders.iter().any(|holder| outer.is(holder)) {
+            continue;
+        }
+        if outer.resource == resource && (outer.mode, mode) != (Mode::Shared, Mode::Shared) {
+            return Err(outer.deadlock());
+        }
+        held.push(outer);
+    }
+    Ok(held)
+}
+
+/// The grants that a request of `client_id` may name in `holding`.
+pub(crate) fn holding(outers: Vec<Outer>, client_id: &str) -> Vec<(String, u64)> {
+    let own = outers.into_iter().filter(|outer| outer.client_id == client_id);
+    own.map(|outer| (outer.resource, outer.token)).collect()
+}
+
+fn inherited() -> Vec<Outer> {
+    let Some(text) = std::env::var_os(VARIABLE).filter(|text| !text.is_empty()) else {
+        return Vec::new();
+    };
+    let all: Vec<Outer> = serde_json::from_slice(text.as_encoded_bytes()).unwrap_or_else(|_| {
+        notice::warning(&format!(
+            "{VARIABLE} is ignored: `leasehold exec` did not set it; unset it"
+        ));
+        Vec::new()
+    });
+    all.into_iter().filter(Outer::encloses_this_process).take(DEPTH_MAX).collect()
+}
+
+/// 0 if the session began outside this PID namespace, which rustix's `Pid` cannot hold.
+fn session() -> i32 {
+    nix::unistd::getsid(None).map_or(0, nix::unistd::Pid::as_raw)
+}

@@ -1,0 +1,47 @@
+//! Lines on standard error that are not the failure of the command, in the format of `--output`.
+
+use crate::complain;
+use crate::output::{Output, shown};
+use std::io::{self, Write as _};
+use std::sync::{Mutex, OnceLock, PoisonError};
+
+static OUTPUT: OnceLock<Output> = OnceLock::new();
+
+/// Sets the format for the whole process.
+pub(crate) fn set_output(output: Output) {
+    let _ = OUTPUT.set(output);
+}
+
+/// False in the fence proxy, whose standard error is a log.
+pub(crate) fn is_set_up() -> bool {
+    OUTPUT.get().is_some()
+}
+
+pub(crate) fn is_json() -> bool {
+    OUTPUT.get() == Some(&Output::Json)
+}
+
+/// Prints `code: detail`, or both as JSON.
+pub(crate) fn coded(code: &str, detail: &str) {
+    if is_json() { plain(code, detail) } else { plain(code, &format!("{code}: {detail}")) }
+}
+
+/// Prints `detail`, or both as JSON.
+pub(crate) fn plain(code: &str, detail: &str) {
+    if is_json() {
+        let line = format!("{}\n", serde_json::json!({"code": code, "detail": detail}));
+        let _ = io::stderr().write_all(line.as_bytes());
+    } else {
+        complain(&shown(detail));
+    }
+}
+
+/// Prints a warning once, even if the command uses several clients.
+pub(crate) fn warning(text: &str) {
+    static PRINTED: Mutex<Vec<String>> = Mutex::new(Vec::new());
+    let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
+    if !printed.iter().any(|known| known == text) {
+        printed.push(text.to_owned());
+        coded("warning", text);
+    }
+}

@@ -1,0 +1,63 @@
+//! The one line that says what a command is waiting for.
+
+use crate::duration::human;
+use crate::{args, notice, when};
+use leasehold_client::{Client, Error};
+use leasehold_wire::{Holder, Lock};
+use std::future::pending;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// How long a command waits in silence.
+const SILENCE: Duration = Duration::from_secs(1);
+/// How long the service has to say who holds the lock.
+const LOOKUP: Duration = Duration::from_secs(1);
+const HOLDERS_SHOWN: usize = 3;
+
+/// Does `work`, and prints `line` if it takes long. Programs that asked for JSON get no such line:
+/// they read standard error as the problem.
+pub(crate) async fn announced<T>(
+    work: impl Future<Output = T>,
+    line: impl Future<Output = Option<String>>,
+) -> T {
+    let announce = async {
+        sleep(SILENCE).await;
+        if let Some(line) = line.await {
+            notice::plain("waiting", &line);
+        }
+        pending().await
+    };
+    tokio::select! {
+        biased;
+        done = work => done,
+        never = announce, if !notice::is_json() => never,
+    }
+}
+
+/// The line of a command that has no answer yet.
+pub(crate) fn for_service(client: &Client) -> String {
+    format!("waiting for the service at {}", client.server_urls().join(", "))
+}
+
+/// The line of a command that asks for a lock.
+pub(crate) async fn for_lock(client: &Client, resource: &str, wait: Duration) -> String {
+    let waiting = format!("waiting up to {} for {resource}", human(args::ms(wait)));
+    match client.with_budget(LOOKUP).failing_fast(Duration::ZERO).lock(resource).await {
+        Err(Error::Unavailable { detail, .. }) => format!("{}: {detail}", for_service(client)),
+        _ if wait.is_zero() => for_service(client),
+        Ok(lock) if !lock.holders.is_empty() => format!("{waiting}: {}", blockers(&lock)),
+        _ => waiting,
+    }
+}
+
+fn blockers(lock: &Lock<'_>) -> String {
+    let named: Vec<_> = lock.holders.iter().take(HOLDERS_SHOWN).map(holder).collect();
+    let more = if lock.holders.len() > named.len() { " and others" } else { "" };
+    format!("held by {}{more}; {} in line", named.join(", "), lock.queue_length)
+}
+
+/// One holder. [`notice`] escapes the whole line.
+fn holder(holder: &Holder<'_>) -> String {
+    let Holder { client_id, token, granted_at, .. } = holder;
+    format!("{client_id} (token {token}, granted {})", when::ago(*granted_at))
+}
