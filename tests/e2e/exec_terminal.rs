@@ -141,8 +141,10 @@ fn a_job_that_ends_in_the_background_leaves_the_terminal_alone() {
 fn a_pager_gets_the_terminal_after_the_job_had_it() {
     let mut screen = Screen::running(BASH);
     let job = "$L exec -r r -- sh -c 'read password; exec sh sleeps'";
-    screen
-        .enter(&format!("{job} | sh -c 'read first; exec sh reads </dev/tty'\nsecret\n"), "ready");
+    screen.enter(
+        &format!("{job} | sh -c 'read first && exec sh reads </dev/tty'\nsecret\n"),
+        "ready",
+    );
     screen.enter("one\n", "got-one");
     screen.enter(CTRL_C, "");
     screen.ends_with(130);
