@@ -51,6 +51,7 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
         say("the settings are right");
         return ExitCode::SUCCESS;
     }
+    leasehold_cli::init::reap_orphans();
     raise_descriptor_limit(settings.http.connections_max);
     let runtime = match tokio::runtime::Builder::new_multi_thread()
         .enable_all()

@@ -1,5 +1,6 @@
 //! The log: nothing waits for its reader, and it says a thing once.
 
+use crate::exec::{finish, started};
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
@@ -46,6 +47,15 @@ fn a_reader_that_comes_back_is_told_how_many_lines_it_missed() {
     let mut lines = BufReader::new(reader).lines().map_while(Result::ok);
     let told = lines.find(|line| line.contains("lines were dropped")).expect("a line");
     assert!(told.ends_with(&format!("lines={}", server.client().metric(DROPPED))), "{told}");
+}
+
+#[test]
+fn exec_goes_on_when_its_job_has_filled_standard_error() {
+    let mut server = configured().start();
+    let (child, _dir) =
+        started(&server, &["--resource", "r", "--ttl", "3s"], "exec cat /dev/zero >&2");
+    server.kill9();
+    assert_eq!(finish(child).status.code(), Some(76));
 }
 
 #[test]

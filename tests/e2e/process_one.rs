@@ -72,6 +72,7 @@ fn serve_stops_cleanly_on_signals() {
     for number in [Signal::TERM, Signal::INT] {
         let mut server = configured().through(UNSHARE.map(str::to_owned).into()).start();
         server.client().acquire(&ask("r", "a", 60_000)).token();
+        assert_reaps(process_one(server.pid()));
         signal(process_one(server.pid()), number);
         assert_eq!(server.finish_stop(Duration::from_secs(30)).code(), Some(0));
     }

@@ -419,7 +419,7 @@ BEGIN
                 format('token %s of "%s" is stale: the highest one seen is %s', token, resource, seen.token),
                 'Somebody else holds the lock by now. Give up this work, and acquire the lock anew. '
                 || 'If a fresh grant is refused too, a new Leasehold service may be in front of used storage: '
-                || 'start it on empty data directories with `leasehold serve --token-floor auto --fence-url URL`.',
+                || 'restart its nodes with `leasehold serve --token-floor auto --fence-url URL`.',
                 resource, token, seen.token);
         ELSIF once AND seen.used >= token THEN
             PERFORM leasehold.refuse('LH002', 'token_used',

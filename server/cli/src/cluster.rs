@@ -127,7 +127,7 @@ async fn promote(given: &ArgMatches, service: &Service) -> Result<Answer<NodeCha
                 || (problem.code == Code::NotFound && problem.reason.is_none())
         })
     };
-    let mut told = service.output == crate::output::Output::Json;
+    let mut told = crate::notice::is_json();
     loop {
         match service.client.promote_node(&change(given)).await {
             Err(error) if passes(&error) && began.elapsed() < wait => {

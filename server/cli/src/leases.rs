@@ -11,7 +11,7 @@ use crate::table::Table;
 use crate::when;
 use clap::{Arg, ArgMatches, Command};
 use leasehold_wire::{
-    DrainingGrant, EndedGrant, HexId, KeepAlive, KeptAlive, Lease, LeaseOpened, OpenLease,
+    DrainingGrant, EndedGrant, HexId, KeepAlive, KeptAlive, Lease, Metadata, OpenLease,
 };
 use std::time::Duration;
 
@@ -47,7 +47,8 @@ pub(crate) fn command() -> Command {
                         .default_value("10s")
                         .help("It ends this long after it was kept alive"),
                 )
-                .arg(args::client_id().help("The label of its client [default: USER@HOST]")),
+                .arg(args::client_id().help("The label of its client [default: USER@HOST]"))
+                .arg(args::metadata()),
         )
         .subcommand(sub("show", "Show one lease").arg(id()))
         .subcommand(sub("keep-alive", "Renew a lease and everything on it").arg(id()))
@@ -82,26 +83,24 @@ async fn list(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
 
 async fn open(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let ttl = given.get_one::<Duration>("ttl").copied().unwrap_or_default();
+    let pairs: Vec<_> =
+        args::pairs(given).map(|(name, value)| (name.into(), value.into())).collect();
     let asked = OpenLease {
         client_id: service.client.client_id().into(),
         ttl_ms: args::ms(ttl),
-        metadata: None,
+        metadata: (!pairs.is_empty()).then_some(Metadata(pairs)),
     };
     let opened = service.client.open_lease_raw(&asked).await?;
-    service.show_value(&opened.value, |opened: &LeaseOpened<'_>| {
-        format!(
-            "{}  valid for {}",
-            opened.lease_id,
-            human(opened.remaining_ms.unwrap_or(opened.valid_for_ms))
-        )
+    service.show_value(&opened.value, |_| {
+        format!("{}  valid for {}", opened.lease_id, human(args::ms(opened.remaining())))
     })
 }
 
 async fn keep_alive(id: HexId, service: &Service) -> Result<(), Failure> {
     let path = format!("/v1/leases/{id}/keep-alive");
-    let kept = service.post::<KeptAlive<'static>>(&path, &KeepAlive::default()).await?;
-    service.show(&kept, |kept| {
-        let valid = when::left(kept.remaining_ms.or(kept.valid_for_ms));
+    let answer = service.post::<KeptAlive<'static>>(&path, &KeepAlive::default()).await?;
+    service.show(&answer, |kept| {
+        let valid = when::left(kept.valid_for_ms.map(|ms| answer.remaining_ms(ms)));
         format!("valid for {valid}{}", losses(&kept.ended_grants, &kept.draining_grants))
     })
 }

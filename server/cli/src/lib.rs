@@ -71,7 +71,6 @@ use failure::Failure;
 use output::Output;
 use service::Service;
 use std::future::Future;
-use std::io::Write as _;
 use std::pin::Pin;
 use std::process::ExitCode;
 
@@ -208,14 +207,11 @@ fn innermost(given: &ArgMatches) -> &ArgMatches {
 fn complain_of(failure: &Failure, output: Output) {
     match output {
         Output::Human => complain(&format!("{}: {}", failure.code(), failure.detail())),
-        Output::Json => {
-            let _ = writeln!(std::io::stderr(), "{}", failure.json());
-        }
+        Output::Json => log::STDERR.message(failure.json()),
     }
 }
 
 /// A line on standard error. If nobody can read it, nobody can be told.
 fn complain(line: &str) {
-    // One write, so that the output of a job cannot split the line.
-    let _ = std::io::stderr().write_all(format!("leasehold: {line}\n").as_bytes());
+    log::STDERR.message(format_args!("leasehold: {line}"));
 }

@@ -77,11 +77,26 @@ impl Stream {
         self.push(format!("{text}\n").into_bytes());
     }
 
-    fn push(&'static self, line: Vec<u8>) {
+    /// Starts the thread. From here on the messages of commands take the queue too.
+    pub fn start(&'static self) {
         // Without its thread the queue fills, and lines are counted as dropped.
         self.thread.call_once(|| {
             drop(std::thread::Builder::new().name("log".to_owned()).spawn(|| self.drain()))
         });
+    }
+
+    /// Writes a message of a command: directly, unless the queue is in use.
+    pub(crate) fn message(&'static self, text: impl Display) {
+        if self.thread.is_completed() {
+            self.line(text);
+        } else {
+            // One write, so that the output of a job cannot split the line.
+            let _ = (self.write)(format!("{text}\n").as_bytes());
+        }
+    }
+
+    fn push(&'static self, line: Vec<u8>) {
+        self.start();
         let mut queue = self.queue.lock();
         if queue.bytes >= self.max_bytes.load(Ordering::Relaxed) {
             return queue.count_dropped();

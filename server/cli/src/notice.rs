@@ -2,7 +2,6 @@
 
 use crate::complain;
 use crate::output::{Output, shown};
-use std::io::{self, Write as _};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 static OUTPUT: OnceLock<Output> = OnceLock::new();
@@ -29,8 +28,7 @@ pub(crate) fn coded(code: &str, detail: &str) {
 /// Prints `detail`, or both as JSON.
 pub(crate) fn plain(code: &str, detail: &str) {
     if is_json() {
-        let line = format!("{}\n", serde_json::json!({"code": code, "detail": detail}));
-        let _ = io::stderr().write_all(line.as_bytes());
+        crate::log::STDERR.message(serde_json::json!({"code": code, "detail": detail}));
     } else {
         complain(&shown(detail));
     }

@@ -33,6 +33,11 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         ttl_ms: ttl.map(args::ms),
     };
     let renewed = service.post::<Renewed<'static>>("/v1/renew-lock", &body).await?;
-    service
-        .show(&renewed, |it| format!("valid for {}", human(renewed.remaining_ms(it.valid_for_ms))))
+    service.show(&renewed, |it| {
+        format!(
+            "valid for {}{}",
+            human(renewed.remaining_ms(it.valid_for_ms)),
+            crate::leases::losses(&it.ended_grants, &it.draining_grants)
+        )
+    })
 }

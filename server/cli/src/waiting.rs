@@ -1,9 +1,9 @@
 //! The one line that says what a command is waiting for.
 
 use crate::duration::human;
-use crate::{args, notice, when};
+use crate::{args, holder, notice};
 use leasehold_client::{Client, Error};
-use leasehold_wire::{Holder, Lock};
+use leasehold_wire::Lock;
 use std::future::pending;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -51,13 +51,12 @@ pub(crate) async fn for_lock(client: &Client, resource: &str, wait: Duration) ->
 }
 
 fn blockers(lock: &Lock<'_>) -> String {
-    let named: Vec<_> = lock.holders.iter().take(HOLDERS_SHOWN).map(holder).collect();
+    let named: Vec<_> = lock
+        .holders
+        .iter()
+        .take(HOLDERS_SHOWN)
+        .map(|one| format!("{} ({})", holder::name(one), holder::facts(one)))
+        .collect();
     let more = if lock.holders.len() > named.len() { " and others" } else { "" };
     format!("held by {}{more}; {} in line", named.join(", "), lock.queue_length)
-}
-
-/// One holder. [`notice`] escapes the whole line.
-fn holder(holder: &Holder<'_>) -> String {
-    let Holder { client_id, token, granted_at, .. } = holder;
-    format!("{client_id} (token {token}, granted {})", when::ago(*granted_at))
 }

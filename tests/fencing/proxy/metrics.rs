@@ -71,7 +71,11 @@ fn what_is_counted_and_in_which_unit_is_told_by_the_name() {
     let text = scrape(&proxy);
     let kinds = kinds(&text);
     for (name, kind) in &kinds {
-        assert!(name.starts_with("leasehold_fence_proxy_"), "{name}");
+        assert!(
+            name.starts_with("leasehold_fence_proxy_")
+                || *name == "leasehold_log_lines_dropped_total",
+            "{name}"
+        );
         assert_eq!(*kind == "counter", name.ends_with("_total"), "{name} is a {kind}");
         assert!(!name.ends_with("_ms") && !name.ends_with("_millis"), "{name}");
     }

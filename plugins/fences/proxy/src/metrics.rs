@@ -189,8 +189,10 @@ impl Metrics {
         self.ready.set(i64::from(ready));
         self.fence.take_over(fence);
         let mut text = Vec::new();
+        // The default registry has what the process around the proxy counts.
+        let families = [self.registry.gather(), prometheus::gather()].concat();
         // Writing to memory does not fail.
-        let _ = TextEncoder::new().encode(&self.registry.gather(), &mut text);
+        let _ = TextEncoder::new().encode(&families, &mut text);
         text
     }
 }

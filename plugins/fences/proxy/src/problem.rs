@@ -149,7 +149,7 @@ impl Problem {
     pub(crate) fn or_new_service(mut self) -> Self {
         self.detail.push_str(
             "; if a fresh grant is refused too, a new Leasehold service may be in front of used \
-             storage: start it on empty data directories with `leasehold serve --token-floor N`, \
+             storage: restart its nodes with `leasehold serve --token-floor N`, \
              where N is at least the highest token of the old service",
         );
         self

@@ -193,6 +193,7 @@ async fn conclude(
                 );
             }
             if let Some(target) = interrupt {
+                crate::log::flush();
                 signals::raise(Signal::INT, target);
             }
             ExitCode::from(code)

@@ -331,6 +331,8 @@ impl Supervisor {
         let left = self.until.saturating_sub(self.margin).remaining();
         if !std::mem::replace(&mut self.warned, true) {
             let left = human(args::ms(left));
+            // The job may have filled the pipe, and renewals must go on.
+            crate::log::STDERR.start();
             notice::coded(
                 word,
                 &format!("{}: {why}; the job is stopped in {left} at the latest", self.resource),

@@ -13,11 +13,10 @@ mod sources;
 
 use crate::failure::Failure;
 use crate::service::{self, ATTEMPT_MAX, Service};
-use crate::{complain, complain_of, descriptors, exit};
+use crate::{complain, complain_of, descriptors, exit, log};
 pub(crate) use args::command;
 use clap::ArgMatches;
 use leasehold_fence_proxy::{Home, Proxy, StartError, Stopped};
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
@@ -78,6 +77,8 @@ fn run(given: &ArgMatches) -> Result<(), Failure> {
     let home = Home::open(&dir, &service::own_label());
     let home = home.map_err(not_started)?;
     let client = Service::new(given, Some(home.client_id().to_owned()), ATTEMPT_MAX)?.client;
+    prometheus::register(Box::new(log::DROPPED.clone()))
+        .map_err(|error| Failure::Local(error.to_string()))?;
     // Every client takes two, its own and one to the upstream; those beyond the limit wait.
     descriptors::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
@@ -125,7 +126,6 @@ fn stopped(how: Stopped) -> Result<(), Failure> {
     }
 }
 
-/// A closed standard output is no reason to stop serving.
 fn say(proxy: &Proxy, upstream: &str, dir: &Path) {
     let mut lines = vec![
         format!(
@@ -141,7 +141,7 @@ fn say(proxy: &Proxy, upstream: &str, dir: &Path) {
     );
     let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
     lines.push(format!("highest tokens in {}", dir.display()));
-    let _ = writeln!(std::io::stdout(), "{}", lines.join("\n"));
+    log::STDOUT.line(lines.join("\n"));
 }
 
 /// Returns at SIGTERM or SIGINT.
