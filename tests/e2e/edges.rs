@@ -197,7 +197,7 @@ fn body_cases() -> Vec<Case> {
         b"{'resource':'x','client_id':'c','ttl_ms':500}",
         br#"{"resource":"x","client_id":"c","ttl_ms":500} {}"#,
         br#"{"resource":"x","client_id":"c","ttl_ms":500,}"#,
-        b"\xef\xbb\xbf{\"resource\":\"x\",\"client_id\":\"c\",\"ttl_ms\":500}",
+        b"\xef\xbb\xbf",
         b"resource=x&client_id=c&ttl_ms=500",
     ];
     let table = table.iter().map(|body| body.to_vec()).chain([deep]);

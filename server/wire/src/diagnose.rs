@@ -19,6 +19,10 @@ pub(crate) fn explain(body: &[u8], fields: &[Field], cause: &serde_json::Error) 
     if body.iter().all(u8::is_ascii_whitespace) {
         return Invalid::body("is empty");
     }
+    if matches!(body, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [b'{', 0, _, 0, ..] | [0, b'{', 0, ..])
+    {
+        return Invalid::body("is UTF-16: send it as UTF-8");
+    }
     let trail = Trail::default();
     let mut source = serde_json::Deserializer::from_slice(body);
     let read = Look { trail: &trail }.deserialize(&mut source);

@@ -118,12 +118,19 @@ impl std::error::Error for Invalid {}
 /// # Errors
 /// [`Invalid`] names the first field that is wrong.
 pub fn parse<'a, T: Shape<'a>>(body: &'a [u8]) -> Result<T, Invalid> {
+    let body = without_bom(body);
     let read = match serde_json::from_slice(body) {
         // Serde takes the values of a struct as a list too, in the order of its fields.
         Ok(_) if has_list_for_object(body) => Err(de::Error::custom("an object was expected")),
         read => read,
     };
     read.map_err(|cause| diagnose::explain(body, T::FIELDS, &cause))
+}
+
+/// The body without the UTF-8 byte order mark that some Windows tools put before it.
+#[must_use]
+pub fn without_bom(body: &[u8]) -> &[u8] {
+    body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body)
 }
 
 /// Whether a list stands where only an object may: as the whole body, or in another list. No shape

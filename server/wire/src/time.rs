@@ -97,10 +97,14 @@ impl Time {
 impl Time {
     /// Reads RFC 3339 as people write it: with any number of fractional digits or none, and with
     /// any offset. What is finer than a millisecond is cut off.
+    ///
+    /// The zone may also be written as `date`, git and PostgreSQL print it: `+0100`, `+01`, `UTC`.
+    /// A space in the place of the sign is a plus, since a URL's query turns one into the other.
     #[must_use]
     pub fn read(text: &str) -> Option<Self> {
         let (date_and_time, offset_ms) = split_offset(text)?;
-        let (whole, fraction) = date_and_time.split_once('.').unwrap_or((date_and_time, "0"));
+        let (whole, fraction) =
+            date_and_time.split_once(['.', ',']).unwrap_or((date_and_time, "0"));
         if fraction.is_empty() || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }
@@ -111,20 +115,39 @@ impl Time {
         let utc = i64::try_from(local.0).ok()?.checked_sub(offset_ms)?;
         u64::try_from(utc).ok().map(Self)
     }
+
+    /// Why [`Time::read`] refuses `text`, as the rest of a sentence that starts with a field.
+    ///
+    /// A time without a zone is not guessed at: the wrong hour would name the wrong holder.
+    #[must_use]
+    pub fn explain(text: &str) -> String {
+        let shown = format!("{text:.64}").escape_debug().to_string();
+        if Self::read(&format!("{text}Z")).is_none() {
+            return format!(
+                "is `{shown}`, which is not a time: write it like 2026-05-04T03:02:01Z"
+            );
+        }
+        let bare = shown.trim_end().replacen(' ', "T", 1);
+        format!(
+            "is `{shown}`, which has no time zone: write {bare}Z for UTC, or add an offset like +01:00"
+        )
+    }
 }
 
 /// What stands before the offset, and the offset in milliseconds.
 fn split_offset(text: &str) -> Option<(&str, i64)> {
-    if let Some(rest) = text.strip_suffix(['Z', 'z']) {
+    const SECONDS_END: usize = "2026-05-04T03:02:01".len();
+    let in_fraction = |c: char| c.is_ascii_digit() || matches!(c, '.' | ',');
+    let zone = text.get(SECONDS_END..)?.trim_start_matches(in_fraction);
+    let rest = text.strip_suffix(zone)?;
+    let zone = zone.trim_start_matches(' ');
+    if matches!(zone, "Z" | "z" | "UTC") {
         return Some((rest, 0));
     }
-    let (rest, offset) = text.split_at_checked(text.len().checked_sub(6)?)?;
-    let sign = match offset.as_bytes()[0] {
-        b'+' => 1,
-        b'-' => -1,
-        _ => return None,
-    };
-    let (hours, minutes) = offset[1..].split_once(':')?;
+    let sign = if zone.starts_with('-') { -1 } else { 1 };
+    let (hours, minutes) = zone.strip_prefix(['+', '-']).unwrap_or(zone).split_at_checked(2)?;
+    let minutes =
+        if minutes.is_empty() { "00" } else { minutes.strip_prefix(':').unwrap_or(minutes) };
     let digits = |text: &str| {
         let plain = text.len() == 2 && text.bytes().all(|byte| byte.is_ascii_digit());
         plain.then(|| text.parse::<i64>().ok()).flatten()
@@ -200,6 +223,12 @@ mod tests {
             "2026-05-04T12:00:00.000999999Z",
             "2026-05-04T14:30:00+02:30",
             "2026-05-03T23:00:00-13:00",
+            "2026-05-04T13:00:00 01:00",
+            "2026-05-04T14:30:00+0230",
+            "2026-05-04 13:00:00.000123+01",
+            "2026-05-04 11:00:00 -0100",
+            "2026-05-04 12:00:00 UTC",
+            "2026-05-04T12:00:00,000000001+00:00",
         ] {
             assert_eq!(Time::read(text), noon, "{text}");
         }
@@ -209,9 +238,12 @@ mod tests {
             "Z",
             "2026-05-04T12:00:00",
             "2026-05-04T12:00:00.Z",
-            "2026-05-04T12:00:00,5Z",
+            "2026-05-04 12:00",
+            "2026-05-04 12:00:00 PM",
+            "2026-05-04 12:00:00 CET",
+            "2026-05-04T12:00:0002:00",
             "2026-05-04T12:00Z",
-            "2026-05-04T12:00:00+0200",
+            "2026-05-04T12:00:00+020",
             "2026-05-04T12:00:00+24:00",
             "2026-05-04T12:00:00é2:00",
             "1970-01-01T00:00:00+00:01",
@@ -220,6 +252,14 @@ mod tests {
         ] {
             assert_eq!(Time::read(text), None, "{text}");
         }
+    }
+
+    #[test]
+    fn a_refusal_says_what_to_write() {
+        let said = Time::explain("2026-12-24 20:03:50");
+        assert!(said.contains("no time zone: write 2026-12-24T20:03:50Z for UTC"), "{said}");
+        let said = Time::explain("noon\n");
+        assert!(said.starts_with("is `noon\\n`, which is not a time: write it like"), "{said}");
     }
 
     #[test]

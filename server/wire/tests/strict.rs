@@ -30,6 +30,16 @@ fn the_least_request_is_read() {
 }
 
 #[test]
+fn a_byte_order_mark_is_skipped_and_utf_16_is_named() {
+    let body = format!("\u{feff}{}", with(r#""ttl_ms":500"#));
+    assert_eq!(parse::<Acquire<'_>>(body.as_bytes()).expect("valid").ttl_ms, Some(500));
+    refused("\u{feff}{}", Some("resource"), "is missing");
+    let wide: Vec<u8> = body.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    refused(&wide, None, "is UTF-16: send it as UTF-8");
+    refused(&wide[2..], None, "is UTF-16: send it as UTF-8");
+}
+
+#[test]
 fn escapes_and_order_do_not_matter() {
     let asked: Acquire<'_> =
         parse(br#" { "ttl_ms" : 1, "client_id":"\u00e9", "resource":"\ud83d\udd12/\"" } "#)
@@ -154,7 +164,7 @@ fn metadata_is_bounded() {
 
 #[test]
 fn a_body_that_is_no_object_is_refused_as_a_whole() {
-    for body in ["", " \n", "[]", "null", "1", "\"x\"", "true", "{", "}", "\u{feff}{}"] {
+    for body in ["", " \n", "[]", "null", "1", "\"x\"", "true", "{", "}", "\u{feff}"] {
         refused(body, None, "");
     }
     refused("", None, "is empty");
