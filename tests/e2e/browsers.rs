@@ -1,8 +1,8 @@
 //! A web page of somebody else must not reach the service through the browser of somebody inside.
 
-use leasehold_harness::ask;
+use leasehold_harness::{Answer, Server, ask, eventually};
 
-use crate::server;
+use crate::{configured, server};
 
 #[test]
 fn a_write_that_a_foreign_page_made_is_forbidden_and_changes_nothing() {
@@ -32,23 +32,51 @@ fn a_write_that_a_foreign_page_made_is_forbidden_and_changes_nothing() {
     }
 }
 
+const READ: &str = "GET /v1/locks";
+const WRITE: &str = "POST /v1/leases";
+
+fn by_name(server: &Server, request: &str, host: &str, headers: &str) -> Answer {
+    let body = if request == WRITE { r#"{"client_id":"a","ttl_ms":9000}"# } else { "" };
+    let rest = format!("{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    let mut client = server.client();
+    let request = format!("{request} HTTP/1.1\r\nHost: {host}\r\n{rest}");
+    client.send(request.as_bytes()).expect("the request is sent");
+    client.finish()
+}
+
 #[test]
-fn a_name_that_is_not_this_nodes_is_forbidden_as_its_owner_may_point_it_anywhere() {
+fn an_unknown_name_is_forbidden_to_browsers_only() {
     let server = server();
-    for (host, allowed) in [
-        ("evil.example", false),
-        ("localhost.evil.example", false),
-        ("127.0.0.1:7070", true),
-        ("[::1]", true),
+    for (request, headers, status) in [
+        (READ, "User-Agent: curl/8", 200),
+        (READ, "Accept-Encoding: gzip", 200),
+        (READ, "Accept-Encoding: identity", 200),
+        (WRITE, "Accept-Encoding: gzip, deflate", 200),
+        (READ, "User-Agent: Mozilla/5.0", 403),
+        // A page that hides all that it can.
+        (READ, "User-Agent: curl/8\r\nAccept-Encoding: gzip, deflate", 403),
+        (READ, "User-Agent: curl/8\r\nAccept-Encoding: identity\r\nRange: bytes=0-", 403),
+        (READ, "User-Agent: curl/8\r\nAccept-Language:", 403),
+        (WRITE, "User-Agent: curl/8\r\nOrigin: http://vm:7070", 403),
     ] {
-        let mut client = server.client();
-        let request = format!("GET /v1/lock?resource=r HTTP/1.1\r\nHost: {host}\r\n\r\n");
-        client.send(request.as_bytes()).expect("the request is sent");
-        let answer = client.finish();
-        if allowed {
-            answer.ok();
-        } else {
-            answer.problem(403, "forbidden");
-        }
+        assert_eq!(by_name(&server, request, "vm:7070", headers).status, status, "{headers}");
+    }
+}
+
+#[test]
+fn the_refusal_the_log_and_readyz_name_the_cure() {
+    const CURE: &str = "`vm` is not a name of this node: start it with --hosts vm";
+    let server = configured().flag("--hosts", "locks.example,other:7070").start();
+    let browse = |request, host| by_name(&server, request, host, "User-Agent: Mozilla/5.0");
+    let detail = |host| browse(READ, host).problem(403, "forbidden")["detail"].to_string();
+    assert!(detail("vm:7070").contains(CURE));
+    eventually("it is logged", || server.said().contains(CURE));
+    assert!(!detail("a;b").contains("a;b"), "advice is pasted into shells");
+    let ready = browse("GET /readyz", "vm:7070");
+    ready.ok();
+    assert!(ready.header("leasehold-warning").is_some_and(|text| text.contains(CURE)), "{ready}");
+    for host in ["locks.example", "other:7070", "127.0.0.1:7070", "[::1]"] {
+        browse(READ, host).ok();
+        assert_eq!(browse("GET /readyz", host).header("leasehold-warning"), None);
     }
 }

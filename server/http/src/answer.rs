@@ -3,15 +3,15 @@
 use crate::fault::Fault;
 use crate::trace::TraceId;
 use actix_web::HttpResponse;
-use actix_web::body::{BodyStream, BoxBody, MessageBody as _};
-use actix_web::http::StatusCode;
+use actix_web::body::{BodySize, BodyStream, BoxBody, MessageBody as _};
 use actix_web::http::header::{self, HeaderName, HeaderValue};
+use actix_web::http::{ConnectionType, StatusCode};
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, Stream, StreamExt as _};
 use leasehold_node::ForwardedAnswer;
 use serde::Serialize;
-use std::convert::Infallible;
 use std::fmt;
+use std::io;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream; charset=utf-8");
@@ -24,6 +24,12 @@ const REVISION: HeaderName = HeaderName::from_static("leasehold-revision");
 const AGE: HeaderName = HeaderName::from_static("leasehold-age-ms");
 const LEADER: HeaderName = HeaderName::from_static("leasehold-leader");
 const TRACE: HeaderName = HeaderName::from_static("leasehold-trace-id");
+const WARNING: HeaderName = HeaderName::from_static("leasehold-warning");
+const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
+
+/// Warnings in one answer, and bytes of each. nginx refuses an answer whose head exceeds 4 KiB.
+const WARNINGS_MAX: usize = 6;
+const WARNING_BYTES_MAX: usize = 400;
 
 /// What a handler says when all went well, and what when not.
 pub(crate) type Answered = Result<Answer, Fault>;
@@ -38,12 +44,13 @@ pub(crate) struct Answer {
     age_ms: Option<u64>,
     tag: Option<u64>,
     stored: bool,
+    warnings: Vec<String>,
 }
 
 /// What an answer consists of.
 enum Content {
     Whole(Vec<u8>),
-    Stream(BoxStream<'static, Result<Bytes, Infallible>>),
+    Stream(BoxStream<'static, io::Result<Bytes>>),
 }
 
 impl fmt::Debug for Content {
@@ -67,15 +74,13 @@ impl Answer {
     }
 
     /// Server-sent events.
-    pub(crate) fn events(
-        chunks: impl Stream<Item = Result<Bytes, Infallible>> + Send + 'static,
-    ) -> Self {
+    pub(crate) fn events(chunks: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> Self {
         Self::stream(chunks, EVENTS)
     }
 
     /// Anything that is sent as it is made.
     pub(crate) fn stream(
-        chunks: impl Stream<Item = Result<Bytes, Infallible>> + Send + 'static,
+        chunks: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
         content_type: HeaderValue,
     ) -> Self {
         Self::new(Content::Stream(chunks.boxed()), content_type).unstored()
@@ -90,6 +95,7 @@ impl Answer {
             age_ms: None,
             tag: None,
             stored: true,
+            warnings: Vec::new(),
         }
     }
 
@@ -119,6 +125,7 @@ impl Answer {
     }
 
     pub(crate) fn respond(self) -> HttpResponse {
+        let streams = matches!(self.body, Content::Stream(_));
         let body = match self.body {
             Content::Whole(body) => BoxBody::new(Bytes::from(body)),
             Content::Stream(chunks) => BoxBody::new(BodyStream::new(chunks)),
@@ -140,6 +147,11 @@ impl Answer {
         if !self.stored {
             headers.insert(header::CACHE_CONTROL, NO_STORE);
         }
+        if streams {
+            // Otherwise nginx holds events back until its buffer is full, and spools backups.
+            headers.insert(BUFFERING, HeaderValue::from_static("no"));
+        }
+        warn(&mut response, &self.warnings);
         response
     }
 }
@@ -164,8 +176,49 @@ impl Fault {
         if let Some(allow) = self.allow.and_then(|allow| HeaderValue::from_str(&allow).ok()) {
             headers.insert(header::ALLOW, allow);
         }
+        warn(&mut response, &self.warnings);
         response
     }
+}
+
+/// Attaches warnings to a handler's result, good or bad.
+pub(crate) fn warned(answered: Answered, warnings: Vec<String>) -> Answered {
+    match answered {
+        Ok(answer) => Ok(Answer { warnings, ..answer }),
+        Err(fault) => Err(Fault { warnings, ..fault }),
+    }
+}
+
+/// Adds one `Leasehold-Warning` for each warning, in printable ASCII, before those that it has.
+pub(crate) fn warn(response: &mut HttpResponse, warnings: &[String]) {
+    if warnings.is_empty() {
+        return;
+    }
+    let printable = |warning: &String| {
+        let mut text = String::new();
+        for c in warning.chars() {
+            match c {
+                ' '..='~' => text.push(c),
+                _ => text.extend(c.escape_default()),
+            }
+        }
+        text.truncate(WARNING_BYTES_MAX);
+        HeaderValue::try_from(text).expect("printable ASCII is a legal header")
+    };
+    let headers = response.headers_mut();
+    for value in warnings.iter().map(printable).chain(headers.remove(WARNING)).take(WARNINGS_MAX) {
+        headers.append(WARNING, value);
+    }
+}
+
+/// Makes a stream end with its connection, as HTTP/1.0 has no chunks. False if it is no stream.
+pub(crate) fn end_by_close(response: &mut HttpResponse) -> bool {
+    let streams = response.body().size() == BodySize::Stream;
+    if streams {
+        response.head_mut().no_chunking(true);
+        response.head_mut().set_connection_type(ConnectionType::Close);
+    }
+    streams
 }
 
 /// Names the node that leads, unless another node has named one already.

@@ -4,12 +4,14 @@ use crate::caller::Caller;
 use crate::forward::Onward;
 use crate::metrics::Metrics;
 use crate::settings::Settings;
+use crate::watchdog::Watchdog;
 use leasehold_core::Limits;
 use leasehold_node::Node;
 use leasehold_wire::Setting;
 use prometheus::Registry;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 use tokio::sync::watch;
 
@@ -29,6 +31,11 @@ pub(crate) struct App {
     /// The settings of the whole node, for those who ask.
     pub(crate) shown: Shown,
     pub(crate) started: Instant,
+    pub(crate) watchdog: Watchdog,
+    /// Whether the log has said that a client's credential is not checked.
+    pub(crate) logged_credential: AtomicBool,
+    /// Whether the log has said that a request was refused for its host name.
+    pub(crate) logged_host: AtomicBool,
     stopping: watch::Sender<bool>,
 }
 
@@ -42,7 +49,20 @@ impl App {
     ) -> Self {
         let (anonymous, onward) = (Caller::anonymous(), Arc::new(node.clone()));
         let (stopping, started) = (watch::Sender::new(false), Instant::now());
-        Self { node, onward, settings, metrics, registry, anonymous, shown, started, stopping }
+        Self {
+            node,
+            onward,
+            settings,
+            metrics,
+            registry,
+            anonymous,
+            shown,
+            started,
+            watchdog: Watchdog::default(),
+            logged_credential: AtomicBool::new(false),
+            logged_host: AtomicBool::new(false),
+            stopping,
+        }
     }
 
     pub(crate) fn stopping(&self) -> bool {

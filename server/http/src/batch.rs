@@ -1,17 +1,27 @@
 //! `POST /v1/batch`
 
-use crate::answer::{Answer, Answered};
+use crate::answer::{self, Answer, Answered};
 use crate::ask::Ask;
-use crate::{failure, from_wire, to_wire};
-use leasehold_node::{Failure, Operated};
+use crate::{failure, from_wire, ignored, to_wire};
+use leasehold_node::{Failure, Operated, Operation};
 use leasehold_wire::{self as wire, BatchResult};
 
 pub(crate) async fn post(ask: Ask) -> Answered {
     let shape: wire::Batch<'_> = wire::parse(&ask.body)?;
     let operations = from_wire::batch(shape, &ask.rules())?;
+    let mut warnings = Vec::new();
+    for (index, operation) in operations.iter().enumerate() {
+        if let Operation::Acquire(asked) = operation {
+            let found = ignored::in_acquire(asked).into_iter();
+            warnings.extend(found.map(|warning| format!("operations[{index}]: {warning}")));
+        }
+    }
     let operated = ask.node().batch(ask.call, operations).await?;
     let results = operated.value.iter().map(result).collect();
-    Ok(Answer::json(&wire::BatchResults { results }).at(operated.revision))
+    answer::warned(
+        Ok(Answer::json(&wire::BatchResults { results }).at(operated.revision)),
+        warnings,
+    )
 }
 
 fn result(operated: &Result<Operated, Failure>) -> BatchResult<'_> {

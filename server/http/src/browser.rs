@@ -37,20 +37,54 @@ fn is_own(origin: &[u8], headers: &HeaderMap) -> bool {
     }
 }
 
-/// Refuses a request to a host name that is not known to be this node.
+/// Refuses a request that a browser may have sent to a name that is not known to be this node's.
+pub(crate) fn check_host(
+    method: &Method,
+    headers: &HeaderMap,
+    own: &[String],
+) -> Result<(), Fault> {
+    let unknown = may_be_browser(method, headers).then(|| unknown_host(headers, own)).flatten();
+    unknown.map_or(Ok(()), |detail| Err(Problem::new(403, Code::Forbidden, detail).into()))
+}
+
+/// The rule rests on headers that a browser sends and a page can neither set nor remove. On a
+/// write that is `Origin`. A read over plain HTTP has no `Origin` and no `Sec-Fetch-*`, but its
+/// `Accept-Encoding` offers `deflate`, unless it asks for a `Range`.
+///
+/// A page has some control over the other signs. They count in addition, for old browsers and
+/// for proxies that rewrite `Accept-Encoding`.
+fn may_be_browser(method: &Method, headers: &HeaderMap) -> bool {
+    let reads = *method == Method::GET || *method == Method::HEAD;
+    headers.iter().any(|(name, value)| match name.as_str() {
+        "origin" | "sec-fetch-site" | "referer" => true,
+        "user-agent" => value.as_bytes().starts_with(b"Mozilla/"),
+        "accept-encoding" => reads && !matches!(value.as_bytes(), b"gzip" | b"identity"),
+        "range" | "accept-language" => reads,
+        _ => false,
+    })
+}
+
+/// What to tell a client that uses a host name which is not known to be this node's.
 ///
 /// An IP address is always ours: the attack needs a name that its owner can point elsewhere.
-pub(crate) fn check_host(headers: &HeaderMap, own: &[String]) -> Result<(), Fault> {
-    let Some(host) = headers.get(header::HOST) else { return Ok(()) };
-    let name = host.to_str().map(without_port).unwrap_or_default();
+pub(crate) fn unknown_host(headers: &HeaderMap, own: &[String]) -> Option<String> {
+    let host = String::from_utf8_lossy(headers.get(header::HOST)?.as_bytes());
+    let name = without_port(&host);
     if is_address(name)
         || name.eq_ignore_ascii_case("localhost")
-        || own.iter().any(|own| name.eq_ignore_ascii_case(own))
+        || own.iter().any(|own| name.eq_ignore_ascii_case(without_port(own)))
     {
-        return Ok(());
+        return None;
     }
-    Err(forbidden(
-        "the host name is not known to be this node's; without authentication only IP addresses, localhost and configured names are",
+    // An operator may paste the advice into a shell, so only a plain name goes into it.
+    let plain = (1..=253).contains(&name.len())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
+    if !plain {
+        return Some("the Host header is neither a host name nor an IP address".to_owned());
+    }
+    Some(format!(
+        "`{name}` is not a name of this node: start it with --hosts {name}. Under an unknown \
+         name the API refuses requests that may come from a browser (DNS rebinding)"
     ))
 }
 
@@ -121,9 +155,9 @@ mod tests {
     }
 
     #[test]
-    fn only_known_hosts_are_answered() {
+    fn addresses_and_configured_names_are_known() {
         let own = ["locks.internal".to_owned()];
-        let known = |host| check_host(&headers(&[("host", host)]), &own).is_ok();
+        let known = |host| unknown_host(&headers(&[("host", host)]), &own).is_none();
         for host in [
             "localhost",
             "LOCALHOST:7070",
@@ -145,6 +179,6 @@ mod tests {
         ] {
             assert!(!known(host), "{host}");
         }
-        assert!(check_host(&HeaderMap::new(), &own).is_ok());
+        assert!(unknown_host(&HeaderMap::new(), &own).is_none());
     }
 }

@@ -11,10 +11,10 @@ use crate::link::Link;
 use crate::metrics::{Metrics, RouteMetrics, UNKNOWN_ROUTE};
 use crate::routes::{Body, Class, Route};
 use crate::trace::TraceId;
-use crate::{accept, body, browser, forward};
+use crate::{accept, body, browser, forward, ignored};
 use actix_web::dev::Payload;
 use actix_web::http::header::HeaderValue;
-use actix_web::http::{Method, header};
+use actix_web::http::{Method, Version, header};
 use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -25,6 +25,7 @@ use std::any::Any;
 use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 /// One path, with the routes that share it. No routes: nothing is there.
@@ -95,11 +96,11 @@ pub(crate) async fn dispatch(
         Ok(index) => serve(&app, &place.routes[index], &http, payload, received).await,
         Err(fault) => refuse(&app, fault, &http, payload).await,
     };
-    if let Some(link) = link {
+    if let Some(link) = &link {
         link.answered();
     }
     watch.end(code(&told));
-    match told {
+    let mut response = match told {
         Ok(Told::Own(answer)) => answer.respond(),
         Ok(Told::Passed { leader, answer }) => {
             let mut response = answer::passed_back(answer);
@@ -107,7 +108,21 @@ pub(crate) async fn dispatch(
             response
         }
         Err(fault) => refused(&app, fault, &Asked::of(&http)),
+    };
+    if let Some(route) = place.routes.get(index) {
+        let mut warnings = ignored::in_head(&app, route, &http);
+        if route.name == "readyz" {
+            warnings.extend(browser::unknown_host(http.headers(), &app.settings.hosts));
+        }
+        answer::warn(&mut response, &warnings);
     }
+    if http.version() < Version::HTTP_11
+        && answer::end_by_close(&mut response)
+        && let Some(link) = link
+    {
+        link.ends_by_close.set(true);
+    }
+    response
 }
 
 /// The code of the problem that the answer is, if it is one.
@@ -214,7 +229,12 @@ fn enter(
     }
     // Probes and scrapers reach a node by any name, and learn nothing about locks.
     if route.class != Class::Ops {
-        browser::check_host(headers, &app.settings.hosts)?;
+        browser::check_host(http.method(), headers, &app.settings.hosts).inspect_err(|fault| {
+            if !app.logged_host.swap(true, Ordering::Relaxed) {
+                tracing::warn!("request refused: {} (logged once)", fault.problem.detail);
+            }
+        })?;
+        ignored::check_query(route, http.query_string())?;
         browser::check_origin(http.method(), headers)?;
         accept::check(headers, route.gives())?;
     }

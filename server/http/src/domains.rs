@@ -98,8 +98,9 @@ fn expected(head: &Head, current: Option<Revision>) -> Result<Expected, Fault> {
             }
             .into()),
         },
-        (Some(tag), None) => version(tag).map(Expected::Version).ok_or_else(|| {
-            Invalid::field("If-Match", "is not a version that was given out", "an ETag or *").into()
+        (Some(_), None) => listed(head, current).map(Expected::Version).ok_or_else(|| {
+            let problem = "is not a version that was given out: send the ETag with its quotes";
+            Invalid::field("If-Match", problem, "an ETag, a list of them, or *").into()
         }),
         (None, Some("*")) => Ok(Expected::Absent),
         (None, Some(_)) => {
@@ -117,7 +118,16 @@ fn expected(head: &Head, current: Option<Revision>) -> Result<Expected, Fault> {
     }
 }
 
+/// The current version if `If-Match` lists it, or else the first version that it lists.
+fn listed(head: &Head, current: Option<Revision>) -> Option<Revision> {
+    let lines = head.all(header::IF_MATCH).filter_map(|value| value.to_str().ok());
+    let versions = lines.flat_map(|line| line.split(',')).filter_map(|tag| version(tag.trim()));
+    versions.min_by_key(|version| Some(*version) != current)
+}
+
+/// A proxy that compresses an answer marks its tag as weak. It still names the same version.
 fn version(tag: &str) -> Option<Revision> {
+    let tag = tag.strip_prefix("W/").unwrap_or(tag);
     let digits = tag.strip_prefix('"')?.strip_suffix('"')?;
     let plain = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     plain.then(|| digits.parse().ok().map(Revision)).flatten()

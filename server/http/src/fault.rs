@@ -10,11 +10,13 @@ pub(crate) struct Fault {
     pub(crate) allow: Option<String>,
     /// For the log only: what must not be shown to clients.
     pub(crate) internal: Option<String>,
+    /// Sent as `Leasehold-Warning`.
+    pub(crate) warnings: Vec<String>,
 }
 
 impl From<Problem<'static>> for Fault {
     fn from(problem: Problem<'static>) -> Self {
-        Self { problem: Box::new(problem), allow: None, internal: None }
+        Self { problem: Box::new(problem), allow: None, internal: None, warnings: Vec::new() }
     }
 }
 
@@ -45,6 +47,11 @@ impl Fault {
 
     pub(crate) fn forbidden() -> Self {
         Problem::new(403, Code::Forbidden, "the caller's role does not permit this").into()
+    }
+
+    pub(crate) fn stuck(thread: &str) -> Self {
+        let detail = format!("{thread} is stuck: restart the process");
+        Problem { reason: Some("stuck".into()), ..Problem::new(503, Code::NotReady, detail) }.into()
     }
 
     pub(crate) fn shutting_down() -> Self {

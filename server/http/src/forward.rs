@@ -7,16 +7,18 @@
 //! looks, or names its request so that it is known again, is then sent to the next leader; of
 //! everything else the client is told, who knows whether it may be repeated.
 
+use crate::acquire;
 use crate::app::App;
 use crate::ask::Ask;
 use crate::failure;
 use crate::fault::Fault;
-use crate::head::{Head, IDEMPOTENCY_KEY};
+use crate::head::Head;
 use crate::query;
 use crate::routes::{Answers, Class, Route};
 use futures_util::future::BoxFuture;
 use leasehold_core::RequestId;
 use leasehold_node::{Failure, Forwarded, ForwardedAnswer, Node};
+use leasehold_wire::parse::without_bom;
 use serde::Deserialize;
 use std::borrow::Cow;
 use std::time::{Duration, Instant};
@@ -232,9 +234,9 @@ struct Named<'a> {
 /// What the client can repeat its request with. Whether the rest of the body is right, only the
 /// leader says.
 fn request_id_of(ask: &Ask) -> Option<RequestId> {
-    let named = serde_json::from_slice::<Named<'_>>(&ask.body).ok();
-    let key = ask.head.header(IDEMPOTENCY_KEY).and_then(|value| value.to_str().ok());
-    RequestId::parse(named.as_ref().map(|named| &*named.request_id).or(key)?).ok()
+    let named = serde_json::from_slice::<Named<'_>>(without_bom(&ask.body)).ok();
+    let key = acquire::idempotency_key(&ask.head, None).ok().flatten();
+    RequestId::parse(&named.map(|named| named.request_id).or(key)?).ok()
 }
 
 #[cfg(test)]

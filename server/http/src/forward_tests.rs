@@ -188,7 +188,19 @@ const ACQUIRE: &str = r#"{"resource":"r","request_id":"q1","x":[]}"#;
 async fn a_request_without_an_answer_is_told_what_is_known_of_it() {
     let unknown = || Failure::OutcomeUnknown { request_id: None };
     let plain = r#"{"resource":"r","token":1}"#;
-    let cases: [(Failure, TestRequest, Code, Option<&str>); 8] = [
+    let cases: [(Failure, TestRequest, Code, Option<&str>); 10] = [
+        (
+            unknown(),
+            post("/v1/acquire-lock", "\u{feff}{\"request_id\":\"q\"}"),
+            Code::OutcomeUnknown,
+            Some("q"),
+        ),
+        (
+            unknown(),
+            post("/v1/acquire-lock", plain).insert_header(("Idempotency-Key", "\"q\"")),
+            Code::OutcomeUnknown,
+            Some("q"),
+        ),
         (Failure::NoLeader, post("/v1/acquire-lock", ACQUIRE), Code::NoLeader, None),
         (unknown(), post("/v1/acquire-lock", ACQUIRE), Code::OutcomeUnknown, Some("q1")),
         (unknown(), post("/v1/acquire-lock", "{\"request_id\":1}"), Code::OutcomeUnknown, None),

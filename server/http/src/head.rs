@@ -12,11 +12,12 @@ use actix_web::http::{Method, Uri, Version};
 #[derive(Debug, Clone)]
 pub(crate) struct Head {
     pub(crate) method: Method,
+    #[expect(dead_code, reason = "no handler depends on the version")]
     pub(crate) version: Version,
     pub(crate) uri: Uri,
     /// What stands in the place of `{id}` in the route's path.
     pub(crate) id: Option<String>,
-    /// Those of [`KEPT`] that the client sent.
+    /// Those of [`KEPT`] that the client sent, and `Via` if the request came through a proxy.
     pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
 }
 
@@ -32,13 +33,20 @@ impl Head {
     /// The head of a request that was matched with its route.
     pub(crate) fn of(http: &HttpRequest) -> Self {
         let kept = http.headers().iter().filter(|(name, _)| KEPT.contains(name));
+        // As a header, the fact reaches the leader when the request is passed on.
+        let via =
+            came_through_proxy(http).then(|| (header::VIA, HeaderValue::from_static("1.1 proxy")));
         Self {
             method: http.method().clone(),
             version: http.version(),
             uri: http.uri().clone(),
             id: http.match_info().get("id").map(str::to_owned),
-            headers: kept.map(|(name, value)| (name.clone(), value.clone())).collect(),
+            headers: kept.map(|(name, value)| (name.clone(), value.clone())).chain(via).collect(),
         }
+    }
+
+    pub(crate) fn is_proxied(&self) -> bool {
+        self.headers.iter().any(|(name, _)| name == header::VIA)
     }
 
     pub(crate) fn query_string(&self) -> &str {
@@ -55,6 +63,16 @@ impl Head {
         debug_assert!(KEPT.contains(&name), "{name} is not kept");
         self.headers.iter().filter(move |(kept, _)| *kept == name).map(|(_, value)| value)
     }
+}
+
+/// A bare `proxy_pass` of nginx adds none of the usual headers. It sends HTTP/1.0 with
+/// `Connection: close`, which a client of that version has no reason to say.
+fn came_through_proxy(http: &HttpRequest) -> bool {
+    http.headers().iter().any(|(name, value)| match name.as_str() {
+        "via" | "forwarded" | "x-forwarded-for" | "x-real-ip" => true,
+        "connection" => http.version() == Version::HTTP_10 && value == "close",
+        _ => false,
+    })
 }
 
 #[cfg(test)]

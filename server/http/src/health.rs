@@ -9,13 +9,16 @@ use leasehold_wire::health::HealthStatus;
 use prometheus::{Encoder as _, TextEncoder};
 use std::future::{Ready, ready};
 
-/// What the process can say of itself: that it answers.
-pub(crate) fn live(_: Ask) -> Ready<Answered> {
-    ready(Ok(healthy()))
+/// Whether the process can serve. It cannot while one of its threads is stuck.
+pub(crate) fn live(ask: Ask) -> Ready<Answered> {
+    ready(ask.app.watchdog.stuck().map_or_else(|| Ok(healthy()), |name| Err(Fault::stuck(name))))
 }
 
 /// Whether a load balancer should send requests here.
 pub(crate) fn ready_to_serve(ask: Ask) -> Ready<Answered> {
+    if let Some(name) = ask.app.watchdog.stuck() {
+        return ready(Err(Fault::stuck(name)));
+    }
     let stopping = ask.app.stopping().then(|| "its end: it is stopping".to_owned());
     let unready = stopping.or_else(|| ask.node().unready());
     ready(unready.map_or_else(|| Ok(healthy()), |what| Err(Fault::not_ready(Some(&what)))))

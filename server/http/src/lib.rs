@@ -4,7 +4,8 @@
 //!
 //! | file | does |
 //! | --- | --- |
-//! | [`server`], `listen`, `rim`, `link` | listeners, socket options, connections, stop |
+//! | [`server`], `listen`, `rim`, `link`, `request_line` | listeners, socket options, connections, stop |
+//! | `watchdog` | notices stuck threads, for `/livez` |
 //! | `routes` | the one table: route, permission, class, handler |
 //! | `dispatch` | what every request goes through: who, how, may they; panic guard; counting |
 //! | `forward`, `forwarded` | what only the leader answers: the way to it, and the other end |
@@ -14,6 +15,7 @@
 //! | `about`, `attention` | the service about itself |
 //! | `ask`, `head`, `body`, `query`, `caller`, `browser`, `accept`, `trace` | the parts of a request |
 //! | `from_wire` | shapes to meaning, every value checked once |
+//! | `ignored` | input that has no effect: an error or a warning |
 //! | `to_wire`, `answer` | meaning to shapes |
 //! | `failure`, `fault` | every failure to its status and code, in one `match` |
 //! | [`metrics`] | the catalogue of names |
@@ -57,6 +59,7 @@ mod from_wire;
 mod grants;
 mod head;
 mod health;
+mod ignored;
 mod leases;
 mod link;
 mod listen;
@@ -66,6 +69,7 @@ mod openapi;
 mod query;
 mod release;
 mod renew;
+mod request_line;
 mod rim;
 mod routes;
 pub mod server;
@@ -76,6 +80,7 @@ mod testing;
 mod to_wire;
 mod trace;
 mod watch;
+mod watchdog;
 mod why;
 
 pub use app::Shown;

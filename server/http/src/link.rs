@@ -12,6 +12,8 @@ pub(crate) struct Link {
     stage: Cell<Stage>,
     /// Bytes that came since the last answer.
     unanswered: Cell<usize>,
+    /// The answer has neither a length nor chunks: it ends where the connection ends.
+    pub(crate) ends_by_close: Cell<bool>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,7 +37,7 @@ impl Link {
     /// A connection is new: whoever opens one is about to say something.
     pub(crate) fn new() -> Self {
         let stage = Stage::Head { since: Instant::now() };
-        Self { stage: Cell::new(stage), unanswered: Cell::new(0) }
+        Self { stage: Cell::new(stage), unanswered: Cell::new(0), ends_by_close: Cell::new(false) }
     }
 
     /// Bytes arrived. False if they are too many: a client that sends on and on without waiting

@@ -14,6 +14,11 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEPALIVE_PROBES: u32 = 3;
 /// Likewise while something is sent to it that it does not acknowledge.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(10);
+/// The kernel takes no longer time-out.
+const USER_TIMEOUT_MAX: Duration = Duration::from_millis(i32::MAX as u64);
+/// Unsent bytes that the kernel holds for a client. Without this bound it takes megabytes and asks
+/// for more only after a large part has left, so a slow reader looks like one that has stopped.
+const UNSENT_MAX: u32 = 128 << 10;
 
 /// A socket that has an address. Who connects to it is refused, and can ask another node.
 #[derive(Debug)]
@@ -50,7 +55,18 @@ pub(crate) fn tune<'s>(accepted: impl Into<SockRef<'s>>) -> io::Result<()> {
         .with_retries(KEEPALIVE_PROBES);
     socket.set_tcp_keepalive(&keepalive)?;
     #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))?;
+    socket.set_tcp_notsent_lowat(UNSENT_MAX)?;
+    allow_pause(&socket, Duration::ZERO)?;
     // Answers are single writes; holding them back to fill a packet only adds latency.
     socket.set_tcp_nodelay(true)
+}
+
+/// Lets the client take nothing for `pause`, and at least for [`UNACKNOWLEDGED_MAX`].
+///
+/// `TCP_USER_TIMEOUT` also runs while a live client's window is full, and it overrides the number
+/// of keepalive probes. So it has to be long during a large answer, and short during a wait.
+pub(crate) fn allow_pause(socket: &Socket, pause: Duration) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_user_timeout(Some(pause.clamp(UNACKNOWLEDGED_MAX, USER_TIMEOUT_MAX)))?;
+    Ok(())
 }

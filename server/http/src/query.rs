@@ -96,6 +96,15 @@ pub(crate) fn says_stale(text: &str) -> bool {
     pairs.into_iter().any(|(name, value)| is(name, "consistency") && is(value, "stale"))
 }
 
+/// Every name with its value, unchecked, and decoded where that is possible.
+pub(crate) fn pairs(text: &str) -> impl Iterator<Item = (String, String)> {
+    let read = |raw: &str| decode(raw).unwrap_or_else(|| raw.to_owned());
+    text.split('&').filter(|pair| !pair.is_empty()).map(move |pair| {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        (read(name), read(value))
+    })
+}
+
 fn known_name(raw: &str, known: &'static [&'static str]) -> Result<&'static str, Invalid> {
     let name = decode(raw);
     let found = known.iter().find(|known| name.as_deref() == Some(**known));

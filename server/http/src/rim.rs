@@ -9,10 +9,13 @@
 //! waiting for answers.
 
 use crate::link::Link;
+use crate::listen;
 use crate::metrics::{Raised, RouteMetrics};
+use crate::request_line::{self, RequestLine};
 use crate::trace::TraceId;
 use actix_web::rt::net::TcpStream;
 use leasehold_wire::{Code, Problem};
+use socket2::SockRef;
 use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -35,8 +38,18 @@ pub(crate) struct Rim {
     stalled: Option<Pin<Box<Sleep>>>,
     /// What is sent in the place of a write that was recognised.
     instead: Option<Instead>,
+    line: RequestLine,
+    /// Nothing has arrived yet.
+    fresh: bool,
+    /// Bytes sent since the client last sent any.
+    sent: usize,
+    /// Closing the socket resets the connection.
+    resets: bool,
     _counted: Raised,
 }
+
+/// An answer of up to this size fits the smallest receive window, so its reader cannot stall it.
+const SMALL_ANSWER: usize = 1 << 10;
 
 /// How long a client may take for what only it can do.
 #[derive(Debug, Clone, Copy)]
@@ -83,6 +96,10 @@ impl Rim {
             head_timer: None,
             stalled: None,
             instead: None,
+            line: RequestLine::default(),
+            fresh: true,
+            sent: 0,
+            resets: false,
             _counted: counted,
         }
     }
@@ -112,10 +129,16 @@ impl Rim {
     /// Sends as much as the client takes. One that takes nothing for long holds a buffer, and with
     /// a stream of events a place, for nobody: it is cut off.
     fn send(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let sent = Pin::new(&mut self.socket).poll_write(cx, bytes);
-        if sent.is_ready() {
+        if self.link.ends_by_close.take() {
+            // Only a reset tells this reader that its answer is incomplete. The kernel sends it
+            // even if the process is killed; `poll_shutdown` calls it off.
+            self.resets = true;
+            SockRef::from(&self.socket).set_linger(Some(Duration::ZERO))?;
+        }
+        if let Poll::Ready(count) = Pin::new(&mut self.socket).poll_write(cx, bytes)? {
             self.stalled = None;
-            return sent;
+            self.set_sent(self.sent.saturating_add(count))?;
+            return Poll::Ready(Ok(count));
         }
         let patience = self.patience.write;
         let stalled = self.stalled.get_or_insert_with(|| Box::pin(tokio::time::sleep(patience)));
@@ -123,8 +146,50 @@ impl Rim {
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 
+    /// Gives the reader of a large answer the whole write time-out, until its next request.
+    fn set_sent(&mut self, sent: usize) -> io::Result<()> {
+        let before = std::mem::replace(&mut self.sent, sent);
+        let pause = match (before > SMALL_ANSWER, sent > SMALL_ANSWER) {
+            (false, true) => self.patience.write,
+            (true, false) => Duration::ZERO,
+            _ => return Ok(()),
+        };
+        listen::allow_pause(&SockRef::from(&self.socket), pause)
+    }
+
+    /// Looks at the bytes that a read has added to `into` from `start` on.
+    fn received(&mut self, into: &mut ReadBuf<'_>, start: usize) -> io::Result<()> {
+        const NO_BODY: &[u8] = b"Content-Length: 0\r\n\r\n";
+        let bytes = &into.filled()[start..];
+        if bytes.is_empty() {
+            return Ok(());
+        }
+        if self.link.head_since().is_none() {
+            self.line.clear();
+        }
+        if !self.link.received(bytes.len()) {
+            into.set_filled(start); // Which is how a closed connection reads.
+            return Ok(());
+        }
+        if self.link.head_since().is_some() {
+            self.line.push(bytes);
+        }
+        if std::mem::take(&mut self.fresh)
+            && request_line::is_post_without_length(bytes)
+            && into.remaining() >= NO_BODY.len()
+        {
+            into.set_filled(into.filled().len() - b"\r\n".len());
+            into.put_slice(NO_BODY);
+        }
+        self.set_sent(0)
+    }
+
     /// Tells the client as far as it listens, and ends the connection like one that it closed.
     fn cut_late_head(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.line.is_empty() {
+            // A connection pool would take an unasked 408 for the answer to its next request.
+            return Poll::Ready(Ok(()));
+        }
         let answer = write(late_head(), TraceId::random());
         self.unreadable.count(Code::RequestTimeout);
         // One attempt: the buffer of a client that waits for nothing else has room.
@@ -181,7 +246,10 @@ impl AsyncWrite for Rim {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         if self.instead.is_none() {
-            let Some(problem) = recognise(bytes) else { return self.send(cx, bytes) };
+            let Some(mut problem) = recognise(bytes) else { return self.send(cx, bytes) };
+            if let Some(advice) = self.line.advice().filter(|_| problem.status == 400) {
+                problem.detail = advice.into();
+            }
             self.unreadable.count(problem.code);
             self.instead =
                 Some(Instead { bytes: write(problem, TraceId::random()), sent: 0, dropping: None });
@@ -194,6 +262,9 @@ impl AsyncWrite for Rim {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if std::mem::take(&mut self.resets) {
+            SockRef::from(&self.socket).set_linger(None)?;
+        }
         Pin::new(&mut self.socket).poll_shutdown(cx)
     }
 }
@@ -206,12 +277,7 @@ impl AsyncRead for Rim {
     ) -> Poll<io::Result<()>> {
         let before = into.filled().len();
         match Pin::new(&mut self.socket).poll_read(cx, into) {
-            Poll::Ready(Ok(())) => {
-                if !self.link.received(into.filled().len() - before) {
-                    into.set_filled(before); // Which is how a closed connection reads.
-                }
-                Poll::Ready(Ok(()))
-            }
+            Poll::Ready(Ok(())) => Poll::Ready(self.received(into, before)),
             Poll::Pending if self.is_late(cx) => match self.link.rest_since() {
                 // It has had its answer: this reads like a connection that the client closed.
                 Some(_) => Poll::Ready(Ok(())),
@@ -270,6 +336,31 @@ fn write(mut problem: Problem<'static>, trace: TraceId) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metrics::{Metrics, UNREADABLE};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn the_kernel_waits_long_for_a_reader_and_briefly_for_a_waiter() -> io::Result<()> {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+        let mut client = TcpStream::connect(listener.local_addr()?).await?;
+        let (socket, _) = listener.accept().await?;
+        listen::tune(&socket)?;
+        let metrics = Metrics::new(&prometheus::Registry::new()).expect("new names");
+        let (short, long) = (Duration::from_secs(10), Duration::from_secs(600));
+        let patience = Patience { head: long, write: long };
+        let mut rim =
+            Rim::new(socket, patience, Arc::new(metrics.route(UNREADABLE)), metrics.connection());
+        let timeout = |rim: &Rim| SockRef::from(&rim.socket).tcp_user_timeout();
+        rim.write_all(&[0; SMALL_ANSWER]).await?;
+        assert_eq!(timeout(&rim)?, Some(short));
+        rim.write_all(&[0]).await?;
+        assert_eq!(timeout(&rim)?, Some(long));
+        client.write_all(b"P").await?;
+        rim.read_u8().await?;
+        assert_eq!(timeout(&rim)?, Some(short), "the next request may be a wait");
+        Ok(())
+    }
 
     #[test]
     fn answers_without_a_body_are_recognised() {

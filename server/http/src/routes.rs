@@ -33,7 +33,7 @@ pub(crate) enum Class {
 /// What a route reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Body {
-    /// Nothing; a body that comes nevertheless is not looked at.
+    /// Nothing; a body that comes nevertheless is ignored, with a warning.
     None,
     /// One operation.
     Single,

@@ -17,6 +17,7 @@ use actix_service::{
 };
 use actix_web::dev::{AppConfig, Server as HttpServer, ServerHandle};
 use actix_web::rt::{System, net::TcpStream};
+use futures_util::future::try_join_all;
 use leasehold_node::Node;
 use prometheus::Registry;
 use std::io;
@@ -59,7 +60,7 @@ pub struct Server {
     addresses: Vec<SocketAddr>,
     ops_address: Option<SocketAddr>,
     app: Arc<App>,
-    handle: ServerHandle,
+    handles: Vec<ServerHandle>,
     thread: JoinHandle<()>,
     /// Dropped to end the workers at once.
     force: oneshot::Sender<()>,
@@ -95,7 +96,7 @@ impl Server {
         let deadline = Instant::now() + drain;
         tokio::time::sleep(self.app.settings.linger.min(drain)).await;
         // Only the request is awaited here, not its effect: `ended` tells of that.
-        drop(self.handle.stop(true));
+        self.handles.iter().for_each(|handle| drop(handle.stop(true)));
         if timeout_at(deadline, &mut self.ended).await.is_err() {
             tracing::warn!("requests were cut because they did not end in time");
             drop(self.force);
@@ -147,7 +148,7 @@ fn listen(bound: Bound) -> Result<TcpListener, StartError> {
 ///
 /// Until the node has its place in a cluster, health alone is told of; everything else is refused
 /// with what it waits for. `shown` answers `GET /v1/config`.
-/// May be called from any runtime: the workers are threads with runtimes of their own.
+/// Call it on the node's runtime, which `/livez` then watches. The workers have their own runtimes.
 ///
 /// # Errors
 /// [`StartError`] if an address is taken after all, or threads or metrics cannot be had.
@@ -160,6 +161,7 @@ pub fn start(
 ) -> Result<Server, StartError> {
     let metrics = Metrics::new(&registry).map_err(StartError::Metrics)?;
     let app = Arc::new(App::new(settings, node, registry, metrics, shown));
+    app.watchdog.watch_current("a thread of the node's runtime");
     let server = serve(Arc::clone(&app), sockets)?;
     app.node.answer_forwarded_with(forwarded::answer_forwarded(&app));
     Ok(server)
@@ -182,31 +184,32 @@ pub(crate) fn serve(app: Arc<App>, sockets: Sockets) -> Result<Server, StartErro
         .name("http".to_owned())
         .spawn(move || run(&shared, listeners, &started, forced, end))
         .map_err(StartError::Threads)?;
-    let handle = starting
+    let handles = starting
         .recv()
         .unwrap_or_else(|_| Err(io::Error::other("the thread ended at once")))
         .map_err(StartError::Threads)?;
-    Ok(Server { addresses, ops_address, app, handle, thread, force, ended })
+    Ok(Server { addresses, ops_address, app, handles, thread, force, ended })
 }
 
 /// The body of the thread that the workers hang on.
 fn run(
     app: &Arc<App>,
     listeners: Vec<(TcpListener, Serves)>,
-    started: &std::sync::mpsc::Sender<io::Result<ServerHandle>>,
+    started: &std::sync::mpsc::Sender<io::Result<Vec<ServerHandle>>>,
     forced: oneshot::Receiver<()>,
     end: oneshot::Sender<()>,
 ) {
     System::new().block_on(async move {
         match build(app, listeners) {
-            Ok(server) => {
-                let _ = started.send(Ok(server.handle()));
+            Ok(servers) => {
+                let _ = started.send(Ok(servers.iter().map(HttpServer::handle).collect()));
                 // Dropping the server ends its workers without waiting for them.
                 tokio::select! {
-                    ended = server => if let Err(cause) = ended {
+                    ended = try_join_all(servers) => if let Err(cause) = ended {
                         tracing::error!(%cause, "http workers ended");
                     },
                     _ = forced => {}
+                    () = app.watchdog.run(app.settings.stuck_after) => {}
                 }
             }
             Err(cause) => drop(started.send(Err(cause))),
@@ -215,12 +218,32 @@ fn run(
     let _ = end.send(());
 }
 
-fn build(app: &Arc<App>, listeners: Vec<(TcpListener, Serves)>) -> io::Result<HttpServer> {
+/// Open connections at the address for health and metrics.
+const OPS_CONNECTIONS_MAX: usize = 256;
+
+/// The address for health and metrics has its own worker, so that it answers while the workers of
+/// the API are stuck or have all the connections that they may have.
+fn build(app: &Arc<App>, listeners: Vec<(TcpListener, Serves)>) -> io::Result<Vec<HttpServer>> {
     let settings = &app.settings;
-    let workers = settings.workers.clamp(1, 512);
+    let (ops, api): (Vec<_>, Vec<_>) =
+        listeners.into_iter().partition(|(_, serves)| *serves == Serves::OnlyOps);
+    let mut servers =
+        vec![pool(app, api, settings.workers.clamp(1, 512), settings.connections_max)?];
+    if !ops.is_empty() {
+        servers.push(pool(app, ops, 1, OPS_CONNECTIONS_MAX)?);
+    }
+    Ok(servers)
+}
+
+fn pool(
+    app: &Arc<App>,
+    listeners: Vec<(TcpListener, Serves)>,
+    workers: usize,
+    connections_max: usize,
+) -> io::Result<HttpServer> {
     let mut builder = HttpServer::build()
         .workers(workers)
-        .max_concurrent_connections(settings.connections_max.div_ceil(workers))
+        .max_concurrent_connections(connections_max.div_ceil(workers))
         .shutdown_timeout(u64::from(u32::MAX))
         .disable_signals();
     let unreadable = Arc::new(app.metrics.route(UNREADABLE));
@@ -230,6 +253,8 @@ fn build(app: &Arc<App>, listeners: Vec<(TcpListener, Serves)>) -> io::Result<Ht
         let unreadable = Arc::clone(&unreadable);
         let stopping = builder.graceful_shutdown_signal();
         builder = builder.listen("http", listener, move || {
+            // Each worker runs this on its own thread.
+            app.watchdog.watch_current("an HTTP worker thread");
             let (counted, unreadable) = (Arc::clone(&app), Arc::clone(&unreadable));
             let stopping = stopping.clone();
             fn_service(move |socket: TcpStream| {

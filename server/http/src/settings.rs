@@ -15,9 +15,9 @@ pub struct Settings {
     pub workers: usize,
     /// Open connections in all; further ones wait in the kernel.
     pub connections_max: usize,
-    /// Host names under which clients reach this node, beside `localhost` and IP addresses.
-    /// Without authentication any other name is refused, because a name that an attacker owns
-    /// can be made to point here (DNS rebinding).
+    /// Host names under which browsers reach this node, beside `localhost` and IP addresses.
+    /// A request that may come from a browser is refused under any other name, because a name
+    /// that an attacker owns can be made to point here (DNS rebinding).
     pub hosts: Vec<String>,
     /// Largest head of a request: address, and names and values of headers, in bytes. Above it
     /// stand the bounds of the HTTP layer, 96 headers and 128 KiB, which are not to be chosen.
@@ -32,6 +32,11 @@ pub struct Settings {
     pub head_timeout: Duration,
     /// How long a client may take nothing of an answer that is being sent.
     pub write_timeout: Duration,
+    /// The longest wait of an acquire that came through a proxy, in milliseconds. The default
+    /// leaves time to answer before the common proxy time-out of 60 s.
+    pub proxied_wait_ms_max: u64,
+    /// How long a thread may make no progress before `/livez` fails.
+    pub stuck_after: Duration,
     /// Streams of watchers on this node.
     pub watch_streams_max: usize,
     /// How long a connection may be idle between requests.
@@ -57,6 +62,8 @@ impl Default for Settings {
             body_timeout: Duration::from_secs(5),
             head_timeout: Duration::from_secs(5),
             write_timeout: Duration::from_secs(30),
+            proxied_wait_ms_max: 58_000,
+            stuck_after: Duration::from_secs(10),
             watch_streams_max: 1_000,
             idle_timeout: Duration::from_secs(75),
             linger: Duration::from_millis(500),

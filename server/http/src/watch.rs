@@ -10,13 +10,13 @@ use crate::ask::Ask;
 use crate::head::LAST_EVENT_ID;
 use crate::metrics::Raised;
 use crate::{from_wire, to_wire};
-use actix_web::http::{Method, Version};
+use actix_web::http::Method;
 use bytes::Bytes;
 use futures_util::stream::{self, Stream};
 use leasehold_node::{Change, Failure, Watch, WatchFilter, Watched};
 use leasehold_wire::{Code, Gap, Invalid, Problem};
-use std::convert::Infallible;
 use std::fmt::Write as _;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch as flag;
@@ -29,10 +29,6 @@ const BREATH: Duration = Duration::from_secs(10);
 
 /// `GET /v1/watch`
 pub(crate) async fn get(ask: Ask) -> Answered {
-    if ask.head.version < Version::HTTP_11 {
-        // It knows no chunks, so the ends of events could not be told from those of pieces.
-        return Err(Problem::new(400, Code::InvalidRequest, "a stream needs HTTP/1.1").into());
-    }
     let filter = filter(&ask)?;
     let from = from(&ask)?;
     if ask.head.method == Method::HEAD {
@@ -110,7 +106,7 @@ struct Streaming {
 }
 
 impl Streaming {
-    fn chunks(self) -> impl Stream<Item = Result<Bytes, Infallible>> + Send {
+    fn chunks(self) -> impl Stream<Item = io::Result<Bytes>> + Send {
         stream::unfold(Some(self), |state| async move {
             let mut streaming = state?;
             let (chunk, goes_on) = streaming.chunk().await;

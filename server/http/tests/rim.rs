@@ -363,3 +363,80 @@ async fn health_can_have_an_address_of_its_own() {
     server.stop(Duration::from_secs(5)).await;
     node.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_without_a_request_is_closed_in_silence() {
+    let rim = rim().await;
+    rim.connect().await.is_closed().await;
+    let mut used = rim.connect().await;
+    assert_eq!(used.exchange(&get("/livez")).await.status, 200);
+    used.send("\r\n").await;
+    used.is_closed().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_proxied_wait_is_shortened() {
+    let rim = rim_with(|settings| settings.proxied_wait_ms_max = 50).await;
+    rim.held("r").await;
+    let (new, old) = (acquire("r", 60_000), acquire("r", 60_000).replace("HTTP/1.1", "HTTP/1.0"));
+    let mut direct = [rim.connect().await, rim.connect().await];
+    direct[0].send(new.replace("Host", "Connection: close\r\nHost")).await;
+    direct[1].send(&old).await;
+    until("both wait", async || rim.count(WAITING).await == 2).await;
+    for (request, header) in
+        [(&new, "X-Forwarded-For: 127.0.0.9"), (&new, "Via: 1.1 a"), (&old, "Connection: close")]
+    {
+        let request = request.replace("Host", &format!("{header}\r\nHost"));
+        rim.connect().await.exchange(&request).await.is_problem(409, "wait_timeout");
+    }
+    assert_eq!(rim.count(WAITING).await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn livez_fails_while_a_thread_is_stuck() {
+    let rim = rim().await;
+    let any = SocketAddr::from(([127, 0, 0, 1], 0));
+    let settings = Settings {
+        listen: vec![any],
+        ops_listen: Some(any),
+        workers: 1,
+        stuck_after: Duration::from_millis(400),
+        ..Settings::default()
+    };
+    let (go_on, gate) = std::sync::mpsc::channel::<()>();
+    let gate = Arc::new(std::sync::Mutex::new(gate));
+    let block = move || {
+        let _ = gate.lock().expect("no panic").recv_timeout(PATIENCE * 2);
+    };
+    let in_worker = block.clone();
+    let shown = Arc::new(move |_: &_| {
+        in_worker();
+        Vec::new()
+    });
+    let sockets = Sockets::bind(&settings).expect("free ports");
+    let server = start(sockets, settings, rim.node.clone(), Registry::new(), shown).expect("bound");
+    let ops = server.ops_address().expect("asked for");
+    let probe = async |path| {
+        // Wakes the other thread, in case the stuck one was the one to poll the test's sockets.
+        tokio::spawn(async {}).await.expect("it runs");
+        connect(ops).await.exchange(&get(path)).await
+    };
+    let noticed = async |text: &str| {
+        until(text, async || probe("/livez").await.body.contains(text)).await;
+        probe("/livez").await.is_problem(503, "not_ready");
+        probe("/readyz").await.is_problem(503, "not_ready");
+        go_on.send(()).expect("the thread waits");
+        until("it recovers", async || probe("/livez").await.status == 200).await;
+    };
+
+    let mut client = connect(server.addresses()[0]).await;
+    client.send(get("/v1/config")).await;
+    noticed("an HTTP worker thread is stuck").await;
+    let (entered, blocked) = tokio::sync::oneshot::channel();
+    tokio::spawn(async move {
+        entered.send(()).expect("the test waits");
+        block();
+    });
+    blocked.await.expect("the task runs");
+    noticed("a thread of the node's runtime is stuck").await;
+}

@@ -13,7 +13,9 @@ const DESCRIPTION: &str = "A lock service with fencing tokens. A grant carries a
     Request bodies with an unknown or repeated field, or with a `null`, are refused. Answers may \
     gain fields. Tokens are numbers below 2^53; revisions, cursors and ids are opaque strings. \
     Lengths of names count bytes of UTF-8. Whole numbers have \
-    neither a fraction nor an exponent, not even `4.0`.";
+    neither a fraction nor an exponent, not even `4.0`.\n\n\
+    A field of the body in the query of a POST is refused. Other input that has no effect, such \
+    as a credential that the node does not check, is named in a `Leasehold-Warning` header.";
 
 /// The document about the routes that have an entry.
 pub(super) fn build(table: &[Route], entries: &[Entry]) -> Value {
@@ -123,6 +125,7 @@ fn responses(route: &Route, entry: &Entry, problem: &Value, schemas: &mut Schema
 
 fn good(route: &Route, entry: &Entry, schemas: &mut Schemas) -> Value {
     let mut headers = Map::new();
+    headers.insert("Leasehold-Warning".to_owned(), warning());
     if entry.revision != Revision::None {
         let always = entry.revision == Revision::Always;
         let description = "The number, in the order of all changes, that the answer reflects.";
@@ -151,6 +154,7 @@ fn bad(route: &Route, status: u16, codes: &[Code], problem: &Value) -> Value {
         codes.iter().map(|code| format!("`{code}`: {}", code.title())).collect();
     let mut headers = json!({
         "Leasehold-Trace-Id": header(true, "string", "Finds the request in logs."),
+        "Leasehold-Warning": warning(),
     });
     if status == 429 || status == 503 {
         let description = "Seconds after which trying again makes sense.";
@@ -165,6 +169,11 @@ fn bad(route: &Route, status: u16, codes: &[Code], problem: &Value) -> Value {
         "content": { "application/problem+json": { "schema": problem } },
         "x-leasehold-codes": codes,
     })
+}
+
+fn warning() -> Value {
+    let description = "Text for people about input that had no effect. It may be repeated.";
+    header(false, "string", description)
 }
 
 fn leader() -> Value {

@@ -33,7 +33,7 @@ fn follow() -> Entry {
         "Server-sent events, in order and without holes, of at most one of `resource`, `prefix` \
          and `domain`. `id:` is the revision, `event:` the kind, `data:` an `Event`. Where changes \
          cannot be told any more, the kind is `gap` and the data a `Gap`. A comment comes at \
-         least every 15 seconds.",
+         least every 15 seconds. With HTTP/1.0 the stream ends with its connection.",
     )
     .query(
         watch::PARAMETERS,
@@ -70,7 +70,7 @@ fn list_grants() -> Entry {
             client_filter(),
             query(
                 "at",
-                "Only those that were valid at this time, which is past.",
+                "Only those that were valid at this time, which is past. It needs a time zone.",
                 json!({ "type": "string", "format": "date-time" }),
             ),
             limit(),

@@ -30,7 +30,11 @@ fn acquire() -> Entry {
         "Take a lock",
         "Tries once, or stands in line for up to `wait_ms`. Either `ttl_ms` opens a lease for this \
          grant alone, or `lease_id` attaches it to one that is open. With a `request_id` the \
-         request can be repeated: it gets the same grant, never a second one.",
+         request can be repeated: it gets the same grant, never a second one.\n\n\
+         Proxies cut a silent request, often after 50 or 60 seconds. Wait in parts: send a \
+         `wait_ms` of at most 25000 with a `request_id` and `keep_place`, and repeat the request \
+         at once after each `wait_timeout`. It keeps its place in line. A request that visibly \
+         came through a proxy waits for at most 58 seconds.",
     )
     .with(idempotency_key())
     .takes::<wire::Acquire<'static>>()

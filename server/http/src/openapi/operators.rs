@@ -47,7 +47,8 @@ fn if_match() -> Parameter {
     Parameter::new(
         Where::Header,
         "If-Match",
-        "The `ETag` that the caller saw, or `*`. If it is another one by now, nothing is changed.",
+        "The `ETag` that the caller saw, weak or strong, a list of them, or `*`. If none is \
+         the current one, nothing is changed.",
         json!({ "type": "string" }),
     )
 }

@@ -67,7 +67,8 @@ pub(super) fn lease_id() -> Parameter {
 }
 
 pub(super) fn idempotency_key() -> Parameter {
-    let description = "The same as `request_id` in the body. If both are there, they agree.";
+    let description = "The same as `request_id` in the body, bare or as a quoted string. If \
+                       both are there, they agree.";
     let schema = json!({
         "type": "string",
         "minLength": 1,

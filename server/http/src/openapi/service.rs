@@ -18,7 +18,8 @@ pub(super) fn entries() -> Vec<Entry> {
 }
 
 fn live(name: &'static str) -> Entry {
-    Entry::new(name, Tag::Health, "Whether the process works", "It does if it answers.")
+    Entry::new(name, Tag::Health, "Whether the process works", "It fails, with the `reason` `stuck`, while an HTTP worker or a thread of the node's runtime \
+         has made no progress for 10 seconds.").fails([(503, Code::NotReady)])
         .gives::<wire::Health>()
 }
 
@@ -27,7 +28,7 @@ fn ready() -> Entry {
         "readyz",
         Tag::Health,
         "Whether the node should get requests",
-        "It has applied its log, and has not been without a leader for long.",
+        "It has applied its log, has no stuck thread, and has not been without a leader for long.",
     )
     .gives::<wire::Health>()
     .fails([(503, Code::NotReady)])

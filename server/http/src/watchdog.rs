@@ -1,0 +1,120 @@
+//! Notices threads that are stuck, so that `/livez` fails on the threads that still answer.
+//!
+//! The watchdog counts its own rounds, not elapsed time. When the whole process is frozen or gets
+//! no CPU, the watchdog stands still with the threads that it watches, and raises no false alarm.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task::JoinHandle;
+
+/// A thread is stuck when it has made no progress in this many consecutive rounds.
+const ROUNDS: u32 = 20;
+
+/// The runtimes without which the process cannot serve.
+#[derive(Default)]
+pub(crate) struct Watchdog(Mutex<Vec<Watched>>);
+
+struct Watched {
+    name: &'static str,
+    runtime: Handle,
+    /// An empty task. A runtime that works finishes it, however busy it is.
+    probe: JoinHandle<()>,
+    missed: u32,
+    /// Any thread of a pool can run the probe, so each thread is also checked by itself.
+    pool: Vec<Thread>,
+}
+
+#[derive(Clone, Default)]
+struct Thread {
+    /// How often it has parked or woken, and how long it has worked, as of the last round.
+    progress: (u64, Duration),
+    missed: u32,
+}
+
+impl Watchdog {
+    /// Watches the runtime that this is called on, if there is one.
+    pub(crate) fn watch_current(&self, name: &'static str) {
+        let Ok(runtime) = Handle::try_current() else { return };
+        let threads = match runtime.runtime_flavor() {
+            RuntimeFlavor::MultiThread => runtime.metrics().num_workers(),
+            _ => 0,
+        };
+        let (probe, pool) = (runtime.spawn(async {}), vec![Thread::default(); threads]);
+        self.watched().push(Watched { name, runtime, probe, missed: 0, pool });
+    }
+
+    /// Names a thread that is stuck.
+    pub(crate) fn stuck(&self) -> Option<&'static str> {
+        self.watched().iter().find(|watched| watched.is_stuck()).map(|watched| watched.name)
+    }
+
+    /// Checks until it is dropped. It must run on a thread that it does not watch.
+    pub(crate) async fn run(&self, stuck_after: Duration) {
+        loop {
+            tokio::time::sleep(stuck_after / ROUNDS).await;
+            let before = self.stuck();
+            self.watched().iter_mut().for_each(Watched::check);
+            match (before, self.stuck()) {
+                (None, Some(name)) => tracing::error!("{name} is stuck: /livez and /readyz fail"),
+                (Some(name), None) => tracing::warn!("{name} is no longer stuck"),
+                _ => {}
+            }
+        }
+    }
+
+    fn watched(&self) -> MutexGuard<'_, Vec<Watched>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Watched {
+    fn check(&mut self) {
+        if self.probe.is_finished() {
+            (self.probe, self.missed) = (self.runtime.spawn(async {}), 0);
+        } else {
+            self.missed = self.missed.saturating_add(1);
+        }
+        let metrics = self.runtime.metrics();
+        for (index, thread) in self.pool.iter_mut().enumerate() {
+            let switches = metrics.worker_park_unpark_count(index);
+            let progress = (switches, metrics.worker_total_busy_duration(index));
+            let parked = switches % 2 == 1;
+            let works = parked || progress != thread.progress;
+            let missed = if works { 0 } else { thread.missed.saturating_add(1) };
+            *thread = Thread { progress, missed };
+        }
+    }
+
+    fn is_stuck(&self) -> bool {
+        self.missed >= ROUNDS || self.pool.iter().any(|thread| thread.missed >= ROUNDS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::mpsc::channel;
+
+    #[test]
+    fn a_thread_that_never_rests_is_not_stuck() {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build();
+        let runtime = runtime.expect("a runtime");
+        let _entered = runtime.enter();
+        let watchdog = Watchdog::default();
+        watchdog.watch_current("busy");
+        runtime.spawn(async {
+            loop {
+                tokio::task::consume_budget().await;
+            }
+        });
+        for _ in 0..3 * ROUNDS {
+            // The runtime takes tasks in order, so the probe has run when this one has.
+            let (done, ran) = channel();
+            runtime.spawn(async move { done.send(()) });
+            ran.recv().expect("the task runs");
+            watchdog.watched().iter_mut().for_each(Watched::check);
+            assert_eq!(watchdog.stuck(), None);
+        }
+    }
+}
