@@ -117,3 +117,21 @@ fn request_ids_are_remembered_across_a_restart() {
     assert_eq!(problem["token"], ended);
     client.acquire(&named("other", "1", 60_000)).problem(422, "request_id_reused");
 }
+
+#[test]
+fn a_quoted_key_is_the_request_id_inside_the_quotes() {
+    let server = server();
+    let mut client = server.client();
+    let keyed = |key: &str, body: Value| {
+        let (headers, body) = ([("Idempotency-Key", key)], body.to_string());
+        server.client().call("POST", "/v1/acquire-lock", &headers, body.as_bytes()).token()
+    };
+    for (key, id) in [(r#""run-8""#, "run-8"), (r#""a\"b\\""#, r#"a"b\"#), (r#""a"b""#, r#""a"b""#)]
+    {
+        let token = client.acquire(&named(id, id, 60_000)).token();
+        assert_eq!(keyed(key, ask(id, "a", 60_000)), token, "{key}");
+        assert_eq!(keyed(key, named(id, id, 60_000)), token, "{key}");
+    }
+    let quoted_twice = named("r", r#""q""#, 60_000);
+    assert_eq!(keyed(r#""q""#, quoted_twice.clone()), client.acquire(&quoted_twice).token());
+}

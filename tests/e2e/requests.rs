@@ -156,6 +156,53 @@ fn requests_sent_in_one_go_are_answered_in_their_order() {
     }
 }
 
+#[test]
+fn a_character_that_a_url_cannot_have_is_named_with_its_encoding() {
+    let server = server();
+    for (name, advice) in
+        [("café", "`é` as %C3%A9"), ("a b", "the space as %20"), ("<a>", "`<` as %3C")]
+    {
+        let mut client = server.client();
+        client.get("/livez").ok();
+        let answer = client.get(&format!("/v1/lock?resource={name}"));
+        let detail = answer.problem(400, "invalid_request")["detail"].to_string();
+        assert!(detail.contains(advice), "{detail}");
+    }
+}
+
+#[test]
+fn the_plus_of_an_offset_needs_no_encoding() {
+    let server = server();
+    let mut client = server.client();
+    let grant = client.acquire(&ask("r", "a", 60_000)).ok();
+    for (offset, valid) in [("+00:00", true), ("+01:00", false)] {
+        let at = grant["granted_at"].as_str().expect("a time").replace('Z', offset);
+        let page = client.get(&format!("/v1/grants?token={}&at={at}", grant["token"])).ok();
+        assert_eq!(page["items"][0]["valid"], valid, "{at}");
+    }
+}
+
+#[test]
+fn if_match_may_be_weak_or_a_list() {
+    let server = server();
+    let mut client = server.client();
+    // Only a change makes a new version.
+    let mut queue_max = 0;
+    let mut put = |headers: &[(&str, &str)]| {
+        queue_max += 1;
+        let body = format!(r#"{{"queue_max":{queue_max}}}"#);
+        client.call("PUT", "/v1/domains?domain=a", headers, body.as_bytes())
+    };
+    let mut answer = put(&[("If-None-Match", "*")]);
+    for form in ["W/TAG", r#""999", "other",W/TAG"#, "\"999\"\nTAG"] {
+        let lines = form.replace("TAG", answer.header("etag").expect("it has a version"));
+        let headers: Vec<_> = lines.lines().map(|line| ("If-Match", line)).collect();
+        answer = put(&headers);
+        answer.ok();
+        put(&headers).problem(412, "precondition_failed");
+    }
+}
+
 #[track_caller]
 fn assert_still_serves(server: &Server) {
     let mut client: Client = server.client();

@@ -105,12 +105,12 @@ fn a_watcher_that_is_cut_again_and_again_is_told_of_everything_once_and_in_order
 fn a_watcher_that_stalls_is_cut_off_and_misses_nothing() {
     let server = configured().flag("--write-timeout-ms", 300).start();
     let addr = server.addr();
-    let mut client = server.client();
     let mut watcher = Watcher::new(addr, "", None).narrow();
     watcher.connect();
     let start = watcher.position().expect("it says where it is");
     // Names as long as they may be, so that no buffer on the way takes everything.
     let tokens = traffic(addr, 1_250, &"n".repeat(500));
+    let mut client = server.client();
     eventually("the stream is cut off", || client.metric("leasehold_watch_streams") == 0);
     // It read a little of what it was sent, and goes on from there.
     let mut events = vec![watcher.wait().event()];

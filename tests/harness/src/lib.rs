@@ -10,6 +10,7 @@ mod client;
 mod clock;
 mod cluster;
 mod disk;
+pub mod haproxy;
 mod history;
 mod network;
 pub mod nginx;

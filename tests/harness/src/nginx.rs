@@ -1,4 +1,4 @@
-//! An nginx of its own for a test: storage that speaks HTTP, with the methods of WebDAV.
+//! An nginx of its own for a test: storage with the methods of WebDAV, or a reverse proxy.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -13,6 +13,9 @@ use crate::{certificate, within};
 
 const START_PATIENCE: Duration = Duration::from_secs(30);
 
+/// Writes the content of the `http` block for a directory and an address.
+type Site<'a> = &'a dyn Fn(&str, SocketAddr) -> String;
+
 /// It stores what is put, in a directory that goes away with it.
 #[derive(Debug)]
 pub struct Nginx {
@@ -26,31 +29,45 @@ impl Nginx {
     /// Starts it on a free port and waits until it answers.
     #[track_caller]
     pub fn start() -> Self {
-        Self::start_as("http")
+        Self::start_as("http", &|root, addr| storage(root, addr, ""))
     }
 
     /// The same behind TLS, with a certificate that only [`Nginx::authority`] vouches for.
     #[track_caller]
     pub fn start_tls() -> Self {
-        Self::start_as("https")
+        Self::start_as("https", &|root, addr| {
+            let tls = format!(
+                "ssl; ssl_certificate {root}/certificate.pem; ssl_certificate_key {root}/key.pem"
+            );
+            storage(root, addr, &tls)
+        })
+    }
+
+    /// Starts it with the content of the `http` block that `site` writes for an address.
+    #[track_caller]
+    pub fn serving(site: impl Fn(SocketAddr) -> String) -> Self {
+        // What Debian's nginx.conf changes about how answers are sent.
+        let packaged = "sendfile on; tcp_nopush on; gzip on;";
+        Self::start_as("http", &|_, addr| format!("{packaged}\n{}", site(addr)))
     }
 
     #[track_caller]
-    fn start_as(scheme: &'static str) -> Self {
+    fn start_as(scheme: &'static str, site: Site<'_>) -> Self {
         // Between finding a free port and listening on it somebody else may take it.
         for _ in 0..10 {
-            if let Some(nginx) = Self::try_start(free_port(), scheme) {
+            if let Some(nginx) = Self::try_start(free_port(), scheme, site) {
                 return nginx;
             }
         }
         panic!("nginx did not start on any of ten free ports");
     }
 
-    fn try_start(port: u16, scheme: &'static str) -> Option<Self> {
+    fn try_start(port: u16, scheme: &'static str, site: Site<'_>) -> Option<Self> {
+        let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let home = TempDir::new().expect("a temporary directory can be made");
         let root = home.path().display().to_string();
         fs::create_dir(home.path().join("files")).expect("a directory can be made");
-        fs::write(home.path().join("nginx.conf"), configuration(&root, port, scheme))
+        fs::write(home.path().join("nginx.conf"), configuration(&root, &site(&root, addr)))
             .expect("it fits");
         if scheme == "https" {
             certificate::make(home.path(), "IP:127.0.0.1");
@@ -62,7 +79,6 @@ impl Nginx {
             .stderr(Stdio::null())
             .spawn()
             .unwrap_or_else(|error| panic!("nginx is needed for this test: {error}"));
-        let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let mut nginx = Self { child, home, addr, scheme };
         let up = within(START_PATIENCE, "nginx answers or exits", || {
             if nginx.child.try_wait().expect("the process is ours").is_some() {
@@ -108,13 +124,7 @@ impl Drop for Nginx {
 }
 
 /// One process, everything in its own directory, nothing written to a log.
-fn configuration(root: &str, port: u16, scheme: &str) -> String {
-    let tls = match scheme {
-        "https" => format!(
-            "ssl; ssl_certificate {root}/certificate.pem; ssl_certificate_key {root}/key.pem"
-        ),
-        _ => String::new(),
-    };
+fn configuration(root: &str, site: &str) -> String {
     let temp = |name: &str| format!("{name}_temp_path {root}/{name};");
     let temps = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(temp).join("\n  ");
     format!(
@@ -124,18 +134,24 @@ pid {root}/pid;
 events {{ worker_connections 4096; }}
 http {{
   access_log off;
-  client_max_body_size 0;
-  absolute_redirect off;
   {temps}
-  server {{
-    listen 127.0.0.1:{port} backlog=4096 {tls};
+  {site}
+}}
+"
+    )
+}
+
+fn storage(root: &str, addr: SocketAddr, tls: &str) -> String {
+    format!(
+        "server {{
+    listen {addr} backlog=4096 {tls};
+    client_max_body_size 0;
+    absolute_redirect off;
     root {root}/files;
     location / {{
       dav_methods PUT DELETE MKCOL COPY MOVE;
       create_full_put_path on;
     }}
-  }}
-}}
-"
+  }}"
     )
 }
