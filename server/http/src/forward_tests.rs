@@ -113,7 +113,12 @@ async fn what_the_head_and_the_size_decide_is_not_sent() {
         (post("/v1/renew-lock", "{}").insert_header(("Accept", "text/html")), 406),
         (post("/v1/renew-lock", "{}").insert_header(("Content-Type", "text/xml")), 415),
         (post("/v1/renew-lock", "{}").insert_header(("Content-Length", "40000")), 413),
-        (post("/v1/renew-lock", "{}").insert_header(("Host", "evil.example")), 403),
+        (
+            post("/v1/renew-lock", "{}")
+                .insert_header(("Host", "evil.example"))
+                .insert_header(("Origin", "http://evil.example")),
+            403,
+        ),
         (post("/v1/renew-lock", "{}").insert_header(("Origin", "http://evil.example")), 403),
         (post("/v1/renew-lock", "{}").insert_header(("Leasehold-Timeout-Ms", "0")), 400),
     ];

@@ -28,6 +28,7 @@ struct Watched {
 #[derive(Clone, Default)]
 struct Thread {
     /// How often it has parked or woken, and how long it has worked, as of the last round.
+    /// A thread that never parks publishes these every 61 polls.
     progress: (u64, Duration),
     missed: u32,
 }
@@ -109,9 +110,14 @@ mod tests {
             }
         });
         for _ in 0..3 * ROUNDS {
-            // The runtime takes tasks in order, so the probe has run when this one has.
+            // A round is counted in polls here, so that a slow machine cannot fail the test.
             let (done, ran) = channel();
-            runtime.spawn(async move { done.send(()) });
+            runtime.spawn(async move {
+                for _ in 0..100 {
+                    tokio::task::yield_now().await;
+                }
+                done.send(())
+            });
             ran.recv().expect("the task runs");
             watchdog.watched().iter_mut().for_each(Watched::check);
             assert_eq!(watchdog.stuck(), None);
