@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper::Request;
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT, HeaderValue};
+use hyper::header::{ACCEPT, HeaderValue, USER_AGENT};
 use std::fmt;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -100,6 +100,8 @@ impl Client {
             .parse()
             .map_err(|error| Failure::Nonsense(format!("not an address: {error}")))?;
         request.headers_mut().insert(ACCEPT, HeaderValue::from_static("application/octet-stream"));
+        // Without it a node leaves out what the first release cannot read.
+        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("leasehold"));
         let (head, body) = stream_of(self.inner.transport.open(request).await?).await?;
         let revision = head.headers.get("leasehold-revision");
         let revision = revision.and_then(|text| text.to_str().ok()).map(str::to_owned);

@@ -69,5 +69,5 @@ pub use machine::LockTable;
 pub use name::{ClientId, Owner, Principal, RequestId, ResourceName};
 pub use outcome::{Applied, Event, EventKind, Outcome, Refusal};
 pub use restore::Restore;
-pub use snapshot::{DIGEST_VERSION, Frozen};
+pub use snapshot::{DIGEST_VERSION, Frozen, digest_of};
 pub use sound::Breach;

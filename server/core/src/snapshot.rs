@@ -57,11 +57,7 @@ impl Frozen {
     /// It guards against faults, not against an adversary.
     #[must_use]
     pub fn digest(&self) -> u128 {
-        let mut digest = crate::digest::Digest::new();
-        for row in self.rows() {
-            digest.row(&row);
-        }
-        digest.finish()
+        digest_of(self.rows())
     }
 
     /// The highest version of commands that its log may hold.
@@ -81,6 +77,14 @@ impl Frozen {
     pub fn revision(&self) -> u64 {
         self.0.head.revision
     }
+}
+
+/// The digest of the state that has these rows.
+#[must_use]
+pub fn digest_of(rows: impl Iterator<Item = Row>) -> u128 {
+    let mut digest = crate::digest::Digest::new();
+    rows.for_each(|row| digest.row(&row));
+    digest.finish()
 }
 
 impl Lease {

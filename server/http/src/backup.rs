@@ -4,7 +4,7 @@
 //! transfer: it lacks the last chunk, or with HTTP/1.0 its connection is reset. The file also has
 //! an end mark of its own.
 
-use crate::answer::{Answer, Answered};
+use crate::answer::{self, Answer, Answered};
 use crate::ask::Ask;
 use actix_web::http::Method;
 use actix_web::http::header::HeaderValue;
@@ -17,15 +17,24 @@ pub(crate) const PARAMETERS: &[&str] = &[];
 
 const BACKUP: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
+const FIRST_RELEASE: &str = "without a User-Agent the backup is one that release 0.1.0 can read: \
+    its grants lack client addresses, last renewals and the metadata of ended leases";
+
 /// `GET /v1/backup`
 pub(crate) async fn get(ask: Ask) -> Answered {
     ask.query(PARAMETERS)?;
     if ask.head.method == Method::HEAD {
         return Ok(Answer::stream(stream::empty(), BACKUP));
     }
-    let backup = ask.node().backup(ask.call).await?;
+    // `leasehold backup` of release 0.1.0 sends none, and discards a file that it cannot read.
+    let first_release = !ask.head.has_user_agent;
+    let backup = ask.node().backup(ask.call, first_release).await?;
     let revision = backup.revision();
-    Ok(Answer::stream(stream::unfold(backup, next), BACKUP).at(revision))
+    let answer = Answer::stream(stream::unfold(backup, next), BACKUP).at(revision);
+    answer::warned(
+        Ok(answer),
+        first_release.then(|| FIRST_RELEASE.to_owned()).into_iter().collect(),
+    )
 }
 
 async fn next(mut backup: Backup) -> Option<(io::Result<Bytes>, Backup)> {

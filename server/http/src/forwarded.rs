@@ -17,7 +17,7 @@ use crate::routes::{self, Route, Serves};
 use crate::trace::TraceId;
 use actix_web::dev::{Path, ResourceDef, Url};
 use actix_web::http::header::{HeaderName, HeaderValue};
-use actix_web::http::{Method, Uri, Version};
+use actix_web::http::{Method, Uri};
 use futures_util::future::BoxFuture;
 use leasehold_core::Principal;
 use leasehold_node::{AnswerForwarded, Call, Failure, Forwarded, ForwardedAnswer};
@@ -120,9 +120,10 @@ fn head(request: &Forwarded) -> Result<Head, Fault> {
     });
     Ok(Head {
         method: Method::from_bytes(request.method.as_bytes()).map_err(|_| garbled("method"))?,
-        version: Version::HTTP_11,
         uri: Uri::try_from(&*request.target).map_err(|_| garbled("target"))?,
         id: None,
+        // Only a backup asks, and none is passed on.
+        has_user_agent: true,
         headers: headers.collect::<Option<_>>().ok_or_else(|| garbled("headers"))?,
     })
 }

@@ -12,13 +12,13 @@ use actix_web::http::{Method, Uri, Version};
 #[derive(Debug, Clone)]
 pub(crate) struct Head {
     pub(crate) method: Method,
-    #[expect(dead_code, reason = "no handler depends on the version")]
-    pub(crate) version: Version,
     pub(crate) uri: Uri,
     /// What stands in the place of `{id}` in the route's path.
     pub(crate) id: Option<String>,
     /// Those of [`KEPT`] that the client sent, and `Via` if the request came through a proxy.
     pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
+    /// Whether the client names its program.
+    pub(crate) has_user_agent: bool,
 }
 
 pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -38,8 +38,8 @@ impl Head {
             came_through_proxy(http).then(|| (header::VIA, HeaderValue::from_static("1.1 proxy")));
         Self {
             method: http.method().clone(),
-            version: http.version(),
             uri: http.uri().clone(),
+            has_user_agent: http.headers().contains_key(header::USER_AGENT),
             id: http.match_info().get("id").map(str::to_owned),
             headers: kept.map(|(name, value)| (name.clone(), value.clone())).chain(via).collect(),
         }

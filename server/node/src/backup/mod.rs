@@ -42,6 +42,7 @@
 //! - **B4** Data that is there is never changed: a restore wants an empty directory, a recovery
 //!   keeps the old files. A directory that is not complete is refused by whoever would start on it.
 
+mod downgrade;
 mod found;
 mod frame;
 mod read;

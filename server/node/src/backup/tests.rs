@@ -71,7 +71,7 @@ async fn work(node: &Node, locks: u64) -> u64 {
 }
 
 async fn bytes_of(node: &Node) -> Vec<u8> {
-    let mut backup = node.backup(Call::now()).await.expect("nobody else takes one");
+    let mut backup = node.backup(Call::now(), false).await.expect("nobody else takes one");
     let mut bytes = Vec::new();
     while let Some(some) = backup.next().await.expect("the node goes on") {
         bytes.extend(some);
@@ -469,10 +469,10 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
 
     let newer = home.path().join("newer");
     let mut config = NodeConfig { reserve_bytes: 0, ..NodeConfig::new(1, newer.clone()) };
-    config.commands = 2;
+    config.commands = 7;
     let metrics = Metrics::new(&prometheus::Registry::new()).expect("a fresh registry");
     let node = Node::start(config, metrics).await.expect("it starts");
-    while node.propose_version(2).await.is_err() {
+    while node.propose_version(7).await.is_err() {
         crate::runtime::sleep(std::time::Duration::from_millis(20)).await;
     }
     stop(node).await;
@@ -491,12 +491,12 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
 async fn one_backup_at_a_time_and_one_that_nobody_takes_ends() {
     let home = TempDir::new().expect("a directory");
     let node = start(&home.path().join("data")).await;
-    let first = node.backup(Call::now()).await.expect("the first");
-    let second = node.backup(Call::now()).await;
+    let first = node.backup(Call::now(), false).await.expect("the first");
+    let second = node.backup(Call::now(), false).await;
     assert!(matches!(second, Err(Failure::Overloaded)), "{second:?}");
     drop(first);
     // Its thread finds out with the next frame.
-    while node.backup(Call::now()).await.is_err() {
+    while node.backup(Call::now(), false).await.is_err() {
         crate::runtime::yield_now().await;
     }
     stop(node).await;

@@ -6,7 +6,7 @@
 //! meanwhile.
 
 use super::frame::{END, Framer, HEAD, HISTORY, STATE};
-use super::{BackupEnd, BackupHead};
+use super::{BackupEnd, BackupHead, downgrade};
 use crate::answer::{Call, Failure};
 use crate::codec;
 use crate::fatal::StorageFault;
@@ -14,7 +14,7 @@ use crate::history::History;
 use crate::node::Node;
 use crate::runtime;
 use crate::state::{Cutter, Totals};
-use leasehold_core::Frozen;
+use leasehold_core::{Command, Frozen, digest_of};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
@@ -56,11 +56,12 @@ impl Backup {
 
 impl Node {
     /// Begins a backup of everything that was answered before this call. Any node gives one.
+    /// With `first_release` it leaves out what release 0.1.0 cannot read, if that is possible.
     ///
     /// # Errors
     /// [`Failure::Overloaded`] while another backup is given out, [`Failure::NoLeader`] if this
     /// node cannot tell whether it knows everything.
-    pub async fn backup(&self, _call: Call) -> Result<Backup, Failure> {
+    pub async fn backup(&self, _call: Call, first_release: bool) -> Result<Backup, Failure> {
         let turn = self.inner.backups.0.clone().try_acquire_owned();
         let turn = turn.map_err(|_| Failure::Overloaded)?;
         self.caught_up().await?;
@@ -78,7 +79,10 @@ impl Node {
             taken_at_ms: runtime::wall_clock_ms(),
             node: self.inner.id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            level: frozen.level(),
+            level: match frozen.level() {
+                Command::SECOND if first_release => Command::FIRST,
+                level => level,
+            },
         };
         let (sender, frames) = mpsc::channel(WAITING);
         let giving = Giving { head, frozen, history: self.inner.history.clone(), sender, turn };
@@ -142,18 +146,23 @@ pub(super) fn write(
     give(start)?;
     give(whole(framer.frame(HEAD, |out| codec::encode_backup_head(head, out)))?)?;
     let mut end = BackupEnd::default();
-    let mut cutter = Cutter::new(frozen.rows());
+    let downgrades = head.level < frozen.level();
+    let state = || frozen.rows().map(|row| if downgrades { downgrade::row(row) } else { row });
+    let mut cutter = Cutter::new(state());
     for chunk in &mut cutter {
         end.state.chunks += 1;
         give(whole(framer.frame(STATE, |out| out.extend_from_slice(&chunk)))?)?;
     }
-    let (rows, bytes, digest) = (cutter.count, cutter.bytes, frozen.digest());
-    end.state = Totals { rows, bytes, digest, level: frozen.level(), ..end.state };
+    let (rows, bytes, digest) = (cutter.count, cutter.bytes, digest_of(state()));
+    end.state = Totals { rows, bytes, digest, level: head.level, ..end.state };
     // What ended up to here is in the file then, and not in memory alone.
     history.flush(head.index)?;
     let mut outgoing = history.everything(frozen.head());
     while !outgoing.is_done() {
-        let piece = outgoing.next()?;
+        let mut piece = outgoing.next()?;
+        if downgrades {
+            downgrade::history(&mut piece).map_err(|cause| Stopped::Unable(cause.to_string()))?;
+        }
         end.pieces += 1;
         end.history_rows += (piece.records.len() + piece.audits.len() + piece.changes.len()) as u64;
         give(whole(framer.frame(HISTORY, |out| codec::encode_backup_piece(&piece, out)))?)?;
