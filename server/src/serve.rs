@@ -36,7 +36,13 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
     }
     let mut settings = match raw.resolve() {
         Ok(settings) => settings,
-        Err(mistakes) => return wrong_settings(&mistakes),
+        Err(mistakes) => {
+            // A misspelt one may be the cause.
+            for name in raw.unknown_variables() {
+                complain(&format!("{name} names no setting and is ignored"));
+            }
+            return wrong_settings(&mistakes);
+        }
     };
     settings.node.commands = commands;
     log::STDERR.set_max_bytes(settings.log_queue_bytes);

@@ -15,7 +15,14 @@ pub(crate) async fn find(settings: &Settings) -> (TokenFloor, Option<Unread>) {
             (TokenFloor::at(floor).having_seen(seen), Some(Unread { why, exit_code: exit::USAGE }))
         }
         (Some(Floor::At(floor)), seen) => (TokenFloor::at(floor), seen.err()),
-        (Some(Floor::Auto), Ok(seen)) => (TokenFloor::above(seen), None),
+        (Some(Floor::Auto), Ok(seen)) => {
+            if seen == 0 {
+                tracing::warn!(
+                    "no fence has seen a token: tokens in tables of your own need --token-floor N"
+                );
+            }
+            (TokenFloor::above(seen), None)
+        }
         (None, Ok(seen)) => (TokenFloor::default().having_seen(seen), None),
         (_, Err(unread)) => (TokenFloor::default(), Some(unread)),
     }

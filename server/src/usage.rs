@@ -18,11 +18,19 @@ const SYNONYMS: [(&str, &str); 6] = [
 pub(crate) fn reflow(command: Command) -> Command {
     let command = command.mut_subcommands(reflow);
     let Some(text) = command.get_after_help().map(ToString::to_string) else { return command };
-    // Indented lines are examples and tables.
-    let is_prose = |line: &&str| !line.is_empty() && !line.starts_with(' ');
+    // Indented lines are examples, tables and lists; one that is indented further goes on with its
+    // item, unless that is a command which says so itself.
+    let is_prose = |line: &str| !line.is_empty() && !line.starts_with(' ');
+    let goes_on = |one: &str, next: &str| {
+        one.starts_with(' ') && !one.ends_with('\\') && next.starts_with("    ")
+    };
     let lines: Vec<&str> = text.lines().collect();
-    let paragraphs = lines.chunk_by(|one, next| is_prose(one) && is_prose(next));
-    command.after_help(paragraphs.map(|lines| lines.join(" ")).collect::<Vec<_>>().join("\n"))
+    let paragraphs =
+        lines.chunk_by(|one, next| (is_prose(one) && is_prose(next)) || goes_on(one, next));
+    let joined = paragraphs.map(|lines| {
+        lines[1..].iter().fold(lines[0].to_owned(), |text, next| text + " " + next.trim_start())
+    });
+    command.after_help(joined.collect::<Vec<_>>().join("\n"))
 }
 
 /// Suggests what was probably meant, and never an internal command.

@@ -21,7 +21,7 @@ fn walk(client: &mut Client, query: &str) -> Vec<Value> {
 
 fn row(label: &str, leases: u64, grants: u64, waiting: u64) -> Value {
     json!({
-        "client_id": label, "principal": "anonymous",
+        "client_id": label, "address": "127.0.0.1", "principal": "anonymous",
         "leases": leases, "grants": grants, "waiting": waiting,
     })
 }

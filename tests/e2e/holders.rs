@@ -64,6 +64,8 @@ fn every_view_of_a_holder_has_its_address_its_last_renewal_and_its_metadata() {
         said.contains("forced by anonymous from 127.0.0.1:") && said.contains(": host 7 is gone"),
         "{said}"
     );
+    let said = refused(&server, &["grants", "--at", "2020-12-24 20:03:50"], 64);
+    assert!(said.contains("write 2020-12-24T20:03:50Z"), "{said}");
 }
 
 #[test]
@@ -88,7 +90,7 @@ fn holding_what_is_not_ones_own_is_an_error() {
         with(ask("next", who, 60_000), json!({"holding": [{"resource": resource, "token": token}]}))
     };
     for (asked, why) in [
-        (holding("b", "r", token), "a holds that"),
+        (holding("b", "r", token), "granted to a"),
         (holding("a", "s", token), "another resource"),
         (holding("a", "r", 99), "never issued"),
     ] {
@@ -98,6 +100,7 @@ fn holding_what_is_not_ones_own_is_an_error() {
         assert!(client.post("/v1/batch", &batch).ok().to_string().contains(why));
     }
     client.let_go("r", token);
+    client.acquire(&holding("b", "r", token)).problem(400, "invalid_request");
     client.acquire(&holding("a", "r", token)).token();
 }
 
@@ -121,4 +124,40 @@ fn a_grant_that_its_own_batch_releases_is_not_called_expired() {
     ];
     let results = server.client().post("/v1/batch", &json!({"operations": operations})).ok();
     assert!(results["results"][0].to_string().contains(r#""how":"released""#), "{results}");
+}
+
+#[test]
+fn a_job_may_name_the_lock_of_its_exec_as_held() {
+    let script = concat!(env!("CARGO_BIN_EXE_leasehold"), " acquire z --holding n=$FENCING_TOKEN");
+    let said = printed(&server(), &["exec", "--resource", "n", "--", "sh", "-c", script]);
+    assert!(said.starts_with("z: token 2"), "{said}");
+}
+
+#[test]
+fn a_backup_has_addresses_unless_the_first_release_asks_for_it() {
+    let (server, dir) = (server(), tempfile::tempdir().expect("a directory"));
+    let mut client = server.client();
+    let token = client.acquire(&ask("ended", "a", 60_000)).token();
+    client.let_go("ended", token);
+    client.acquire(&ask("live", "a", 60_000)).token();
+    let [whole, first] = ["whole", "first"].map(|name| dir.path().join(name).display().to_string());
+    printed(&server, &["backup", &whole]);
+    let url = format!("http://{}/v1/backup", server.addr());
+    let curl = std::process::Command::new("curl")
+        .args(["-fsSH", "User-Agent:", "-o", &first, &url])
+        .status();
+    assert!(curl.expect("curl is there").success());
+
+    let mut restored = server;
+    for (file, address) in [(whole, json!("127.0.0.1")), (first, Value::Null)] {
+        let data = format!("{file}.data");
+        printed(&restored, &["restore", &file, "--data-dir", &data, "--token-floor", "9"]);
+        restored.kill9();
+        std::fs::remove_dir_all(restored.data_dir()).expect("it is there");
+        std::fs::rename(data, restored.data_dir()).expect("one file system");
+        restored.restart();
+        let grants = restored.client().get("/v1/grants").ok();
+        let found = grants["items"].as_array().expect("a page").iter().map(|one| &one["address"]);
+        assert_eq!(found.collect::<Vec<_>>(), [&address, &address]);
+    }
 }

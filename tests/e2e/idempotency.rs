@@ -132,6 +132,10 @@ fn a_quoted_key_is_the_request_id_inside_the_quotes() {
         assert_eq!(keyed(key, ask(id, "a", 60_000)), token, "{key}");
         assert_eq!(keyed(key, named(id, id, 60_000)), token, "{key}");
     }
+    let body = ask("empty", "a", 60_000).to_string();
+    client
+        .call("POST", "/v1/acquire-lock", &[("Idempotency-Key", r#""""#)], body.as_bytes())
+        .problem(400, "invalid_request");
     let quoted_twice = named("r", r#""q""#, 60_000);
     assert_eq!(keyed(r#""q""#, quoted_twice.clone()), client.acquire(&quoted_twice).token());
 }

@@ -69,9 +69,16 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
-    let client = &service.client;
     let resource = args::text(given, "resource").unwrap_or_default();
     let wait = span(given, "wait").unwrap_or_default();
+    let outers = nesting::check(&service.client, resource, mode(given)).await?;
+    // Inside `exec` the label stays the caller's own, since its leases and request ids belong to it,
+    // unless it names a lock of that `exec` as its own.
+    let outer = holding(given).find_map(|(name, token)| nesting::label_of(&outers, name, *token));
+    let client = &match outer.filter(|_| args::text(given, "client-id").is_none()) {
+        Some(label) => service.client.with_client_id(&label),
+        None => service.client.clone(),
+    };
     let mut asked = client.acquire(resource).wait(wait).mode(mode(given));
     asked = match args::text(given, "lease") {
         Some(lease) => asked.lease_id(lease),
@@ -92,8 +99,6 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
     for (name, value) in args::pairs(given) {
         asked = asked.metadata(name, value);
     }
-    // The label stays the caller's own inside `exec`: its leases and request ids belong to it.
-    let outers = nesting::check(client, resource, mode(given)).await?;
     for (resource, token) in holding(given).chain(&nesting::holding(outers, client.client_id())) {
         asked = asked.holding_token(resource, *token);
     }

@@ -117,7 +117,7 @@ fn change(given: &ArgMatches) -> ChangeNode<'_> {
     ChangeNode { id: id(given), reason: given_reason(given) }
 }
 
-/// Asks again, once a second, while the refusal is one that passes.
+/// Asks again while the refusal is one that passes, ever more seldom: the audit keeps each attempt.
 async fn promote(given: &ArgMatches, service: &Service) -> Result<Answer<NodeChanged>, Error> {
     let (began, wait) =
         (Instant::now(), given.get_one::<Duration>("wait").copied().unwrap_or_default());
@@ -134,7 +134,9 @@ async fn promote(given: &ArgMatches, service: &Service) -> Result<Answer<NodeCha
                 if !std::mem::replace(&mut told, true) {
                     crate::complain(&format!("waiting: {error}"));
                 }
-                tokio::time::sleep(Duration::from_secs(1)).await;
+                let pause =
+                    (began.elapsed() / 2).clamp(Duration::from_secs(1), Duration::from_secs(30));
+                tokio::time::sleep(pause.min(wait.saturating_sub(began.elapsed()))).await;
             }
             answer => return answer,
         }

@@ -20,7 +20,7 @@ Example:
 
 pub(crate) fn command() -> Command {
     Command::new("grants")
-        .about("List grants, live and ended, newest first")
+        .about("List grants: live ones, then ended ones, each newest first")
         .after_help(AFTER)
         .arg(args::filter("resource", "RESOURCE", "Of this lock"))
         .arg(
@@ -55,12 +55,12 @@ fn table(grants: &[GrantRecord<'static>]) -> Table {
         "MODE",
         "GRANTED",
         "STATE",
-        "VALID THEN",
         "WAITED",
         "PRINCIPAL",
         "FROM",
         "RENEWED",
         "NOTE",
+        "VALID THEN",
     ]);
     for one in grants {
         table.row([
@@ -70,12 +70,12 @@ fn table(grants: &[GrantRecord<'static>]) -> Table {
             crate::lock::mode(one.mode),
             when::both(one.granted_at),
             state(one),
-            one.valid.map(|valid| if valid { "yes" } else { "no" }.to_owned()).unwrap_or_default(),
             human(one.granted_at.0.saturating_sub(one.asked_at.0)),
             one.principal.clone().into_owned(),
             holder::address(one.address.as_deref()),
             holder::renewed(one.renewed_at),
             holder::note(ended_by(one).as_deref(), &[&one.metadata, &one.lease_metadata]),
+            one.valid.map(|valid| if valid { "yes" } else { "no" }.to_owned()).unwrap_or_default(),
         ]);
     }
     // Only a question about a time has an answer there.

@@ -99,6 +99,12 @@ pub(crate) async fn check(
     Ok(held)
 }
 
+/// The label of the enclosing `exec` that has this grant.
+pub(crate) fn label_of(outers: &[Outer], resource: &str, token: u64) -> Option<String> {
+    let outer = outers.iter().find(|outer| outer.resource == resource && outer.token == token)?;
+    Some(outer.client_id.clone())
+}
+
 /// The grants that a request of `client_id` may name in `holding`.
 pub(crate) fn holding(outers: Vec<Outer>, client_id: &str) -> Vec<(String, u64)> {
     let own = outers.into_iter().filter(|outer| outer.client_id == client_id);

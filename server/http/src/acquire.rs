@@ -50,7 +50,7 @@ pub(crate) fn idempotency_key<'h>(
     Ok(Some(unquoted.map_or(Cow::Borrowed(text), Cow::Owned)))
 }
 
-/// The content of a quoted string that is not empty. `\"` and `\\` are the only escapes.
+/// The content of a quoted string. `\"` and `\\` are the only escapes.
 fn unquote(text: &str) -> Option<String> {
     let mut rest = text.strip_prefix('"')?.strip_suffix('"')?.chars();
     let mut content = String::new();
@@ -61,5 +61,5 @@ fn unquote(text: &str) -> Option<String> {
             plain => plain,
         });
     }
-    (!content.is_empty()).then_some(content)
+    Some(content)
 }

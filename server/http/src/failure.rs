@@ -187,7 +187,10 @@ fn not_holding(named: &Holding, grant: Option<&Grant>) -> Problem<'static> {
             "that token is of another resource".to_owned()
         }
         Some(grant) => {
-            format!("{} holds that: ask with its client_id, or leave it out", grant.owner.client)
+            format!(
+                "that was granted to {}: ask with that client_id, or leave it out",
+                grant.owner.client
+            )
         }
     };
     let detail = format!("`holding` names token {token} of {resource}, but {why}");

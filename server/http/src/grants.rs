@@ -71,8 +71,8 @@ async fn one(
 /// The future is not known, so a question about it has no answer.
 fn instant(text: &str, ask: &Ask) -> Result<u64, Invalid> {
     let allowed = "a time in the past, like 2026-05-04T03:02:01.000Z";
-    let read = Time::read(text)
-        .ok_or_else(|| Invalid::field("at", "is not a time in RFC 3339", allowed))?;
+    let read =
+        Time::read(text).ok_or_else(|| Invalid::field("at", Time::explain(text), allowed))?;
     if read.0 > ask.node().wall_clock_ms() {
         return Err(Invalid::field("at", "lies in the future", allowed));
     }

@@ -91,6 +91,7 @@ fn in_header(route: &Route, name: &str, value: &HeaderValue) -> Option<String> {
 }
 
 fn in_query(route: &Route, text: &str) -> Option<String> {
+    check_query(route, text).ok()?;
     query::pairs(text).find_map(|(name, value)| match (route.name, name.as_str()) {
         _ if route.method == Method::POST || route.class == Class::Ops => {
             Some(format!("the query is ignored: this request has no parameter `{name:.64}`"))

@@ -85,25 +85,29 @@ impl Node {
         }
     }
 
-    /// Refuses a `holding` that the search for deadlocks would pass over. A grant that has ended
-    /// is no mistake: its client may not know yet.
+    /// Refuses a `holding` that the search for deadlocks would pass over. A grant of the caller
+    /// that has ended is no mistake: it may not know yet.
     pub(crate) async fn check_holding(&self, asked: &Acquire) -> Result<(), Failure> {
-        let find_mistake = || {
-            asked.holding.iter().find_map(|named| {
+        for named in &asked.holding {
+            let look = || {
                 let table = self.inner.shared.table.read();
-                let grant = table.grant(named.token);
-                let wrong = grant.map_or(named.token > table.last_token(), |grant| {
-                    grant.resource != named.resource || *grant.owner != asked.owner
-                });
-                wrong.then(|| Failure::NotHolding { named: named.clone(), grant: grant.cloned() })
-            })
-        };
-        if find_mistake().is_none() {
-            return Ok(());
+                (table.grant(named.token).cloned(), named.token <= table.last_token())
+            };
+            if let (_, false) = look() {
+                // A deposed leader does not know the newest tokens.
+                self.inner.confirmer.confirm().await?;
+            }
+            let (mut grant, issued) = look();
+            if grant.is_none() {
+                grant = self.record(named.token).await?.map(|record| record.grant.clone());
+            }
+            if grant.as_ref().map_or(!issued, |grant| {
+                grant.resource != named.resource || *grant.owner != asked.owner
+            }) {
+                return Err(Failure::NotHolding { named: named.clone(), grant });
+            }
         }
-        // A deposed leader does not know the newest tokens.
-        self.inner.confirmer.confirm().await?;
-        find_mistake().map_or(Ok(()), Err)
+        Ok(())
     }
 
     /// A repeat of what lives takes no room that is not taken already.

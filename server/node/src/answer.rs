@@ -170,7 +170,7 @@ pub enum Failure {
     NotHolding {
         /// What it names.
         named: Holding,
-        /// The live grant with that token; nothing if the token was never issued.
+        /// The grant with that token; nothing if the token was never issued.
         grant: Option<Arc<Grant>>,
     },
     /// Nobody leads.

@@ -129,7 +129,10 @@ impl Database {
 }
 
 fn hint(error: &tokio_postgres::Error) -> &'static str {
-    if chain(error).contains("certificate") {
+    if chain(error).contains("CaUsedAsEndEntity") {
+        "; the server's own certificate is marked as an authority: make one with \
+         `openssl req -x509 -addext basicConstraints=CA:FALSE`, or say sslmode=prefer without --ca-file"
+    } else if chain(error).contains("certificate") {
         "; name the authority with --ca-file, or say sslmode=disable for a server without TLS"
     } else {
         ""

@@ -154,7 +154,8 @@ pub async fn highest(database: &Database) -> Result<Option<u64>, Error> {
     }
     if !has_tokens(&client).await? {
         return Err(Error::Refused(
-            "there is no kit in the database, nor tokens of one".to_owned(),
+            "there is no kit in the database, nor tokens of one; if tables of your own hold tokens, \
+             give the highest as --token-floor N, without this --fence-url".to_owned(),
         ));
     }
     if value(&client, TOKENS_ARE_OURS).await?.as_deref() != Some("t") {

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 const AFTER: &str = "\
 CMD gets these variables:
-  FENCING_RESOURCE  the name of the lock, as it is; percent-encode it for the Fencing-Resource header
-  FENCING_TOKEN     the token: send it along with every write, so that storage can refuse stale ones
+  FENCING_RESOURCE  the name of the lock; percent-encode it for a header
+  FENCING_TOKEN     send it with every write, so that stale ones are refused
   FENCING_MODE      exclusive or shared
-  FENCING_HELD      for exec and acquire inside CMD: asking for the same lock is would_deadlock
+  FENCING_HELD      tells exec and acquire inside CMD of this lock
 LEASEHOLD_CREDENTIAL is kept from it: a CMD that calls the service itself needs a --credential-file.
 
 The lock is renewed at a third of the TTL. If a renewal is not confirmed, exec says so once. If none
@@ -53,7 +53,7 @@ lost and CMD stopped; 64 wrong use; 70 the job could not be started. With -E, a 
 somebody else holds gives that code and no message; a service that is down still gives 75.
 
 Example, in a crontab on several machines:
-  0 3 * * *  leasehold exec --resource nightly --ttl 30s --wait 0s -E 0 -- ./nightly.sh";
+  0 3 * * *  leasehold exec --resource nightly --wait 0s -E 0 -- ./nightly.sh";
 
 /// `exec` and its hidden parts.
 pub(crate) fn commands() -> [Command; 3] {

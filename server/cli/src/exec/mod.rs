@@ -105,7 +105,15 @@ fn run(given: &ArgMatches) -> ExitCode {
         outcome
     });
     outcome.unwrap_or_else(|failure| {
-        crate::complain_of(&failure, crate::service::wanted(given));
+        if failure.exit_code() == exit::UNAVAILABLE && !notice::is_json() {
+            // An unknown outcome is that of the request for the lock, never that of the job.
+            notice::coded(
+                failure.code(),
+                &format!("{}; the job was not started", failure.detail()),
+            );
+        } else {
+            crate::complain_of(&failure, crate::service::wanted(given));
+        }
         ExitCode::from(match failure {
             Failure::Local(_) | Failure::Output(_) => exit::FAILED,
             wrong if wrong.exit_code() == exit::USAGE => exit::USAGE,

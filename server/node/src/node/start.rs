@@ -165,6 +165,8 @@ impl Node {
             commands: config.commands,
             timing: config.timing,
         };
+        // Before anybody is told of its free space.
+        reporter.reserve.look().await;
         if let Some(listener) = listener {
             let host = Host {
                 us: identity.clone(),
@@ -218,7 +220,13 @@ impl Node {
             last_token = table.last_token().0,
             "the state is complete"
         );
-        if table.last_token().0 == 0 {
+        let seen = self.inner.token_floor.highest_outside();
+        if seen > table.last_token().0 {
+            tracing::warn!(
+                token = seen,
+                "storage or the token floor is ahead of this service: the leader needs --token-floor"
+            );
+        } else if table.last_token().0 == 0 {
             tracing::info!(
                 "tokens start at 1: storage that an earlier service has used needs --token-floor"
             );

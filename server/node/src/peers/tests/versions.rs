@@ -172,7 +172,7 @@ async fn answer(address: &str, first: Vec<u8>) -> Option<Welcome> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_releases_agree_on_the_newest_protocol_of_both_or_say_what_they_speak() {
-    let cluster = Cluster::of(1).await;
+    let cluster = knowing([1]).await;
     let (node, address) = (&cluster.nodes[&1], &cluster.founders[&1]);
     for (protocols, agreed) in [((1, 1), true), ((1, 9), true), ((2, 9), false), ((0, 0), false)] {
         let hello = Hello { protocols, ..hello(node) };
@@ -192,7 +192,7 @@ async fn two_releases_agree_on_the_newest_protocol_of_both_or_say_what_they_spea
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_protocol_that_was_not_offered_is_refused() {
-    let cluster = Cluster::of(1).await;
+    let cluster = knowing([1]).await;
     let node = &cluster.nodes[&1];
     let peer = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = peer.local_addr().expect("bound").to_string();
@@ -218,7 +218,7 @@ async fn a_protocol_that_was_not_offered_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stranger_cannot_make_a_node_believe_that_it_is_too_old() {
-    let cluster = Cluster::of(1).await;
+    let cluster = knowing([1]).await;
     let (node, address) = (&cluster.nodes[&1], &cluster.founders[&1]);
     let newer = Hello { level: 9, ..hello(node) };
     let answered = answer(address, codec::encode_hello(&newer)).await;
