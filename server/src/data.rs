@@ -66,6 +66,9 @@ fn refusal(error: &RestoreFailed) -> String {
         RestoreFailed::Rule(RestoreError::NothingOpen) => {
             format!("{told} (`--wait TIME`, or `--no-wait`)")
         }
+        RestoreFailed::FloorNote { .. } => {
+            format!("{told}. Give `--token-floor N`, above every token that was issued")
+        }
         _ => told,
     }
 }
@@ -88,5 +91,6 @@ fn told(
         leases_ended: restored.leases,
         waiters_dropped: restored.waiters,
         files_before: restored.kept,
+        warnings: restored.warnings,
     })
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use leasehold_harness::postgres::Postgres;
 use leasehold_harness::process::client_of;
 use leasehold_harness::redis::Redis;
-use leasehold_harness::{Server, Told, Value, Watcher, ask, eventually, json};
+use leasehold_harness::{Server, Told, Value, WallClock, Watcher, ask, eventually, json};
 
 use crate::server;
 
@@ -146,6 +146,36 @@ fn a_service_made_of_a_backup_taken_under_load_issues_no_token_twice() {
     }
 }
 
+#[test]
+fn a_second_restore_starts_higher_on_a_clock_that_is_behind() {
+    let home = tempfile::tempdir().expect("a directory");
+    let (_server, file) = small(home.path());
+    let clock = WallClock::default();
+    let at = |seconds: i64, floor| {
+        clock.step(seconds);
+        let mut command = Command::new(LEASEHOLD);
+        command.envs(clock.environment()).arg("restore").arg(&file);
+        command.arg("--data-dir").arg(home.path().join(seconds.to_string()));
+        command.args(["--token-floor", floor, "--output", "json"]).output().expect("it runs")
+    };
+    let (first, second) = (at(600, "auto"), at(540, "auto"));
+    assert!(text(&first.stderr).contains("no earlier token floor"));
+    assert_eq!(text(&second.stderr), "");
+    let (first, second) = (document(&first), document(&second));
+    let floor = |made: &Value| made["token_floor"].as_u64().expect("a number");
+    assert_eq!(floor(&second), floor(&first) + (1 << 36));
+    assert_eq!(revision_of(&second), revision_of(&first) + (1 << 36));
+
+    // A typed floor counts, and does not lower the note.
+    assert!(text(&at(3, "9").stderr).contains("was used before"));
+    assert_eq!(floor(&document(&at(2, "auto"))), floor(&second) + (1 << 36));
+
+    fs::write(home.path().join(".leasehold-token-floor"), "token_floor 1").expect("writable");
+    let said = refused(&at(1, "auto"), 1);
+    assert!(said.contains("damaged") && said.contains("--token-floor N"), "{said}");
+    assert_eq!(floor(&document(&at(1, "9"))), 9);
+}
+
 fn revision_of(taken: &Value) -> u64 {
     let revision = taken["revision"].as_str().and_then(|text| text.parse().ok());
     revision.unwrap_or_else(|| panic!("no revision in {taken}"))
@@ -262,18 +292,18 @@ fn the_floor_is_above_what_storage_has_seen() {
     assert!(said.contains(&format!("below {seen}")), "{said}");
     let other = home.path().join("other");
     let made = document(&restore(&file, &other, &[&fence[..], &["auto"]].concat()));
-    assert_eq!(made["token_floor"], seen);
+    assert!(made["token_floor"].as_u64() >= Some(seen + JUMP), "{made}");
 
     // Of several the highest counts.
     let postgres = Postgres::start();
     let database = postgres.url();
     assert!(run(&["fence", "install", "--postgres", &database]).status.success());
-    sealed(&database, "b", seen + 5);
+    sealed(&database, "b", 2 * seen);
     let both = [&fence[..], &["auto", "--fence-url", &database]].concat();
     let made = document(&restore(&file, &dir, &both));
-    assert_eq!(made["token_floor"], seen + 5);
+    assert!(made["token_floor"].as_u64() >= Some(2 * seen + JUMP), "{made}");
     server.restart();
-    assert!(server.client().acquire(&ask("kept/0", "other", 60_000)).token() > seen + 5);
+    assert!(server.client().acquire(&ask("kept/0", "other", 60_000)).token() > 2 * seen);
     // Whoever may not see all of it is told so, and nothing is made.
     let stranger = database.replace("postgres@", "nobody@");
     let third = home.path().join("third");

@@ -41,7 +41,8 @@ fn auto_goes_above_the_storage_once_and_a_restart_does_not_need_the_storage() {
     let new = |floor| configured().flag("--fence-url", &url).flag("--token-floor", floor);
     let refused = new("699").try_start().expect_err("it is too low");
     assert!(refused.output.contains("699 is below 700"), "{}", refused.output);
-    assert_eq!(take(&new("auto").start(), "r"), 701 + (1 << 40));
+    let unwritten = take(&new("auto").start(), "r");
+    assert!(unwritten > 700 + (1 << 40), "{unwritten}");
 
     // This one was started without a floor.
     assert_eq!(take(&server, "low"), 1);
@@ -52,15 +53,17 @@ fn auto_goes_above_the_storage_once_and_a_restart_does_not_need_the_storage() {
         (take(&server, resource), concern(&server)["code"].clone())
     };
     assert_eq!(restart("--fence-url", &url, "a"), (2, json!("tokens_behind")));
-    assert_eq!(restart("--token-floor", "auto", "b"), (701 + (1 << 40), Value::Null));
+    let (first, concern) = restart("--token-floor", "auto", "b");
+    assert!(first > unwritten, "{first} repeats a token of the service before");
+    assert_eq!(concern, Value::Null);
     redis::cmd("FCALL")
         .arg(&["leasehold_seal", "1", "fence:{b}"])
-        .arg(701_u64 + (1 << 40))
+        .arg(first)
         .exec(&mut store)
         .expect("it is sealed");
-    assert_eq!(restart("--token-floor", "auto", "c").0, 702 + (1 << 40));
+    assert_eq!(restart("--token-floor", "auto", "c").0, first + 1);
     redis.kill9();
-    assert_eq!(restart("--token-floor", "auto", "d").0, 703 + (1 << 40));
+    assert_eq!(restart("--token-floor", "auto", "d").0, first + 2);
     assert_eq!(new("auto").try_start().expect_err("no floor is known").status.code(), Some(69));
 }
 

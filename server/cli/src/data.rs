@@ -115,6 +115,9 @@ pub struct Restored {
     /// Where the files of before are, if there were any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub files_before: Option<PathBuf>,
+    /// What the operator has to know about the floor; for standard error.
+    #[serde(skip)]
+    pub warnings: Vec<String>,
 }
 
 impl Restored {
@@ -150,13 +153,18 @@ impl Restored {
 pub(crate) const AFTER: &str = "\
 What storage remembers decides: a token that storage has seen, or that somebody was given after the
 data was last seen, must never come again. So the floor has no default:
-  --token-floor auto   2^40 above the newest token on record and more by its age, which no service
-                       has given out in between; and above what is found at every --fence-url
+  --token-floor auto   2^40 above the newest token on record or at any --fence-url, more by the age
+                       of the data, and at least 2^36 above the floor that was noted last
   --token-floor N      N, where you know better. Lower than what is on record, or than what is found
                        at a --fence-url, is refused
 A --fence-url is a database with the kit for PostgreSQL (postgres://, as the role that owns the kit)
 or a Redis with the library (redis://, rediss://; of a cluster each server). A fence proxy and other
 storage cannot be asked this way: with those, look for the highest token there yourself.
+
+`restore` notes its floor in .leasehold-token-floor beside the backup, `recover` in token-floor in
+the data directory. Copy that file with the data. Without it (a copy, a read-only directory, another
+node), a second `auto` is above the first service only if that service wrote to a --fence-url or the
+clocks of both machines were right. If you are not sure of either, give N.
 
 Every lease ends (`how: restored`), every place in line is gone, the cluster has a new id, watchers
 are told of a gap, and nothing is granted until the longest TTL on record is over: whoever held a

@@ -52,6 +52,9 @@ pub(crate) fn run(given: &ArgMatches, data: &dyn Data) -> Result<(), Failure> {
     }
     // The node keeps the id that it has.
     let recovered = data.recover(&data::wanted(given, 0)?)?;
+    for warning in &recovered.warnings {
+        crate::complain(warning);
+    }
     match wanted(given) {
         Output::Json => output::line(&json(&recovered)?)?,
         Output::Human => output::line(&recovered.told())?,

@@ -46,6 +46,9 @@ pub(crate) fn run(given: &ArgMatches, data: &dyn Data) -> Result<(), Failure> {
     let file = given.get_one::<PathBuf>("file").cloned().unwrap_or_default();
     let node = given.get_one::<u64>("node-id").copied().unwrap_or(1);
     let restored = data.restore(&file, &data::wanted(given, node)?)?;
+    for warning in &restored.warnings {
+        crate::complain(warning);
+    }
     match wanted(given) {
         Output::Json => output::line(&json(&restored)?),
         Output::Human => output::line(&restored.told()),

@@ -27,6 +27,9 @@ pub const FLOOR_MAX: u64 = Token::LIMIT - 1 - JUMP;
 const JUMP_A_MS: u64 = 1_000;
 /// The most that comes of that, after nine years: a clock that is wrong must not use up all.
 const JUMP_BY_AGE_MAX: u64 = 1 << 48;
+/// The least by which an automatic floor exceeds an earlier one. It is smaller than [`JUMP`] since
+/// every restore drill adds it: there is room for 130,000.
+const JUMP_AGAIN: u64 = 1 << 36;
 /// No revision reaches this.
 const REVISION_LIMIT: u64 = 1 << 62;
 /// The longest hold, a year: no TTL comes near, and a clock can count it.
@@ -46,6 +49,27 @@ pub struct Restore {
     /// For how long nothing is granted, in milliseconds, a year at most; `None`: for the longest
     /// TTL of a lease that was open.
     pub hold_ms: Option<u64>,
+}
+
+/// The token floor of an earlier restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct UsedFloor {
+    /// The floor.
+    pub floor: u64,
+    /// The wall clock at that restore, in milliseconds.
+    pub at_ms: u64,
+}
+
+impl UsedFloor {
+    /// A floor above the tokens of the service that began there. The clock can only add to it.
+    #[must_use]
+    pub fn next(self, now_ms: u64) -> u64 {
+        self.floor.saturating_add(JUMP_AGAIN + jump_by_age(self.at_ms, now_ms))
+    }
+}
+
+fn jump_by_age(then_ms: u64, now_ms: u64) -> u64 {
+    now_ms.saturating_sub(then_ms).saturating_mul(JUMP_A_MS).min(JUMP_BY_AGE_MAX)
 }
 
 /// Why a state cannot be brought back like this.
@@ -122,8 +146,7 @@ impl LockTable {
     }
 
     fn jump(&self, now_ms: u64) -> u64 {
-        let age_ms = now_ms.saturating_sub(self.state.head.at_ms);
-        JUMP + age_ms.saturating_mul(JUMP_A_MS).min(JUMP_BY_AGE_MAX)
+        JUMP + jump_by_age(self.state.head.at_ms, now_ms)
     }
 
     /// The longest TTL under which a lease that is open may have been promised anything, in
@@ -158,7 +181,9 @@ impl LockTable {
         if hold_ms.is_none() && longest_ms == 0 {
             return Err(RestoreError::NothingOpen);
         }
-        let revision = self.state.head.revision.checked_add(self.jump(now_ms));
+        // Revisions rise with the floor, so a clock that is behind does not repeat them either.
+        let jump = self.jump(now_ms).max(token_floor - counter);
+        let revision = self.state.head.revision.checked_add(jump);
         let revision = revision.filter(|revision| *revision < REVISION_LIMIT);
         let head = &mut self.state.head;
         head.revision = revision.ok_or(RestoreError::NoRevision)?;

@@ -57,7 +57,7 @@ proptest! {
             }
         }
         prop_assert_eq!(ended, live);
-        prop_assert_eq!(table.revision(), before.revision() + jump(&before, restore.now_ms) + events.len() as u64);
+        prop_assert_eq!(table.revision(), before.revision() + jump(&before, restore.now_ms).max(above) + events.len() as u64);
 
         // It is a state like any other: rows bring it back, and it grants above the floor.
         let rows: Vec<_> = table.freeze().rows().collect();

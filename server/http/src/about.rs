@@ -48,9 +48,12 @@ pub(crate) async fn attention(ask: Ask) -> Answered {
         outside_token: stats.outside_token,
         unreachable: ask.node().members_unreachable(),
         panics: ask.app.metrics.panics.get(),
+        clock_jump: stats.clock_jump,
+        stamps_ahead_ms: stats.stamps_ahead_ms,
         usage: &usage,
     };
-    Ok(Answer::json(&wire::Attention { items: attention::concerns(&seen) }).unstored())
+    let items = attention::concerns(&seen, crate::overload::concerns(&ask.app));
+    Ok(Answer::json(&wire::Attention { items }).unstored())
 }
 
 /// `GET /v1/config`

@@ -1,6 +1,6 @@
 //! What needs somebody now: a pure function of what is seen.
 
-use leasehold_node::Usage;
+use leasehold_node::{ClockJump, JumpEffect, Usage};
 use leasehold_wire::{Concern, Severity};
 
 /// What there is to judge.
@@ -15,6 +15,8 @@ pub(crate) struct Seen<'a> {
     /// Other members that do not answer.
     pub(crate) unreachable: u64,
     pub(crate) panics: u64,
+    pub(crate) clock_jump: Option<ClockJump>,
+    pub(crate) stamps_ahead_ms: u64,
     pub(crate) usage: &'a [Usage],
 }
 
@@ -24,8 +26,11 @@ const NEAR: u64 = 80;
 /// Bounds that are meant to be reached: what is above them is dropped, oldest first.
 const ROLLING: &[&str] = &["history_max", "remembered_max"];
 
-/// The worst first.
-pub(crate) fn concerns(seen: &Seen<'_>) -> Vec<Concern<'static>> {
+/// Adds to the `concerns` that were found elsewhere. The worst first.
+pub(crate) fn concerns(
+    seen: &Seen<'_>,
+    mut concerns: Vec<Concern<'static>>,
+) -> Vec<Concern<'static>> {
     let one_each = [
         no_leader(seen),
         storage_full(seen),
@@ -33,9 +38,10 @@ pub(crate) fn concerns(seen: &Seen<'_>) -> Vec<Concern<'static>> {
         tokens_behind(seen),
         unreachable(seen),
         panicked(seen),
+        seen.clock_jump.map(clock_jumped),
+        stamps_ahead(seen),
     ];
-    let mut concerns: Vec<_> =
-        one_each.into_iter().flatten().chain(seen.usage.iter().filter_map(near)).collect();
+    concerns.extend(one_each.into_iter().flatten().chain(seen.usage.iter().filter_map(near)));
     concerns.sort_by(|a, b| (a.severity, &a.code).cmp(&(b.severity, &b.code)));
     concerns
 }
@@ -123,6 +129,53 @@ fn panicked(seen: &Seen<'_>) -> Option<Concern<'static>> {
     })
 }
 
+fn clock_jumped(ClockJump { by_ms, effect }: ClockJump) -> Concern<'static> {
+    let value = by_ms.unsigned_abs();
+    let off = format!("{} {}", roughly(value), if by_ms < 0 { "behind" } else { "ahead" });
+    let message = match effect {
+        JumpEffect::Ignored => format!(
+            "This node's wall clock is {off}, by its monotonic clock or its peers. Time stamps \
+             ignore it for now, and follow it within an hour unless the other members disagree. \
+             Set the clock if it is wrong."
+        ),
+        JumpEffect::Reverted => format!(
+            "This node's wall clock was {off} and came back. Time stamps ignored the jump, and it \
+             deleted no history."
+        ),
+        JumpEffect::Followed => format!(
+            "This node's wall clock jumped ({off}), and time stamps follow it: durations across \
+             the jump are off by that much. Deletion by age pauses for as long, a day at most. \
+             Set the clock if it is wrong."
+        ),
+    };
+    let (code, message) = ("clock_jumped".into(), message.into());
+    Concern { severity: Severity::Warning, code, message, value, threshold: 0 }
+}
+
+fn stamps_ahead(seen: &Seen<'_>) -> Option<Concern<'static>> {
+    (seen.stamps_ahead_ms > 0).then(|| Concern {
+        severity: Severity::Warning,
+        code: "stamps_ahead".into(),
+        message: format!(
+            "The newest time stamp is {} ahead of this node's clock: this clock is behind, or a \
+             leader's was ahead. Stamps never fall, so new records carry that time until the \
+             leader's clock reaches it, and `grants --at` misses them. Locks and tokens are not \
+             affected.",
+            roughly(seen.stamps_ahead_ms)
+        )
+        .into(),
+        value: seen.stamps_ahead_ms,
+        threshold: 0,
+    })
+}
+
+fn roughly(ms: u64) -> String {
+    let units = [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "minutes")];
+    let unit = units.into_iter().find(|(unit, _)| ms >= 2 * unit);
+    let (unit, name) = unit.unwrap_or((1_000, "seconds"));
+    format!("{} {name}", ms.saturating_add(unit / 2) / unit)
+}
+
 fn near(usage: &Usage) -> Option<Concern<'static>> {
     let percent = u128::from(usage.used) * 100 / u128::from(usage.max.max(1));
     if percent < u128::from(NEAR) || ROLLING.contains(&usage.name) {
@@ -148,7 +201,10 @@ mod tests {
     use super::*;
 
     fn codes(seen: &Seen<'_>) -> Vec<(Severity, String)> {
-        concerns(seen).into_iter().map(|one| (one.severity, one.code.into_owned())).collect()
+        concerns(seen, Vec::new())
+            .into_iter()
+            .map(|one| (one.severity, one.code.into_owned()))
+            .collect()
     }
 
     const WELL: Seen<'_> = Seen {
@@ -159,6 +215,8 @@ mod tests {
         outside_token: 7,
         unreachable: 0,
         panics: 0,
+        clock_jump: None,
+        stamps_ahead_ms: 0,
         usage: &[],
     };
 
@@ -174,6 +232,8 @@ mod tests {
                 outside_token: 8,
                 unreachable: 1,
                 panics: 2,
+                clock_jump: None,
+                stamps_ahead_ms: 0,
                 usage: &[],
             }),
             [

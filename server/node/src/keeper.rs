@@ -15,6 +15,7 @@ use crate::metrics::Metrics;
 use crate::propose::{Class, Proposal};
 use crate::reserve::Reserve;
 use crate::runtime;
+use crate::runtime::record_clock::{ClockJump, JumpEffect};
 use crate::state::{Shared, StateMachine};
 use leasehold_core::command::LeftHow;
 use leasehold_core::outcome::{Outcome, Refusal};
@@ -62,6 +63,7 @@ impl Keeper {
         let mut woke = runtime::now();
         let (mut chores_at, mut disk_at, mut forget_at) = (woke, woke, woke);
         let mut confirmed_at = woke;
+        let mut logged_jump = None;
         while !self.hub.is_stopped() {
             let wake_at = self.next_wake(woke);
             tokio::select! {
@@ -82,6 +84,7 @@ impl Keeper {
             }
             if now >= chores_at {
                 chores_at = now + CHORES;
+                self.watch_clock(&mut logged_jump);
                 self.chores().await;
             }
             let Some(term) = self.hub.term() else {
@@ -225,6 +228,19 @@ impl Keeper {
         Some(answer)
     }
 
+    /// Runs on followers too, so that a new leader knows of a jump that came before its term.
+    fn watch_clock(&self, logged: &mut Option<JumpEffect>) {
+        let newest = self.shared.table.read().at_ms();
+        runtime::record_clock().set_newest_stamp(newest);
+        let jump = runtime::record_clock().jump();
+        if let Some(ClockJump { by_ms, effect }) = jump
+            && *logged != Some(effect)
+        {
+            tracing::warn!(by_ms, ?effect, "the wall clock jumped: see `leasehold attention`");
+        }
+        *logged = jump.map(|jump| jump.effect);
+    }
+
     async fn chores(&self) {
         self.history.keep_at_most(self.shared.table.read().limits().history_max);
         self.gauges();
@@ -269,16 +285,15 @@ impl Keeper {
             .set(i64::try_from(self.machine.snapshot_bytes()).unwrap_or(i64::MAX));
     }
 
-    /// Forgets ended requests and old records; answers when to look again. Age is counted by the
-    /// wall clock, for nothing else depends on it.
+    /// Forgets ended requests and old records; answers when to look again. Age never counts from
+    /// the newest stamp, which a wrong clock may have put in the future.
     async fn forget_old(&self, term: u64) -> Duration {
-        let (limits, oldest, at_ms) = {
+        let (limits, oldest) = {
             let table = self.shared.table.read();
-            (table.limits().clone(), table.oldest_ended_at_ms(), table.at_ms())
+            (table.limits().clone(), table.oldest_ended_at_ms())
         };
-        let now_ms = runtime::wall_clock_ms().max(at_ms);
-        let ended_before_ms = now_ms.saturating_sub(limits.remember_ms);
-        let history_before_ms = now_ms.saturating_sub(limits.history_ms);
+        let ended_before_ms = runtime::record_clock().cutoff(limits.remember_ms);
+        let history_before_ms = runtime::record_clock().cutoff(limits.history_ms);
         let requests = oldest.is_some_and(|oldest| oldest < ended_before_ms);
         let records = self.has_records_before(history_before_ms).await;
         if (requests || records) && self.hub.term() == Some(term) {

@@ -25,6 +25,7 @@
 //! | [`TransferError`] (`transfer`) | handing leadership over |
 //! | `contact` | how lately this node was in touch with the others |
 //! | `log`, `state`, `history`, `open` | redb: the Raft log, snapshots, ended grants |
+//! | `quota` | the bound on the grants and leases of one client |
 //! | `reserve` | disk space that is kept for what frees locks |
 //! | `codec` | every stored byte, versioned and pinned |
 //! | `runtime` | the seam to clock, timers, tasks and randomness |
@@ -63,6 +64,7 @@ mod open;
 mod peers;
 mod place;
 mod propose;
+mod quota;
 mod read;
 mod release;
 mod renew;
@@ -95,6 +97,7 @@ pub use node::{Node, StartError};
 pub use open::{DATA_FORMAT, OpenError};
 pub use place::Removed;
 pub use propose::QueueSettings;
+pub use runtime::record_clock::{ClockJump, JumpEffect};
 pub use stats::{Stats, Usage};
 pub use status::{ClusterView, NodeRole, NodeStatus, NodeView, RaftState};
 pub use token_floor::TokenFloor;

@@ -5,7 +5,12 @@
 
 #![allow(clippy::disallowed_methods, reason = "this is the seam")]
 
+pub(crate) mod record_clock;
+
+use parking_lot::{Mutex, MutexGuard};
+use record_clock::RecordClock;
 use std::future::Future;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// The monotonic clock. Never stepped; stands still while the machine is suspended, which only
@@ -83,8 +88,24 @@ pub(crate) fn lost() -> std::io::Error {
     std::io::Error::other("the work on the storage was lost")
 }
 
-/// For display and retention by age only: it may step.
+/// The time for stamps and display: the wall clock without its short-lived jumps. It may step.
 pub(crate) fn wall_clock_ms() -> u64 {
+    record_clock().now()
+}
+
+/// The record clock, up to date. A process has one, as it has one wall clock. Take no other lock
+/// while holding it.
+pub(crate) fn record_clock() -> MutexGuard<'static, RecordClock> {
+    // Not tokio's instant: the wall clock does not pause with it.
+    static CLOCK: LazyLock<(Instant, Mutex<RecordClock>)> =
+        LazyLock::new(|| (Instant::now(), Mutex::new(RecordClock::new(system_clock_ms()))));
+    let mut clock = CLOCK.1.lock();
+    clock.advance(ms(CLOCK.0.elapsed()), system_clock_ms());
+    clock
+}
+
+/// The wall clock as the machine shows it.
+pub(crate) fn system_clock_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

@@ -3,6 +3,7 @@
 use crate::answer::Failure;
 use crate::history::History;
 use crate::node::Node;
+use crate::runtime::{self, record_clock::ClockJump};
 use leasehold_core::view::Counts;
 use leasehold_core::{Limits, Token};
 
@@ -27,6 +28,10 @@ pub struct Stats {
     pub storage_full: bool,
     /// After a restore: for how long after its takeover a leader grants nothing, in milliseconds.
     pub hold_ms: u64,
+    /// A jump of this node's wall clock within the last hour.
+    pub clock_jump: Option<ClockJump>,
+    /// How far the newest time stamp lies in the future, in milliseconds; 0 if it does not.
+    pub stamps_ahead_ms: u64,
 }
 
 /// A bound and how far it is used up.
@@ -52,6 +57,11 @@ impl Node {
         let (counts, limits) = (table.counts(), table.limits().clone());
         let (revision, last_token) = (table.revision(), table.last_token());
         let (clients, hold_ms) = (table.clients_total(), table.hold_ms());
+        let (clock_jump, stamps_ahead_ms) = {
+            let mut clock = runtime::record_clock();
+            clock.set_newest_stamp(table.at_ms());
+            (clock.jump(), clock.stamps_ahead())
+        };
         drop(table);
         let mut usage = usage(&counts, &limits, last_token);
         usage.push(Usage { name: "history_max", used: records, max: limits.history_max });
@@ -68,6 +78,8 @@ impl Node {
             usage,
             storage_full,
             hold_ms: self.inner.hub.hold_left_ms().unwrap_or(hold_ms),
+            clock_jump,
+            stamps_ahead_ms,
         })
     }
 }

@@ -186,7 +186,7 @@ impl Reporter {
             disk_free_bytes: u64::try_from(self.metrics.storage_free_bytes.get()).unwrap_or(0),
             reserve_bytes: self.reserve.bytes(),
             storage_full: self.reserve.is_needed(),
-            wall_clock_ms: runtime::wall_clock_ms(),
+            wall_clock_ms: runtime::system_clock_ms(),
             waits_for: self.place.waits_for(),
             timing: Some(self.timing),
         };
@@ -235,6 +235,12 @@ impl Survey {
         }
         let began = runtime::now();
         let round = Arc::new(self.ask_all(&mut asking.lines).await);
+        // A longer round means that this process was frozen, and the clocks in it are stale.
+        if runtime::since(began) < 2 * ANSWERED_WITHIN {
+            let reports = round.values().filter_map(|answered| answered.told.as_ref().ok());
+            let clocks = reports.map(|(report, _)| report.status.wall_clock_ms).collect();
+            runtime::record_clock().compare(clocks);
+        }
         asking.last = Some((began, Arc::clone(&round)));
         round
     }
@@ -281,7 +287,7 @@ async fn ask_one(line: &mut Line, ask: Vec<u8>) -> Result<(Report, i64), String>
 /// How far a clock is ahead that was read half of the question's time ago.
 fn clock_ahead_ms(theirs: u64, took: Duration) -> i64 {
     let theirs = i128::from(theirs) + took.as_millis() as i128 / 2;
-    let ahead = theirs - i128::from(runtime::wall_clock_ms());
+    let ahead = theirs - i128::from(runtime::system_clock_ms());
     i64::try_from(ahead).unwrap_or(if ahead < 0 { i64::MIN } else { i64::MAX })
 }
 

@@ -11,6 +11,12 @@ use std::time::{Duration, Instant};
 /// How long a fence check of a token that was never issued counts as a sign. It may be a typo.
 const REMEMBERED: Duration = Duration::from_secs(600);
 
+/// An automatic floor rises with the time since 2026-01-01T00:00:00Z.
+const EPOCH_MS: u64 = 1_767_225_600_000;
+const RISE_PER_MS: u64 = 100;
+/// Reached after 89 years: a wrong clock must not use up the tokens.
+const RISE_MAX: u64 = 1 << 48;
+
 /// Above which token a leader grants. Once a cluster has passed its floor, the floor changes
 /// nothing, so the setting can stay.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -30,10 +36,12 @@ impl TokenFloor {
     }
 
     /// Well above what storage has `seen`: the earlier service may have issued tokens that never
-    /// reached it.
+    /// reached it. If none reached it, only the time tells this service from that one.
     #[must_use]
     pub fn above(seen: u64) -> Self {
-        Self { least: seen.max(1), raise_to: seen.saturating_add(JUMP).min(FLOOR_MAX) }
+        let elapsed_ms = runtime::system_clock_ms().saturating_sub(EPOCH_MS);
+        let rise = JUMP + elapsed_ms.saturating_mul(RISE_PER_MS).min(RISE_MAX);
+        Self { least: seen.max(1), raise_to: seen.saturating_add(rise).min(FLOOR_MAX) }
     }
 
     /// The same floor; the node reports when storage has `seen` more than was issued.

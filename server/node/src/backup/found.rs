@@ -3,6 +3,7 @@
 //! Its log is empty and says that everything up to the state was in it. Its one member is the node
 //! itself, in a life of its own, so it leads as soon as it starts and nobody else is asked.
 
+use super::floor_note;
 use super::read::BackupError;
 use crate::fatal::{Fatal, StorageFault};
 use crate::history::{self, Happened, History, HistorySetup};
@@ -11,7 +12,7 @@ use crate::open::{OpenError, directory};
 use crate::runtime;
 use crate::state::{self, slots};
 use crate::types::{CommittedLeader, LogId, Member, Membership, SnapshotMeta, StoredMembership};
-use leasehold_core::restore::RestoreError;
+use leasehold_core::restore::{FLOOR_MAX, RestoreError, UsedFloor};
 use leasehold_core::{ClusterId, LockTable, Restore};
 use redb::Database;
 use std::collections::BTreeMap;
@@ -57,6 +58,8 @@ pub struct Restored {
     pub waiters: usize,
     /// Where the files of before are, if there were any.
     pub kept: Option<PathBuf>,
+    /// What the operator has to know about the floor.
+    pub warnings: Vec<String>,
 }
 
 /// Why nothing was restored.
@@ -85,6 +88,15 @@ pub enum RestoreFailed {
     Nothing {
         /// The directory.
         path: PathBuf,
+    },
+    /// An earlier floor was noted, and no automatic floor can be put above it.
+    #[error("{}: the note of an earlier token floor cannot be used", path.display())]
+    FloorNote {
+        /// The note.
+        path: PathBuf,
+        /// What is wrong with it.
+        #[source]
+        cause: io::Error,
     },
     /// The tokens or revisions do not allow it.
     #[error(transparent)]
@@ -129,14 +141,58 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    pub(super) fn of(self, table: &LockTable) -> Result<Restore, RestoreError> {
-        let now_ms = runtime::wall_clock_ms();
-        let token_floor = match self.floor {
-            TokenFloor::At(floor) => floor,
-            TokenFloor::Auto { seen } => table.auto_token_floor(now_ms)?.max(seen),
+    /// Chooses the floor, checks it, and writes it to `note` before any service can start on it.
+    /// Also returns warnings for the operator.
+    pub(super) fn settle(
+        self,
+        table: &LockTable,
+        note: &Path,
+    ) -> Result<(Restore, Vec<String>), RestoreFailed> {
+        let now_ms = runtime::system_clock_ms();
+        let (token_floor, used) = match self.floor {
+            // A typed floor is the way past a damaged note.
+            TokenFloor::At(floor) => (floor, floor_note::read(note).unwrap_or(None)),
+            TokenFloor::Auto { seen } => {
+                let used = floor_note::read(note)?;
+                let above_used = used.map_or(0, |used| used.next(now_ms));
+                if above_used > FLOOR_MAX {
+                    let cause = io::Error::other("it leaves no room below 2^53");
+                    return Err(RestoreFailed::FloorNote { path: note.to_owned(), cause });
+                }
+                // Tokens above `seen` may have been issued and not written yet.
+                let unrecorded = seen.saturating_sub(table.last_token().0);
+                (table.auto_token_floor(now_ms)?.saturating_add(unrecorded).max(above_used), used)
+            }
         };
         let cluster = ClusterId(runtime::random());
-        Ok(Restore { cluster, token_floor, now_ms, hold_ms: self.hold_ms })
+        let restore = Restore { cluster, token_floor, now_ms, hold_ms: self.hold_ms };
+        table.clone().restore(&restore)?;
+
+        let (mut warnings, path) = (Vec::new(), note.display());
+        match used {
+            Some(UsedFloor { floor, .. }) if token_floor <= floor => warnings.push(format!(
+                "the token floor {token_floor} is not above {floor}, which was used before \
+                 ({path}): if that service granted locks, tokens may be issued twice"
+            )),
+            None if self.floor == (TokenFloor::Auto { seen: 0 }) => warnings.push(format!(
+                "no earlier token floor is noted in {path}. If this data was restored or recovered \
+                 elsewhere, only this machine's clock keeps the floor above that service's tokens: \
+                 in that case do it again with --fence-url URL or --token-floor N"
+            )),
+            _ => {}
+        }
+        let highest = UsedFloor {
+            floor: used.map_or(0, |used| used.floor).max(token_floor),
+            at_ms: used.map_or(0, |used| used.at_ms).max(now_ms),
+        };
+        // Backups are often mounted read-only, which must not stop a restore.
+        if let Err(cause) = floor_note::write(note, highest) {
+            warnings.push(format!(
+                "could not note the token floor in {path}: {cause}. The next time, give \
+                 --fence-url URL, or --token-floor N above every token of this service"
+            ));
+        }
+        Ok((restore, warnings))
     }
 }
 
@@ -218,6 +274,7 @@ impl Beginnings<'_> {
             leases: counts.leases,
             waiters: counts.tickets,
             kept: None,
+            warnings: Vec::new(),
         })
     }
 

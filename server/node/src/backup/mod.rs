@@ -6,6 +6,7 @@
 //! | `write` | what a node gives out, and how a stream of it is fed |
 //! | `read` | a backup read and checked, piece by piece |
 //! | `found` | a data directory that begins with a state, and its parts |
+//! | `floor_note` | the highest token floor that was used before |
 //! | `restore` | a directory from a backup |
 //! | `recover` | a directory from the one node that is left |
 //!
@@ -43,6 +44,7 @@
 //!   keeps the old files. A directory that is not complete is refused by whoever would start on it.
 
 mod downgrade;
+mod floor_note;
 mod found;
 mod frame;
 mod read;

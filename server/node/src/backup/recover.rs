@@ -3,6 +3,7 @@
 //! Everything that the node has counts, committed or not: an entry that a majority had may not have
 //! been told to this node as such. What only the lost nodes had is lost.
 
+use super::floor_note;
 use super::found::{Beginnings, RestoreFailed, Restored, TokenFloor, Wanted, history, unfinished};
 use crate::codec::SlotHead;
 use crate::history;
@@ -91,9 +92,11 @@ fn make(
     let Replay { table, last, .. } = replay;
     let last = last.ok_or_else(|| RestoreFailed::Nothing { path: dir.clone() })?;
     history.flush(last.index)?;
-    let restore = Wanted { floor: settings.floor, hold_ms: settings.hold_ms }.of(&table)?;
+    let wanted = Wanted { floor: settings.floor, hold_ms: settings.hold_ms };
+    let (restore, warnings) = wanted.settle(&table, &floor_note::inside(dir))?;
     let term = voted.max(last.leader_id.term);
-    Beginnings { dir: making, node, term, index: last.index, history }.make(table, &restore)
+    let beginnings = Beginnings { dir: making, node, term, index: last.index, history };
+    Ok(Restored { warnings, ..beginnings.make(table, &restore)? })
 }
 
 /// The log applied once more, to a table of its own.

@@ -1,5 +1,6 @@
 //! A data directory from a backup.
 
+use super::floor_note;
 use super::found::{Beginnings, RestoreFailed, Restored, TokenFloor, Wanted, history, unfinished};
 use super::read::{self, BackupError, Piece, Reader};
 use crate::history;
@@ -67,8 +68,8 @@ fn fill(settings: &RestoreSettings, digest: u128) -> Result<Restored, RestoreFai
     let mut reader = open(file).and_then(Reader::begin).map_err(refused)?;
     let (table, first) = state_of(&mut reader, digest).map_err(refused)?;
     // Refused now, before the long part.
-    let restore = Wanted { floor: *floor, hold_ms: *hold_ms }.of(&table)?;
-    table.clone().restore(&restore)?;
+    let wanted = Wanted { floor: *floor, hold_ms: *hold_ms };
+    let (restore, warnings) = wanted.settle(&table, &floor_note::beside(file))?;
     let (term, index) = (reader.head.term, reader.head.index);
     let history = history(&unfinished(dir, history::FILE), true)?;
     let (mut intake, _) = history.take_in(index)?;
@@ -82,7 +83,7 @@ fn fill(settings: &RestoreSettings, digest: u128) -> Result<Restored, RestoreFai
     let restored = beginnings.make(table, &restore)?;
     directory::complete(dir, &[history::FILE, state::FILE, log::FILE])?;
     barrier.lift()?;
-    Ok(restored)
+    Ok(Restored { warnings, ..restored })
 }
 
 /// The state of a backup, and the first piece after it.

@@ -289,7 +289,7 @@ async fn data_that_is_there_is_never_changed() {
     let seen = TokenFloor::Auto { seen: 1 << 50 };
     let third = home.path().join("third");
     let restored = restore(&RestoreSettings { floor: seen, ..settings(&file, &third) });
-    assert_eq!(restored.expect("new").token_floor, 1 << 50);
+    assert!(restored.expect("new").token_floor >= (1 << 50) + JUMP);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,0 +1,45 @@
+//! A file with the highest token floor that was used, so that the next one is higher by any clock.
+
+use super::found::RestoreFailed;
+use crate::runtime;
+use leasehold_core::restore::UsedFloor;
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
+use std::path::{Path, PathBuf};
+
+/// One note serves all backups of a directory: they may come from one service or its successors.
+/// It is hidden from scripts that pick the newest file.
+pub(super) fn beside(backup: &Path) -> PathBuf {
+    let backup = fs::canonicalize(backup).unwrap_or_else(|_| backup.to_owned());
+    backup.with_file_name(".leasehold-token-floor")
+}
+
+/// Not hidden, so that `rm DIR/*` still empties a data directory.
+pub(super) fn inside(dir: &Path) -> PathBuf {
+    dir.join("token-floor")
+}
+
+pub(super) fn read(path: &Path) -> Result<Option<UsedFloor>, RestoreFailed> {
+    let failed = |cause| RestoreFailed::FloorNote { path: path.to_owned(), cause };
+    match File::open(path).and_then(|file| io::read_to_string(file.take(256))) {
+        Ok(text) => parse(&text).map(Some).ok_or_else(|| failed(io::Error::other("it is damaged"))),
+        Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(cause) => Err(failed(cause)),
+    }
+}
+
+fn parse(text: &str) -> Option<UsedFloor> {
+    let words: Vec<_> = text.split_whitespace().collect();
+    let ["token_floor", floor, "at_ms", at_ms] = words[..] else { return None };
+    Some(UsedFloor { floor: floor.parse().ok()?, at_ms: at_ms.parse().ok()? })
+}
+
+pub(super) fn write(path: &Path, UsedFloor { floor, at_ms }: UsedFloor) -> io::Result<()> {
+    let next = path.with_extension(format!("{:x}", runtime::random()));
+    let mut file = File::create_new(&next)?;
+    writeln!(file, "token_floor {floor}\nat_ms {at_ms}")
+        .and_then(|()| file.sync_all())
+        .and_then(|()| fs::rename(&next, path))
+        .inspect_err(|_| drop(fs::remove_file(&next)))?;
+    File::open(path.with_file_name("."))?.sync_all()
+}
