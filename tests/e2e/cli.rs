@@ -34,7 +34,7 @@ const COMMANDS: [&str; 19] = [
     "backup",
 ];
 
-fn leasehold(server: &Server, args: &[&str]) -> Output {
+pub(crate) fn leasehold(server: &Server, args: &[&str]) -> Output {
     let mut command = client_of(env!("CARGO_BIN_EXE_leasehold"), server);
     command.args(args).output().expect("the binary is there")
 }
@@ -53,7 +53,7 @@ pub(crate) fn printed(server: &Server, args: &[&str]) -> String {
 }
 
 #[track_caller]
-fn document(server: &Server, args: &[&str]) -> Value {
+pub(crate) fn document(server: &Server, args: &[&str]) -> Value {
     let args: Vec<&str> = args.iter().copied().chain(["--output", "json"]).collect();
     let printed = printed(server, &args);
     assert_eq!(printed.lines().count(), 1, "one document a line: {printed}");

@@ -32,7 +32,10 @@ fn queries_headers_and_bodies_without_effect_are_named() {
     let mut client = server.client();
     warns(&client.post("/acquire-lock?a%0A%C3%A9=1", &ask("r", "a", 60_000)), 200, r"`a\n\u{e9}`");
     warns(&client.get("/readyz?verbose"), 200, "no parameter `verbose`");
-    warns(&client.get("/v1/locks?domain=a/b"), 200, "`domain=a/b` matches nothing");
+    warns(&client.get("/v1/locks?domain=a&prefix=b"), 200, "`prefix=b` matches nothing");
+    for query in ["domain=ab&prefix=a", "domain=a&prefix=a/b", "domain=default&prefix=b"] {
+        assert_eq!(client.get(&format!("/v1/locks?{query}")).header("leasehold-warning"), None);
+    }
     let end = format!("/v1/leases/{}?client_id=b&reason=x", client.open_lease("a", 60_000));
     warns(&client.call("DELETE", &end, &[], b""), 200, "`client_id` is ignored");
     let lease = br#"{"client_id":"a","ttl_ms":60000}"#;

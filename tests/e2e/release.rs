@@ -29,6 +29,24 @@ fn a_token_that_is_not_the_holders_changes_nothing_whether_lower_or_higher() {
 }
 
 #[test]
+fn a_token_of_another_lock_is_not_the_holders_while_that_lock_is_released() {
+    let server = server();
+    let (mut holder, mut other) = (server.client(), server.client());
+    let mut token = holder.acquire(&ask("r/0", "a", 60_000)).token();
+    for round in 0..30 {
+        // The batch looks the token up 256 times, so the release tends to fall into a look-up.
+        let wrong = vec![json!({"op": "release", "resource": "other", "token": token}); 256];
+        other.begin("/v1/batch", &json!({"operations": wrong}));
+        let next = holder.acquire(&ask(&format!("r/{}", round + 1), "a", 60_000)).token();
+        holder.let_go(&format!("r/{round}"), token);
+        for result in other.finish().ok()["results"].as_array().expect("results") {
+            assert_eq!(result["problem"]["code"], "not_holder", "{result}");
+        }
+        token = next;
+    }
+}
+
+#[test]
 fn the_right_token_in_the_hand_of_another_client_changes_nothing() {
     let server = server();
     let mut client = server.client();

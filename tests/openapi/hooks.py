@@ -22,7 +22,14 @@ TIMEOUT_MS_MIN = 20_000
 # The defaults of the settings.
 TTL_MS = (500, 86_400_000)
 
-NAME_BYTES = {"resource": 512, "client_id": 256, "request_id": 128, "domain": 512, "reason": 512}
+NAME_BYTES = {
+    "resource": 512,
+    "prefix": 512,
+    "client_id": 256,
+    "request_id": 128,
+    "domain": 512,
+    "reason": 512,
+}
 METADATA_BYTES = 4096
 
 

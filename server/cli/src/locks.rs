@@ -46,7 +46,12 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         ("state", args::text(given, "state")),
         ("consistency", given.get_flag("stale").then_some("stale")),
     ];
-    let empty = "No lock is held or waited for.";
+    let filtered = query.iter().any(|(name, value)| *name != "consistency" && value.is_some());
+    let empty = if filtered {
+        "No such lock is held or waited for."
+    } else {
+        "No lock is held or waited for."
+    };
     pages::show::<LockSummary<'static>>(service, given, "/v1/locks", &query, empty, table).await
 }
 

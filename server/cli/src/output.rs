@@ -3,7 +3,7 @@
 use crate::failure::Failure;
 use std::fmt::Display;
 use std::future::pending;
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, Write as _};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
@@ -18,8 +18,13 @@ pub(crate) enum Output {
 
 /// Writes a line. A reader that has seen enough, as `head` has, ends the command in peace.
 pub(crate) fn line(text: &impl Display) -> Result<(), Failure> {
+    part(&format!("{text}\n"))
+}
+
+/// Like [`line()`], without the line end.
+pub(crate) fn part(text: &str) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
-    match writeln!(stdout, "{text}").and_then(|()| stdout.flush()) {
+    match write!(stdout, "{text}").and_then(|()| stdout.flush()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => std::process::exit(0),
         written => written.map_err(Failure::Output),
     }
@@ -58,13 +63,6 @@ fn steers(c: char) -> bool {
             '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}'
             | '\u{feff}' | '\u{ad}' | '\u{34f}' | '\u{115f}' | '\u{1160}' | '\u{180e}' | '\u{3164}'
             | '\u{ffa0}' | '\u{e0000}'..='\u{e007f}')
-}
-
-/// A remark that is not part of what was asked for: on a terminal only.
-pub(crate) fn remark(text: &impl Display) {
-    if io::stdout().is_terminal() {
-        crate::complain(&text.to_string());
-    }
 }
 
 #[cfg(test)]

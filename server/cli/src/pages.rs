@@ -3,11 +3,16 @@
 use crate::args;
 use crate::failure::Failure;
 use crate::output::{self, Output};
-use crate::service::Service;
+use crate::service::{Service, Told};
 use crate::table::Table;
 use clap::{Arg, ArgAction, ArgMatches, value_parser};
 use leasehold_wire::Page;
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+use std::io::IsTerminal as _;
+
+const PAGE_DEFAULT: u16 = 100;
+const PAGE_MAX: u16 = 1_000;
 
 /// The flags of every list.
 pub(crate) fn flags() -> [Arg; 3] {
@@ -15,9 +20,8 @@ pub(crate) fn flags() -> [Arg; 3] {
         Arg::new("limit")
             .long("limit")
             .value_name("N")
-            .value_parser(value_parser!(u16).range(1..=1_000))
-            .default_value("100")
-            .help("Items a page, 1 to 1000"),
+            .value_parser(value_parser!(u16).range(1..=i64::from(PAGE_MAX)))
+            .help("Rows a page, 1 to 1000 [default: 100 on a terminal, else all rows]"),
         Arg::new("cursor")
             .long("cursor")
             .value_name("CURSOR")
@@ -29,7 +33,8 @@ pub(crate) fn flags() -> [Arg; 3] {
     ]
 }
 
-/// Reads one page, or all, and shows them. `empty` is what people are told if there is nothing.
+/// Shows a list: one page on a terminal or with `--limit`, else all of it. Only one page is in
+/// memory at a time. `empty` is what people are told if there is nothing.
 pub(crate) async fn show<T: DeserializeOwned>(
     service: &Service,
     given: &ArgMatches,
@@ -38,29 +43,80 @@ pub(crate) async fn show<T: DeserializeOwned>(
     empty: &str,
     table: fn(&[T]) -> Table,
 ) -> Result<(), Failure> {
-    let limit = given.get_one::<u16>("limit").copied().unwrap_or(100).to_string();
-    let mut cursor = args::text(given, "cursor").map(str::to_owned);
+    let (limit, all) = (given.get_one::<u16>("limit").copied(), given.get_flag("all"));
+    let terminal = std::io::stdout().is_terminal();
+    let whole = limit.is_none() && !all && !terminal;
+    let limit = limit.unwrap_or(if whole { PAGE_MAX } else { PAGE_DEFAULT }).to_string();
+    let cursor = args::text(given, "cursor").map(str::to_owned);
+    let empty = if cursor.is_some() { "There are no more rows." } else { empty };
+    let mut list = List { service, path, query, limit, cursor };
+    if whole && service.output == Output::Json {
+        return one_document(list).await;
+    }
+    let mut widths = Vec::new();
     loop {
-        let page = [("limit", Some(limit.as_str())), ("cursor", cursor.as_deref())];
-        let query: Vec<_> = query.iter().copied().chain(page).collect();
-        let told = service.get::<Page<'static, T>>(path, &query).await?;
-        let next = told.value.next_cursor.as_deref().map(str::to_owned);
+        let Told { value: page, raw, .. } = list.next::<T>().await?;
         match service.output {
-            Output::Json => output::line(&told.raw)?,
-            Output::Human if told.value.items.is_empty() && cursor.is_none() => {
-                output::line(&empty)?;
+            Output::Json => output::line(&raw)?,
+            Output::Human if !page.items.is_empty() => {
+                output::line(&table(&page.items).page(&mut widths))?
             }
-            Output::Human => output::line(&table(&told.value.items))?,
+            Output::Human if widths.is_empty() => output::line(&empty)?,
+            Output::Human => {}
         }
-        cursor = match next {
-            Some(next) if given.get_flag("all") => Some(next),
-            Some(next) if service.output == Output::Human => {
-                let total = told.value.total.map(|total| format!(" of {total}"));
-                let total = total.unwrap_or_default();
-                output::remark(&format!("there is more{total}: --cursor '{next}', or --all"));
-                return Ok(());
+        let Some(next) = &list.cursor else { return Ok(()) };
+        if !(all || whole) {
+            // A program that reads JSON sees `next_cursor`.
+            if terminal || service.output == Output::Human {
+                let total = page.total.map(|total| format!(" of {total}")).unwrap_or_default();
+                let next = next.replace('\'', r"'\''");
+                crate::complain(&format!("there is more{total}: --cursor '{next}', or --all"));
             }
-            _ => return Ok(()),
-        };
+            return Ok(());
+        }
+    }
+}
+
+/// Streams all pages as one JSON document in the shape of a last page. After a failure the
+/// document stays unclosed, so no parser takes it for the whole list.
+async fn one_document(mut list: List<'_>) -> Result<(), Failure> {
+    let (mut text, mut comma) = (String::from(r#"{"items":["#), "");
+    loop {
+        let page = list.next::<Box<RawValue>>().await?.value;
+        for item in &page.items {
+            text.extend([comma, item.get()]);
+            comma = ",";
+        }
+        output::part(&text)?;
+        text.clear();
+        if list.cursor.is_none() {
+            let total = page.total.map(|total| format!(r#","total":{total}"#)).unwrap_or_default();
+            return output::line(&format_args!("]{total}}}"));
+        }
+    }
+}
+
+/// A query and the position in its result.
+struct List<'a> {
+    service: &'a Service,
+    path: &'a str,
+    query: &'a [(&'a str, Option<&'a str>)],
+    limit: String,
+    cursor: Option<String>,
+}
+
+impl List<'_> {
+    /// The next page that has items, or the last page. An older server sends empty pages in the
+    /// middle of a list.
+    async fn next<T: DeserializeOwned>(&mut self) -> Result<Told<Page<'static, T>>, Failure> {
+        loop {
+            let page = [("limit", Some(self.limit.as_str())), ("cursor", self.cursor.as_deref())];
+            let query: Vec<_> = self.query.iter().copied().chain(page).collect();
+            let told = self.service.get::<Page<'static, T>>(self.path, &query).await?;
+            self.cursor = told.value.next_cursor.as_deref().map(str::to_owned);
+            if !told.value.items.is_empty() || self.cursor.is_none() {
+                return Ok(told);
+            }
+        }
     }
 }

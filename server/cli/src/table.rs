@@ -53,15 +53,25 @@ fn shorten(cell: &mut String) {
     }
 }
 
-impl fmt::Display for Table {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let columns = self.rows.iter().map(Vec::len).max().unwrap_or_default();
-        let width = |column: usize| {
-            let cells = self.rows.iter().filter_map(|row| row.get(column));
-            cells.map(|cell| cell.chars().count()).max().unwrap_or_default()
-        };
-        let widths: Vec<usize> = (0..columns).map(width).collect();
-        for (number, row) in self.rows.iter().enumerate() {
+impl Table {
+    /// Renders one page of a long table. `widths` is empty for the first page, which alone has the
+    /// head, and carries the column widths to the next page.
+    pub(crate) fn page(&self, widths: &mut Vec<usize>) -> String {
+        let mut text = String::new();
+        // Writing to a string cannot fail.
+        let _ = self.write(&mut text, widths);
+        text
+    }
+
+    fn write(&self, f: &mut impl fmt::Write, widths: &mut Vec<usize>) -> fmt::Result {
+        let rows = &self.rows[usize::from(!widths.is_empty())..];
+        widths.resize(self.rows[0].len(), 0);
+        for row in rows {
+            for (width, cell) in widths.iter_mut().zip(row) {
+                *width = cell.chars().count().max(*width);
+            }
+        }
+        for (number, row) in rows.iter().enumerate() {
             if number > 0 {
                 writeln!(f)?;
             }
@@ -73,6 +83,12 @@ impl fmt::Display for Table {
             }
         }
         Ok(())
+    }
+}
+
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write(f, &mut Vec::new())
     }
 }
 

@@ -226,10 +226,23 @@ pub(crate) fn peer_addr(text: &str) -> Result<&str, Invalid> {
 
 /// A domain is what stands before the first slash of a resource's name.
 pub(crate) fn domain(text: &str) -> Result<Arc<str>, Invalid> {
-    let fits = ResourceName::parse(text).is_ok() && !text.contains('/');
     let allowed = "the name of a resource up to its first slash, or default";
-    fits.then(|| Arc::from(text))
-        .ok_or_else(|| Invalid::field("domain", "is not the name of a domain", allowed))
+    let problem = match ResourceName::parse(text) {
+        Err(cause) => cause.to_string(),
+        Ok(name) if text.contains('/') => {
+            format!("is {text:?}, but a domain has no slash: write {:?}", name.domain())
+        }
+        Ok(_) => return Ok(Arc::from(text)),
+    };
+    Err(Invalid::field("domain", problem, allowed))
+}
+
+/// The start of a resource's name. An empty prefix matches every name.
+pub(crate) fn prefix(text: &str) -> Result<String, Invalid> {
+    match ResourceName::parse(text) {
+        Ok(_) | Err(NameError::Empty) => Ok(text.to_owned()),
+        Err(cause) => Err(name("prefix", cause, ResourceName::MAX_BYTES)),
+    }
 }
 
 pub(crate) fn domain_limits(shape: &wire::SetDomain) -> Result<DomainLimits, Invalid> {

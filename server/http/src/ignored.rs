@@ -7,6 +7,7 @@ use crate::routes::{Body, Class, Route};
 use actix_web::HttpRequest;
 use actix_web::http::Method;
 use actix_web::http::header::HeaderValue;
+use leasehold_core::ResourceName;
 use leasehold_core::command::{Acquire, Basis};
 use leasehold_wire::parse::Field;
 use leasehold_wire::{self as wire, Invalid, Shape as _};
@@ -96,10 +97,16 @@ fn in_query(route: &Route, text: &str) -> Option<String> {
         _ if route.method == Method::POST || route.class == Class::Ops => {
             Some(format!("the query is ignored: this request has no parameter `{name:.64}`"))
         }
-        ("locks" | "watch", "domain") if value.is_empty() || value.contains('/') => Some(format!(
-            "`domain={value:.64}` matches nothing: a domain is the part of a name before the \
-             first slash; use `prefix`"
-        )),
+        ("locks", "prefix") => {
+            let (_, domain) = query::pairs(text).find(|(name, _)| name == "domain")?;
+            let start = ResourceName::parse(&value).ok()?;
+            (start.domain() != domain && !domain.starts_with(&value)).then(|| {
+                format!(
+                    "`prefix={value:.64}` matches nothing in `domain={domain:.64}`: a prefix is \
+                     the start of the whole name, including its domain"
+                )
+            })
+        }
         ("end-lease", "client_id") if query::pairs(text).any(|(name, _)| name == "reason") => {
             Some("`client_id` is ignored: with `reason` the lease of any client is ended".into())
         }

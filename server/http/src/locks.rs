@@ -41,8 +41,8 @@ fn filter(ask: &Ask) -> Result<LocksFilter, Invalid> {
     let query = ask.query(LIST_PARAMETERS)?;
     let states = [("held", LockState::Held), ("contended", LockState::Contended)];
     let filter = LocksFilter {
-        prefix: query.text("prefix").map(str::to_owned),
-        domain: query.text("domain").map(str::to_owned),
+        prefix: query.text("prefix").map(from_wire::prefix).transpose()?,
+        domain: query.text("domain").map(from_wire::domain).transpose()?.map(|d| d.to_string()),
         client: query.text("client_id").map(from_wire::client_id).transpose()?,
         state: query.choice("state", &states)?,
         limit: query.number("limit", LIMIT)?.unwrap_or(LIMIT_DEFAULT),

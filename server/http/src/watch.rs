@@ -61,8 +61,10 @@ fn filter(ask: &Ask) -> Result<WatchFilter, Invalid> {
     match (query.text("resource"), query.text("prefix"), query.text("domain")) {
         (None, None, None) => Ok(WatchFilter::All),
         (Some(name), None, None) => Ok(WatchFilter::Resource(from_wire::resource(name)?)),
-        (None, Some(prefix), None) => Ok(WatchFilter::Prefix(prefix.to_owned())),
-        (None, None, Some(domain)) => Ok(WatchFilter::Domain(domain.to_owned())),
+        (None, Some(prefix), None) => Ok(WatchFilter::Prefix(from_wire::prefix(prefix)?)),
+        (None, None, Some(domain)) => {
+            Ok(WatchFilter::Domain(from_wire::domain(domain)?.to_string()))
+        }
         (Some(_), Some(_), _) | (None, Some(_), Some(_)) => Err(one_of("prefix")),
         (Some(_), None, Some(_)) => Err(one_of("domain")),
     }

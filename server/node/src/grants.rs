@@ -3,11 +3,16 @@
 use crate::answer::{AtRevision, Call, Failure, Holder, Page};
 use crate::history::{Cursor, Filter, History};
 use crate::node::Node;
+use crate::runtime;
 use leasehold_core::command::{Action, Administer, EndedHow, Metadata};
 use leasehold_core::outcome::{AuditResult, Grant, GrantRecord};
 use leasehold_core::{ClientId, LockTable, Piece, ResourceName, Token};
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// After this long, a search that has found something returns a short page with a cursor.
+const FILL_TIME: Duration = Duration::from_secs(1);
 
 /// Records of the audit that are read at a time.
 const AUDIT_PAGE: usize = 256;
@@ -28,10 +33,6 @@ impl GrantsFilter {
         self.resource.as_ref().is_none_or(|resource| grant.resource == *resource)
             && self.client.as_ref().is_none_or(|client| grant.owner.client == *client)
             && self.at_ms.is_none_or(|at_ms| grant.granted_at_ms <= at_ms)
-    }
-
-    fn takes_ended(&self, record: &GrantRecord) -> bool {
-        self.takes(&record.grant) && self.at_ms.is_none_or(|at_ms| at_ms < record.ended_at_ms)
     }
 
     /// The index that finds them.
@@ -177,7 +178,7 @@ impl GrantsFilter {
 
 impl Node {
     /// Grants, the live ones first, then those that ended, each newest first. `after` is the
-    /// `next` of the page before. A page may be short, or empty, and still have a next one.
+    /// `next` of the page before. A short page may have a next one; an empty page is the last.
     ///
     /// # Errors
     /// [`Failure::NoLeader`] if the answer could not be confirmed.
@@ -189,11 +190,19 @@ impl Node {
         limit: usize,
     ) -> Result<AtRevision<Page<GrantSeen>>, Failure> {
         self.fresh(false).await?;
-        let place = after.and_then(Place::parse);
-        let (mut items, mut next, revision) = {
-            let table = self.inner.shared.table.read();
-            let (live, next) = live(&table, &filter, place, limit);
-            (live, next, table.revision())
+        let mut place = after.and_then(Place::parse);
+        let mut first_revision = None;
+        let (mut items, mut next, revision) = loop {
+            {
+                let table = self.inner.shared.table.read();
+                let revision = *first_revision.get_or_insert(table.revision());
+                let (live, next) = live(&table, &filter, place, limit);
+                if !live.is_empty() || next.is_none() {
+                    break (live, next, revision);
+                }
+                place = next;
+            }
+            runtime::yield_now().await;
         };
         if next.is_none() && items.len() == limit {
             next = Some(Place::Ended(None));
@@ -220,15 +229,23 @@ impl Node {
     async fn ended(
         &self,
         filter: GrantsFilter,
-        before: Option<Cursor>,
+        mut before: Option<Cursor>,
         limit: usize,
     ) -> Result<(Vec<Arc<GrantRecord>>, Option<Cursor>), Failure> {
-        let read = move |history: &History| {
-            let wanted = |record: &GrantRecord| filter.takes_ended(record);
-            history.page_where(&filter.index(), before, limit, &wanted)
-        };
-        let page = self.read_history(read).await?;
-        Ok((page.records, page.next))
+        let (begun, mut records) = (runtime::now(), Vec::new());
+        loop {
+            let (index, room) = (filter.index(), limit - records.len());
+            let (client, at_ms) = (filter.client.clone(), filter.at_ms);
+            let read =
+                move |history: &History| history.page_where(&index, before, room, client, at_ms);
+            let page = self.read_history(read).await?;
+            records.extend(page.records);
+            before = page.next;
+            let late = !records.is_empty() && runtime::since(begun) > FILL_TIME;
+            if before.is_none() || records.len() >= limit || late {
+                return Ok((records, before));
+            }
+        }
     }
 
     /// The instant from which on every grant is known that was valid: what ended before it may

@@ -5,6 +5,7 @@
 
 use crate::answer::{AtRevision, Call, Failure, Holder, LeaseStatus, Page};
 use crate::node::Node;
+use crate::runtime;
 use leasehold_core::list::{ClientView, LeasesAfter, LockFilter, LocksAfter};
 use leasehold_core::{ClientId, LeaseId, Owner, Piece, Principal, ResourceName};
 
@@ -167,7 +168,7 @@ fn read_owner(cursor: &str) -> Option<Owner> {
 
 impl Node {
     /// Locks, a page at a time: by name, or those of one client in the order in which it came to
-    /// wait for them and to hold them.
+    /// wait for them and to hold them. An empty page is the last.
     ///
     /// # Errors
     /// [`Failure::NoLeader`] if the answer could not be confirmed.
@@ -179,11 +180,21 @@ impl Node {
     ) -> Result<AtRevision<Page<LockSummary>>, Failure> {
         self.fresh(stale).await?;
         let (limit, everything) = (filter.limit, filter.is_everything());
-        let filter = filter.filter();
-        let table = self.inner.shared.table.read();
-        let slice = table.locks(&filter, limit);
-        let (revision, total) = (table.revision(), table.counts().locks as u64);
-        drop(table);
+        let mut filter = filter.filter();
+        // The oldest revision that was read, so that a watch from it misses nothing.
+        let mut first_revision = None;
+        let (slice, revision, total) = loop {
+            {
+                let table = self.inner.shared.table.read();
+                let revision = *first_revision.get_or_insert(table.revision());
+                let slice = table.locks(&filter, limit);
+                if !slice.items.is_empty() || slice.next.is_none() {
+                    break (slice, revision, table.counts().locks as u64);
+                }
+                filter.after = slice.next;
+            }
+            runtime::yield_now().await;
+        };
         let items = slice.items.into_iter().map(|view| LockSummary {
             holders: view.holders.iter().map(|grant| self.holder(grant)).collect(),
             holders_total: view.holders_total,

@@ -41,6 +41,12 @@ impl Node {
     /// What is known of a grant that is not live. The caller has seen a state that is newer than
     /// the question.
     pub(crate) async fn gone(&self, asked: &GrantRef) -> Result<Failure, Failure> {
+        // The live state first: a grant moves from there to the history, so the other order can
+        // miss it in both.
+        let ended = {
+            let table = self.inner.shared.table.read();
+            asked.token <= table.last_token() && table.grant(asked.token).is_none()
+        };
         let record = self.record(asked.token).await?;
         Ok(match record {
             Some(record)
@@ -49,18 +55,9 @@ impl Node {
             {
                 Failure::Gone(Gone::Known(record))
             }
-            Some(_) => self.never(asked),
-            None => self.forgotten_or_never(asked),
+            None if ended => Failure::Gone(Gone::Forgotten),
+            _ => self.never(asked),
         })
-    }
-
-    /// Every token that was given out is live or has ended, so one that is neither live nor on
-    /// record has ended, and its record was trimmed.
-    fn forgotten_or_never(&self, asked: &GrantRef) -> Failure {
-        let table = self.inner.shared.table.read();
-        let ended = asked.token <= table.last_token() && table.grant(asked.token).is_none();
-        drop(table);
-        if ended { Failure::Gone(Gone::Forgotten) } else { self.never(asked) }
     }
 
     fn never(&self, asked: &GrantRef) -> Failure {

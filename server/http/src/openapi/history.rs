@@ -1,7 +1,7 @@
 //! What happens, and how it was.
 
 use super::entry::{Entry, Parameter, Revision, Tag, Where};
-use super::parameters::{client_filter, cursor, limit, query, resource, text};
+use super::parameters::{client_filter, cursor, domain, limit, prefix, query, resource, text};
 use crate::{audit, grants, watch};
 use leasehold_wire::schema::{self, Schemas};
 use leasehold_wire::{self as wire, Code};
@@ -39,8 +39,8 @@ fn follow() -> Entry {
         watch::PARAMETERS,
         [
             resource("Only this one."),
-            text("prefix", "Only resources whose name starts so."),
-            text("domain", "Only resources of this domain."),
+            prefix("Only resources whose name starts so."),
+            domain("Only resources of this domain."),
             text("from", "The revision after which to begin; left out: with what comes next."),
         ],
     )

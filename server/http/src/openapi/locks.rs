@@ -2,7 +2,8 @@
 
 use super::entry::{Entry, Revision, Tag};
 use super::parameters::{
-    client_filter, client_id, consistency, cursor, idempotency_key, limit, resource, text, words,
+    client_filter, client_id, consistency, cursor, domain, idempotency_key, limit, prefix,
+    resource, words,
 };
 use crate::locks::{LIST_PARAMETERS, ONE_PARAMETERS};
 use crate::why;
@@ -128,8 +129,8 @@ fn list() -> Entry {
         .query(
             LIST_PARAMETERS,
             [
-                text("prefix", "Only those whose name starts so."),
-                text("domain", "Only those of this domain: what stands before the first `/`."),
+                prefix("Only those whose name starts so."),
+                domain("Only those of this domain: what stands before the first `/`."),
                 client_filter(),
                 words(
                     "state",

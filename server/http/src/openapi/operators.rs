@@ -1,9 +1,9 @@
 //! What operators do.
 
 use super::entry::{Entry, Parameter, Revision, Shape, Tag, Where};
-use super::parameters::{client_filter, consistency, cursor, limit, query, reason};
+use super::parameters::{client_filter, consistency, cursor, domain, limit, reason};
 use crate::{backup, clients, domains};
-use leasehold_wire::schema::{self, Schemas};
+use leasehold_wire::schema::Schemas;
 use leasehold_wire::{self as wire, Code};
 use serde_json::{Value, json};
 
@@ -12,14 +12,7 @@ pub(super) fn entries() -> Vec<Entry> {
 }
 
 fn domain_name() -> Parameter {
-    // A domain is the first part of a resource's name, so it has no slash.
-    let schema = json!({
-        "type": "string",
-        "minLength": 1,
-        "maxLength": schema::RESOURCE_MAX,
-        "pattern": r"^[^/\u0000-\u001f\u007f-\u009f]*$",
-    });
-    query("domain", "Which domain.", schema)
+    domain("Which domain.")
 }
 
 fn one_or_all(schemas: &mut Schemas) -> Value {

@@ -17,6 +17,23 @@ pub(super) fn resource(description: &'static str) -> Parameter {
     query("resource", description, schema::name(RESOURCE_MAX).to_value())
 }
 
+pub(super) fn prefix(description: &'static str) -> Parameter {
+    let schema =
+        json!({ "type": "string", "maxLength": RESOURCE_MAX, "pattern": schema::NO_CONTROL });
+    query("prefix", description, schema)
+}
+
+pub(super) fn domain(description: &'static str) -> Parameter {
+    // A domain is the first part of a resource's name, so it has no slash.
+    let schema = json!({
+        "type": "string",
+        "minLength": 1,
+        "maxLength": RESOURCE_MAX,
+        "pattern": r"^[^/\u0000-\u001f\u007f-\u009f]*$",
+    });
+    query("domain", description, schema)
+}
+
 pub(super) fn client_id(description: &'static str) -> Parameter {
     query("client_id", description, schema::name(CLIENT_ID_MAX).to_value())
 }
@@ -49,7 +66,11 @@ pub(super) fn limit() -> Parameter {
         "maximum": LIMIT.end(),
         "default": LIMIT_DEFAULT,
     });
-    query("limit", "How many items the page may have.", schema)
+    query(
+        "limit",
+        "The most items in a page. Only a page without `next_cursor` is the last.",
+        schema,
+    )
 }
 
 pub(super) fn cursor() -> Parameter {

@@ -1,19 +1,22 @@
 //! Pages of the history, newest first, over memory and file together.
 
+mod narrow;
+
 use super::History;
 use super::read::{AnyError, record_in, unreadable};
 use super::tables::{Key, Partition, client_key, resource_key};
 use crate::fatal::StorageFault;
+use leasehold_core::command::Mode;
 use leasehold_core::outcome::GrantRecord;
 use leasehold_core::{ClientId, Principal, ResourceName};
+use narrow::Narrow;
 use redb::{Range, Value};
 use std::fmt;
 use std::iter::Rev;
 use std::sync::Arc;
 
-/// Rows of an index that one page looks at beyond those that it shows: rows of other names with
-/// the same hash, or of records that are gone.
-const MISSES_MAX: usize = 1000;
+/// Records that one page reads and rejects before it ends early, so that it frees its thread.
+pub(super) const MISSES_MAX: usize = 10_000;
 
 /// Which records.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,6 +89,14 @@ impl Filter {
         Cursor { major, token: record.grant.token.0 }
     }
 
+    /// Whether no lower token can match: an exclusive grant begins only after all earlier grants of
+    /// its resource have ended.
+    fn ends_at(&self, record: &GrantRecord, narrow: &Narrow) -> bool {
+        matches!(self, Self::Resource(resource) if record.grant.resource == *resource)
+            && record.grant.mode == Mode::Exclusive
+            && narrow.at_ms.is_some_and(|at_ms| record.ended_at_ms <= at_ms)
+    }
+
     fn by_time(&self) -> bool {
         matches!(self, Self::EndedUntil(_) | Self::EndedAfter(_))
     }
@@ -106,21 +117,23 @@ impl History {
         before: Option<Cursor>,
         limit: usize,
     ) -> Result<HistoryPage, StorageFault> {
-        self.page_where(filter, before, limit, &|_| true)
+        self.page_where(filter, before, limit, None, None)
     }
 
-    /// Like [`History::page`], of those records only that are `wanted`.
+    /// Like [`History::page`], but only grants of `client` that were valid at `at_ms`.
     pub(crate) fn page_where(
         &self,
         filter: &Filter,
         before: Option<Cursor>,
         limit: usize,
-        wanted: &dyn Fn(&GrantRecord) -> bool,
+        client: Option<ClientId>,
+        at_ms: Option<u64>,
     ) -> Result<HistoryPage, StorageFault> {
+        let narrow = &Narrow { client, at_ms };
         let limit = limit.max(1);
         // Memory first: what moves to the file in between is then seen twice rather than never.
-        let mut records = self.pending_matches(filter, before, limit, wanted);
-        let slice = self.slice(filter, before, limit, wanted).map_err(unreadable)?;
+        let mut records = self.pending_matches(filter, before, limit, narrow);
+        let slice = self.slice(filter, before, limit, narrow).map_err(unreadable)?;
         records.extend(slice.records);
         records.sort_by_key(|record| std::cmp::Reverse(filter.place(record)));
         records.dedup_by_key(|record| record.grant.token);
@@ -138,12 +151,12 @@ impl History {
         filter: &Filter,
         before: Option<Cursor>,
         limit: usize,
-        also: &dyn Fn(&GrantRecord) -> bool,
+        narrow: &Narrow,
     ) -> Vec<Arc<GrantRecord>> {
         let before_ms = self.core.pending.before_ms();
         let wanted = |record: &&Arc<GrantRecord>| {
             filter.matches(record)
-                && also(record)
+                && narrow.matches(record)
                 && record.ended_at_ms >= before_ms
                 && before.is_none_or(|before| filter.place(record) < before)
         };
@@ -171,23 +184,33 @@ impl History {
         filter: &Filter,
         before: Option<Cursor>,
         limit: usize,
-        wanted: &dyn Fn(&GrantRecord) -> bool,
+        narrow: &Narrow,
     ) -> Result<Slice, AnyError> {
         let view = self.view();
-        let partitions = view.partitions.iter();
-        let below = before.map_or(u64::MAX, |before| before.token);
+        let below = before.filter(|_| !filter.by_time()).map_or(u64::MAX, |before| before.token);
+        let mut partitions = Vec::new();
+        for partition in &view.partitions {
+            let tokens = narrow.tokens(partition, below)?;
+            if !tokens.is_empty() {
+                partitions.push((partition, tokens));
+            }
+        }
+        let ceiling = partitions.iter().map(|(_, tokens)| tokens.end).max().unwrap_or(0);
+        let partitions = partitions.into_iter();
         match filter {
             Filter::Resource(resource) => {
                 let hash = resource_key(resource);
-                let rows =
-                    partitions.map(|p| Ok((p, p.by_resource.range((hash, 0)..(hash, below))?)));
-                self.collect(filter, Merged::new(rows)?, limit, wanted)
+                let rows = partitions.map(|(p, tokens)| {
+                    Ok((p, p.by_resource.range((hash, tokens.start)..(hash, tokens.end))?))
+                });
+                self.collect(filter, Merged::new(rows)?, ceiling, limit, narrow)
             }
             Filter::Client { client, .. } => {
                 let hash = client_key(client);
-                let rows =
-                    partitions.map(|p| Ok((p, p.by_client.range((hash, 0)..(hash, below))?)));
-                self.collect(filter, Merged::new(rows)?, limit, wanted)
+                let rows = partitions.map(|(p, tokens)| {
+                    Ok((p, p.by_client.range((hash, tokens.start)..(hash, tokens.end))?))
+                });
+                self.collect(filter, Merged::new(rows)?, ceiling, limit, narrow)
             }
             Filter::EndedUntil(_) | Filter::EndedAfter(_) => {
                 let (after, until) = match filter {
@@ -198,19 +221,20 @@ impl History {
                 let end = before.map_or((until, u64::MAX), |before| (before.major, before.token));
                 let end = end.min((until, u64::MAX));
                 let start = (self.core.pending.before_ms().max(after), 0).min(end);
-                let rows = partitions.map(|p| Ok((p, p.by_time.range(start..end)?)));
-                self.collect(filter, Merged::new(rows)?, limit, wanted)
+                let rows = partitions.map(|(p, _)| Ok((p, p.by_time.range(start..end)?)));
+                self.collect(filter, Merged::new(rows)?, ceiling, limit, narrow)
             }
         }
     }
 
-    /// Reads the records behind rows of an index.
+    /// Reads the records behind the rows of an index whose tokens are below `ceiling`.
     fn collect<V: Copying>(
         &self,
         filter: &Filter,
         mut rows: Merged<'_, V>,
+        ceiling: u64,
         limit: usize,
-        wanted: &dyn Fn(&GrantRecord) -> bool,
+        narrow: &Narrow,
     ) -> Result<Slice, AnyError> {
         let before_ms = self.core.pending.before_ms();
         let mut slice = Slice { records: Vec::new(), down_to: None };
@@ -218,9 +242,16 @@ impl History {
         while slice.records.len() <= limit
             && let Some((partition, (major, token), _)) = rows.next()?
         {
+            if token >= ceiling {
+                continue;
+            }
             let record = record_in(partition, token)?;
-            let shown =
-                |r: &GrantRecord| filter.matches(r) && r.ended_at_ms >= before_ms && wanted(r);
+            if record.as_ref().is_some_and(|record| filter.ends_at(record, narrow)) {
+                break;
+            }
+            let shown = |r: &GrantRecord| {
+                filter.matches(r) && r.ended_at_ms >= before_ms && narrow.matches(r)
+            };
             match record.filter(shown) {
                 Some(record) => slice.records.push(Arc::new(record)),
                 None => misses += 1,

@@ -1,10 +1,12 @@
 //! The history against a list that is searched from end to end.
 
+use super::page::MISSES_MAX;
 use super::{Cursor, FILE, Filter, Happened, History, HistorySetup, tables};
 use crate::codec::samples::{self, owner, resource};
 use crate::fatal::Fatal;
 use crate::open::disk::Disk;
 use crate::open::support::{Dice, database, reopen};
+use leasehold_core::ClientId;
 use leasehold_core::command::Mode;
 use leasehold_core::outcome::GrantRecord;
 use std::cmp::Reverse;
@@ -51,10 +53,17 @@ fn ended(records: &[Arc<GrantRecord>]) -> Happened {
     Happened { records: records.to_vec(), ..Happened::default() }
 }
 
-fn all_pages(history: &History, filter: &Filter, limit: usize) -> Vec<u64> {
+fn all_pages(
+    history: &History,
+    filter: &Filter,
+    limit: usize,
+    client: Option<&ClientId>,
+    at_ms: Option<u64>,
+) -> Vec<u64> {
     let (mut tokens, mut before) = (Vec::new(), None);
     loop {
-        let page = history.page(filter, before, limit).expect("readable");
+        let page =
+            history.page_where(filter, before, limit, client.cloned(), at_ms).expect("readable");
         assert!(page.records.len() <= limit);
         tokens.extend(page.records.iter().map(|record| record.grant.token.0));
         let Some(next) = page.next else { return tokens };
@@ -87,7 +96,7 @@ fn filters() -> Vec<Filter> {
 fn check(history: &History, records: &[Arc<GrantRecord>]) {
     for filter in filters() {
         for limit in [1, 7, 1000] {
-            let found = all_pages(history, &filter, limit);
+            let found = all_pages(history, &filter, limit, None, None);
             assert_eq!(found, expected(records, &filter), "{filter:?} by {limit}");
         }
     }
@@ -132,6 +141,67 @@ fn memory_and_file_answer_as_one() {
     let history = History::start(reopen(&disk), setup(NEVER, u64::MAX)).expect("it starts");
     assert_eq!(history.durable_index(), 3);
     check(&history, &all);
+}
+
+/// A grant whose token is the time at which it was granted.
+fn held(name: &str, client: &str, mode: Mode, from: u64, until: u64) -> Arc<GrantRecord> {
+    let mut record = samples::record(from, name, client, until);
+    let grant = Arc::make_mut(&mut record.grant);
+    (grant.granted_at_ms, grant.mode) = (from, mode);
+    Arc::new(record)
+}
+
+#[test]
+fn the_first_page_finds_a_holder_among_many_other_grants() {
+    let many = MISSES_MAX as u64 + 10;
+    let one = |n| held("r", if n == many { "alice" } else { "bob" }, Mode::Exclusive, n, n + 1);
+    let history = start(&Disk::default(), NEVER, u64::MAX);
+    history.push(ended(&(1..2 * many).map(one).collect::<Vec<_>>()), 1);
+    history.flush(1).expect("nothing failed");
+    for (filter, client, at_ms) in [
+        (Filter::Resource(resource("r")), Some(owner("alice").client), None),
+        (Filter::Resource(resource("r")), None, Some(many)),
+        (Filter::EndedAfter(many), None, Some(many)),
+    ] {
+        let page = history.page_where(&filter, None, 100, client, at_ms).expect("readable");
+        assert_eq!((page.records, page.next), (vec![one(many)], None), "{filter:?} {at_ms:?}");
+    }
+}
+
+#[test]
+fn a_narrowed_search_finds_what_a_full_scan_finds() {
+    let mut dice = Dice::new(9);
+    let mut all: Vec<_> = (1..=600)
+        .map(|n| {
+            let client = format!("c{}", dice.below(4));
+            match n % 3 {
+                0 => held("one", &client, Mode::Exclusive, 2 * n, 2 * n + dice.below(7)),
+                _ => held("many", &client, Mode::Shared, 2 * n, 2 * n + dice.below(9).pow(3)),
+            }
+        })
+        .collect();
+    all.sort_by_key(|record| record.ended_at_ms);
+    // Five partitions, and the rest in memory.
+    let history = start(&Disk::default(), NEVER, 1_000);
+    fill(&history, &mut 0, &all[..500]);
+    history.push(ended(&all[500..]), 100);
+    let client = owner("c1").client;
+    for at_ms in (0..1_750).step_by(13).map(Some).chain([None]) {
+        for (filter, client) in [
+            (Filter::Resource(resource("one")), None),
+            (Filter::Resource(resource("many")), None),
+            (Filter::Resource(resource("many")), Some(client.clone())),
+            (Filter::Client { client: client.clone(), principal: None }, None),
+            (Filter::EndedAfter(at_ms.unwrap_or(0)), None),
+        ] {
+            let mut wanted = all.clone();
+            wanted.retain(|r| client.as_ref().is_none_or(|c| r.grant.owner.client == *c));
+            wanted
+                .retain(|r| at_ms.is_none_or(|t| r.grant.granted_at_ms <= t && t < r.ended_at_ms));
+            let found = all_pages(&history, &filter, 7, client.as_ref(), at_ms);
+            assert_eq!(found, expected(&wanted, &filter), "{filter:?} {at_ms:?}");
+        }
+    }
 }
 
 #[test]
