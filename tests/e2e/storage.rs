@@ -1,9 +1,12 @@
 //! A disk that fills: first what takes locks stops, then, if nothing helps, the process.
 
 use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use leasehold_harness::{Client, Disk, ask, eventually, json, with};
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::configured;
 
@@ -66,6 +69,8 @@ fn below_the_reserve_a_repeated_request_still_finds_its_grant() {
     disk.fill(6 * MIB);
     eventually("acquires are refused", || client.acquire(&ask("new", "a", 500)).status == 503);
     assert_eq!(client.acquire(&named).token(), token);
+    let batch = json!({"operations": [with(named, json!({"op": "acquire"}))]});
+    assert_eq!(client.post("/v1/batch", &batch).ok()["results"][0]["grant"]["token"], token);
     client.let_go("named", token);
 }
 
@@ -143,4 +148,72 @@ fn a_disk_that_is_really_full_ends_the_process_and_takes_back_nothing_that_was_a
     let newest = known.held.values().chain(known.released.values()).max();
     let token = client.acquire(&ask("afterwards", "a", 60_000)).token();
     assert!(Some(&token) > newest, "{token} is not above {newest:?}");
+}
+
+#[test]
+fn a_restart_on_a_full_disk_serves_from_its_reserve_and_waits_for_space_when_that_is_gone() {
+    let disk = Disk::mount(64 * MIB);
+    let mut server = configured().flag("--reserve-bytes", 8 * MIB).inside(disk.path()).start();
+    let mut client = server.client();
+    let [first, second] = ["r1", "r2"].map(|name| client.acquire(&ask(name, "a", 600_000)).token());
+    disk.fill(0);
+    eventually("the node frees its reserve", || disk.free() > MIB);
+    server.kill9();
+    disk.fill(0);
+
+    server.restart();
+    let mut client = server.client();
+    assert_eq!(client.holders("r1"), [first]);
+    client.acquire(&ask("new", "a", 60_000)).problem(503, "storage_full");
+    client.let_go("r1", first);
+    server.kill9();
+    disk.fill(0);
+
+    let waiting = WaitingForSpace::start(server.data_dir());
+    disk.clear();
+    waiting.says("is ready");
+    drop(waiting);
+    server.restart();
+    server.client().let_go("r2", second);
+}
+
+#[test]
+fn sigterm_stops_a_node_that_waits_for_space() {
+    let disk = Disk::mount(MIB);
+    disk.fill(0);
+    let mut waiting = WaitingForSpace::start(disk.path());
+    kill_process(Pid::from_child(&waiting.child), Signal::TERM).expect("it runs");
+    eventually("it exits with 0", || {
+        waiting.child.try_wait().expect("a child").is_some_and(|status| status.success())
+    });
+}
+
+/// A node on a full disk. Its log is on another one.
+struct WaitingForSpace {
+    child: Child,
+    log: tempfile::NamedTempFile,
+}
+
+impl WaitingForSpace {
+    fn start(dir: &Path) -> Self {
+        let log = tempfile::NamedTempFile::new().expect("a file");
+        let output = || log.as_file().try_clone().expect("a descriptor");
+        let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold"));
+        command.args(["serve", "--listen", "127.0.0.1:0", "--data-dir"]).arg(dir);
+        let child = command.stdout(output()).stderr(output()).spawn().expect("it starts");
+        let waiting = Self { child, log };
+        waiting.says("the disk is full");
+        waiting
+    }
+
+    fn says(&self, text: &str) {
+        eventually(text, || std::fs::read_to_string(&self.log).is_ok_and(|log| log.contains(text)));
+    }
+}
+
+impl Drop for WaitingForSpace {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
 }

@@ -132,6 +132,14 @@ impl LockTable {
         }
     }
 
+    /// How many grants and tickets an owner has, and how many leases.
+    #[must_use]
+    pub fn used_by(&self, owner: &Owner) -> (u64, u64) {
+        self.state.clients.get(owner).map_or((0, 0), |client| {
+            (u64::from(client.grants) + u64::from(client.tickets), u64::from(client.leases))
+        })
+    }
+
     /// When the oldest remembered request or lease ended.
     #[must_use]
     pub fn oldest_ended_at_ms(&self) -> Option<u64> {
@@ -248,7 +256,8 @@ impl LockTable {
     }
 
     /// Whether the request was made before, as far as that is known.
-    fn remembers(&self, asked: &Acquire) -> bool {
+    #[must_use]
+    pub fn remembers(&self, asked: &Acquire) -> bool {
         let owner = self.state.clients.get_key(&asked.owner);
         let key = owner.zip(asked.request_id.as_ref());
         key.is_some_and(|(owner, id)| {

@@ -6,6 +6,7 @@ use crate::hub::cell::{Acquirer, Answer, Cell, GrantedAt, Phase, ReplyTo};
 use crate::hub::due::Due;
 use crate::node::Node;
 use crate::propose::{Class, Proposal};
+use crate::quota::Wanted;
 use crate::runtime;
 use leasehold_core::command::{Acquire, LeftHow};
 use leasehold_core::outcome::{Blockers, Bound, Outcome, Refusal};
@@ -30,15 +31,13 @@ impl Node {
         wait_ms: u64,
     ) -> Result<Granted, Failure> {
         self.check_open()?;
-        if !self.is_repeat(&asked) {
-            self.check_storage()?;
-        }
+        self.check_storage_for(&asked)?;
         self.check_holding(&asked).await?;
         asked.wait = wait_ms > 0;
         let patient = self.first_look(&asked).map_err(|refusal| self.explain(refusal))?;
         let request_id = asked.request_id.clone();
         let keep_place = asked.keep_place && request_id.is_some();
-        let (mut waiting, mut answer) = self.propose_acquire(asked, call, patient)?;
+        let (mut waiting, mut answer) = self.propose_acquire(asked, call, patient).await?;
         self.inner.batcher.kick();
         let wait_ends = call.received + Duration::from_millis(wait_ms);
         let wait_ends = call.deadline.map_or(wait_ends, |deadline| deadline.min(wait_ends));
@@ -111,9 +110,9 @@ impl Node {
     }
 
     /// A repeat of what lives takes no room that is not taken already.
-    fn is_repeat(&self, asked: &Acquire) -> bool {
-        let Some(id) = &asked.request_id else { return false };
-        self.inner.shared.table.read().request(&asked.owner, id).is_some()
+    pub(crate) fn check_storage_for(&self, asked: &Acquire) -> Result<(), Failure> {
+        let lives = |id| self.inner.shared.table.read().request(&asked.owner, id).is_some();
+        if asked.request_id.as_ref().is_some_and(lives) { Ok(()) } else { self.check_storage() }
     }
 
     /// Whether it will have to stand in line, as far as can be seen from here.
@@ -125,7 +124,7 @@ impl Node {
         }
     }
 
-    pub(crate) fn propose_acquire(
+    pub(crate) async fn propose_acquire(
         &self,
         asked: Acquire,
         call: Call,
@@ -133,6 +132,7 @@ impl Node {
     ) -> Result<(Waiting<'_>, oneshot::Receiver<Answer>), Failure> {
         self.check_token_floor()?;
         let cell = Cell::new();
+        cell.hold(self.admit(call, Wanted::Grant(&asked)).await?);
         let (answer, told) = oneshot::channel();
         let has_request_id = asked.request_id.is_some();
         let acquirer = Acquirer { cell: cell.clone(), answer, has_request_id };

@@ -186,6 +186,11 @@ pub enum Failure {
     },
     /// The queue of proposals is full.
     Overloaded,
+    /// The client has as many grants and waiting requests, or leases, as one client may have.
+    ClientFull {
+        /// The bound.
+        max: u64,
+    },
     /// The entry may or may not take effect.
     OutcomeUnknown {
         /// Repeating with it settles the question.

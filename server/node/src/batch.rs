@@ -5,6 +5,7 @@ use crate::answer::{AtRevision, Call, Failure, Granted, Released, Renewed};
 use crate::hub::cell::{Answer, ReplyTo};
 use crate::node::{ANSWER_WITHIN, Node};
 use crate::propose::{Class, Proposal};
+use crate::quota::Wanted;
 use crate::runtime;
 use leasehold_core::Command;
 use leasehold_core::command::{Acquire, GrantRef};
@@ -58,8 +59,14 @@ impl Node {
         // Nothing is told before all of it is: a client that goes away meanwhile heard of no grant.
         let mut untold = Vec::new();
         for operation in operations {
-            // A renewal takes no entry: what came before it in the batch is settled first.
-            if matches!(operation, Operation::Renew(..)) {
+            let settle_first = match &operation {
+                // A renewal takes no entry, so the log does not keep its order.
+                Operation::Renew(..) => true,
+                // An earlier release may make room.
+                Operation::Acquire(asked) => self.is_at_quota(Wanted::Grant(asked)),
+                Operation::Release(_) => false,
+            };
+            if settle_first {
                 self.settle_all(call, &mut pending, &mut results, &mut untold).await;
             }
             if let Operation::Acquire(asked) = &operation
@@ -68,7 +75,7 @@ impl Node {
                 pending.push(Pending::Failed(failure));
                 continue;
             }
-            pending.push(self.begin(call, operation));
+            pending.push(self.begin(call, operation).await);
             if matches!(pending.last(), Some(Pending::Renew(..))) {
                 self.settle_all(call, &mut pending, &mut results, &mut untold).await;
             }
@@ -79,12 +86,14 @@ impl Node {
         Ok(AtRevision { value: results, revision })
     }
 
-    fn begin(&self, call: Call, operation: Operation) -> Pending<'_> {
+    async fn begin(&self, call: Call, operation: Operation) -> Pending<'_> {
         match operation {
             Operation::Acquire(mut asked) => {
                 asked.wait = false;
-                let begun =
-                    self.check_storage().and_then(|()| self.propose_acquire(asked, call, false));
+                if let Err(failure) = self.check_storage_for(&asked) {
+                    return Pending::Failed(failure);
+                }
+                let begun = self.propose_acquire(asked, call, false).await;
                 begun.map_or_else(Pending::Failed, |(waiting, answer)| {
                     Pending::Acquire(waiting, answer)
                 })

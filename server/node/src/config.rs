@@ -45,6 +45,9 @@ pub struct NodeConfig {
     pub digest_every: u64,
     /// Above which token this node grants when it leads.
     pub token_floor: TokenFloor,
+    /// Grants and waiting requests that one client may have while this node leads, and as many
+    /// leases. `None` is half of what the service may have, and at least 100.
+    pub client_grants_max: Option<u64>,
 }
 
 /// Other nodes, and the way to them.
@@ -127,6 +130,7 @@ impl NodeConfig {
             commands: Command::NEWEST,
             digest_every: 16_384,
             token_floor: TokenFloor::default(),
+            client_grants_max: None,
         }
     }
 

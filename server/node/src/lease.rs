@@ -4,6 +4,7 @@ use crate::acquire::validity;
 use crate::answer::{AtRevision, Call, Failure, Opened};
 use crate::node::Node;
 use crate::propose::Class;
+use crate::quota::Wanted;
 use leasehold_core::command::{Caller, OpenLease};
 use leasehold_core::outcome::Outcome;
 use leasehold_core::{Command, LeaseId};
@@ -21,6 +22,7 @@ impl Node {
     ) -> Result<AtRevision<Opened>, Failure> {
         self.check_open()?;
         self.check_storage()?;
+        let _admitted = self.admit(call, Wanted::Lease(&asked.owner)).await?;
         let lease = asked.lease;
         let told = self.ask(Class::Ask, Command::OpenLease(asked), call.deadline).await?;
         match told.outcome {

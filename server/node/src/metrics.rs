@@ -73,9 +73,10 @@ const ROLES: [(RaftState, &str); 5] = [
 ];
 
 /// The bounds that a refusal may name, so that each exists from the start.
-pub(crate) const BOUNDS: [&str; 12] = [
+pub(crate) const BOUNDS: [&str; 13] = [
     "queue",
     "client_waiters",
+    "client_grants",
     "waiters",
     "grants",
     "leases",

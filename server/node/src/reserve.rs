@@ -2,10 +2,12 @@
 //!
 //! While there is little left, acquires are refused and everything that ends something goes on.
 //! A file holds the reserve, because free space that is only counted belongs to whoever takes it
-//! first: when others go on filling the disk, the file is emptied, and its space is what releases
-//! and expiries are written to.
+//! first: when others go on filling the disk, the file shrinks, and its space is what releases
+//! and expiries are written to. A last part is freed only by a start, which must write a vote and a
+//! log entry before the node can serve even a read.
 
 use crate::metrics::Metrics;
+use crate::open::directory;
 use crate::runtime;
 use rustix::fs::FallocateFlags;
 use std::fs::{File, OpenOptions};
@@ -13,11 +15,17 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 const FILE: &str = "reserve";
 
 /// Free space of so many reserves is little: those who write may use it up in a moment.
 const LITTLE: u64 = 4;
+
+/// With less free space a node does not start: its first writes would fail.
+const START_MIN_BYTES: u64 = 256 << 10;
+/// How often a start that waits for space measures it.
+const START_POLL: Duration = Duration::from_millis(250);
 
 /// What is kept, and whether it is needed.
 #[derive(Debug, Clone)]
@@ -94,16 +102,64 @@ impl Reserve {
         }
     }
 
+    /// Frees reserved space if a start needs it, and waits while that is not enough.
+    pub(crate) async fn room_to_start(&self) {
+        let needed_bytes = START_MIN_BYTES.min(self.for_start() / 2);
+        let mut logged = false;
+        loop {
+            let this = self.clone();
+            // Opening the directory reports what else is wrong with it.
+            let Some(Ok(free_bytes)) = runtime::blocking(move || this.free_for_start()).await
+            else {
+                return;
+            };
+            if free_bytes >= needed_bytes {
+                return;
+            }
+            if !std::mem::replace(&mut logged, true) {
+                self.metrics.storage_full.set(1);
+                tracing::error!(
+                    dir = ?self.dir,
+                    free_bytes,
+                    needed_bytes,
+                    "the disk is full and the reserve is used up: free some space, and the node starts"
+                );
+            }
+            runtime::sleep(START_POLL).await;
+        }
+    }
+
+    /// What the file holds on top of the reserve.
+    fn for_start(&self) -> u64 {
+        self.bytes / 4
+    }
+
+    fn free_for_start(&self) -> io::Result<u64> {
+        for keep in [self.for_start(), 0] {
+            if self.free()? < self.for_start() {
+                // The reserve of a running node must stay.
+                let _hold = directory::take(&self.dir).map_err(io::Error::other)?;
+                self.shrink(keep)?;
+            }
+        }
+        self.free()
+    }
+
+    fn shrink(&self, bytes: u64) -> io::Result<()> {
+        let larger = self.dir.join(FILE).metadata().is_ok_and(|file| file.len() > bytes);
+        if larger { self.hold(bytes) } else { Ok(()) }
+    }
+
     fn measure(&self) -> io::Result<()> {
         let free = self.free()?;
         // First, because a file system without `fallocate` fails below.
         self.tell(free, free < self.bytes);
         if free < self.bytes / 2 {
             // Others take what is left: from here on only this space is sure.
-            self.hold(0)?;
+            self.shrink(self.for_start())?;
         } else if free >= self.bytes.saturating_mul(3) {
             // Not before there is so much that taking it does not make the node short again.
-            self.hold(self.bytes)?;
+            self.hold(self.bytes.saturating_add(self.for_start()))?;
         }
         Ok(())
     }

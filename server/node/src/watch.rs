@@ -6,7 +6,7 @@
 
 use crate::answer::{Call, Failure};
 use crate::change::Change;
-use crate::history::Next;
+use crate::history::{Idle, Next};
 use crate::node::Node;
 use crate::runtime;
 use leasehold_core::ResourceName;
@@ -29,7 +29,7 @@ pub enum WatchFilter {
 }
 
 impl WatchFilter {
-    fn takes(&self, change: &Change) -> bool {
+    pub(crate) fn takes(&self, change: &Change) -> bool {
         match self {
             Self::All => true,
             Self::Resource(resource) => change.resource() == Some(resource),
@@ -51,6 +51,8 @@ pub struct Watch {
     /// A gap that is to be told first.
     gap: Option<(u64, u64)>,
     news: watch::Receiver<u64>,
+    /// Set while it has nothing to read. It outlives a dropped [`Watch::next`].
+    idle: Option<Idle>,
 }
 
 /// What is told next.
@@ -85,7 +87,7 @@ impl Node {
         let from = from.unwrap_or(newest);
         // What has not happened yet was seen in another cluster, or in one that was restored.
         let gap = (from > newest).then_some((from, newest));
-        Ok(Watch { node: self.clone(), filter, at: from.min(newest), gap, news })
+        Ok(Watch { node: self.clone(), filter, at: from.min(newest), gap, news, idle: None })
     }
 }
 
@@ -94,13 +96,13 @@ impl Watch {
     /// did not pass the filter.
     #[must_use]
     pub fn position(&self) -> u64 {
-        self.gap.map_or(self.at, |(from, _)| from)
+        self.gap.map_or(self.at(), |(from, _)| from)
     }
 
     /// The change after which the next ones are told.
     #[must_use]
     pub fn at(&self) -> u64 {
-        self.at
+        self.idle.as_ref().map_or(self.at, |idle| idle.skipped_to().max(self.at))
     }
 
     /// Waits for the next thing to tell. May be dropped at any time without losing anything.
@@ -113,6 +115,15 @@ impl Watch {
             return Ok(Watched::Gap { from, to });
         }
         loop {
+            if let Some(idle) = &mut self.idle {
+                tokio::select! {
+                    biased;
+                    () = idle.woken() => {}
+                    () = self.node.cut_off() => return Err(Failure::NoLeader),
+                }
+                self.at = self.at();
+                self.idle = None;
+            }
             self.news.borrow_and_update();
             match self.step().await? {
                 Next::Gap { to } => {
@@ -121,10 +132,14 @@ impl Watch {
                 }
                 Next::Changes(changes) => {
                     let Some(last) = changes.last().map(|change| change.revision) else {
-                        self.more().await?;
+                        if !self.try_idle() {
+                            self.more().await?;
+                        }
                         continue;
                     };
                     self.at = last;
+                    // Now, because on a busy node it is behind again after any await.
+                    self.try_idle();
                     let mut told = changes;
                     told.retain(|change| self.filter.takes(change));
                     if !told.is_empty() {
@@ -135,6 +150,11 @@ impl Watch {
                 }
             }
         }
+    }
+
+    fn try_idle(&mut self) -> bool {
+        self.idle = self.node.inner.history.idle(&self.filter, self.at);
+        self.idle.is_some()
     }
 
     /// Waits until something new has happened.

@@ -25,6 +25,7 @@ mod requirement;
 mod session;
 mod storm;
 mod transport;
+mod watchers;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -71,6 +72,8 @@ enum Command {
     Proxy(Proxy),
     /// What nodes speak to each other beside HTTP/2, over one connection.
     Transport(Guard),
+    /// Cycles with watchers of other names beside cycles without them.
+    Watchers(watchers::Args),
 }
 
 #[derive(Debug, clap::Args)]
@@ -187,6 +190,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Guard(args) => guard::run(&args).await?,
         Command::Proxy(args) => proxy::run(&args).await?,
         Command::Transport(args) => transport::run(&args).await?,
+        Command::Watchers(args) => watchers::run(&args).await?,
         Command::Compare3(args) => compare3::run(&args).await?,
         Command::Failover(args) => failover::run(&args).await?,
         Command::Constant { .. } | Command::Storm(_) => {

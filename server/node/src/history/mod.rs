@@ -8,6 +8,7 @@
 //! | `trim` | forgetting by count and by age |
 //! | `read`, `page` | look-ups and pages of grants, over memory and file together |
 //! | `journal` | changes in order, for watchers; what operators did |
+//! | `idle` | which watchers a change wakes |
 //! | `outgoing`, `intake` | what a snapshot needs at a peer, sent in parcels and taken in there |
 //! | `file`, `tables` | the file and who may change it; its layout |
 //!
@@ -23,6 +24,7 @@
 
 mod file;
 mod generation;
+mod idle;
 mod intake;
 mod journal;
 mod outgoing;
@@ -40,6 +42,7 @@ mod journal_tests;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use idle::Idle;
 pub(crate) use intake::{Intake, IntakeError};
 pub(crate) use journal::{Audited, Next};
 pub(crate) use outgoing::{Outgoing, Parcel, Reach};
@@ -48,6 +51,7 @@ pub(crate) use page::Filter;
 
 use crate::change::Change;
 use crate::fatal::{Fatal, StorageFault};
+use crate::watch::WatchFilter;
 use file::HistoryFile;
 use leasehold_core::outcome::{Event, EventKind, GrantRecord};
 use parking_lot::Mutex;
@@ -151,6 +155,12 @@ impl History {
     /// Wakes with every change.
     pub(crate) fn follow(&self) -> watch::Receiver<u64> {
         self.core.pending.follow()
+    }
+
+    /// Lets a watcher sleep until a change matches its filter; `None` if it has changes after `at`
+    /// to read first.
+    pub(crate) fn idle(&self, filter: &WatchFilter, at: u64) -> Option<Idle> {
+        self.core.pending.idle.add(filter, at)
     }
 
     /// Wakes those who follow: changes up to this one are in the state.

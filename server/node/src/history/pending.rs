@@ -1,6 +1,7 @@
 //! Records that are not in the file yet, and what the writer and the handles tell each other.
 
 use super::generation::Generation;
+use super::idle::IdleWatchers;
 use super::journal::{Audited, Tail};
 use super::tables::Layout;
 use super::{FILE, Happened, HistorySetup};
@@ -36,6 +37,7 @@ pub(super) struct Pending {
     /// Not behind the state's lock: watchers ask, and must not hold up applying.
     tail: Mutex<Tail>,
     told: watch::Sender<u64>,
+    pub(super) idle: IdleWatchers,
     len: AtomicUsize,
     max: usize,
     batch: usize,
@@ -95,6 +97,7 @@ impl Pending {
             before_ms: AtomicU64::new(layout.before_ms),
             tail: Mutex::new(Tail::default()),
             told: watch::channel(0).0,
+            idle: IdleWatchers::default(),
             len: AtomicUsize::new(0),
             max: setup.pending_max,
             batch: setup.batch,
@@ -124,12 +127,11 @@ impl Pending {
 
     pub(super) fn push(&self, happened: Happened, applied: u64) {
         let mut state = self.state.lock();
-        let newest = happened.changes.last().map(|change| change.revision);
         // What comes again is in memory or in the file. (No record is missed at 0: the first
         // entry of a log is its members.) The state was behind it, and so were those who follow.
         if applied <= state.applied {
             drop(state);
-            newest.into_iter().for_each(|newest| self.wake(newest));
+            self.announce(&happened.changes);
             return;
         }
         state.applied = applied;
@@ -141,7 +143,7 @@ impl Pending {
         self.tail.lock().push(&changes, &audits);
         records.iter().for_each(|record| state.current.push(record));
         state.changes_len += changes.len();
-        state.changes.push(changes);
+        state.changes.push(Arc::clone(&changes));
         state.audits.extend(audits);
         state.since.get_or_insert_with(crate::runtime::now);
         let full = state.is_full(self.batch);
@@ -150,10 +152,18 @@ impl Pending {
         if full {
             self.work.notify_one();
         }
-        newest.into_iter().for_each(|newest| self.wake(newest));
+        self.announce(&changes);
+    }
+
+    fn announce(&self, changes: &[Change]) {
+        if let Some(last) = changes.last() {
+            self.idle.announce(changes);
+            self.told.send_replace(last.revision);
+        }
     }
 
     pub(super) fn wake(&self, newest: u64) {
+        self.idle.jump(newest);
         self.told.send_replace(newest);
     }
 

@@ -5,6 +5,7 @@
 
 use crate::answer::Failure;
 use crate::hub::due::PassOn;
+use crate::quota::Admitted;
 use leasehold_core::TicketId;
 use leasehold_core::outcome::{Grant, Outcome};
 use parking_lot::Mutex;
@@ -32,11 +33,21 @@ pub(crate) enum Phase {
 pub(crate) struct Cell {
     phase: Mutex<Phase>,
     changed: Notify,
+    /// Counts against its client's bound until its command has an outcome.
+    admitted: Mutex<Option<Admitted>>,
 }
 
 impl Cell {
     pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self { phase: Mutex::new(Phase::Proposed), changed: Notify::new() })
+        Arc::new(Self {
+            phase: Mutex::new(Phase::Proposed),
+            changed: Notify::new(),
+            admitted: Mutex::new(None),
+        })
+    }
+
+    pub(crate) fn hold(&self, admitted: Admitted) {
+        *self.admitted.lock() = Some(admitted);
     }
 
     pub(crate) fn phase(&self) -> Phase {
@@ -45,6 +56,7 @@ impl Cell {
 
     /// The log got further with it; false if the client is gone.
     pub(crate) fn advance(&self, next: Phase) -> bool {
+        *self.admitted.lock() = None;
         let mut phase = self.phase.lock();
         if matches!(*phase, Phase::Abandoned { .. }) {
             return false;

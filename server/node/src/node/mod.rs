@@ -24,6 +24,7 @@ use crate::open::Opened;
 use crate::peers::{Forwarder, Identity};
 use crate::place::Place;
 use crate::propose::{Class, Proposal};
+use crate::quota::Quota;
 use crate::reserve::Reserve;
 use crate::runtime;
 use crate::state::Shared;
@@ -70,6 +71,7 @@ pub(crate) struct Inner {
     pub(crate) backups: Turn,
     stop_peers: watch::Sender<bool>,
     pub(crate) reserve: Reserve,
+    pub(crate) quota: Quota,
     fatal: Fatal,
     opened: parking_lot::Mutex<Option<Opened>>,
     pub(crate) token_floor: FloorWatch,

@@ -19,6 +19,7 @@ use crate::open::{OpenError, Opened, Setup, Sizes, open};
 use crate::peers::{Forwarder, Host, Identity, PeerListener, Peers};
 use crate::place::Place;
 use crate::propose::Proposals;
+use crate::quota::Quota;
 use crate::reserve::Reserve;
 use crate::runtime;
 use crate::state::StateMachine;
@@ -104,11 +105,13 @@ impl Node {
     }
 
     /// Opens or creates the node's files and starts its tasks. It answers peers from here on, and
-    /// nobody else before [`Node::take_part`] has returned.
+    /// nobody else before [`Node::take_part`] has returned. On a full disk it waits for space.
     ///
     /// # Errors
     /// [`StartError`] says what stands in the way; files are left as they were.
     pub async fn open(config: &NodeConfig, metrics: Metrics) -> Result<Self, StartError> {
+        let reserve = Reserve::new(config.dir.clone(), config.reserve_bytes, metrics.clone());
+        reserve.room_to_start().await;
         let hub = Hub::new();
         let fatal = Fatal::new();
         let setup = Setup {
@@ -156,7 +159,7 @@ impl Node {
         let reporter = Reporter {
             raft: raft.clone(),
             shared: opened.shared.clone(),
-            reserve: Reserve::new(config.dir.clone(), config.reserve_bytes, metrics.clone()),
+            reserve,
             metrics: metrics.clone(),
             place: Place::new(),
             started: runtime::now(),
@@ -275,6 +278,7 @@ impl Node {
             timing: config.timing,
             place: reporter.place.clone(),
             reserve: reporter.reserve.clone(),
+            quota: Quota::new(config.client_grants_max),
             survey: Survey::new(identity.clone(), raft.clone()),
             changes: OnItsWay::default(),
             reporter,

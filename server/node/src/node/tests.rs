@@ -93,3 +93,22 @@ async fn the_latest_end_of_a_lease_counts_its_longest_ttl() {
     assert_eq!(seen.latest_end_in_ms, ttl_ms + election_ms);
     node.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_watcher_moves_past_other_changes_without_running() {
+    use futures_util::FutureExt as _;
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = start(dir.path()).await;
+    let filter = crate::WatchFilter::Prefix("mine".into());
+    let mut watch = node.watch(Call::now(), filter, None).await.expect("it leads");
+    assert!(watch.next().now_or_never().is_none());
+    let take = |name| node.acquire(Call::now(), acquire(&node, name), 0);
+    let other = take("other").await.expect("a grant").revision;
+    assert!(watch.position() >= other, "a trim of that change would be a gap");
+    let mine = take("mine").await.expect("a grant").revision;
+    take("later").await.expect("a grant");
+    assert_eq!(watch.position(), mine - 1);
+    let Ok(crate::Watched::Changes(told)) = watch.next().await else { panic!("no gap") };
+    assert_eq!(told.iter().map(|change| change.revision).collect::<Vec<_>>(), [mine]);
+    node.shutdown().await;
+}
