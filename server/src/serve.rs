@@ -7,7 +7,7 @@ use clap::ArgMatches;
 use leasehold_cli::fence_proxy::stop_signal;
 use leasehold_cli::log;
 use leasehold_core::{Command, Limits};
-use leasehold_http::{Server, Sockets};
+use leasehold_http::{SURPLUS_CONNECTIONS, Server, Sockets};
 use leasehold_node::{Metrics, Node, OpenError, Outdated, Removed, StartError, StorageFault};
 use prometheus::Registry;
 use std::error::Error;
@@ -58,7 +58,7 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
         return ExitCode::SUCCESS;
     }
     leasehold_cli::init::reap_orphans();
-    raise_descriptor_limit(settings.http.connections_max);
+    settings.http.connections_max = connections_possible(settings.http.connections_max);
     let runtime = match tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("node")
@@ -82,6 +82,11 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
     // Peers are told where clients reach this node from the first word on.
     let sockets = match Sockets::bind(&settings.http) {
         Ok(sockets) => sockets,
+        Err(error) => return failed(&error),
+    };
+    // Reading a large state takes seconds, and a failed liveness probe would restart the node.
+    let starting = match sockets.answer_probes() {
+        Ok(starting) => starting,
         Err(error) => return failed(&error),
     };
     if let Some(address) = sockets.addresses().first().filter(|_| settings.http_as_bound) {
@@ -110,8 +115,7 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
         Some(doubt) => tracing::warn!(why = doubt.why, "the cluster exists: starting all the same"),
         None => {}
     }
-    // From here on probes are answered: whoever restarts a node that says nothing would restart
-    // one that waits for the others.
+    starting.end().await;
     let server = match listen(sockets, &settings, &node, registry, raw) {
         Ok(server) => server,
         Err(error) => {
@@ -222,19 +226,22 @@ async fn take_part(settings: &Settings, node: &Node, started: fn(Node)) -> End {
     }
 }
 
-/// Every connection takes a descriptor.
-fn raise_descriptor_limit(connections_max: usize) {
-    /// Files, listeners and what the runtime itself needs.
-    const OWN: u64 = 128;
-    let now = leasehold_cli::descriptors::raise_limit();
-    let needed = connections_max as u64 + OWN;
-    if now.is_some_and(|now| now < needed) {
+/// Raises the limit of descriptors, and returns how many connections fit below it. Without a free
+/// descriptor the node could neither refuse a connection nor open its own files.
+fn connections_possible(wanted: usize) -> usize {
+    /// Files, listeners, what the runtime itself needs, and connections that are being refused.
+    const OWN: usize = 128 + SURPLUS_CONNECTIONS;
+    let limit = leasehold_cli::descriptors::raise_limit();
+    let Some(limit) = limit.and_then(|limit| usize::try_from(limit).ok()) else { return wanted };
+    let possible = limit.saturating_sub(OWN).max(limit / 2);
+    if possible < wanted {
         tracing::warn!(
-            limit = now,
-            needed,
-            "there are fewer file descriptors than connections_max needs: connections beyond them wait"
+            limit,
+            needed = wanted.saturating_add(OWN),
+            "there are fewer file descriptors than connections_max needs: connections beyond {possible} are refused"
         );
     }
+    possible.min(wanted)
 }
 
 fn stopped_by(fault: &StorageFault) -> ExitCode {

@@ -101,24 +101,3 @@ fn a_full_queue_in_front_of_the_log_refuses_acquires_at_once_and_no_answer_hangs
     assert!(refused > 0, "the queue was never full");
     clients[0].acquire(&ask("afterwards", "a", 60_000)).token();
 }
-
-#[test]
-fn a_connection_beyond_the_bound_is_served_when_another_one_ends() {
-    let server = configured().flag("--http-workers", 1).flag("--connections-max", 4).start();
-    let mut inside: Vec<Client> = (0..4).map(|_| server.client()).collect();
-    for client in &mut inside {
-        assert_eq!(client.get("/livez").status, 200);
-    }
-    let mut outside = server.client();
-    outside.send(b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n").expect("the kernel takes it");
-    // Nothing announces that an answer does not come; many others come in the meantime.
-    for _ in 0..200 {
-        for client in &mut inside {
-            assert_eq!(client.get("/livez").status, 200);
-        }
-    }
-    assert!(!outside.has_answer(), "a fifth connection was served");
-    inside.pop();
-    assert_eq!(outside.finish().status, 200);
-    assert_eq!(inside[0].get("/livez").status, 200);
-}

@@ -69,7 +69,11 @@ impl Answer {
     }
 
     /// Anything else.
-    pub(crate) fn bytes(body: Vec<u8>, content_type: HeaderValue) -> Self {
+    pub(crate) fn bytes(mut body: Vec<u8>, content_type: HeaderValue) -> Self {
+        if body.len() > crate::outgoing::PIECE {
+            // Only its length counts against `answers_max`.
+            body.shrink_to_fit();
+        }
         Self::new(Content::Whole(body), content_type)
     }
 
@@ -124,6 +128,14 @@ impl Answer {
         Self { stored: false, ..self }
     }
 
+    /// The bytes that the answer keeps in memory. A stream is made as it is read.
+    pub(crate) fn size(&self) -> usize {
+        match &self.body {
+            Content::Whole(body) => body.len(),
+            Content::Stream(_) => 0,
+        }
+    }
+
     pub(crate) fn respond(self) -> HttpResponse {
         let streams = matches!(self.body, Content::Stream(_));
         let body = match self.body {
@@ -158,6 +170,7 @@ impl Answer {
 
 impl Fault {
     pub(crate) fn respond(mut self, trace: TraceId) -> HttpResponse {
+        crate::failure::spread(&mut self.problem);
         let trace = trace.to_string();
         let status = StatusCode::from_u16(self.problem.status)
             .expect("statuses are literals, which a test goes through");

@@ -11,9 +11,9 @@ use leasehold_wire::Setting;
 use prometheus::Registry;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Instant;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 /// The settings of the whole node with the limits in force, without secrets.
 pub type Shown = Arc<dyn Fn(&Limits) -> Vec<Setting<'static>> + Send + Sync>;
@@ -32,6 +32,10 @@ pub(crate) struct App {
     pub(crate) shown: Shown,
     pub(crate) started: Instant,
     pub(crate) watchdog: Watchdog,
+    /// Bytes of large answers that are being sent.
+    pub(crate) unread: AtomicUsize,
+    /// Permits to build a page of a list.
+    pub(crate) pages: Semaphore,
     /// Whether the log has said that a client's credential is not checked.
     pub(crate) logged_credential: AtomicBool,
     /// Whether the log has said that a request was refused for its host name.
@@ -59,6 +63,8 @@ impl App {
             shown,
             started,
             watchdog: Watchdog::default(),
+            unread: AtomicUsize::new(0),
+            pages: Semaphore::new(crate::overload::PAGES_MAX),
             logged_credential: AtomicBool::new(false),
             logged_host: AtomicBool::new(false),
             stopping,

@@ -1,6 +1,6 @@
 //! What every request goes through, whichever its route.
 
-use crate::answer::{self, Answer};
+use crate::answer::{self, Answer, Answered};
 use crate::app::App;
 use crate::ask::{self, Ask};
 use crate::caller::Caller;
@@ -9,12 +9,13 @@ use crate::forward::Passed;
 use crate::head::{Head, TRACE_PARENT};
 use crate::link::Link;
 use crate::metrics::{Metrics, RouteMetrics, UNKNOWN_ROUTE};
+use crate::outgoing::{Charge, Outgoing};
 use crate::routes::{Body, Class, Route};
 use crate::trace::TraceId;
-use crate::{accept, body, browser, forward, ignored};
+use crate::{accept, body, browser, deadline, forward, ignored, overload};
 use actix_web::dev::Payload;
 use actix_web::http::header::HeaderValue;
-use actix_web::http::{Method, Version, header};
+use actix_web::http::{ConnectionType, Method, Version, header};
 use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -92,12 +93,22 @@ pub(crate) async fn dispatch(
         link.entered(http.headers().contains_key(header::TRANSFER_ENCODING));
     }
     let watch = place.metrics[index].watch(received);
-    let told = match route {
+    let mut told = match route {
         Ok(index) => serve(&app, &place.routes[index], &http, payload, received).await,
         Err(fault) => refuse(&app, fault, &http, payload).await,
     };
     if let Some(link) = &link {
         link.answered();
+    }
+    let size = match &told {
+        Ok(Told::Own(answer)) => answer.size(),
+        Ok(Told::Passed { answer, .. }) => answer.body.len(),
+        Err(_) => 0,
+    };
+    let mut charge = Charge::of(&app, size);
+    // Only a read can be refused after it was done.
+    if charge.take_if(|charge| !charge.fits && place.routes[index].class == Class::Read).is_some() {
+        told = Err(overload::refuse_answer(&app));
     }
     watch.end(code(&told));
     let mut response = match told {
@@ -116,13 +127,14 @@ pub(crate) async fn dispatch(
         }
         answer::warn(&mut response, &warnings);
     }
-    if http.version() < Version::HTTP_11
-        && answer::end_by_close(&mut response)
-        && let Some(link) = link
-    {
+    let Some(link) = link else { return response };
+    if http.version() < Version::HTTP_11 && answer::end_by_close(&mut response) {
         link.ends_by_close.set(true);
     }
-    response
+    if link.surplus {
+        response.head_mut().set_connection_type(ConnectionType::Close);
+    }
+    response.map_body(|_, body| Outgoing::new(body, link, charge)).map_into_boxed_body()
 }
 
 /// The code of the problem that the answer is, if it is one.
@@ -155,12 +167,16 @@ async fn serve(
     };
     let body = whole_body(app, route, http, &mut payload).await?;
     if let Some(link) = http.conn_data::<Rc<Link>>() {
-        link.serving(body.len());
+        link.serving();
     }
     let ask = Ask { app: Arc::clone(app), head: Head::of(http), body, caller, call };
+    let _permit = match overload::is_page(route, &ask.head) {
+        true => Some(deadline::keep(route, &ask, overload::page_permit(app)).await?),
+        false => None,
+    };
     match forward::elsewhere(app, route, &ask.head) {
         Some(leader) => pass_on(app, route, ask, leader).await,
-        None => guarded(app, (route.handler)(ask)).await.map(Told::Own),
+        None => handle(app, route, ask).await.map(Told::Own),
     }
 }
 
@@ -174,7 +190,7 @@ async fn pass_on(
     match guarded(app, forward::pass_on(route, &ask, leader)).await? {
         Passed::Answered { leader, answer } => Ok(Told::Passed { leader, answer }),
         Passed::Here { doubt } => {
-            let answered = guarded(app, (route.handler)(ask.clone())).await.map(Told::Own);
+            let answered = handle(app, route, ask.clone()).await.map(Told::Own);
             answered
                 .map_err(|fault| if doubt { forward::doubted(route, &ask, fault) } else { fault })
         }
@@ -201,6 +217,14 @@ async fn whole_body(
     body::read(headers, payload, size_max, settings.body_timeout).await
 }
 
+/// Runs the handler of a route within the time that the client has given.
+pub(crate) async fn handle(app: &App, route: &Route, ask: Ask) -> Answered {
+    match ask.call.deadline {
+        Some(_) => deadline::keep(route, &ask, guarded(app, (route.handler)(ask.clone()))).await,
+        None => guarded(app, (route.handler)(ask)).await,
+    }
+}
+
 /// Runs a handler. A panic costs one answer.
 pub(crate) async fn guarded<T>(
     app: &App,
@@ -224,6 +248,9 @@ fn enter(
     received: Instant,
 ) -> Result<(Caller, Call), Fault> {
     let headers = http.headers();
+    if http.conn_data::<Rc<Link>>().is_some_and(|link| link.surplus) {
+        overload::admit_surplus(app, route)?;
+    }
     if head_size(http) > app.settings.head_max {
         return Err(Fault::headers_too_large(app.settings.head_max));
     }

@@ -15,20 +15,38 @@ const SOON_MS: u64 = 1_000;
 /// When to come back during an election: they end within one or two seconds, and whoever comes
 /// back late waits for longer than the service does.
 const ELECTION_MS: u64 = 250;
-/// When to come back if somebody has to make room first.
+/// When to come back at the latest if any release or expiry makes room.
+const ROOM_MS: u64 = 2_000;
+/// When to come back if an operator has to act first.
 const LATER_MS: u64 = 5_000;
 
 impl From<Failure> for Fault {
     fn from(failure: Failure) -> Self {
         match failure {
             Failure::Internal(cause) => Self::internal(cause),
-            other => problem(other).into(),
+            other => unspread(other).into(),
         }
     }
 }
 
-/// The problem that a failure is.
+/// The problem of one operation among many.
 pub(crate) fn problem(failure: Failure) -> Problem<'static> {
+    let mut problem = unspread(failure);
+    spread(&mut problem);
+    problem
+}
+
+/// Draws the pause of a refusal for lack of room, from a quarter of it to all of it. Otherwise
+/// clients that were refused together come back together.
+pub(crate) fn spread(problem: &mut Problem<'_>) {
+    let full = problem.max.is_some()
+        || matches!(problem.code, Code::Shed | Code::Overloaded | Code::StorageFull);
+    if let Some(ms) = problem.retry_after_ms.as_mut().filter(|_| full) {
+        *ms -= getrandom::u64().unwrap_or(0) % (*ms - *ms / 4 + 1);
+    }
+}
+
+fn unspread(failure: Failure) -> Problem<'static> {
     match failure {
         Failure::Refused(refusal) => refused(refusal),
         Failure::Held { holders, holders_total, queue_length } => {
@@ -37,6 +55,7 @@ pub(crate) fn problem(failure: Failure) -> Problem<'static> {
         Failure::WaitTimeout(timeout) => wait_timeout(&timeout),
         Failure::Gone(gone) => self::gone(gone),
         Failure::NotHolding { named, grant } => not_holding(&named, grant.as_deref()),
+        Failure::ClientFull { max } => client_full(max),
         Failure::NoLeader => no_leader("nobody leads the cluster at the moment"),
         Failure::NotReady => soon(Code::NotReady, "the node has not applied its log yet"),
         Failure::AboveLevel { needs, level } => retry(
@@ -220,9 +239,9 @@ fn full(bound: Bound, max: u64, queue_length: usize) -> Problem<'static> {
         Bound::ClientTickets => ("client", "tickets are the client's", Some(SOON_MS)),
         Bound::LeaseItems => ("capacity", "grants and tickets are on the lease", Some(SOON_MS)),
         Bound::Tickets => ("capacity", "tickets stand in line in all", Some(SOON_MS)),
-        Bound::Grants => ("capacity", "grants are live in all", Some(LATER_MS)),
-        Bound::Leases => ("capacity", "leases are open in all", Some(LATER_MS)),
-        Bound::Metadata => ("capacity", "bytes of metadata are kept in all", Some(LATER_MS)),
+        Bound::Grants => ("capacity", "grants are live in all", Some(ROOM_MS)),
+        Bound::Leases => ("capacity", "leases are open in all", Some(ROOM_MS)),
+        Bound::Metadata => ("capacity", "bytes of metadata are kept in all", Some(ROOM_MS)),
         Bound::Domains => ("capacity", "domains have settings of their own", None),
         // No wait helps: an operator has to found a new cluster.
         Bound::Tokens => ("capacity", "tokens have been given out, which is all there are", None),
@@ -233,6 +252,16 @@ fn full(bound: Bound, max: u64, queue_length: usize) -> Problem<'static> {
         queue_length: Some(queue_length),
         retry_after_ms: retry_ms,
         ..Problem::new(429, Code::Shed, format!("the bound is reached: {max} {what}"))
+    }
+}
+
+fn client_full(max: u64) -> Problem<'static> {
+    let detail =
+        format!("the client has reached client_grants_max ({max}): release some of its locks");
+    Problem {
+        reason: Some("client".into()),
+        max: Some(max),
+        ..retry(ROOM_MS, Problem::new(429, Code::Shed, detail))
     }
 }
 

@@ -53,7 +53,7 @@ fn fields(problem: &Problem<'static>) -> String {
 }
 
 fn check(failure: Failure, status: u16, code: Code, expected: &str) {
-    let problem = problem(failure);
+    let problem = unspread(failure);
     assert_eq!((problem.status, problem.code), (status, code), "{}", problem.detail);
     let fields = fields(&problem);
     assert_eq!(fields, expected, "{code}");
@@ -133,9 +133,9 @@ fn a_bound_that_is_reached() {
         (Bound::ClientTickets, "client", ",retry_after_ms:1000"),
         (Bound::LeaseItems, "capacity", ",retry_after_ms:1000"),
         (Bound::Tickets, "capacity", ",retry_after_ms:1000"),
-        (Bound::Grants, "capacity", ",retry_after_ms:5000"),
-        (Bound::Leases, "capacity", ",retry_after_ms:5000"),
-        (Bound::Metadata, "capacity", ",retry_after_ms:5000"),
+        (Bound::Grants, "capacity", ",retry_after_ms:2000"),
+        (Bound::Leases, "capacity", ",retry_after_ms:2000"),
+        (Bound::Metadata, "capacity", ",retry_after_ms:2000"),
         (Bound::Tokens, "capacity", ""),
     ] {
         check(
@@ -252,4 +252,21 @@ fn what_went_wrong_inside_stays_inside() {
     let fault = Fault::from(Failure::Internal("secret path".to_owned()));
     assert_eq!(fault.internal.as_deref(), Some("secret path"));
     assert!(!serde_json::to_string(&fault.problem).expect("JSON").contains("secret"));
+}
+
+#[test]
+fn clients_that_are_refused_together_come_back_apart() {
+    let full = || Failure::ClientFull { max: 3 };
+    check(full(), 429, Code::Shed, "{max:3,reason:client,retry_after_ms:2000}");
+    let alone = || {
+        let sent =
+            crate::answer::whole(Fault::from(full()).respond(crate::trace::TraceId::random()));
+        serde_json::from_slice::<Problem<'_>>(&sent.body).expect("a problem").retry_after_ms
+    };
+    let in_batch = || problem(full()).retry_after_ms;
+    for pause in [&alone as &dyn Fn() -> Option<u64>, &in_batch] {
+        let pauses: std::collections::BTreeSet<_> = (0..100).filter_map(|_| pause()).collect();
+        assert!(pauses.len() > 50, "{pauses:?}");
+        assert!(pauses.iter().all(|ms| (500..=2_000).contains(ms)), "{pauses:?}");
+    }
 }

@@ -10,6 +10,7 @@
 use crate::acquire;
 use crate::app::App;
 use crate::ask::Ask;
+use crate::deadline::overdue;
 use crate::failure;
 use crate::fault::Fault;
 use crate::head::Head;
@@ -64,8 +65,6 @@ impl Onward for Node {
 
 /// How long a stopping node still waits for the answers to what it passed on.
 const STOP_PATIENCE: Duration = Duration::from_secs(1);
-/// A leader that keeps to a deadline has answered by then.
-const OVERDUE: Duration = Duration::from_millis(200);
 /// How long a request that lost its leader waits for the next one: longer than most elections take,
 /// and shorter than clients wait for an answer.
 const NEXT_LEADER_WITHIN: Duration = Duration::from_secs(3);
@@ -176,14 +175,6 @@ pub(crate) fn doubted(route: &Route, ask: &Ask, fault: Fault) -> Fault {
     fault
 }
 
-/// Returns when the client's own time is over, and the leader has not said so.
-async fn overdue(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => tokio::time::sleep_until((deadline + OVERDUE).into()).await,
-        None => std::future::pending().await,
-    }
-}
-
 /// Returns a moment after the node began to stop.
 async fn stopped(app: &App) {
     let mut stopping = app.stop_signal();
@@ -233,7 +224,7 @@ struct Named<'a> {
 
 /// What the client can repeat its request with. Whether the rest of the body is right, only the
 /// leader says.
-fn request_id_of(ask: &Ask) -> Option<RequestId> {
+pub(crate) fn request_id_of(ask: &Ask) -> Option<RequestId> {
     let named = serde_json::from_slice::<Named<'_>>(without_bom(&ask.body)).ok();
     let key = acquire::idempotency_key(&ask.head, None).ok().flatten();
     RequestId::parse(&named.map(|named| named.request_id).or(key)?).ok()

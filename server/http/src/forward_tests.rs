@@ -426,3 +426,26 @@ async fn a_panic_costs_one_answer() {
     assert_eq!(alone.app.metrics.panics.get(), 1);
     alone.app.node.shutdown().await;
 }
+
+#[actix_web::test]
+async fn a_handler_that_ignores_the_deadline_is_ended() {
+    let alone = alone(Leader::Here).await;
+    let app = &alone.app;
+    for (class, code, id) in
+        [(Class::Read, Code::Overloaded, None), (Class::Renew, Code::OutcomeUnknown, Some("r-1"))]
+    {
+        let route = Route {
+            method: Method::POST,
+            class,
+            handler: |_| Box::pin(std::future::pending()),
+            ..TABLE[0]
+        };
+        let place = Arc::new(dispatch::Place::new(vec![route].leak(), &app.metrics));
+        let request = post("/", r#"{"request_id":"r-1"}"#);
+        let (http, payload) = request.insert_header(("Leasehold-Timeout-Ms", "1")).to_http_parts();
+        let answered = timeout(PATIENCE, dispatch::dispatch(Arc::clone(app), place, http, payload));
+        let sent = crate::answer::whole(answered.await.expect("an answer"));
+        let problem: Problem<'_> = serde_json::from_slice(&sent.body).expect("a problem");
+        assert_eq!((sent.status, problem.code, problem.request_id.as_deref()), (503, code, id));
+    }
+}

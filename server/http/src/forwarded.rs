@@ -110,7 +110,7 @@ async fn serve(app: &Arc<App>, paths: &Paths, request: &Forwarded) -> Answered {
     }
     let (body, call) = (request.body.clone(), call(request));
     let ask = Ask { app: Arc::clone(app), head, body, caller, call };
-    dispatch::guarded(app, (route.handler)(ask)).await
+    dispatch::handle(app, route, ask).await
 }
 
 fn head(request: &Forwarded) -> Result<Head, Fault> {

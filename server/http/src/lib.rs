@@ -5,6 +5,8 @@
 //! | file | does |
 //! | --- | --- |
 //! | [`server`], `listen`, `rim`, `link`, `request_line` | listeners, socket options, connections, stop |
+//! | `starting` | answers probes while the node reads its data |
+//! | `overload`, `outgoing`, `pipeline`, `deadline` | bounds on connections, unread answers, pipelining and time |
 //! | `watchdog` | notices stuck threads, for `/livez` |
 //! | `routes` | the one table: route, permission, class, handler |
 //! | `dispatch` | what every request goes through: who, how, may they; panic guard; counting |
@@ -47,6 +49,7 @@ mod caller;
 mod cancel_wait;
 mod clients;
 mod cluster;
+mod deadline;
 mod dispatch;
 mod domains;
 mod failure;
@@ -66,6 +69,9 @@ mod listen;
 mod locks;
 pub mod metrics;
 mod openapi;
+mod outgoing;
+mod overload;
+mod pipeline;
 mod query;
 mod release;
 mod renew;
@@ -75,6 +81,7 @@ mod routes;
 pub mod server;
 mod settings;
 mod source;
+mod starting;
 #[cfg(test)]
 mod testing;
 mod to_wire;
@@ -84,5 +91,7 @@ mod watchdog;
 mod why;
 
 pub use app::Shown;
+pub use overload::SURPLUS_CONNECTIONS;
 pub use server::{Server, Sockets, StartError, start};
 pub use settings::Settings;
+pub use starting::Starting;

@@ -10,8 +10,12 @@ use std::time::Instant;
 #[derive(Debug)]
 pub(crate) struct Link {
     stage: Cell<Stage>,
-    /// Bytes that came since the last answer.
-    unanswered: Cell<usize>,
+    /// The connection is beyond `connections_max`: it gets one answer.
+    pub(crate) surplus: bool,
+    /// The body of an answer is being sent.
+    pub(crate) sending: Cell<bool>,
+    /// The last answer is beyond `answers_max`, and could not be refused.
+    pub(crate) over_bound: Cell<bool>,
     /// The answer has neither a length nor chunks: it ends where the connection ends.
     pub(crate) ends_by_close: Cell<bool>,
 }
@@ -26,31 +30,32 @@ enum Stage {
     Body { chunked: bool },
     /// It was answered before the end of its body, which only the body itself can tell.
     Rest { since: Instant },
-    /// It is there as a whole, with this many bytes of body, and has no answer yet.
-    Serving { body: usize },
+    /// It is there as a whole and has no answer yet.
+    Serving,
 }
-
-/// What a client may send, beyond the request that is being served, before its answer.
-const AHEAD_MAX: usize = 64 << 10;
 
 impl Link {
     /// A connection is new: whoever opens one is about to say something.
-    pub(crate) fn new() -> Self {
-        let stage = Stage::Head { since: Instant::now() };
-        Self { stage: Cell::new(stage), unanswered: Cell::new(0), ends_by_close: Cell::new(false) }
+    pub(crate) fn new(surplus: bool) -> Self {
+        Self {
+            stage: Cell::new(Stage::Head { since: Instant::now() }),
+            surplus,
+            sending: Cell::new(false),
+            over_bound: Cell::new(false),
+            ends_by_close: Cell::new(false),
+        }
     }
 
-    /// Bytes arrived. False if they are too many: a client that sends on and on without waiting
-    /// for its answers would keep the worker busy with its buffer.
-    pub(crate) fn received(&self, bytes: usize) -> bool {
-        let unanswered = self.unanswered.get() + bytes;
-        self.unanswered.set(unanswered);
-        match self.stage.get() {
-            Stage::Idle => self.stage.set(Stage::Head { since: Instant::now() }),
-            Stage::Serving { body } => return unanswered <= AHEAD_MAX + body,
-            Stage::Head { .. } | Stage::Body { .. } | Stage::Rest { .. } => {}
+    /// Bytes arrived.
+    pub(crate) fn received(&self) {
+        if self.stage.get() == Stage::Idle {
+            self.stage.set(Stage::Head { since: Instant::now() });
         }
-        true
+    }
+
+    /// Whether a request is being served or answered, so that no input is needed.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.stage.get() == Stage::Serving || self.sending.get()
     }
 
     /// Since when a head has been arriving that is not complete.
@@ -76,8 +81,8 @@ impl Link {
     }
 
     /// The body is complete too.
-    pub(crate) fn serving(&self, body: usize) {
-        self.stage.set(Stage::Serving { body });
+    pub(crate) fn serving(&self) {
+        self.stage.set(Stage::Serving);
     }
 
     /// The answer is known. Told by the request and not by the write of its answer, before which
@@ -88,7 +93,6 @@ impl Link {
             _ => Stage::Idle,
         };
         self.stage.set(next);
-        self.unanswered.set(0);
     }
 }
 
@@ -98,16 +102,16 @@ mod tests {
 
     #[test]
     fn a_head_is_timed_from_its_first_byte_until_it_is_complete() {
-        let link = Link::new();
+        let link = Link::new(false);
         assert!(link.head_since().is_some(), "a new connection is timed from its start");
         link.answered();
         assert_eq!(link.head_since(), None);
-        assert!(link.received(1));
+        link.received();
         let since = link.head_since().expect("a head has begun");
-        assert!(link.received(1));
+        link.received();
         assert_eq!(link.head_since(), Some(since));
         link.entered(false);
-        assert!(link.received(9));
+        link.received();
         assert_eq!(link.head_since(), None);
         link.answered();
         assert_eq!(link.head_since(), None);
@@ -115,29 +119,17 @@ mod tests {
 
     #[test]
     fn the_rest_of_a_chunked_body_is_timed_after_the_answer() {
-        let link = Link::new();
+        let link = Link::new(false);
         link.entered(true);
         assert_eq!(link.rest_since(), None);
         link.answered();
         assert!(link.rest_since().is_some());
         link.entered(true);
-        link.serving(10);
+        link.serving();
         link.answered();
         assert_eq!(link.rest_since(), None, "all of it was there");
         link.entered(false);
         link.answered();
         assert_eq!(link.rest_since(), None, "there is none");
-    }
-
-    #[test]
-    fn only_a_little_may_be_sent_ahead_of_an_answer() {
-        let link = Link::new();
-        assert!(link.received(100 + 200_000));
-        link.entered(true);
-        link.serving(200_000);
-        assert!(link.received(AHEAD_MAX - 100));
-        assert!(!link.received(1));
-        link.answered();
-        assert!(link.received(1));
     }
 }

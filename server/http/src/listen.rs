@@ -20,7 +20,7 @@ const USER_TIMEOUT_MAX: Duration = Duration::from_millis(i32::MAX as u64);
 /// for more only after a large part has left, so a slow reader looks like one that has stopped.
 const UNSENT_MAX: u32 = 128 << 10;
 
-/// A socket that has an address. Who connects to it is refused, and can ask another node.
+/// A socket that has an address. It refuses connections until it listens.
 #[derive(Debug)]
 pub(crate) struct Bound {
     socket: Socket,
@@ -38,11 +38,11 @@ impl Bound {
         Ok(Self { socket, address: bound.as_socket().unwrap_or(address) })
     }
 
-    /// From here on connections are taken.
-    pub(crate) fn listen(self) -> io::Result<TcpListener> {
+    /// From here on connections are taken. Every call gives a handle of the same socket.
+    pub(crate) fn listen(&self) -> io::Result<TcpListener> {
         self.socket.listen(BACKLOG)?;
         self.socket.set_nonblocking(true)?;
-        Ok(self.socket.into())
+        Ok(self.socket.try_clone()?.into())
     }
 }
 

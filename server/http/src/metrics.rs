@@ -1,5 +1,6 @@
 //! What the rim counts. All names stand in [`CATALOGUE`], and nowhere else.
 
+use crate::overload::Refusals;
 use leasehold_wire::{Code, Latency};
 use prometheus::core::Collector as _;
 use prometheus::{
@@ -28,6 +29,14 @@ const WAITING: Named =
     Named { name: "leasehold_http_waiting", help: "Requests that wait for a lock on this node." };
 const CONNECTIONS: Named =
     Named { name: "leasehold_http_connections", help: "Open connections of clients." };
+const REFUSED: Named = Named {
+    name: "leasehold_http_over_bound_total",
+    help: "Connections beyond connections_max, and reads refused at answers_max_bytes, by bound.",
+};
+const UNREAD: Named = Named {
+    name: "leasehold_http_unread_bytes",
+    help: "Bytes of large answers that clients have not read to the end.",
+};
 const PANICS: Named = Named {
     name: "leasehold_http_panics_total",
     help: "Handlers that panicked: each is a fault of the service.",
@@ -56,6 +65,8 @@ pub const CATALOGUE: &[Named] = &[
     SECONDS,
     WAITING,
     CONNECTIONS,
+    REFUSED,
+    UNREAD,
     PANICS,
     FORWARDED,
     FORWARDED_IN,
@@ -88,6 +99,9 @@ pub(crate) struct Metrics {
     seconds: HistogramVec,
     waiting: IntGauge,
     connections: IntGauge,
+    pub(crate) connections_refused: Refusals,
+    pub(crate) answers_refused: Refusals,
+    pub(crate) unread: IntGauge,
     pub(crate) panics: IntCounter,
     forwarded: IntCounterVec,
     pub(crate) forwarded_in: IntCounter,
@@ -102,11 +116,15 @@ impl Metrics {
     pub(crate) fn new(registry: &Registry) -> prometheus::Result<Self> {
         let opts = |named: Named| Opts::new(named.name, named.help);
         let seconds = HistogramOpts::new(SECONDS.name, SECONDS.help).buckets(BUCKETS.to_vec());
+        let refused = IntCounterVec::new(opts(REFUSED), &["bound"])?;
         let metrics = Self {
             requests: IntCounterVec::new(opts(REQUESTS), &["route", "outcome"])?,
             seconds: HistogramVec::new(seconds, &["route"])?,
             waiting: IntGauge::with_opts(opts(WAITING))?,
             connections: IntGauge::with_opts(opts(CONNECTIONS))?,
+            connections_refused: Refusals::new(refused.with_label_values(&["connections_max"])),
+            answers_refused: Refusals::new(refused.with_label_values(&["answers_max_bytes"])),
+            unread: IntGauge::with_opts(opts(UNREAD))?,
             panics: IntCounter::with_opts(opts(PANICS))?,
             forwarded: IntCounterVec::new(opts(FORWARDED), &["outcome"])?,
             forwarded_in: IntCounter::with_opts(opts(FORWARDED_IN))?,
@@ -118,6 +136,8 @@ impl Metrics {
         registry.register(Box::new(metrics.seconds.clone()))?;
         registry.register(Box::new(metrics.waiting.clone()))?;
         registry.register(Box::new(metrics.connections.clone()))?;
+        registry.register(Box::new(refused))?;
+        registry.register(Box::new(metrics.unread.clone()))?;
         registry.register(Box::new(metrics.panics.clone()))?;
         for outcome in PASSED {
             metrics.forwarded.with_label_values(&[outcome]);

@@ -11,6 +11,8 @@
 use crate::link::Link;
 use crate::listen;
 use crate::metrics::{Raised, RouteMetrics};
+use crate::overload::{SHORT_TIMEOUT, Slot};
+use crate::pipeline::Pipeline;
 use crate::request_line::{self, RequestLine};
 use crate::trace::TraceId;
 use actix_web::rt::net::TcpStream;
@@ -39,6 +41,7 @@ pub(crate) struct Rim {
     /// What is sent in the place of a write that was recognised.
     instead: Option<Instead>,
     line: RequestLine,
+    pipeline: Pipeline,
     /// Nothing has arrived yet.
     fresh: bool,
     /// Bytes sent since the client last sent any.
@@ -46,6 +49,7 @@ pub(crate) struct Rim {
     /// Closing the socket resets the connection.
     resets: bool,
     _counted: Raised,
+    _slot: Slot,
 }
 
 /// An answer of up to this size fits the smallest receive window, so its reader cannot stall it.
@@ -86,8 +90,9 @@ impl Rim {
         patience: Patience,
         unreadable: Arc<RouteMetrics>,
         counted: Raised,
+        slot: Slot,
     ) -> Self {
-        let link = Rc::new(Link::new());
+        let link = Rc::new(Link::new(slot.surplus));
         Self {
             socket,
             link,
@@ -97,10 +102,12 @@ impl Rim {
             stalled: None,
             instead: None,
             line: RequestLine::default(),
+            pipeline: Pipeline::default(),
             fresh: true,
             sent: 0,
             resets: false,
             _counted: counted,
+            _slot: slot,
         }
     }
 
@@ -129,6 +136,7 @@ impl Rim {
     /// Sends as much as the client takes. One that takes nothing for long holds a buffer, and with
     /// a stream of events a place, for nobody: it is cut off.
     fn send(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.pipeline.resume(&self.link, cx);
         if self.link.ends_by_close.take() {
             // Only a reset tells this reader that its answer is incomplete. The kernel sends it
             // even if the process is killed; `poll_shutdown` calls it off.
@@ -140,7 +148,10 @@ impl Rim {
             self.set_sent(self.sent.saturating_add(count))?;
             return Poll::Ready(Ok(count));
         }
-        let patience = self.patience.write;
+        let mut patience = self.patience.write;
+        if self.link.over_bound.get() {
+            patience = patience.min(SHORT_TIMEOUT);
+        }
         let stalled = self.stalled.get_or_insert_with(|| Box::pin(tokio::time::sleep(patience)));
         ready!(stalled.as_mut().poll(cx));
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
@@ -167,10 +178,7 @@ impl Rim {
         if self.link.head_since().is_none() {
             self.line.clear();
         }
-        if !self.link.received(bytes.len()) {
-            into.set_filled(start); // Which is how a closed connection reads.
-            return Ok(());
-        }
+        self.link.received();
         if self.link.head_since().is_some() {
             self.line.push(bytes);
         }
@@ -258,7 +266,9 @@ impl AsyncWrite for Rim {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_flush(cx)
+        let Self { socket, pipeline, link, .. } = &mut *self;
+        pipeline.resume(link, cx);
+        Pin::new(socket).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -276,7 +286,8 @@ impl AsyncRead for Rim {
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = into.filled().len();
-        match Pin::new(&mut self.socket).poll_read(cx, into) {
+        let Self { socket, pipeline, link, .. } = &mut *self;
+        match pipeline.poll_read(socket, link, cx, into) {
             Poll::Ready(Ok(())) => Poll::Ready(self.received(into, before)),
             Poll::Pending if self.is_late(cx) => match self.link.rest_since() {
                 // It has had its answer: this reads like a connection that the client closed.
@@ -314,10 +325,12 @@ fn late_head() -> Problem<'static> {
     Problem::new(408, Code::RequestTimeout, "the head of the request did not arrive in time")
 }
 
-fn write(mut problem: Problem<'static>, trace: TraceId) -> Vec<u8> {
+/// A whole answer that ends its connection.
+pub(crate) fn write(mut problem: Problem<'static>, trace: TraceId) -> Vec<u8> {
     let trace = trace.to_string();
     let (status, reason) = match problem.code {
         Code::RequestTimeout => (408, "Request Timeout"),
+        Code::NotReady => (503, "Service Unavailable"),
         Code::HeadersTooLarge => (431, "Request Header Fields Too Large"),
         _ => (400, "Bad Request"),
     };
@@ -325,6 +338,9 @@ fn write(mut problem: Problem<'static>, trace: TraceId) -> Vec<u8> {
         "HTTP/1.1 {status} {reason}\r\ncontent-type: application/problem+json\r\n\
          connection: close\r\nleasehold-trace-id: {trace}\r\n"
     );
+    if let Some(ms) = problem.retry_after_ms {
+        head.push_str(&format!("retry-after: {}\r\n", ms.div_ceil(1_000)));
+    }
     problem.trace_id = Some(trace.into());
     let body = serde_json::to_vec(&problem).expect("shapes have string keys");
     head.push_str(&format!("content-length: {}\r\n\r\n", body.len()));
@@ -349,8 +365,14 @@ mod tests {
         let metrics = Metrics::new(&prometheus::Registry::new()).expect("new names");
         let (short, long) = (Duration::from_secs(10), Duration::from_secs(600));
         let patience = Patience { head: long, write: long };
-        let mut rim =
-            Rim::new(socket, patience, Arc::new(metrics.route(UNREADABLE)), metrics.connection());
+        let slot = crate::overload::Slots::new(1).take().expect("one is free");
+        let mut rim = Rim::new(
+            socket,
+            patience,
+            Arc::new(metrics.route(UNREADABLE)),
+            metrics.connection(),
+            slot,
+        );
         let timeout = |rim: &Rim| SockRef::from(&rim.socket).tcp_user_timeout();
         rim.write_all(&[0; SMALL_ANSWER]).await?;
         assert_eq!(timeout(&rim)?, Some(short));

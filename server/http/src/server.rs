@@ -2,9 +2,11 @@
 
 use crate::app::{App, Shown};
 use crate::metrics::{Metrics, RouteMetrics, UNREADABLE};
+use crate::overload::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS, Slot, Slots};
 use crate::rim::{Patience, Rim};
 use crate::routes::{self, Serves};
 use crate::settings::Settings;
+use crate::starting::Starting;
 use crate::{
     dispatch::Place,
     forwarded,
@@ -115,7 +117,8 @@ pub struct Sockets {
 }
 
 impl Sockets {
-    /// Takes the addresses of the settings. Who connects is refused until [`start`].
+    /// Takes the addresses of the settings. They refuse connections until
+    /// [`Sockets::answer_probes`] or [`start`].
     ///
     /// # Errors
     /// [`StartError`] if there is none, or one is taken.
@@ -126,6 +129,19 @@ impl Sockets {
         let api = settings.listen.iter().map(|address| bind(*address));
         let api = api.collect::<Result<Vec<_>, _>>()?;
         Ok(Self { api, ops: settings.ops_listen.map(bind).transpose()? })
+    }
+
+    /// Answers liveness probes, and `not_ready` to everything else, on the current runtime.
+    ///
+    /// # Errors
+    /// [`StartError`] if an address is taken after all.
+    pub fn answer_probes(&self) -> Result<Starting, StartError> {
+        let mut starting = Starting::default();
+        let api = self.api.iter().map(|bound| (bound, self.ops.is_none()));
+        for (bound, health) in api.chain(self.ops.iter().map(|bound| (bound, true))) {
+            starting.add(listen(bound)?, health).map_err(StartError::Threads)?;
+        }
+        Ok(starting)
     }
 
     /// Where clients will be served.
@@ -139,7 +155,7 @@ fn bind(address: SocketAddr) -> Result<Bound, StartError> {
     Bound::to(address).map_err(|cause| StartError::Listen { address, cause })
 }
 
-fn listen(bound: Bound) -> Result<TcpListener, StartError> {
+fn listen(bound: &Bound) -> Result<TcpListener, StartError> {
     let address = bound.address;
     bound.listen().map_err(|cause| StartError::Listen { address, cause })
 }
@@ -174,7 +190,7 @@ pub(crate) fn serve(app: Arc<App>, sockets: Sockets) -> Result<Server, StartErro
     let api_serves = if ops_address.is_some() { Serves::OnlyApi } else { Serves::Everything };
     let api = sockets.api.into_iter().map(|bound| (bound, api_serves));
     let ops = sockets.ops.map(|bound| (bound, Serves::OnlyOps));
-    let listeners = api.chain(ops).map(|(bound, serves)| Ok((listen(bound)?, serves)));
+    let listeners = api.chain(ops).map(|(bound, serves)| Ok((listen(&bound)?, serves)));
     let listeners = listeners.collect::<Result<Vec<_>, StartError>>()?;
     let (force, forced) = oneshot::channel();
     let (end, ended) = oneshot::channel();
@@ -243,11 +259,16 @@ fn pool(
 ) -> io::Result<HttpServer> {
     let mut builder = HttpServer::build()
         .workers(workers)
-        .max_concurrent_connections(connections_max.div_ceil(workers))
+        // Above all slots: at this limit connections would wait in the kernel, unanswered.
+        .max_concurrent_connections(
+            connections_max.saturating_add(2 * SURPLUS_CONNECTIONS).div_ceil(workers),
+        )
         .shutdown_timeout(u64::from(u32::MAX))
         .disable_signals();
     let unreadable = Arc::new(app.metrics.route(UNREADABLE));
+    let slots = Slots::new(connections_max);
     for (listener, serves) in listeners {
+        let slots = slots.clone();
         let app = Arc::clone(app);
         let places = routes::places(serves, &app.metrics);
         let unreadable = Arc::clone(&unreadable);
@@ -257,9 +278,15 @@ fn pool(
             app.watchdog.watch_current("an HTTP worker thread");
             let (counted, unreadable) = (Arc::clone(&app), Arc::clone(&unreadable));
             let stopping = stopping.clone();
+            let slots = slots.clone();
             fn_service(move |socket: TcpStream| {
-                let connection = connect(socket, &counted, &unreadable);
-                async move { Ok::<_, DispatchError>(connection) }
+                let slot = slots.take();
+                if serves != Serves::OnlyOps && slot.as_ref().is_none_or(|slot| slot.surplus) {
+                    counted.metrics.connections_refused.count();
+                }
+                let connection = slot.map(|slot| connect(socket, slot, &counted, &unreadable));
+                let refused = || DispatchError::Io(io::ErrorKind::ConnectionRefused.into());
+                std::future::ready(connection.ok_or_else(refused))
             })
             .and_then(http(&app, &places, move || {
                 let stopping = stopping.clone();
@@ -270,15 +297,18 @@ fn pool(
     Ok(builder.run())
 }
 
-fn connect(socket: TcpStream, app: &App, unreadable: &Arc<RouteMetrics>) -> Connection {
+fn connect(socket: TcpStream, slot: Slot, app: &App, unreadable: &Arc<RouteMetrics>) -> Connection {
     let peer = socket.peer_addr().ok();
     // A socket that cannot be tuned is one that its client has already closed.
     if let Err(cause) = listen::tune(&socket) {
         tracing::debug!(%cause, "connection not tuned");
     }
     let counted = app.metrics.connection();
-    let patience = Patience { head: app.settings.head_timeout, write: app.settings.write_timeout };
-    (Rim::new(socket, patience, Arc::clone(unreadable), counted), peer)
+    let patience = match slot.surplus {
+        true => Patience { head: SHORT_TIMEOUT, write: SHORT_TIMEOUT },
+        false => Patience { head: app.settings.head_timeout, write: app.settings.write_timeout },
+    };
+    (Rim::new(socket, patience, Arc::clone(unreadable), counted, slot), peer)
 }
 
 /// How long a connection that is being closed may take to read its last answer.

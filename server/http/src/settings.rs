@@ -13,8 +13,10 @@ pub struct Settings {
     pub ops_listen: Option<SocketAddr>,
     /// Threads that speak HTTP.
     pub workers: usize,
-    /// Open connections in all; further ones wait in the kernel.
+    /// Open connections in all; further ones are refused.
     pub connections_max: usize,
+    /// Bytes of answers that clients have not read yet, in all. Beyond it large reads are refused.
+    pub answers_max: usize,
     /// Host names under which browsers reach this node, beside `localhost` and IP addresses.
     /// A request that may come from a browser is refused under any other name, because a name
     /// that an attacker owns can be made to point here (DNS rebinding).
@@ -55,6 +57,7 @@ impl Default for Settings {
             ops_listen: None,
             workers: std::thread::available_parallelism().map_or(2, NonZeroUsize::get),
             connections_max: 15_000,
+            answers_max: 256 << 20,
             hosts: Vec::new(),
             head_max: 32 << 10,
             body_max: 32 << 10,

@@ -440,3 +440,68 @@ async fn livez_fails_while_a_thread_is_stuck() {
     blocked.await.expect("the task runs");
     noticed("a thread of the node's runtime is stuck").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unread_answers_refuse_large_reads_and_nothing_else() {
+    let rim = rim_with(|settings| settings.answers_max = 1).await;
+    let (large, mut hog) = (get("/v1/openapi.json"), rim.connect().await);
+    hog.send(large.repeat(1_000)).await;
+    let unread = async || rim.count("leasehold_http_unread_bytes").await;
+    let ask = async |request: &str| rim.connect().await.exchange(request).await;
+    until("a large read is refused", async || {
+        // The hog itself is refused while another large answer is sent.
+        hog.send(large.repeat(20)).await;
+        ask(&large).await.body.contains(r#""reason":"answers""#)
+    })
+    .await;
+    rim.held("r").await;
+    let grant = r#"{"resource":"r","token":1}"#;
+    for request in [
+        post("/v1/renew-lock", grant),
+        get("/v1/locks"),
+        post("/v1/release-lock", grant),
+        get("/readyz"),
+        get("/metrics"),
+    ] {
+        assert_eq!(ask(&request).await.status, 200, "{request}");
+    }
+    assert!(ask(&get("/v1/attention")).await.body.contains("answers_refused"));
+    drop(hog);
+    until("the memory is free", async || unread().await == 0).await;
+    assert_eq!(ask(&large).await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_pipeline_gets_all_its_answers() {
+    let rim = rim().await;
+    let mut client = rim.connect().await;
+    let round = |i| acquire(&format!("r{i}"), 0) + &get("/v1/openapi.json") + &get("/livez");
+    client.send((0..30).map(round).collect::<String>() + &get("/nowhere")).await;
+    let mut bytes = Vec::new();
+    while !String::from_utf8_lossy(&bytes).contains("HTTP/1.1 404") {
+        let read = tokio::time::timeout(PATIENCE, client.0.read_buf(&mut bytes)).await;
+        assert_ne!(read.expect("more in time").expect("no reset"), 0);
+    }
+    assert_eq!(String::from_utf8_lossy(&bytes).matches("HTTP/1.1 200").count(), 90);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn probes_are_answered_before_there_is_a_node() {
+    let settings =
+        Settings { listen: vec![SocketAddr::from(([127, 0, 0, 1], 0))], ..Settings::default() };
+    let sockets = Sockets::bind(&settings).expect("a free port");
+    let (address, starting) = (sockets.addresses()[0], sockets.answer_probes().expect("bound"));
+    let alive = connect(address).await.exchange(&get("/livez?verbose")).await;
+    assert_eq!(alive.status, 200);
+    for request in [get("/readyz"), acquire("r", 0)] {
+        connect(address).await.exchange(&request).await.is_problem(503, "not_ready");
+    }
+    let rim = rim().await;
+    starting.end().await;
+    let mut between = connect(address).await;
+    between.send(get("/livez")).await;
+    let shown = Arc::new(|_: &_| Vec::new());
+    let _server =
+        start(sockets, settings, rim.node.clone(), Registry::new(), shown).expect("bound");
+    assert_eq!(between.answer().await.body, alive.body);
+}

@@ -1,0 +1,147 @@
+//! Pipelined requests wait here as bytes.
+//!
+//! The HTTP layer parses all input that it can get, and a parsed request takes a hundred times
+//! the memory of its text. So it gets a few heads at a time, and none while it is busy.
+
+use crate::link::Link;
+use bytes::{Buf as _, BytesMut};
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, ReadBuf};
+
+/// What a client may send, beyond the request that is being served, before its answer.
+const AHEAD_MAX: usize = 128 << 10;
+/// Heads that the HTTP layer gets in one turn.
+const HEADS_MAX: u8 = 4;
+
+/// The input of one connection.
+#[derive(Debug, Default)]
+pub(crate) struct Pipeline {
+    ahead: BytesMut,
+    /// Ends of heads in this turn. An empty line in a body counts too, which only costs a turn.
+    heads: u8,
+    /// Line ends since the last text.
+    line_ends: u8,
+    /// The last read held input back.
+    held: bool,
+}
+
+impl Pipeline {
+    /// Reads like the socket itself: no bytes mean that the connection is over.
+    pub(crate) fn poll_read(
+        &mut self,
+        socket: &mut (impl AsyncRead + Unpin),
+        link: &Link,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let read = if link.is_busy() {
+            self.hold(socket, link, cx, into)
+        } else if self.heads == HEADS_MAX {
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        } else {
+            self.pass(socket, cx, into)
+        };
+        if read.is_pending() {
+            self.heads = 0;
+        }
+        read
+    }
+
+    /// Makes the HTTP layer read again once it has room for what was held back.
+    pub(crate) fn resume(&mut self, link: &Link, cx: &Context<'_>) {
+        if !link.is_busy() && std::mem::take(&mut self.held) {
+            cx.waker().wake_by_ref();
+        }
+    }
+
+    /// Goes on reading, because only a read shows that a waiter has hung up.
+    fn hold(
+        &mut self,
+        socket: &mut (impl AsyncRead + Unpin),
+        link: &Link,
+        cx: &mut Context<'_>,
+        space: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let start = space.filled().len();
+        loop {
+            self.held = !self.ahead.is_empty();
+            if self.ahead.len() > AHEAD_MAX {
+                // While an answer is sent, the writes show a hang-up.
+                return if link.sending.get() { Poll::Pending } else { Poll::Ready(Ok(())) };
+            }
+            ready!(Pin::new(&mut *socket).poll_read(cx, space))?;
+            if space.filled().len() == start {
+                return Poll::Ready(Ok(()));
+            }
+            self.ahead.extend_from_slice(&space.filled()[start..]);
+            space.set_filled(start);
+        }
+    }
+
+    fn pass(
+        &mut self,
+        socket: &mut (impl AsyncRead + Unpin),
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let mut ahead = std::mem::take(&mut self.ahead);
+        if ahead.is_empty() {
+            let start = into.filled().len();
+            ready!(Pin::new(socket).poll_read(cx, into))?;
+            let end = start + self.share(&into.filled()[start..]);
+            self.ahead.extend_from_slice(&into.filled()[end..]);
+            into.set_filled(end);
+        } else {
+            let count = self.share(&ahead[..ahead.len().min(into.remaining())]);
+            into.put_slice(&ahead[..count]);
+            ahead.advance(count);
+            self.ahead = ahead;
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// How many of these bytes belong to this turn.
+    fn share(&mut self, bytes: &[u8]) -> usize {
+        for (index, byte) in bytes.iter().enumerate() {
+            match byte {
+                b'\r' => {}
+                b'\n' => {
+                    self.line_ends = self.line_ends.saturating_add(1);
+                    self.heads += u8::from(self.line_ends == 2);
+                    if self.heads == HEADS_MAX {
+                        return index + 1;
+                    }
+                }
+                _ => self.line_ends = 0,
+            }
+        }
+        bytes.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::task::Waker;
+
+    #[test]
+    fn a_turn_has_a_few_heads_and_none_while_an_answer_is_sent() {
+        for head in ["GET / HTTP/1.1\r\nHost: a\r\n\r\n", "GET / HTTP/1.1\n\n"] {
+            let input = head.repeat(20_000);
+            let (mut socket, link) = (input.as_bytes(), Link::new(false));
+            let (mut pipeline, mut cx) = (Pipeline::default(), Context::from_waker(Waker::noop()));
+            for (sending, heads) in [(false, 4), (true, 0), (false, 4)] {
+                link.sending.set(sending);
+                let mut space = [0; 4096];
+                let mut into = ReadBuf::new(&mut space);
+                let mut read = || pipeline.poll_read(&mut socket, &link, &mut cx, &mut into);
+                assert!(read().is_pending() || read().is_pending());
+                assert_eq!(into.filled(), head.repeat(heads).as_bytes());
+            }
+            assert!(pipeline.ahead.len() <= AHEAD_MAX + 4096);
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! A node at `--connections-max` refuses further clients at once, and says so.
+
+use leasehold_harness::{ask, eventually, within};
+use std::time::Duration;
+
+use crate::configured;
+
+#[test]
+fn a_connection_beyond_the_bound_is_refused_counted_and_reported() {
+    let server = configured().flag("--http-workers", 2).flag("--connections-max", 3).start();
+    let admitted = || {
+        let mut client = server.client();
+        (client.get("/readyz").status == 200).then_some(client)
+    };
+    let mut inside: Vec<_> =
+        (0..3).map(|_| within(Duration::from_secs(20), "there is room", admitted)).collect();
+
+    let refused = server.client().acquire(&ask("r", "outside", 60_000));
+    assert_eq!(refused.problem(503, "not_ready")["reason"], "connections");
+    assert_eq!(refused.header("connection"), Some("close"));
+    inside[0].acquire(&ask("r", "inside", 60_000)).token();
+
+    server.client().get("/livez").ok();
+    let attention = server.client().get("/v1/attention").ok().to_string();
+    assert!(attention.contains("connections_refused"), "{attention}");
+    let metrics = String::from_utf8(server.client().get("/metrics").body).expect("text");
+    let series = r#"leasehold_http_over_bound_total{bound="connections_max"} "#;
+    let count = metrics.lines().find_map(|line| line.strip_prefix(series)?.parse::<u64>().ok());
+    assert!(count >= Some(4), "{count:?}");
+
+    inside.pop();
+    eventually("there is room again", || admitted().is_some());
+}
