@@ -149,9 +149,9 @@ fn a_backup_has_addresses_unless_the_first_release_asks_for_it() {
     assert!(curl.expect("curl is there").success());
 
     let mut restored = server;
-    for (file, address) in [(whole, json!("127.0.0.1")), (first, Value::Null)] {
+    for (file, address, floor) in [(whole, json!("127.0.0.1"), "9"), (first, Value::Null, "99")] {
         let data = format!("{file}.data");
-        printed(&restored, &["restore", &file, "--data-dir", &data, "--token-floor", "9"]);
+        printed(&restored, &["restore", &file, "--data-dir", &data, "--token-floor", floor]);
         restored.kill9();
         std::fs::remove_dir_all(restored.data_dir()).expect("it is there");
         std::fs::rename(data, restored.data_dir()).expect("one file system");
