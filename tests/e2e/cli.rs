@@ -317,7 +317,7 @@ fn printed_settings_are_a_file_that_says_the_same() {
     let dir = tempfile::TempDir::new().expect("a directory");
     let file = dir.path().join("leasehold.toml");
     let file = file.to_str().expect("a plain path");
-    let odd = "a\"b\\c\u{1b} d";
+    let odd = "a\"b\\c\u{301} d";
     let first =
         printed(&server, &["serve", "--print-config", "--queue-max", "7", "--data-dir", odd]);
     std::fs::write(file, &first).expect("a file");
