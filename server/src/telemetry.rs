@@ -3,14 +3,18 @@
 use leasehold_cli::log;
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::IsTerminal as _;
+use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
+
+const DEFAULT: &str = "warn,leasehold=info,leasehold_http::refused=off,leasehold_fence_proxy::refused=off,openraft=off";
 
 /// Starts logging. `LEASEHOLD_LOG` chooses what is logged, in the directives of
 /// `tracing_subscriber`; by default our own information and everybody's warnings.
 pub fn start(json: bool) {
-    let filter = EnvFilter::try_from_env("LEASEHOLD_LOG").unwrap_or_else(|_| {
-        EnvFilter::new("warn,leasehold=info,leasehold_node=info,leasehold_http=info,leasehold_http::refused=off,leasehold_fence_proxy::refused=off,openraft=off")
-    });
+    let typed = std::env::var_os("LEASEHOLD_LOG").unwrap_or_default();
+    let read = filter(&typed.to_string_lossy());
+    let mistake = read.as_ref().err().cloned();
+    let filter = read.unwrap_or_else(|_| EnvFilter::new(DEFAULT));
     log::STDERR.start();
     let colours = std::io::stderr().is_terminal();
     let lines = tracing_subscriber::fmt()
@@ -33,4 +37,29 @@ pub fn start(json: bool) {
     }));
     // An error means that a test has set a subscriber before.
     let _ = if json { lines.json().try_init() } else { lines.with_target(false).try_init() };
+    if let Some(why) = mistake {
+        tracing::warn!(
+            ?typed,
+            why,
+            "LEASEHOLD_LOG is ignored: write it like `info` or `warn,leasehold=info`"
+        );
+    }
+}
+
+/// Directives that name no level for everything add to the default, so a misspelt target silences
+/// nothing.
+fn filter(typed: &str) -> Result<EnvFilter, String> {
+    let mut directives: Vec<&str> =
+        typed.split(',').map(str::trim).filter(|one| !one.is_empty()).collect();
+    let is_level = |word: &&str| word.parse::<LevelFilter>().is_ok();
+    // The parser takes any other word for a target.
+    let is_target =
+        |word: &str| word.contains(['=', ':', '_']) || ["leasehold", "openraft"].contains(&word);
+    if let Some(word) = directives.iter().find(|word| !is_level(word) && !is_target(word)) {
+        return Err(format!("{word} is no level"));
+    }
+    if !directives.iter().any(is_level) {
+        directives.insert(0, DEFAULT);
+    }
+    EnvFilter::try_new(directives.join(",")).map_err(|error| error.to_string())
 }

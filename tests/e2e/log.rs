@@ -93,3 +93,18 @@ fn the_data_directory_is_named_by_its_whole_path_or_as_the_file_that_it_is() {
     let refused = serve("./afile").try_start().expect_err("a file");
     assert!(refused.output.contains("./afile is a file, not a directory"), "{}", refused.output);
 }
+
+#[test]
+fn an_empty_or_misspelt_filter_silences_nothing() {
+    for (filter, is_told) in [
+        ("", false),
+        ("leashold=info", false),
+        ("inof", true),
+        ("\"info\"", true),
+        ("leasehold=loud", true),
+    ] {
+        let server = configured().env("LEASEHOLD_LOG", Path::new(filter)).start();
+        eventually(filter, || server.said().contains("the state is complete"));
+        assert_eq!(server.said().contains("LEASEHOLD_LOG is ignored"), is_told, "{filter}");
+    }
+}

@@ -11,7 +11,7 @@
 //! | `backup`, `restore`, `recover`, [`data`] | the data itself: kept elsewhere, brought back |
 //! | `fence` | what refuses stale tokens in a store: install, test |
 //! | `completions` | for shells |
-//! | `args`, `service`, `duration` | what several commands take |
+//! | `args`, `service`, `duration`, [`data_dir`] | what several commands take |
 //! | [`descriptors`] | what whoever serves connections needs of the system |
 //! | [`log`] | lines that never wait for their reader |
 //! | `output`, `table`, `when`, `holder` | answers, for people and for programs |
@@ -33,6 +33,7 @@ mod cluster;
 mod completions;
 mod config;
 pub mod data;
+pub mod data_dir;
 pub mod descriptors;
 mod domains;
 pub mod duration;

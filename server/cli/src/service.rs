@@ -200,7 +200,7 @@ fn credential(given: &ArgMatches) -> Result<Option<String>, Failure> {
             if notice::is_set_up() && std::env::var_os("LEASEHOLD_CREDENTIAL_FILE").is_some() {
                 notice::warning("LEASEHOLD_CREDENTIAL_FILE is ignored: use --credential-file FILE");
             }
-            Ok(variable(CREDENTIAL)?.filter(|credential| !credential.is_empty()))
+            Ok(variable(CREDENTIAL)?.and_then(|text| trimmed(&text)))
         }
     }
 }
@@ -211,11 +211,16 @@ fn from_file(path: &Path) -> Result<String, Failure> {
     if size > CREDENTIAL_MAX {
         return Err(wrong(&"too large for a credential"));
     }
-    let text = fs::read_to_string(path).map_err(|error| wrong(&error))?;
-    match text.trim() {
-        "" => Err(wrong(&"there is no credential in it")),
-        credential => Ok(credential.to_owned()),
-    }
+    let bytes = fs::read(path).map_err(|error| wrong(&error))?;
+    let text = String::from_utf8(bytes)
+        .map_err(|_| wrong(&"it is UTF-16 or no text: save it as UTF-8"))?;
+    trimmed(&text).ok_or_else(|| wrong(&"there is no credential in it"))
+}
+
+/// Without what editors and `echo` put around a credential.
+fn trimmed(text: &str) -> Option<String> {
+    let credential = text.trim_start_matches('\u{feff}').trim();
+    (!credential.is_empty()).then(|| credential.to_owned())
 }
 
 pub(crate) fn variable(name: &str) -> Result<Option<String>, Failure> {
@@ -237,4 +242,15 @@ pub(crate) fn own_label() -> String {
     // 256 bytes are allowed.
     label.truncate(label.floor_char_boundary(200));
     label
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_credential_loses_its_byte_order_mark_and_its_line_end() {
+        assert_eq!(trimmed("\u{feff}sesame\r\n").as_deref(), Some("sesame"));
+        assert_eq!(trimmed("\u{feff}\n"), None);
+    }
 }

@@ -212,6 +212,14 @@ fn base(url: &str) -> Result<String, Error> {
         (Some("https"), _) => return refused("asks for TLS, which this client does not speak"),
         _ => return refused("is not a URL like http://127.0.0.1:7070"),
     }
+    // The connector would take a port that is no number for 80.
+    let has_port = uri.authority().is_some_and(|all| all.as_str() != all.host());
+    if has_port && uri.port_u16().is_none_or(|port| port == 0) {
+        return refused("has a port that is not from 1 to 65535");
+    }
+    if url.contains('#') || url.matches("://").count() > 1 {
+        return refused("is not one URL like http://127.0.0.1:7070");
+    }
     if uri.query().is_some() {
         return refused("has a query, which the address of a server does not have");
     }
@@ -314,6 +322,11 @@ mod tests {
             ("", "not a URL"),
             ("127.0.0.1:7070", "not a URL like"),
             ("ftp://a", "not a URL like"),
+            ("http://a:70700", "port"),
+            ("http://a:", "port"),
+            ("http://[::1]:7o70", "port"),
+            ("http://a/;http://b", "not one URL"),
+            ("http://a#b", "not one URL"),
             ("https://a", "TLS"),
             ("http://user:secret@a", "credential"),
             ("http://a/?b", "query"),

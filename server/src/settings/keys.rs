@@ -126,7 +126,7 @@ pub const KEYS: &[Key] = &[
     key("connections_max", "N", "15000", "Open connections"),
     key("body_max_bytes", "BYTES", "32768", "Largest body of a single operation"),
     key("bulk_body_max_bytes", "BYTES", "262144", "Largest body of a batch"),
-    key("head_max_bytes", "BYTES", "32768", "Largest head of a request"),
+    key("head_max_bytes", "BYTES", "32768", "Largest head of a request, at most 131072"),
     key("body_timeout_ms", "MS", "5000", "How long a body may take to arrive"),
     key("idle_timeout_ms", "MS", "75000", "How long a connection may be idle"),
     key(
@@ -136,6 +136,13 @@ pub const KEYS: &[Key] = &[
         "How long a client may take nothing of an answer that is being sent",
     ),
     key("watch_streams_max", "N", "1000", "Open streams of watchers"),
+    key(
+        "answers_max_bytes",
+        "BYTES",
+        "268435456",
+        "Answers that their clients have not read, in all; beyond it reads are refused",
+    ),
+    key("client_grants_max", "N", "", "Grants, and leases, of one client while this node leads"),
     key("events_max", "N", "262144", "Changes that watchers can still be told of"),
     key("audit_max", "N", "100000", "Records of the audit that are kept"),
     key("drain_ms", "MS", "10000", "How long a stop waits for answers"),

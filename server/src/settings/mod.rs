@@ -5,8 +5,10 @@
 //! | --- | --- |
 //! | [`KEYS`] (`keys`) | the table of all settings |
 //! | [`Raw`] (`raw`) | texts from defaults, file, environment and flags, each with its origin |
+//! | `check` | values that cannot be meant |
 //! | [`Settings`] (`resolve`) | what they mean, or all mistakes |
 
+mod check;
 mod keys;
 mod raw;
 mod resolve;

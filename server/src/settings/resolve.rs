@@ -1,5 +1,6 @@
 //! What the texts mean.
 
+use super::check::check;
 use super::{Mistake, Origin, Raw};
 use ipnet::IpNet;
 use leasehold_core::Limits;
@@ -52,6 +53,11 @@ pub enum Floor {
 /// All values, or all mistakes together with those that are known already.
 pub(super) fn resolve(raw: &Raw, mistakes: Vec<Mistake>) -> Result<Settings, Vec<Mistake>> {
     let mut read = Reader { raw, mistakes };
+    for (name, (text, _)) in &raw.values {
+        if let Err(why) = check(name, text) {
+            read.wrong(name, &why);
+        }
+    }
     let settings = read.settings();
     if read.mistakes.is_empty() { Ok(settings) } else { Err(read.mistakes) }
 }
@@ -63,18 +69,18 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn settings(&mut self) -> Settings {
-        if self.text("data_dir").is_empty() {
-            self.wrong("data_dir", "it is empty");
-        }
         let id = self.at_least(1, "node_id");
         if id > NODE_ID_MAX {
             self.wrong("node_id", &format!("{id} is above {NODE_ID_MAX}, where programs round"));
         }
-        let mut node = NodeConfig::new(id, PathBuf::from(self.text("data_dir")));
+        let mut node = NodeConfig::new(id, PathBuf::from(&self.raw.values["data_dir"].0));
         node.limits = self.limits();
         node.commit = option_env!("BUILD_COMMIT").unwrap_or_default().to_owned();
         node.http = self.advertised_http();
         node.peers = self.peers(node.id);
+        if node.peers.is_none() && !self.text("advertise_peer").is_empty() {
+            self.wrong("advertise_peer", "nothing listens there: it needs peer_listen or peers");
+        }
         let join = self.join(node.peers.as_ref());
         node.queue = QueueSettings {
             queue_max: self.at_least(1, "propose_queue_max"),
@@ -86,6 +92,8 @@ impl Reader<'_> {
         node.reserve_bytes = self.at_least(0, "reserve_bytes");
         node.snapshot_log_bytes = self.at_least(1 << 20, "snapshot_log_bytes");
         node.digest_every = self.at_least(0, "digest_every");
+        node.client_grants_max = (!self.text("client_grants_max").is_empty())
+            .then(|| self.at_least(1, "client_grants_max"));
         node.events_max = self.at_least(1, "events_max");
         node.audit_max = self.at_least(1, "audit_max");
         let json_log = match self.text("log_format").as_str() {
@@ -238,11 +246,6 @@ impl Reader<'_> {
             }
             Some(_) => {}
         }
-        for url in &urls {
-            if !(url.starts_with("http://") || url.starts_with("https://")) {
-                self.wrong("join", &format!("{url:?} is not like http://10.0.0.1:7070"));
-            }
-        }
         urls
     }
 
@@ -251,7 +254,10 @@ impl Reader<'_> {
         for item in self.list("peers") {
             let parts = item.split_once('=').map(|(id, at)| (id.trim().parse(), at.trim()));
             match parts {
-                Some((Ok(id @ 1..=NODE_ID_MAX), address)) if address.contains(':') => {
+                Some((Ok(id @ 1..=NODE_ID_MAX), address)) => {
+                    if founders.values().any(|known| known == address) {
+                        self.wrong("peers", &format!("{address} is the address of two nodes"));
+                    }
                     if founders.insert(id, address.to_owned()).is_some() {
                         self.wrong("peers", &format!("node {id} stands there twice"));
                     }
@@ -281,6 +287,7 @@ impl Reader<'_> {
             body_timeout: Duration::from_millis(self.at_least(1, "body_timeout_ms")),
             idle_timeout: Duration::from_millis(self.at_least(1, "idle_timeout_ms")),
             write_timeout: Duration::from_millis(self.at_least(1, "write_timeout_ms")),
+            answers_max: self.at_least(1_024, "answers_max_bytes"),
             watch_streams_max: self.at_least(0, "watch_streams_max"),
             ..default
         }
@@ -314,7 +321,7 @@ impl Reader<'_> {
     }
 
     fn text(&self, name: &'static str) -> String {
-        self.raw.values.get(name).map(|(value, _)| value.clone()).unwrap_or_default()
+        self.raw.values.get(name).map(|(value, _)| value.trim().to_owned()).unwrap_or_default()
     }
 
     fn at_least<T: FromStr + PartialOrd + Default + fmt::Display>(

@@ -113,7 +113,7 @@ fn a_node_that_joins_is_reached_by_others_and_founds_nothing() {
     for (args, said) in [
         (&[join][..], "it needs peer_listen"),
         (&[join, listen, &["--peers", "1=10.0.0.1:7071"]], "not both"),
-        (&[listen, &["--join", "10.0.0.1:7070"]], "is not like http://"),
+        (&[listen, &["--join", "10.0.0.1:7070"]], "is not a URL like http://"),
         (&[&["--peer-listen", "0.0.0.0:7071"]], "no address at which others reach"),
         (&[&["--peer-listen", "10.0.0.1:0"]], "no address at which others reach"),
     ] {
@@ -122,4 +122,51 @@ fn a_node_that_joins_is_reached_by_others_and_founds_nothing() {
     }
     let elsewhere = ["--peer-listen", "0.0.0.0:7071", "--advertise-peer", "node-4:7071"];
     raw(&elsewhere, &[]).resolve().expect("others are told of a name");
+}
+
+#[test]
+fn a_value_that_cannot_be_meant_is_refused_with_what_to_write() {
+    for (variable, value, said) in [
+        ("DATA_DIR", "\"/var/lib/leasehold\"", "without them"),
+        ("DATA_DIR", "/var/lib/leasehold\r", "a line end"),
+        ("DATA_DIR", "~/leasehold", "the whole path"),
+        ("DATA_DIR", "${STATE}/leasehold", "the whole path"),
+        ("PEERS", "1=a:1 2=b:1 3=c:1", "with commas"),
+        ("PEERS", "1=a:1;2=b:1", "with commas"),
+        ("PEERS", "1=a:1,2=b:70700", "1 to 65535"),
+        ("PEERS", "1=a:1,2=http://b:1", "HOST:PORT"),
+        ("PEERS", "1=a:1,2=a:1", "two nodes"),
+        ("JOIN", "http://a:70700", "1 to 65535"),
+        ("HOSTS", "https://locks.example/", "write locks.example"),
+        ("HOSTS", "*.example", "whole ASCII names"),
+        ("HEAD_MAX_BYTES", "1000000", "above 131072"),
+        ("HTTP_WORKERS", "513", "above 512"),
+        ("OPS_LISTEN", "127.0.0.1:1,127.0.0.1:2", "more than one"),
+        ("ADVERTISE_PEER", "a:1", "needs peer_listen"),
+    ] {
+        let variable = format!("LEASEHOLD_{variable}");
+        let mistakes = raw(&[], &[(&variable, value)]).resolve().expect_err(value);
+        assert!(mistakes[0].0.contains(&variable) && mistakes[0].0.contains(said), "{mistakes:?}");
+    }
+}
+
+#[test]
+fn unusual_values_that_can_be_meant_are_read() {
+    let home = tempfile::tempdir().expect("a directory");
+    let (file, dir) = (home.path().join("leasehold.toml"), home.path().join("data\r"));
+    std::fs::write(&file, "\u{feff}queue_max = 9\r\n").expect("a file");
+    std::fs::create_dir(&dir).expect("an earlier start made it");
+    let environment = [
+        ("LEASEHOLD_DATA_DIR", dir.to_str().expect("text")),
+        ("LEASEHOLD_LOG_FORMAT", "json\r"),
+        ("LEASEHOLD_PEERS", "1=[::1]:7171, 2 = node_2.svc.:7171"),
+        ("LEASEHOLD_HOSTS", "locks.example:7070, ::1"),
+    ];
+    let settings = raw(&["--config", file.to_str().expect("text")], &environment)
+        .resolve()
+        .expect("no mistakes");
+    assert_eq!(
+        (settings.node.limits.queue_max, settings.json_log, settings.node.dir),
+        (9, true, dir)
+    );
 }

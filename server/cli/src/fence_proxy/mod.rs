@@ -71,6 +71,7 @@ fn run(given: &ArgMatches) -> Result<(), Failure> {
         tracing::warn!("{warning}");
     }
     let dir = given.get_one::<PathBuf>("data-dir").cloned().unwrap_or_default();
+    crate::data_dir::check(&dir).map_err(|why| Failure::Usage(format!("--data-dir {why}")))?;
     // Before there is anything in the directory, as a start that comes to nothing leaves it.
     Proxy::check(&settings).map_err(not_started)?;
     Service::new(given, None, ATTEMPT_MAX)?;

@@ -1,0 +1,30 @@
+//! Paths that no shell has read. Taken as they are, they would make a new, empty data directory.
+
+use std::path::Path;
+
+/// Refuses a path that cannot be meant as it stands. One that exists passes: data may be in it.
+///
+/// # Errors
+/// What is wrong, and what to write.
+pub fn check(dir: &Path) -> Result<(), String> {
+    let text = dir.to_string_lossy();
+    let is_quote = |c| matches!(c, '"' | '\'' | '“' | '”');
+    let why = match &*text {
+        _ if dir.is_dir() => return Ok(()),
+        "" => "is empty",
+        text if text.trim() != text || text.contains(char::is_control) => {
+            "has a line end, a control character or a space at its end: remove it"
+        }
+        text if text.starts_with(is_quote) || text.ends_with(is_quote) => {
+            "has quotes that no shell took off: write it without them"
+        }
+        text if text.starts_with(['~', '$']) || text.contains("/$") => {
+            "has a ~ or a variable that no shell expanded: write the whole path"
+        }
+        text if text.contains(['\u{feff}', '\u{fffd}']) => {
+            "is not plain UTF-8: create the directory first if it is meant"
+        }
+        _ => return Ok(()),
+    };
+    Err(format!("{text:?} {why}"))
+}

@@ -1,0 +1,66 @@
+//! What the text of a setting can mean, beyond its type.
+
+use leasehold_client::Client;
+use std::net::SocketAddr;
+use std::path::Path;
+
+/// Refuses a value that the node would read as something else, or not at all.
+pub(super) fn check(name: &str, text: &str) -> Result<(), String> {
+    let mut items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
+    match name {
+        "data_dir" => leasehold_cli::data_dir::check(Path::new(text)),
+        "hosts" => items.try_for_each(host),
+        "peers" => {
+            items.filter_map(|item| item.split_once('=')).try_for_each(|(_, at)| address(at.trim()))
+        }
+        "join" => items.try_for_each(url),
+        "ops_listen" | "peer_listen" | "advertise_peer" if items.clone().count() > 1 => {
+            Err(format!("{text:?} is more than one address"))
+        }
+        "advertise_peer" => items.try_for_each(address),
+        "head_max_bytes" => at_most(text, 128 << 10, "the HTTP parser reads no longer head"),
+        "http_workers" => at_most(text, 512, "there are no more workers"),
+        _ => Ok(()),
+    }
+}
+
+fn is_name(text: &str) -> bool {
+    !text.is_empty()
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
+}
+
+fn address(text: &str) -> Result<(), String> {
+    let is_port = |port: &str| port.parse::<u16>().is_ok_and(|port| port > 0);
+    match text.rsplit_once(':') {
+        _ if text.contains([' ', ';', '\t', '\n', '=']) => {
+            Err(format!("{text:?} is more than one address: separate them with commas"))
+        }
+        Some((host, port))
+            if is_port(port) && (is_name(host) || text.parse::<SocketAddr>().is_ok()) =>
+        {
+            Ok(())
+        }
+        _ => Err(format!("{text:?} is not HOST:PORT with a port from 1 to 65535")),
+    }
+}
+
+fn host(text: &str) -> Result<(), String> {
+    let is_ip = text.trim_matches(['[', ']']).parse::<std::net::IpAddr>().is_ok();
+    if is_name(text) || is_ip || address(text).is_ok() {
+        return Ok(());
+    }
+    let bare = text.split_once("://").map_or(text, |(_, rest)| rest).split(['/', ':']).next();
+    let advice = bare.filter(|name| is_name(name)).unwrap_or("whole ASCII names, with commas");
+    Err(format!("{text:?} is no host name: write {advice}"))
+}
+
+fn url(text: &str) -> Result<(), String> {
+    Client::builder().server(text).build().map(drop).map_err(|error| error.to_string())
+}
+
+fn at_most(text: &str, max: u64, why: &str) -> Result<(), String> {
+    match text.trim().parse::<u64>() {
+        Ok(number) if number > max => Err(format!("{number} is above {max}: {why}")),
+        _ => Ok(()),
+    }
+}
