@@ -97,7 +97,12 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
         _ = &mut stop => return ExitCode::SUCCESS,
     };
     settings.node.token_floor = floor;
-    let node = match Node::open(&settings.node, metrics).await {
+    // On a full disk this waits for space.
+    let opened = tokio::select! {
+        opened = Node::open(&settings.node, metrics) => opened,
+        _ = &mut stop => return ExitCode::SUCCESS,
+    };
+    let node = match opened {
         Ok(node) => node,
         Err(error @ StartError::Open(OpenError::Outdated { .. })) => {
             complain(&chain(&error));

@@ -94,13 +94,13 @@ fn holding_what_is_not_ones_own_is_an_error() {
         (holding("a", "s", token), "another resource"),
         (holding("a", "r", 99), "never issued"),
     ] {
-        let problem = client.acquire(&asked).problem(400, "invalid_request");
+        let problem = client.acquire(&asked).problem(409, "conflict");
         assert!(problem["detail"].to_string().contains(why), "{problem}");
         let batch = json!({"operations": [with(asked, json!({"op": "acquire"}))]});
         assert!(client.post("/v1/batch", &batch).ok().to_string().contains(why));
     }
     client.let_go("r", token);
-    client.acquire(&holding("b", "r", token)).problem(400, "invalid_request");
+    client.acquire(&holding("b", "r", token)).problem(409, "conflict");
     client.acquire(&holding("a", "r", token)).token();
 }
 

@@ -202,6 +202,7 @@ pub(crate) fn wanted(given: &ArgMatches, node: u64) -> Result<Wanted, Failure> {
     let hold = given.get_one::<Duration>("wait").copied();
     let hold = if given.get_flag("no-wait") { Some(Duration::ZERO) } else { hold };
     let dir = given.get_one::<PathBuf>("data-dir").cloned().unwrap_or_default();
+    crate::data_dir::check(&dir).map_err(|why| Failure::Usage(format!("--data-dir {why}")))?;
     Ok(Wanted { dir, node, floor: floor(given)?, hold_ms: hold.map(ms) })
 }
 

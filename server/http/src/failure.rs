@@ -213,7 +213,7 @@ fn not_holding(named: &Holding, grant: Option<&Grant>) -> Problem<'static> {
         }
     };
     let detail = format!("`holding` names token {token} of {resource}, but {why}");
-    with_field("holding", Problem::new(400, Code::InvalidRequest, detail))
+    with_field("holding", Problem::new(409, Code::Conflict, detail))
 }
 
 fn wait_timeout(timeout: &WaitTimeout) -> Problem<'static> {

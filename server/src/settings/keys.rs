@@ -106,7 +106,7 @@ pub const KEYS: &[Key] = &[
         "token_floor",
         "N|auto",
         "",
-        "Every token is above this one; auto is 2^40 above the highest at each fence_url",
+        "Every token is above this one; auto is at least 2^40 above the highest at each fence_url",
     ),
     key(
         "fence_url",
@@ -142,7 +142,12 @@ pub const KEYS: &[Key] = &[
         "268435456",
         "Answers that their clients have not read, in all; beyond it reads are refused",
     ),
-    key("client_grants_max", "N", "", "Grants, and leases, of one client while this node leads"),
+    key(
+        "client_grants_max",
+        "N",
+        "",
+        "Grants with waiters, and leases, of one client; same on each node [half of grants_max and leases_max, at least 100]",
+    ),
     key("events_max", "N", "262144", "Changes that watchers can still be told of"),
     key("audit_max", "N", "100000", "Records of the audit that are kept"),
     key("drain_ms", "MS", "10000", "How long a stop waits for answers"),
@@ -163,7 +168,7 @@ pub const KEYS: &[Key] = &[
         "reserve_bytes",
         "BYTES",
         "67108864",
-        "Disk space kept for releases and expiries; at least what is written in two seconds",
+        "Disk space kept for releases and expiries; at least what is written in two seconds. A quarter more is kept for a restart",
     ),
     key(
         "digest_every",
