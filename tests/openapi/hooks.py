@@ -95,6 +95,9 @@ def fit_headers(headers, body):
         headers.pop("If-None-Match", None)
     if "If-None-Match" in headers:
         headers["If-None-Match"] = "*"
+    if headers.get("Idempotency-Key") == '""':
+        # The quotes are not part of the key, so this one is empty.
+        headers["Idempotency-Key"] = '"a"'
     if "Idempotency-Key" in headers and isinstance(body, dict):
         # Both are the same thing, and must agree.
         body.pop("request_id", None)
