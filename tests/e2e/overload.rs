@@ -31,3 +31,23 @@ fn a_connection_beyond_the_bound_is_refused_counted_and_reported() {
     inside.pop();
     eventually("there is room again", || admitted().is_some());
 }
+
+#[test]
+fn pipelined_posts_are_all_answered_and_keep_their_connection() {
+    let server = crate::server();
+    let body = "{\r\n\r\n\"resource\":\"a\",\n\n\"token\":1}";
+    for framed in [
+        format!("Content-Length: {}\r\n\r\n{body}", body.len()),
+        format!("Transfer-Encoding: chunked\r\n\r\n{:x}\r\n{body}\r\n0\r\n\r\n", body.len()),
+    ] {
+        let request = format!("POST /v1/fence/check HTTP/1.1\r\nHost: localhost\r\n{framed}");
+        let mut client = server.client();
+        for count in [4, 9, 30] {
+            client.send(request.repeat(count).as_bytes()).expect("it is open");
+            for _ in 0..count {
+                let answer = client.read().expect("an answer");
+                assert_eq!((answer.status, answer.header("connection")), (200, None), "{answer}");
+            }
+        }
+    }
+}

@@ -2,6 +2,9 @@
 //!
 //! The HTTP layer parses all input that it can get, and a parsed request takes a hundred times
 //! the memory of its text. So it gets a few heads at a time, and none while it is busy.
+//!
+//! A turn ends after a request line. If it ended before or inside a body, the HTTP layer would take
+//! that body for an unread one of the request that it answers, and close the connection.
 
 use crate::link::Link;
 use bytes::{Buf as _, BytesMut};
@@ -19,10 +22,10 @@ const HEADS_MAX: u8 = 4;
 #[derive(Debug, Default)]
 pub(crate) struct Pipeline {
     ahead: BytesMut,
-    /// Ends of heads in this turn. An empty line in a body counts too, which only costs a turn.
+    /// Request lines in this turn.
     heads: u8,
-    /// Line ends since the last text.
-    line_ends: u8,
+    /// The last eight bytes, without carriage returns.
+    recent: u64,
     /// The last read held input back.
     held: bool,
 }
@@ -105,17 +108,13 @@ impl Pipeline {
 
     /// How many of these bytes belong to this turn.
     fn share(&mut self, bytes: &[u8]) -> usize {
-        for (index, byte) in bytes.iter().enumerate() {
-            match byte {
-                b'\r' => {}
-                b'\n' => {
-                    self.line_ends = self.line_ends.saturating_add(1);
-                    self.heads += u8::from(self.line_ends == 2);
-                    if self.heads == HEADS_MAX {
-                        return index + 1;
-                    }
-                }
-                _ => self.line_ends = 0,
+        for (index, byte) in bytes.iter().enumerate().filter(|(_, byte)| **byte != b'\r') {
+            // No JSON has a line that ends like this.
+            let ends_line = *byte == b'\n' && self.recent.to_be_bytes().starts_with(b"HTTP/1.");
+            self.recent = self.recent << 8 | u64::from(*byte);
+            self.heads += u8::from(ends_line);
+            if self.heads == HEADS_MAX {
+                return index + 1;
             }
         }
         bytes.len()
@@ -139,7 +138,9 @@ mod tests {
                 let mut into = ReadBuf::new(&mut space);
                 let mut read = || pipeline.poll_read(&mut socket, &link, &mut cx, &mut into);
                 assert!(read().is_pending() || read().is_pending());
-                assert_eq!(into.filled(), head.repeat(heads).as_bytes());
+                let turn = String::from_utf8_lossy(into.filled());
+                assert_eq!(turn.matches("GET").count(), heads);
+                assert!(sending || turn.lines().last() == Some("GET / HTTP/1.1"), "{turn:?}");
             }
             assert!(pipeline.ahead.len() <= AHEAD_MAX + 4096);
         }
