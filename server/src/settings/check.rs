@@ -18,6 +18,10 @@ pub(super) fn check(name: &str, text: &str) -> Result<(), String> {
             Err(format!("{text:?} is more than one address"))
         }
         "advertise_peer" => items.try_for_each(address),
+        // It is only shown, so it may be a name or a URL too.
+        "advertise_http" => {
+            at_most(text.rsplit(':').next().unwrap_or_default(), 65_535, "it is no port")
+        }
         "head_max_bytes" => at_most(text, 128 << 10, "the HTTP parser reads no longer head"),
         "http_workers" => at_most(text, 512, "there are no more workers"),
         _ => Ok(()),

@@ -140,6 +140,7 @@ fn a_value_that_cannot_be_meant_is_refused_with_what_to_write() {
         ("HOSTS", "https://locks.example/", "write locks.example"),
         ("HOSTS", "*.example", "whole ASCII names"),
         ("HEAD_MAX_BYTES", "1000000", "above 131072"),
+        ("ADVERTISE_HTTP", "a:70700", "no port"),
         ("HTTP_WORKERS", "513", "above 512"),
         ("OPS_LISTEN", "127.0.0.1:1,127.0.0.1:2", "more than one"),
         ("ADVERTISE_PEER", "a:1", "needs peer_listen"),

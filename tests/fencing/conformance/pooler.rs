@@ -59,7 +59,9 @@ fn a_token_is_sealed_and_the_floor_is_read_through_a_pooler() {
     run(client_of(BINARY, &service).args(["backup", "file"]));
     let restore = ["restore", "file", "--data-dir", "new", "--token-floor", "auto", "--fence-url"];
     let said = run(client_of(BINARY, &service).args(restore).arg(pooler.url()).arg("--no-wait"));
-    assert!(said.contains("70000000000000"), "{said}");
+    let floor = said.split([' ', ';']).skip_while(|word| *word != "above").nth(1);
+    let floor: u64 = floor.and_then(|floor| floor.parse().ok()).expect("it names the floor");
+    assert!(floor >= 70_000_000_000_000 + (1 << 40), "{said}");
     assert_eq!(inherited(&pooler), before);
 }
 
