@@ -274,9 +274,14 @@ impl Reader<'_> {
         if self.list("listen").is_empty() {
             self.wrong("listen", "there is no address in it");
         }
+        let listen = self.addresses("listen");
+        let ops_listen = self.addresses("ops_listen").into_iter().next();
+        if let Some(ops) = ops_listen.filter(|ops| ops.port() != 0 && listen.contains(ops)) {
+            self.wrong("ops_listen", &format!("the API listens at {ops}: choose another port"));
+        }
         leasehold_http::Settings {
-            listen: self.addresses("listen"),
-            ops_listen: self.addresses("ops_listen").into_iter().next(),
+            listen,
+            ops_listen,
             hosts: self.list("hosts"),
             trusted_proxies: self.trusted_proxies(),
             workers: if workers > 0 { workers } else { default.workers },

@@ -143,6 +143,7 @@ fn a_value_that_cannot_be_meant_is_refused_with_what_to_write() {
         ("ADVERTISE_HTTP", "a:70700", "no port"),
         ("HTTP_WORKERS", "513", "above 512"),
         ("OPS_LISTEN", "127.0.0.1:1,127.0.0.1:2", "more than one"),
+        ("OPS_LISTEN", "127.0.0.1:7070", "another port"),
         ("ADVERTISE_PEER", "a:1", "needs peer_listen"),
     ] {
         let variable = format!("LEASEHOLD_{variable}");
