@@ -1,7 +1,7 @@
 //! What a node is told when it starts.
 
-use crate::propose::QueueSettings;
-use crate::token_floor::TokenFloor;
+use crate::leader::propose::QueueSettings;
+use crate::leader::token_floor::TokenFloor;
 use leasehold_core::{Command, Limits};
 use std::collections::BTreeMap;
 use std::path::PathBuf;

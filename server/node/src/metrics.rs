@@ -1,8 +1,8 @@
 //! What the node measures. Names, units and help stand together here.
 
-use crate::log::{LogObserver, LogSync};
+use crate::cluster::status::RaftState;
 use crate::runtime;
-use crate::status::RaftState;
+use crate::storage::log::{LogObserver, LogSync};
 use prometheus::{
     Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
 };

@@ -60,7 +60,8 @@ pub(crate) type LeaderId = openraft::alias::LeaderIdOf<TypeConfig>;
 pub(crate) type Membership = openraft::Membership<u64, Member>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
-pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, crate::state::SnapshotData>;
+pub(crate) type Snapshot =
+    openraft::alias::SnapshotOf<TypeConfig, crate::storage::state::SnapshotData>;
 pub(crate) type AppendAsk = openraft::raft::AppendEntriesRequest<TypeConfig>;
 pub(crate) type AppendTold = openraft::raft::AppendEntriesResponse<TypeConfig>;
 pub(crate) type VoteAsk = openraft::raft::VoteRequest<TypeConfig>;
@@ -96,7 +97,7 @@ impl fmt::Display for Batch {
 }
 
 /// What Raft hands back for an applied entry. The outcomes themselves go through
-/// [`Sink`](crate::state::Sink), to whoever waits for each of them.
+/// [`Sink`](crate::storage::state::Sink), to whoever waits for each of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Reply;
 

@@ -2,7 +2,7 @@
 //! so a backup without it restores the same locks and tokens.
 
 use crate::codec::{self, DecodeError};
-use crate::history::Parcel;
+use crate::storage::history::Parcel;
 use leasehold_core::Command;
 use leasehold_core::command::{Action, Stage};
 use leasehold_core::row::Row;

@@ -5,12 +5,12 @@
 
 use super::floor_note;
 use super::read::BackupError;
-use crate::fatal::{Fatal, StorageFault};
-use crate::history::{self, Happened, History, HistorySetup};
-use crate::log::{self, tables::Beginning};
-use crate::open::{OpenError, directory};
 use crate::runtime;
-use crate::state::{self, slots};
+use crate::storage::fatal::{Fatal, StorageFault};
+use crate::storage::history::{self, Happened, History, HistorySetup};
+use crate::storage::log::{self, tables::Beginning};
+use crate::storage::open::{OpenError, directory};
+use crate::storage::state::{self, slots};
 use crate::types::{CommittedLeader, LogId, Member, Membership, SnapshotMeta, StoredMembership};
 use leasehold_core::restore::{FLOOR_MAX, RestoreError, UsedFloor};
 use leasehold_core::{ClusterId, LockTable, Restore};

@@ -63,7 +63,7 @@ pub use restore::{RestoreSettings, restore, token_counter};
 pub use write::Backup;
 pub(crate) use write::Turn;
 
-use crate::state::Totals;
+use crate::storage::state::Totals;
 use leasehold_core::ClusterId;
 
 /// What stands first in a backup.

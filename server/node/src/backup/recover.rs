@@ -6,13 +6,13 @@
 use super::floor_note;
 use super::found::{Beginnings, RestoreFailed, Restored, TokenFloor, Wanted, history, unfinished};
 use crate::codec::SlotHead;
-use crate::history;
-use crate::history::{Happened, History};
-use crate::log;
-use crate::open::directory::{self, Barrier};
-use crate::open::{outdated, probe};
 use crate::runtime;
-use crate::state::{self, slots};
+use crate::storage::history;
+use crate::storage::history::{Happened, History};
+use crate::storage::log;
+use crate::storage::open::directory::{self, Barrier};
+use crate::storage::open::{outdated, probe};
+use crate::storage::state::{self, slots};
 use crate::types::{Entry, LogId, Payload};
 use leasehold_core::limits::Limits;
 use leasehold_core::{Command, EventKind, Header, LockTable};
@@ -55,7 +55,7 @@ pub fn recover(settings: &RecoverSettings) -> Result<Restored, RestoreFailed> {
     let loaded = loaded.map_err(|needs| outdated(state::FILE, needs))?;
     let complete = probe::probe(&dir.join(history::FILE), history::tables::check)?;
     let head = loaded.as_ref().map(|(head, _)| head);
-    crate::open::check_history(&dir.join(history::FILE), complete, head)?;
+    crate::storage::open::check_history(&dir.join(history::FILE), complete, head)?;
 
     let making = fresh(dir, "recovering")?;
     let made =

@@ -3,10 +3,10 @@
 use super::floor_note;
 use super::found::{Beginnings, RestoreFailed, Restored, TokenFloor, Wanted, history, unfinished};
 use super::read::{self, BackupError, Piece, Reader};
-use crate::history;
-use crate::log;
-use crate::open::directory::{self, Barrier};
-use crate::state::{self, Joiner};
+use crate::storage::history;
+use crate::storage::log;
+use crate::storage::open::directory::{self, Barrier};
+use crate::storage::state::{self, Joiner};
 use leasehold_core::LockTable;
 use leasehold_core::row::Row;
 use std::fs::{self, File};

@@ -401,14 +401,14 @@ pub(crate) fn deeds() -> Vec<AuditRecord> {
 }
 
 /// One of each kind of row.
-pub(crate) fn parcel() -> crate::history::Parcel {
+pub(crate) fn parcel() -> crate::storage::history::Parcel {
     let bytes = |encode: &dyn Fn(&mut Vec<u8>)| {
         let mut out = Vec::new();
         encode(&mut out);
         out
     };
     let ended = record(41, "payments/invoice/42", "worker-1", AT_MS);
-    crate::history::Parcel {
+    crate::storage::history::Parcel {
         dropped_ms: AT_MS - 2,
         before_ms: AT_MS - 1,
         records: vec![bytes(&|out| super::encode_record(&ended, out))],
@@ -429,12 +429,12 @@ pub(crate) fn status_ask() -> super::StatusAsk {
 }
 
 pub(crate) fn report() -> super::Report {
-    let status = crate::status::NodeStatus {
+    let status = crate::cluster::status::NodeStatus {
         version: "0.1.0".to_owned(),
         commit: "58a9013".to_owned(),
         commands: 1,
         uptime_ms: 86_400_000,
-        state: crate::status::RaftState::Candidate,
+        state: crate::cluster::status::RaftState::Candidate,
         term: 9,
         leader: Some(3),
         log_index: Some(303),
@@ -452,13 +452,13 @@ pub(crate) fn report() -> super::Report {
     let lives = (1..=4).map(|id| (id, u128::from(id) << 100)).collect();
     super::Report {
         status,
-        members: crate::membership::Members { at: Some(log_id(9, 302)), lives },
+        members: crate::cluster::membership::Members { at: Some(log_id(9, 302)), lives },
     }
 }
 
-pub(crate) fn digests() -> crate::digests::KnownDigests {
+pub(crate) fn digests() -> crate::cluster::digests::KnownDigests {
     let known = vec![(16_384, 7), (32_768, u128::MAX - 1)];
-    crate::digests::KnownDigests { version: 1, known }
+    crate::cluster::digests::KnownDigests { version: 1, known }
 }
 
 pub(crate) fn backup_head() -> crate::backup::BackupHead {
@@ -479,7 +479,7 @@ pub(crate) fn backup_end() -> crate::backup::BackupEnd {
     let head = slot_head();
     let SlotHead { chunks, rows, bytes, digest, level, .. } = head;
     crate::backup::BackupEnd {
-        state: crate::state::Totals { chunks, rows, bytes, digest, level },
+        state: crate::storage::state::Totals { chunks, rows, bytes, digest, level },
         pieces: 1,
         history_rows: 3,
         sum: 0xdead_beef,

@@ -3,7 +3,7 @@
 use super::*;
 use crate::answer::Call;
 use crate::config::NodeConfig;
-use crate::lists::LocksFilter;
+use crate::verbs::lists::LocksFilter;
 use leasehold_core::command::{Caller, GrantRef};
 use leasehold_core::{ClientId, Owner, Principal, ResourceName, command};
 use std::path::Path;

@@ -6,8 +6,8 @@ use crate::codec::raft::{
     vote_in, vote_out,
 };
 use crate::codec::{DecodeError, Format, known};
-use crate::history::Parcel;
-use crate::state::Totals;
+use crate::storage::history::Parcel;
+use crate::storage::state::Totals;
 use crate::types::{SnapshotMeta, StoredMembership, Vote};
 use serde::{Deserialize, Serialize};
 

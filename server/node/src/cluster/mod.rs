@@ -1,0 +1,12 @@
+//! What nodes do with each other: founding, membership, transport, forwarding.
+
+pub(crate) mod command_level;
+pub(crate) mod digests;
+pub(crate) mod follower_reads;
+pub(crate) mod forward;
+pub(crate) mod founding;
+pub(crate) mod membership;
+pub(crate) mod membership_state;
+pub(crate) mod peers;
+pub(crate) mod staleness;
+pub(crate) mod status;

@@ -1,0 +1,12 @@
+//! What only the leader does: proposals, lease deadlines, waiting requests.
+
+pub(crate) mod batcher;
+pub(crate) mod confirm;
+pub(crate) mod hub;
+pub(crate) mod leadership;
+pub(crate) mod lease_timer;
+pub(crate) mod propose;
+pub(crate) mod quota;
+pub(crate) mod takeover;
+pub(crate) mod token_floor;
+pub(crate) mod transfer;

@@ -1,0 +1,69 @@
+//! Narrows a search to the tokens of a partition that can match.
+//!
+//! Tokens rise with the time of the grant, and partitions follow the time of the end. So the grants
+//! that were valid at an instant are the lowest tokens of the partitions that end after it.
+
+use crate::codec;
+use crate::storage::history::read::AnyError;
+use crate::storage::history::tables::{Partition, client_key};
+use leasehold_core::ClientId;
+use leasehold_core::outcome::GrantRecord;
+use redb::ReadableTable as _;
+use std::ops::Range;
+
+/// Conditions in addition to the one that selects the index.
+pub(super) struct Narrow {
+    /// Only grants of this client.
+    pub(super) client: Option<ClientId>,
+    /// Only grants that were valid at this instant.
+    pub(super) at_ms: Option<u64>,
+}
+
+impl Narrow {
+    pub(super) fn matches(&self, record: &GrantRecord) -> bool {
+        let valid = record.grant.granted_at_ms..record.ended_at_ms;
+        self.client.as_ref().is_none_or(|client| record.grant.owner.client == *client)
+            && self.at_ms.is_none_or(|at_ms| valid.contains(&at_ms))
+    }
+
+    /// A range of tokens below `below` that contains every match in the partition.
+    pub(super) fn tokens(&self, partition: &Partition, below: u64) -> Result<Range<u64>, AnyError> {
+        let mut tokens =
+            *partition.tokens.start()..below.min(partition.tokens.end().saturating_add(1));
+        if let Some(at_ms) = self.at_ms {
+            if partition.by_time.last()?.is_none_or(|(key, _)| key.value().0 <= at_ms) {
+                return Ok(0..0);
+            }
+            tokens.end = first_granted_after(partition, tokens.clone(), at_ms)?;
+        }
+        if let Some(client) = self.client.as_ref().filter(|_| !tokens.is_empty()) {
+            let hash = client_key(client);
+            let rows = partition.by_client.range((hash, tokens.start)..(hash, tokens.end))?;
+            let mut own = rows.map(|row| row.map(|(key, _)| key.value().1));
+            let Some(first) = own.next().transpose()? else { return Ok(0..0) };
+            tokens = first..own.next_back().transpose()?.unwrap_or(first) + 1;
+        }
+        Ok(tokens)
+    }
+}
+
+/// Binary search. It probes the lowest token first, which settles most partitions.
+fn first_granted_after(
+    partition: &Partition,
+    mut tokens: Range<u64>,
+    at_ms: u64,
+) -> Result<u64, AnyError> {
+    let mut probe = tokens.start;
+    while !tokens.is_empty() {
+        match partition.records.range(probe..tokens.end)?.next().transpose()? {
+            Some((token, row))
+                if codec::decode_record(row.value())?.grant.granted_at_ms <= at_ms =>
+            {
+                tokens.start = token.value() + 1;
+            }
+            _ => tokens.end = probe,
+        }
+        probe = tokens.start.midpoint(tokens.end);
+    }
+    Ok(tokens.end)
+}

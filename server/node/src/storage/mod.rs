@@ -1,0 +1,8 @@
+//! The data directory: Raft log, snapshots and history.
+
+pub(crate) mod fatal;
+pub(crate) mod history;
+pub(crate) mod log;
+pub(crate) mod open;
+pub(crate) mod reserve;
+pub(crate) mod state;

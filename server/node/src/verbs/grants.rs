@@ -1,0 +1,345 @@
+//! How it was: every grant that is live or remembered, and whether it was valid at an instant.
+
+use crate::answer::{AtRevision, Call, Failure, Holder, Page};
+use crate::node::Node;
+use crate::runtime;
+use crate::storage::history::{Cursor, Filter, History};
+use leasehold_core::command::{Action, Administer, EndedHow, Metadata};
+use leasehold_core::outcome::{AuditResult, Grant, GrantRecord};
+use leasehold_core::{ClientId, LockTable, Piece, ResourceName, Token};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// After this long, a search that has found something returns a short page with a cursor.
+const FILL_TIME: Duration = Duration::from_secs(1);
+
+/// Records of the audit that are read at a time.
+const AUDIT_PAGE: usize = 256;
+
+/// Which grants.
+#[derive(Debug, Clone, Default)]
+pub struct GrantsFilter {
+    /// Only of this resource.
+    pub resource: Option<ResourceName>,
+    /// Only of this client.
+    pub client: Option<ClientId>,
+    /// Only those that were valid at this instant, by the service's wall clocks.
+    pub at_ms: Option<u64>,
+}
+
+impl GrantsFilter {
+    fn takes(&self, grant: &Grant) -> bool {
+        self.resource.as_ref().is_none_or(|resource| grant.resource == *resource)
+            && self.client.as_ref().is_none_or(|client| grant.owner.client == *client)
+            && self.at_ms.is_none_or(|at_ms| grant.granted_at_ms <= at_ms)
+    }
+
+    /// The index that finds them.
+    fn index(&self) -> Filter {
+        match (&self.resource, &self.client, self.at_ms) {
+            (Some(resource), _, _) => Filter::Resource(resource.clone()),
+            (None, Some(client), _) => Filter::Client { client: client.clone(), principal: None },
+            (None, None, Some(at_ms)) => Filter::EndedAfter(at_ms),
+            (None, None, None) => Filter::EndedUntil(u64::MAX),
+        }
+    }
+}
+
+/// A grant, live or ended.
+#[derive(Debug, Clone)]
+pub struct GrantSeen {
+    /// The grant.
+    pub grant: Arc<Grant>,
+    /// How and when it ended.
+    pub ended: Option<(EndedHow, u64)>,
+    /// Milliseconds until its lease may end, if it is live.
+    pub expires_in_ms: Option<u64>,
+    /// The last renewal that the leader received, by its wall clock.
+    pub renewed_at_ms: Option<u64>,
+    /// What the client attached to its lease.
+    pub lease_metadata: Option<Metadata>,
+    /// The operator's order that ended it, while the audit has it.
+    pub ended_by: Option<Administer>,
+}
+
+impl GrantSeen {
+    /// Whether it was valid at an instant, by the service's wall clocks: from its grant on, and
+    /// not any more when it ended.
+    #[must_use]
+    pub fn was_valid_at(&self, at_ms: u64) -> bool {
+        let ended = self.ended.is_some_and(|(_, ended_at_ms)| ended_at_ms <= at_ms);
+        self.grant.granted_at_ms <= at_ms && !ended
+    }
+
+    fn lacks_order(&self) -> bool {
+        matches!(self.ended, Some((EndedHow::Forced | EndedHow::Revoked, _)))
+            && self.ended_by.is_none()
+    }
+
+    fn was_ended_by(&self, action: &Action) -> bool {
+        match (self.ended, action) {
+            (Some((EndedHow::Forced, _)), Action::ForceRelease { token, .. }) => {
+                *token == self.grant.token
+            }
+            (Some((EndedHow::Revoked, _)), Action::RevokeLease { lease }) => {
+                *lease == self.grant.lease
+            }
+            _ => false,
+        }
+    }
+}
+
+impl From<Arc<GrantRecord>> for GrantSeen {
+    fn from(record: Arc<GrantRecord>) -> Self {
+        let ended = Some((record.how, record.ended_at_ms));
+        Self {
+            grant: Arc::clone(&record.grant),
+            ended,
+            expires_in_ms: None,
+            renewed_at_ms: record.renewed_at_ms,
+            lease_metadata: record.lease_metadata.clone(),
+            ended_by: None,
+        }
+    }
+}
+
+/// Why nothing is told of a token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NoGrant {
+    /// It was never given out.
+    NeverIssued,
+    /// It was given out and its grant has ended, so long ago that the record was dropped.
+    Forgotten,
+}
+
+/// Where a page ended: the live grants come first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Place {
+    /// After the live grant with this token.
+    Live(Token),
+    /// After this of what a client has.
+    Of(Piece),
+    /// After all live ones, and after this ended one.
+    Ended(Option<Cursor>),
+}
+
+impl Place {
+    fn parse(text: &str) -> Option<Self> {
+        if text == "e" {
+            return Some(Self::Ended(None));
+        }
+        if let Some(cursor) = text.strip_prefix('e') {
+            return Cursor::parse(cursor).map(|cursor| Self::Ended(Some(cursor)));
+        }
+        if let Some(piece) = text.strip_prefix('c') {
+            return Piece::parse(piece).map(Self::Of);
+        }
+        let token = u64::from_str_radix(text.strip_prefix('l')?, 16).ok()?;
+        Some(Self::Live(Token(token)))
+    }
+}
+
+impl Place {
+    fn token(self) -> Option<Token> {
+        match self {
+            Self::Live(token) => Some(token),
+            Self::Of(_) | Self::Ended(_) => None,
+        }
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Live(token) => write!(f, "l{:x}", token.0),
+            Self::Of(piece) => write!(f, "c{piece}"),
+            Self::Ended(None) => f.write_str("e"),
+            Self::Ended(Some(cursor)) => write!(f, "e{cursor}"),
+        }
+    }
+}
+
+impl GrantsFilter {
+    /// Whether [`Node::grants`] can have ended a page of this list there.
+    #[must_use]
+    pub fn goes_on_from(&self, text: &str) -> bool {
+        match Place::parse(text) {
+            Some(Place::Live(_)) => self.resource.is_some() || self.client.is_none(),
+            Some(Place::Of(_)) => self.resource.is_none() && self.client.is_some(),
+            Some(Place::Ended(None)) => true,
+            Some(Place::Ended(Some(cursor))) => {
+                cursor.by_time() == (self.resource.is_none() && self.client.is_none())
+            }
+            None => false,
+        }
+    }
+}
+
+impl Node {
+    /// Grants, the live ones first, then those that ended, each newest first. `after` is the
+    /// `next` of the page before. A short page may have a next one; an empty page is the last.
+    ///
+    /// # Errors
+    /// [`Failure::NoLeader`] if the answer could not be confirmed.
+    pub async fn grants(
+        &self,
+        _call: Call,
+        filter: GrantsFilter,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<AtRevision<Page<GrantSeen>>, Failure> {
+        self.fresh(false).await?;
+        let mut place = after.and_then(Place::parse);
+        let mut first_revision = None;
+        let (mut items, mut next, revision) = loop {
+            {
+                let table = self.inner.shared.table.read();
+                let revision = *first_revision.get_or_insert(table.revision());
+                let (live, next) = live(&table, &filter, place, limit);
+                if !live.is_empty() || next.is_none() {
+                    break (live, next, revision);
+                }
+                place = next;
+            }
+            runtime::yield_now().await;
+        };
+        if next.is_none() && items.len() == limit {
+            next = Some(Place::Ended(None));
+        }
+        let mut seen: Vec<GrantSeen> = items.drain(..).map(|grant| self.seen(grant)).collect();
+        if next.is_none() {
+            let before = match place {
+                Some(Place::Ended(cursor)) => cursor,
+                _ => None,
+            };
+            let (ended, cursor) = self.ended(filter, before, limit - seen.len()).await?;
+            // One that ended between the two looks is in both.
+            let ended = ended
+                .into_iter()
+                .filter(|record| seen.iter().all(|live| live.grant.token != record.grant.token))
+                .collect::<Vec<_>>();
+            seen.extend(self.with_orders(ended).await?);
+            next = cursor.map(|cursor| Place::Ended(Some(cursor)));
+        }
+        let next = next.map(|place| place.to_string());
+        Ok(AtRevision { value: Page { items: seen, next, total: None }, revision })
+    }
+
+    async fn ended(
+        &self,
+        filter: GrantsFilter,
+        mut before: Option<Cursor>,
+        limit: usize,
+    ) -> Result<(Vec<Arc<GrantRecord>>, Option<Cursor>), Failure> {
+        let (begun, mut records) = (runtime::now(), Vec::new());
+        loop {
+            let (index, room) = (filter.index(), limit - records.len());
+            let (client, at_ms) = (filter.client.clone(), filter.at_ms);
+            let read =
+                move |history: &History| history.page_where(&index, before, room, client, at_ms);
+            let page = self.read_history(read).await?;
+            records.extend(page.records);
+            before = page.next;
+            let late = !records.is_empty() && runtime::since(begun) > FILL_TIME;
+            if before.is_none() || records.len() >= limit || late {
+                return Ok((records, before));
+            }
+        }
+    }
+
+    /// The instant from which on every grant is known that was valid: what ended before it may
+    /// have been dropped.
+    #[must_use]
+    pub fn grants_complete_since_ms(&self) -> u64 {
+        self.inner.history.complete_since_ms()
+    }
+
+    /// The grant with a token.
+    ///
+    /// # Errors
+    /// [`Failure::NoLeader`] if the answer could not be confirmed.
+    pub async fn grant(
+        &self,
+        _call: Call,
+        token: Token,
+    ) -> Result<AtRevision<Result<GrantSeen, NoGrant>>, Failure> {
+        self.fresh(false).await?;
+        let (live, revision, issued) = {
+            let table = self.inner.shared.table.read();
+            (table.grant(token).cloned(), table.revision(), table.last_token())
+        };
+        let value = match live {
+            Some(grant) => Ok(self.seen(grant)),
+            None => match self.record(token).await? {
+                Some(record) => {
+                    self.with_orders(vec![record]).await?.pop().ok_or(NoGrant::Forgotten)
+                }
+                None if token > issued || token == Token(0) => Err(NoGrant::NeverIssued),
+                None => Err(NoGrant::Forgotten),
+            },
+        };
+        Ok(AtRevision { value, revision })
+    }
+
+    fn seen(&self, grant: Arc<Grant>) -> GrantSeen {
+        let Holder { grant, expires_in_ms, renewed_at_ms, lease_metadata } = self.holder(&grant);
+        GrantSeen {
+            grant,
+            ended: None,
+            expires_in_ms,
+            renewed_at_ms,
+            lease_metadata,
+            ended_by: None,
+        }
+    }
+
+    /// Adds from the audit who forced or revoked these grants.
+    async fn with_orders(&self, records: Vec<Arc<GrantRecord>>) -> Result<Vec<GrantSeen>, Failure> {
+        let mut seen: Vec<GrantSeen> = records.into_iter().map(GrantSeen::from).collect();
+        let mut before = None;
+        while let Some(since_ms) =
+            seen.iter().filter(|one| one.lacks_order()).map(|one| one.grant.granted_at_ms).min()
+        {
+            let page = self.read_history(move |history| history.audit(before, AUDIT_PAGE)).await?;
+            for one in seen.iter_mut().filter(|one| one.lacks_order()) {
+                let done = page.iter().filter(|audited| audited.record.result == AuditResult::Done);
+                let mut orders = done.map(|audited| &audited.record.order);
+                one.ended_by = orders.find(|order| one.was_ended_by(&order.action)).cloned();
+            }
+            let Some(last) = page.last().filter(|last| last.at_ms >= since_ms) else { break };
+            before = Some(last.revision);
+        }
+        Ok(seen)
+    }
+}
+
+/// Live grants after `place`, and where they go on.
+fn live(
+    table: &LockTable,
+    filter: &GrantsFilter,
+    place: Option<Place>,
+    limit: usize,
+) -> (Vec<Arc<Grant>>, Option<Place>) {
+    let wanted = |grant: &Grant| filter.takes(grant);
+    match (place, &filter.resource, &filter.client) {
+        (Some(Place::Ended(_)), _, _) => (Vec::new(), None),
+        (_, Some(resource), _) => {
+            let before = place.and_then(Place::token);
+            let slice = table.newest_grants_on(resource, before, limit, wanted);
+            (slice.items, slice.next.map(Place::Live))
+        }
+        (_, None, Some(client)) => {
+            let before = match place {
+                Some(Place::Of(piece)) => Some(piece),
+                _ => None,
+            };
+            let slice = table.newest_grants_of(client, before, limit, wanted);
+            (slice.items, slice.next.map(Place::Of))
+        }
+        (_, None, None) => {
+            let slice = table.newest_grants(place.and_then(Place::token), filter.at_ms, limit);
+            (slice.items, slice.next.map(Place::Live))
+        }
+    }
+}

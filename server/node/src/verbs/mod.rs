@@ -1,0 +1,14 @@
+//! What clients and operators ask of a node: one verb a file.
+
+pub(crate) mod acquire;
+pub(crate) mod administer;
+pub(crate) mod batch;
+pub(crate) mod grants;
+pub(crate) mod lease;
+pub(crate) mod lists;
+pub(crate) mod read;
+pub(crate) mod release;
+pub(crate) mod renew;
+pub(crate) mod stats;
+pub(crate) mod watch;
+pub(crate) mod why;
