@@ -1,0 +1,16 @@
+//! What several crates need and none of them owns. Nothing here knows about locks.
+
+pub mod durable;
+#[cfg(feature = "metrics")]
+pub mod metrics;
+
+use std::error::Error;
+
+/// An error and its causes on one line. A cause that the line already quotes is left out.
+#[must_use]
+pub fn error_chain(error: &dyn Error) -> String {
+    let causes = std::iter::successors(error.source(), |&cause| cause.source());
+    causes.map(ToString::to_string).fold(error.to_string(), |line, cause| {
+        if line.contains(&cause) { line } else { format!("{line}: {cause}") }
+    })
+}

@@ -1,0 +1,95 @@
+//! The maker of metrics. Every function fails if the name is invalid or already registered.
+
+use prometheus::core::{Atomic, Collector, GenericCounter, GenericGaugeVec};
+use prometheus::{
+    Histogram, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, Opts, Registry, Result,
+};
+
+/// Makes metrics and registers them. Callers write whole names, so that grep finds them.
+#[derive(Debug, Clone, Copy)]
+pub struct Maker<'a>(pub &'a Registry);
+
+impl Maker<'_> {
+    /// A counter of integers or of floats.
+    pub fn counter<P: Atomic + 'static>(self, name: &str, help: &str) -> Result<GenericCounter<P>> {
+        self.register(GenericCounter::new(name, help)?)
+    }
+
+    /// Counters with labels.
+    pub fn counters(self, name: &str, help: &str, labels: &[&str]) -> Result<IntCounterVec> {
+        self.register(IntCounterVec::new(Opts::new(name, help), labels)?)
+    }
+
+    /// One counter for each value of a label. All start at zero: `rate` misses the first event of
+    /// a series that starts at one.
+    pub fn counters_by<'v>(
+        self,
+        name: &str,
+        help: &str,
+        label: &str,
+        values: impl IntoIterator<Item = &'v str>,
+    ) -> Result<IntCounterVec> {
+        let counters = self.counters(name, help, &[label])?;
+        for value in values {
+            counters.get_metric_with_label_values(&[value])?;
+        }
+        Ok(counters)
+    }
+
+    /// A gauge of integers.
+    pub fn gauge(self, name: &str, help: &str) -> Result<IntGauge> {
+        self.register(IntGauge::new(name, help)?)
+    }
+
+    /// Gauges of integers or of floats, with labels.
+    pub fn gauges<P: Atomic + 'static>(
+        self,
+        name: &str,
+        help: &str,
+        labels: &[&str],
+    ) -> Result<GenericGaugeVec<P>> {
+        self.register(GenericGaugeVec::new(Opts::new(name, help), labels)?)
+    }
+
+    /// A histogram with these upper bounds.
+    pub fn histogram(self, name: &str, help: &str, buckets: &[f64]) -> Result<Histogram> {
+        self.register(Histogram::with_opts(HistogramOpts::new(name, help).buckets(buckets.into()))?)
+    }
+
+    /// Histograms with labels.
+    pub fn histograms(
+        self,
+        name: &str,
+        help: &str,
+        labels: &[&str],
+        buckets: &[f64],
+    ) -> Result<HistogramVec> {
+        let opts = HistogramOpts::new(name, help).buckets(buckets.into());
+        self.register(HistogramVec::new(opts, labels)?)
+    }
+
+    /// Registers a collector of any other kind.
+    pub fn register<C: Collector + Clone + 'static>(self, collector: C) -> Result<C> {
+        self.0.register(Box::new(collector.clone()))?;
+        Ok(collector)
+    }
+}
+
+/// Adds one to a gauge until it is dropped.
+#[derive(Debug)]
+pub struct GaugeGuard(IntGauge);
+
+impl GaugeGuard {
+    /// Raises the gauge.
+    #[must_use]
+    pub fn new(gauge: &IntGauge) -> Self {
+        gauge.inc();
+        Self(gauge.clone())
+    }
+}
+
+impl Drop for GaugeGuard {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}
