@@ -36,6 +36,7 @@ mod overload;
 mod paused;
 mod process_one;
 mod proxies;
+mod python_worker;
 mod reads;
 mod release;
 mod renew;
