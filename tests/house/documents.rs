@@ -1,63 +1,99 @@
-//! Documents that name what is there, in words that mean something to a stranger.
+//! Documents name only files and headings that exist, and no file holds private notes.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::files::{all, root, text};
 
-/// The documents that describe the repository as it is now.
-const MAPS: [&str; 2] = ["README.md", "ARCHITECTURE.md"];
+/// Every Markdown file, relative to the root.
+fn documents() -> impl Iterator<Item = PathBuf> {
+    all().into_iter().filter(|path| path.extension().is_some_and(|ext| ext == "md"))
+}
 
-/// What looks like a path in a text: something in backticks that starts with a folder of ours.
-fn paths(text: &str) -> Vec<String> {
-    let folders: Vec<String> = std::fs::read_dir(root())
-        .expect("the repository can be read")
-        .filter_map(|entry| entry.expect("it can be listed").file_name().into_string().ok())
-        .collect();
-    let mut found = Vec::new();
+/// The lines outside fenced code blocks.
+fn prose(text: &str) -> impl Iterator<Item = &str> {
     let mut fenced = false;
-    for line in text.lines() {
-        if line.trim_start().starts_with("```") {
-            fenced = !fenced;
-            continue;
-        }
-        if fenced {
-            continue;
-        }
-        let quoted = line.split('`').skip(1).step_by(2);
-        let linked = line.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
-        for word in quoted.chain(linked) {
-            let plain = !word.contains([' ', '*', '<', '{', '$', ':', '|', '(']);
-            let first = word.trim_start_matches("./").split('/').next().unwrap_or_default();
-            let ours = word.contains('/') && folders.iter().any(|folder| folder == first);
-            let file = !word.contains('/') && word.ends_with(".md");
-            if plain && (ours || file) {
-                found.push(word.trim_start_matches("./").trim_end_matches('/').to_owned());
-            }
-        }
-    }
-    found
+    text.lines().filter(move |line| {
+        let fence = line.trim_start().starts_with("```");
+        fenced ^= fence;
+        !fence && !fenced
+    })
+}
+
+/// Words in backticks that name a Markdown file or start with a top-level folder of the repository.
+fn quoted_paths(text: &str) -> impl Iterator<Item = &str> {
+    let quoted = prose(text).flat_map(|line| line.split('`').skip(1).step_by(2));
+    quoted.map(|word| word.trim_start_matches("./")).filter(|word| {
+        let ours = match word.split_once('/') {
+            Some(("" | ".." | "target", _)) => false,
+            Some((folder, _)) => root().join(folder).is_dir(),
+            None => word.ends_with(".md"),
+        };
+        ours && !word.contains([' ', '*', '<', '{', '$', ':', '|', '('])
+    })
+}
+
+/// The targets of relative links.
+fn links(text: &str) -> impl Iterator<Item = &str> {
+    let starts = prose(text).flat_map(|line| line.split("](").skip(1));
+    starts.filter_map(|rest| rest.split([')', ' ']).next()).filter(|link| !link.contains(':'))
+}
+
+/// The anchors of the headings, as GitHub derives them.
+fn anchors(text: &str) -> impl Iterator<Item = String> {
+    prose(text).filter(|line| line.starts_with('#')).map(|heading| {
+        let mut anchor = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        anchor.retain(|c| c.is_alphanumeric() || c == '-' || c == '_');
+        anchor
+    })
+}
+
+/// The paths and links in a document's content that lead nowhere.
+fn broken<'a>(document: &Path, content: &'a str) -> Vec<&'a str> {
+    let beside = |file: &str| root().join(document.with_file_name(file));
+    let paths =
+        quoted_paths(content).filter(|path| !root().join(path).exists() && !beside(path).exists());
+    let links = links(content).filter(|link| match link.split_once('#') {
+        None => !beside(link).exists(),
+        Some(("", anchor)) => !anchors(content).any(|found| found == anchor),
+        Some((file, anchor)) => !anchors(&text(&beside(file))).any(|found| found == anchor),
+    });
+    paths.chain(links).collect()
 }
 
 #[test]
-fn every_path_named_in_the_maps_exists() {
-    for map in MAPS {
-        let text = text(Path::new(map));
-        assert!(!text.is_empty(), "{map} is missing");
-        for path in paths(&text) {
-            assert!(root().join(&path).exists(), "{map} names {path}, which does not exist");
+fn every_path_link_and_anchor_in_a_document_exists() {
+    let mut found = Vec::new();
+    for document in documents() {
+        for target in broken(&document, &text(&document)) {
+            found.push(format!("{}: {target}", document.display()));
         }
     }
+    assert!(found.is_empty(), "these do not exist:\n{}", found.join("\n"));
 }
 
 #[test]
-fn paths_are_found_in_a_text_and_other_quotes_are_not() {
-    let text = "See `tests/house/main.rs`, [the list](README.md#top), `server/`, `GET /v1/lock`,\n\
-                `invoice/42`, `server/*/src`.\n```sh\ncat `tests/nothing`\n```\n";
-    assert_eq!(paths(text), ["tests/house/main.rs", "server", "README.md"]);
+fn broken_references_are_found_and_other_text_is_ignored() {
+    let content = "# Is `it` so?\n\
+        `tests/run`, `tests/gone`, `gone.md`, `/v1/lock`, `invoice/42`, `server/*/src`\n\
+        [a](../README.md#leasehold) [b](../README.md#gone) [c](Cargo.toml) [d](../Cargo.toml)\n\
+        [e](#is-it-so) [f](#comment) [g](https://example.org/gone)\n\
+        ```sh\n# comment\ncat `tests/nothing`\n```\n";
+    assert_eq!(
+        broken(Path::new("docs/page.md"), content),
+        ["tests/gone", "gone.md", "../README.md#gone", "Cargo.toml", "#comment"]
+    );
 }
 
-/// Reminders belong into the tracker, where somebody looks; the machine of whoever wrote a line is
-/// nobody's business. Written in halves, as this file is read as well.
+#[test]
+fn the_readme_links_every_page_of_the_manual() {
+    let readme = text(Path::new("README.md"));
+    for page in documents().filter(|path| path.starts_with("docs")) {
+        assert!(links(&readme).any(|link| page == Path::new(link)), "{}", page.display());
+    }
+}
+
+/// Reminders, paths of a developer's machine and registry hosts. Each is written in halves, because
+/// this file is checked too.
 fn forbidden() -> Vec<String> {
     let halves = [
         ("TO", "DO"),
@@ -81,7 +117,7 @@ fn no_file_holds_a_word_that_must_not_be_published() {
     let words = forbidden();
     let mut found = Vec::new();
     for path in all() {
-        // Written by tools, which name registries as they must.
+        // Lock files must name their registries.
         let generated = path
             .file_name()
             .is_some_and(|name| name == "Cargo.lock" || name == "package-lock.json");
@@ -105,6 +141,6 @@ fn every_source_file_says_what_it_is_for() {
         }
         let text = text(&path);
         let first = text.lines().find(|line| !line.is_empty()).unwrap_or_default();
-        assert!(first.starts_with("//!"), "{} begins without a word about itself", path.display());
+        assert!(first.starts_with("//!"), "{} does not start with `//!`", path.display());
     }
 }
