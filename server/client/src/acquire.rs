@@ -167,7 +167,7 @@ impl Acquire {
             Basis::Ttl(_) | Basis::LeaseId(_) => None,
             Basis::Lease(lease) => Some(Arc::clone(lease)),
         };
-        Ok(Guard::new(&client, self.grant().await?, lease, claimed))
+        Guard::new(&client, self.grant().await?, lease, claimed)
     }
 
     /// Asks, and leaves renewal and release to the caller: [`Client::renew`], [`Client::release`].

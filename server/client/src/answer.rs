@@ -1,6 +1,7 @@
 //! An answer, with what stands beside it.
 
 use crate::clock::BootInstant;
+use crate::renewal::Extension;
 use crate::wire::{Grant, LeaseOpened, Renewed};
 use std::ops::Deref;
 use std::time::Duration;
@@ -39,8 +40,8 @@ impl<T> Answer<T> {
 }
 
 macro_rules! with_validity {
-    ($($shape:ident),+) => {$(
-        impl Answer<$shape<'_>> {
+    ($($shape:ty),+) => {$(
+        impl Answer<$shape> {
             /// The instant at which the validity that this answer states is over.
             #[must_use]
             pub fn valid_until(&self) -> BootInstant {
@@ -57,4 +58,4 @@ macro_rules! with_validity {
     )+};
 }
 
-with_validity!(Grant, Renewed, LeaseOpened);
+with_validity!(Grant<'_>, Renewed<'_>, LeaseOpened<'_>, Extension);

@@ -1,6 +1,7 @@
 //! A shared handle on the belief in one grant or lease: ask it, or wait for it to change.
 
 use crate::clock::BootInstant;
+use crate::renewal::Renewal;
 use crate::timer;
 use crate::validity::{Lost, State, Validity};
 use parking_lot::Mutex;
@@ -85,12 +86,15 @@ impl Belief {
         self.look(Validity::lost)
     }
 
-    pub(crate) fn confirm(&self, sent: BootInstant, valid_for: Duration) {
-        self.change(|validity, now| validity.confirm(now, sent, valid_for));
-    }
-
-    pub(crate) fn doubt(&self) {
-        self.change(|validity, now| validity.doubt(now));
+    pub(crate) fn apply(&self, renewal: &Renewal) {
+        self.change(|validity, now| match renewal {
+            Renewal::Confirmed(reply) => {
+                validity.confirm(now, reply.sent, Duration::from_millis(reply.valid_for_ms));
+            }
+            Renewal::Failed(_) => validity.doubt(now),
+            Renewal::Draining => validity.drain(now),
+            Renewal::Ended(why, _) => validity.end(now, why.clone()),
+        });
     }
 
     pub(crate) fn drain(&self) {

@@ -2,16 +2,14 @@
 
 use crate::answer::Answer;
 use crate::belief::Belief;
-use crate::call::{Call, Done, Repeat};
 use crate::client::Client;
 use crate::clock::BootInstant;
 use crate::encode::fencing_resource;
 use crate::error::Error;
-use crate::keeper::{self, Confirmed, Kept};
 use crate::lease;
+use crate::renewal::Renewer;
 use crate::validity::{Lost, State, Validity};
-use crate::wire::{Grant, Mode, Released, Renew, Renewed};
-use hyper::Method;
+use crate::wire::{Grant, Mode, Released};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -72,26 +70,25 @@ impl Guard {
         granted: Answer<Grant<'static>>,
         lease: Option<Arc<lease::Shared>>,
         claimed: bool,
-    ) -> Self {
+    ) -> Result<Self, Error> {
+        let mut renewer = Renewer::for_grant(client, &granted)?;
         let valid_for = Duration::from_millis(granted.valid_for_ms);
         let belief = Belief::new(Validity::new(granted.sent, valid_for));
         let grant = granted.value;
         let runtime = Handle::current();
-        let keeper = match (&lease, renewal(client, &grant)) {
-            (Some(lease), Some(call)) => {
-                lease.joined(&grant, &belief);
-                // The lease's keeper may come too late to claim it.
-                claimed.then(|| runtime.spawn(claim(client.clone(), call)).abort_handle())
+        let keeper = if let Some(lease) = &lease {
+            lease.joined(&grant, &belief);
+            // The next renewal of the lease may come too late to claim the grant.
+            claimed.then(|| runtime.spawn(renewer.claim()).abort_handle())
+        } else {
+            if claimed {
+                renewer.due = BootInstant::now();
             }
-            (None, Some(call)) => {
-                let ttl = Duration::from_millis(grant.ttl_ms);
-                let kept = OneGrant { token: grant.token, belief: belief.clone() };
-                let task = keeper::keep(client.clone(), kept, call, ttl, claimed);
-                Some(runtime.spawn(task).abort_handle())
-            }
-            (_, None) => None,
+            let target = belief.clone();
+            let task = renewer.run(belief.clone(), move |renewal| target.apply(renewal));
+            Some(runtime.spawn(task).abort_handle())
         };
-        Self { grant, belief, client: client.clone(), keeper, lease, runtime, settled: false }
+        Ok(Self { grant, belief, client: client.clone(), keeper, lease, runtime, settled: false })
     }
 
     /// What is locked.
@@ -226,58 +223,5 @@ impl Drop for Guard {
                 }
             }));
         }
-    }
-}
-
-fn renewal(client: &Client, grant: &Grant<'_>) -> Option<Call> {
-    let body = Renew {
-        resource: grant.resource.as_ref().into(),
-        token: grant.token,
-        client_id: Some(client.client_id().into()),
-        ttl_ms: None,
-    };
-    Call::new(Method::POST, "/v1/renew-lock".into(), Repeat::Freely).json(&body).ok()
-}
-
-/// Lets the service hear of the client once. What the answer says, the lease's keeper learns too.
-async fn claim(client: Client, renewal: Call) {
-    if let Err(error) = client.run::<Renewed<'static>>(renewal).await {
-        tracing::debug!(%error, "a grant could not be claimed");
-    }
-}
-
-struct OneGrant {
-    token: u64,
-    belief: Belief,
-}
-
-impl Kept for OneGrant {
-    fn belief(&self) -> &Belief {
-        &self.belief
-    }
-
-    fn read(&self, done: Done) -> Result<Confirmed, Error> {
-        let renewed = done.read::<Renewed<'static>>()?;
-        Ok(Confirmed {
-            sent: renewed.sent,
-            valid_for: Duration::from_millis(renewed.valid_for_ms),
-            ended_grants: renewed.value.ended_grants,
-            draining_grants: renewed.value.draining_grants,
-        })
-    }
-
-    fn confirm(&self, confirmed: &Confirmed) {
-        if confirmed.draining_grants.iter().any(|grant| grant.token == self.token) {
-            self.belief.drain();
-        }
-        self.belief.confirm(confirmed.sent, confirmed.valid_for);
-    }
-
-    fn doubt(&self) {
-        self.belief.doubt();
-    }
-
-    fn end(&self, why: &Lost) {
-        self.belief.end(why.clone());
     }
 }

@@ -3,14 +3,12 @@
 use crate::acquire::Acquire;
 use crate::answer::Answer;
 use crate::belief::Belief;
-use crate::call::{Call, Done, Repeat};
 use crate::client::Client;
 use crate::clock::BootInstant;
 use crate::error::Error;
-use crate::keeper::{self, Confirmed, Kept};
+use crate::renewal::{Extension, Renewal, Renewer};
 use crate::validity::{Lost, State, Validity};
-use crate::wire::{Code, Grant, HexId, KeepAlive, KeptAlive, LeaseOpened};
-use hyper::Method;
+use crate::wire::{Code, Grant, HexId, LeaseOpened};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -46,7 +44,7 @@ use tokio::task::AbortHandle;
 pub struct Lease {
     shared: Arc<Shared>,
     client: Client,
-    keeper: Option<AbortHandle>,
+    keeper: AbortHandle,
     runtime: Handle,
     settled: bool,
 }
@@ -77,20 +75,22 @@ enum Fate {
 }
 
 impl Lease {
-    pub(crate) fn new(client: &Client, opened: Answer<LeaseOpened<'static>>) -> Self {
+    pub(crate) fn new(
+        client: &Client,
+        opened: Answer<LeaseOpened<'static>>,
+    ) -> Result<Self, Error> {
         let valid_for = Duration::from_millis(opened.valid_for_ms);
-        let ttl = Duration::from_millis(opened.ttl_ms);
+        let renewer = Renewer::for_lease(client, &opened)?;
         let shared = Arc::new(Shared {
             id: opened.lease_id,
             belief: Belief::new(Validity::new(opened.sent, valid_for)),
             grants: Mutex::default(),
         });
         let runtime = Handle::current();
-        let keeper = renewal(client, shared.id).map(|call| {
-            let kept = AllGrants(Arc::clone(&shared));
-            runtime.spawn(keeper::keep(client.clone(), kept, call, ttl, false)).abort_handle()
-        });
-        Self { shared, client: client.clone(), keeper, runtime, settled: false }
+        let target = Arc::clone(&shared);
+        let task = renewer.run(shared.belief.clone(), move |renewal| target.apply(renewal));
+        let keeper = runtime.spawn(task).abort_handle();
+        Ok(Self { shared, client: client.clone(), keeper, runtime, settled: false })
     }
 
     /// Its id. Whoever knows it can use and end the lease.
@@ -153,9 +153,7 @@ impl Lease {
     /// Ends belief and renewal.
     fn part(&self) {
         self.shared.end(&Lost::Released);
-        if let Some(keeper) = &self.keeper {
-            keeper.abort();
-        }
+        self.keeper.abort();
     }
 }
 
@@ -198,6 +196,17 @@ impl Shared {
         self.grants.lock().believed.remove(&token);
     }
 
+    /// Applies a renewal to the lease and to every grant that is still on it.
+    fn apply(&self, renewal: &Renewal) {
+        let mut grants = self.grants.lock();
+        self.belief.apply(renewal);
+        if let Renewal::Confirmed(reply) = renewal {
+            grants.told = fates(reply);
+            grants.meet_fates();
+        }
+        grants.believed.values().for_each(|belief| belief.apply(renewal));
+    }
+
     /// Ends belief in the lease and in everything on it.
     fn end(&self, why: &Lost) {
         // Under the lock, so that a grant that joins meanwhile sees the one or is seen by the other.
@@ -226,59 +235,11 @@ impl Grants {
 }
 
 /// What an answer tells of the grants that it does not keep.
-fn fates(confirmed: &Confirmed) -> HashMap<u64, Fate> {
+fn fates(confirmed: &Extension) -> HashMap<u64, Fate> {
     let draining = confirmed.draining_grants.iter().map(|grant| (grant.token, Fate::Draining));
     let ended = confirmed.ended_grants.iter().map(|grant| {
         let how = Some(grant.how.clone().into_owned());
         (grant.token, Fate::Ended(Lost::Ended { code: Code::GrantEnded, how }))
     });
     draining.chain(ended).collect()
-}
-
-fn renewal(client: &Client, lease: HexId) -> Option<Call> {
-    let body = KeepAlive { client_id: Some(client.client_id().into()) };
-    let path = format!("/v1/leases/{lease}/keep-alive");
-    Call::new(Method::POST, path, Repeat::Freely).json(&body).ok()
-}
-
-struct AllGrants(Arc<Shared>);
-
-impl Kept for AllGrants {
-    fn belief(&self) -> &Belief {
-        &self.0.belief
-    }
-
-    fn read(&self, done: Done) -> Result<Confirmed, Error> {
-        let kept = done.read::<KeptAlive<'static>>()?;
-        let Some(valid_for_ms) = kept.valid_for_ms else {
-            return Err(Error::transport("a renewal without `valid_for_ms`"));
-        };
-        Ok(Confirmed {
-            sent: kept.sent,
-            valid_for: Duration::from_millis(valid_for_ms),
-            ended_grants: kept.value.ended_grants,
-            draining_grants: kept.value.draining_grants,
-        })
-    }
-
-    fn confirm(&self, confirmed: &Confirmed) {
-        let mut grants = self.0.grants.lock();
-        self.0.belief.confirm(confirmed.sent, confirmed.valid_for);
-        grants.told = fates(confirmed);
-        grants.meet_fates();
-        for belief in grants.believed.values() {
-            belief.confirm(confirmed.sent, confirmed.valid_for);
-        }
-    }
-
-    fn doubt(&self) {
-        self.0.belief.doubt();
-        for belief in self.0.grants.lock().believed.values() {
-            belief.doubt();
-        }
-    }
-
-    fn end(&self, why: &Lost) {
-        self.0.end(why);
-    }
 }

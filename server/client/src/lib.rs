@@ -80,12 +80,13 @@ mod failure;
 pub mod fence;
 mod filters;
 mod guard;
-mod keeper;
 mod leader;
 mod lease;
 mod operator;
 mod pages;
 mod readers;
+#[doc(hidden)]
+pub mod renewal;
 mod servers;
 mod sse;
 mod timer;

@@ -41,7 +41,7 @@ impl Client {
         let body =
             OpenLease { client_id: self.client_id().into(), ttl_ms: ms(ttl), metadata: None };
         let opened = self.open_lease_raw(&body).await?;
-        Ok(Lease::new(self, opened))
+        Lease::new(self, opened)
     }
 
     /// Opens a lease that nothing renews but [`Client::keep_alive`].

@@ -32,9 +32,9 @@ mod args;
 mod ask;
 mod group;
 mod guardian;
-mod keeper;
 mod link;
 mod message;
+mod renewal;
 mod signals;
 mod starter;
 mod supervisor;
@@ -125,7 +125,7 @@ fn run(given: &ArgMatches) -> ExitCode {
 
 async fn lock_and_run(mut wanted: Wanted, given: &ArgMatches) -> Result<ExitCode, Failure> {
     // A renewal must not hang for longer than the next one is away.
-    let patience = keeper::patience(wanted.ask.ttl);
+    let patience = renewal::timeout(wanted.ask.ttl);
     let own = || format!("{}/{}", own_label(), std::process::id());
     let label = wanted.client_id.clone().unwrap_or_else(own);
     let mut client = Service::new(given, Some(label), patience)?.client;

@@ -2,14 +2,15 @@
 
 use super::args::Wanted;
 use super::group::Group;
-use super::keeper::{self, Kept, News};
 use super::link::Link;
 use super::message::{Order, Report, Schedule};
+use super::renewal::{self, News};
 use super::signals::{Caught, Signals, Target};
 use super::terminal::Terminal;
 use super::{GUARDIAN, myself, watched};
 use crate::duration::human;
 use crate::{args, nesting, notice, service};
+use leasehold_client::renewal::{Renewal, Renewer};
 use leasehold_client::{Answer, BootInstant, Client};
 use leasehold_wire::{Grant, Mode};
 use rustix::process::{Pid, Signal, WaitOptions, wait};
@@ -118,6 +119,8 @@ impl Supervisor {
         signals: Signals,
     ) -> io::Result<Self> {
         let until = grant.valid_until();
+        let mut renewer = Renewer::for_grant(client, grant).map_err(io::Error::other)?;
+        renewer.timeout = renewal::timeout(wanted.ask.ttl);
         let terminal = Terminal::open();
         let (link, theirs) = Link::pair()?;
         let mode = if grant.mode == Mode::Shared { "shared" } else { "exclusive" };
@@ -143,13 +146,7 @@ impl Supervisor {
 
         let (tell, news) = mpsc::channel(1);
         let (paused, pause) = watch::channel(false);
-        let kept = Kept {
-            client: client.clone(),
-            ask: wanted.ask.clone(),
-            token: grant.token,
-            sent: grant.sent,
-        };
-        let keeper = tokio::spawn(keeper::keep(kept, pause, tell)).abort_handle();
+        let keeper = tokio::spawn(renewal::run(renewer, pause, tell)).abort_handle();
         Ok(Self {
             resource: wanted.ask.resource.clone(),
             margin: wanted.margin,
@@ -300,26 +297,28 @@ impl Supervisor {
     }
 
     fn heed_news(&mut self, news: News) {
-        match news {
+        match news.renewal {
             // Lost is final, and `Overdue` is about to say so.
-            News::Renewed(_) if self.until.has_passed() => {}
-            News::Renewed(until) => {
-                self.until = self.until.max(until);
+            Renewal::Confirmed(_) if self.until.has_passed() => {}
+            Renewal::Confirmed(reply) => {
+                self.until = self.until.max(reply.valid_until());
                 (self.reason, self.warned) = (None, false);
                 let schedule = Schedule::new(self.until, self.margin);
                 let _ = self.line.get_ref().send(&Order::Until(schedule), &[]);
                 self.unheard += 1;
                 self.pause_or_go_on();
             }
-            News::Uncertain(why) => {
-                self.warn("uncertain", &why);
+            Renewal::Failed(why) => {
+                if news.outage {
+                    self.warn("uncertain", &why.to_string());
+                }
                 self.reason = Some(format!("no renewal was confirmed in time ({why})"));
             }
-            News::Draining => {
+            Renewal::Draining => {
                 self.warn("draining", "an operator wants the lock back");
                 self.reason = Some("an operator took the lock back".to_owned());
             }
-            News::Ended(why) => {
+            Renewal::Ended(_, why) => {
                 self.reason = Some(why);
                 self.stop();
                 self.signal(Signal::KILL);

@@ -1,0 +1,55 @@
+//! Runs the client's renewal rule for the job, and suspends it while the job is paused.
+
+use leasehold_client::renewal::{Renewal, Renewer};
+use std::time::{Duration, Instant};
+use tokio::sync::{mpsc, watch};
+
+/// A renewal, as reported to the supervisor.
+#[derive(Debug)]
+pub(crate) struct News {
+    pub(crate) renewal: Renewal,
+    /// Attempts have failed for a whole timeout. A shorter outage is not worth a warning.
+    pub(crate) outage: bool,
+}
+
+/// The limit of one attempt. A hung service is noticed with a third of the TTL left.
+pub(crate) fn timeout(ttl: Duration) -> Duration {
+    let third = Duration::from_millis(crate::args::ms(ttl) / 3);
+    third.clamp(Duration::from_millis(100), Duration::from_secs(5))
+}
+
+/// Renews until a result is final or the supervisor is gone.
+pub(crate) async fn run(
+    mut renewer: Renewer,
+    mut paused: watch::Receiver<bool>,
+    news: mpsc::Sender<News>,
+) {
+    let mut failing_since = None;
+    loop {
+        renewer.due.reached().await;
+        if paused.wait_for(|paused| !*paused).await.is_err() {
+            return;
+        }
+        let begun = failing_since.unwrap_or_else(Instant::now);
+        let renewal = renewer.renew().await;
+        failing_since = matches!(renewal, Renewal::Failed(_)).then_some(begun);
+        let pause = renewer.due.remaining();
+        let outage = failing_since.is_some_and(|since| since.elapsed() + pause >= renewer.timeout);
+        let last = renewal.is_final();
+        if news.send(News { renewal, outage }).await.is_err() || last {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_that_hangs_is_noticed_with_time_left() {
+        for (ttl_ms, timeout_ms) in [(500, 166), (10_000, 3_333), (60_000, 5_000), (200, 100)] {
+            assert_eq!(timeout(Duration::from_millis(ttl_ms)).as_millis(), timeout_ms);
+        }
+    }
+}

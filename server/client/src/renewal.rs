@@ -1,0 +1,211 @@
+//! The renewal rule that guards, leases and `leasehold exec` share. Not part of the stable API.
+//!
+//! Renew when two thirds of the TTL are left. Retry a failed renewal until the holder gives up.
+//! Stop when the service reports the grant as ended or draining.
+
+use crate::answer::Answer;
+use crate::belief::Belief;
+use crate::call::{Call, Repeat};
+use crate::client::Client;
+use crate::clock::BootInstant;
+use crate::error::Error;
+use crate::failure::Failure;
+use crate::validity::Lost;
+use crate::wire::{Code, DrainingGrant, EndedGrant, Grant, KeepAlive, LeaseOpened, Renew};
+use hyper::Method;
+use serde::Deserialize;
+use std::time::Duration;
+
+/// The longest pause while no server responds, so that a restarted service is found quickly.
+const UNREACHABLE_PAUSE_MAX: Duration = Duration::from_millis(400);
+
+/// The result of one attempt to renew.
+#[derive(Debug)]
+pub enum Renewal {
+    /// The service extended the validity.
+    Confirmed(Answer<Extension>),
+    /// Not confirmed; a later attempt may be.
+    Failed(Error),
+    /// The grant lasts until its current deadline and cannot be renewed.
+    Draining,
+    /// The grant or lease has ended. The text is the service's explanation.
+    Ended(Lost, String),
+}
+
+impl Renewal {
+    /// Whether further attempts are pointless.
+    #[must_use]
+    pub fn is_final(&self) -> bool {
+        matches!(self, Self::Draining | Self::Ended(..))
+    }
+}
+
+/// The fields that the responses to a renewal and to a keep-alive share.
+#[derive(Debug, Deserialize)]
+pub struct Extension {
+    pub(crate) valid_for_ms: u64,
+    #[serde(default)]
+    pub(crate) ended_grants: Vec<EndedGrant<'static>>,
+    #[serde(default)]
+    pub(crate) draining_grants: Vec<DrainingGrant<'static>>,
+}
+
+/// Schedules and sends the renewals of one grant or lease.
+#[derive(Debug)]
+pub struct Renewer {
+    client: Client,
+    call: Call,
+    /// `None` for a lease.
+    token: Option<u64>,
+    ttl: Duration,
+    failures: u32,
+    /// The limit of one attempt. By default several attempts fit into the validity.
+    pub timeout: Duration,
+    /// When to call [`Renewer::renew`] next.
+    pub due: BootInstant,
+}
+
+impl Renewer {
+    /// A renewer for one grant.
+    pub fn for_grant(client: &Client, grant: &Answer<Grant<'_>>) -> Result<Self, Error> {
+        let body = Renew {
+            resource: grant.resource.as_ref().into(),
+            token: grant.token,
+            client_id: Some(client.client_id().into()),
+            ttl_ms: None,
+        };
+        let call = Call::new(Method::POST, "/v1/renew-lock".into(), Repeat::Freely).json(&body)?;
+        let token = Some(grant.token);
+        Ok(Self { token, ..Self::new(client, call, grant.ttl_ms, grant.valid_until()) })
+    }
+
+    pub(crate) fn for_lease(
+        client: &Client,
+        lease: &Answer<LeaseOpened<'_>>,
+    ) -> Result<Self, Error> {
+        let body = KeepAlive { client_id: Some(client.client_id().into()) };
+        let path = format!("/v1/leases/{}/keep-alive", lease.lease_id);
+        let call = Call::new(Method::POST, path, Repeat::Freely).json(&body)?;
+        Ok(Self::new(client, call, lease.ttl_ms, lease.valid_until()))
+    }
+
+    fn new(client: &Client, call: Call, ttl_ms: u64, until: BootInstant) -> Self {
+        let ttl = Duration::from_millis(ttl_ms);
+        let timeout = (ttl / 6).max(Duration::from_millis(100));
+        let due = next_due(until, ttl);
+        Self { client: client.clone(), call, token: None, ttl, failures: 0, timeout, due }
+    }
+
+    /// Makes one attempt and schedules the next.
+    pub async fn renew(&mut self) -> Renewal {
+        let patience = self.client.patience(&self.call, self.failures);
+        let done = self.client.once(&self.call, patience, self.timeout).await;
+        let malformed = |error: Error| Failure::Nonsense(error.to_string());
+        match done.and_then(|done| done.read::<Extension>().map_err(malformed)) {
+            Ok(reply) if reply.draining_grants.iter().any(|it| Some(it.token) == self.token) => {
+                Renewal::Draining
+            }
+            Ok(reply) => {
+                self.failures = 0;
+                // Keeps renewals apart, however short the confirmed validity is.
+                let earliest = reply.sent.saturating_add(self.ttl / 10);
+                self.due = next_due(reply.valid_until(), self.ttl).max(earliest);
+                Renewal::Confirmed(reply)
+            }
+            Err(failure) => {
+                self.failures += 1;
+                let pause = self.client.pause(&failure, self.failures);
+                let pause = pause.min(longest_pause(&failure, self.ttl));
+                self.due = BootInstant::now().saturating_add(pause);
+                classify(failure)
+            }
+        }
+    }
+
+    /// Renews until `belief` is lost or a result is final. Passes each result to `apply`.
+    pub(crate) async fn run(mut self, belief: Belief, apply: impl Fn(&Renewal)) {
+        loop {
+            let next = async {
+                self.due.reached().await;
+                self.renew().await
+            };
+            let renewal = tokio::select! {
+                // After a suspend both are ready, and a lost lock must not be renewed.
+                biased;
+                _ = belief.lost() => return,
+                renewal = next => renewal,
+            };
+            apply(&renewal);
+            if renewal.is_final() {
+                return;
+            }
+        }
+    }
+
+    /// Claims a grant on a lease with one renewal. The lease's renewer learns of any loss.
+    pub(crate) async fn claim(self) {
+        if let Err(error) = self.client.run::<Extension>(self.call).await {
+            tracing::debug!(%error, "a grant could not be claimed");
+        }
+    }
+}
+
+fn classify(failure: Failure) -> Renewal {
+    if let Failure::Refused(problem) = &failure {
+        match (problem.code, problem.reason.as_deref()) {
+            (
+                code @ (Code::GrantEnded | Code::LeaseEnded | Code::NotHolder | Code::NotFound),
+                _,
+            ) => {
+                let how = problem.how.as_deref().map(str::to_owned);
+                return Renewal::Ended(Lost::Ended { code, how }, problem.detail.to_string());
+            }
+            (Code::Conflict, Some("draining")) => return Renewal::Draining,
+            _ => {}
+        }
+    }
+    let doubt = !failure.nothing_was_done();
+    Renewal::Failed(failure.into_error(Repeat::Freely, None, doubt))
+}
+
+/// The jitter spreads the renewals of grants that were made together.
+fn next_due(until: BootInstant, ttl: Duration) -> BootInstant {
+    until.saturating_sub(ttl / 3 * 2 + (ttl / 20).mul_f64(fastrand::f64()))
+}
+
+/// A pause must leave room for more attempts. The service can stretch it to the normal interval.
+fn longest_pause(failure: &Failure, ttl: Duration) -> Duration {
+    match failure {
+        Failure::Refused(_) => (failure.retry_after().unwrap_or_default() + ttl / 10).min(ttl / 3),
+        _ => UNREACHABLE_PAUSE_MAX.min(ttl / 10),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::Problem;
+
+    fn refusal(status: u16, code: Code, retry_after_ms: Option<u64>) -> Failure {
+        Failure::Refused(Box::new(Problem { retry_after_ms, ..Problem::new(status, code, "why") }))
+    }
+
+    #[test]
+    fn only_the_service_itself_ends_a_lock() {
+        let ended = classify(refusal(410, Code::GrantEnded, None));
+        assert!(matches!(ended, Renewal::Ended(_, why) if why == "why"));
+        for (status, code) in [(409, Code::Conflict), (503, Code::NoLeader)] {
+            assert!(matches!(classify(refusal(status, code, None)), Renewal::Failed(_)));
+        }
+    }
+
+    #[test]
+    fn a_pause_leaves_room_for_more_attempts() {
+        let ttl = Duration::from_secs(9);
+        for (retry_after_ms, ms) in [(None, 900), (Some(700), 1_600), (Some(3_600_000), 3_000)] {
+            let busy = refusal(503, Code::NoLeader, retry_after_ms);
+            assert_eq!(longest_pause(&busy, ttl).as_millis(), ms);
+        }
+        assert_eq!(longest_pause(&Failure::NotSent(String::new()), ttl), UNREACHABLE_PAUSE_MAX);
+    }
+}
