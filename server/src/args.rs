@@ -1,8 +1,7 @@
 //! The command line.
 
 use crate::settings;
-use clap::{Arg, ArgAction, Command, value_parser};
-use std::path::PathBuf;
+use clap::{Arg, ArgAction, Command};
 
 /// Exit codes, after `sysexits.h` where it has one.
 pub mod exit {
@@ -71,13 +70,9 @@ pub fn command() -> Command {
         .mut_subcommands(crate::usage::reflow)
 }
 
-fn serve() -> Command {
+pub(crate) fn serve() -> Command {
     let fixed = [
-        Arg::new("config")
-            .long("config")
-            .value_name("FILE")
-            .value_parser(value_parser!(PathBuf))
-            .help("Read settings from this TOML file"),
+        leasehold_cli::settings::config_flag(),
         Arg::new("check-config")
             .long("check-config")
             .action(ArgAction::SetTrue)
@@ -87,18 +82,6 @@ fn serve() -> Command {
             .action(ArgAction::SetTrue)
             .help("Print every setting with its value and source, and exit"),
     ];
-    let keys = settings::KEYS.iter().map(|key| {
-        let help = if key.default.is_empty() {
-            key.help.to_owned()
-        } else {
-            format!("{} [default: {}]", key.help, key.default)
-        };
-        Arg::new(key.name)
-            .long(key.flag())
-            .value_name(key.value)
-            .action(if key.is_list() { ArgAction::Append } else { ArgAction::Set })
-            .help(help)
-            .allow_hyphen_values(true)
-    });
+    let keys = settings::flags();
     Command::new("serve").about("Run a node").after_help(AFTER_SERVE).args(fixed).args(keys)
 }

@@ -16,7 +16,7 @@ pub struct Files;
 impl Data for Files {
     fn check(&self, file: &Path) -> Result<Checked, Refused> {
         let refused = |error: &dyn Error| {
-            Refused(format!("{}: {}", file.display(), crate::serve::chain(error)))
+            Refused(format!("{}: {}", file.display(), leasehold_util::error_chain(error)))
         };
         let opened = File::open(file).map_err(|error| refused(&error))?;
         let checked = backup::check(BufReader::new(opened)).map_err(|error| refused(&error))?;
@@ -61,7 +61,7 @@ fn floor(floor: Floor) -> TokenFloor {
 
 /// With the flags that there are for it.
 fn refusal(error: &RestoreFailed) -> String {
-    let told = crate::serve::chain(error);
+    let told = leasehold_util::error_chain(error);
     match error {
         RestoreFailed::Rule(RestoreError::NothingOpen) => {
             format!("{told} (`--wait TIME`, or `--no-wait`)")

@@ -15,7 +15,7 @@ pub mod args;
 pub mod data;
 mod join;
 pub mod serve;
-pub mod settings;
+mod settings;
 pub mod telemetry;
 mod token_floor;
 pub mod usage;

@@ -25,14 +25,7 @@ fn run() -> ExitCode {
     };
     match matches.subcommand() {
         Some(("serve", given)) => serve::main(given),
-        Some((name, given)) if name == fence_proxy::NAME => {
-            let given = match fence_proxy::complete(given) {
-                Ok(given) => given,
-                Err(code) => return code,
-            };
-            telemetry::start(fence_proxy::json_log(&given));
-            leasehold_cli::main(name, &given, args::command(), &Files)
-        }
+        Some((fence_proxy::NAME, given)) => fence_proxy::main(given, telemetry::start),
         Some((name, given)) => leasehold_cli::main(name, given, args::command(), &Files),
         // Without a subcommand the help is printed by the parser itself.
         None => ExitCode::from(args::exit::USAGE),

@@ -4,11 +4,12 @@ use crate::args::exit;
 use crate::settings::{Raw, Settings};
 use crate::{join, telemetry, token_floor};
 use clap::ArgMatches;
-use leasehold_cli::fence_proxy::stop_signal;
+use leasehold_cli::init::stop_signal;
 use leasehold_cli::log;
 use leasehold_core::{Command, Limits};
 use leasehold_http::{SURPLUS_CONNECTIONS, Server, Sockets};
 use leasehold_node::{Metrics, Node, OpenError, Outdated, Removed, StartError, StorageFault};
+use leasehold_util::error_chain;
 use prometheus::Registry;
 use std::error::Error;
 use std::io::Write as _;
@@ -26,11 +27,7 @@ pub fn main(given: &ArgMatches) -> ExitCode {
 #[doc(hidden)]
 #[must_use]
 pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> ExitCode {
-    // Variables of others may hold anything; ours are text.
-    let environment = std::env::vars_os().filter_map(|(key, value)| {
-        Some((key.into_string().ok()?, value.to_string_lossy().into_owned()))
-    });
-    let raw = Raw::gather(given, environment);
+    let raw = Raw::gather(given, &leasehold_cli::settings::environment());
     if given.get_flag("print-config") {
         let _ = write!(std::io::stdout(), "{}", raw.print());
     }
@@ -41,7 +38,8 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
             for name in raw.unknown_variables() {
                 complain(&format!("{name} names no setting and is ignored"));
             }
-            return wrong_settings(&mistakes);
+            mistakes.iter().for_each(|mistake| complain(mistake));
+            return ExitCode::from(exit::USAGE);
         }
     };
     settings.node.commands = commands;
@@ -54,20 +52,21 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
         return ExitCode::SUCCESS;
     }
     if given.get_flag("check-config") {
+        // A real start reports this when it opens the directory.
+        let dir = &settings.node.dir;
+        if dir.exists() && !dir.is_dir() {
+            complain(&format!("data_dir: {} is a file, not a directory", dir.display()));
+            return ExitCode::from(exit::USAGE);
+        }
         say("the settings are right");
         return ExitCode::SUCCESS;
     }
     leasehold_cli::init::reap_orphans();
     settings.http.connections_max = connections_possible(settings.http.connections_max);
-    let runtime = match tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .thread_name("node")
-        .build()
-    {
-        Ok(runtime) => runtime,
-        Err(error) => return failed(&error),
-    };
-    runtime.block_on(serve(settings, &raw, started))
+    match tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("node").build() {
+        Ok(runtime) => runtime.block_on(serve(settings, &raw, started)),
+        Err(error) => failed(&error),
+    }
 }
 
 async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode {
@@ -105,7 +104,7 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
     let node = match opened {
         Ok(node) => node,
         Err(error @ StartError::Open(OpenError::Outdated { .. })) => {
-            complain(&chain(&error));
+            complain(&error_chain(&error));
             return ExitCode::from(exit::OUTDATED);
         }
         Err(error) => return failed(&error),
@@ -149,10 +148,7 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
         }
         // No drain: nothing in memory may be acknowledged any more, and the next start finds
         // what is durable.
-        End::Disk(fault) => {
-            tracing::error!(error = %chain(&fault), "stopping at once");
-            return stopped_by(&fault);
-        }
+        End::Disk(fault) => return stopped_by(&fault),
     };
     tracing::info!("stopping");
     let stopped = async {
@@ -170,10 +166,7 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
             tracing::info!("stopped");
             code
         }
-        fault = node.storage_failed() => {
-            tracing::error!(error = %chain(&fault), "stopping at once");
-            stopped_by(&fault)
-        }
+        fault = node.storage_failed() => stopped_by(&fault),
     }
 }
 
@@ -201,7 +194,7 @@ fn listen(
     raw: &Raw,
 ) -> Result<Server, leasehold_http::StartError> {
     let raw = raw.clone();
-    let shown = Arc::new(move |limits: &Limits| raw.shown(limits));
+    let shown = Arc::new(move |limits: &Limits| raw.effective(limits));
     let http = settings.http.clone();
     let server = leasehold_http::start(sockets, http, node.clone(), registry, shown)?;
     for address in server.addresses() {
@@ -250,33 +243,13 @@ fn connections_possible(wanted: usize) -> usize {
 }
 
 fn stopped_by(fault: &StorageFault) -> ExitCode {
+    tracing::error!(error = %error_chain(fault), "stopping at once");
     ExitCode::from(if fault.is_divergence() { exit::DIVERGED } else { exit::DISK })
 }
 
-fn wrong_settings(mistakes: &[crate::settings::Mistake]) -> ExitCode {
-    for mistake in mistakes {
-        complain(&mistake.to_string());
-    }
-    ExitCode::from(exit::USAGE)
-}
-
 fn failed(error: &dyn Error) -> ExitCode {
-    complain(&chain(error));
+    complain(&error_chain(error));
     ExitCode::from(exit::FAILED)
-}
-
-/// An error with its causes, each said once.
-pub(crate) fn chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(next) = cause {
-        let said = next.to_string();
-        if !text.ends_with(&said) {
-            text = format!("{text}: {said}");
-        }
-        cause = next.source();
-    }
-    text
 }
 
 fn say(line: &str) {

@@ -69,7 +69,7 @@ pub(crate) fn filter(name: &'static str, value: &'static str, help: &'static str
 }
 
 /// Whole milliseconds.
-pub(crate) fn ms(span: Duration) -> u64 {
+pub fn ms(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 

@@ -37,3 +37,16 @@ pub(crate) async fn exit_on_signal<T>() -> T {
     }
     pending().await
 }
+
+/// Returns at SIGTERM or SIGINT.
+pub async fn stop_signal() {
+    let (term, int) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
+    let (Ok(mut term), Ok(mut int)) = (term, int) else {
+        // Without handlers the signals end the process by themselves.
+        return std::future::pending().await;
+    };
+    tokio::select! {
+        _ = term.recv() => {}
+        _ = int.recv() => {}
+    }
+}

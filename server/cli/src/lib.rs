@@ -24,7 +24,7 @@
 //! everything else; an error starts with the `code` of the service; a code has one exit code.
 
 mod acquire;
-mod args;
+pub mod args;
 mod attention;
 mod audit;
 mod backup;
@@ -59,6 +59,7 @@ mod release;
 mod renew;
 mod restore;
 mod service;
+pub mod settings;
 mod stats;
 mod table;
 mod waiting;
@@ -132,9 +133,6 @@ pub fn main(name: &str, given: &ArgMatches, whole: Command, data: &dyn Data) -> 
     if !exec::is_part(name) {
         init::reap_orphans();
     }
-    if name == fence_proxy::NAME {
-        return fence_proxy::main(given);
-    }
     notice::set_output(service::wanted(innermost(given)));
     if exec::is_part(name) {
         return exec::main(name, given);
@@ -203,6 +201,12 @@ fn only_reads(name: &str, given: &ArgMatches) -> bool {
 /// Flags of the service may stand behind a command of a command.
 fn innermost(given: &ArgMatches) -> &ArgMatches {
     given.subcommand().map_or(given, |(_, inner)| innermost(inner))
+}
+
+/// Prints a failure and returns its exit code.
+fn fail(failure: &Failure, given: &ArgMatches) -> ExitCode {
+    complain_of(failure, service::wanted(innermost(given)));
+    ExitCode::from(failure.exit_code())
 }
 
 fn complain_of(failure: &Failure, output: Output) {

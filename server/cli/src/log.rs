@@ -11,6 +11,8 @@ use std::sync::Once;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+/// The default bound of each queue.
+pub const QUEUE_BYTES: usize = 1 << 20;
 /// How long an exit waits for the last lines.
 const FLUSH_WITHIN: Duration = Duration::from_secs(1);
 
@@ -63,7 +65,7 @@ impl Stream {
             queue: Mutex::new(Queue { lines: VecDeque::new(), bytes: 0, untold: 0 }),
             changed: Condvar::new(),
             thread: Once::new(),
-            max_bytes: AtomicUsize::new(1 << 20),
+            max_bytes: AtomicUsize::new(QUEUE_BYTES),
         }
     }
 

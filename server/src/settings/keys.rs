@@ -1,228 +1,205 @@
-//! The table of all settings.
+//! The table of all settings of `serve`.
+
+use super::Settings;
+use clap::{Arg, ArgAction};
+use std::time::Duration;
 
 /// One setting.
-#[derive(Debug)]
-pub struct Key {
-    /// Its name in files, and with `LEASEHOLD_` before it in the environment.
-    pub name: &'static str,
-    /// What stands for its value in the help.
-    pub value: &'static str,
-    /// Its default, as it would be written.
-    pub default: &'static str,
-    /// What it does, with its unit.
-    pub help: &'static str,
+pub(super) struct Key {
+    pub(super) name: &'static str,
+    /// The placeholder in the help. A list that may be repeated ends with `,...`.
+    pub(super) value: &'static str,
+    pub(super) help: &'static str,
+    pub(super) kind: Kind,
+}
+
+pub(super) enum Kind {
+    /// Parsed by its own code in `resolve`.
+    Text { default: &'static str },
+    /// Stored in `field`, whose value in [`Settings::defaults`] is the default.
+    Number { min: u64, field: Field },
+}
+
+type Field = fn(&mut Settings) -> &mut dyn Number;
+
+/// A numeric field of any width. A duration counts in milliseconds.
+pub(super) trait Number {
+    fn get(&self) -> u64;
+    /// Returns `None` if the value does not fit.
+    fn set(&mut self, value: u64) -> Option<()>;
+}
+
+macro_rules! integers {
+    ($($integer:ty),+) => {$(
+        impl Number for $integer {
+            fn get(&self) -> u64 {
+                *self as u64
+            }
+
+            fn set(&mut self, value: u64) -> Option<()> {
+                value.try_into().ok().map(|value| *self = value)
+            }
+        }
+    )+};
+}
+integers!(u32, u64, usize);
+
+impl Number for Duration {
+    fn get(&self) -> u64 {
+        leasehold_cli::args::ms(*self)
+    }
+
+    fn set(&mut self, value: u64) -> Option<()> {
+        *self = Self::from_millis(value);
+        Some(())
+    }
 }
 
 impl Key {
-    /// Its name as a flag.
-    #[must_use]
-    pub fn flag(&self) -> String {
-        self.name.replace('_', "-")
-    }
-
-    /// It may be given several times; commas do the same.
-    #[must_use]
-    pub fn is_list(&self) -> bool {
-        self.value.ends_with(",...")
-    }
-
-    /// Its value as it may be shown: the address of a store may hold a password.
-    pub(super) fn shown<'a>(&self, value: &'a str) -> &'a str {
+    /// Hides `fence_url`, which may contain a password.
+    pub(super) fn redact<'a>(&self, value: &'a str) -> &'a str {
         if self.name == "fence_url" && !value.is_empty() { "(hidden)" } else { value }
     }
 
     pub(super) fn is_number(&self) -> bool {
         matches!(self.value, "N" | "MS" | "BYTES")
     }
+
+    /// A replicated setting seeds a new cluster and has no effect later.
+    pub(super) fn is_replicated(&self) -> bool {
+        self.help.ends_with("(new cluster)")
+    }
 }
 
-const fn key(
-    name: &'static str,
-    value: &'static str,
-    default: &'static str,
-    help: &'static str,
-) -> Key {
-    Key { name, value, default, help }
+/// A flag for each setting.
+pub(crate) fn flags() -> impl Iterator<Item = Arg> {
+    let mut defaults = Settings::defaults();
+    KEYS.iter().map(move |key| {
+        let default = match key.kind {
+            Kind::Text { default } => default.to_owned(),
+            Kind::Number { field, .. } => field(&mut defaults).get().to_string(),
+        };
+        let flag = Arg::new(key.name)
+            .long(key.name.replace('_', "-"))
+            .value_name(key.value)
+            .action(if key.value.ends_with(",...") { ArgAction::Append } else { ArgAction::Set })
+            .help(key.help)
+            .allow_hyphen_values(true);
+        if default.is_empty() { flag } else { flag.default_value(default) }
+    })
 }
 
-/// All settings, in the order of the help.
-///
-/// Those marked (new cluster) are replicated: they seed a cluster when it is founded, and change
-/// nothing later.
-pub const KEYS: &[Key] = &[
-    key("data_dir", "DIR", "./leasehold-data", "Where the node keeps its files"),
-    key(
-        "listen",
-        "ADDR",
-        "127.0.0.1:7070",
-        "Address of the HTTP API; several with commas; port 0 takes a free one",
-    ),
-    key("ops_listen", "ADDR", "", "Move health and metrics to an address of their own"),
-    key("node_id", "N", "1", "Which node of the cluster this is"),
-    key(
-        "advertise_http",
-        "ADDR",
-        "",
-        "Address of the HTTP API as others are told [the first of listen]",
-    ),
-    key(
-        "peer_listen",
-        "ADDR",
-        "",
-        "Where other nodes are answered; without it, and without peers, the node stays alone",
-    ),
-    key(
-        "advertise_peer",
-        "ADDR",
-        "",
-        "Address for other nodes as they are told [its entry in peers, else peer_listen]",
-    ),
-    key(
-        "peers",
-        "ID=ADDR,...",
-        "",
-        "Founders of a new cluster with their peer addresses, the same on each; later where members may be",
-    ),
-    key(
-        "join",
-        "URL,...",
-        "",
-        "A running cluster that takes this empty node in; with data already there it changes nothing",
-    ),
-    key(
-        "raft_profile",
-        "lan|wan",
-        "lan",
-        "Timing between nodes in one building, or in several towns",
-    ),
-    key("hosts", "NAMES", "", "Host names under which browsers reach this node, with commas"),
-    key(
-        "trusted_proxies",
-        "ADDR,...",
-        "",
-        "Proxies whose X-Forwarded-For names the client: IP addresses, or networks like 10.0.0.0/8",
-    ),
-    key(
-        "token_floor",
-        "N|auto",
-        "",
-        "Every token is above this one; auto is at least 2^40 above the highest at each fence_url",
-    ),
-    key(
-        "fence_url",
-        "URL,...",
-        "",
-        "A PostgreSQL or Redis with a fence, asked for its highest token at each start",
-    ),
-    key("ca_file", "FILE", "", "Authorities to trust for fence_url [the machine's]"),
-    key(
-        "log_queue_bytes",
-        "BYTES",
-        "1048576",
-        "Log lines that wait for a slow reader; more are dropped and counted",
-    ),
-    key("log_format", "text|json", "text", "How log lines are written to standard error"),
-    key("http_workers", "N", "0", "Threads that speak HTTP; 0 is one a core"),
-    key("connections_max", "N", "15000", "Open connections"),
-    key("body_max_bytes", "BYTES", "32768", "Largest body of a single operation"),
-    key("bulk_body_max_bytes", "BYTES", "262144", "Largest body of a batch"),
-    key("head_max_bytes", "BYTES", "32768", "Largest head of a request, at most 131072"),
-    key("body_timeout_ms", "MS", "5000", "How long a body may take to arrive"),
-    key("idle_timeout_ms", "MS", "75000", "How long a connection may be idle"),
-    key(
-        "write_timeout_ms",
-        "MS",
-        "30000",
-        "How long a client may take nothing of an answer that is being sent",
-    ),
-    key("watch_streams_max", "N", "1000", "Open streams of watchers"),
-    key(
-        "answers_max_bytes",
-        "BYTES",
-        "268435456",
-        "Answers that their clients have not read, in all; beyond it reads are refused",
-    ),
-    key(
-        "client_grants_max",
-        "N",
-        "",
-        "Grants with waiters, and leases, of one client; same on each node [half of grants_max and leases_max, at least 100]",
-    ),
-    key("events_max", "N", "262144", "Changes that watchers can still be told of"),
-    key("audit_max", "N", "100000", "Records of the audit that are kept"),
-    key("drain_ms", "MS", "10000", "How long a stop waits for answers"),
-    key(
-        "propose_queue_max",
-        "N",
-        "8192",
-        "Commands that wait for a log entry before acquires are refused",
-    ),
-    key("batch_max", "N", "512", "Commands in one log entry"),
-    key(
-        "batches_in_flight_max",
-        "N",
-        "1",
-        "Log entries handed to Raft and not applied; more suit nodes that are far from each other",
-    ),
-    key(
-        "reserve_bytes",
-        "BYTES",
-        "67108864",
-        "Disk space kept for releases and expiries; at least what is written in two seconds. A quarter more is kept for a restart",
-    ),
-    key(
-        "digest_every",
-        "N",
-        "16384",
-        "Log entries after which nodes compare digests of their states; 0 never, same on each node",
-    ),
-    key(
-        "snapshot_log_bytes",
-        "BYTES",
-        "33554432",
-        "Log bytes after which a snapshot is written, at least",
-    ),
-    key(
-        "ttl_min_ms",
-        "MS",
-        "500",
-        "Shortest TTL; with peers at least two elections, 1600 on lan and 6000 on wan (new cluster)",
-    ),
-    key("ttl_max_ms", "MS", "86400000", "Longest TTL (new cluster)"),
-    key("queue_max", "N", "256", "Waiters for one resource (new cluster)"),
-    key("client_waiters_max", "N", "10000", "Waiting requests of one client (new cluster)"),
-    key("waiters_max", "N", "200000", "Waiting requests in all (new cluster)"),
-    key("grants_max", "N", "2000000", "Grants in all (new cluster)"),
-    key("leases_max", "N", "2500000", "Leases in all (new cluster)"),
-    key("lease_grants_max", "N", "10000", "Grants and waiting requests of one lease (new cluster)"),
-    key("metadata_max_bytes", "BYTES", "268435456", "Metadata of clients in all (new cluster)"),
-    key(
-        "client_remembered_max",
-        "N",
-        "64",
-        "Ended requests remembered for one client (new cluster)",
-    ),
-    key("remembered_max", "N", "1000000", "Ended requests remembered in all (new cluster)"),
-    key("remember_ms", "MS", "600000", "How long an ended request is remembered (new cluster)"),
-    key(
-        "claim_window_ms",
-        "MS",
-        "2000",
-        "How long a lost connection keeps its place in line (new cluster)",
-    ),
-    key("end_piece_max", "N", "256", "Grants that one step of ending a lease ends (new cluster)"),
-    key(
-        "deadlock_walk_max",
-        "N",
-        "10000",
-        "Edges that one search for a deadlock looks at (new cluster)",
-    ),
-    key(
-        "overtaken_max",
-        "N",
-        "64",
-        "How often a waiter is overtaken before it rises a step (new cluster)",
-    ),
-    key("history_max", "N", "1000000", "Ended grants on record (new cluster)"),
-    key("history_ms", "MS", "7776000000", "How long ended grants stay on record (new cluster)"),
+type Str = &'static str;
+
+const fn text(name: Str, value: Str, default: Str, help: Str) -> Key {
+    Key { name, value, help, kind: Kind::Text { default } }
+}
+
+const fn number(name: Str, value: Str, min: u64, field: Field, help: Str) -> Key {
+    Key { name, value, help, kind: Kind::Number { min, field } }
+}
+
+/// In the order of the help. The third column is the default of a text, the minimum of a number.
+#[rustfmt::skip]
+pub(super) const KEYS: &[Key] = &[
+    text("data_dir", "DIR", "./leasehold-data", "Where the node keeps its files"),
+    text("listen", "ADDR", "127.0.0.1:7070",
+        "Address of the HTTP API; several with commas; port 0 takes a free one"),
+    text("ops_listen", "ADDR", "", "Move health and metrics to an address of their own"),
+    number("node_id", "N", 1, |it| &mut it.node.id, "Which node of the cluster this is"),
+    text("advertise_http", "ADDR", "",
+        "Address of the HTTP API as others are told [the first of listen]"),
+    text("peer_listen", "ADDR", "",
+        "Where other nodes are answered; without it, and without peers, the node stays alone"),
+    text("advertise_peer", "ADDR", "",
+        "Address for other nodes as they are told [its entry in peers, else peer_listen]"),
+    text("peers", "ID=ADDR,...", "",
+        "Founders of a new cluster with their peer addresses, the same on each; later where members may be"),
+    text("join", "URL,...", "",
+        "A running cluster that takes this empty node in; with data already there it changes nothing"),
+    text("raft_profile", "lan|wan", "lan",
+        "Timing between nodes in one building, or in several towns"),
+    text("hosts", "NAMES", "", "Host names under which browsers reach this node, with commas"),
+    text("trusted_proxies", "ADDR,...", "",
+        "Proxies whose X-Forwarded-For names the client: IP addresses, or networks like 10.0.0.0/8"),
+    text("token_floor", "N|auto", "",
+        "Every token is above this one; auto is at least 2^40 above the highest at each fence_url"),
+    text("fence_url", "URL,...", "",
+        "A PostgreSQL or Redis with a fence, asked for its highest token at each start"),
+    text("ca_file", "FILE", "", "Authorities to trust for fence_url [the machine's]"),
+    number("log_queue_bytes", "BYTES", 4_096, |it| &mut it.log_queue_bytes,
+        "Log lines that wait for a slow reader; more are dropped and counted"),
+    text("log_format", "text|json", "text", "How log lines are written to standard error"),
+    number("http_workers", "N", 0, |it| &mut it.http.workers,
+        "Threads that speak HTTP; 0 is one a core"),
+    number("connections_max", "N", 1, |it| &mut it.http.connections_max, "Open connections"),
+    number("body_max_bytes", "BYTES", 1_024, |it| &mut it.http.body_max,
+        "Largest body of a single operation"),
+    number("bulk_body_max_bytes", "BYTES", 1_024, |it| &mut it.http.bulk_body_max,
+        "Largest body of a batch"),
+    number("head_max_bytes", "BYTES", 1_024, |it| &mut it.http.head_max,
+        "Largest head of a request, at most 131072"),
+    number("body_timeout_ms", "MS", 1, |it| &mut it.http.body_timeout,
+        "How long a body may take to arrive"),
+    number("idle_timeout_ms", "MS", 1, |it| &mut it.http.idle_timeout,
+        "How long a connection may be idle"),
+    number("write_timeout_ms", "MS", 1, |it| &mut it.http.write_timeout,
+        "How long a client may take nothing of an answer that is being sent"),
+    number("watch_streams_max", "N", 0, |it| &mut it.http.watch_streams_max,
+        "Open streams of watchers"),
+    number("answers_max_bytes", "BYTES", 1_024, |it| &mut it.http.answers_max,
+        "Answers that their clients have not read, in all; beyond it reads are refused"),
+    text("client_grants_max", "N", "",
+        "Grants with waiters, and leases, of one client; same on each node [half of grants_max and leases_max, at least 100]"),
+    number("events_max", "N", 1, |it| &mut it.node.events_max,
+        "Changes that watchers can still be told of"),
+    number("audit_max", "N", 1, |it| &mut it.node.audit_max, "Records of the audit that are kept"),
+    number("drain_ms", "MS", 0, |it| &mut it.drain, "How long a stop waits for answers"),
+    number("propose_queue_max", "N", 1, |it| &mut it.node.queue.queue_max,
+        "Commands that wait for a log entry before acquires are refused"),
+    number("batch_max", "N", 1, |it| &mut it.node.queue.batch_max, "Commands in one log entry"),
+    number("batches_in_flight_max", "N", 1, |it| &mut it.node.queue.in_flight_max,
+        "Log entries handed to Raft and not applied; more suit nodes that are far from each other"),
+    number("reserve_bytes", "BYTES", 0, |it| &mut it.node.reserve_bytes,
+        "Disk space kept for releases and expiries; at least what is written in two seconds. A quarter more is kept for a restart"),
+    number("digest_every", "N", 0, |it| &mut it.node.digest_every,
+        "Log entries after which nodes compare digests of their states; 0 never, same on each node"),
+    number("snapshot_log_bytes", "BYTES", 1 << 20, |it| &mut it.node.snapshot_log_bytes,
+        "Log bytes after which a snapshot is written, at least"),
+    number("ttl_min_ms", "MS", 100, |it| &mut it.node.limits.ttl_min_ms,
+        "Shortest TTL; with peers at least two elections, 1600 on lan and 6000 on wan (new cluster)"),
+    number("ttl_max_ms", "MS", 100, |it| &mut it.node.limits.ttl_max_ms,
+        "Longest TTL (new cluster)"),
+    number("queue_max", "N", 0, |it| &mut it.node.limits.queue_max,
+        "Waiters for one resource (new cluster)"),
+    number("client_waiters_max", "N", 0, |it| &mut it.node.limits.client_tickets_max,
+        "Waiting requests of one client (new cluster)"),
+    number("waiters_max", "N", 0, |it| &mut it.node.limits.tickets_max,
+        "Waiting requests in all (new cluster)"),
+    number("grants_max", "N", 1, |it| &mut it.node.limits.grants_max,
+        "Grants in all (new cluster)"),
+    number("leases_max", "N", 1, |it| &mut it.node.limits.leases_max,
+        "Leases in all (new cluster)"),
+    number("lease_grants_max", "N", 1, |it| &mut it.node.limits.lease_items_max,
+        "Grants and waiting requests of one lease (new cluster)"),
+    number("metadata_max_bytes", "BYTES", 0, |it| &mut it.node.limits.metadata_bytes_max,
+        "Metadata of clients in all (new cluster)"),
+    number("client_remembered_max", "N", 1, |it| &mut it.node.limits.client_ended_max,
+        "Ended requests remembered for one client (new cluster)"),
+    number("remembered_max", "N", 1, |it| &mut it.node.limits.ended_max,
+        "Ended requests remembered in all (new cluster)"),
+    number("remember_ms", "MS", 1_000, |it| &mut it.node.limits.remember_ms,
+        "How long an ended request is remembered (new cluster)"),
+    number("claim_window_ms", "MS", 0, |it| &mut it.node.limits.claim_window_ms,
+        "How long a lost connection keeps its place in line (new cluster)"),
+    number("end_piece_max", "N", 1, |it| &mut it.node.limits.piece_max,
+        "Grants that one step of ending a lease ends (new cluster)"),
+    number("deadlock_walk_max", "N", 0, |it| &mut it.node.limits.walk_max,
+        "Edges that one search for a deadlock looks at (new cluster)"),
+    number("overtaken_max", "N", 1, |it| &mut it.node.limits.overtaken_max,
+        "How often a waiter is overtaken before it rises a step (new cluster)"),
+    number("history_max", "N", 1, |it| &mut it.node.limits.history_max,
+        "Ended grants on record (new cluster)"),
+    number("history_ms", "MS", 1_000, |it| &mut it.node.limits.history_ms,
+        "How long ended grants stay on record (new cluster)"),
 ];

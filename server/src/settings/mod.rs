@@ -16,6 +16,6 @@ mod resolve;
 #[cfg(test)]
 mod tests;
 
-pub use keys::{KEYS, Key};
-pub use raw::{Mistake, Origin, Raw};
-pub use resolve::{Floor, Settings};
+pub(crate) use keys::flags;
+pub(crate) use raw::Raw;
+pub(crate) use resolve::{Floor, Settings};

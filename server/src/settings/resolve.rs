@@ -1,16 +1,15 @@
 //! What the texts mean.
 
+use super::Raw;
 use super::check::check;
-use super::{Mistake, Origin, Raw};
+use super::keys::{KEYS, Kind, Number};
 use ipnet::IpNet;
-use leasehold_core::Limits;
+use leasehold_cli::settings::Origin;
 use leasehold_core::restore::FLOOR_MAX;
-use leasehold_node::{NodeConfig, PeerConfig, QueueSettings, Timing};
+use leasehold_node::{NodeConfig, PeerConfig, Timing};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
-use std::str::FromStr;
 use std::time::Duration;
 
 /// JSON has no larger number that every program reads exactly.
@@ -18,107 +17,107 @@ const NODE_ID_MAX: u64 = leasehold_wire::schema::EXACT_MAX;
 
 /// What `serve` needs to know.
 #[derive(Debug, Clone)]
-pub struct Settings {
+pub(crate) struct Settings {
     /// For the node.
-    pub node: NodeConfig,
+    pub(crate) node: NodeConfig,
     /// For the listeners.
-    pub http: leasehold_http::Settings,
+    pub(crate) http: leasehold_http::Settings,
     /// The address for clients is that of the first listener, once its port is known.
-    pub http_as_bound: bool,
+    pub(crate) http_as_bound: bool,
     /// Running nodes that are asked to take this one in, by their base addresses.
-    pub join: Vec<String>,
+    pub(crate) join: Vec<String>,
     /// Log lines as JSON.
-    pub json_log: bool,
+    pub(crate) json_log: bool,
     /// How long a stop waits for answers.
-    pub drain: Duration,
+    pub(crate) drain: Duration,
     /// Bytes of log lines that may wait for their reader.
-    pub log_queue_bytes: usize,
+    pub(crate) log_queue_bytes: usize,
     /// Above which token to grant.
-    pub token_floor: Option<Floor>,
+    pub(crate) token_floor: Option<Floor>,
     /// Stores that are asked for their highest token.
-    pub fence_urls: Vec<String>,
+    pub(crate) fence_urls: Vec<String>,
     /// The authorities that vouch for them.
-    pub fence_ca_file: Option<PathBuf>,
+    pub(crate) fence_ca_file: Option<PathBuf>,
 }
 
 /// A token floor as it was typed.
 #[derive(Debug, Clone, Copy)]
-pub enum Floor {
+pub(crate) enum Floor {
     /// This token.
     At(u64),
     /// Well above what the stores have seen.
     Auto,
 }
 
-/// All values, or all mistakes together with those that are known already.
-pub(super) fn resolve(raw: &Raw, mistakes: Vec<Mistake>) -> Result<Settings, Vec<Mistake>> {
-    let mut read = Reader { raw, mistakes };
-    for (name, (text, _)) in &raw.values {
-        if let Err(why) = check(name, text) {
-            read.wrong(name, &why);
+impl Settings {
+    /// The defaults of the numeric settings. The node and the HTTP server define their own.
+    pub(super) fn defaults() -> Self {
+        Self {
+            node: NodeConfig::new(1, PathBuf::new()),
+            http: leasehold_http::Settings { workers: 0, ..Default::default() },
+            http_as_bound: true,
+            join: Vec::new(),
+            json_log: false,
+            drain: Duration::from_secs(10),
+            log_queue_bytes: leasehold_cli::log::QUEUE_BYTES,
+            token_floor: None,
+            fence_urls: Vec::new(),
+            fence_ca_file: None,
         }
     }
-    let settings = read.settings();
-    if read.mistakes.is_empty() { Ok(settings) } else { Err(read.mistakes) }
+}
+
+impl Raw {
+    /// Parses and checks every value. Returns all mistakes at once, each with its origin.
+    pub(crate) fn resolve(&self) -> Result<Settings, Vec<String>> {
+        let mut read = Reader { raw: self, mistakes: self.0.mistakes.clone() };
+        let mut settings = Settings::defaults();
+        for key in KEYS {
+            if let Err(why) = check(key.name, &self.text(key.name)) {
+                read.wrong(key.name, &why);
+            }
+            if let Kind::Number { min, field } = key.kind {
+                read.number(key.name, min, field(&mut settings));
+            }
+        }
+        read.node(&mut settings.node);
+        read.http(&mut settings.http);
+        settings.http_as_bound = read.text("advertise_http").is_empty();
+        settings.join = read.join(settings.node.peers.as_ref());
+        settings.json_log = read.either("log_format", ("text", false), ("json", true));
+        settings.token_floor = read.token_floor();
+        settings.fence_urls = read.fence_urls();
+        settings.fence_ca_file = read.optional("ca_file").map(PathBuf::from);
+        if read.mistakes.is_empty() { Ok(settings) } else { Err(read.mistakes) }
+    }
 }
 
 struct Reader<'a> {
     raw: &'a Raw,
-    mistakes: Vec<Mistake>,
+    mistakes: Vec<String>,
 }
 
 impl Reader<'_> {
-    fn settings(&mut self) -> Settings {
-        let id = self.at_least(1, "node_id");
+    fn node(&mut self, node: &mut NodeConfig) {
+        let id = node.id;
         if id > NODE_ID_MAX {
             self.wrong("node_id", &format!("{id} is above {NODE_ID_MAX}, where programs round"));
         }
-        let mut node = NodeConfig::new(id, PathBuf::from(&self.raw.values["data_dir"].0));
-        node.limits = self.limits();
+        if node.limits.ttl_min_ms > node.limits.ttl_max_ms {
+            self.wrong("ttl_min_ms", "it is above ttl_max_ms");
+        }
+        node.dir = self.raw.text("data_dir").into();
         node.commit = option_env!("BUILD_COMMIT").unwrap_or_default().to_owned();
-        node.http = self.advertised_http();
+        let listen = self.list("listen").into_iter().next();
+        node.http = self.optional("advertise_http").or(listen).unwrap_or_default();
         node.peers = self.peers(node.id);
         if node.peers.is_none() && !self.text("advertise_peer").is_empty() {
             self.wrong("advertise_peer", "nothing listens there: it needs peer_listen or peers");
         }
-        let join = self.join(node.peers.as_ref());
-        node.queue = QueueSettings {
-            queue_max: self.at_least(1, "propose_queue_max"),
-            batch_max: self.at_least(1, "batch_max"),
-            in_flight_max: self.at_least(1, "batches_in_flight_max"),
-        };
-        node.timing = self.timing();
-        self.check_ttl_min(&mut node);
-        node.reserve_bytes = self.at_least(0, "reserve_bytes");
-        node.snapshot_log_bytes = self.at_least(1 << 20, "snapshot_log_bytes");
-        node.digest_every = self.at_least(0, "digest_every");
-        node.client_grants_max = (!self.text("client_grants_max").is_empty())
-            .then(|| self.at_least(1, "client_grants_max"));
-        node.events_max = self.at_least(1, "events_max");
-        node.audit_max = self.at_least(1, "audit_max");
-        let json_log = match self.text("log_format").as_str() {
-            "text" => false,
-            "json" => true,
-            other => {
-                self.wrong("log_format", &format!("{other:?} is neither `text` nor `json`"));
-                false
-            }
-        };
-        let drain = Duration::from_millis(self.at_least(0, "drain_ms"));
-        let http_as_bound = self.text("advertise_http").is_empty();
-        Settings {
-            node,
-            http: self.http(),
-            http_as_bound,
-            join,
-            json_log,
-            drain,
-            log_queue_bytes: self.at_least(4_096, "log_queue_bytes"),
-            token_floor: self.token_floor(),
-            fence_urls: self.fence_urls(),
-            fence_ca_file: Some(self.text("ca_file"))
-                .filter(|file| !file.is_empty())
-                .map(PathBuf::from),
+        node.timing = self.either("raft_profile", ("lan", Timing::LAN), ("wan", Timing::WAN));
+        self.check_ttl_min(node);
+        if self.optional("client_grants_max").is_some() {
+            self.number("client_grants_max", 1, node.client_grants_max.insert(0));
         }
     }
 
@@ -166,17 +165,6 @@ impl Reader<'_> {
         networks
     }
 
-    fn timing(&mut self) -> Timing {
-        match self.text("raft_profile").as_str() {
-            "lan" => Timing::LAN,
-            "wan" => Timing::WAN,
-            other => {
-                self.wrong("raft_profile", &format!("{other:?} is neither `lan` nor `wan`"));
-                Timing::LAN
-            }
-        }
-    }
-
     /// In a cluster no TTL is shorter than two elections: a change of leader would end it.
     fn check_ttl_min(&mut self, node: &mut NodeConfig) {
         if node.peers.is_none() {
@@ -186,24 +174,11 @@ impl Reader<'_> {
         if node.limits.ttl_min_ms >= least {
             return;
         }
-        if self.is_default("ttl_min_ms") {
+        if *self.raw.origin("ttl_min_ms") == Origin::Default {
             node.limits.ttl_min_ms = least;
         } else {
             let what = format!("{} is below {least}, twice an election", node.limits.ttl_min_ms);
             self.wrong("ttl_min_ms", &what);
-        }
-    }
-
-    fn is_default(&self, name: &'static str) -> bool {
-        matches!(self.raw.values.get(name), Some((_, Origin::Default)))
-    }
-
-    fn advertised_http(&self) -> String {
-        let given = self.text("advertise_http");
-        if given.is_empty() {
-            self.list("listen").into_iter().next().unwrap_or_default()
-        } else {
-            given
         }
     }
 
@@ -217,9 +192,7 @@ impl Reader<'_> {
         if listen.parse::<SocketAddr>().is_err() && ours.as_ref() != Some(&listen) {
             self.wrong("peer_listen", &format!("{listen:?} is not an address like 127.0.0.1:7071"));
         }
-        let given = self.text("advertise_peer");
-        let advertise =
-            if given.is_empty() { ours.unwrap_or_else(|| listen.clone()) } else { given };
+        let advertise = self.optional("advertise_peer").or(ours).unwrap_or_else(|| listen.clone());
         self.check_advertised(&advertise);
         Some(PeerConfig { listen, advertise, founders })
     }
@@ -268,9 +241,10 @@ impl Reader<'_> {
         founders
     }
 
-    fn http(&mut self) -> leasehold_http::Settings {
-        let default = leasehold_http::Settings::default();
-        let workers: usize = self.at_least(0, "http_workers");
+    fn http(&mut self, http: &mut leasehold_http::Settings) {
+        if http.workers == 0 {
+            http.workers = leasehold_http::Settings::default().workers;
+        }
         if self.list("listen").is_empty() {
             self.wrong("listen", "there is no address in it");
         }
@@ -279,71 +253,35 @@ impl Reader<'_> {
         if let Some(ops) = ops_listen.filter(|ops| ops.port() != 0 && listen.contains(ops)) {
             self.wrong("ops_listen", &format!("the API listens at {ops}: choose another port"));
         }
-        leasehold_http::Settings {
-            listen,
-            ops_listen,
-            hosts: self.list("hosts"),
-            trusted_proxies: self.trusted_proxies(),
-            workers: if workers > 0 { workers } else { default.workers },
-            connections_max: self.at_least(1, "connections_max"),
-            body_max: self.at_least(1_024, "body_max_bytes"),
-            bulk_body_max: self.at_least(1_024, "bulk_body_max_bytes"),
-            head_max: self.at_least(1_024, "head_max_bytes"),
-            body_timeout: Duration::from_millis(self.at_least(1, "body_timeout_ms")),
-            idle_timeout: Duration::from_millis(self.at_least(1, "idle_timeout_ms")),
-            write_timeout: Duration::from_millis(self.at_least(1, "write_timeout_ms")),
-            answers_max: self.at_least(1_024, "answers_max_bytes"),
-            watch_streams_max: self.at_least(0, "watch_streams_max"),
-            ..default
-        }
+        (http.listen, http.ops_listen) = (listen, ops_listen);
+        http.hosts = self.list("hosts");
+        http.trusted_proxies = self.trusted_proxies();
     }
 
-    fn limits(&mut self) -> Limits {
-        let limits = Limits {
-            ttl_min_ms: self.at_least(100, "ttl_min_ms"),
-            ttl_max_ms: self.at_least(100, "ttl_max_ms"),
-            queue_max: self.at_least(0, "queue_max"),
-            client_tickets_max: self.at_least(0, "client_waiters_max"),
-            tickets_max: self.at_least(0, "waiters_max"),
-            grants_max: self.at_least(1, "grants_max"),
-            leases_max: self.at_least(1, "leases_max"),
-            lease_items_max: self.at_least(1, "lease_grants_max"),
-            metadata_bytes_max: self.at_least(0, "metadata_max_bytes"),
-            client_ended_max: self.at_least(1, "client_remembered_max"),
-            ended_max: self.at_least(1, "remembered_max"),
-            remember_ms: self.at_least(1_000, "remember_ms"),
-            claim_window_ms: self.at_least(0, "claim_window_ms"),
-            piece_max: self.at_least(1, "end_piece_max"),
-            walk_max: self.at_least(0, "deadlock_walk_max"),
-            overtaken_max: self.at_least(1, "overtaken_max"),
-            history_max: self.at_least(1, "history_max"),
-            history_ms: self.at_least(1_000, "history_ms"),
-        };
-        if limits.ttl_min_ms > limits.ttl_max_ms {
-            self.wrong("ttl_min_ms", "it is above ttl_max_ms");
-        }
-        limits
+    fn text(&self, name: &str) -> String {
+        self.raw.text(name).trim().to_owned()
     }
 
-    fn text(&self, name: &'static str) -> String {
-        self.raw.values.get(name).map(|(value, _)| value.trim().to_owned()).unwrap_or_default()
+    fn optional(&self, name: &str) -> Option<String> {
+        Some(self.text(name)).filter(|text| !text.is_empty())
     }
 
-    fn at_least<T: FromStr + PartialOrd + Default + fmt::Display>(
-        &mut self,
-        min: T,
-        name: &'static str,
-    ) -> T {
+    fn either<T>(&mut self, name: &str, first: (&str, T), second: (&str, T)) -> T {
         let text = self.text(name);
-        match text.trim().parse::<T>() {
-            Ok(value) if value >= min => value,
-            Ok(_) => {
-                self.wrong(name, &format!("{text} is below {min}"));
-                T::default()
-            }
-            Err(_) => {
-                self.wrong(name, &format!("{text:?} is not a whole number from {min} on"));
-                T::default()
+        if text != first.0 && text != second.0 {
+            self.wrong(name, &format!("{text:?} is neither `{}` nor `{}`", first.0, second.0));
+        }
+        if text == second.0 { second.1 } else { first.1 }
+    }
+
+    fn number(&mut self, name: &str, min: u64, field: &mut dyn Number) {
+        let text = self.text(name);
+        let or_time = if name.ends_with("_ms") { ", or a time like 30s" } else { "" };
+        match text.parse().ok().and_then(|value| field.set(value)) {
+            Some(()) if field.get() >= min => {}
+            Some(()) => self.wrong(name, &format!("{text} is below {min}")),
+            None => {
+                self.wrong(name, &format!("{text:?} is not a whole number from {min} on{or_time}"))
             }
         }
     }
@@ -367,9 +305,7 @@ impl Reader<'_> {
         addresses
     }
 
-    fn wrong(&mut self, name: &'static str, what: &str) {
-        let origin =
-            self.raw.values.get(name).map_or(Origin::Default, |(_, origin)| origin.clone());
-        self.mistakes.push(Mistake(format!("{name} ({origin}): {what}")));
+    fn wrong(&mut self, name: &str, what: &str) {
+        self.mistakes.push(format!("{name} ({}): {what}", self.raw.origin(name)));
     }
 }

@@ -1,40 +1,51 @@
 //! Settings from their texts to what they mean.
 
-use super::raw::replicated;
 use super::*;
 use leasehold_core::Limits;
-use leasehold_node::{NodeConfig, QueueSettings};
-use std::path::PathBuf;
 
 fn raw(args: &[&str], environment: &[(&str, &str)]) -> Raw {
     let args = ["leasehold", "serve"].iter().chain(args);
     let matches = crate::args::command().try_get_matches_from(args).expect("flags that exist");
     let given = matches.subcommand_matches("serve").expect("the serve command").clone();
     let environment = environment.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
-    Raw::gather(&given, environment)
+    Raw::gather(&given, &environment.collect())
 }
 
 #[test]
-fn defaults_are_complete_and_equal_to_those_of_the_parts() {
-    let settings = raw(&[], &[]).resolve().expect("defaults are right");
-    assert_eq!(settings.node.limits, Limits::default());
-    let (queue, expected) = (settings.node.queue, QueueSettings::default());
-    assert_eq!(
-        (queue.queue_max, queue.batch_max, queue.in_flight_max),
-        (expected.queue_max, expected.batch_max, expected.in_flight_max)
-    );
-    let node = NodeConfig::new(1, PathBuf::from("./leasehold-data"));
-    assert_eq!(
-        (settings.node.reserve_bytes, settings.node.snapshot_log_bytes),
-        (node.reserve_bytes, node.snapshot_log_bytes)
-    );
+fn a_duration_is_milliseconds_or_has_a_unit() {
+    for text in ["90000", "90s", "1m30s"] {
+        let raw = raw(&["--drain-ms", text], &[]);
+        assert_eq!(raw.resolve().expect(text).drain.as_secs(), 90);
+        assert!(raw.print().contains("drain_ms = 90000  # flag"), "{text}");
+    }
+    for wrong in [["--queue-max", "1s"], ["--queue-max", "4294967296"], ["--ttl-min-ms", "5ms"]] {
+        raw(&wrong, &[]).resolve().expect_err(wrong[1]);
+    }
+}
+
+#[test]
+fn exactly_the_limits_are_marked_as_replicated() {
+    for key in keys::KEYS {
+        let mut settings = Settings::defaults();
+        if let keys::Kind::Number { field, .. } = key.kind {
+            field(&mut settings).set(7);
+        }
+        assert_eq!(settings.node.limits != Limits::default(), key.is_replicated(), "{}", key.name);
+    }
+}
+
+#[test]
+fn check_config_refuses_a_data_directory_that_is_a_file() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let line = ["serve", "--check-config", "--data-dir", file.path().to_str().expect("text")];
+    let code = crate::serve::main(&crate::args::serve().get_matches_from(line));
+    assert_eq!(code, crate::args::exit::USAGE.into());
 }
 
 #[test]
 fn flags_go_before_the_environment_and_that_before_a_file() {
-    let dir = std::env::temp_dir().join(format!("leasehold-settings-{}", std::process::id()));
-    std::fs::create_dir_all(&dir).expect("a directory");
-    let file = dir.join("leasehold.toml");
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("leasehold.toml");
     std::fs::write(&file, "queue_max = 1\nwaiters_max = 2\ngrants_max = 3\n").expect("a file");
     let raw = raw(
         &["--config", file.to_str().expect("a plain path"), "--queue-max", "10"],
@@ -47,7 +58,6 @@ fn flags_go_before_the_environment_and_that_before_a_file() {
     );
     let limits = raw.resolve().expect("no mistakes").node.limits;
     assert_eq!((limits.queue_max, limits.tickets_max, limits.grants_max), (10, 21, 3));
-    std::fs::remove_dir_all(&dir).expect("the directory is ours");
 }
 
 #[test]
@@ -64,7 +74,7 @@ fn all_mistakes_are_told_at_once_and_with_their_origin() {
 #[test]
 fn what_the_cluster_has_counts_and_is_told_as_such() {
     let raw = raw(&["--queue-max", "10"], &[]);
-    let shown = raw.shown(&Limits { queue_max: 10, tickets_max: 7, ..Limits::default() });
+    let shown = raw.effective(&Limits { queue_max: 10, tickets_max: 7, ..Limits::default() });
     let told = |name: &str| {
         let setting = shown.iter().find(|one| one.name == name).expect("it is shown");
         (setting.value.clone().into_owned(), setting.origin.clone().into_owned())
@@ -72,9 +82,6 @@ fn what_the_cluster_has_counts_and_is_told_as_such() {
     assert_eq!(told("queue_max"), ("10".to_owned(), "flag".to_owned()));
     assert_eq!(told("waiters_max"), ("7".to_owned(), "cluster".to_owned()));
     assert_eq!(told("drain_ms"), ("10000".to_owned(), "default".to_owned()));
-    let marked = KEYS.iter().filter(|key| key.help.ends_with("(new cluster)"));
-    let marked: std::collections::BTreeSet<_> = marked.map(|key| key.name).collect();
-    assert_eq!(marked, replicated(&Limits::default()).map(|(name, _)| name).into());
 }
 
 #[test]
@@ -92,14 +99,14 @@ fn addresses_of_stores_stay_whole_and_are_never_shown() {
     let urls = ["postgres://owner:sesame@a,b/shop", "redis://c"];
     let raw = raw(&["--fence-url", urls[0], "--fence-url", urls[1]], &[]);
     assert_eq!(raw.resolve().expect("no mistakes").fence_urls, urls);
-    assert!(!format!("{} {:?}", raw.print(), raw.shown(&Limits::default())).contains("sesame"));
+    assert!(!format!("{} {:?}", raw.print(), raw.effective(&Limits::default())).contains("sesame"));
 }
 
 #[test]
 fn a_token_floor_that_cannot_work_is_refused() {
     for (floor, said) in [("auto", "--fence-url"), ("9007199254740991", "up to 9006099743113215")] {
         let mistakes = raw(&["--token-floor", floor], &[]).resolve().expect_err(floor);
-        assert!(mistakes[0].0.contains(said), "{mistakes:?}");
+        assert!(mistakes[0].contains(said), "{mistakes:?}");
     }
 }
 
@@ -118,7 +125,7 @@ fn a_node_that_joins_is_reached_by_others_and_founds_nothing() {
         (&[&["--peer-listen", "10.0.0.1:0"]], "no address at which others reach"),
     ] {
         let mistakes = wrong(args);
-        assert!(mistakes.len() == 1 && mistakes[0].0.contains(said), "{said}: {mistakes:?}");
+        assert!(mistakes.len() == 1 && mistakes[0].contains(said), "{said}: {mistakes:?}");
     }
     let elsewhere = ["--peer-listen", "0.0.0.0:7071", "--advertise-peer", "node-4:7071"];
     raw(&elsewhere, &[]).resolve().expect("others are told of a name");
@@ -148,7 +155,7 @@ fn a_value_that_cannot_be_meant_is_refused_with_what_to_write() {
     ] {
         let variable = format!("LEASEHOLD_{variable}");
         let mistakes = raw(&[], &[(&variable, value)]).resolve().expect_err(value);
-        assert!(mistakes[0].0.contains(&variable) && mistakes[0].0.contains(said), "{mistakes:?}");
+        assert!(mistakes[0].contains(&variable) && mistakes[0].contains(said), "{mistakes:?}");
     }
 }
 

@@ -8,6 +8,7 @@ use clap::builder::{NonEmptyStringValueParser, TypedValueParser as _};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use leasehold_fence_proxy::{Limits, MakesOnly, Pattern, Rules, Settings, Target};
 use leasehold_fences::authorities;
+use std::fmt::Display;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -45,92 +46,45 @@ Exit codes: 0 stopped in order, 1 refused by the service, 64 wrong use or settin
 could serve, 70 could not start, 75 another proxy stands before this upstream, 79 stopped while
 writes were in flight: --drain was over.";
 
-/// A bound that can be set: its flag, its help, and where it goes.
-struct Bound<T: 'static> {
-    flag: &'static str,
-    help: &'static str,
-    of: fn(&mut Limits) -> &mut T,
-}
+/// A limit: its flag, its field, and its help. The default is that of [`Limits`].
+type Bound<T> = (&'static str, fn(&mut Limits) -> &mut T, &'static str);
 
+#[rustfmt::skip]
 const TIMES: &[Bound<Duration>] = &[
-    Bound {
-        flag: "upstream-timeout",
-        help: "How long the upstream may neither take nor say a byte",
-        of: |limits| &mut limits.upstream_timeout,
-    },
-    Bound {
-        flag: "upstream-settle",
-        help: "How long a write without a complete answer counts as in flight after its connection ended: longer than the upstream works on one",
-        of: |limits| &mut limits.upstream_settle,
-    },
-    Bound {
-        flag: "upstream-idle",
-        help: "How long a connection to the upstream is kept unused: shorter than the upstream keeps it",
-        of: |limits| &mut limits.upstream_idle,
-    },
-    Bound {
-        flag: "connect-timeout",
-        help: "How long connecting to the upstream may take",
-        of: |limits| &mut limits.connect_timeout,
-    },
-    Bound {
-        flag: "wait-max",
-        help: "How long a newer write waits for older ones",
-        of: |limits| &mut limits.wait_max,
-    },
-    Bound {
-        flag: "write-max",
-        help: "How long one write may take in all",
-        of: |limits| &mut limits.write_max,
-    },
-    Bound {
-        flag: "head-timeout",
-        help: "How long a client may take for a head, and leave a connection unused",
-        of: |limits| &mut limits.head_timeout,
-    },
-    Bound {
-        flag: "client-timeout",
-        help: "How long a client may be silent in a body, and take nothing of an answer",
-        of: |limits| &mut limits.client_timeout,
-    },
-    Bound {
-        flag: "check-timeout",
-        help: "How long the service may take to say whether a token is its own",
-        of: |limits| &mut limits.check_timeout,
-    },
-    Bound {
-        flag: "drain",
-        help: "How long a stop waits for what is under way",
-        of: |limits| &mut limits.drain,
-    },
-    Bound {
-        flag: "lock-ttl",
-        help: "The TTL of the proxy's own lock",
-        of: |limits| &mut limits.lock_ttl,
-    },
+    ("upstream-timeout", |limits| &mut limits.upstream_timeout,
+        "How long the upstream may neither take nor say a byte"),
+    ("upstream-settle", |limits| &mut limits.upstream_settle,
+        "How long a write without a complete answer counts as in flight after its connection ended: longer than the upstream works on one"),
+    ("upstream-idle", |limits| &mut limits.upstream_idle,
+        "How long a connection to the upstream is kept unused: shorter than the upstream keeps it"),
+    ("connect-timeout", |limits| &mut limits.connect_timeout,
+        "How long connecting to the upstream may take"),
+    ("wait-max", |limits| &mut limits.wait_max,
+        "How long a newer write waits for older ones"),
+    ("write-max", |limits| &mut limits.write_max,
+        "How long one write may take in all"),
+    ("head-timeout", |limits| &mut limits.head_timeout,
+        "How long a client may take for a head, and leave a connection unused"),
+    ("client-timeout", |limits| &mut limits.client_timeout,
+        "How long a client may be silent in a body, and take nothing of an answer"),
+    ("check-timeout", |limits| &mut limits.check_timeout,
+        "How long the service may take to say whether a token is its own"),
+    ("drain", |limits| &mut limits.drain,
+        "How long a stop waits for what is under way"),
+    ("lock-ttl", |limits| &mut limits.lock_ttl,
+        "The TTL of the proxy's own lock"),
 ];
 
+#[rustfmt::skip]
 const COUNTS: &[Bound<usize>] = &[
-    Bound {
-        flag: "waiting-max",
-        help: "How many newer writes wait for older ones at a time",
-        of: |limits| &mut limits.waiting_max,
-    },
-    Bound {
-        flag: "connections-max",
-        help: "How many clients are connected at a time",
-        of: |limits| &mut limits.connections_max,
-    },
-    Bound {
-        flag: "head-max",
-        help: "The largest head of a request or an answer, in bytes; at least 8192",
-        of: |limits| &mut limits.head_max,
-    },
-    Bound {
-        flag: "checks-max",
-        help: "How many tokens the service is asked about at a time",
-        of: |limits| &mut limits.checks_max,
-    },
+    ("waiting-max", |limits| &mut limits.waiting_max,
+        "How many newer writes wait for older ones at a time"),
+    ("connections-max", |limits| &mut limits.connections_max,
+        "How many clients are connected at a time"),
+    ("head-max", |limits| &mut limits.head_max,
+        "The largest head of a request or an answer, in bytes; at least 8192"),
+    ("checks-max", |limits| &mut limits.checks_max,
+        "How many tokens the service is asked about at a time"),
 ];
 
 /// The command.
@@ -141,7 +95,7 @@ pub(crate) fn command() -> Command {
         .about("Stand before an HTTP storage and refuse stale writes")
         .after_help(AFTER)
         .args([
-            text("config", "FILE").value_parser(value_parser!(PathBuf)).help("Read settings from this TOML file"),
+            crate::settings::config_flag(),
             text("upstream", "URL").help("The storage: http://HOST:PORT or https://HOST"),
             text("listen", "ADDR").value_parser(value_parser!(SocketAddr)).default_value("127.0.0.1:7080").help("Where clients come in"),
             text("data-dir", "DIR").value_parser(value_parser!(PathBuf)).default_value("./leasehold-fence").help("Where the highest tokens are kept"),
@@ -154,34 +108,37 @@ pub(crate) fn command() -> Command {
             text("upstream-ca", "FILE").value_parser(value_parser!(PathBuf)).help("Who may have signed the upstream's certificate, in PEM [default: whom the machine trusts]"),
             text("ops-listen", "ADDR").value_parser(value_parser!(SocketAddr)).help("Where /livez, /readyz and /metrics are [default: nowhere]"),
             text("log-format", "text|json").value_parser(["text", "json"]).default_value("text").hide_possible_values(true).help("How log lines are written to standard error"),
-            text("resources-max", "N").value_parser(value_parser!(u64).range(1..)).help("How many resources have a highest token of their own [default: 1000000]"),
+            text("resources-max", "N").value_parser(value_parser!(u64).range(1..)).help(format!("How many resources have a highest token of their own [default: {}]", Limits::default().resources_max)),
         ])
         .args(TIMES.iter().map(time))
         .args(COUNTS.iter().map(count))
         .args(service::flags())
 }
 
-fn time(bound: &Bound<Duration>) -> Arg {
-    let default = (bound.of)(&mut Limits::default()).as_millis();
-    let default = human(u64::try_from(default).unwrap_or(u64::MAX));
-    let help = format!("{} [default: {default}]", bound.help);
-    Arg::new(bound.flag)
-        .long(bound.flag)
-        .value_name("TIME")
-        .value_parser(duration)
-        .help_heading("Bounds")
-        .help(help)
+fn bound(flag: &'static str, help: &str, default: impl Display) -> Arg {
+    Arg::new(flag).long(flag).help_heading("Bounds").help(format!("{help} [default: {default}]"))
 }
 
-fn count(bound: &Bound<usize>) -> Arg {
-    let default = *(bound.of)(&mut Limits::default());
-    let help = format!("{} [default: {default}]", bound.help);
-    Arg::new(bound.flag)
-        .long(bound.flag)
-        .value_name("N")
-        .value_parser(value_parser!(u32).range(1..).map(|count| count as usize))
-        .help_heading("Bounds")
-        .help(help)
+fn time(&(flag, field, help): &Bound<Duration>) -> Arg {
+    let default = human(crate::args::ms(*field(&mut Limits::default())));
+    bound(flag, help, default).value_name("TIME").value_parser(duration)
+}
+
+fn count(&(flag, field, help): &Bound<usize>) -> Arg {
+    let parser = value_parser!(u32).range(1..).map(|count| count as usize);
+    bound(flag, help, *field(&mut Limits::default())).value_name("N").value_parser(parser)
+}
+
+fn set_bounds<T: Copy + Send + Sync + 'static>(
+    limits: &mut Limits,
+    bounds: &[Bound<T>],
+    given: &ArgMatches,
+) {
+    for (flag, field, _) in bounds {
+        if let Some(value) = given.get_one(flag) {
+            *field(limits) = *value;
+        }
+    }
 }
 
 /// What was given, checked.
@@ -199,7 +156,7 @@ pub(super) fn settings(given: &ArgMatches) -> Result<Settings, Failure> {
             .get_one::<PathBuf>("upstream-ca")
             .map(|file| authorities(file))
             .transpose()?,
-        listen: address("listen").unwrap_or(SocketAddr::from(([127, 0, 0, 1], 7080))),
+        listen: address("listen").expect("the flag has a default"),
         ops_listen: address("ops-listen"),
         rules: rules(given)?,
         check_tokens: text("check-tokens") != Some("off"),
@@ -259,16 +216,8 @@ fn protect(texts: &[&str]) -> Result<Vec<Pattern>, String> {
 
 fn limits(given: &ArgMatches) -> Result<Limits, Failure> {
     let mut limits = Limits::default();
-    for bound in TIMES {
-        if let Some(time) = given.get_one::<Duration>(bound.flag) {
-            *(bound.of)(&mut limits) = *time;
-        }
-    }
-    for bound in COUNTS {
-        if let Some(count) = given.get_one::<usize>(bound.flag) {
-            *(bound.of)(&mut limits) = *count;
-        }
-    }
+    set_bounds(&mut limits, TIMES, given);
+    set_bounds(&mut limits, COUNTS, given);
     if let Some(max) = given.get_one::<u64>("resources-max") {
         limits.resources_max = *max;
     }

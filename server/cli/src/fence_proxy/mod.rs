@@ -12,60 +12,44 @@ mod args;
 mod sources;
 
 use crate::failure::Failure;
+use crate::init::stop_signal;
 use crate::service::{self, ATTEMPT_MAX, Service};
-use crate::{complain, complain_of, descriptors, exit, log};
+use crate::{complain, descriptors, exit, log, settings};
 pub(crate) use args::command;
 use clap::ArgMatches;
 use leasehold_fence_proxy::{Home, Proxy, StartError, Stopped};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use tokio::signal::unix::{SignalKind, signal};
 
 /// The name of the command.
 pub const NAME: &str = "fence-proxy";
 
-/// Fills in what the command line leaves out: from the environment, and from a file.
-///
-/// # Errors
-/// Every mistake in them is told on standard error, and this is the code to exit with.
-pub fn complete(given: &ArgMatches) -> Result<ArgMatches, ExitCode> {
-    sources::complete(given, environment()).map_err(|failure| {
-        complain_of(&failure, service::wanted(given));
-        ExitCode::from(failure.exit_code())
-    })
-}
-
-/// Variables of others may hold anything; ours are text.
-fn environment() -> impl Iterator<Item = (String, String)> {
-    std::env::vars_os().filter_map(|(key, value)| {
-        Some((key.into_string().ok()?, value.to_string_lossy().into_owned()))
-    })
-}
-
-/// Whether log lines are wanted as JSON.
+/// Serves until a signal arrives. `start_log` receives whether the log format is JSON.
 #[must_use]
-pub fn json_log(given: &ArgMatches) -> bool {
-    given.get_one::<String>("log-format").is_some_and(|format| format == "json")
-}
-
-/// Serves until a signal ends it.
-pub(crate) fn main(given: &ArgMatches) -> ExitCode {
-    let Err(failure) = run(given) else { return ExitCode::SUCCESS };
-    complain_of(&failure, service::wanted(given));
-    ExitCode::from(match failure {
-        Failure::Local(_) => exit::FAILED,
-        failure => failure.exit_code(),
-    })
-}
-
-fn run(given: &ArgMatches) -> Result<(), Failure> {
+pub fn main(given: &ArgMatches, start_log: fn(bool)) -> ExitCode {
+    let (given, unknown_variables) = match sources::complete(given, &settings::environment()) {
+        Ok(completed) => completed,
+        Err(failure) => return crate::fail(&failure, given),
+    };
+    start_log(json_log(&given));
+    crate::init::reap_orphans();
     // First, because a misspelt variable may be why a setting is missing.
-    for variable in sources::unknown(environment()) {
+    for variable in unknown_variables {
         tracing::warn!(
             variable,
             "unknown variable ignored; `leasehold fence-proxy --help` lists the settings"
         );
     }
+    let Err(failure) = run(&given) else { return ExitCode::SUCCESS };
+    let code = crate::fail(&failure, &given);
+    if matches!(failure, Failure::Local(_)) { ExitCode::from(exit::FAILED) } else { code }
+}
+
+fn json_log(given: &ArgMatches) -> bool {
+    crate::args::text(given, "log-format") == Some("json")
+}
+
+fn run(given: &ArgMatches) -> Result<(), Failure> {
     let settings = args::settings(given)?;
     for warning in args::without_effect(given, &settings) {
         tracing::warn!("{warning}");
@@ -143,17 +127,4 @@ fn say(proxy: &Proxy, upstream: &str, dir: &Path) {
     let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
     lines.push(format!("highest tokens in {}", dir.display()));
     log::STDOUT.line(lines.join("\n"));
-}
-
-/// Returns at SIGTERM or SIGINT.
-pub async fn stop_signal() {
-    let (term, int) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
-    let (Ok(mut term), Ok(mut int)) = (term, int) else {
-        // Without handlers the signals end the process by themselves.
-        return std::future::pending().await;
-    };
-    tokio::select! {
-        _ = term.recv() => {}
-        _ = int.recv() => {}
-    }
 }

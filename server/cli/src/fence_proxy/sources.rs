@@ -1,240 +1,113 @@
-//! Settings from a file and from the environment, for what the command line leaves out.
-//!
-//! What they say is put on the command line, where its own parsers read it: there is one way to
-//! write a setting, and one place that knows what is wrong with it.
+//! Turns the proxy's merged settings into a command line, so that clap parses every source.
 
+use super::args::command;
 use crate::failure::Failure;
-use crate::fence_proxy::args::command;
 use crate::service::{CREDENTIAL, SERVER};
-use clap::parser::ValueSource;
+use crate::settings::{Environment, Origin, Sources, keys};
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
 
-/// Before a key in the environment. Not that of `serve` alone: both may run in one environment,
-/// and both listen.
+/// Differs from the prefix of `serve`: both may share an environment, and both have `listen`.
 const PREFIX: &str = "LEASEHOLD_FENCE_PROXY_";
-
-/// Between several values in one variable: no path that is protected has it.
-const BETWEEN: char = ';';
-
-/// What a file is told of, and what it cannot tell.
-const NOT_IN_FILES: [&str; 3] = ["config", "help", "version"];
-
-/// Where the service is has variables of its own, which count before a file.
-const OF_THE_SERVICE: [(&str, &str); 2] = [("server", SERVER), ("credential-file", CREDENTIAL)];
-
+/// Separates values in one variable. A protected path may contain a comma, but not this.
+const SEPARATOR: char = ';';
+/// Keys with a variable of the client, which overrides the file.
+const CLIENT_VARIABLES: [(&str, &str); 2] = [("server", SERVER), ("credential_file", CREDENTIAL)];
 /// Flags that have no variable with our prefix, and what to use. These stay errors: a proxy that
 /// ignored them would ask another service, or run without its rules.
 const MISPLACED: [(&str, &str); 3] =
     [("server", SERVER), ("credential_file", "--credential-file"), ("config", "--config")];
 
-/// The values of one flag, and where they stand.
-struct Said {
-    values: Vec<String>,
-    origin: String,
-}
-
-/// By the name of the flag.
-type All = BTreeMap<String, Said>;
-
-/// The command line with what file and environment say where it says nothing itself.
+/// Returns the settings from all sources, and the unknown variables to warn about.
 pub(super) fn complete(
     given: &ArgMatches,
-    environment: impl Iterator<Item = (String, String)>,
-) -> Result<ArgMatches, Failure> {
+    environment: &Environment,
+) -> Result<(ArgMatches, Vec<String>), Failure> {
     let command = command();
-    let environment: BTreeMap<_, _> = environment.collect();
-    let (mut said, mut mistakes) = (All::new(), Vec::new());
-    if let Some(path) = given.get_one::<PathBuf>("config") {
-        read_file(path, &command, &mut said, &mut mistakes);
-        said.retain(|flag, _| !is_in_force(flag, &environment));
+    let Sources { values, mut mistakes, mut unknown_variables } =
+        Sources::read(&command, given, PREFIX, environment);
+    for variable in environment.keys() {
+        let key = variable.strip_prefix(PREFIX).unwrap_or_default().to_ascii_lowercase();
+        if let Some((_, cure)) = MISPLACED.iter().find(|(name, _)| *name == key) {
+            mistakes.push(format!("{variable}: there is no such setting; use {cure}"));
+        }
     }
-    read_environment(&environment, &command, &mut said, &mut mistakes);
+    let is_set = |variable: &str| environment.get(variable).is_some_and(|it| !it.is_empty());
     let mut line = Vec::new();
-    for arg in command.get_arguments() {
-        if is_given(given, arg) {
-            line.extend(again(given, arg));
-        } else if let Some(said) = said.get(arg.get_id().as_str()) {
-            match written(arg, said) {
-                Ok(words) => line.extend(words),
-                Err(mistake) => mistakes.push(mistake),
+    for (key, arg) in keys(&command) {
+        let (values, origin) = &values[&key];
+        let overridden = CLIENT_VARIABLES.iter().any(|(name, by)| *name == key && is_set(by));
+        let values = match origin {
+            Origin::Default => continue,
+            Origin::File(_) if overridden => continue,
+            Origin::Environment(name) => {
+                environment[name].split(SEPARATOR).map(|value| value.trim().into()).collect()
             }
+            Origin::File(_) | Origin::Flag => values.clone(),
+        };
+        match to_flags(arg, &values) {
+            Ok(flags) => line.extend(flags),
+            Err(why) => mistakes.push(format!("{key} ({origin}): {why}")),
         }
     }
     if !mistakes.is_empty() {
         return Err(Failure::Usage(mistakes.join("; ")));
     }
-    let parsed = command.no_binary_name(true).try_get_matches_from(line);
-    parsed.map_err(|error| Failure::Usage(first_line(&error)))
+    unknown_variables.retain(|name| !is_from_kubernetes(name, environment));
+    Ok((parse(command, &line).map_err(Failure::Usage)?, unknown_variables))
 }
 
-/// Whether a variable of the service says what this flag of a file says.
-fn is_in_force(flag: &str, environment: &BTreeMap<String, String>) -> bool {
-    let mut of_the_service = OF_THE_SERVICE.iter().filter(|(name, _)| *name == flag);
-    of_the_service.any(|(_, variable)| environment.get(*variable).is_some_and(|it| !it.is_empty()))
+/// Each Service NAME yields `NAME_SERVICE_HOST`, `NAME_SERVICE_PORT*` and `NAME_PORT*`.
+fn is_from_kubernetes(variable: &str, environment: &Environment) -> bool {
+    let services = environment.keys().filter_map(|name| name.strip_suffix("SERVICE_HOST"));
+    let mut rests = services.filter_map(|service| variable.strip_prefix(service));
+    rests.any(|rest| rest.starts_with("SERVICE_") || rest.starts_with("PORT"))
 }
 
-fn read_file(path: &Path, command: &Command, said: &mut All, mistakes: &mut Vec<String>) {
-    let wrong = |what: &str| format!("{}: {what}", path.display());
-    let text = match std::fs::read_to_string(path) {
-        Ok(text) => text,
-        Err(error) => return mistakes.push(wrong(&error.to_string())),
-    };
-    let table = match text.parse::<toml::Table>() {
-        Ok(table) => table,
-        Err(error) => return mistakes.push(wrong(error.to_string().trim())),
-    };
-    for (key, value) in table {
-        let Some(flag) = flag_of(&key, command) else {
-            mistakes.push(wrong(&format!("unknown key `{key}`")));
-            continue;
-        };
-        match plain(value) {
-            Some(values) => {
-                said.insert(flag, Said { values, origin: path.display().to_string() });
-            }
-            None => mistakes.push(wrong(&format!("`{key}` is no text, number or list of texts"))),
+fn to_flags(arg: &Arg, values: &[OsString]) -> Result<Vec<OsString>, String> {
+    let flag = OsString::from(format!("--{}", arg.get_id()));
+    let flags = match (arg.get_action(), values) {
+        (ArgAction::SetTrue, [on]) if on == "true" => vec![flag],
+        (ArgAction::SetTrue, [on]) if on == "false" => Vec::new(),
+        (ArgAction::SetTrue, _) => return Err("it is true or false".to_owned()),
+        (ArgAction::Append, _) | (_, [_]) => {
+            values.iter().map(|it| OsString::from_iter([&*flag, "=".as_ref(), &**it])).collect()
         }
-    }
-}
-
-fn read_environment(
-    environment: &BTreeMap<String, String>,
-    command: &Command,
-    said: &mut All,
-    mistakes: &mut Vec<String>,
-) {
-    for (variable, value) in environment {
-        let Some(key) = variable.strip_prefix(PREFIX) else { continue };
-        let key = key.to_ascii_lowercase();
-        if let Some((_, cure)) = MISPLACED.iter().find(|(name, _)| *name == key) {
-            mistakes.push(format!("{variable}: there is no such setting; use {cure}"));
-            continue;
-        }
-        let Some(flag) = flag_of(&key, command) else { continue };
-        let values = value.split(BETWEEN).map(|value| value.trim().to_owned()).collect();
-        said.insert(flag, Said { values, origin: variable.clone() });
-    }
-}
-
-/// The variables with our prefix that are no setting and that Kubernetes has not injected.
-pub(super) fn unknown(environment: impl Iterator<Item = (String, String)>) -> Vec<String> {
-    let command = command();
-    let names: Vec<String> = environment.map(|(name, _)| name).collect();
-    // Each Service NAME yields NAME_SERVICE_HOST, NAME_SERVICE_PORT* and NAME_PORT*.
-    let injected = |name: &str| {
-        let services = names.iter().filter_map(|name| name.strip_suffix("SERVICE_HOST"));
-        let mut rests = services.filter_map(|service| name.strip_prefix(service));
-        rests.any(|rest| rest.starts_with("SERVICE_") || rest.starts_with("PORT"))
+        _ => return Err("it has one value".to_owned()),
     };
-    let no_setting = |key: &str| flag_of(&key.to_ascii_lowercase(), &command).is_none();
-    let unknown = names.iter().filter(|name| name.strip_prefix(PREFIX).is_some_and(no_setting));
-    unknown.filter(|name| !injected(name)).cloned().collect()
+    // Parsed alone, so that the caller can name the origin of a mistake.
+    parse(Command::new("alone").arg(arg.clone()), &flags).map(|_| flags)
 }
 
-/// A key is a flag with `_` for `-`.
-fn flag_of(key: &str, command: &Command) -> Option<String> {
-    let flag = key.replace('_', "-");
-    let known = command.get_arguments().any(|arg| arg.get_id().as_str() == flag);
-    (known && !key.contains('-') && !NOT_IN_FILES.contains(&&*flag)).then_some(flag)
-}
-
-fn plain(value: toml::Value) -> Option<Vec<String>> {
-    match value {
-        toml::Value::String(text) => Some(vec![text]),
-        toml::Value::Integer(number) => Some(vec![number.to_string()]),
-        toml::Value::Boolean(yes) => Some(vec![yes.to_string()]),
-        toml::Value::Array(items) => {
-            items.into_iter().map(|item| item.as_str().map(str::to_owned)).collect()
-        }
-        _ => None,
-    }
-}
-
-fn is_given(given: &ArgMatches, arg: &Arg) -> bool {
-    given.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine)
-}
-
-/// What the command line said.
-fn again(given: &ArgMatches, arg: &Arg) -> Vec<OsString> {
-    let name = arg.get_id().as_str();
-    if matches!(arg.get_action(), ArgAction::SetTrue) {
-        return vec![format!("--{name}").into()];
-    }
-    let values = given.get_raw(name).into_iter().flatten();
-    values.map(|value| word(name, value.to_owned())).collect()
-}
-
-fn word(name: &str, value: OsString) -> OsString {
-    let mut word = OsString::from(format!("--{name}="));
-    word.push(value);
-    word
-}
-
-/// What a file or a variable says, as it would stand on the command line.
-fn written(arg: &Arg, said: &Said) -> Result<Vec<OsString>, String> {
-    let name = arg.get_id().as_str();
-    let wrong = |what: &str| format!("{} ({}): {what}", name.replace('-', "_"), said.origin);
-    if matches!(arg.get_action(), ArgAction::SetTrue) {
-        return match said.values.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["true"] => Ok(vec![format!("--{name}").into()]),
-            ["false"] => Ok(Vec::new()),
-            _ => Err(wrong("it is true or false")),
-        };
-    }
-    if said.values.len() != 1 && !matches!(arg.get_action(), ArgAction::Append) {
-        return Err(wrong("it has one value"));
-    }
-    let words: Vec<_> = said.values.iter().map(|value| word(name, value.into())).collect();
-    // Alone, so that the mistake is told with its origin.
-    let alone = Command::new("alone").no_binary_name(true).arg(arg.clone());
-    match alone.try_get_matches_from(&words) {
-        Ok(_) => Ok(words),
-        Err(error) => Err(wrong(&first_line(&error))),
-    }
-}
-
-fn first_line(error: &clap::Error) -> String {
-    let text = error.to_string();
-    let line = text.lines().next().unwrap_or_default();
-    line.strip_prefix("error: ").unwrap_or(line).to_owned()
+fn parse(command: Command, line: &[OsString]) -> Result<ArgMatches, String> {
+    command.no_binary_name(true).try_get_matches_from(line).map_err(|error| {
+        let text = error.to_string();
+        text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::time::Duration;
+    use tempfile::NamedTempFile;
 
     fn completed(flags: &[&str], environment: &[(&str, &str)]) -> Result<ArgMatches, String> {
         let given = command().no_binary_name(true).try_get_matches_from(flags);
         let pairs =
             environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        complete(&given.expect("flags that exist"), pairs).map_err(|failure| failure.detail())
+        let completed = complete(&given.expect("flags that exist"), &pairs.collect());
+        completed.map(|(given, _)| given).map_err(|failure| failure.detail())
     }
 
-    /// A file that goes away with its test.
-    struct File(PathBuf);
-
-    impl File {
-        fn new(name: &str, text: &str) -> Self {
-            let name = format!("leasehold-fence-proxy-{}-{name}.toml", std::process::id());
-            let path = std::env::temp_dir().join(name);
-            std::fs::write(&path, text).expect("a file");
-            Self(path)
-        }
-
-        fn flags<'a>(&'a self, more: &[&'a str]) -> Vec<&'a str> {
-            let own = ["--config", self.0.to_str().expect("a plain path")];
-            own.iter().chain(more).copied().collect()
-        }
+    fn file(text: &str) -> NamedTempFile {
+        let file = NamedTempFile::new().expect("a file");
+        std::fs::write(&file, text).expect("it is writable");
+        file
     }
 
-    impl Drop for File {
-        fn drop(&mut self) {
-            let _ = std::fs::remove_file(&self.0);
-        }
+    fn path(file: &NamedTempFile) -> &str {
+        file.path().to_str().expect("a plain path")
     }
 
     fn all(given: &ArgMatches, name: &str) -> Vec<String> {
@@ -243,8 +116,7 @@ mod tests {
 
     #[test]
     fn flags_go_before_the_environment_and_that_before_a_file() {
-        let file = File::new(
-            "order",
+        let file = file(
             "upstream = \"http://file:1\"\nwait_max = \"1s\"\ndrain = \"1s\"\nwaiting_max = 1\n\
              strict = true\nprotect = [\"/a/**\", \"/b={x}\"]\n",
         );
@@ -255,7 +127,8 @@ mod tests {
             ("LEASEHOLD_LISTEN", "that of a node"),
             ("LEASEHOLD_SERVER", "http://x"),
         ];
-        let given = completed(&file.flags(&["--drain", "3s"]), &environment).expect("settings");
+        let given =
+            completed(&["--config", path(&file), "--drain", "3s"], &environment).expect("settings");
         let time = |name| *given.get_one::<Duration>(name).expect("a time");
         let seconds = Duration::from_secs;
         assert_eq!((time("wait-max"), time("drain")), (seconds(2), seconds(3)));
@@ -281,9 +154,9 @@ mod tests {
 
     #[test]
     fn the_variables_of_the_service_count_before_a_file() {
-        let file = File::new("server", "server = [\"a\", \"b\"]\ncredential_file = \"c\"\n");
+        let file = file("server = [\"a\", \"b\"]\ncredential_file = \"c\"\n");
         let servers = |environment: &[_]| {
-            all(&completed(&file.flags(&[]), environment).expect("settings"), "server")
+            all(&completed(&["--config", path(&file)], environment).expect("settings"), "server")
         };
         assert_eq!(servers(&[]), ["a", "b"]);
         assert_eq!(servers(&[("LEASEHOLD_SERVER", "")]), ["a", "b"]);
@@ -292,21 +165,20 @@ mod tests {
 
     #[test]
     fn all_mistakes_are_told_at_once_and_with_their_origin() {
-        let file =
-            File::new("wrong", "wait_max = \"soon\"\nnonsense = 1\nconfig = \"x\"\ndrain = 1.5\n");
+        let file = file("wait_max = \"soon\"\nnonsense = 1\nconfig = \"x\"\ndrain = 1.5\n");
         let environment = [
             ("LEASEHOLD_FENCE_PROXY_LISTEN", "here"),
             ("LEASEHOLD_FENCE_PROXY_STRICT", "perhaps"),
             ("LEASEHOLD_FENCE_PROXY_SERVER", "x"),
             ("LEASEHOLD_FENCE_PROXY_HEAD_MAX", "1;2"),
         ];
-        let told = completed(&file.flags(&[]), &environment).expect_err("mistakes");
-        let name = file.0.display();
+        let told = completed(&["--config", path(&file)], &environment).expect_err("mistakes");
+        let name = path(&file);
         for one in [
             format!("wait_max ({name}): "),
             format!("{name}: unknown key `nonsense`"),
             format!("{name}: unknown key `config`"),
-            format!("{name}: `drain` is no text"),
+            format!("{name}: `drain` must be a string"),
             "listen (LEASEHOLD_FENCE_PROXY_LISTEN): ".to_owned(),
             "strict (LEASEHOLD_FENCE_PROXY_STRICT): ".to_owned(),
             "LEASEHOLD_FENCE_PROXY_SERVER: there is no such setting".to_owned(),

@@ -1,0 +1,137 @@
+//! Reads the settings of `serve` and `fence-proxy`: defaults, file, environment, then flags.
+//!
+//! The command's flags define the settings. A key in the file is the flag with `_` for `-`. A
+//! variable is a prefix and the key in upper case.
+
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Command, value_parser};
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::ffi::OsString;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+const FLAGS_ONLY: [&str; 3] = ["config", "check-config", "print-config"];
+
+/// Variables by name.
+pub type Environment = BTreeMap<String, String>;
+
+/// The environment of this process. Variables of other programs need not be UTF-8.
+#[must_use]
+pub fn environment() -> Environment {
+    let text = |text: OsString| text.to_string_lossy().into_owned();
+    std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect()
+}
+
+/// `--config FILE`.
+#[must_use]
+pub fn config_flag() -> Arg {
+    crate::args::filter("config", "FILE", "Read settings from this TOML file")
+        .value_parser(value_parser!(PathBuf))
+}
+
+/// Where a value came from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Origin {
+    /// Built in.
+    Default,
+    /// A file.
+    File(PathBuf),
+    /// The environment.
+    Environment(String),
+    /// A flag.
+    Flag,
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Default => write!(f, "default"),
+            Self::File(path) => write!(f, "{}", path.display()),
+            Self::Environment(name) => write!(f, "{name}"),
+            Self::Flag => write!(f, "flag"),
+        }
+    }
+}
+
+/// The unparsed settings of one command.
+#[derive(Debug, Clone, Default)]
+pub struct Sources {
+    /// By key, the values from the source that wins. A variable is one value.
+    pub values: BTreeMap<String, (Vec<OsString>, Origin)>,
+    /// Errors in the file.
+    pub mistakes: Vec<String>,
+    /// Variables with the prefix that name no setting. They are not errors: Kubernetes sets
+    /// `LEASEHOLD_PORT` for a Service named `leasehold`.
+    pub unknown_variables: Vec<String>,
+}
+
+impl Sources {
+    /// Merges all sources. `given` is the parsed command line of `command`.
+    #[must_use]
+    pub fn read(
+        command: &Command,
+        given: &ArgMatches,
+        prefix: &str,
+        environment: &Environment,
+    ) -> Self {
+        let (mut sources, keys) = (Self::default(), keys(command));
+        if let Some(path) = given.get_one::<PathBuf>("config")
+            && let Err(error) = sources.read_file(path, &keys)
+        {
+            sources.mistakes.push(format!("{}: {}", path.display(), error.to_string().trim()));
+        }
+        for (variable, value) in environment {
+            let Some(key) = variable.strip_prefix(prefix) else { continue };
+            let (key, origin) = (key.to_ascii_lowercase(), Origin::Environment(variable.clone()));
+            if keys.contains_key(&key) {
+                sources.values.insert(key, (vec![value.into()], origin));
+            } else {
+                sources.unknown_variables.push(variable.clone());
+            }
+        }
+        for (key, arg) in keys {
+            let id = arg.get_id().as_str();
+            let values = given.get_raw(id).into_iter().flatten().map(Into::into).collect();
+            if given.value_source(id) == Some(ValueSource::CommandLine) {
+                sources.values.insert(key, (values, Origin::Flag));
+            } else {
+                sources.values.entry(key).or_insert((values, Origin::Default));
+            }
+        }
+        sources
+    }
+
+    fn read_file(&mut self, path: &Path, keys: &Keys<'_>) -> Result<(), Box<dyn Error>> {
+        let has_switch = keys.values().any(|arg| !arg.get_action().takes_values());
+        let file = path.display();
+        for (key, value) in std::fs::read_to_string(path)?.parse::<toml::Table>()? {
+            let values = match value {
+                toml::Value::String(text) => Some(vec![text.into()]),
+                toml::Value::Integer(number) => Some(vec![number.to_string().into()]),
+                toml::Value::Boolean(on) if has_switch => Some(vec![on.to_string().into()]),
+                toml::Value::Array(all) => all.iter().map(|it| Some(it.as_str()?.into())).collect(),
+                _ => None,
+            };
+            if !keys.contains_key(&key) {
+                self.mistakes.push(format!("{file}: unknown key `{key}`"));
+            } else if let Some(values) = values {
+                self.values.insert(key, (values, Origin::File(path.to_owned())));
+            } else {
+                self.mistakes.push(format!(
+                    "{file}: `{key}` must be a string or a number, or a list of strings"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+type Keys<'a> = BTreeMap<String, &'a Arg>;
+
+/// The flags of `command` that are settings, by key.
+pub(crate) fn keys(command: &Command) -> Keys<'_> {
+    let flags = command.get_arguments().map(|arg| (arg.get_id().as_str(), arg));
+    let settings = flags.filter(|(flag, _)| !FLAGS_ONLY.contains(flag));
+    settings.map(|(flag, arg)| (flag.replace('-', "_"), arg)).collect()
+}
