@@ -1,6 +1,6 @@
 //! The command line.
 
-use crate::settings;
+use crate::{backup, restore, settings};
 use clap::{Arg, ArgAction, Command};
 
 /// Exit codes, after `sysexits.h` where it has one.
@@ -58,6 +58,7 @@ fn long_version() -> String {
 /// The whole command line.
 #[must_use]
 pub fn command() -> Command {
+    let data = [backup::command(), restore::restore_command(), restore::recover_command()];
     Command::new("leasehold")
         .about("A distributed lock service with fencing tokens")
         .version(version())
@@ -66,7 +67,7 @@ pub fn command() -> Command {
         .subcommand_required(true)
         .arg_required_else_help(true)
         .subcommand(serve())
-        .subcommands(leasehold_cli::commands())
+        .subcommands(leasehold_cli::commands(data))
         .mut_subcommands(crate::usage::reflow)
 }
 

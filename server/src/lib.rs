@@ -12,8 +12,9 @@
 //! | [`telemetry`] | log lines and the registry of metrics |
 
 pub mod args;
-pub mod data;
+pub mod backup;
 mod join;
+pub mod restore;
 pub mod serve;
 mod settings;
 pub mod telemetry;

@@ -1,7 +1,7 @@
 //! `leasehold`: a distributed lock service with fencing tokens.
 
-use leasehold_cli::fence_proxy;
-use leasehold_server::{args, data::Files, serve, telemetry, usage};
+use leasehold_cli::{call, execute, fence_proxy};
+use leasehold_server::{args, backup, restore, serve, telemetry, usage};
 use std::process::ExitCode;
 
 #[global_allocator]
@@ -26,7 +26,10 @@ fn run() -> ExitCode {
     match matches.subcommand() {
         Some(("serve", given)) => serve::main(given),
         Some((fence_proxy::NAME, given)) => fence_proxy::main(given, telemetry::start),
-        Some((name, given)) => leasehold_cli::main(name, given, args::command(), &Files),
+        Some(("backup", given)) => execute(given, |given| call("backup", given, backup::run)),
+        Some(("restore", given)) => execute(given, restore::restore),
+        Some(("recover", given)) => execute(given, restore::recover),
+        Some((name, given)) => leasehold_cli::main(name, given, args::command()),
         // Without a subcommand the help is printed by the parser itself.
         None => ExitCode::from(args::exit::USAGE),
     }

@@ -1,18 +1,29 @@
 //! `--token-floor` and `--fence-url`: asks storage for the highest token that it has seen.
 
 use crate::settings::{Floor, Settings};
-use leasehold_cli::data::{Unread, highest_seen};
-use leasehold_cli::exit;
+use leasehold_cli::{exit, highest_token};
 use leasehold_node::TokenFloor;
+use std::time::Duration;
+
+/// Why the floor may be too low.
+pub(crate) struct Doubt {
+    pub(crate) why: String,
+    pub(crate) exit_code: u8,
+}
 
 /// The floor that the settings ask for, and why it may be too low. A floor that was typed counts
 /// in any case.
-pub(crate) async fn find(settings: &Settings) -> (TokenFloor, Option<Unread>) {
-    let seen = highest_seen(&settings.fence_urls, settings.fence_ca_file.as_deref()).await;
+pub(crate) async fn find(settings: &Settings) -> (TokenFloor, Option<Doubt>) {
+    let ca_file = settings.fence_ca_file.as_deref();
+    let seen = highest_token::read(&settings.fence_urls, ca_file, Duration::from_secs(10)).await;
+    let seen = seen.map(|(token, _)| token).map_err(|(failure, number)| Doubt {
+        why: format!("--fence-url number {number}: {}", failure.detail()),
+        exit_code: failure.exit_code(),
+    });
     match (settings.token_floor, seen) {
         (Some(Floor::At(floor)), Ok(seen)) if floor < seen => {
             let why = format!("--token-floor {floor} is below {seen}, which the storage has seen");
-            (TokenFloor::at(floor).having_seen(seen), Some(Unread { why, exit_code: exit::USAGE }))
+            (TokenFloor::at(floor).having_seen(seen), Some(Doubt { why, exit_code: exit::USAGE }))
         }
         (Some(Floor::At(floor)), seen) => (TokenFloor::at(floor), seen.err()),
         (Some(Floor::Auto), Ok(seen)) => {
@@ -24,6 +35,6 @@ pub(crate) async fn find(settings: &Settings) -> (TokenFloor, Option<Unread>) {
             (TokenFloor::above(seen), None)
         }
         (None, Ok(seen)) => (TokenFloor::default().having_seen(seen), None),
-        (_, Err(unread)) => (TokenFloor::default(), Some(unread)),
+        (_, Err(doubt)) => (TokenFloor::default(), Some(doubt)),
     }
 }

@@ -104,7 +104,7 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
     }
     let line = async { Some(waiting::for_lock(client, resource, wait).await) };
     let granted = waiting::announced(asked.grant(), line).await?;
-    service.show_value(&granted.value, |grant| told(grant, granted.remaining()))
+    service.output.show(&granted.value, |grant| told(grant, granted.remaining()))
 }
 
 fn span(given: &ArgMatches, name: &str) -> Option<Duration> {

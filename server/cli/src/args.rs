@@ -64,7 +64,7 @@ pub(crate) fn pairs(given: &ArgMatches) -> impl Iterator<Item = &(String, String
 }
 
 /// A flag that narrows a list down.
-pub(crate) fn filter(name: &'static str, value: &'static str, help: &'static str) -> Arg {
+pub fn filter(name: &'static str, value: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).value_name(value).help(help)
 }
 
@@ -74,6 +74,6 @@ pub fn ms(span: Duration) -> u64 {
 }
 
 /// The value of an argument that is text, where there is such an argument.
-pub(crate) fn text<'a>(given: &'a ArgMatches, name: &str) -> Option<&'a str> {
+pub fn text<'a>(given: &'a ArgMatches, name: &str) -> Option<&'a str> {
     given.try_get_one::<String>(name).ok().flatten().map(String::as_str)
 }

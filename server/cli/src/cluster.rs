@@ -102,7 +102,7 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         Some(("transfer", given)) => return transfer(given, service).await,
         _ => return Err(Failure::Usage("status, add, promote, remove or transfer?".to_owned())),
     };
-    service.show_value(&changed.value, done)
+    service.output.show(&changed.value, done)
 }
 
 fn id(given: &ArgMatches) -> u64 {
@@ -147,7 +147,7 @@ async fn transfer(given: &ArgMatches, service: &Service) -> Result<(), Failure> 
     let to = given.get_one("id").copied();
     let asked = TransferLeadership { to, reason: given_reason(given) };
     let transferred = service.client.transfer_leadership(&asked).await?;
-    service.show_value(&transferred.value, |now| format!("node {} leads", now.leader))
+    service.output.show(&transferred.value, |now| format!("node {} leads", now.leader))
 }
 
 fn done(changed: &NodeChanged) -> String {

@@ -94,7 +94,7 @@ async fn set(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
             service.client.create_domain(domain, &settings, args::text(given, "reason")).await?
         }
     };
-    service.show_value(&now.value, told)
+    service.output.show(&now.value, told)
 }
 
 async fn reset(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
@@ -104,7 +104,7 @@ async fn reset(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
         None => service.client.domain(domain).await?.version.clone().into_owned(),
     };
     let done = service.client.reset_domain(domain, &version, args::text(given, "reason")).await?;
-    service.show_value(&done.value, |_| "it is as the service has it again")
+    service.output.show(&done.value, |_| "it is as the service has it again")
 }
 
 /// What the change is conditional on: what was given, or what is there now.

@@ -10,7 +10,7 @@ use std::io;
 
 /// Why a command did not do what it was asked to.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub enum Failure {
     /// The service, or the way to it.
     Service(Box<Error>),
     /// A store, or the way to it.
@@ -53,7 +53,7 @@ impl Failure {
     }
 
     /// What happened, for people.
-    pub(crate) fn detail(&self) -> String {
+    pub fn detail(&self) -> String {
         match self {
             Self::Service(error) => match error.problem() {
                 Some(problem) => with_fields(shown(&error.to_string()), problem),
@@ -81,7 +81,8 @@ impl Failure {
         })
     }
 
-    pub(crate) fn exit_code(&self) -> u8 {
+    /// The exit code for this failure.
+    pub fn exit_code(&self) -> u8 {
         match self {
             Self::Service(error) => match **error {
                 Error::Held(_)

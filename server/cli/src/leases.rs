@@ -91,7 +91,7 @@ async fn open(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
         metadata: (!pairs.is_empty()).then_some(Metadata(pairs)),
     };
     let opened = service.client.open_lease_raw(&asked).await?;
-    service.show_value(&opened.value, |_| {
+    service.output.show(&opened.value, |_| {
         format!("{}  valid for {}", opened.lease_id, human(args::ms(opened.remaining())))
     })
 }
@@ -134,10 +134,10 @@ async fn end(id: HexId, given: &ArgMatches, service: &Service) -> Result<(), Fai
         None => {
             let lease = service.client.lease_status(id).await?;
             let owner = lease.client_id.clone().into_owned();
-            service.acting_for(given, owner)?.client.end_lease(id).await?
+            service.client.with_client_id(&owner).end_lease(id).await?
         }
     };
-    service.show_value(&ended.value, |_| "ended")
+    service.output.show(&ended.value, |_| "ended")
 }
 
 async fn show(id: HexId, service: &Service) -> Result<(), Failure> {

@@ -27,12 +27,10 @@ mod acquire;
 pub mod args;
 mod attention;
 mod audit;
-mod backup;
 mod clients;
 mod cluster;
 mod completions;
 mod config;
-pub mod data;
 pub mod data_dir;
 pub mod descriptors;
 mod domains;
@@ -44,6 +42,7 @@ mod fence;
 pub mod fence_proxy;
 mod force_release;
 mod grants;
+pub mod highest_token;
 mod holder;
 pub mod init;
 mod leases;
@@ -52,13 +51,11 @@ mod locks;
 pub mod log;
 mod nesting;
 mod notice;
-mod output;
+pub mod output;
 mod pages;
-mod recover;
 mod release;
 mod renew;
-mod restore;
-mod service;
+pub mod service;
 pub mod settings;
 mod stats;
 mod table;
@@ -68,13 +65,12 @@ mod when;
 mod why;
 
 use clap::{ArgMatches, Command};
-use data::Data;
-use failure::Failure;
+pub use failure::Failure;
 use output::Output;
 use service::Service;
 use std::future::Future;
 use std::pin::Pin;
-use std::process::ExitCode;
+use std::process::{ExitCode, Termination};
 
 type Done<'a> = Pin<Box<dyn Future<Output = Result<(), Failure>> + 'a>>;
 
@@ -115,59 +111,59 @@ const VERBS: &[Verb] = verbs![
 ];
 
 /// The client commands, in the order of the help.
-pub fn commands() -> impl Iterator<Item = Command> {
+pub fn commands(data: [Command; 3]) -> impl Iterator<Item = Command> {
     let verbs = VERBS.iter().map(|verb| {
         let command = (verb.command)().args(service::flags());
         let after = command.get_after_help().map(ToString::to_string).unwrap_or_default();
         command.after_help(format!("{after}\n\n{}", exit::HELP))
     });
-    let data = [backup::command(), restore::command(), recover::command()];
     let others = [fence::command(), fence_proxy::command(), completions::command()];
     exec::commands().into_iter().chain(verbs).chain(data).chain(others)
 }
 
-/// Runs the command `name`, one of [`commands`]. `whole` is the command line of the program, `data`
-/// what it can do to files of a node.
+/// Runs the client command `name`. `whole` is the program's command line, for completions.
 #[must_use]
-pub fn main(name: &str, given: &ArgMatches, whole: Command, data: &dyn Data) -> ExitCode {
-    if !exec::is_part(name) {
-        init::reap_orphans();
-    }
-    notice::set_output(service::wanted(innermost(given)));
+pub fn main(name: &str, given: &ArgMatches, whole: Command) -> ExitCode {
     if exec::is_part(name) {
+        notice::set_output(output::format(given));
         return exec::main(name, given);
     }
     if name == fence::NAME {
-        return fence::main(given);
+        return execute(given, |given| block_on(fence::run(given))?);
     }
-    let done = match VERBS.iter().find(|verb| (verb.command)().get_name() == name) {
+    execute(given, |given| match VERBS.iter().find(|verb| (verb.command)().get_name() == name) {
         Some(verb) => call(name, given, async |given, service| (verb.run)(given, service).await),
-        None => match name {
-            backup::NAME => {
-                call(name, given, async |given, service| backup::run(given, service, data).await)
-            }
-            restore::NAME => restore::run(given, data),
-            recover::NAME => recover::run(given, data),
-            _ => completions::run(given, &whole),
-        },
-    };
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => {
-            complain_of(&failure, service::wanted(innermost(given)));
-            ExitCode::from(failure.exit_code())
-        }
-    }
+        None => completions::run(given, &whole),
+    })
 }
 
-fn call(
+/// Runs a command that starts no child process, and reports its failure.
+pub fn execute<T: Termination>(
+    given: &ArgMatches,
+    run: impl FnOnce(&ArgMatches) -> Result<T, Failure>,
+) -> ExitCode {
+    init::reap_orphans();
+    notice::set_output(output::format(innermost(given)));
+    run(given).map_or_else(|failure| fail(&failure, given), T::report)
+}
+
+/// Runs a future on a new single-threaded runtime.
+pub fn block_on<T>(work: impl Future<Output = T>) -> Result<T, Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::Local(error.to_string()))?;
+    let done = runtime.block_on(work);
+    // A name lookup that hangs must not delay the exit.
+    runtime.shutdown_background();
+    Ok(done)
+}
+
+/// Runs a command with a client of the service.
+pub fn call(
     name: &str,
     given: &ArgMatches,
     run: impl AsyncFnOnce(&ArgMatches, &Service) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::Local(error.to_string()))?;
-    let done = runtime.block_on(async {
+    block_on(async {
         let innermost = innermost(given);
         let client_id = args::text(innermost, "client-id").map(str::to_owned);
         let mut service = Service::new(innermost, client_id, service::ATTEMPT_MAX)?;
@@ -184,10 +180,7 @@ fn call(
             never = init::exit_on_signal() => never,
             done = waiting::announced(run(given, &service), line) => done,
         }
-    });
-    // A name lookup that hangs must not delay the exit.
-    runtime.shutdown_background();
-    done
+    })?
 }
 
 /// `watch` and `backup` are not among these: they run unattended and should outlast a restart.
@@ -205,7 +198,7 @@ fn innermost(given: &ArgMatches) -> &ArgMatches {
 
 /// Prints a failure and returns its exit code.
 fn fail(failure: &Failure, given: &ArgMatches) -> ExitCode {
-    complain_of(failure, service::wanted(innermost(given)));
+    complain_of(failure, output::format(innermost(given)));
     ExitCode::from(failure.exit_code())
 }
 
@@ -217,6 +210,6 @@ fn complain_of(failure: &Failure, output: Output) {
 }
 
 /// A line on standard error. If nobody can read it, nobody can be told.
-fn complain(line: &str) {
+pub fn complain(line: &str) {
     log::STDERR.message(format_args!("leasehold: {line}"));
 }

@@ -1,6 +1,8 @@
 //! Standard output: for people or for programs.
 
 use crate::failure::Failure;
+use clap::{Arg, ArgMatches};
+use serde::Serialize;
 use std::fmt::Display;
 use std::future::pending;
 use std::io::{self, Write as _};
@@ -9,11 +11,46 @@ use tokio::io::unix::AsyncFd;
 
 /// Who reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Output {
+pub enum Output {
     /// People: tables and sentences.
     Human,
     /// Programs: the JSON of the service, one document a line.
     Json,
+}
+
+impl Output {
+    /// Prints `value` as JSON, or as `human` renders it.
+    pub fn show<T: Serialize, D: Display>(
+        self,
+        value: &T,
+        human: impl FnOnce(&T) -> D,
+    ) -> Result<(), Failure> {
+        match self {
+            Self::Json => line(&json(value)?),
+            Self::Human => line(&human(value)),
+        }
+    }
+}
+
+/// `--output`.
+pub fn flag() -> Arg {
+    Arg::new("output")
+        .long("output")
+        .value_name("human|json")
+        .value_parser(["human", "json"])
+        .default_value("human")
+        .global(true)
+        .hide_possible_values(true)
+        .help("For people, or for programs: the JSON of the service, one document a line")
+}
+
+/// The value of `--output`; human for a command without that flag.
+pub fn format(given: &ArgMatches) -> Output {
+    if crate::args::text(given, "output") == Some("json") { Output::Json } else { Output::Human }
+}
+
+pub(crate) fn json(value: &impl Serialize) -> Result<String, Failure> {
+    serde_json::to_string(value).map_err(|error| Failure::Local(error.to_string()))
 }
 
 /// Writes a line. A reader that has seen enough, as `head` has, ends the command in peace.
@@ -42,7 +79,7 @@ pub(crate) async fn abandoned() {
 }
 
 /// What clients chose goes to a terminal: nothing in it may steer the terminal or break the row.
-pub(crate) fn shown(text: &str) -> String {
+pub fn shown(text: &str) -> String {
     if text.is_empty() {
         return "-".to_owned();
     }

@@ -20,7 +20,7 @@ pub(crate) const CREDENTIAL: &str = "LEASEHOLD_CREDENTIAL";
 const CREDENTIAL_MAX: u64 = 64 * 1024;
 
 /// The flags that every client command has.
-pub(crate) fn flags() -> [Arg; 3] {
+pub fn flags() -> [Arg; 3] {
     [
         Arg::new("server")
             .long("server")
@@ -41,20 +41,8 @@ pub(crate) fn flags() -> [Arg; 3] {
             .help(format!(
                 "A file with the credential in it [env: {CREDENTIAL} has the credential]"
             )),
-        output_flag().help_heading("Service"),
+        output::flag().help_heading("Service"),
     ]
-}
-
-/// How the answer is wanted.
-pub(crate) fn output_flag() -> Arg {
-    Arg::new("output")
-        .long("output")
-        .value_name("human|json")
-        .value_parser(["human", "json"])
-        .default_value("human")
-        .global(true)
-        .hide_possible_values(true)
-        .help("For people, or for programs: the JSON of the service, one document a line")
 }
 
 /// How long one attempt of a call may take; a wait in line comes on top.
@@ -65,9 +53,11 @@ pub(crate) const FAIL_FAST: Duration = Duration::from_millis(750);
 
 /// A client of the service, and how its answers are wanted.
 #[derive(Debug)]
-pub(crate) struct Service {
-    pub(crate) client: Client,
-    pub(crate) output: Output,
+pub struct Service {
+    /// The client.
+    pub client: Client,
+    /// The format of standard output.
+    pub output: Output,
 }
 
 /// An answer as it came, and what it says.
@@ -102,16 +92,7 @@ impl Service {
         if let Some(credential) = credential(given)? {
             builder = builder.credential(credential);
         }
-        Ok(Self { client: builder.build()?, output: wanted(given) })
-    }
-
-    /// The same service for a client with another label.
-    pub(crate) fn acting_for(
-        &self,
-        given: &ArgMatches,
-        client_id: String,
-    ) -> Result<Self, Failure> {
-        Self::new(given, Some(client_id), ATTEMPT_MAX)
+        Ok(Self { client: builder.build()?, output: output::format(given) })
     }
 
     /// Reads.
@@ -134,18 +115,6 @@ impl Service {
         told(self.client.post(path, body).await)
     }
 
-    /// Shows what was read otherwise as it was wanted.
-    pub(crate) fn show_value<T: Serialize, D: Display>(
-        &self,
-        value: &T,
-        human: impl FnOnce(&T) -> D,
-    ) -> Result<(), Failure> {
-        match self.output {
-            Output::Json => output::line(&json(value)?),
-            Output::Human => output::line(&human(value)),
-        }
-    }
-
     /// Shows an answer as it was wanted.
     pub(crate) fn show<T, D: Display>(
         &self,
@@ -159,10 +128,6 @@ impl Service {
     }
 }
 
-pub(crate) fn json(value: &impl Serialize) -> Result<String, Failure> {
-    serde_json::to_string(value).map_err(|error| Failure::Local(error.to_string()))
-}
-
 pub(crate) fn told<T: DeserializeOwned>(
     answer: Result<Answer<Box<RawValue>>, Error>,
 ) -> Result<Told<T>, Failure> {
@@ -172,15 +137,6 @@ pub(crate) fn told<T: DeserializeOwned>(
         Failure::from(Error::Transport { detail })
     })?;
     Ok(Told { value, raw: answer.value, sent: answer.sent })
-}
-
-/// How the answer is wanted; known before anything can go wrong with the rest.
-pub(crate) fn wanted(given: &ArgMatches) -> Output {
-    // Completions are no matter of the service, and have no such flag.
-    match given.try_get_one::<String>("output").ok().flatten().map(String::as_str) {
-        Some("json") => Output::Json,
-        _ => Output::Human,
-    }
 }
 
 fn servers(given: &ArgMatches) -> Result<Vec<String>, Failure> {

@@ -2,8 +2,8 @@
 
 use crate::args;
 use crate::failure::Failure;
-use crate::output::{self, Output, shown};
-use crate::service::{Service, json};
+use crate::output::{self, Output, json, shown};
+use crate::service::Service;
 use clap::{ArgGroup, ArgMatches, Command};
 use leasehold_client::{WatchFilter, WatchItem};
 use leasehold_wire::{Event, Gap};

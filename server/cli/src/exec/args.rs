@@ -4,7 +4,7 @@ use super::ask::Ask;
 use super::{GUARDIAN, STARTER, command_of};
 use crate::duration::{Share, share};
 use crate::failure::Failure;
-use crate::{args, service};
+use crate::{args, output, service};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use leasehold_wire::Mode;
 use std::ffi::OsString;
@@ -57,7 +57,7 @@ Example, in a crontab on several machines:
 
 /// `exec` and its hidden parts.
 pub(crate) fn commands() -> [Command; 3] {
-    let part = |name| Command::new(name).hide(true).arg(service::output_flag()).arg(command_arg());
+    let part = |name| Command::new(name).hide(true).arg(output::flag()).arg(command_arg());
     [exec(), part(GUARDIAN), part(STARTER)]
 }
 

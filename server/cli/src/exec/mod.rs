@@ -97,12 +97,7 @@ fn run(given: &ArgMatches) -> ExitCode {
     let outcome = Wanted::from(given).and_then(|wanted| {
         // If the guardian dies, its child must become ours and not that of a stranger who reaps it.
         set_child_subreaper(Some(getpid())).map_err(|error| Failure::Local(error.to_string()))?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| Failure::Local(error.to_string()))?;
-        let outcome = runtime.block_on(lock_and_run(wanted, given));
-        // A name lookup that hangs must not delay the exit.
-        runtime.shutdown_background();
-        outcome
+        crate::block_on(lock_and_run(wanted, given))?
     });
     outcome.unwrap_or_else(|failure| {
         if failure.exit_code() == exit::UNAVAILABLE && !notice::is_json() {
@@ -112,7 +107,7 @@ fn run(given: &ArgMatches) -> ExitCode {
                 &format!("{}; the job was not started", failure.detail()),
             );
         } else {
-            crate::complain_of(&failure, crate::service::wanted(given));
+            crate::complain_of(&failure, crate::output::format(given));
         }
         ExitCode::from(match failure {
             Failure::Local(_) | Failure::Output(_) => exit::FAILED,

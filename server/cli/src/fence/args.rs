@@ -3,7 +3,7 @@
 use crate::args::{filter, text};
 use crate::duration::duration;
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{self, Output};
 use crate::{complain, exit, service};
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, value_parser};
@@ -101,7 +101,7 @@ impl Store {
                 // With JSON output, programs parse standard error.
                 if ca_file.is_some()
                     && !database.requires_tls()
-                    && matches!(service::wanted(given), Output::Human)
+                    && matches!(output::format(given), Output::Human)
                 {
                     complain(
                         "warning: --ca-file has no effect on a connection without TLS, which this \
@@ -131,7 +131,7 @@ pub(crate) fn command() -> Command {
         .after_help(format!("{AFTER}\n\n{}", exit::HELP))
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .arg(service::output_flag())
+        .arg(output::flag())
         .subcommand(
             sub("install", "Install the kit, or bring an older one up to date")
                 .arg(

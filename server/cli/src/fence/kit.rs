@@ -3,13 +3,11 @@
 use super::args::Store;
 use crate::args::text;
 use crate::failure::Failure;
-use crate::output::{self, Output, shown};
-use crate::service::{json, wanted};
+use crate::output::{self, shown};
 use crate::table::Table;
 use crate::{complain, exit};
 use clap::ArgMatches;
 use leasehold_fences::{Finding, Severity, postgres, redis};
-use serde::Serialize;
 use std::process::ExitCode;
 
 /// Prints what would be installed.
@@ -41,14 +39,15 @@ pub(super) async fn install(store: &Store, given: &ArgMatches) -> Result<(), Fai
                 format!(", and goes on from the highest tokens of {resources} resources")
             });
             let from = from.unwrap_or_default();
-            show(given, &done, || format!("{}{from}{may}", installed(done.before, done.version)))
+            output::format(given)
+                .show(&done, |_| format!("{}{from}{may}", installed(done.before, done.version)))
         }
         Store::Redis(_) if !roles.is_empty() => {
             Err(Failure::Usage("--grant-to is for PostgreSQL; Redis has its ACL".to_owned()))
         }
         Store::Redis(server) => {
             let done = redis::install(server).await?;
-            show(given, &done, || installed(done.before, done.version))
+            output::format(given).show(&done, |_| installed(done.before, done.version))
         }
     }
 }
@@ -66,12 +65,12 @@ pub(super) async fn status(store: &Store, given: &ArgMatches) -> Result<ExitCode
     match store {
         Store::Postgres(database) => {
             let status = postgres::status(database).await?;
-            show(given, &status, || of_postgres(&status))?;
+            output::format(given).show(&status, |_| of_postgres(&status))?;
             Ok(code(status.version, &status.findings))
         }
         Store::Redis(server) => {
             let status = redis::status(server).await?;
-            show(given, &status, || {
+            output::format(given).show(&status, |_| {
                 let mut lines = vec![head(&status.store, status.version, status.shipped)];
                 lines.extend(findings(&status.findings));
                 lines.join("\n")
@@ -124,7 +123,7 @@ pub(super) async fn remove(store: &Store, given: &ArgMatches) -> Result<(), Fail
     match store {
         Store::Postgres(database) => {
             let done = postgres::remove(database, how).await?;
-            show(given, &done, || removed(&done))
+            output::format(given).show(&done, |_| removed(&done))
         }
         Store::Redis(_) if how.forget_tokens || how.unprotect => Err(Failure::Usage(
             "--forget-tokens and --unprotect are for PostgreSQL; in Redis a fence is a key that you can delete"
@@ -132,7 +131,7 @@ pub(super) async fn remove(store: &Store, given: &ArgMatches) -> Result<(), Fail
         )),
         Store::Redis(server) => {
             let done = redis::remove(server).await?;
-            show(given, &done, || match done.before {
+            output::format(given).show(&done, |_| match done.before {
                 Some(version) => format!("version {version} is removed; the keys of fences stay"),
                 None => "nothing was installed".to_owned(),
             })
@@ -180,15 +179,4 @@ pub(super) fn findings(found: &[Finding]) -> Vec<String> {
         }
     }
     lines
-}
-
-fn show<T: Serialize>(
-    given: &ArgMatches,
-    value: &T,
-    human: impl FnOnce() -> String,
-) -> Result<(), Failure> {
-    match wanted(given) {
-        Output::Json => output::line(&json(value)?),
-        Output::Human => output::line(&human()),
-    }
 }

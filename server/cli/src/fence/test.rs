@@ -4,8 +4,7 @@ use super::args::Store;
 use super::kit::findings;
 use crate::args::text;
 use crate::failure::Failure;
-use crate::output::{self, Output, shown};
-use crate::service::{json, wanted};
+use crate::output::{self, shown};
 use crate::table::Table;
 use crate::{complain, exit};
 use clap::ArgMatches;
@@ -26,10 +25,7 @@ pub(super) async fn run(store: &Store, given: &ArgMatches) -> Result<ExitCode, F
         Store::Postgres(database) => postgres::test(database, &wish, &stop, &tell).await?,
         Store::Redis(server) => redis::test(server, &wish, &stop, &tell).await?,
     };
-    match wanted(given) {
-        Output::Json => output::line(&json(&report)?)?,
-        Output::Human => output::line(&human(&report))?,
-    }
+    output::format(given).show(&report, human)?;
     Ok(ExitCode::from(code(&report)))
 }
 

@@ -1,12 +1,15 @@
 //! `leasehold backup`: everything that the service has, as one file.
 
-use crate::data::{Checked, Data};
-use crate::failure::Failure;
-use crate::output::shown;
-use crate::service::{self, Service};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use leasehold_cli::output::shown;
+use leasehold_cli::service::{self, Service};
+use leasehold_cli::{Failure, exit};
+use leasehold_util::{durable, error_chain};
+use leasehold_wire::Time;
+use serde::Serialize;
+use std::error::Error;
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io::{BufReader, Write as _};
 use std::path::{Path, PathBuf};
 
 const AFTER: &str = "\
@@ -17,13 +20,10 @@ that name is whole. Keep it where the service's disks are not.
 Example:
   leasehold backup /backups/leasehold-$(date +%F)";
 
-/// The command.
-pub(crate) const NAME: &str = "backup";
-
 pub(crate) fn command() -> Command {
-    Command::new(NAME)
+    Command::new("backup")
         .about("Write a backup of the whole service into a file")
-        .after_help(format!("{AFTER}\n\n{}", crate::exit::HELP))
+        .after_help(format!("{AFTER}\n\n{}", exit::HELP))
         .arg(
             Arg::new("file")
                 .value_name("FILE")
@@ -40,36 +40,56 @@ pub(crate) fn command() -> Command {
         .args(service::flags())
 }
 
-pub(crate) async fn run(
-    given: &ArgMatches,
-    service: &Service,
-    data: &dyn Data,
-) -> Result<(), Failure> {
+/// Runs `leasehold backup`.
+pub async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let file = given.get_one::<PathBuf>("file").cloned().unwrap_or_default();
     if file.exists() && !given.get_flag("force") {
         let why = "is there already; --force replaces it";
         return Err(Failure::Usage(format!("{}: {why}", file.display())));
     }
-    let part = unfinished(&file);
-    let written = write(service, &part).await;
-    let checked = written.and_then(|()| Ok(data.check(&part)?));
-    let kept = checked.and_then(|checked| keep(&part, &file).map(|()| checked));
-    if kept.is_err() {
+    let mut part = file.clone();
+    part.as_mut_os_string().push(".part");
+    let saved = write(service, &part).await.and_then(|()| {
+        let checked = check(&part)?;
+        durable::rename(&part, &file).map_err(|error| local(&file, &error))?;
+        Ok(checked)
+    });
+    if saved.is_err() {
         // What came so far is no backup.
         let _ = fs::remove_file(&part);
     }
-    service.show_value(&kept?, |checked| told(checked, &file))
+    service.output.show(&saved?, |checked| told(checked, &file))
 }
 
-fn unfinished(file: &Path) -> PathBuf {
-    let mut name = file.as_os_str().to_owned();
-    name.push(".part");
-    PathBuf::from(name)
+/// The JSON output.
+#[derive(Debug, Serialize)]
+struct Checked {
+    cluster_id: Option<String>,
+    revision: String,
+    last_token: u64,
+    taken_at: Time,
+    node: u64,
+    version: String,
+    bytes: u64,
+}
+
+fn check(file: &Path) -> Result<Checked, Failure> {
+    let reader = BufReader::new(File::open(file).map_err(|error| local(file, &error))?);
+    let checked = leasehold_node::backup::check(reader).map_err(|error| local(file, &error))?;
+    Ok(Checked {
+        cluster_id: checked.cluster,
+        revision: checked.revision.to_string(),
+        last_token: checked.last_token,
+        taken_at: Time(checked.taken_at_ms),
+        node: checked.node,
+        version: checked.version,
+        bytes: checked.bytes,
+    })
 }
 
 async fn write(service: &Service, part: &Path) -> Result<(), Failure> {
     let mut backup = service.client.backup().await?;
-    let failed = |error| local(part, &error);
+    let failed = |error: std::io::Error| local(part, &error);
     let mut file = File::create(part).map_err(failed)?;
     while let Some(bytes) = backup.next().await? {
         file.write_all(&bytes).map_err(failed)?;
@@ -77,17 +97,8 @@ async fn write(service: &Service, part: &Path) -> Result<(), Failure> {
     file.sync_all().map_err(failed)
 }
 
-/// Under its name, durably.
-fn keep(part: &Path, file: &Path) -> Result<(), Failure> {
-    let dir = file.parent().filter(|dir| !dir.as_os_str().is_empty());
-    let dir = dir.unwrap_or_else(|| Path::new("."));
-    fs::rename(part, file)
-        .and_then(|()| File::open(dir)?.sync_all())
-        .map_err(|error| local(file, &error))
-}
-
-fn local(path: &Path, error: &io::Error) -> Failure {
-    Failure::Local(format!("{}: {error}", path.display()))
+fn local(path: &Path, error: &dyn Error) -> Failure {
+    Failure::Local(format!("{}: {}", path.display(), error_chain(error)))
 }
 
 fn told(checked: &Checked, file: &Path) -> String {

@@ -1,0 +1,40 @@
+//! Reads the highest fencing token from the stores named by `--fence-url`.
+
+use crate::failure::Failure;
+use leasehold_fences::{postgres, redis};
+use std::path::Path;
+use std::time::Duration;
+
+/// Returns the highest token, or 0, and the store that has it. `limit` bounds each store.
+///
+/// Result and error name a store by its position from 1, because a URL may contain a password.
+pub async fn read(
+    urls: &[String],
+    ca_file: Option<&Path>,
+    limit: Duration,
+) -> Result<(u64, usize), (Failure, usize)> {
+    let mut highest = (0, 0);
+    for (number, url) in (1..).zip(urls) {
+        let silent = || leasehold_fences::Error::Unreachable(format!("no answer within {limit:?}"));
+        let found = tokio::time::timeout(limit, highest_at(url, ca_file)).await;
+        let token = found.unwrap_or_else(|_| Err(silent().into())).map_err(|why| (why, number))?;
+        highest = highest.max((token.unwrap_or(0), number));
+    }
+    Ok(highest)
+}
+
+async fn highest_at(url: &str, ca_file: Option<&Path>) -> Result<Option<u64>, Failure> {
+    let is = |schemes: [&str; 2]| schemes.iter().any(|scheme| url.starts_with(scheme));
+    if is(["postgres://", "postgresql://"]) {
+        return Ok(postgres::highest(&postgres::Database::new(url, ca_file)?).await?);
+    }
+    if is(["redis://", "rediss://"]) {
+        let ca_file = ca_file.filter(|_| url.starts_with("rediss://"));
+        return Ok(redis::highest(&redis::Server::new(url, ca_file)?).await?);
+    }
+    let scheme = url.split_once("://").map_or("no scheme", |(scheme, _)| scheme);
+    Err(Failure::Usage(format!(
+        "--fence-url with {scheme}: storage with postgres:// and redis:// can be asked for its \
+         highest token; of any other find it out, and give --token-floor N"
+    )))
+}

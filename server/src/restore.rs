@@ -1,0 +1,263 @@
+//! `leasehold restore` and `leasehold recover`: a new cluster from a backup or from one node.
+
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use leasehold_cli::args::{filter, ms, text};
+use leasehold_cli::duration::{duration, human};
+use leasehold_cli::{Failure, block_on, complain, data_dir, highest_token, output};
+use leasehold_core::restore::RestoreError;
+use leasehold_node::backup::{self, RecoverSettings, RestoreFailed, RestoreSettings, TokenFloor};
+use serde::Serialize;
+use std::path::PathBuf;
+use std::time::Duration;
+
+const AFTER: &str = "\
+What storage remembers decides: a token that storage has seen, or that somebody was given after the
+data was last seen, must never come again. So the floor has no default:
+  --token-floor auto   2^40 above the newest token on record or at any --fence-url, more by the age
+                       of the data, and at least 2^36 above the floor that was noted last
+  --token-floor N      N, where you know better. Lower than what is on record, or than what is found
+                       at a --fence-url, is refused
+A --fence-url is a database with the kit for PostgreSQL (postgres://, as the role that owns the kit)
+or a Redis with the library (redis://, rediss://; of a cluster each server). A fence proxy and other
+storage cannot be asked this way: with those, look for the highest token there yourself.
+
+`restore` notes its floor in .leasehold-token-floor beside the backup, `recover` in token-floor in
+the data directory. Copy that file with the data. Without it (a copy, a read-only directory, another
+node), a second `auto` is above the first service only if that service wrote to a --fence-url or the
+clocks of both machines were right. If you are not sure of either, give N.
+
+Every lease ends (`how: restored`), every place in line is gone, the cluster has a new id, watchers
+are told of a gap, and nothing is granted until the longest TTL on record is over: whoever held a
+lock may believe in it for that long. Locks that were granted after the data was last seen are not
+on record: if they had longer TTLs, say --wait. Where no lease is on record --wait or --no-wait has
+to be said. `auto` is refused while this machine's clock is behind the data.";
+
+const RESTORE_EXAMPLE: &str = "\
+Example:
+  leasehold restore /backups/leasehold-2026-11-30 --data-dir /var/lib/leasehold \\
+    --token-floor auto --fence-url postgres://owner@db/shop
+  leasehold serve --data-dir /var/lib/leasehold
+Other nodes join it empty, as they join any cluster.
+
+Exit codes: 0 done, 1 refused or failed, and nothing is left in the directory, 64 wrong use, 69 a
+storage could not be asked.";
+
+const RECOVER_ABOUT: &str = "\
+A cluster that has lost the majority of its nodes for good answers nobody any more. This makes the
+data of one stopped node that is left the beginning of another cluster, of that node alone.
+
+It is unsafe, as the name of its flag says: what only the lost nodes had is lost, also locks that
+were granted and answered. So nothing that is on record goes on, as after a restore. Never do it
+while the other nodes may come back: then there are two services, each of which grants the locks of
+the other. The files of before are kept beside the new ones.";
+
+const RECOVER_EXAMPLE: &str = "\
+Example:
+  leasehold recover --unsafe-from-one --data-dir /var/lib/leasehold --token-floor auto
+
+Exit codes: 0 done, 1 refused or failed, and the data is as it was, 64 wrong use, 69 a storage could
+not be asked.";
+
+const LOSS: &str = "what only the lost nodes had is gone. They must never come back: empty their \
+                    data directories, and let them join this cluster under new ids";
+
+pub(crate) fn restore_command() -> Command {
+    Command::new("restore")
+        .about("Make a new cluster of one node from a backup")
+        .after_help(format!("{AFTER}\n\n{RESTORE_EXAMPLE}"))
+        .arg(
+            Arg::new("file")
+                .value_name("FILE")
+                .required(true)
+                .value_parser(value_parser!(PathBuf))
+                .help("The backup"),
+        )
+        .args(arguments())
+        .arg(
+            Arg::new("node-id")
+                .long("node-id")
+                .value_name("N")
+                .default_value("1")
+                .value_parser(value_parser!(u64).range(1..=leasehold_wire::schema::EXACT_MAX))
+                .help("The id of the new node"),
+        )
+}
+
+pub(crate) fn recover_command() -> Command {
+    Command::new("recover")
+        .about("Make a new cluster from the one node that is left of another")
+        .long_about(RECOVER_ABOUT)
+        .after_help(format!("{AFTER}\n\n{RECOVER_EXAMPLE}"))
+        .arg(
+            Arg::new("unsafe-from-one")
+                .long("unsafe-from-one")
+                .action(ArgAction::SetTrue)
+                .help("Yes: the other nodes are gone for good, and what only they had is lost"),
+        )
+        .args(arguments())
+}
+
+fn arguments() -> [Arg; 7] {
+    [
+        filter("data-dir", "DIR", "The data directory")
+            .required(true)
+            .value_parser(value_parser!(PathBuf)),
+        filter("token-floor", "N|auto", "Every token from here on is above this one"),
+        filter(
+            "fence-url",
+            "URL",
+            "A storage whose highest token the floor must reach; repeatable",
+        )
+        .action(ArgAction::Append),
+        filter("ca-file", "FILE", "Trust the authorities in this file [default: the machine's]")
+            .value_parser(value_parser!(PathBuf)),
+        filter("wait", "TIME", "Grant nothing for this long [default: the longest TTL on record; to be said where there is none]")
+            .value_parser(duration)
+            .conflicts_with("no-wait"),
+        Arg::new("no-wait")
+            .long("no-wait")
+            .action(ArgAction::SetTrue)
+            .help("Grant at once: every holder from before is known to have stopped"),
+        output::flag(),
+    ]
+}
+
+/// Runs `leasehold restore`.
+pub fn restore(given: &ArgMatches) -> Result<(), Failure> {
+    let file = given.get_one::<PathBuf>("file").cloned().unwrap_or_default();
+    let node = given.get_one::<u64>("node-id").copied().unwrap_or(1);
+    let RecoverSettings { dir, floor, hold_ms } = settings(given)?;
+    let settings = RestoreSettings { file, dir, node, floor, hold_ms };
+    report(given, backup::restore(&settings).map_err(explain)?, settings.dir)
+}
+
+/// Runs `leasehold recover`.
+pub fn recover(given: &ArgMatches) -> Result<(), Failure> {
+    if !given.get_flag("unsafe-from-one") {
+        return Err(Failure::Usage(
+            "--unsafe-from-one is missing. It says that the other nodes are gone for good, and \
+             that what only they had may be lost: see --help"
+                .to_owned(),
+        ));
+    }
+    let settings = settings(given)?;
+    report(given, backup::recover(&settings).map_err(explain)?, settings.dir)?;
+    complain(LOSS);
+    Ok(())
+}
+
+fn settings(given: &ArgMatches) -> Result<RecoverSettings, Failure> {
+    let hold = given.get_one::<Duration>("wait").copied();
+    let hold = if given.get_flag("no-wait") { Some(Duration::ZERO) } else { hold };
+    let dir = given.get_one::<PathBuf>("data-dir").cloned().unwrap_or_default();
+    data_dir::check(&dir).map_err(|why| Failure::Usage(format!("--data-dir {why}")))?;
+    Ok(RecoverSettings { dir, floor: floor(given)?, hold_ms: hold.map(ms) })
+}
+
+fn floor(given: &ArgMatches) -> Result<TokenFloor, Failure> {
+    let Some(asked) = text(given, "token-floor") else {
+        return Err(Failure::Usage(
+            "--token-floor N|auto is missing. Tokens that were given out after the data was last \
+             seen are not on record, and must never come again: see --help"
+                .to_owned(),
+        ));
+    };
+    let exact = match asked {
+        "auto" => None,
+        digits => Some(digits.parse::<u64>().map_err(|_| {
+            Failure::Usage(format!("--token-floor {digits}: it is a whole number, or auto"))
+        })?),
+    };
+    let urls: Vec<String> = given.get_many("fence-url").unwrap_or_default().cloned().collect();
+    let ca_file = given.get_one::<PathBuf>("ca-file").map(PathBuf::as_path);
+    // No start-up waits for this, so only the timeouts of the store's client apply.
+    let highest = block_on(highest_token::read(&urls, ca_file, Duration::MAX))?;
+    let (seen, number) = highest.map_err(|(failure, _)| failure)?;
+    match exact {
+        None => Ok(TokenFloor::Auto { seen }),
+        Some(floor) if floor < seen => Err(Failure::Usage(format!(
+            "--token-floor {floor} is below {seen}, which the storage of --fence-url number \
+             {number} has seen"
+        ))),
+        Some(floor) => Ok(TokenFloor::At(floor)),
+    }
+}
+
+/// Adds the flags that resolve the error.
+fn explain(error: RestoreFailed) -> Failure {
+    let advice = match error {
+        RestoreFailed::Rule(RestoreError::NothingOpen) => " (`--wait TIME`, or `--no-wait`)",
+        RestoreFailed::FloorNote { .. } => {
+            ". Give `--token-floor N`, above every token that was issued"
+        }
+        _ => "",
+    };
+    Failure::Local(leasehold_util::error_chain(&error) + advice)
+}
+
+/// The JSON output.
+#[derive(Debug, Serialize)]
+struct Report {
+    cluster_id: String,
+    node: u64,
+    data_dir: PathBuf,
+    token_floor: u64,
+    last_token: u64,
+    revision_before: String,
+    revision: String,
+    hold_ms: u64,
+    grants_ended: usize,
+    leases_ended: usize,
+    waiters_dropped: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    files_before: Option<PathBuf>,
+}
+
+fn report(
+    given: &ArgMatches,
+    restored: backup::Restored,
+    data_dir: PathBuf,
+) -> Result<(), Failure> {
+    restored.warnings.iter().for_each(|warning| complain(warning));
+    let report = Report {
+        cluster_id: restored.cluster,
+        node: restored.node,
+        data_dir,
+        token_floor: restored.token_floor,
+        last_token: restored.last_token,
+        revision_before: restored.before.to_string(),
+        revision: restored.revision.to_string(),
+        hold_ms: restored.hold_ms,
+        grants_ended: restored.grants,
+        leases_ended: restored.leases,
+        waiters_dropped: restored.waiters,
+        files_before: restored.kept,
+    };
+    output::format(given).show(&report, render)
+}
+
+fn render(report: &Report) -> String {
+    let Report { cluster_id, node, data_dir, token_floor, last_token, .. } = report;
+    let Report { grants_ended, leases_ended, waiters_dropped, .. } = report;
+    let dir = data_dir.display();
+    let held = match report.hold_ms {
+        0 => "locks are granted as soon as it starts".to_owned(),
+        ms => format!(
+            "nothing is granted in the first {} after it starts; a lock that is not on record \
+                 may have been granted for longer, which only --wait covers",
+            human(ms)
+        ),
+    };
+    let old_files = report
+        .files_before
+        .as_ref()
+        .map(|old| format!("the files of before are in {}\n", old.display()));
+    format!(
+        "cluster {cluster_id}, of node {node} alone, is in {dir}\n\
+         tokens go on above {token_floor}; the newest on record was {last_token}\n\
+         {grants_ended} grants and {leases_ended} leases have ended, and {waiters_dropped} \
+         waiters lost their places\n\
+         {held}\n{}start it with: leasehold serve --data-dir {dir} --node-id {node}",
+        old_files.unwrap_or_default()
+    )
+}
