@@ -1,7 +1,8 @@
 //! The command line.
 
 use crate::{backup, restore, settings};
-use clap::{Arg, ArgAction, Command};
+use clap::Command;
+use leasehold_cli::args::switch;
 
 /// Exit codes, after `sysexits.h` where it has one.
 pub mod exit {
@@ -74,14 +75,8 @@ pub fn command() -> Command {
 pub(crate) fn serve() -> Command {
     let fixed = [
         leasehold_cli::settings::config_flag(),
-        Arg::new("check-config")
-            .long("check-config")
-            .action(ArgAction::SetTrue)
-            .help("Check the settings and exit"),
-        Arg::new("print-config")
-            .long("print-config")
-            .action(ArgAction::SetTrue)
-            .help("Print every setting with its value and source, and exit"),
+        switch("check-config", "Check the settings and exit"),
+        switch("print-config", "Print every setting with its value and source, and exit"),
     ];
     let keys = settings::flags();
     Command::new("serve").about("Run a node").after_help(AFTER_SERVE).args(fixed).args(keys)

@@ -1,7 +1,8 @@
 //! `leasehold backup`: everything that the service has, as one file.
 
-use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use leasehold_cli::output::shown;
+use clap::{Arg, ArgMatches, Command, value_parser};
+use leasehold_cli::args::switch;
+use leasehold_cli::output::escape;
 use leasehold_cli::service::{self, Service};
 use leasehold_cli::{Failure, exit};
 use leasehold_util::{durable, error_chain};
@@ -31,12 +32,7 @@ pub(crate) fn command() -> Command {
                 .value_parser(value_parser!(PathBuf))
                 .help("Where to; it must not be there"),
         )
-        .arg(
-            Arg::new("force")
-                .long("force")
-                .action(ArgAction::SetTrue)
-                .help("Replace a file that is there"),
-        )
+        .arg(switch("force", "Replace a file that is there"))
         .args(service::flags())
 }
 
@@ -58,7 +54,7 @@ pub async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
         // What came so far is no backup.
         let _ = fs::remove_file(&part);
     }
-    service.output.show(&saved?, |checked| told(checked, &file))
+    service.output.show(&saved?, |checked| render(checked, &file))
 }
 
 /// The JSON output.
@@ -101,12 +97,12 @@ fn local(path: &Path, error: &dyn Error) -> Failure {
     Failure::Local(format!("{}: {}", path.display(), error_chain(error)))
 }
 
-fn told(checked: &Checked, file: &Path) -> String {
+fn render(checked: &Checked, file: &Path) -> String {
     let Checked { cluster_id, revision, last_token, bytes, node, .. } = checked;
     format!(
         "{}: {bytes} bytes from node {node} of cluster {}, up to revision {revision} and token \
          {last_token}",
-        shown(&file.display().to_string()),
+        escape(&file.display().to_string()),
         cluster_id.as_deref().unwrap_or("-"),
     )
 }

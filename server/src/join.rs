@@ -12,10 +12,10 @@ use std::time::Duration;
 /// The first pause between two rounds; each is twice the one before, up to the second.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(15));
 /// How long one cluster may take: it greets this node, and waits for a quorum.
-const ASKED_WITHIN: Duration = Duration::from_secs(10);
+const REQUEST_BUDGET: Duration = Duration::from_secs(10);
 
 /// Refusals that no second attempt changes.
-const FOR_GOOD: [&str; 2] = ["id_taken", "id_retired"];
+const PERMANENT: [&str; 2] = ["id_taken", "id_retired"];
 
 /// Asks for as long as the node is empty, and returns only if it is refused for good. The caller
 /// drops it once the node has its place.
@@ -29,18 +29,18 @@ pub(crate) async fn ask(settings: &Settings, node: &Node) -> Error {
         reason: Some("the node asked for it".into()),
     };
     let (mut pause, longest) = PAUSES;
-    let mut said = String::new();
+    let mut last_logged = String::new();
     while node.is_empty() {
         if let Err(cause) = ask_once(&settings.join, &add).await {
             let reason = cause.problem().and_then(|problem| problem.reason.as_deref());
-            if reason.is_some_and(|reason| FOR_GOOD.contains(&reason)) {
+            if reason.is_some_and(|reason| PERMANENT.contains(&reason)) {
                 return cause;
             }
             let why = cause.to_string();
-            if why != said {
+            if why != last_logged {
                 tracing::warn!(%why, "no cluster has taken this node in yet: asking again");
             }
-            said = why;
+            last_logged = why;
         }
         tokio::time::sleep(pause).await;
         pause = longest.min(pause * 2);
@@ -49,6 +49,6 @@ pub(crate) async fn ask(settings: &Settings, node: &Node) -> Error {
 }
 
 async fn ask_once(servers: &[String], add: &AddNode<'_>) -> Result<(), Error> {
-    let client = Client::builder().servers(servers).budget(ASKED_WITHIN).build()?;
+    let client = Client::builder().servers(servers).budget(REQUEST_BUDGET).build()?;
     client.add_node(add).await.map(drop)
 }

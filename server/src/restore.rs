@@ -1,7 +1,7 @@
 //! `leasehold restore` and `leasehold recover`: a new cluster from a backup or from one node.
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use leasehold_cli::args::{filter, ms, text};
+use leasehold_cli::args::{ms, option, switch, text};
 use leasehold_cli::duration::{duration, human};
 use leasehold_cli::{Failure, block_on, complain, data_dir, highest_token, output};
 use leasehold_core::restore::RestoreError;
@@ -74,12 +74,9 @@ pub(crate) fn restore_command() -> Command {
         )
         .args(arguments())
         .arg(
-            Arg::new("node-id")
-                .long("node-id")
-                .value_name("N")
+            option("node-id", "N", "The id of the new node")
                 .default_value("1")
-                .value_parser(value_parser!(u64).range(1..=leasehold_wire::schema::EXACT_MAX))
-                .help("The id of the new node"),
+                .value_parser(value_parser!(u64).range(1..=leasehold_wire::schema::EXACT_MAX)),
         )
 }
 
@@ -88,36 +85,31 @@ pub(crate) fn recover_command() -> Command {
         .about("Make a new cluster from the one node that is left of another")
         .long_about(RECOVER_ABOUT)
         .after_help(format!("{AFTER}\n\n{RECOVER_EXAMPLE}"))
-        .arg(
-            Arg::new("unsafe-from-one")
-                .long("unsafe-from-one")
-                .action(ArgAction::SetTrue)
-                .help("Yes: the other nodes are gone for good, and what only they had is lost"),
-        )
+        .arg(switch(
+            "unsafe-from-one",
+            "Yes: the other nodes are gone for good, and what only they had is lost",
+        ))
         .args(arguments())
 }
 
 fn arguments() -> [Arg; 7] {
     [
-        filter("data-dir", "DIR", "The data directory")
+        option("data-dir", "DIR", "The data directory")
             .required(true)
             .value_parser(value_parser!(PathBuf)),
-        filter("token-floor", "N|auto", "Every token from here on is above this one"),
-        filter(
+        option("token-floor", "N|auto", "Every token from here on is above this one"),
+        option(
             "fence-url",
             "URL",
             "A storage whose highest token the floor must reach; repeatable",
         )
         .action(ArgAction::Append),
-        filter("ca-file", "FILE", "Trust the authorities in this file [default: the machine's]")
+        option("ca-file", "FILE", "Trust the authorities in this file [default: the machine's]")
             .value_parser(value_parser!(PathBuf)),
-        filter("wait", "TIME", "Grant nothing for this long [default: the longest TTL on record; to be said where there is none]")
+        option("wait", "TIME", "Grant nothing for this long [default: the longest TTL on record; to be said where there is none]")
             .value_parser(duration)
             .conflicts_with("no-wait"),
-        Arg::new("no-wait")
-            .long("no-wait")
-            .action(ArgAction::SetTrue)
-            .help("Grant at once: every holder from before is known to have stopped"),
+        switch("no-wait", "Grant at once: every holder from before is known to have stopped"),
         output::flag(),
     ]
 }

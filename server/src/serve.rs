@@ -129,15 +129,15 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
     };
     let end = tokio::select! {
         end = take_part(&settings, &node, started) => end,
-        _ = stop => End::Asked,
+        _ = stop => End::Signal,
         removed = node.removed() => End::Removed(removed),
         outdated = node.outdated() => End::Outdated(outdated),
         fault = node.storage_failed() => End::Disk(fault),
     };
     let code = match end {
-        End::Asked => ExitCode::SUCCESS,
-        End::NoPlace(error) => failed(&error),
-        End::NotTakenIn(error) => failed(&error),
+        End::Signal => ExitCode::SUCCESS,
+        End::NotAMember(error) => failed(&error),
+        End::JoinRefused(error) => failed(&error),
         End::Removed(removed) => {
             complain(&removed.to_string());
             ExitCode::from(exit::REMOVED)
@@ -173,11 +173,11 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
 /// Why a node ends.
 enum End {
     /// A signal.
-    Asked,
+    Signal,
     /// It did not get a place in a cluster.
-    NoPlace(StartError),
+    NotAMember(StartError),
     /// The cluster will never take it in under its id.
-    NotTakenIn(leasehold_client::Error),
+    JoinRefused(leasehold_client::Error),
     /// It has lost it.
     Removed(Removed),
     /// The cluster takes a newer release.
@@ -194,9 +194,9 @@ fn listen(
     raw: &Raw,
 ) -> Result<Server, leasehold_http::StartError> {
     let raw = raw.clone();
-    let shown = Arc::new(move |limits: &Limits| raw.effective(limits));
+    let effective = Arc::new(move |limits: &Limits| raw.effective(limits));
     let http = settings.http.clone();
-    let server = leasehold_http::start(sockets, http, node.clone(), registry, shown)?;
+    let server = leasehold_http::start(sockets, http, node.clone(), registry, effective)?;
     for address in server.addresses() {
         say(&format!("leasehold {} listening on http://{address}", env!("CARGO_PKG_VERSION")));
     }
@@ -212,7 +212,7 @@ fn listen(
 async fn take_part(settings: &Settings, node: &Node, started: fn(Node)) -> End {
     let taken = tokio::select! {
         taken = node.take_part(&settings.node) => taken,
-        refused = join::ask(settings, node) => return End::NotTakenIn(refused),
+        refused = join::ask(settings, node) => return End::JoinRefused(refused),
     };
     match taken {
         Ok(()) => {
@@ -220,7 +220,7 @@ async fn take_part(settings: &Settings, node: &Node, started: fn(Node)) -> End {
             say(&format!("node {} is ready", node.id()));
             std::future::pending().await
         }
-        Err(error) => End::NoPlace(error),
+        Err(error) => End::NotAMember(error),
     }
 }
 

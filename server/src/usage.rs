@@ -72,7 +72,7 @@ pub fn with_advice(mut error: Error, typed: impl Iterator<Item = OsString>) -> E
 mod tests {
     use super::*;
 
-    fn said(line: &str) -> String {
+    fn message(line: &str) -> String {
         let command = crate::args::command().term_width(200);
         let error = command.try_get_matches_from(line.split(' ')).expect_err("nothing to run");
         with_advice(error, line.split(' ').map(Into::into)).to_string()
@@ -86,14 +86,14 @@ mod tests {
             ("leasehold serve --port 21090", "`--listen 127.0.0.1:21090`"),
             ("leasehold locks --port=81", "`--server http://127.0.0.1:81`"),
         ] {
-            let said = said(line);
-            assert!(said.contains(advice) && !said.contains("exec-starter"), "{said}");
+            let message = message(line);
+            assert!(message.contains(advice) && !message.contains("exec-starter"), "{message}");
         }
     }
 
     #[test]
     fn paragraphs_fill_the_terminal_and_examples_keep_their_lines() {
-        let help = said("leasehold lock --help");
+        let help = message("leasehold lock --help");
         assert!(help.contains("could not be written, 75 the lock was not got (held"), "{help}");
         assert!(help.contains("Example:\n  leasehold lock "), "{help}");
     }

@@ -64,8 +64,17 @@ pub(crate) fn pairs(given: &ArgMatches) -> impl Iterator<Item = &(String, String
 }
 
 /// A flag that narrows a list down.
-pub fn filter(name: &'static str, value: &'static str, help: &'static str) -> Arg {
+pub fn option(name: &'static str, value: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).value_name(value).help(help)
+}
+
+/// A flag without a value.
+pub fn switch(name: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
+}
+
+pub(crate) fn reason() -> Arg {
+    option("reason", "TEXT", "Why, for the audit: 1 to 512 bytes")
 }
 
 /// Whole milliseconds.

@@ -21,8 +21,8 @@ pub(crate) fn run(given: &ArgMatches, whole: &Command) -> Result<(), Failure> {
         return Err(Failure::Usage("for which shell?".to_owned()));
     };
     // What `exec` starts of itself is nobody else's to type.
-    let shown = whole.get_subcommands().filter(|command| !command.is_hide_set()).cloned();
-    let mut whole = Command::new("leasehold").subcommands(shown.collect::<Vec<_>>());
+    let visible = whole.get_subcommands().filter(|command| !command.is_hide_set()).cloned();
+    let mut whole = Command::new("leasehold").subcommands(visible.collect::<Vec<_>>());
     // The generator panics when it cannot write, as into a closed pipe; into memory it can.
     let mut text = Vec::new();
     clap_complete::generate(*shell, &mut whole, "leasehold", &mut text);

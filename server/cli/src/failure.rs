@@ -1,7 +1,7 @@
 //! What goes wrong, as a line for people or the problem for programs, and the exit code for it.
 
 use crate::duration::human;
-use crate::output::shown;
+use crate::output::escape;
 use crate::{exit, holder};
 use leasehold_client::Error;
 use leasehold_wire::Problem;
@@ -56,7 +56,7 @@ impl Failure {
     pub fn detail(&self) -> String {
         match self {
             Self::Service(error) => match error.problem() {
-                Some(problem) => with_fields(shown(&error.to_string()), problem),
+                Some(problem) => with_fields(escape(&error.to_string()), problem),
                 None => error.to_string(),
             },
             Self::Store(error) => error.to_string(),
@@ -123,15 +123,15 @@ fn with_fields(mut sentence: String, problem: &Problem<'_>) -> String {
         None => format!("{all} in line"),
     }));
     for step in problem.cycle.iter().flatten() {
-        more.push(format!("{} waits for {}", shown(&step.client_id), shown(&step.resource)));
+        more.push(format!("{} waits for {}", escape(&step.client_id), escape(&step.resource)));
     }
-    let how = shown(problem.how.as_deref().unwrap_or("ended"));
+    let how = escape(problem.how.as_deref().unwrap_or("ended"));
     more.extend(problem.ended_at.map(|at| format!("{how} at {at}")));
     let allowed = problem.allowed.as_deref().filter(|allowed| !sentence.contains(allowed));
-    more.extend(allowed.map(|allowed| format!("allowed: {}", shown(allowed))));
+    more.extend(allowed.map(|allowed| format!("allowed: {}", escape(allowed))));
     more.extend(problem.retry_after_ms.map(|ms| format!("try again in {}", human(ms))));
     let trace = problem.trace_id.as_deref().filter(|_| problem.status == 500);
-    more.extend(trace.map(|id| format!("trace id {}", shown(id))));
+    more.extend(trace.map(|id| format!("trace id {}", escape(id))));
     more.iter().fold(sentence, |all, one| format!("{all}; {one}"))
 }
 
@@ -181,11 +181,11 @@ mod tests {
 
     #[test]
     fn programs_get_the_problem_of_the_service_or_one_of_the_same_kind() {
-        let told: serde_json::Value =
+        let problem: serde_json::Value =
             serde_json::from_str(&of(Code::Held).json()).expect("it is JSON");
-        assert_eq!((&told["code"], &told["detail"]), (&"held".into(), &"why".into()));
+        assert_eq!((&problem["code"], &problem["detail"]), (&"held".into(), &"why".into()));
         let own = Failure::Usage("a \"quoted\" word".to_owned()).json();
-        let told: serde_json::Value = serde_json::from_str(&own).expect("it is JSON");
-        assert_eq!(told["detail"], "a \"quoted\" word");
+        let problem: serde_json::Value = serde_json::from_str(&own).expect("it is JSON");
+        assert_eq!(problem["detail"], "a \"quoted\" word");
     }
 }

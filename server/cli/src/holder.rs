@@ -1,9 +1,9 @@
 //! Who a client is, for people: its address, its last renewal, what it attached.
 
 use crate::duration::human;
-use crate::output::shown;
+use crate::output::escape;
 use crate::when;
-use leasehold_wire::{Holder, Metadata, Time};
+use leasehold_wire::{Holder, Metadata, Mode, Time};
 
 pub(crate) fn address(address: Option<&str>) -> String {
     address.unwrap_or_default().to_owned()
@@ -29,19 +29,23 @@ pub(crate) fn note_of(holder: &Holder<'_>) -> String {
 
 /// `w1 from 10.0.0.7`
 pub(crate) fn name(holder: &Holder<'_>) -> String {
-    let from = holder.address.as_deref().map(|at| format!(" from {}", shown(at)));
-    format!("{}{}", shown(&holder.client_id), from.unwrap_or_default())
+    let from = holder.address.as_deref().map(|at| format!(" from {}", escape(at)));
+    format!("{}{}", escape(&holder.client_id), from.unwrap_or_default())
 }
 
 /// All that is known of a holder beside its name.
 pub(crate) fn facts(holder: &Holder<'_>) -> String {
     let mut facts = vec![
         format!("token {}", holder.token),
-        crate::lock::mode(holder.mode),
+        mode(holder.mode),
         format!("granted {}", when::ago(holder.granted_at)),
     ];
     facts.extend(holder.renewed_at.map(|at| format!("renewed {}", when::ago(at))));
     facts.extend(holder.expires_in_ms.map(|ms| format!("ends in {}", human(ms))));
     facts.extend(Some(note_of(holder)).filter(|note| !note.is_empty()));
-    shown(&facts.join(", "))
+    escape(&facts.join(", "))
+}
+
+pub(crate) fn mode(mode: Mode) -> String {
+    if mode == Mode::Shared { "shared" } else { "exclusive" }.to_owned()
 }

@@ -23,92 +23,37 @@
 //! What must stay true: standard output holds the answer and nothing else, standard error
 //! everything else; an error starts with the `code` of the service; a code has one exit code.
 
-mod acquire;
 pub mod args;
-mod attention;
-mod audit;
-mod clients;
-mod cluster;
 mod completions;
-mod config;
 pub mod data_dir;
 pub mod descriptors;
-mod domains;
 pub mod duration;
 pub mod exec;
 pub mod exit;
 mod failure;
 mod fence;
 pub mod fence_proxy;
-mod force_release;
-mod grants;
 pub mod highest_token;
 mod holder;
 pub mod init;
-mod leases;
-mod lock;
-mod locks;
 pub mod log;
 mod nesting;
 mod notice;
 pub mod output;
 mod pages;
-mod release;
-mod renew;
 pub mod service;
 pub mod settings;
-mod stats;
 mod table;
+mod verbs;
 mod waiting;
-mod watch;
 mod when;
-mod why;
 
 use clap::{ArgMatches, Command};
 pub use failure::Failure;
 use output::Output;
 use service::Service;
-use std::future::Future;
-use std::pin::Pin;
 use std::process::{ExitCode, Termination};
-
-type Done<'a> = Pin<Box<dyn Future<Output = Result<(), Failure>> + 'a>>;
-
-/// One command: its line, and what it does with what was given.
-struct Verb {
-    command: fn() -> Command,
-    run: for<'a> fn(&'a ArgMatches, &'a Service) -> Done<'a>,
-}
-
-macro_rules! verbs {
-    ($($module:ident),+ $(,)?) => {
-        &[$(Verb {
-            command: $module::command,
-            run: |given, service| Box::pin($module::run(given, service)),
-        }),+]
-    };
-}
-
-/// In the order of the help.
-const VERBS: &[Verb] = verbs![
-    acquire,
-    renew,
-    release,
-    lock,
-    locks,
-    why,
-    grants,
-    watch,
-    leases,
-    clients,
-    force_release,
-    domains,
-    cluster,
-    stats,
-    attention,
-    config,
-    audit,
-];
+use verbs::VERBS;
 
 /// The client commands, in the order of the help.
 pub fn commands(data: [Command; 3]) -> impl Iterator<Item = Command> {
@@ -178,7 +123,7 @@ pub fn call(
         tokio::select! {
             biased;
             never = init::exit_on_signal() => never,
-            done = waiting::announced(run(given, &service), line) => done,
+            done = waiting::announce(run(given, &service), line) => done,
         }
     })?
 }
@@ -198,11 +143,11 @@ fn innermost(given: &ArgMatches) -> &ArgMatches {
 
 /// Prints a failure and returns its exit code.
 fn fail(failure: &Failure, given: &ArgMatches) -> ExitCode {
-    complain_of(failure, output::format(innermost(given)));
+    print_failure(failure, output::format(innermost(given)));
     ExitCode::from(failure.exit_code())
 }
 
-fn complain_of(failure: &Failure, output: Output) {
+fn print_failure(failure: &Failure, output: Output) {
     match output {
         Output::Human => complain(&format!("{}: {}", failure.code(), failure.detail())),
         Output::Json => log::STDERR.message(failure.json()),

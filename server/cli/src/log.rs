@@ -37,7 +37,7 @@ struct Queue {
     /// Of those lines, and of the one that is being written.
     bytes: usize,
     /// Dropped lines that the log has not told of.
-    untold: u64,
+    unreported: u64,
 }
 
 /// Lines that were dropped, or could not be written.
@@ -62,7 +62,7 @@ impl Stream {
     const fn new(write: fn(&[u8]) -> io::Result<()>) -> Self {
         Self {
             write,
-            queue: Mutex::new(Queue { lines: VecDeque::new(), bytes: 0, untold: 0 }),
+            queue: Mutex::new(Queue { lines: VecDeque::new(), bytes: 0, unreported: 0 }),
             changed: Condvar::new(),
             thread: Once::new(),
             max_bytes: AtomicUsize::new(QUEUE_BYTES),
@@ -118,8 +118,8 @@ impl Stream {
             self.changed.notify_all();
             if written.is_err() {
                 queue.count_dropped();
-            } else if queue.lines.is_empty() && queue.untold > 0 {
-                let lines = std::mem::take(&mut queue.untold);
+            } else if queue.lines.is_empty() && queue.unreported > 0 {
+                let lines = std::mem::take(&mut queue.unreported);
                 drop(queue);
                 tracing::warn!(lines, "log lines were dropped: their reader did not take them");
             }
@@ -129,7 +129,7 @@ impl Stream {
 
 impl Queue {
     fn count_dropped(&mut self) {
-        self.untold += 1;
+        self.unreported += 1;
         DROPPED.inc();
     }
 }

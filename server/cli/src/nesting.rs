@@ -4,7 +4,7 @@
 //! entry counts only if its `exec` still runs in this session and the service shows its grant.
 
 use crate::notice;
-use crate::output::shown;
+use crate::output::escape;
 use crate::service::FAIL_FAST;
 use leasehold_client::{Client, Error};
 use leasehold_wire::{Code, CycleStep, Grant, Holder, Mode, Problem};
@@ -49,8 +49,8 @@ impl Outer {
         let detail = format!(
             "{} is held by the `leasehold exec` that runs this command ({}, token {}): \
              do not lock it again inside the job",
-            shown(&self.resource),
-            shown(&self.client_id),
+            escape(&self.resource),
+            escape(&self.client_id),
             self.token,
         );
         let step = CycleStep {

@@ -1,7 +1,7 @@
 //! Lines on standard error that are not the failure of the command, in the format of `--output`.
 
 use crate::complain;
-use crate::output::{Output, shown};
+use crate::output::{Output, escape};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 static OUTPUT: OnceLock<Output> = OnceLock::new();
@@ -30,7 +30,7 @@ pub(crate) fn plain(code: &str, detail: &str) {
     if is_json() {
         crate::log::STDERR.message(serde_json::json!({"code": code, "detail": detail}));
     } else {
-        complain(&shown(detail));
+        complain(&escape(detail));
     }
 }
 

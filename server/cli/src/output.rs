@@ -79,16 +79,16 @@ pub(crate) async fn abandoned() {
 }
 
 /// What clients chose goes to a terminal: nothing in it may steer the terminal or break the row.
-pub fn shown(text: &str) -> String {
+pub fn escape(text: &str) -> String {
     if text.is_empty() {
         return "-".to_owned();
     }
-    let mut shown = String::with_capacity(text.len());
+    let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
-        if steers(c) { shown.extend(c.escape_default()) } else { shown.push(c) }
+        if steers(c) { escaped.extend(c.escape_default()) } else { escaped.push(c) }
     }
     // A space at an end cannot be seen otherwise.
-    if text.starts_with(' ') || text.ends_with(' ') { format!("\"{shown}\"") } else { shown }
+    if text.starts_with(' ') || text.ends_with(' ') { format!("\"{escaped}\"") } else { escaped }
 }
 
 /// Control characters, and what is invisible and changes the order or the place of its neighbours:
@@ -108,16 +108,16 @@ mod tests {
 
     #[test]
     fn a_name_does_not_look_like_another() {
-        assert_eq!(shown("payments/42 "), "\"payments/42 \"");
-        assert_eq!(shown("pay\u{ad}ments\u{a0}4 2"), "pay\\u{ad}ments\\u{a0}4 2");
+        assert_eq!(escape("payments/42 "), "\"payments/42 \"");
+        assert_eq!(escape("pay\u{ad}ments\u{a0}4 2"), "pay\\u{ad}ments\\u{a0}4 2");
     }
 
     #[test]
     fn nothing_that_is_shown_steers_the_terminal() {
-        assert_eq!(shown("a\u{1b}[2Jb\nc"), "a\\u{1b}[2Jb\\nc");
-        assert_eq!(shown("schlüssel/Ω"), "schlüssel/Ω");
-        assert_eq!(shown("a\u{202e}b\u{2066}c"), "a\\u{202e}b\\u{2066}c");
-        assert_eq!(shown("\u{feff}a\u{200b}\u{2028}"), "\\u{feff}a\\u{200b}\\u{2028}");
-        assert_eq!(shown("עברית/名前"), "עברית/名前");
+        assert_eq!(escape("a\u{1b}[2Jb\nc"), "a\\u{1b}[2Jb\\nc");
+        assert_eq!(escape("schlüssel/Ω"), "schlüssel/Ω");
+        assert_eq!(escape("a\u{202e}b\u{2066}c"), "a\\u{202e}b\\u{2066}c");
+        assert_eq!(escape("\u{feff}a\u{200b}\u{2028}"), "\\u{feff}a\\u{200b}\\u{2028}");
+        assert_eq!(escape("עברית/名前"), "עברית/名前");
     }
 }

@@ -3,9 +3,9 @@
 use crate::args;
 use crate::failure::Failure;
 use crate::output::{self, Output};
-use crate::service::{Service, Told};
+use crate::service::{Reply, Service};
 use crate::table::Table;
-use clap::{Arg, ArgAction, ArgMatches, value_parser};
+use clap::{Arg, ArgMatches, value_parser};
 use leasehold_wire::Page;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -22,14 +22,8 @@ pub(crate) fn flags() -> [Arg; 3] {
             .value_name("N")
             .value_parser(value_parser!(u16).range(1..=i64::from(PAGE_MAX)))
             .help("Rows a page, 1 to 1000 [default: 100 on a terminal, else all rows]"),
-        Arg::new("cursor")
-            .long("cursor")
-            .value_name("CURSOR")
-            .help("Go on where a page ended: its `next_cursor`"),
-        Arg::new("all")
-            .long("all")
-            .action(ArgAction::SetTrue)
-            .help("Page after page; as JSON one document a page"),
+        args::option("cursor", "CURSOR", "Go on where a page ended: its `next_cursor`"),
+        args::switch("all", "Page after page; as JSON one document a page"),
     ]
 }
 
@@ -55,7 +49,7 @@ pub(crate) async fn show<T: DeserializeOwned>(
     }
     let mut widths = Vec::new();
     loop {
-        let Told { value: page, raw, .. } = list.next::<T>().await?;
+        let Reply { value: page, raw, .. } = list.next::<T>().await?;
         match service.output {
             Output::Json => output::line(&raw)?,
             Output::Human if !page.items.is_empty() => {
@@ -108,14 +102,14 @@ struct List<'a> {
 impl List<'_> {
     /// The next page that has items, or the last page. An older server sends empty pages in the
     /// middle of a list.
-    async fn next<T: DeserializeOwned>(&mut self) -> Result<Told<Page<'static, T>>, Failure> {
+    async fn next<T: DeserializeOwned>(&mut self) -> Result<Reply<Page<'static, T>>, Failure> {
         loop {
             let page = [("limit", Some(self.limit.as_str())), ("cursor", self.cursor.as_deref())];
             let query: Vec<_> = self.query.iter().copied().chain(page).collect();
-            let told = self.service.get::<Page<'static, T>>(self.path, &query).await?;
-            self.cursor = told.value.next_cursor.as_deref().map(str::to_owned);
-            if !told.value.items.is_empty() || self.cursor.is_none() {
-                return Ok(told);
+            let reply = self.service.get::<Page<'static, T>>(self.path, &query).await?;
+            self.cursor = reply.value.next_cursor.as_deref().map(str::to_owned);
+            if !reply.value.items.is_empty() || self.cursor.is_none() {
+                return Ok(reply);
             }
         }
     }

@@ -62,13 +62,13 @@ pub struct Service {
 
 /// An answer as it came, and what it says.
 #[derive(Debug)]
-pub(crate) struct Told<T> {
+pub(crate) struct Reply<T> {
     pub(crate) raw: Box<RawValue>,
     pub(crate) value: T,
     sent: BootInstant,
 }
 
-impl<T> Told<T> {
+impl<T> Reply<T> {
     /// What is left now of a `valid_for_ms` in this answer.
     pub(crate) fn remaining_ms(&self, valid_for_ms: u64) -> u64 {
         args::ms(self.sent.saturating_add(Duration::from_millis(valid_for_ms)).remaining())
@@ -100,10 +100,10 @@ impl Service {
         &self,
         path: &str,
         query: &[(&str, Option<&str>)],
-    ) -> Result<Told<T>, Failure> {
+    ) -> Result<Reply<T>, Failure> {
         let query: Vec<(&str, &str)> =
             query.iter().filter_map(|(name, value)| Some((*name, (*value)?))).collect();
-        told(self.client.get(path, &query).await)
+        parse(self.client.get(path, &query).await)
     }
 
     /// Posts what may be repeated.
@@ -111,32 +111,32 @@ impl Service {
         &self,
         path: &str,
         body: &impl Serialize,
-    ) -> Result<Told<T>, Failure> {
-        told(self.client.post(path, body).await)
+    ) -> Result<Reply<T>, Failure> {
+        parse(self.client.post(path, body).await)
     }
 
     /// Shows an answer as it was wanted.
     pub(crate) fn show<T, D: Display>(
         &self,
-        told: &Told<T>,
+        reply: &Reply<T>,
         human: impl FnOnce(&T) -> D,
     ) -> Result<(), Failure> {
         match self.output {
-            Output::Json => output::line(&told.raw),
-            Output::Human => output::line(&human(&told.value)),
+            Output::Json => output::line(&reply.raw),
+            Output::Human => output::line(&human(&reply.value)),
         }
     }
 }
 
-pub(crate) fn told<T: DeserializeOwned>(
+fn parse<T: DeserializeOwned>(
     answer: Result<Answer<Box<RawValue>>, Error>,
-) -> Result<Told<T>, Failure> {
+) -> Result<Reply<T>, Failure> {
     let answer = answer?;
     let value = serde_json::from_str(answer.value.get()).map_err(|error| {
         let detail = format!("the answer is not what was asked for: {error}");
         Failure::from(Error::Transport { detail })
     })?;
-    Ok(Told { value, raw: answer.value, sent: answer.sent })
+    Ok(Reply { value, raw: answer.value, sent: answer.sent })
 }
 
 fn servers(given: &ArgMatches) -> Result<Vec<String>, Failure> {

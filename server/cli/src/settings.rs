@@ -26,7 +26,7 @@ pub fn environment() -> Environment {
 /// `--config FILE`.
 #[must_use]
 pub fn config_flag() -> Arg {
-    crate::args::filter("config", "FILE", "Read settings from this TOML file")
+    crate::args::option("config", "FILE", "Read settings from this TOML file")
         .value_parser(value_parser!(PathBuf))
 }
 

@@ -1,6 +1,6 @@
 //! Tables for people: aligned columns, one row a line.
 
-use crate::output::shown;
+use crate::output::escape;
 use std::fmt;
 use std::io::IsTerminal as _;
 
@@ -25,7 +25,7 @@ impl Table {
     /// Cells that have no head are left out.
     pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
         let columns = self.rows.first().map_or(0, Vec::len);
-        let mut row: Vec<String> = cells.iter().take(columns).map(|cell| shown(cell)).collect();
+        let mut row: Vec<String> = cells.iter().take(columns).map(|cell| escape(cell)).collect();
         if self.on_terminal {
             // The last cell pushes no other.
             row.iter_mut().rev().skip(1).for_each(shorten);

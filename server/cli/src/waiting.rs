@@ -16,7 +16,7 @@ const HOLDERS_SHOWN: usize = 3;
 
 /// Does `work`, and prints `line` if it takes long. Programs that asked for JSON get no such line:
 /// they read standard error as the problem.
-pub(crate) async fn announced<T>(
+pub(crate) async fn announce<T>(
     work: impl Future<Output = T>,
     line: impl Future<Output = Option<String>>,
 ) -> T {

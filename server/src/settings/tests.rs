@@ -66,22 +66,21 @@ fn all_mistakes_are_told_at_once_and_with_their_origin() {
         raw(&["--queue-max", "many", "--listen", "here"], &[("LEASEHOLD_TTL_MIN_MS", "5")])
             .resolve()
             .expect_err("three mistakes");
-    let told: Vec<String> = mistakes.iter().map(ToString::to_string).collect();
-    assert_eq!(told.len(), 3, "{told:?}");
-    assert!(told.iter().any(|one| one.contains("ttl_min_ms (LEASEHOLD_TTL_MIN_MS)")), "{told:?}");
+    assert_eq!(mistakes.len(), 3, "{mistakes:?}");
+    assert!(mistakes.concat().contains("ttl_min_ms (LEASEHOLD_TTL_MIN_MS)"), "{mistakes:?}");
 }
 
 #[test]
 fn what_the_cluster_has_counts_and_is_told_as_such() {
     let raw = raw(&["--queue-max", "10"], &[]);
-    let shown = raw.effective(&Limits { queue_max: 10, tickets_max: 7, ..Limits::default() });
-    let told = |name: &str| {
-        let setting = shown.iter().find(|one| one.name == name).expect("it is shown");
+    let rows = raw.effective(&Limits { queue_max: 10, tickets_max: 7, ..Limits::default() });
+    let row = |name: &str| {
+        let setting = rows.iter().find(|one| one.name == name).expect("it is shown");
         (setting.value.clone().into_owned(), setting.origin.clone().into_owned())
     };
-    assert_eq!(told("queue_max"), ("10".to_owned(), "flag".to_owned()));
-    assert_eq!(told("waiters_max"), ("7".to_owned(), "cluster".to_owned()));
-    assert_eq!(told("drain_ms"), ("10000".to_owned(), "default".to_owned()));
+    assert_eq!(row("queue_max"), ("10".to_owned(), "flag".to_owned()));
+    assert_eq!(row("waiters_max"), ("7".to_owned(), "cluster".to_owned()));
+    assert_eq!(row("drain_ms"), ("10000".to_owned(), "default".to_owned()));
 }
 
 #[test]
@@ -104,9 +103,11 @@ fn addresses_of_stores_stay_whole_and_are_never_shown() {
 
 #[test]
 fn a_token_floor_that_cannot_work_is_refused() {
-    for (floor, said) in [("auto", "--fence-url"), ("9007199254740991", "up to 9006099743113215")] {
+    for (floor, expected) in
+        [("auto", "--fence-url"), ("9007199254740991", "up to 9006099743113215")]
+    {
         let mistakes = raw(&["--token-floor", floor], &[]).resolve().expect_err(floor);
-        assert!(mistakes[0].contains(said), "{mistakes:?}");
+        assert!(mistakes[0].contains(expected), "{mistakes:?}");
     }
 }
 
@@ -117,7 +118,7 @@ fn a_node_that_joins_is_reached_by_others_and_founds_nothing() {
     let settings = raw(&[join, listen].concat(), &[]).resolve().expect("no mistakes");
     assert_eq!(settings.join, ["http://10.0.0.1:7070", "http://10.0.0.2:7070"]);
     let wrong = |args: &[&[&str]]| raw(&args.concat(), &[]).resolve().expect_err("a mistake");
-    for (args, said) in [
+    for (args, expected) in [
         (&[join][..], "it needs peer_listen"),
         (&[join, listen, &["--peers", "1=10.0.0.1:7071"]], "not both"),
         (&[listen, &["--join", "10.0.0.1:7070"]], "is not a URL like http://"),
@@ -125,7 +126,7 @@ fn a_node_that_joins_is_reached_by_others_and_founds_nothing() {
         (&[&["--peer-listen", "10.0.0.1:0"]], "no address at which others reach"),
     ] {
         let mistakes = wrong(args);
-        assert!(mistakes.len() == 1 && mistakes[0].contains(said), "{said}: {mistakes:?}");
+        assert!(mistakes.len() == 1 && mistakes[0].contains(expected), "{expected}: {mistakes:?}");
     }
     let elsewhere = ["--peer-listen", "0.0.0.0:7071", "--advertise-peer", "node-4:7071"];
     raw(&elsewhere, &[]).resolve().expect("others are told of a name");
@@ -133,7 +134,7 @@ fn a_node_that_joins_is_reached_by_others_and_founds_nothing() {
 
 #[test]
 fn a_value_that_cannot_be_meant_is_refused_with_what_to_write() {
-    for (variable, value, said) in [
+    for (variable, value, expected) in [
         ("DATA_DIR", "\"/var/lib/leasehold\"", "without them"),
         ("DATA_DIR", "/var/lib/leasehold\r", "a line end"),
         ("DATA_DIR", "~/leasehold", "the whole path"),
@@ -155,7 +156,7 @@ fn a_value_that_cannot_be_meant_is_refused_with_what_to_write() {
     ] {
         let variable = format!("LEASEHOLD_{variable}");
         let mistakes = raw(&[], &[(&variable, value)]).resolve().expect_err(value);
-        assert!(mistakes[0].contains(&variable) && mistakes[0].contains(said), "{mistakes:?}");
+        assert!(mistakes[0].contains(&variable) && mistakes[0].contains(expected), "{mistakes:?}");
     }
 }
 

@@ -1,6 +1,6 @@
 //! The command line of `exec`.
 
-use super::ask::Ask;
+use super::request::LockRequest;
 use super::{GUARDIAN, STARTER, command_of};
 use crate::duration::{Share, share};
 use crate::failure::Failure;
@@ -81,12 +81,8 @@ fn exec() -> Command {
         .about("Run a command while holding a lock")
         .after_help(AFTER)
         .arg(
-            Arg::new("resource")
-                .long("resource")
-                .short('r')
-                .value_name("NAME")
-                .required(true)
-                .help("What to lock: 1 to 512 bytes"),
+            args::option("resource", "NAME", "What to lock: 1 to 512 bytes")                .short('r')
+                .required(true),
         )
         .arg(args::ttl().default_value("10s").help(
             "The lock ends this long after the last renewal: how long others wait after a crash",
@@ -121,8 +117,8 @@ fn exec() -> Command {
 
 /// What the command line asks for.
 #[derive(Debug)]
-pub(crate) struct Wanted {
-    pub(crate) ask: Ask,
+pub(crate) struct ExecOptions {
+    pub(crate) request: LockRequest,
     /// How long stopping may take.
     pub(crate) margin: Duration,
     pub(crate) client_id: Option<String>,
@@ -130,7 +126,7 @@ pub(crate) struct Wanted {
     pub(crate) command: Vec<OsString>,
 }
 
-impl Wanted {
+impl ExecOptions {
     pub(crate) fn from(given: &ArgMatches) -> Result<Self, Failure> {
         let span = |name| given.get_one::<Duration>(name).copied().unwrap_or_default();
         let ttl = span("ttl");
@@ -142,7 +138,7 @@ impl Wanted {
         let share = given.get_one::<Share>("lease-margin");
         Ok(Self {
             margin: share.map_or(ttl / 5, |share| share.of(ttl)),
-            ask: Ask {
+            request: LockRequest {
                 resource: given.get_one::<String>("resource").cloned().unwrap_or_default(),
                 mode: given.get_one::<Mode>("mode").copied().unwrap_or_default(),
                 ttl,

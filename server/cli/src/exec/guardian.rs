@@ -57,7 +57,7 @@ fn guard(command: &[OsString]) -> io::Result<()> {
         alarm,
         group,
         schedule,
-        asked: false,
+        term_sent: false,
         killed: false,
         ended: false,
         reports: VecDeque::from([Report::Group(group.leader().as_raw_pid())]),
@@ -66,10 +66,10 @@ fn guard(command: &[OsString]) -> io::Result<()> {
     guardian.report();
     begin(&starter, order, &descriptors)?;
     drop((starter, descriptors));
-    let watched = guardian.run();
+    let register = guardian.run();
     // On every way out, and without effect where all is over: nothing runs unguarded.
     guardian.group.signal(Signal::KILL);
-    watched
+    register
 }
 
 /// Starts the process that becomes the job once it gets its descriptors.
@@ -91,7 +91,7 @@ struct Guardian {
     group: Group,
     schedule: Schedule,
     /// The group was asked to end: nothing that `exec` says later takes that back.
-    asked: bool,
+    term_sent: bool,
     killed: bool,
     ended: bool,
     /// Not sent yet, as `exec` does not read.
@@ -110,14 +110,14 @@ impl Guardian {
             while self.children.read_signal()?.is_some() {}
             // First what the clock says: a thaw may have brought a deadline and an order at once.
             self.enforce();
-            if self.heed()? {
+            if self.handle()? {
                 return Ok(());
             }
         }
     }
 
     fn next_step(&self) -> Option<BootInstant> {
-        match (self.asked, self.killed) {
+        match (self.term_sent, self.killed) {
             (false, _) => Some(self.schedule.term()),
             (true, false) => Some(self.schedule.kill()),
             (true, true) => None,
@@ -145,12 +145,12 @@ impl Guardian {
     fn enforce(&mut self) {
         if self.schedule.kill().has_passed() && !self.killed {
             self.group.signal(Signal::KILL);
-            (self.asked, self.killed) = (true, true);
+            (self.term_sent, self.killed) = (true, true);
             self.reports.push_back(Report::Killed);
-        } else if self.schedule.term().has_passed() && !self.asked {
+        } else if self.schedule.term().has_passed() && !self.term_sent {
             self.group.signal(Signal::TERM);
-            self.asked = true;
-            self.reports.push_back(Report::Asked);
+            self.term_sent = true;
+            self.reports.push_back(Report::TermSent);
         }
     }
 
@@ -190,18 +190,18 @@ impl Guardian {
     }
 
     /// Reads what `exec` said. True if there is nobody left to guard for.
-    fn heed(&mut self) -> io::Result<bool> {
+    fn handle(&mut self) -> io::Result<bool> {
         loop {
             match self.link.try_receive() {
-                Ok(Some((Order::Until(schedule), _))) if !self.asked => {
+                Ok(Some((Order::Until(schedule), _))) if !self.term_sent => {
                     self.schedule = schedule;
-                    self.reports.retain(|one| *one != Report::Heard);
-                    self.reports.push_back(Report::Heard);
+                    self.reports.retain(|one| *one != Report::Acknowledged);
+                    self.reports.push_back(Report::Acknowledged);
                 }
                 Ok(Some((Order::Farewell, _))) => return Ok(true),
                 Ok(Some(_)) => {}
                 Ok(None) => {
-                    self.avenge();
+                    self.kill_orphaned_job();
                     return Ok(true);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
@@ -212,7 +212,7 @@ impl Guardian {
     }
 
     /// First the kill, and nothing before it, not even a look at what there is to kill.
-    fn avenge(&self) {
+    fn kill_orphaned_job(&self) {
         self.group.signal(Signal::KILL);
         notice::coded(
             "lost",

@@ -56,13 +56,13 @@ pub(crate) enum Report {
     /// The job's process group; its first process has the same number.
     Group(i32),
     /// The last schedule has arrived.
-    Heard,
+    Acknowledged,
     /// The job's first process was stopped by the signal with this number.
     Stopped(i32),
     /// It goes on.
     Continued,
     /// The guardian asked the group to end.
-    Asked,
+    TermSent,
     /// The guardian killed the group.
     Killed,
     /// The job's first process has ended.

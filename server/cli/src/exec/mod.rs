@@ -29,12 +29,12 @@
 //! - A signal never goes to a process group whose number may be somebody else's by now.
 
 mod args;
-mod ask;
 mod group;
 mod guardian;
 mod link;
 mod message;
 mod renewal;
+mod request;
 mod signals;
 mod starter;
 mod supervisor;
@@ -45,11 +45,11 @@ pub(crate) use args::{commands, is_part};
 use crate::failure::Failure;
 use crate::service::{Service, own_label};
 use crate::{exit, nesting, notice, waiting};
-use args::Wanted;
-use ask::{Got, give_back};
+use args::ExecOptions;
 use clap::ArgMatches;
 use leasehold_client::{Client, Error};
 use leasehold_wire::Grant;
+use request::{WaitOutcome, release};
 use rustix::process::{Signal, getpid, set_child_subreaper};
 use signals::Signals;
 use std::ffi::OsString;
@@ -89,15 +89,15 @@ fn myself(part: &str) -> Command {
 }
 
 #[expect(deprecated, reason = "its successor is unsafe; our types own their descriptors")]
-fn watched<T: AsRawFd>(owner: T) -> io::Result<AsyncFd<T>> {
+fn register<T: AsRawFd>(owner: T) -> io::Result<AsyncFd<T>> {
     AsyncFd::with_interest(owner, Interest::READABLE)
 }
 
 fn run(given: &ArgMatches) -> ExitCode {
-    let outcome = Wanted::from(given).and_then(|wanted| {
+    let outcome = ExecOptions::from(given).and_then(|options| {
         // If the guardian dies, its child must become ours and not that of a stranger who reaps it.
         set_child_subreaper(Some(getpid())).map_err(|error| Failure::Local(error.to_string()))?;
-        crate::block_on(lock_and_run(wanted, given))?
+        crate::block_on(lock_and_run(options, given))?
     });
     outcome.unwrap_or_else(|failure| {
         if failure.exit_code() == exit::UNAVAILABLE && !notice::is_json() {
@@ -107,7 +107,7 @@ fn run(given: &ArgMatches) -> ExitCode {
                 &format!("{}; the job was not started", failure.detail()),
             );
         } else {
-            crate::complain_of(&failure, crate::output::format(given));
+            crate::print_failure(&failure, crate::output::format(given));
         }
         ExitCode::from(match failure {
             Failure::Local(_) | Failure::Output(_) => exit::FAILED,
@@ -118,32 +118,32 @@ fn run(given: &ArgMatches) -> ExitCode {
     })
 }
 
-async fn lock_and_run(mut wanted: Wanted, given: &ArgMatches) -> Result<ExitCode, Failure> {
+async fn lock_and_run(mut options: ExecOptions, given: &ArgMatches) -> Result<ExitCode, Failure> {
     // A renewal must not hang for longer than the next one is away.
-    let patience = renewal::timeout(wanted.ask.ttl);
+    let patience = renewal::timeout(options.request.ttl);
     let own = || format!("{}/{}", own_label(), std::process::id());
-    let label = wanted.client_id.clone().unwrap_or_else(own);
+    let label = options.client_id.clone().unwrap_or_else(own);
     let mut client = Service::new(given, Some(label), patience)?.client;
     let mut signals = Signals::catch().map_err(|error| Failure::Local(error.to_string()))?;
-    let outers = nesting::check(&client, &wanted.ask.resource, wanted.ask.mode).await?;
-    if let (None, Some(outer)) = (&wanted.client_id, outers.last()) {
+    let outers = nesting::check(&client, &options.request.resource, options.request.mode).await?;
+    if let (None, Some(outer)) = (&options.client_id, outers.last()) {
         // The service sees a deadlock through the outer locks only under their label.
         client = client.with_client_id(&outer.client_id);
     }
-    wanted.ask.holding = nesting::holding(outers, client.client_id());
-    let wanted @ Wanted { ask, conflict_exit_code, .. } = &wanted;
+    options.request.holding = nesting::holding(outers, client.client_id());
+    let options @ ExecOptions { request, conflict_exit_code, .. } = &options;
     let line = async {
         match conflict_exit_code {
-            None => Some(waiting::for_lock(&client, &ask.resource, ask.wait).await),
+            None => Some(waiting::for_lock(&client, &request.resource, request.wait).await),
             Some(_) => None,
         }
     };
-    let grant = match waiting::announced(ask.get(&client, &mut signals), line).await {
-        Ok(Got::Lock(grant)) => *grant,
-        Ok(Got::Interrupted) => {
+    let grant = match waiting::announce(request.get(&client, &mut signals), line).await {
+        Ok(WaitOutcome::Lock(grant)) => *grant,
+        Ok(WaitOutcome::Interrupted) => {
             notice::plain(
                 "interrupted",
-                &format!("interrupted while waiting for {}", ask.resource),
+                &format!("interrupted while waiting for {}", request.resource),
             );
             return Ok(ExitCode::from(exit::NOT_GOT));
         }
@@ -152,11 +152,11 @@ async fn lock_and_run(mut wanted: Wanted, given: &ArgMatches) -> Result<ExitCode
             return code.map(ExitCode::from).ok_or_else(|| error.into());
         }
     };
-    let verdict = match Supervisor::start(wanted, &client, &grant, signals) {
+    let verdict = match Supervisor::start(options, &client, &grant, signals) {
         Ok(supervisor) => supervisor.run().await,
         Err(error) => Verdict::NotStarted(error.to_string()),
     };
-    Ok(conclude(wanted, &client, &grant, verdict).await)
+    Ok(conclude(options, &client, &grant, verdict).await)
 }
 
 /// Whether the only obstacle is that others hold the lock or stand in its line.
@@ -170,12 +170,12 @@ fn is_conflict(error: &Error) -> bool {
 
 /// Gives back what may be given back, and says what has to be said.
 async fn conclude(
-    wanted: &Wanted,
+    options: &ExecOptions,
     client: &Client,
     grant: &Grant<'_>,
     verdict: Verdict,
 ) -> ExitCode {
-    let resource = &wanted.ask.resource;
+    let resource = &options.request.resource;
     match verdict {
         Verdict::Ended { code, until, leftovers, interrupt } => {
             let left = until.remaining().min(Duration::from_secs(5));
@@ -209,7 +209,7 @@ async fn conclude(
             ExitCode::from(code)
         }
         Verdict::NotStarted(why) => {
-            give_back(client, grant).await;
+            release(client, grant).await;
             notice::plain("not_started", &format!("the job could not be started: {why}"));
             ExitCode::from(exit::FAILED)
         }

@@ -3,7 +3,7 @@
 //! They are blocked and read from a descriptor. They keep their default action that way, so `exec`
 //! can stop or die by the same signal as its job, which is what a shell looks at.
 
-use super::watched;
+use super::register;
 use nix::libc::SI_KERNEL;
 use nix::sys::signal::{SigSet, Signal as Number};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
@@ -62,7 +62,7 @@ impl Signals {
         let caught = set(PASSED_ON.iter().copied().filter(|one| !bit(ignored, one.as_raw())));
         caught.thread_block()?;
         let flags = SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK;
-        let passed_on = watched(SignalFd::with_flags(&caught, flags)?)?;
+        let passed_on = register(SignalFd::with_flags(&caught, flags)?)?;
         Ok(Self { passed_on, children: signal(SignalKind::child())? })
     }
 

@@ -1,18 +1,18 @@
 //! Watches job, lock and signals at once, and judges how it ended.
 
-use super::args::Wanted;
+use super::args::ExecOptions;
 use super::group::Group;
 use super::link::Link;
 use super::message::{Order, Report, Schedule};
 use super::renewal::{self, News};
 use super::signals::{Caught, Signals, Target};
 use super::terminal::Terminal;
-use super::{GUARDIAN, myself, watched};
+use super::{GUARDIAN, myself, register};
 use crate::duration::human;
 use crate::{args, nesting, notice, service};
 use leasehold_client::renewal::{Renewal, Renewer};
 use leasehold_client::{Answer, BootInstant, Client};
-use leasehold_wire::{Grant, Mode};
+use leasehold_wire::Grant;
 use rustix::process::{Pid, Signal, WaitOptions, wait};
 use std::future::pending;
 use std::io;
@@ -40,7 +40,7 @@ const LOOK_AGAIN: RangeInclusive<Duration> = Duration::from_millis(5)..=Duration
 pub(crate) const OTHERS_RUN: &str = "processes of other users in its group still run";
 
 /// A guardian that has not heard of so many renewals is not there.
-const UNHEARD_MAX: u32 = 1;
+const UNACKNOWLEDGED_MAX: u32 = 1;
 
 /// How it ended.
 #[derive(Debug)]
@@ -87,7 +87,7 @@ pub(crate) struct Supervisor {
     reaping: bool,
     /// [`Event::Overdue`] has happened.
     was_overdue: bool,
-    keeper: AbortHandle,
+    renewals: AbortHandle,
     news: mpsc::Receiver<News>,
     paused: watch::Sender<bool>,
     signals: Signals,
@@ -102,7 +102,7 @@ pub(crate) struct Supervisor {
     /// The job's first process is stopped.
     asleep: bool,
     /// Schedules that were sent since the guardian last said that it heard one.
-    unheard: u32,
+    unacknowledged: u32,
     warned: bool,
     /// Why the lock is not valid any longer, as far as it is known.
     reason: Option<String>,
@@ -113,20 +113,20 @@ pub(crate) struct Supervisor {
 impl Supervisor {
     /// Starts the guardian and lets it start the job.
     pub(crate) fn start(
-        wanted: &Wanted,
+        options: &ExecOptions,
         client: &Client,
         grant: &Answer<Grant<'static>>,
         signals: Signals,
     ) -> io::Result<Self> {
         let until = grant.valid_until();
         let mut renewer = Renewer::for_grant(client, grant).map_err(io::Error::other)?;
-        renewer.timeout = renewal::timeout(wanted.ask.ttl);
+        renewer.timeout = renewal::timeout(options.request.ttl);
         let terminal = Terminal::open();
         let (link, theirs) = Link::pair()?;
-        let mode = if grant.mode == Mode::Shared { "shared" } else { "exclusive" };
+        let mode = crate::holder::mode(grant.mode);
         let guardian = myself(GUARDIAN)
             .arg("--")
-            .args(&wanted.command)
+            .args(&options.command)
             .env("FENCING_RESOURCE", &*grant.resource)
             .env("FENCING_TOKEN", grant.token.to_string())
             .env("FENCING_MODE", mode)
@@ -137,25 +137,25 @@ impl Supervisor {
             .spawn()?;
         let guardian = Pid::from_child(&guardian);
         let order = Order::Start {
-            schedule: Schedule::new(until, wanted.margin),
+            schedule: Schedule::new(until, options.margin),
             terminal: terminal.as_ref().is_some_and(Terminal::goes_to_job),
             guardian: guardian.as_raw_pid(),
         };
         let (input, output, error) = (io::stdin(), io::stdout(), io::stderr());
         link.send(&order, &[input.as_fd(), output.as_fd(), error.as_fd()])?;
 
-        let (tell, news) = mpsc::channel(1);
+        let (sender, news) = mpsc::channel(1);
         let (paused, pause) = watch::channel(false);
-        let keeper = tokio::spawn(renewal::run(renewer, pause, tell)).abort_handle();
+        let renewals = tokio::spawn(renewal::run(renewer, pause, sender)).abort_handle();
         Ok(Self {
-            resource: wanted.ask.resource.clone(),
-            margin: wanted.margin,
-            line: watched(link)?,
+            resource: options.request.resource.clone(),
+            margin: options.margin,
+            line: register(link)?,
             guardian,
             guardian_lives: true,
             reaping: true,
             was_overdue: false,
-            keeper,
+            renewals,
             news,
             paused,
             signals,
@@ -165,7 +165,7 @@ impl Supervisor {
             until,
             stopped: false,
             asleep: false,
-            unheard: 0,
+            unacknowledged: 0,
             warned: false,
             reason: None,
             leftovers: None,
@@ -176,7 +176,7 @@ impl Supervisor {
     pub(crate) async fn run(mut self) -> Verdict {
         let verdict = loop {
             let event = self.next().await;
-            if let Some(verdict) = self.heed(event) {
+            if let Some(verdict) = self.handle(event) {
                 break verdict;
             }
         };
@@ -212,11 +212,11 @@ impl Supervisor {
         }
     }
 
-    fn heed(&mut self, event: Event) -> Option<Verdict> {
+    fn handle(&mut self, event: Event) -> Option<Verdict> {
         match event {
-            Event::Report(report) => return self.heed_report(report),
-            Event::News(news) => self.heed_news(news),
-            Event::Signal(signal) => self.heed_signal(signal),
+            Event::Report(report) => return self.handle_report(report),
+            Event::News(news) => self.handle_renewal(news),
+            Event::Signal(signal) => self.handle_signal(signal),
             Event::Overdue => {
                 // The guardian is frozen or stuck, or all of us were. Nobody may be let in while
                 // the job runs.
@@ -229,7 +229,7 @@ impl Supervisor {
         None
     }
 
-    fn heed_report(&mut self, report: Option<Report>) -> Option<Verdict> {
+    fn handle_report(&mut self, report: Option<Report>) -> Option<Verdict> {
         match report {
             Some(Report::Group(number)) => {
                 self.group = Group::from_raw(number);
@@ -242,13 +242,13 @@ impl Supervisor {
             }
             Some(Report::Continued) => {
                 self.asleep = false;
-                self.pause_or_go_on();
+                self.update_pause();
             }
-            Some(Report::Heard) => {
-                self.unheard = 0;
-                self.pause_or_go_on();
+            Some(Report::Acknowledged) => {
+                self.unacknowledged = 0;
+                self.update_pause();
             }
-            Some(Report::Asked | Report::Killed) => self.stop(),
+            Some(Report::TermSent | Report::Killed) => self.stop(),
             Some(Report::Ended { code, at, interrupted }) => {
                 return Some(self.judge(code, at, interrupted));
             }
@@ -271,7 +271,7 @@ impl Supervisor {
     /// There is no way back: a lock whose job was told to end is not renewed for what is left.
     fn stop(&mut self) {
         self.stopped = true;
-        self.keeper.abort();
+        self.renewals.abort();
     }
 
     /// The job's first process has ended at `at`.
@@ -296,7 +296,7 @@ impl Supervisor {
         Verdict::Lost(format!("{}{reason}; the job was ended", jump.unwrap_or_default()))
     }
 
-    fn heed_news(&mut self, news: News) {
+    fn handle_renewal(&mut self, news: News) {
         match news.renewal {
             // Lost is final, and `Overdue` is about to say so.
             Renewal::Confirmed(_) if self.until.has_passed() => {}
@@ -305,8 +305,8 @@ impl Supervisor {
                 (self.reason, self.warned) = (None, false);
                 let schedule = Schedule::new(self.until, self.margin);
                 let _ = self.line.get_ref().send(&Order::Until(schedule), &[]);
-                self.unheard += 1;
-                self.pause_or_go_on();
+                self.unacknowledged += 1;
+                self.update_pause();
             }
             Renewal::Failed(why) => {
                 if news.outage {
@@ -339,7 +339,7 @@ impl Supervisor {
         }
     }
 
-    fn heed_signal(&mut self, caught: Caught) {
+    fn handle_signal(&mut self, caught: Caught) {
         let for_job = match (caught.signal, &mut self.terminal) {
             (Signal::CHILD, _) => return self.reap(),
             (_, Some(terminal)) => terminal.pass_on(caught, self.group),
@@ -358,13 +358,13 @@ impl Supervisor {
             return self.signal(Signal::CONT);
         }
         self.asleep = true;
-        self.pause_or_go_on();
+        self.update_pause();
     }
 
     /// The lock is renewed for a job that works and is guarded. A guardian that is frozen would
     /// not end the job if we were killed now.
-    fn pause_or_go_on(&mut self) {
-        let unguarded = self.unheard > UNHEARD_MAX;
+    fn update_pause(&mut self) {
+        let unguarded = self.unacknowledged > UNACKNOWLEDGED_MAX;
         if unguarded {
             self.warn("unguarded", "the guardian does not answer");
             self.reason =
@@ -411,14 +411,14 @@ impl Supervisor {
         let begun = BootInstant::now();
         let grace = begun.saturating_add(LEFTOVER_GRACE);
         let mut patience = grace.saturating_add(LEFTOVER_PATIENCE);
-        let mut asked = self.stopped;
+        let mut term_sent = self.stopped;
         if self.stopped {
             patience = patience.min(self.overdue().as_of(begun).max(begun));
         }
         let mut pause = *LOOK_AGAIN.start();
         while group.is_alive() {
             let now = BootInstant::now();
-            if now >= grace && !std::mem::replace(&mut asked, true) {
+            if now >= grace && !std::mem::replace(&mut term_sent, true) {
                 self.leftovers = group.describe();
                 group.signal(Signal::TERM);
             }
@@ -432,7 +432,7 @@ impl Supervisor {
             let soon = if left.is_zero() { pause } else { pause.min(left) };
             tokio::select! {
                 event = self.next() => {
-                    let _ = self.heed(event);
+                    let _ = self.handle(event);
                 }
                 () = sleep(soon) => pause = (pause * 2).min(*LOOK_AGAIN.end()),
             }

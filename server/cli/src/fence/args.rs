@@ -1,6 +1,6 @@
 //! The command lines, and which store is meant.
 
-use crate::args::{filter, text};
+use crate::args::{option, switch, text};
 use crate::duration::duration;
 use crate::failure::Failure;
 use crate::output::{self, Output};
@@ -135,12 +135,12 @@ pub(crate) fn command() -> Command {
         .subcommand(
             sub("install", "Install the kit, or bring an older one up to date")
                 .arg(
-                    filter("grant-to", "ROLE", "PostgreSQL: let this role use it; may be repeated")
+                    option("grant-to", "ROLE", "PostgreSQL: let this role use it; may be repeated")
                         .action(ArgAction::Append),
                 )
-                .arg(flag("print", "Print what would be run, and run nothing; with --kind"))
+                .arg(switch("print", "Print what would be run, and run nothing; with --kind"))
                 .arg(
-                    filter("kind", "postgres|redis", "What to print")
+                    option("kind", "postgres|redis", "What to print")
                         .value_parser(["postgres", "redis"])
                         .hide_possible_values(true)
                         .requires("print")
@@ -152,8 +152,8 @@ pub(crate) fn command() -> Command {
         )
         .subcommand(
             sub("remove", "Remove the kit")
-                .arg(flag("unprotect", "PostgreSQL: take tables out of trigger mode first"))
-                .arg(flag(
+                .arg(switch("unprotect", "PostgreSQL: take tables out of trigger mode first"))
+                .arg(switch(
                     "forget-tokens",
                     "PostgreSQL: remove the highest tokens as well; whoever still holds an older \
                      lock can write then",
@@ -165,17 +165,13 @@ pub(crate) fn command() -> Command {
         )))
 }
 
-fn flag(name: &'static str, help: &'static str) -> Arg {
-    Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
-}
-
 fn address() -> [Arg; 3] {
     [
-        filter("postgres", "URL", "A PostgreSQL [env: LEASEHOLD_POSTGRES]")
+        option("postgres", "URL", "A PostgreSQL [env: LEASEHOLD_POSTGRES]")
             .help_heading("Store")
             .conflicts_with("redis"),
-        filter("redis", "URL", "A Redis [env: LEASEHOLD_REDIS]").help_heading("Store"),
-        filter("ca-file", "FILE", "Trust the authorities in this file [default: the machine's]")
+        option("redis", "URL", "A Redis [env: LEASEHOLD_REDIS]").help_heading("Store"),
+        option("ca-file", "FILE", "Trust the authorities in this file [default: the machine's]")
             .help_heading("Store")
             .value_parser(value_parser!(PathBuf)),
     ]
@@ -183,7 +179,7 @@ fn address() -> [Arg; 3] {
 
 fn test(command: Command) -> Command {
     let number = |name, value, default: &'static str, most, help| {
-        filter(name, value, help)
+        option(name, value, help)
             .default_value(default)
             .value_parser(value_parser!(u64).range(1..=most))
     };
@@ -193,7 +189,7 @@ fn test(command: Command) -> Command {
         .arg(number("rounds", "N", "1000", 10_000_000, "Rounds of each race"))
         .arg(number("lanes", "N", "4", 64, "Resources raced side by side, four connections each"))
         .arg(
-            filter("time-limit", "TIME", "Stop when it takes longer")
+            option("time-limit", "TIME", "Stop when it takes longer")
                 .default_value("10m")
                 .value_parser(duration),
         )
@@ -242,7 +238,7 @@ fn test(command: Command) -> Command {
 }
 
 fn many(name: &'static str, value: &'static str, help: &'static str) -> Arg {
-    filter(name, value, help).action(ArgAction::Append)
+    option(name, value, help).action(ArgAction::Append)
 }
 
 fn statements() -> [Arg; 11] {
@@ -253,8 +249,8 @@ fn statements() -> [Arg; 11] {
         own(many("write", "SQL", "Writes the value, if the token is not stale").requires("read")),
         own(many("setup", "SQL", "Makes the value of a resource, 0")),
         own(many("cleanup", "SQL", "Removes it again")),
-        own(flag("autocommit", "PostgreSQL: each statement is a transaction of its own")),
-        own(flag("once", "Each token is meant to write once")),
+        own(switch("autocommit", "PostgreSQL: each statement is a transaction of its own")),
+        own(switch("once", "Each token is meant to write once")),
         own(many(
             "refusal",
             "WORD",
@@ -267,8 +263,8 @@ fn statements() -> [Arg; 11] {
              value is overwritten, and its tokens rise, so that whoever holds its lock is refused \
              from then on",
         )),
-        own(flag("overwrite", "Use --resource although somebody does").requires("resource")),
-        own(filter("token-from", "N", "The lowest token to use")
+        own(switch("overwrite", "Use --resource although somebody does").requires("resource")),
+        own(option("token-from", "N", "The lowest token to use")
             .default_value("1")
             .value_parser(value_parser!(u64).range(1..=9_007_199_254_740_991))),
     ]

@@ -3,7 +3,7 @@
 use super::args::Store;
 use crate::args::text;
 use crate::failure::Failure;
-use crate::output::{self, shown};
+use crate::output::{self, escape};
 use crate::table::Table;
 use crate::{complain, exit};
 use clap::ArgMatches;
@@ -33,7 +33,7 @@ pub(super) async fn install(store: &Store, given: &ArgMatches) -> Result<(), Fai
             let done = postgres::install(database, &roles).await?;
             let may = match done.granted.as_slice() {
                 [] => "; let a role use it with --grant-to".to_owned(),
-                roles => format!("; {} may use it", shown(&roles.join(", "))),
+                roles => format!("; {} may use it", escape(&roles.join(", "))),
             };
             let from = done.taken_over.map(|resources| {
                 format!(", and goes on from the highest tokens of {resources} resources")
@@ -86,7 +86,7 @@ fn of_postgres(status: &postgres::Status) -> String {
         lines.push("the highest tokens are kept for the next installation".to_owned());
     }
     if status.version.is_some() {
-        lines.extend(status.owner.as_ref().map(|owner| format!("owner: {}", shown(owner))));
+        lines.extend(status.owner.as_ref().map(|owner| format!("owner: {}", escape(owner))));
         let tables: Vec<String> = status.protected.iter().map(ToString::to_string).collect();
         lines.push(format!("tables in trigger mode: {}", listed(&tables)));
         lines.push(format!("roles that may use it: {}", listed(&status.granted)));
@@ -101,7 +101,7 @@ fn code(version: Option<i64>, found: &[Finding]) -> ExitCode {
 }
 
 fn head(store: &str, version: Option<i64>, shipped: i64) -> String {
-    let store = shown(store);
+    let store = escape(store);
     match version {
         None => format!("{store}: no part of Leasehold is installed"),
         Some(version) if version < shipped => {
@@ -112,7 +112,7 @@ fn head(store: &str, version: Option<i64>, shipped: i64) -> String {
 }
 
 fn listed(names: &[String]) -> String {
-    if names.is_empty() { "none".to_owned() } else { shown(&names.join(", ")) }
+    if names.is_empty() { "none".to_owned() } else { escape(&names.join(", ")) }
 }
 
 pub(super) async fn remove(store: &Store, given: &ArgMatches) -> Result<(), Failure> {
@@ -173,7 +173,7 @@ pub(super) fn findings(found: &[Finding]) -> Vec<String> {
     }
     let mut lines = vec![String::new(), table.to_string(), String::new()];
     for one in found {
-        let line = format!("{}: {}", one.code, shown(&one.advice));
+        let line = format!("{}: {}", one.code, escape(&one.advice));
         if !lines.contains(&line) {
             lines.push(line);
         }

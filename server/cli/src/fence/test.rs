@@ -4,7 +4,7 @@ use super::args::Store;
 use super::kit::findings;
 use crate::args::text;
 use crate::failure::Failure;
-use crate::output::{self, shown};
+use crate::output::{self, escape};
 use crate::table::Table;
 use crate::{complain, exit};
 use clap::ArgMatches;
@@ -137,14 +137,14 @@ fn human(report: &Report) -> String {
         Some(version) => format!("version {version} of Leasehold's part"),
         None => "nothing of Leasehold".to_owned(),
     };
-    let mut lines = vec![format!("{}, {kit} installed", shown(&report.store)), String::new()];
+    let mut lines = vec![format!("{}, {kit} installed", escape(&report.store)), String::new()];
     lines.push(table(&report.races).to_string());
     lines.extend(findings(&report.findings));
     lines.push(String::new());
     if let Some(stopped) = &report.stopped {
-        lines.push(format!("stopped early: {}: {}", stopped.code, shown(&stopped.detail)));
+        lines.push(format!("stopped early: {}: {}", stopped.code, escape(&stopped.detail)));
     }
-    lines.extend(report.left.iter().map(|left| format!("left behind: {}", shown(left))));
+    lines.extend(report.left.iter().map(|left| format!("left behind: {}", escape(left))));
     lines.push(format!("verdict: {}", verdict(report)));
     lines.join("\n")
 }

@@ -119,7 +119,7 @@ fn say(proxy: &Proxy, upstream: &str, dir: &Path) {
             proxy.address()
         ),
         format!("passes on to {upstream}"),
-        format!("holds the lock {}", crate::output::shown(proxy.lock())),
+        format!("holds the lock {}", crate::output::escape(proxy.lock())),
     ];
     lines.extend(
         proxy.ops_address().map(|address| format!("health and metrics on http://{address}")),

@@ -172,7 +172,7 @@ mod tests {
             ("LEASEHOLD_FENCE_PROXY_SERVER", "x"),
             ("LEASEHOLD_FENCE_PROXY_HEAD_MAX", "1;2"),
         ];
-        let told = completed(&["--config", path(&file)], &environment).expect_err("mistakes");
+        let message = completed(&["--config", path(&file)], &environment).expect_err("mistakes");
         let name = path(&file);
         for one in [
             format!("wait_max ({name}): "),
@@ -184,7 +184,7 @@ mod tests {
             "LEASEHOLD_FENCE_PROXY_SERVER: there is no such setting".to_owned(),
             "head_max (LEASEHOLD_FENCE_PROXY_HEAD_MAX): it has one value".to_owned(),
         ] {
-            assert!(told.contains(&one), "{one} is not in {told}");
+            assert!(message.contains(&one), "{one} is not in {message}");
         }
         assert!(completed(&["--config", "/nowhere/at/all"], &[]).is_err());
     }

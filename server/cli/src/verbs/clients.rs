@@ -1,11 +1,9 @@
 //! `leasehold clients`: who has anything.
 
-use crate::args;
 use crate::failure::Failure;
-use crate::holder;
-use crate::pages;
 use crate::service::Service;
 use crate::table::Table;
+use crate::{args, holder, pages};
 use clap::{ArgMatches, Command};
 use leasehold_wire::ClientSummary;
 
@@ -17,7 +15,7 @@ pub(crate) fn command() -> Command {
     Command::new("clients")
         .about("List the clients that hold, wait or have leases")
         .after_help(AFTER)
-        .arg(args::filter("client-id", "LABEL", "Only this one"))
+        .arg(args::option("client-id", "LABEL", "Only this one"))
         .args(pages::flags())
 }
 

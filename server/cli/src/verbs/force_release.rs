@@ -4,7 +4,7 @@ use crate::args;
 use crate::duration::human;
 use crate::failure::Failure;
 use crate::service::Service;
-use clap::{Arg, ArgAction, ArgMatches, Command};
+use clap::{ArgMatches, Command};
 use leasehold_wire::{ForceRelease, ForceReleased, ForceWhen};
 
 const AFTER: &str = "\
@@ -24,19 +24,11 @@ pub(crate) fn command() -> Command {
             args::token()
                 .help("The token that you saw; if another one holds by now, nothing happens"),
         )
-        .arg(
-            Arg::new("reason")
-                .long("reason")
-                .value_name("TEXT")
-                .required(true)
-                .help("Why, for the audit: 1 to 512 bytes"),
-        )
-        .arg(
-            Arg::new("now")
-                .long("now")
-                .action(ArgAction::SetTrue)
-                .help("Do not wait for the deadline, although the holder may still be at work"),
-        )
+        .arg(args::reason().required(true))
+        .arg(args::switch(
+            "now",
+            "Do not wait for the deadline, although the holder may still be at work",
+        ))
 }
 
 pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
@@ -47,10 +39,10 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         when: if given.get_flag("now") { ForceWhen::Now } else { ForceWhen::Drain },
     };
     let forced = service.post::<ForceReleased>("/v1/lock/force-release", &body).await?;
-    service.show(&forced, told)
+    service.show(&forced, render)
 }
 
-fn told(forced: &ForceReleased) -> String {
+fn render(forced: &ForceReleased) -> String {
     match (forced.ended, forced.overlap) {
         (true, true) => "ended; its holder may still believe that it holds".to_owned(),
         (true, false) => "ended".to_owned(),

@@ -37,7 +37,7 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         format!(
             "valid for {}{}",
             human(renewed.remaining_ms(it.valid_for_ms)),
-            crate::leases::losses(&it.ended_grants, &it.draining_grants)
+            super::leases::losses(&it.ended_grants, &it.draining_grants)
         )
     })
 }

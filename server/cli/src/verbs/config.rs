@@ -15,10 +15,10 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) async fn run(_given: &ArgMatches, service: &Service) -> Result<(), Failure> {
-    service.show(&service.get::<Config<'static>>("/v1/config", &[]).await?, told)
+    service.show(&service.get::<Config<'static>>("/v1/config", &[]).await?, render)
 }
 
-fn told(config: &Config<'_>) -> Table {
+fn render(config: &Config<'_>) -> Table {
     let mut table = Table::new(&["SETTING", "VALUE", "FROM"]);
     for one in &config.settings {
         table.row([&one.name, &one.value, &one.origin].map(|cell| cell.clone().into_owned()));

@@ -1,10 +1,10 @@
 //! `leasehold why`: why a client waits, or would.
 
+use super::lock::{holders, waiters};
 use crate::args;
 use crate::duration::human;
 use crate::failure::Failure;
-use crate::lock::{holders, waiters};
-use crate::output::shown;
+use crate::output::escape;
 use crate::service::Service;
 use clap::{ArgGroup, ArgMatches, Command};
 use leasehold_wire::Why;
@@ -19,7 +19,7 @@ pub(crate) fn command() -> Command {
         .after_help(AFTER)
         .arg(args::resource())
         .arg(args::client_id().help("The client asked about"))
-        .arg(args::filter("request-id", "ID", "The request asked about"))
+        .arg(args::option("request-id", "ID", "The request asked about"))
         .group(ArgGroup::new("who").args(["client-id", "request-id"]).required(true))
 }
 
@@ -29,11 +29,11 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         ("client_id", args::text(given, "client-id")),
         ("request_id", args::text(given, "request-id")),
     ];
-    service.show(&service.get::<Why<'static>>("/v1/lock/why", &query).await?, told)
+    service.show(&service.get::<Why<'static>>("/v1/lock/why", &query).await?, render)
 }
 
-fn told(why: &Why<'_>) -> String {
-    let mut parts = vec![shown(&why.explanation)];
+fn render(why: &Why<'_>) -> String {
+    let mut parts = vec![escape(&why.explanation)];
     if let Some(waiter) = &why.waiter {
         parts.push(format!(
             "It has waited for {}.\n{}",
@@ -47,12 +47,12 @@ fn told(why: &Why<'_>) -> String {
     if why.holders_total > why.holders.len() {
         parts.push(format!("{} hold it in all.", why.holders_total));
     }
-    parts.extend(why.request_id.as_deref().map(|id| format!("Its request id is {}.", shown(id))));
+    parts.extend(why.request_id.as_deref().map(|id| format!("Its request id is {}.", escape(id))));
     if !why.ahead.is_empty() {
         parts.push(format!("Ahead of it, {} in all:\n{}", why.ahead_total, waiters(&why.ahead)));
     }
     for step in why.cycle.iter().flatten() {
-        parts.push(format!("{} waits for {}", shown(&step.client_id), shown(&step.resource)));
+        parts.push(format!("{} waits for {}", escape(&step.client_id), escape(&step.resource)));
     }
     let reached = why.limits.iter().filter(|limit| limit.used >= limit.max);
     for limit in reached {

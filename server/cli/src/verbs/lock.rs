@@ -1,14 +1,12 @@
 //! `leasehold lock`: one lock with its holders and its line.
 
-use crate::args;
 use crate::failure::Failure;
-use crate::holder;
-use crate::output::shown;
+use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
-use crate::when;
+use crate::{args, holder, when};
 use clap::{ArgMatches, Command};
-use leasehold_wire::{Holder, Lock, Mode, Waiter};
+use leasehold_wire::{Holder, Lock, Waiter};
 
 const AFTER: &str = "\
 Example:
@@ -23,13 +21,13 @@ pub(crate) fn command() -> Command {
 
 pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let query = [("resource", args::text(given, "resource"))];
-    service.show(&service.get::<Lock<'static>>("/v1/lock", &query).await?, told)
+    service.show(&service.get::<Lock<'static>>("/v1/lock", &query).await?, render)
 }
 
-fn told(lock: &Lock<'_>) -> String {
+fn render(lock: &Lock<'_>) -> String {
     let token = lock.last_token.map(|token| format!(" The last token was {token}."));
     let token = token.unwrap_or_default();
-    let name = shown(&lock.resource);
+    let name = escape(&lock.resource);
     if lock.holders.is_empty() && lock.queue.is_empty() {
         return format!("{name} is free.{token}");
     }
@@ -57,7 +55,7 @@ pub(crate) fn holders(holders: &[Holder<'_>]) -> Table {
         table.row([
             one.client_id.clone().into_owned(),
             one.token.to_string(),
-            mode(one.mode),
+            holder::mode(one.mode),
             when::both(one.granted_at),
             when::left(one.expires_in_ms),
             holder::address(one.address.as_deref()),
@@ -74,7 +72,7 @@ pub(crate) fn waiters(waiters: &[Waiter<'_>]) -> Table {
         table.row([
             one.position.to_string(),
             one.client_id.clone().into_owned(),
-            mode(one.mode),
+            holder::mode(one.mode),
             one.priority.to_string(),
             when::left(Some(one.waiting_ms)),
             holder::address(one.address.as_deref()),
@@ -85,8 +83,4 @@ pub(crate) fn waiters(waiters: &[Waiter<'_>]) -> Table {
         ]);
     }
     table
-}
-
-pub(crate) fn mode(mode: Mode) -> String {
-    if mode == Mode::Shared { "shared" } else { "exclusive" }.to_owned()
 }

@@ -3,7 +3,7 @@
 use crate::args;
 use crate::duration::human;
 use crate::failure::Failure;
-use crate::output::shown;
+use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
 use clap::{Arg, ArgMatches, Command, value_parser};
@@ -44,7 +44,7 @@ pub(crate) fn command() -> Command {
                         .required(true)
                         .help("Where it answers other nodes: its --peer-listen"),
                 )
-                .arg(reason()),
+                .arg(args::reason()),
         )
         .subcommand(
             Command::new("promote")
@@ -55,13 +55,13 @@ pub(crate) fn command() -> Command {
                         .default_value("0s")
                         .help("How long to wait for it to join and catch up"),
                 )
-                .arg(reason()),
+                .arg(args::reason()),
         )
         .subcommand(
             Command::new("remove")
                 .about("Remove a node, reachable or not; if it runs it stops")
                 .arg(node("Its id"))
-                .arg(reason()),
+                .arg(args::reason()),
         )
         .subcommand(
             Command::new("transfer")
@@ -70,7 +70,7 @@ pub(crate) fn command() -> Command {
                     node("Which one [default: the voter that has caught up furthest]")
                         .required(false),
                 )
-                .arg(reason()),
+                .arg(args::reason()),
         )
 }
 
@@ -79,17 +79,13 @@ fn node(help: &'static str) -> Arg {
     Arg::new("id").value_name("NODE").required(true).value_parser(id).help(help)
 }
 
-fn reason() -> Arg {
-    args::filter("reason", "TEXT", "Why, for the audit: 1 to 512 bytes")
-}
-
 pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let client = &service.client;
     let changed = match given.subcommand() {
         Some(("status", _)) => {
             return service
                 .show(&service.get::<Cluster<'static>>("/v1/cluster", &[]).await?, |cluster| {
-                    format!("{}\n\n{}", told(cluster), details(cluster))
+                    format!("{}\n\n{}", render(cluster), details(cluster))
                 });
         }
         Some(("add", given)) => {
@@ -102,7 +98,7 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         Some(("transfer", given)) => return transfer(given, service).await,
         _ => return Err(Failure::Usage("status, add, promote, remove or transfer?".to_owned())),
     };
-    service.output.show(&changed.value, done)
+    service.output.show(&changed.value, render_change)
 }
 
 fn id(given: &ArgMatches) -> u64 {
@@ -127,11 +123,11 @@ async fn promote(given: &ArgMatches, service: &Service) -> Result<Answer<NodeCha
                 || (problem.code == Code::NotFound && problem.reason.is_none())
         })
     };
-    let mut told = crate::notice::is_json();
+    let mut announced = crate::notice::is_json();
     loop {
         match service.client.promote_node(&change(given)).await {
             Err(error) if passes(&error) && began.elapsed() < wait => {
-                if !std::mem::replace(&mut told, true) {
+                if !std::mem::replace(&mut announced, true) {
                     crate::complain(&format!("waiting: {error}"));
                 }
                 let pause =
@@ -145,12 +141,12 @@ async fn promote(given: &ArgMatches, service: &Service) -> Result<Answer<NodeCha
 
 async fn transfer(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let to = given.get_one("id").copied();
-    let asked = TransferLeadership { to, reason: given_reason(given) };
-    let transferred = service.client.transfer_leadership(&asked).await?;
+    let request = TransferLeadership { to, reason: given_reason(given) };
+    let transferred = service.client.transfer_leadership(&request).await?;
     service.output.show(&transferred.value, |now| format!("node {} leads", now.leader))
 }
 
-fn done(changed: &NodeChanged) -> String {
+fn render_change(changed: &NodeChanged) -> String {
     let NodeChanged { id, standing } = changed;
     match standing {
         NodeStanding::Learner => {
@@ -161,8 +157,8 @@ fn done(changed: &NodeChanged) -> String {
     }
 }
 
-fn told(cluster: &Cluster<'_>) -> String {
-    let id = cluster.cluster_id.as_deref().map_or_else(|| "none yet".to_owned(), shown);
+fn render(cluster: &Cluster<'_>) -> String {
+    let id = cluster.cluster_id.as_deref().map_or_else(|| "none yet".to_owned(), escape);
     let leads = match cluster.leader {
         Some(leader) => format!("node {leader} leads in term {}", cluster.term),
         None => "nobody leads".to_owned(),
@@ -241,8 +237,8 @@ fn notes(node: &ClusterNode<'_>, cluster: &Cluster<'_>, newest: u64) -> Vec<Stri
     if !node.voter && node.role != NodeRole::Learner {
         notes.push("has no vote".to_owned());
     }
-    notes.extend(node.unreachable.as_deref().map(shown));
-    notes.extend(node.waits_for.as_deref().map(|what| format!("waits for {}", shown(what))));
+    notes.extend(node.unreachable.as_deref().map(escape));
+    notes.extend(node.waits_for.as_deref().map(|what| format!("waits for {}", escape(what))));
     let behind = node.applied_index.map_or(0, |applied| newest.saturating_sub(applied));
     if behind > BEHIND {
         notes.push(format!("{behind} entries behind"));
@@ -252,7 +248,7 @@ fn notes(node: &ClusterNode<'_>, cluster: &Cluster<'_>, newest: u64) -> Vec<Stri
     }
     if profiles_differ(cluster) {
         let profile = node.raft_profile.as_deref();
-        notes.extend(profile.map(|profile| format!("raft profile {}", shown(profile))));
+        notes.extend(profile.map(|profile| format!("raft profile {}", escape(profile))));
     }
     notes.extend(node.clock_ahead_ms.filter(|ms| ms.unsigned_abs() >= CLOCK_OFF_MS).map(clock));
     notes

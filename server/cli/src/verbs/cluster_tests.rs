@@ -27,7 +27,7 @@ fn read(leader: Option<u64>, nodes: Vec<serde_json::Value>) -> String {
     let cluster = serde_json::json!({
         "cluster_id": "0123", "leader": leader, "term": 7, "this_node": 2, "nodes": nodes,
     });
-    told(&serde_json::from_value(cluster).expect("the shape of a cluster"))
+    render(&serde_json::from_value(cluster).expect("the shape of a cluster"))
 }
 
 #[test]

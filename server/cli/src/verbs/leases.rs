@@ -1,14 +1,11 @@
 //! `leasehold leases`: leases that can hold many grants.
 
-use crate::args;
 use crate::duration::human;
 use crate::failure::Failure;
-use crate::holder;
-use crate::output::shown;
-use crate::pages;
+use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
-use crate::when;
+use crate::{args, holder, pages, when};
 use clap::{Arg, ArgMatches, Command};
 use leasehold_wire::{
     DrainingGrant, EndedGrant, HexId, KeepAlive, KeptAlive, Lease, Metadata, OpenLease,
@@ -37,7 +34,7 @@ pub(crate) fn command() -> Command {
         .arg_required_else_help(true)
         .subcommand(
             sub("list", "List the leases that are open")
-                .arg(args::filter("client-id", "LABEL", "Of this client"))
+                .arg(args::option("client-id", "LABEL", "Of this client"))
                 .args(pages::flags()),
         )
         .subcommand(
@@ -85,12 +82,12 @@ async fn open(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let ttl = given.get_one::<Duration>("ttl").copied().unwrap_or_default();
     let pairs: Vec<_> =
         args::pairs(given).map(|(name, value)| (name.into(), value.into())).collect();
-    let asked = OpenLease {
+    let request = OpenLease {
         client_id: service.client.client_id().into(),
         ttl_ms: args::ms(ttl),
         metadata: (!pairs.is_empty()).then_some(Metadata(pairs)),
     };
-    let opened = service.client.open_lease_raw(&asked).await?;
+    let opened = service.client.open_lease_raw(&request).await?;
     service.output.show(&opened.value, |_| {
         format!("{}  valid for {}", opened.lease_id, human(args::ms(opened.remaining())))
     })
@@ -110,16 +107,16 @@ pub(crate) fn losses(ended: &[EndedGrant<'_>], draining: &[DrainingGrant<'_>]) -
     let ended = ended.iter().map(|one| {
         format!(
             "\n{}: token {} has ended: {} at {}",
-            shown(&one.resource),
+            escape(&one.resource),
             one.token,
-            shown(&one.how),
+            escape(&one.how),
             one.ended_at
         )
     });
     let draining = draining.iter().map(|one| {
         format!(
             "\n{}: token {} is draining, valid for {}",
-            shown(&one.resource),
+            escape(&one.resource),
             one.token,
             human(one.valid_for_ms)
         )
@@ -142,16 +139,16 @@ async fn end(id: HexId, given: &ArgMatches, service: &Service) -> Result<(), Fai
 
 async fn show(id: HexId, service: &Service) -> Result<(), Failure> {
     let lease = service.get::<Lease<'static>>(&format!("/v1/leases/{id}"), &[]).await?;
-    service.show(&lease, told)
+    service.show(&lease, render)
 }
 
-fn told(lease: &Lease<'_>) -> String {
+fn render(lease: &Lease<'_>) -> String {
     let mut table = Table::new(&["LOCK", "TOKEN", "MODE", "SINCE"]);
     for one in lease.grants.iter().flatten() {
         table.row([
             one.resource.clone().into_owned(),
             one.token.to_string(),
-            crate::lock::mode(one.mode),
+            holder::mode(one.mode),
             when::both(one.granted_at),
         ]);
     }
@@ -160,7 +157,7 @@ fn told(lease: &Lease<'_>) -> String {
         .waiting_for
         .iter()
         .flatten()
-        .map(|name| format!("\nIt waits for {}.", shown(name)))
+        .map(|name| format!("\nIt waits for {}.", escape(name)))
         .collect();
     if table.is_empty() {
         format!("{summary}\n\nIt holds nothing.{waits}")

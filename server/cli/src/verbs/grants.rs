@@ -1,14 +1,11 @@
 //! `leasehold grants`: the history.
 
-use crate::args;
 use crate::duration::human;
 use crate::failure::Failure;
-use crate::holder;
-use crate::pages;
 use crate::service::Service;
 use crate::table::Table;
-use crate::when;
-use clap::{Arg, ArgMatches, Command, value_parser};
+use crate::{args, holder, pages, when};
+use clap::{ArgMatches, Command, value_parser};
 use leasehold_wire::{EndedHow, GrantRecord, GrantState};
 
 const AFTER: &str = "\
@@ -22,16 +19,10 @@ pub(crate) fn command() -> Command {
     Command::new("grants")
         .about("List grants: live ones, then ended ones, each newest first")
         .after_help(AFTER)
-        .arg(args::filter("resource", "RESOURCE", "Of this lock"))
-        .arg(
-            Arg::new("token")
-                .long("token")
-                .value_name("TOKEN")
-                .value_parser(value_parser!(u64))
-                .help("With this token"),
-        )
-        .arg(args::filter("client-id", "LABEL", "Of this client"))
-        .arg(args::filter("at", "TIME", "Valid at this time, like 2026-01-31T10:00:00.000Z"))
+        .arg(args::option("resource", "RESOURCE", "Of this lock"))
+        .arg(args::option("token", "TOKEN", "With this token").value_parser(value_parser!(u64)))
+        .arg(args::option("client-id", "LABEL", "Of this client"))
+        .arg(args::option("at", "TIME", "Valid at this time, like 2026-01-31T10:00:00.000Z"))
         .args(pages::flags())
 }
 
@@ -67,7 +58,7 @@ fn table(grants: &[GrantRecord<'static>]) -> Table {
             one.token.to_string(),
             one.resource.clone().into_owned(),
             one.client_id.clone().into_owned(),
-            crate::lock::mode(one.mode),
+            holder::mode(one.mode),
             when::both(one.granted_at),
             state(one),
             human(one.granted_at.0.saturating_sub(one.asked_at.0)),

@@ -2,7 +2,7 @@
 
 use crate::duration::human;
 use crate::failure::Failure;
-use crate::output::shown;
+use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
 use clap::{ArgMatches, Command};
@@ -17,10 +17,10 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) async fn run(_given: &ArgMatches, service: &Service) -> Result<(), Failure> {
-    service.show(&service.get::<Stats<'static>>("/v1/stats", &[]).await?, told)
+    service.show(&service.get::<Stats<'static>>("/v1/stats", &[]).await?, render)
 }
 
-fn told(stats: &Stats<'_>) -> String {
+fn render(stats: &Stats<'_>) -> String {
     let leader = match stats.leader {
         Some(leader) if leader == stats.node_id => "leads".to_owned(),
         Some(leader) => format!("follows node {leader}"),
@@ -31,9 +31,9 @@ fn told(stats: &Stats<'_>) -> String {
          {} locks, {} grants, {} waiters, {} leases, {} clients, {} watch streams.\n\
          Cluster {}; the oldest event that is kept is {}.",
         stats.node_id,
-        shown(&stats.version),
+        escape(&stats.version),
         human(stats.uptime_ms),
-        shown(&stats.revision),
+        escape(&stats.revision),
         stats.last_token,
         stats.locks,
         stats.grants,
@@ -41,8 +41,8 @@ fn told(stats: &Stats<'_>) -> String {
         stats.leases,
         stats.clients,
         stats.watch_streams,
-        shown(stats.cluster_id.as_deref().unwrap_or_default()),
-        shown(stats.oldest_event.as_deref().unwrap_or_default()),
+        escape(stats.cluster_id.as_deref().unwrap_or_default()),
+        escape(stats.oldest_event.as_deref().unwrap_or_default()),
     );
     let mut bounds = Table::new(&["BOUND", "USED", "OF"]);
     for one in &stats.usage {

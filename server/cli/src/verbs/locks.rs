@@ -1,13 +1,10 @@
 //! `leasehold locks`: the locks that are held or waited for.
 
-use crate::args;
 use crate::failure::Failure;
-use crate::holder;
-use crate::pages;
 use crate::service::Service;
 use crate::table::Table;
-use crate::when;
-use clap::{Arg, ArgAction, ArgMatches, Command};
+use crate::{args, holder, pages, when};
+use clap::{Arg, ArgMatches, Command};
 use leasehold_wire::LockSummary;
 
 const AFTER: &str = "\
@@ -18,9 +15,9 @@ pub(crate) fn command() -> Command {
     Command::new("locks")
         .about("List the locks that are held or waited for, by name")
         .after_help(AFTER)
-        .arg(args::filter("prefix", "TEXT", "Names that start with this"))
-        .arg(args::filter("domain", "DOMAIN", "Names in this domain"))
-        .arg(args::filter("client-id", "LABEL", "Held by this client"))
+        .arg(args::option("prefix", "TEXT", "Names that start with this"))
+        .arg(args::option("domain", "DOMAIN", "Names in this domain"))
+        .arg(args::option("client-id", "LABEL", "Held by this client"))
         .arg(
             Arg::new("state")
                 .long("state")
@@ -29,12 +26,7 @@ pub(crate) fn command() -> Command {
                 .hide_possible_values(true)
                 .help("Only those that are held, or held and waited for"),
         )
-        .arg(
-            Arg::new("stale")
-                .long("stale")
-                .action(ArgAction::SetTrue)
-                .help("What the answering node knows is good enough"),
-        )
+        .arg(args::switch("stale", "What the answering node knows is good enough"))
         .args(pages::flags())
 }
 
@@ -73,7 +65,7 @@ fn table(locks: &[LockSummary<'static>]) -> Table {
             first.map(|one| when::ago(one.granted_at)).unwrap_or_default(),
             when::left(first.and_then(|one| one.expires_in_ms)),
             lock.queue_length.to_string(),
-            first.map(|one| crate::lock::mode(one.mode)).unwrap_or_default(),
+            first.map(|one| holder::mode(one.mode)).unwrap_or_default(),
             holder::address(first.and_then(|one| one.address.as_deref())),
             holder::renewed(first.and_then(|one| one.renewed_at)),
             first.map(holder::note_of).unwrap_or_default(),

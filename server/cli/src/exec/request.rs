@@ -13,7 +13,7 @@ const GRACE: Duration = Duration::from_secs(5);
 
 /// What is asked for.
 #[derive(Debug, Clone)]
-pub(crate) struct Ask {
+pub(crate) struct LockRequest {
     pub(crate) resource: String,
     pub(crate) mode: Mode,
     pub(crate) ttl: Duration,
@@ -26,16 +26,20 @@ pub(crate) struct Ask {
 
 /// How an attempt to get the lock ended.
 #[derive(Debug)]
-pub(crate) enum Got {
+pub(crate) enum WaitOutcome {
     /// Here it is.
     Lock(Box<Answer<Grant<'static>>>),
     /// A signal asked this process to end instead.
     Interrupted,
 }
 
-impl Ask {
+impl LockRequest {
     /// Waits for the lock until its time is over or a signal ends the wait.
-    pub(crate) async fn get(&self, client: &Client, signals: &mut Signals) -> Result<Got, Error> {
+    pub(crate) async fn get(
+        &self,
+        client: &Client,
+        signals: &mut Signals,
+    ) -> Result<WaitOutcome, Error> {
         let mut granted = Box::pin(self.request(client).wait(self.wait).grant());
         loop {
             let signal = tokio::select! {
@@ -54,7 +58,7 @@ impl Ask {
                 // `granted` is not polled again: it would retry, and join the line anew.
                 let client = client.failing_fast(FAIL_FAST);
                 let _ = tokio::time::timeout(GRACE, self.undo(&client)).await;
-                return Ok(Got::Interrupted);
+                return Ok(WaitOutcome::Interrupted);
             }
         }
     }
@@ -63,11 +67,11 @@ impl Ask {
         &self,
         client: &Client,
         granted: Result<Answer<Grant<'static>>, Error>,
-    ) -> Result<Got, Error> {
+    ) -> Result<WaitOutcome, Error> {
         if matches!(granted, Err(Error::OutcomeUnknown { .. })) {
             let _ = tokio::time::timeout(GRACE, self.undo(client)).await;
         }
-        granted.map(|grant| Got::Lock(Box::new(grant)))
+        granted.map(|grant| WaitOutcome::Lock(Box::new(grant)))
     }
 
     /// The same request at every call, as far as the service compares it.
@@ -95,12 +99,12 @@ impl Ask {
             return;
         }
         if let Ok(grant) = self.request(&client.with_budget(GRACE)).grant().await {
-            give_back(client, &grant).await;
+            release(client, &grant).await;
         }
     }
 }
 
 /// A lock that nobody wants any more. If this fails it ends with its TTL.
-pub(crate) async fn give_back(client: &Client, grant: &Grant<'_>) {
+pub(crate) async fn release(client: &Client, grant: &Grant<'_>) {
     let _ = client.with_budget(GRACE).release(&grant.resource, grant.token).await;
 }

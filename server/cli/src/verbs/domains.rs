@@ -1,11 +1,10 @@
 //! `leasehold domains`: the settings of domains.
 
-use crate::args;
 use crate::failure::Failure;
-use crate::output::shown;
-use crate::pages;
+use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
+use crate::{args, pages};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use leasehold_wire::{Code, Domain, SetDomain};
 
@@ -34,30 +33,23 @@ pub(crate) fn command() -> Command {
                 )
                 .arg(name())
                 .arg(
-                    Arg::new("queue-max")
-                        .long("queue-max")
-                        .value_name("N")
-                        .value_parser(value_parser!(u64).range(1..))
-                        .help("Waiters for one of its locks"),
+                    args::option("queue-max", "N", "Waiters for one of its locks")
+                        .value_parser(value_parser!(u64).range(1..)),
                 )
                 .arg(condition())
-                .arg(reason()),
+                .arg(args::reason()),
         )
         .subcommand(
             Command::new("reset")
                 .about("Drop all settings of a domain: what the service has counts again")
                 .arg(name())
                 .arg(condition())
-                .arg(reason()),
+                .arg(args::reason()),
         )
 }
 
-fn reason() -> Arg {
-    args::filter("reason", "TEXT", "Why, for the audit: 1 to 512 bytes")
-}
-
 fn condition() -> Arg {
-    args::filter(
+    args::option(
         "if-version",
         "VERSION",
         "Only if this still is its version [default: what it is just before]",
@@ -74,7 +66,7 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         Some(("reset", given)) => reset(given, service).await,
         Some((_, given)) => {
             let query = [("domain", args::text(given, "domain"))];
-            service.show(&service.get::<Domain<'static>>("/v1/domains", &query).await?, told)
+            service.show(&service.get::<Domain<'static>>("/v1/domains", &query).await?, render)
         }
         None => Err(Failure::Usage("list, get, set or reset?".to_owned())),
     }
@@ -94,7 +86,7 @@ async fn set(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
             service.client.create_domain(domain, &settings, args::text(given, "reason")).await?
         }
     };
-    service.output.show(&now.value, told)
+    service.output.show(&now.value, render)
 }
 
 async fn reset(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
@@ -123,12 +115,12 @@ async fn version(
     }
 }
 
-fn told(domain: &Domain<'_>) -> String {
+fn render(domain: &Domain<'_>) -> String {
     let queue_max = match domain.queue_max {
         Some(max) => format!("at most {max} waiters for one lock"),
         None => "as many waiters for one lock as the service allows".to_owned(),
     };
-    format!("{}: {queue_max} (version {})", shown(&domain.domain), shown(&domain.version))
+    format!("{}: {queue_max} (version {})", escape(&domain.domain), escape(&domain.version))
 }
 
 fn table(domains: &[Domain<'static>]) -> Table {

@@ -15,10 +15,10 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) async fn run(_given: &ArgMatches, service: &Service) -> Result<(), Failure> {
-    service.show(&service.get::<Attention<'static>>("/v1/attention", &[]).await?, told)
+    service.show(&service.get::<Attention<'static>>("/v1/attention", &[]).await?, render)
 }
 
-fn told(attention: &Attention<'_>) -> String {
+fn render(attention: &Attention<'_>) -> String {
     let mut table = Table::new(&["SEVERITY", "WHAT", "VALUE", "BOUND", "MESSAGE"]);
     for one in &attention.items {
         let severity = if one.severity == Severity::Critical { "critical" } else { "warning" };

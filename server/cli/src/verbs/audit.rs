@@ -1,10 +1,9 @@
 //! `leasehold audit`: who did what to what is not their own.
 
 use crate::failure::Failure;
-use crate::pages;
 use crate::service::Service;
 use crate::table::Table;
-use crate::when;
+use crate::{pages, when};
 use clap::{ArgMatches, Command};
 use leasehold_wire::AuditRecord;
 

@@ -2,7 +2,7 @@
 
 use crate::args;
 use crate::failure::Failure;
-use crate::output::{self, Output, json, shown};
+use crate::output::{self, Output, escape, json};
 use crate::service::Service;
 use clap::{ArgGroup, ArgMatches, Command};
 use leasehold_client::{WatchFilter, WatchItem};
@@ -22,10 +22,10 @@ pub(crate) fn command() -> Command {
     Command::new("watch")
         .about("Print what happens, as it happens")
         .after_help(AFTER)
-        .arg(args::filter("resource", "RESOURCE", "Of this lock"))
-        .arg(args::filter("prefix", "TEXT", "Of the locks whose names start with this"))
-        .arg(args::filter("domain", "DOMAIN", "Of the locks of this domain, and its settings"))
-        .arg(args::filter("from", "REVISION", "What came after this revision [default: now]"))
+        .arg(args::option("resource", "RESOURCE", "Of this lock"))
+        .arg(args::option("prefix", "TEXT", "Of the locks whose names start with this"))
+        .arg(args::option("domain", "DOMAIN", "Of the locks of this domain, and its settings"))
+        .arg(args::option("from", "REVISION", "What came after this revision [default: now]"))
         .group(ArgGroup::new("what").args(["resource", "prefix", "domain"]))
 }
 
@@ -46,7 +46,7 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         let Some(item) = item.transpose()? else { return Ok(()) };
         match service.output {
             Output::Json => output::line(&document(&item)?)?,
-            Output::Human => output::line(&told(&item))?,
+            Output::Human => output::line(&render(&item))?,
         }
     }
 }
@@ -66,7 +66,7 @@ fn document(item: &WatchItem) -> Result<String, Failure> {
     }
 }
 
-fn told(item: &WatchItem) -> String {
+fn render(item: &WatchItem) -> String {
     match item {
         WatchItem::Event(event) => sentence(event),
         WatchItem::Gap(gap) => {
@@ -78,7 +78,7 @@ fn told(item: &WatchItem) -> String {
 fn sentence(event: &Event<'_>) -> String {
     let mut parts = vec![event.happened_at.to_string(), event.revision.to_string()];
     parts.push(format!("{:<15}", event.event.as_str()));
-    parts.extend([&event.resource, &event.domain].into_iter().flatten().map(|text| shown(text)));
+    parts.extend([&event.resource, &event.domain].into_iter().flatten().map(|text| escape(text)));
     parts.extend(event.token.map(|token| format!("token {token}")));
     let named = [("client", &event.client_id), ("how", &event.how), ("by", &event.by)];
     let named = named.into_iter().chain([
@@ -86,9 +86,10 @@ fn sentence(event: &Event<'_>) -> String {
         ("because", &event.reason),
         ("result", &event.result),
     ]);
-    parts
-        .extend(named.filter_map(|(name, text)| Some(format!("{name} {}", shown(text.as_ref()?)))));
-    parts.extend(event.mode.map(crate::lock::mode));
+    parts.extend(
+        named.filter_map(|(name, text)| Some(format!("{name} {}", escape(text.as_ref()?)))),
+    );
+    parts.extend(event.mode.map(crate::holder::mode));
     parts.extend(event.ttl_ms.map(|ms| format!("ttl {}", crate::duration::human(ms))));
     parts.extend(event.priority.map(|priority| format!("priority {priority}")));
     parts.extend(event.granted_at.map(|at| format!("granted at {at}")));

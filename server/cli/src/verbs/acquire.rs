@@ -2,9 +2,8 @@
 
 use crate::duration::{duration, human};
 use crate::failure::Failure;
-use crate::output;
 use crate::service::Service;
-use crate::{args, nesting, notice, waiting, when};
+use crate::{args, nesting, notice, output, waiting, when};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use leasehold_wire::{Grant, Mode};
 use std::time::Duration;
@@ -31,7 +30,7 @@ pub(crate) fn command() -> Command {
                 .conflicts_with("lease")
                 .help("The lock ends this long after the last renewal"),
         )
-        .arg(args::filter("lease", "ID", "Put it on this lease, opened before, and its TTL"))
+        .arg(args::option("lease", "ID", "Put it on this lease, opened before, and its TTL"))
         .arg(args::wait().default_value("0s").help("How long to stand in line; 0s tries once"))
         .arg(args::mode())
         .arg(args::client_id().help("The label of the holder [default: USER@HOST]"))
@@ -50,11 +49,11 @@ pub(crate) fn command() -> Command {
                 .help("The lock passes on unless a renewal or release comes within this time"),
         )
         .arg(
-            Arg::new("keep-place")
-                .long("keep-place")
-                .action(ArgAction::SetTrue)
-                .requires("request-id")
-                .help("Keep the place in line for a while after the wait, for a repeat"),
+            args::switch(
+                "keep-place",
+                "Keep the place in line for a while after the wait, for a repeat",
+            )
+            .requires("request-id"),
         )
         .arg(
             Arg::new("holding")
@@ -79,32 +78,32 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         Some(label) => service.client.with_client_id(&label),
         None => service.client.clone(),
     };
-    let mut asked = client.acquire(resource).wait(wait).mode(mode(given));
-    asked = match args::text(given, "lease") {
-        Some(lease) => asked.lease_id(lease),
-        None => asked.ttl(span(given, "ttl").unwrap_or_default()),
+    let mut request = client.acquire(resource).wait(wait).mode(mode(given));
+    request = match args::text(given, "lease") {
+        Some(lease) => request.lease_id(lease),
+        None => request.ttl(span(given, "ttl").unwrap_or_default()),
     };
     if given.get_flag("keep-place") {
         if wait.is_zero() {
             notice::warning("--keep-place has no effect without a wait: add --wait TIME");
         }
-        asked = asked.keep_place();
+        request = request.keep_place();
     }
     if let Some(id) = args::text(given, "request-id") {
-        asked = asked.request_id(id);
+        request = request.request_id(id);
     }
     if let Some(claim) = span(given, "claim") {
-        asked = asked.claim(claim);
+        request = request.claim(claim);
     }
     for (name, value) in args::pairs(given) {
-        asked = asked.metadata(name, value);
+        request = request.metadata(name, value);
     }
     for (resource, token) in holding(given).chain(&nesting::holding(outers, client.client_id())) {
-        asked = asked.holding_token(resource, *token);
+        request = request.holding_token(resource, *token);
     }
     let line = async { Some(waiting::for_lock(client, resource, wait).await) };
-    let granted = waiting::announced(asked.grant(), line).await?;
-    service.output.show(&granted.value, |grant| told(grant, granted.remaining()))
+    let granted = waiting::announce(request.grant(), line).await?;
+    service.output.show(&granted.value, |grant| render(grant, granted.remaining()))
 }
 
 fn span(given: &ArgMatches, name: &str) -> Option<Duration> {
@@ -119,15 +118,15 @@ fn holding(given: &ArgMatches) -> impl Iterator<Item = &(String, u64)> {
     given.get_many("holding").into_iter().flatten()
 }
 
-fn told(grant: &Grant<'_>, remaining: Duration) -> String {
-    let mode = if grant.mode == Mode::Shared { "shared" } else { "exclusive" };
+fn render(grant: &Grant<'_>, remaining: Duration) -> String {
+    let mode = crate::holder::mode(grant.mode);
     format!(
         "{}: token {}, {mode}, valid for {}, granted {} to {}",
-        output::shown(&grant.resource),
+        output::escape(&grant.resource),
         grant.token,
         human(args::ms(remaining)),
         when::ago(grant.granted_at),
-        output::shown(&grant.client_id),
+        output::escape(&grant.client_id),
     )
 }
 

@@ -1,0 +1,62 @@
+//! The commands that call the HTTP API, one file each.
+
+mod acquire;
+mod attention;
+mod audit;
+mod clients;
+mod cluster;
+mod config;
+mod domains;
+mod force_release;
+mod grants;
+mod leases;
+mod lock;
+mod locks;
+mod release;
+mod renew;
+mod stats;
+mod watch;
+mod why;
+
+use crate::failure::Failure;
+use crate::service::Service;
+use clap::{ArgMatches, Command};
+use std::pin::Pin;
+
+type Done<'a> = Pin<Box<dyn Future<Output = Result<(), Failure>> + 'a>>;
+
+/// One command: its line, and what it does with what was given.
+pub(crate) struct Verb {
+    pub(crate) command: fn() -> Command,
+    pub(crate) run: for<'a> fn(&'a ArgMatches, &'a Service) -> Done<'a>,
+}
+
+macro_rules! verbs {
+    ($($module:ident),+ $(,)?) => {
+        &[$(Verb {
+            command: $module::command,
+            run: |given, service| Box::pin($module::run(given, service)),
+        }),+]
+    };
+}
+
+/// In the order of the help.
+pub(crate) const VERBS: &[Verb] = verbs![
+    acquire,
+    renew,
+    release,
+    lock,
+    locks,
+    why,
+    grants,
+    watch,
+    leases,
+    clients,
+    force_release,
+    domains,
+    cluster,
+    stats,
+    attention,
+    config,
+    audit,
+];
