@@ -30,7 +30,7 @@ const PART_MIN: Duration = Duration::from_millis(1);
 /// The highest backoff step between two parts: 400 ms, well within the claim window.
 const SPREAD: u32 = 3;
 /// How long an acquire that nobody waits for any more is tidied up behind.
-const TIDY_BUDGET: Duration = Duration::from_secs(10);
+const CLEANUP_BUDGET: Duration = Duration::from_secs(10);
 
 /// A lock to be asked for; await it for a [`Guard`].
 ///
@@ -181,7 +181,7 @@ impl Acquire {
         };
         let wait_ends = Instant::now() + self.wait;
         let deadline = wait_ends + self.client.budget;
-        let mut tidy = Tidy::new(&self, &request_id)?;
+        let mut cleanup = Cleanup::new(&self, &request_id)?;
         let mut late = false;
         let mut early = 0;
         loop {
@@ -190,7 +190,7 @@ impl Acquire {
             let last = left <= PART_MAX;
             match self.ask(&request_id, left, last, deadline).await {
                 Ok(granted) if !granted.valid_until().has_passed() => {
-                    tidy.armed = false;
+                    cleanup.armed = false;
                     return Ok(granted);
                 }
                 // The answer was on its way for too long; a repeat confirms the grant.
@@ -204,7 +204,7 @@ impl Acquire {
                 }
                 Err(Error::Unavailable { .. }) if late => break,
                 Err(error) => {
-                    tidy.armed = self.leaves_something(&error);
+                    cleanup.armed = self.leaves_something(&error);
                     return Err(error);
                 }
             }
@@ -291,7 +291,7 @@ fn too_late(request_id: String) -> Error {
 
 /// Leaves the line, or gives the grant back, when the acquire ends without its caller having got
 /// either: dropped on the way, or out of time.
-struct Tidy {
+struct Cleanup {
     armed: bool,
     client: Client,
     resource: String,
@@ -301,11 +301,11 @@ struct Tidy {
     runtime: Handle,
 }
 
-impl Tidy {
+impl Cleanup {
     fn new(acquire: &Acquire, request_id: &str) -> Result<Self, Error> {
         Ok(Self {
             armed: true,
-            client: acquire.client.with_budget(TIDY_BUDGET),
+            client: acquire.client.with_budget(CLEANUP_BUDGET),
             resource: acquire.resource.clone(),
             request_id: request_id.to_owned(),
             find: acquire.call(request_id, Duration::ZERO, false)?,
@@ -314,7 +314,7 @@ impl Tidy {
     }
 }
 
-impl Drop for Tidy {
+impl Drop for Cleanup {
     fn drop(&mut self) {
         if self.armed {
             let (client, find) = (self.client.clone(), self.find.clone());

@@ -4,9 +4,8 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::failure::{Failure, stream_of};
 use crate::servers::Fault;
+use crate::transport;
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full};
-use hyper::Request;
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, HeaderValue, USER_AGENT};
 use std::fmt;
@@ -39,23 +38,12 @@ impl Backup {
     /// [`Error::Transport`] when the connection breaks or says nothing for too long. What came
     /// before is no backup, and there is no going on: begin another.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
-        loop {
-            let frame = timeout(self.silence, self.body.frame()).await;
-            let frame = frame.map_err(|_| {
-                Error::transport(format!("nothing of the backup came for {:?}", self.silence))
-            })?;
-            match frame {
-                Some(Ok(frame)) => {
-                    if let Ok(bytes) = frame.into_data() {
-                        return Ok(Some(bytes));
-                    }
-                }
-                Some(Err(error)) => {
-                    return Err(Error::transport(format!("the backup was cut off: {error}")));
-                }
-                None => return Ok(None),
-            }
-        }
+        transport::next_chunk(&mut self.body, self.silence).await.map_err(|failure| {
+            Error::transport(match failure {
+                Failure::Silent(_) => format!("nothing of the backup came for {:?}", self.silence),
+                other => format!("the backup was cut off: {}", other.into_parts().0),
+            })
+        })
     }
 }
 
@@ -75,30 +63,28 @@ impl Client {
             failures += 1;
             let pause = self.pause(&failure, failures);
             let too_late = Instant::now() + pause >= deadline;
-            if !failure.may_pass() || too_late {
-                return Err(failure.of_reading());
+            if !failure.is_transient() || too_late {
+                return Err(failure.into_read_error());
             }
             sleep(pause).await;
         }
     }
 
     async fn begin_backup(&self) -> Result<Backup, Failure> {
-        let (turn, attempt) = (self.inner.servers.turn(), self.inner.times.attempt);
-        let opened = match timeout(attempt, self.open_backup(self.inner.servers.base(turn))).await {
+        let (choice, attempt) = (self.inner.servers.choice(), self.inner.times.attempt);
+        let opened = match timeout(attempt, self.open_backup(self.inner.servers.base(choice))).await
+        {
             Ok(opened) => opened,
             Err(_) => Err(Failure::Silent(format!("no answer within {attempt:?}"))),
         };
         if let Err(failure) = &opened {
-            self.inner.servers.move_on(turn, failure.of_the_server().unwrap_or(Fault::Unable));
+            self.inner.servers.move_on(choice, failure.server_fault().unwrap_or(Fault::Unable));
         }
         opened
     }
 
     async fn open_backup(&self, base: &str) -> Result<Backup, Failure> {
-        let mut request = Request::new(Full::default());
-        *request.uri_mut() = format!("{base}/v1/backup")
-            .parse()
-            .map_err(|error| Failure::Nonsense(format!("not an address: {error}")))?;
+        let mut request = transport::request(base, "/v1/backup")?;
         request.headers_mut().insert(ACCEPT, HeaderValue::from_static("application/octet-stream"));
         // Without it a node leaves out what the first release cannot read.
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("leasehold"));

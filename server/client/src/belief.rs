@@ -136,7 +136,7 @@ impl Belief {
                     let now = BootInstant::now();
                     validity.settle(now);
                     match look(&validity, now) {
-                        Ok(told) => return told,
+                        Ok(value) => return value,
                         Err(again_at) => again_at,
                     }
                 };

@@ -6,10 +6,10 @@ use crate::client::Client;
 use crate::clock::BootInstant;
 use crate::error::Error;
 use crate::failure::{Failure, refusal};
-use crate::servers::Turn;
-use crate::transport::Whole;
+use crate::liveness::FIRST_SHARE;
+use crate::servers::Choice;
+use crate::transport::{self, FullResponse};
 use crate::verbs::ms;
-use crate::vigil::FIRST_SHARE;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
@@ -56,7 +56,7 @@ pub(crate) struct Call {
 #[derive(Debug)]
 pub(crate) struct Done {
     pub(crate) sent: BootInstant,
-    whole: Whole,
+    whole: FullResponse,
 }
 
 impl Call {
@@ -103,15 +103,13 @@ impl Call {
         }
     }
 
-    fn request(&self, base: &str, told: Duration) -> Result<Request<Full<Bytes>>, Failure> {
-        let mut request = Request::new(Full::new(self.body.clone()));
+    fn request(&self, base: &str, announced: Duration) -> Result<Request<Full<Bytes>>, Failure> {
+        let mut request = transport::request(base, &self.target)?;
+        *request.body_mut() = Full::new(self.body.clone());
         *request.method_mut() = self.method.clone();
-        *request.uri_mut() = format!("{base}{}", self.target)
-            .parse()
-            .map_err(|error| Failure::Nonsense(format!("not an address: {error}")))?;
         *request.headers_mut() = self.headers.clone();
-        let told = HeaderValue::from(ms(told).clamp(1, TIMEOUT_MS_MAX));
-        request.headers_mut().insert("leasehold-timeout-ms", told);
+        let announced = HeaderValue::from(ms(announced).clamp(1, TIMEOUT_MS_MAX));
+        request.headers_mut().insert("leasehold-timeout-ms", announced);
         Ok(request)
     }
 }
@@ -137,7 +135,7 @@ impl Client {
     /// Repeats a call until it is done, refused, or `deadline` is near.
     pub(crate) async fn run_until(&self, call: &Call, deadline: Instant) -> Result<Done, Error> {
         let (mut failures, mut doubt) = (0, false);
-        let mut said = None;
+        let mut last_refusal = None;
         let fast_deadline = self.fail_fast.map(|limit| Instant::now() + limit);
         // Attempts in a row that found no service.
         let mut absent = 0;
@@ -151,7 +149,7 @@ impl Client {
             };
             doubt |= !failure.nothing_was_done();
             let may_repeat = !doubt || call.repeat != Repeat::IfNothingWasDone;
-            if !failure.may_pass() || !may_repeat {
+            if !failure.is_transient() || !may_repeat {
                 return Err(failure.into_error(call.repeat, call.request_id.as_deref(), doubt));
             }
             failures += 1;
@@ -174,12 +172,12 @@ impl Client {
             }
             let left = deadline.saturating_duration_since(now);
             if pause >= left || fast_deadline.is_some_and(|end| now >= end) {
-                let failure = failure.or_what_was(said);
+                let failure = failure.or_refusal(last_refusal);
                 return Err(failure.into_error(call.repeat, call.request_id.as_deref(), doubt));
             }
             tracing::debug!(target = call.target, ?failure, ?pause, "repeating a call");
             if matches!(failure, Failure::Refused(_)) {
-                said = Some(failure);
+                last_refusal = Some(failure);
             }
             sleep(pause).await;
         }
@@ -212,7 +210,7 @@ impl Client {
     /// How long to wait after a failure: not at all while there is a server that was not asked.
     pub(crate) fn pause(&self, failure: &Failure, failures: u32) -> Duration {
         let servers = self.servers();
-        if failure.of_the_server().is_some() && !failures.is_multiple_of(servers) {
+        if failure.server_fault().is_some() && !failures.is_multiple_of(servers) {
             return Duration::ZERO;
         }
         backoff::pause(failures / servers, failure.retry_after())
@@ -227,11 +225,11 @@ impl Client {
         patience: Duration,
         limit: Duration,
     ) -> Result<Done, Failure> {
-        let turn = self.inner.servers.turn();
-        let outcome = self.attempt(call, turn, patience, limit).await;
-        match outcome.as_ref().map_err(Failure::of_the_server) {
-            Ok(_) => self.inner.servers.served(turn),
-            Err(Some(fault)) => self.inner.servers.move_on(turn, fault),
+        let choice = self.inner.servers.choice();
+        let outcome = self.attempt(call, choice, patience, limit).await;
+        match outcome.as_ref().map_err(Failure::server_fault) {
+            Ok(_) => self.inner.servers.served(choice),
+            Err(Some(fault)) => self.inner.servers.move_on(choice, fault),
             Err(None) => {}
         }
         outcome
@@ -240,31 +238,31 @@ impl Client {
     async fn attempt(
         &self,
         call: &Call,
-        turn: Turn,
+        choice: Choice,
         patience: Duration,
         limit: Duration,
     ) -> Result<Done, Failure> {
-        let (within, told) = call.times(patience, limit);
+        let (within, announced) = call.times(patience, limit);
         if within.is_zero() {
             return Err(Failure::NotSent("no time was left".to_owned()));
         }
-        let request = call.request(self.inner.servers.base(turn), told)?;
+        let request = call.request(self.inner.servers.base(choice), announced)?;
         // Before the first byte, and before any connection: too early is safe, too late is not.
         let sent = BootInstant::now();
         let answered = tokio::select! {
             answered = timeout(within, self.inner.transport.send(request)) => answered,
-            () = self.silence(turn, patience), if call.wait_ends.is_some() => {
+            () = self.silence(choice, patience), if call.wait_ends.is_some() => {
                 return Err(Failure::Silent("the server is silent".to_owned()));
             }
         };
         if let Ok(Ok(whole)) = &answered {
-            self.inner.servers.heard(turn);
-            self.take_hint(turn, whole);
+            self.inner.servers.heard(choice);
+            self.take_hint(choice, whole);
         }
         match answered {
             Ok(Ok(whole)) if whole.status.is_success() => Ok(Done { sent, whole }),
             Ok(Ok(whole)) => Err(refusal(&whole)),
-            Ok(Err(cut)) => Err(cut.into()),
+            Ok(Err(failure)) => Err(failure),
             // A caller in a hurry says nothing about the server.
             Err(_) if within < patience => {
                 Err(Failure::Unanswered(format!("no answer within {within:?}")))

@@ -3,7 +3,7 @@
 use crate::call::Repeat;
 use crate::error::Error;
 use crate::servers::Fault;
-use crate::transport::{Cut, Whole, whole};
+use crate::transport::{FullResponse, whole};
 use crate::wire::{Code, Problem};
 use hyper::Response;
 use hyper::body::Incoming;
@@ -22,7 +22,7 @@ pub(crate) enum Failure {
     /// The service said no.
     Refused(Box<Problem<'static>>),
     /// Something that is not this service answered.
-    Nonsense(String),
+    Malformed(String),
 }
 
 impl Failure {
@@ -31,16 +31,16 @@ impl Failure {
         match self {
             Self::NotSent(_) => true,
             Self::Refused(problem) => problem.code != Code::OutcomeUnknown,
-            Self::Unanswered(_) | Self::Silent(_) | Self::Nonsense(_) => false,
+            Self::Unanswered(_) | Self::Silent(_) | Self::Malformed(_) => false,
         }
     }
 
     /// A later attempt may fare better.
-    pub(crate) fn may_pass(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::NotSent(_) | Self::Unanswered(_) | Self::Silent(_) => true,
             Self::Refused(problem) => problem.status == 503,
-            Self::Nonsense(_) => false,
+            Self::Malformed(_) => false,
         }
     }
 
@@ -50,7 +50,7 @@ impl Failure {
     }
 
     /// Another server may fare better right now: then how this one failed.
-    pub(crate) fn of_the_server(&self) -> Option<Fault> {
+    pub(crate) fn server_fault(&self) -> Option<Fault> {
         match self {
             Self::Silent(_) => Some(Fault::Silent),
             Self::NotSent(_) | Self::Unanswered(_) => Some(Fault::Unable),
@@ -63,7 +63,7 @@ impl Failure {
                     | Code::StorageFull
             )
             .then_some(Fault::Unable),
-            Self::Nonsense(_) => None,
+            Self::Malformed(_) => None,
         }
     }
 
@@ -75,50 +75,41 @@ impl Failure {
     }
 
     /// What a service has said tells more than that another server is not there.
-    pub(crate) fn or_what_was(self, said: Option<Self>) -> Self {
+    pub(crate) fn or_refusal(self, earlier: Option<Self>) -> Self {
         match self {
-            Self::NotSent(_) | Self::Unanswered(_) | Self::Silent(_) => said.unwrap_or(self),
-            Self::Refused(_) | Self::Nonsense(_) => self,
+            Self::NotSent(_) | Self::Unanswered(_) | Self::Silent(_) => earlier.unwrap_or(self),
+            Self::Refused(_) | Self::Malformed(_) => self,
         }
     }
 
-    fn told(self) -> (String, Option<Box<Problem<'static>>>) {
+    pub(crate) fn into_parts(self) -> (String, Option<Box<Problem<'static>>>) {
         match self {
             Self::NotSent(detail)
             | Self::Unanswered(detail)
             | Self::Silent(detail)
-            | Self::Nonsense(detail) => (detail, None),
+            | Self::Malformed(detail) => (detail, None),
             Self::Refused(problem) => (problem.detail.to_string(), Some(problem)),
         }
     }
 
     /// The error for a read that ends here.
-    pub(crate) fn of_reading(self) -> Error {
+    pub(crate) fn into_read_error(self) -> Error {
         self.into_error(Repeat::Reading, None, false)
     }
 
     /// The error for a call that ends here. `doubt`: some attempt may have been done.
     pub(crate) fn into_error(self, repeat: Repeat, request_id: Option<&str>, doubt: bool) -> Error {
         match self {
-            Self::Nonsense(detail) => Error::Transport { detail },
+            Self::Malformed(detail) => Error::Transport { detail },
             Self::Refused(problem) if problem.status != 503 => (*problem).into(),
             other if doubt && repeat != Repeat::Reading => {
-                let (detail, problem) = other.told();
+                let (detail, problem) = other.into_parts();
                 Error::OutcomeUnknown { detail, problem, request_id: request_id.map(str::to_owned) }
             }
             other => {
-                let (detail, problem) = other.told();
+                let (detail, problem) = other.into_parts();
                 Error::Unavailable { detail, problem }
             }
-        }
-    }
-}
-
-impl From<Cut> for Failure {
-    fn from(cut: Cut) -> Self {
-        match cut {
-            Cut::NotSent(detail) => Self::NotSent(detail),
-            Cut::Sent(detail) => Self::Unanswered(detail),
         }
     }
 }
@@ -130,11 +121,11 @@ pub(crate) async fn stream_of(answer: Response<Incoming>) -> Result<(Parts, Inco
         return Ok((head, body));
     }
     let body = whole(body).await.map_err(Failure::Unanswered)?;
-    Err(refusal(&Whole { status: head.status, headers: head.headers, body }))
+    Err(refusal(&FullResponse { status: head.status, headers: head.headers, body }))
 }
 
 /// What an answer that is no success says.
-pub(crate) fn refusal(whole: &Whole) -> Failure {
+pub(crate) fn refusal(whole: &FullResponse) -> Failure {
     match serde_json::from_slice::<Problem<'static>>(&whole.body) {
         Ok(problem) => Failure::Refused(Box::new(problem)),
         // A proxy on the way that lost its server: the request may have gone through.
@@ -142,7 +133,7 @@ pub(crate) fn refusal(whole: &Whole) -> Failure {
             "a proxy answered {} in place of the service",
             whole.status
         )),
-        Err(_) => Failure::Nonsense(format!(
+        Err(_) => Failure::Malformed(format!(
             "the answer, {}, is not from Leasehold: check the server URL and any proxy",
             whole.status
         )),

@@ -56,7 +56,7 @@ pub struct Guard {
     belief: Belief,
     client: Client,
     /// What renews a grant on its own lease, or claims one on another.
-    keeper: Option<AbortHandle>,
+    renewals: Option<AbortHandle>,
     /// Of a grant on a lease that was opened before.
     lease: Option<Arc<lease::Shared>>,
     runtime: Handle,
@@ -76,8 +76,8 @@ impl Guard {
         let belief = Belief::new(Validity::new(granted.sent, valid_for));
         let grant = granted.value;
         let runtime = Handle::current();
-        let keeper = if let Some(lease) = &lease {
-            lease.joined(&grant, &belief);
+        let renewals = if let Some(lease) = &lease {
+            lease.add_grant(&grant, &belief);
             // The next renewal of the lease may come too late to claim the grant.
             claimed.then(|| runtime.spawn(renewer.claim()).abort_handle())
         } else {
@@ -88,7 +88,7 @@ impl Guard {
             let task = renewer.run(belief.clone(), move |renewal| target.apply(renewal));
             Some(runtime.spawn(task).abort_handle())
         };
-        Ok(Self { grant, belief, client: client.clone(), keeper, lease, runtime, settled: false })
+        Ok(Self { grant, belief, client: client.clone(), renewals, lease, runtime, settled: false })
     }
 
     /// What is locked.
@@ -179,7 +179,7 @@ impl Guard {
     /// [`Error::Ended`] if it had ended otherwise before. [`Error::OutcomeUnknown`] and
     /// [`Error::Unavailable`] if the service did not say: the lock ends with its TTL at the latest.
     pub async fn release(mut self) -> Result<Released, Error> {
-        self.part();
+        self.detach();
         // Settled only afterwards, so that a release that is dropped on the way goes on.
         let outcome = self.client.release(&self.grant.resource, self.grant.token).await;
         self.settled = true;
@@ -190,19 +190,19 @@ impl Guard {
     /// [`Client::renew`] and [`Client::release`]. Every [`Belief`] in this guard ends.
     #[must_use]
     pub fn into_grant(mut self) -> Grant<'static> {
-        self.part();
+        self.detach();
         self.settled = true;
         self.grant.clone()
     }
 
     /// Ends belief and renewal.
-    fn part(&self) {
+    fn detach(&self) {
         self.belief.end(Lost::Released);
-        if let Some(keeper) = &self.keeper {
-            keeper.abort();
+        if let Some(renewals) = &self.renewals {
+            renewals.abort();
         }
         if let Some(lease) = &self.lease {
-            lease.parted(self.grant.token);
+            lease.remove_grant(self.grant.token);
         }
     }
 }
@@ -214,7 +214,7 @@ impl Drop for Guard {
         }
         // Nothing is left to give back where the service itself ended it.
         let ended = matches!(self.belief.lost_now(), Some(Lost::Ended { .. }));
-        self.part();
+        self.detach();
         if !ended {
             let (client, grant) = (self.client.clone(), self.grant.clone());
             drop(self.runtime.spawn(async move {

@@ -4,12 +4,9 @@
 //! id, each of them says itself when it is asked, beside the calls and never in their way.
 
 use crate::client::{Client, Inner};
-use crate::servers::{Hint, Turn};
-use crate::transport::Whole;
-use bytes::Bytes;
+use crate::servers::{Choice, Hint};
+use crate::transport::{self, FullResponse};
 use futures_util::future::join_all;
-use http_body_util::Full;
-use hyper::Request;
 use serde::Deserialize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,14 +31,14 @@ struct About {
 
 impl Client {
     /// Takes the hint of an answer, if there is one in it.
-    pub(crate) fn take_hint(&self, turn: Turn, answer: &Whole) {
+    pub(crate) fn take_hint(&self, choice: Choice, answer: &FullResponse) {
         // Whoever could not serve may still believe in a leader that is gone.
         if answer.status.as_u16() == 503 {
             return;
         }
         let named = answer.headers.get(HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
         let Some(leader) = named else { return };
-        let unknown = self.inner.servers.passed_on(turn, leader) == Hint::Unknown;
+        let unknown = self.inner.servers.follow_leader(choice, leader) == Hint::Unknown;
         if unknown && !self.inner.search.0.swap(true, Ordering::Relaxed) {
             drop(tokio::spawn(search(Arc::clone(&self.inner), leader)));
         }
@@ -63,8 +60,7 @@ async fn search(inner: Arc<Inner>, leader: u64) {
 
 /// Which node a server is, if it says so in time.
 async fn node(inner: &Inner, base: &str) -> Option<u64> {
-    let mut request = Request::new(Full::<Bytes>::default());
-    *request.uri_mut() = format!("{base}/v1/stats").parse().ok()?;
+    let request = transport::request(base, "/v1/stats").ok()?;
     let whole = timeout(PATIENCE, inner.transport.send(request)).await.ok()?.ok()?;
     Some(serde_json::from_slice::<About>(&whole.body).ok()?.node_id)
 }

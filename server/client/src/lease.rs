@@ -44,7 +44,7 @@ use tokio::task::AbortHandle;
 pub struct Lease {
     shared: Arc<Shared>,
     client: Client,
-    keeper: AbortHandle,
+    renewals: AbortHandle,
     runtime: Handle,
     settled: bool,
 }
@@ -64,7 +64,7 @@ struct Grants {
     believed: HashMap<u64, Belief>,
     /// What the last renewal told of grants that it did not keep. The service tells it for a
     /// while, so that this has it when the answer to the acquire itself comes late.
-    told: HashMap<u64, Fate>,
+    reported: HashMap<u64, Fate>,
 }
 
 /// Why a renewal of the lease did not keep a grant.
@@ -89,8 +89,8 @@ impl Lease {
         let runtime = Handle::current();
         let target = Arc::clone(&shared);
         let task = renewer.run(shared.belief.clone(), move |renewal| target.apply(renewal));
-        let keeper = runtime.spawn(task).abort_handle();
-        Ok(Self { shared, client: client.clone(), keeper, runtime, settled: false })
+        let renewals = runtime.spawn(task).abort_handle();
+        Ok(Self { shared, client: client.clone(), renewals, runtime, settled: false })
     }
 
     /// Its id. Whoever knows it can use and end the lease.
@@ -144,16 +144,16 @@ impl Lease {
     /// [`Error::Ended`] if it had ended before. [`Error::OutcomeUnknown`] and
     /// [`Error::Unavailable`] if the service did not say: it ends with its TTL at the latest.
     pub async fn end(mut self) -> Result<(), Error> {
-        self.part();
+        self.detach();
         let outcome = self.client.end_lease(self.shared.id).await;
         self.settled = true;
         outcome.map(drop)
     }
 
     /// Ends belief and renewal.
-    fn part(&self) {
+    fn detach(&self) {
         self.shared.end(&Lost::Released);
-        self.keeper.abort();
+        self.renewals.abort();
     }
 }
 
@@ -163,7 +163,7 @@ impl Drop for Lease {
             return;
         }
         let ended = matches!(self.shared.belief.lost_now(), Some(Lost::Ended { .. }));
-        self.part();
+        self.detach();
         if !ended {
             let (client, id) = (self.client.clone(), self.shared.id);
             drop(self.runtime.spawn(async move {
@@ -181,18 +181,18 @@ impl Shared {
     }
 
     /// A grant is on it from now on, unless it has ended in between.
-    pub(crate) fn joined(&self, grant: &Grant<'_>, belief: &Belief) {
+    pub(crate) fn add_grant(&self, grant: &Grant<'_>, belief: &Belief) {
         let mut grants = self.grants.lock();
         if let Some(lost) = self.belief.lost_now() {
             belief.end(lost);
         } else {
             grants.believed.insert(grant.token, belief.clone());
-            grants.meet_fates();
+            grants.apply_fates();
         }
     }
 
     /// Its guard gives it back.
-    pub(crate) fn parted(&self, token: u64) {
+    pub(crate) fn remove_grant(&self, token: u64) {
         self.grants.lock().believed.remove(&token);
     }
 
@@ -201,8 +201,8 @@ impl Shared {
         let mut grants = self.grants.lock();
         self.belief.apply(renewal);
         if let Renewal::Confirmed(reply) = renewal {
-            grants.told = fates(reply);
-            grants.meet_fates();
+            grants.reported = fates(reply);
+            grants.apply_fates();
         }
         grants.believed.values().for_each(|belief| belief.apply(renewal));
     }
@@ -220,8 +220,8 @@ impl Shared {
 
 impl Grants {
     /// Ends belief in what has ended, and fixes the end of what is draining.
-    fn meet_fates(&mut self) {
-        for (token, fate) in &self.told {
+    fn apply_fates(&mut self) {
+        for (token, fate) in &self.reported {
             let Some(belief) = self.believed.get(token) else { continue };
             match fate {
                 Fate::Draining => belief.drain(),

@@ -82,6 +82,7 @@ mod filters;
 mod guard;
 mod leader;
 mod lease;
+mod liveness;
 mod operator;
 mod pages;
 mod readers;
@@ -93,7 +94,6 @@ mod timer;
 mod transport;
 pub mod validity;
 mod verbs;
-mod vigil;
 mod watch;
 
 pub use acquire::Acquire;

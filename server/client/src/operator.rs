@@ -26,10 +26,10 @@ impl Client {
     /// [`Error::OutcomeUnknown`] if the answer was lost.
     pub async fn force_release(
         &self,
-        asked: &ForceRelease<'_>,
+        request: &ForceRelease<'_>,
     ) -> Result<Answer<ForceReleased>, Error> {
         let target = "/v1/lock/force-release".to_owned();
-        self.run(Call::new(Method::POST, target, Repeat::IfNothingWasDone).json(asked)?).await
+        self.run(Call::new(Method::POST, target, Repeat::IfNothingWasDone).json(request)?).await
     }
 
     /// The nodes, and how they are, as the answering one sees them. Needs no leader.
@@ -45,8 +45,8 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Problem`] with `conflict` says what stands in the way, its `reason` in one word.
-    pub async fn add_node(&self, asked: &AddNode<'_>) -> Result<Answer<NodeChanged>, Error> {
-        self.change_cluster("add", asked).await
+    pub async fn add_node(&self, request: &AddNode<'_>) -> Result<Answer<NodeChanged>, Error> {
+        self.change_cluster("add", request).await
     }
 
     /// A change of members waits for those that do not answer, so no server is left early for
@@ -54,18 +54,21 @@ impl Client {
     async fn change_cluster<T: DeserializeOwned>(
         &self,
         what: &str,
-        asked: &impl Serialize,
+        request: &impl Serialize,
     ) -> Result<Answer<T>, Error> {
         let target = format!("/v1/cluster/{what}");
-        self.run(Call::new(Method::POST, target, Repeat::IfNothingWasDone).json(asked)?).await
+        self.run(Call::new(Method::POST, target, Repeat::IfNothingWasDone).json(request)?).await
     }
 
     /// Gives a learner that has caught up a vote. A voter stays one.
     ///
     /// # Errors
     /// As of [`Client::add_node`]; with the reason `behind` it may be asked for again.
-    pub async fn promote_node(&self, asked: &ChangeNode<'_>) -> Result<Answer<NodeChanged>, Error> {
-        self.change_cluster("promote", asked).await
+    pub async fn promote_node(
+        &self,
+        request: &ChangeNode<'_>,
+    ) -> Result<Answer<NodeChanged>, Error> {
+        self.change_cluster("promote", request).await
     }
 
     /// Removes a node, reachable or not.
@@ -73,8 +76,11 @@ impl Client {
     /// # Errors
     /// As of [`Client::add_node`], and with `not_found` if it is no member;
     /// [`Error::OutcomeUnknown`] if the answer was lost.
-    pub async fn remove_node(&self, asked: &ChangeNode<'_>) -> Result<Answer<NodeChanged>, Error> {
-        self.change_cluster("remove", asked).await
+    pub async fn remove_node(
+        &self,
+        request: &ChangeNode<'_>,
+    ) -> Result<Answer<NodeChanged>, Error> {
+        self.change_cluster("remove", request).await
     }
 
     /// Has another voter lead, or the one that has caught up furthest.
@@ -84,9 +90,9 @@ impl Client {
     /// [`Error::OutcomeUnknown`] if the answer was lost.
     pub async fn transfer_leadership(
         &self,
-        asked: &TransferLeadership<'_>,
+        request: &TransferLeadership<'_>,
     ) -> Result<Answer<LeadershipTransferred>, Error> {
-        self.change_cluster("transfer", asked).await
+        self.change_cluster("transfer", request).await
     }
 
     /// The domains that have settings.

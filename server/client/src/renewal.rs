@@ -100,7 +100,7 @@ impl Renewer {
     pub async fn renew(&mut self) -> Renewal {
         let patience = self.client.patience(&self.call, self.failures);
         let done = self.client.once(&self.call, patience, self.timeout).await;
-        let malformed = |error: Error| Failure::Nonsense(error.to_string());
+        let malformed = |error: Error| Failure::Malformed(error.to_string());
         match done.and_then(|done| done.read::<Extension>().map_err(malformed)) {
             Ok(reply) if reply.draining_grants.iter().any(|it| Some(it.token) == self.token) => {
                 Renewal::Draining

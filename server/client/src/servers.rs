@@ -27,7 +27,7 @@ pub(crate) struct Servers {
 #[derive(Debug)]
 struct Known {
     /// How often another server was chosen.
-    turns: u64,
+    switches: u64,
     current: usize,
     marks: Vec<Mark>,
 }
@@ -52,7 +52,7 @@ pub(crate) enum Fault {
 
 /// One turn of the list: which server an attempt went to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Turn {
+pub(crate) struct Choice {
     number: u64,
     server: usize,
 }
@@ -74,7 +74,7 @@ impl Servers {
         let bases = urls.iter().map(|url| base(url)).collect::<Result<Vec<_>, _>>()?;
         let marks = vec![Mark::default(); bases.len()];
         let asking = bases.iter().map(|_| tokio::sync::Mutex::default()).collect();
-        let known = Mutex::new(Known { turns: 0, current: 0, marks });
+        let known = Mutex::new(Known { switches: 0, current: 0, marks });
         Ok(Self { bases, known, asking })
     }
 
@@ -82,62 +82,62 @@ impl Servers {
         self.bases.len()
     }
 
-    pub(crate) fn turn(&self) -> Turn {
+    pub(crate) fn choice(&self) -> Choice {
         let known = self.known.lock();
-        Turn { number: known.turns, server: known.current }
+        Choice { number: known.switches, server: known.current }
     }
 
-    pub(crate) fn base(&self, turn: Turn) -> &str {
-        &self.bases[turn.server]
+    pub(crate) fn base(&self, choice: Choice) -> &str {
+        &self.bases[choice.server]
     }
 
     /// The server of this turn did not serve: another one is asked from now on. Calls that fail at
     /// the same time move on once, not past each other.
-    pub(crate) fn move_on(&self, turn: Turn, fault: Fault) {
+    pub(crate) fn move_on(&self, choice: Choice, fault: Fault) {
         let mut known = self.known.lock();
-        known.marks[turn.server].failed = Some((Instant::now(), fault));
-        if known.turns == turn.number {
-            let next = known.after(turn.server);
+        known.marks[choice.server].failed = Some((Instant::now(), fault));
+        if known.switches == choice.number {
+            let next = known.after(choice.server);
             known.choose(next);
         }
     }
 
     /// The server of this turn said something.
-    pub(crate) fn heard(&self, turn: Turn) {
-        self.known.lock().marks[turn.server].heard = Some(Instant::now());
+    pub(crate) fn heard(&self, choice: Choice) {
+        self.known.lock().marks[choice.server].heard = Some(Instant::now());
     }
 
     /// The server of this turn served.
-    pub(crate) fn served(&self, turn: Turn) {
-        let mark = &mut self.known.lock().marks[turn.server];
+    pub(crate) fn served(&self, choice: Choice) {
+        let mark = &mut self.known.lock().marks[choice.server];
         mark.failed = None;
         mark.heard = Some(Instant::now());
     }
 
     /// When the server of this turn was last heard of.
-    pub(crate) fn last_heard(&self, turn: Turn) -> Option<Instant> {
-        self.known.lock().marks[turn.server].heard
+    pub(crate) fn last_heard(&self, choice: Choice) -> Option<Instant> {
+        self.known.lock().marks[choice.server].heard
     }
 
     /// Whether the server of this turn was found silent after `since`.
-    pub(crate) fn is_silent_since(&self, turn: Turn, since: Instant) -> bool {
-        let failed = self.known.lock().marks[turn.server].failed;
+    pub(crate) fn is_silent_since(&self, choice: Choice, since: Instant) -> bool {
+        let failed = self.known.lock().marks[choice.server].failed;
         matches!(failed, Some((at, Fault::Silent)) if at >= since)
     }
 
     /// Waits for the turn to ask the server of this turn whether it is there.
-    pub(crate) async fn asking(&self, turn: Turn) -> tokio::sync::MutexGuard<'_, ()> {
-        self.asking[turn.server].lock().await
+    pub(crate) async fn asking(&self, choice: Choice) -> tokio::sync::MutexGuard<'_, ()> {
+        self.asking[choice.server].lock().await
     }
 
     /// The server of this turn passed a request on to the node `leader`. Whoever leads is asked
     /// without a detour from now on, if it is one of the servers and has not just failed.
-    pub(crate) fn passed_on(&self, turn: Turn, leader: u64) -> Hint {
+    pub(crate) fn follow_leader(&self, choice: Choice, leader: u64) -> Hint {
         if self.count() == 1 {
             return Hint::Settled;
         }
         let mut known = self.known.lock();
-        if known.marks[turn.server].node == Some(leader) {
+        if known.marks[choice.server].node == Some(leader) {
             // It does not pass on to itself, so the ids are of nodes that are not there any more.
             known.marks.iter_mut().for_each(|mark| mark.node = None);
         }
@@ -191,7 +191,7 @@ impl Known {
     fn choose(&mut self, server: usize) {
         if self.current != server {
             self.current = server;
-            self.turns += 1;
+            self.switches += 1;
         }
     }
 }
@@ -239,17 +239,17 @@ mod tests {
     }
 
     fn asked(servers: &Servers) -> &str {
-        servers.base(servers.turn())
+        servers.base(servers.choice())
     }
 
     fn fails(servers: &Servers, fault: Fault) {
-        servers.move_on(servers.turn(), fault);
+        servers.move_on(servers.choice(), fault);
     }
 
     #[test]
     fn calls_that_fail_together_move_on_once() {
         let servers = three();
-        let (first, second) = (servers.turn(), servers.turn());
+        let (first, second) = (servers.choice(), servers.choice());
         servers.move_on(first, Fault::Unable);
         servers.move_on(second, Fault::Unable);
         assert_eq!(asked(&servers), "http://b");
@@ -277,19 +277,19 @@ mod tests {
         let servers = servers(&["http://a"]).expect("a legal URL");
         fails(&servers, Fault::Silent);
         assert_eq!(asked(&servers), "http://a");
-        assert_eq!(servers.passed_on(servers.turn(), 7), Hint::Settled);
+        assert_eq!(servers.follow_leader(servers.choice(), 7), Hint::Settled);
     }
 
     #[test]
     fn the_leader_is_asked_once_it_is_known_which_server_it_is() {
         let servers = three();
-        assert_eq!(servers.passed_on(servers.turn(), 3), Hint::Unknown);
+        assert_eq!(servers.follow_leader(servers.choice(), 3), Hint::Unknown);
         servers.learn(&[Some(1), None, Some(3)], 3);
         assert_eq!(asked(&servers), "http://c/p");
-        assert_eq!(servers.passed_on(servers.turn(), 1), Hint::Settled);
+        assert_eq!(servers.follow_leader(servers.choice(), 1), Hint::Settled);
         assert_eq!(asked(&servers), "http://a");
         // Node 2 may be the one that said nothing, or none of these.
-        assert_eq!(servers.passed_on(servers.turn(), 2), Hint::Unknown);
+        assert_eq!(servers.follow_leader(servers.choice(), 2), Hint::Unknown);
         assert_eq!(asked(&servers), "http://a");
     }
 
@@ -298,12 +298,12 @@ mod tests {
         for fault in [Fault::Silent, Fault::Unable] {
             let servers = three();
             servers.learn(&[Some(1), Some(2), Some(3)], 1);
-            let first = servers.turn();
+            let first = servers.choice();
             servers.move_on(first, fault);
-            servers.passed_on(servers.turn(), 1);
+            servers.follow_leader(servers.choice(), 1);
             assert_eq!(asked(&servers), "http://b");
             servers.served(first);
-            servers.passed_on(servers.turn(), 1);
+            servers.follow_leader(servers.choice(), 1);
             assert_eq!(asked(&servers), "http://a");
         }
     }
@@ -312,8 +312,8 @@ mod tests {
     fn ids_that_contradict_what_happens_are_forgotten() {
         let servers = three();
         servers.learn(&[Some(1), Some(2), Some(3)], 1);
-        assert_eq!(servers.passed_on(servers.turn(), 1), Hint::Unknown);
-        assert_eq!(servers.passed_on(servers.turn(), 2), Hint::Unknown);
+        assert_eq!(servers.follow_leader(servers.choice(), 1), Hint::Unknown);
+        assert_eq!(servers.follow_leader(servers.choice(), 2), Hint::Unknown);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! HTTP over TCP: the one file that knows the HTTP library.
 
+use crate::failure::Failure;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
@@ -11,6 +12,7 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tokio::time::timeout;
 
 /// More than any page can have.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -36,18 +38,9 @@ pub(crate) struct Transport {
     served: AtomicBool,
 }
 
-/// Why there is no answer.
-#[derive(Debug)]
-pub(crate) enum Cut {
-    /// Nothing of the request left: no connection.
-    NotSent(String),
-    /// The request may have arrived.
-    Sent(String),
-}
-
 /// A whole answer.
 #[derive(Debug)]
-pub(crate) struct Whole {
+pub(crate) struct FullResponse {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
@@ -91,17 +84,17 @@ impl Transport {
     pub(crate) async fn open(
         &self,
         mut request: Request<Full<Bytes>>,
-    ) -> Result<Response<Incoming>, Cut> {
+    ) -> Result<Response<Incoming>, Failure> {
         if let Some(credential) = &self.credential {
             request.headers_mut().insert(AUTHORIZATION, credential.clone());
         }
         let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
         let answer = self.pool.request(request).await.map_err(|error| {
-            let told = format!("{server}: {}", cause(&error));
+            let detail = format!("{server}: {}", cause(&error));
             if error.is_connect() {
-                Cut::NotSent(format!("cannot connect to {told}"))
+                Failure::NotSent(format!("cannot connect to {detail}"))
             } else {
-                Cut::Sent(told)
+                Failure::Unanswered(detail)
             }
         })?;
         if !answer.status().is_server_error() {
@@ -114,10 +107,13 @@ impl Transport {
     }
 
     /// Sends a request and reads the whole answer.
-    pub(crate) async fn send(&self, request: Request<Full<Bytes>>) -> Result<Whole, Cut> {
+    pub(crate) async fn send(
+        &self,
+        request: Request<Full<Bytes>>,
+    ) -> Result<FullResponse, Failure> {
         let (head, body) = self.open(request).await?.into_parts();
-        let body = whole(body).await.map_err(Cut::Sent)?;
-        Ok(Whole { status: head.status, headers: head.headers, body })
+        let body = whole(body).await.map_err(Failure::Unanswered)?;
+        Ok(FullResponse { status: head.status, headers: head.headers, body })
     }
 }
 
@@ -133,4 +129,25 @@ fn cause(mut error: &dyn std::error::Error) -> String {
         error = source;
     }
     error.to_string()
+}
+
+/// A GET request without a body.
+pub(crate) fn request(base: &str, target: &str) -> Result<Request<Full<Bytes>>, Failure> {
+    let request = Request::get(format!("{base}{target}")).body(Full::default());
+    request.map_err(|error| Failure::Malformed(format!("not an address: {error}")))
+}
+
+/// The next bytes of a streamed body; `None` at its end.
+pub(crate) async fn next_chunk(
+    body: &mut Incoming,
+    silence: Duration,
+) -> Result<Option<Bytes>, Failure> {
+    let silent = |_| Failure::Silent(format!("nothing came for {silence:?}"));
+    while let Some(frame) = timeout(silence, body.frame()).await.map_err(silent)? {
+        let frame = frame.map_err(|error| Failure::Unanswered(error.to_string()))?;
+        if let Ok(bytes) = frame.into_data() {
+            return Ok(Some(bytes));
+        }
+    }
+    Ok(None)
 }

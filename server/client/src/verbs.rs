@@ -50,10 +50,10 @@ impl Client {
     /// As of [`Client::open_lease`].
     pub async fn open_lease_raw(
         &self,
-        asked: &OpenLease<'_>,
+        request: &OpenLease<'_>,
     ) -> Result<Answer<LeaseOpened<'static>>, Error> {
         let call = Call::new(Method::POST, "/v1/leases".into(), Repeat::IfNothingWasDone);
-        self.run(call.json(asked)?).await
+        self.run(call.json(request)?).await
     }
 
     /// Renews a lease and everything on it.
@@ -176,7 +176,8 @@ pub fn new_request_id() -> Result<String, Error> {
 }
 
 fn raw(operation: Operation<'_>) -> Result<RawOperation<'_>, Error> {
-    if matches!(&operation, Operation::Acquire(asked) if asked.wait_ms > 0 || asked.keep_place) {
+    if matches!(&operation, Operation::Acquire(request) if request.wait_ms > 0 || request.keep_place)
+    {
         tracing::warn!("an acquire in a batch never waits: wait_ms and keep_place are ignored");
     }
     let bare = |op, resource| RawOperation {
@@ -193,30 +194,30 @@ fn raw(operation: Operation<'_>) -> Result<RawOperation<'_>, Error> {
         metadata: None,
     };
     Ok(match operation {
-        Operation::Acquire(asked) => RawOperation {
-            client_id: Some(asked.client_id),
-            ttl_ms: asked.ttl_ms,
-            lease_id: asked.lease_id,
-            mode: Some(asked.mode),
-            request_id: match asked.request_id {
+        Operation::Acquire(request) => RawOperation {
+            client_id: Some(request.client_id),
+            ttl_ms: request.ttl_ms,
+            lease_id: request.lease_id,
+            mode: Some(request.mode),
+            request_id: match request.request_id {
                 Some(id) => Some(id),
                 None => Some(new_request_id()?.into()),
             },
-            claim_ms: asked.claim_ms,
-            holding: (!asked.holding.is_empty()).then_some(asked.holding),
-            metadata: asked.metadata,
-            ..bare(Verb::Acquire, asked.resource)
+            claim_ms: request.claim_ms,
+            holding: (!request.holding.is_empty()).then_some(request.holding),
+            metadata: request.metadata,
+            ..bare(Verb::Acquire, request.resource)
         },
-        Operation::Renew(asked) => RawOperation {
-            client_id: asked.client_id,
-            token: Some(asked.token),
-            ttl_ms: asked.ttl_ms,
-            ..bare(Verb::Renew, asked.resource)
+        Operation::Renew(request) => RawOperation {
+            client_id: request.client_id,
+            token: Some(request.token),
+            ttl_ms: request.ttl_ms,
+            ..bare(Verb::Renew, request.resource)
         },
-        Operation::Release(asked) => RawOperation {
-            client_id: asked.client_id,
-            token: Some(asked.token),
-            ..bare(Verb::Release, asked.resource)
+        Operation::Release(request) => RawOperation {
+            client_id: request.client_id,
+            token: Some(request.token),
+            ..bare(Verb::Release, request.resource)
         },
     })
 }

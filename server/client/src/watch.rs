@@ -5,13 +5,14 @@ use crate::client::Client;
 use crate::encode::with_query;
 use crate::error::Error;
 use crate::failure::{Failure, stream_of};
-use crate::servers::{Fault, Turn};
+use crate::servers::{Choice, Fault};
 use crate::sse::{Block, Parser};
+use crate::transport::{self, next_chunk};
 use crate::wire::{Event, Gap};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt as _};
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::Full;
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, HeaderValue};
@@ -162,26 +163,10 @@ struct Reader {
 }
 
 struct Link {
-    turn: Turn,
+    choice: Choice,
     opened: Instant,
     body: Incoming,
     parser: Parser,
-}
-
-/// How a connection came to its end.
-struct Ended {
-    why: String,
-    fault: Fault,
-}
-
-impl Ended {
-    fn silent(why: impl Into<String>) -> Self {
-        Self { why: why.into(), fault: Fault::Silent }
-    }
-
-    fn cut(why: impl Into<String>) -> Self {
-        Self { why: why.into(), fault: Fault::Unable }
-    }
 }
 
 impl Reader {
@@ -197,28 +182,30 @@ impl Reader {
                 self.connect().await?;
                 continue;
             };
-            let turn = link.turn;
-            let told = tokio::select! {
-                told = piece(link, self.client.inner.times.silence) => told,
-                () = self.client.silence(turn, self.client.brief(self.failures)) => {
-                    Err(Ended::silent("the server is silent"))
+            let choice = link.choice;
+            let next = tokio::select! {
+                next = next_chunk(&mut link.body, self.client.inner.times.silence) => next,
+                () = self.client.silence(choice, self.client.brief(self.failures)) => {
+                    Err(Failure::Silent("the server is silent".to_owned()))
                 }
             };
-            match told {
-                Ok(bytes) => self.broken = self.take(&bytes).err(),
+            match next {
+                Ok(None) => self.cut(Failure::Unanswered("the server ended the stream".to_owned())),
+                Ok(Some(bytes)) => self.broken = self.take(&bytes).err(),
                 Err(cut) => self.cut(cut),
             }
         }
     }
 
     /// Whatever ended the connection, another server may fare better.
-    fn cut(&mut self, cut: Ended) {
-        let Ended { why, fault } = cut;
+    fn cut(&mut self, failure: Failure) {
+        let fault = failure.server_fault().unwrap_or(Fault::Unable);
+        let (why, _) = failure.into_parts();
         tracing::debug!(why, position = ?self.position, "a watch was cut and reconnects");
         let mut lasted = Duration::ZERO;
         if let Some(link) = self.link.take() {
             lasted = link.opened.elapsed();
-            self.client.inner.servers.move_on(link.turn, fault);
+            self.client.inner.servers.move_on(link.choice, fault);
         }
         self.failures = failures_after(self.failures, lasted);
     }
@@ -231,20 +218,20 @@ impl Reader {
             sleep(backoff::pause(self.failures / count - 1, None)).await;
         }
         let servers = &self.client.inner.servers;
-        let turn = servers.turn();
+        let choice = servers.choice();
         let patience = self.client.brief(self.failures);
-        let request = self.request(servers.base(turn))?;
-        let failure = match timeout(patience, self.open(request, turn)).await {
+        let request = self.request(servers.base(choice))?;
+        let failure = match timeout(patience, self.open(request, choice)).await {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(failure)) => failure,
             Err(_) => Failure::Silent(format!("no answer within {patience:?}")),
         };
         self.failures = self.failures.saturating_add(1);
-        let fault = failure.of_the_server().unwrap_or(Fault::Unable);
-        self.client.inner.servers.move_on(turn, fault);
+        let fault = failure.server_fault().unwrap_or(Fault::Unable);
+        self.client.inner.servers.move_on(choice, fault);
         let too_late = !self.connected && self.begun.elapsed() >= self.client.budget;
-        if !(failure.may_pass() || failure.is_shed()) || too_late {
-            return Err(failure.of_reading());
+        if !(failure.is_transient() || failure.is_shed()) || too_late {
+            return Err(failure.into_read_error());
         }
         let asked_all = self.failures.is_multiple_of(count);
         if let Some(pause) = failure.retry_after().filter(|_| asked_all) {
@@ -262,24 +249,23 @@ impl Reader {
         };
         let from = self.position.as_deref().map(|position| ("from", position));
         let target = with_query("/v1/watch", filter.into_iter().chain(from));
-        let mut request = Request::new(Full::default());
-        *request.uri_mut() = format!("{base}{target}").parse().map_err(Error::transport)?;
+        let mut request = transport::request(base, &target).map_err(Failure::into_read_error)?;
         request.headers_mut().insert(ACCEPT, HeaderValue::from_static("text/event-stream"));
         Ok(request)
     }
 
-    async fn open(&mut self, request: Request<Full<Bytes>>, turn: Turn) -> Result<(), Failure> {
+    async fn open(&mut self, request: Request<Full<Bytes>>, choice: Choice) -> Result<(), Failure> {
         let (head, body) = stream_of(self.client.inner.transport.open(request).await?).await?;
         let text = |name| head.headers.get(name)?.to_str().ok();
         if !text("content-type").is_some_and(|kind| kind.starts_with("text/event-stream")) {
-            return Err(Failure::Nonsense("the answer is no stream of events".to_owned()));
+            return Err(Failure::Malformed("the answer is no stream of events".to_owned()));
         }
         // Where "now" was, so that a cut before the first event leaves no hole.
         if self.position.is_none() {
             self.position = text("leasehold-revision").map(str::to_owned);
         }
-        self.link = Some(Link { turn, opened: Instant::now(), body, parser: Parser::default() });
-        self.client.inner.servers.served(turn);
+        self.link = Some(Link { choice, opened: Instant::now(), body, parser: Parser::default() });
+        self.client.inner.servers.served(choice);
         self.connected = true;
         Ok(())
     }
@@ -299,7 +285,7 @@ impl Reader {
             self.move_on(&block.id);
             return Ok(());
         };
-        let told = if block.event == Gap::EVENT {
+        let next = if block.event == Gap::EVENT {
             let gap: Gap<'static> = read(data)?;
             // Also backwards: what the service told after this place is not what was told before.
             self.position = Some(gap.to.clone().into_owned());
@@ -308,7 +294,7 @@ impl Reader {
             let event: Event<'static> = read(data)?;
             self.move_on(&event.revision).then_some(WatchItem::Event(event))
         };
-        if let Some(item) = told {
+        if let Some(item) = next {
             self.failures = 0;
             self.ready.push_back(item);
         }
@@ -349,24 +335,6 @@ fn is_later(revision: &str, position: &str) -> bool {
         (digits.len(), digits.to_owned())
     };
     number(revision) > number(position)
-}
-
-/// The next bytes of a connection.
-async fn piece(link: &mut Link, silence_max: Duration) -> Result<Bytes, Ended> {
-    loop {
-        let frame = timeout(silence_max, link.body.frame()).await;
-        let frame =
-            frame.map_err(|_| Ended::silent(format!("nothing came for {silence_max:?}")))?;
-        match frame {
-            Some(Ok(frame)) => {
-                if let Ok(bytes) = frame.into_data() {
-                    return Ok(bytes);
-                }
-            }
-            Some(Err(error)) => return Err(Ended::cut(error.to_string())),
-            None => return Err(Ended::cut("the server ended the stream")),
-        }
-    }
 }
 
 #[cfg(test)]

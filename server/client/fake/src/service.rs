@@ -3,8 +3,7 @@
 use crate::fake::{Fake, Received, Reply};
 use leasehold_wire::{
     Acquire, Code, Event, EventKind, Grant, HexId, Holder, KeptAlive, LeaseEnded, LeaseOpened,
-    Lock, LockState, Mode, NotReleased, OpenLease, Problem, Release, Released, Renew, Renewed,
-    Time,
+    Lock, LockState, Mode, NotReleased, OpenLease, Problem, Release, Released, Renew, Time,
 };
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -116,14 +115,7 @@ impl Table {
         if !self.holds(&asked.resource, asked.token) {
             return Reply::code(410, Code::GrantEnded);
         }
-        let renewed = Renewed {
-            remaining_ms: None,
-            expires_in_ms: VALID_FOR_MS,
-            valid_for_ms: VALID_FOR_MS,
-            ended_grants: Vec::new(),
-            draining_grants: Vec::new(),
-        };
-        Reply::json(200, &renewed)
+        Reply::renewed(VALID_FOR_MS)
     }
 
     fn release(&mut self, asked: &Release<'_>) -> Reply {

@@ -1,7 +1,7 @@
 //! A fence over any storage of rows.
 
 use super::counts::Counts;
-use super::line::{Aim, Call, Job, Lanes, Next, Pass, Seat, Wait, slow};
+use super::lanes::{Aim, Call, Job, Lanes, Next, Pass, Seat, Wait, slow};
 use super::options::{Options, Stats};
 use super::refused::{Refused, StorageFault};
 use super::row::{self, Row};
@@ -106,11 +106,11 @@ impl<S: Store> Engine<S> {
                     mark.into_iter().for_each(|job| self.store.submit(job));
                     return Ok((pass, call.before.unwrap_or(Some(token))));
                 }
-                Next::Ask(job, told) => {
+                Next::Ask(job, reply) => {
                     let change = job.change;
                     self.store.submit(job);
-                    let told = timeout(STORAGE_PATIENCE, told).await.map_err(|_| slow())?;
-                    let before = told.map_err(|_| slow())??;
+                    let reply = timeout(STORAGE_PATIENCE, reply).await.map_err(|_| slow())?;
+                    let before = reply.map_err(|_| slow())??;
                     call.before.get_or_insert(before.highest());
                     call.used_up |= change.use_up;
                 }

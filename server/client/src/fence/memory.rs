@@ -2,7 +2,7 @@
 
 use super::counts::Counts;
 use super::engine::{Engine, Store};
-use super::line::{Aim, Job, Pass};
+use super::lanes::{Aim, Job, Pass};
 use super::options::{Options, Stats};
 use super::refused::{Refused, StorageFault};
 use super::row::Row;
@@ -133,7 +133,7 @@ impl Store for Memory {
             let mut rows = self.rows.lock();
             let before = rows.read(job.resource());
             match before.changed(job.change) {
-                Err(no) => Err((no, before)),
+                Err(rejection) => Err((rejection, before)),
                 Ok(after) => {
                     rows.write(Arc::clone(job.resource()), after);
                     let folded = rows.fold(self.resources_max);

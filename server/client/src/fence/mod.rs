@@ -91,7 +91,7 @@
 
 mod counts;
 mod engine;
-mod line;
+mod lanes;
 mod memory;
 mod options;
 #[cfg(feature = "redb")]
@@ -99,7 +99,7 @@ pub mod redb;
 mod refused;
 mod row;
 
-pub use line::Pass;
+pub use lanes::Pass;
 pub use memory::MemoryFence;
 pub use options::{Options, Stats};
 #[cfg(feature = "redb")]
@@ -116,7 +116,7 @@ pub enum Usage {
     Once,
 }
 
-impl From<Usage> for line::Aim {
+impl From<Usage> for lanes::Aim {
     fn from(usage: Usage) -> Self {
         match usage {
             Usage::Many => Self::Many,

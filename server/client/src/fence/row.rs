@@ -38,7 +38,7 @@ pub(super) struct Change {
 
 /// Why a change was not made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum No {
+pub(super) enum Rejection {
     Stale { highest: u64 },
     Used { highest: u64 },
 }
@@ -56,13 +56,13 @@ impl Row {
     }
 
     /// The row after a change.
-    pub(super) fn changed(self, change: Change) -> Result<Self, No> {
+    pub(super) fn changed(self, change: Change) -> Result<Self, Rejection> {
         let Change { token, clear, use_up } = change;
         if token < self.token {
-            return Err(No::Stale { highest: self.token });
+            return Err(Rejection::Stale { highest: self.token });
         }
         if use_up && token <= self.used {
-            return Err(No::Used { highest: self.token });
+            return Err(Rejection::Used { highest: self.token });
         }
         Ok(Self {
             token,
@@ -81,7 +81,7 @@ impl Row {
     }
 }
 
-impl No {
+impl Rejection {
     pub(super) fn refused(self, resource: &str, token: u64) -> Refused {
         let resource = resource.to_owned();
         match self {
@@ -124,7 +124,10 @@ mod tests {
     #[test]
     fn a_token_is_stale_below_t_max_only() {
         let row = Row { token: 34, used: 0, cleared: 34 };
-        assert_eq!(row.changed(Change { token: 33, ..RAISE }), Err(No::Stale { highest: 34 }));
+        assert_eq!(
+            row.changed(Change { token: 33, ..RAISE }),
+            Err(Rejection::Stale { highest: 34 })
+        );
         assert_eq!(row.changed(RAISE), Ok(row));
         assert_eq!(row.changed(Change { token: 35, ..RAISE }), Ok(Row { token: 35, ..row }));
     }
@@ -133,7 +136,7 @@ mod tests {
     fn a_token_is_used_once() {
         let once = Change { use_up: true, ..RAISE };
         let row = Row::default().changed(once).expect("new");
-        assert_eq!(row.changed(once), Err(No::Used { highest: 34 }));
+        assert_eq!(row.changed(once), Err(Rejection::Used { highest: 34 }));
         assert_eq!(row.changed(RAISE), Ok(row), "many writes are not stopped by one");
         assert!(row.changed(Change { token: 35, ..once }).is_ok());
     }

@@ -80,7 +80,7 @@ pub(super) fn opener(path: &Path, sync_failed: Arc<AtomicBool>) -> Opener {
             // redb would make a new database of it, and a fence without T_max is none.
             return Err(OpenError::Foreign { path: path.clone(), cause: None });
         }
-        let backend = FileBackend::new(file).map_err(|cause| told(&path, cause))?;
+        let backend = FileBackend::new(file).map_err(|cause| open_error(&path, cause))?;
         open(&path, Watched { backend, sync_failed: Arc::clone(&sync_failed) })
     })
 }
@@ -119,9 +119,7 @@ fn link(unfinished: &Path, path: &Path) -> io::Result<()> {
         Err(cause) if cause.kind() != io::ErrorKind::AlreadyExists => return Err(cause),
         _ => {}
     }
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    // A new name is durable only with its directory.
-    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+    leasehold_util::durable::sync_parent(path)
 }
 
 /// Opens a database, checks it from end to end, and takes the mark of a clean end away.
@@ -134,7 +132,7 @@ pub(super) fn open(
             .set_cache_size(CACHE_BYTES)
             .set_check_integrity_on_open(true)
             .create_with_backend(backend)
-            .map_err(|cause| told(path, cause))?;
+            .map_err(|cause| open_error(path, cause))?;
         let clean = begin(path, &db)?;
         Ok((db, clean))
     };
@@ -162,7 +160,7 @@ fn begin(path: &Path, db: &Database) -> Result<bool, OpenError> {
     mark().map_err(fail)
 }
 
-fn told(path: &Path, cause: DatabaseError) -> OpenError {
+fn open_error(path: &Path, cause: DatabaseError) -> OpenError {
     let path = path.to_owned();
     match cause {
         DatabaseError::DatabaseAlreadyOpen => OpenError::InUse { path },

@@ -73,6 +73,6 @@ fn raise(txn: &WriteTransaction, resource: &str, token: u64, use_up: bool) -> Re
     let change = Change { token, clear: true, use_up };
     match tables.apply(resource, change).map_err(failed)? {
         Ok((before, _)) => Ok(before),
-        Err((no, _)) => Err(no.refused(resource, token)),
+        Err((rejection, _)) => Err(rejection.refused(resource, token)),
     }
 }

@@ -21,7 +21,7 @@ pub use guard::{guard, seal};
 
 use super::counts::Counts;
 use super::engine::{Engine, Store};
-use super::line::{Aim, Job, Pass};
+use super::lanes::{Aim, Job, Pass};
 use super::options::{Options, Stats};
 use super::refused::{Refused, StorageFault};
 use super::row::Row;

@@ -3,19 +3,19 @@
 use super::file::{OpenError, Opener};
 use crate::fence::refused::StorageFault;
 use ::redb::Database;
+use leasehold_util::error_chain;
 use parking_lot::Mutex;
-use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 /// For the writer and for those who read.
 pub(super) struct Storage {
-    state: Mutex<State>,
+    state: Mutex<Handle>,
     opener: Opener,
     sync_failed: Arc<AtomicBool>,
 }
 
-enum State {
+enum Handle {
     Open(Arc<Database>),
     /// After a failure. Whoever needs it next opens it.
     GivenUp,
@@ -29,7 +29,7 @@ impl Storage {
         sync_failed: Arc<AtomicBool>,
     ) -> Result<(Self, bool), OpenError> {
         let (db, clean) = opener()?;
-        let state = Mutex::new(State::Open(Arc::new(db)));
+        let state = Mutex::new(Handle::Open(Arc::new(db)));
         Ok((Self { state, opener, sync_failed }, clean))
     }
 
@@ -37,9 +37,9 @@ impl Storage {
     pub(super) fn database(&self) -> Result<Arc<Database>, StorageFault> {
         let mut state = self.state.lock();
         match &*state {
-            State::Open(db) => return Ok(Arc::clone(db)),
-            State::Closed => return Err(StorageFault::plain("the fence is closed")),
-            State::GivenUp => {}
+            Handle::Open(db) => return Ok(Arc::clone(db)),
+            Handle::Closed => return Err(StorageFault::plain("the fence is closed")),
+            Handle::GivenUp => {}
         }
         if let Some(fault) = self.sync_failed() {
             // What is read from the file now need not be on the disk.
@@ -47,10 +47,10 @@ impl Storage {
         }
         let opened = (self.opener)();
         let (db, _) = opened.map_err(|cause| {
-            StorageFault::new("the fence could not open its file again", describe(&cause))
+            StorageFault::new("the fence could not open its file again", error_chain(&cause))
         })?;
         let db = Arc::new(db);
-        *state = State::Open(Arc::clone(&db));
+        *state = Handle::Open(Arc::clone(&db));
         Ok(db)
     }
 
@@ -64,20 +64,12 @@ impl Storage {
     /// redb does not use a file that failed before until it is opened anew.
     pub(super) fn give_up(&self) {
         let mut state = self.state.lock();
-        if matches!(*state, State::Open(_)) {
-            *state = State::GivenUp;
+        if matches!(*state, Handle::Open(_)) {
+            *state = Handle::GivenUp;
         }
     }
 
     pub(super) fn close(&self) {
-        *self.state.lock() = State::Closed;
-    }
-}
-
-/// An error with its cause.
-fn describe(error: &dyn Error) -> String {
-    match error.source() {
-        Some(cause) => format!("{error}: {cause}"),
-        None => error.to_string(),
+        *self.state.lock() = Handle::Closed;
     }
 }

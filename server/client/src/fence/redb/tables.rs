@@ -6,7 +6,7 @@
 //! leasehold_fence_by_token  (token, resource): the lowest are folded first
 //! ```
 
-use crate::fence::row::{Change, No, Row};
+use crate::fence::row::{Change, Rejection, Row};
 use ::redb::{
     ReadTransaction, ReadableTable, ReadableTableMetadata, Table, TableDefinition, TableError,
     WriteTransaction,
@@ -36,7 +36,7 @@ pub(super) struct Tables<'t> {
 }
 
 /// What came of a change: the rows before and after, or the one in its way.
-pub(super) type Changed = Result<(Row, Row), (No, Row)>;
+pub(super) type Changed = Result<(Row, Row), (Rejection, Row)>;
 
 impl<'t> Tables<'t> {
     pub(super) fn open(txn: &'t WriteTransaction) -> Result<Self, ::redb::Error> {
@@ -81,7 +81,7 @@ impl<'t> Tables<'t> {
         let before = self.read(resource)?;
         let after = match before.changed(change) {
             Ok(after) => after,
-            Err(no) => return Ok(Err((no, before))),
+            Err(rejection) => return Ok(Err((rejection, before))),
         };
         let old = self.rows.insert(resource, (after.token, after.used, after.cleared))?;
         let old = old.map(|old| old.value().0);

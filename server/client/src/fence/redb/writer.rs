@@ -5,7 +5,7 @@
 use super::storage::Storage;
 use super::tables::{Changed, Tables};
 use crate::fence::counts::Counts;
-use crate::fence::line::Job;
+use crate::fence::lanes::Job;
 use crate::fence::refused::StorageFault;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;

@@ -19,7 +19,7 @@
 use super::counts::{Counts, Permit, Queue};
 use super::options::Options;
 use super::refused::{Refused, StorageFault};
-use super::row::{Change, No, Row};
+use super::row::{Change, Rejection, Row};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -33,13 +33,13 @@ const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// All lanes of a fence.
 #[derive(Debug)]
 pub(super) struct Lanes {
-    state: Mutex<State>,
+    state: Mutex<LaneTable>,
     options: Options,
     counts: Arc<Counts>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct LaneTable {
     lanes: HashMap<Arc<str>, Lane>,
     /// Until then writes may be in flight that this process knows nothing of.
     hold_until: Option<Instant>,
@@ -56,9 +56,9 @@ struct Lane {
     /// As the storage last confirmed it; nothing before it was read.
     row: Option<Row>,
     /// Passes, by token.
-    flying: BTreeMap<u64, usize>,
+    in_flight: BTreeMap<u64, usize>,
     /// The tokens of changes that are on their way to the storage.
-    asked: Vec<u64>,
+    pending: Vec<u64>,
     changed: Arc<Notify>,
 }
 
@@ -88,7 +88,7 @@ pub(super) enum Next {
     /// It is through. A token that had to wait is marked as cleared, and nobody waits for that.
     Done(Pass, Option<Job>),
     /// It asks the storage.
-    Ask(Job, oneshot::Receiver<Told>),
+    Ask(Job, oneshot::Receiver<StoreReply>),
     /// It waits for a change in its lane.
     Wait(Wait),
 }
@@ -105,7 +105,7 @@ pub(super) enum Wait {
 }
 
 /// What the storage says to a change: the row before it.
-pub(super) type Told = Result<Row, Refused>;
+pub(super) type StoreReply = Result<Row, Refused>;
 
 impl Call {
     pub(super) const fn new(token: u64, aim: Aim) -> Self {
@@ -184,7 +184,7 @@ fn closed() -> Refused {
     Refused::Storage(StorageFault::plain("the fence is closed"))
 }
 
-impl State {
+impl LaneTable {
     /// The end of the hold, if it is still to come.
     fn hold(&self) -> Option<Instant> {
         self.hold_until.filter(|until| *until > Instant::now())
@@ -235,7 +235,10 @@ impl Seat {
         }
         let hold = state.hold();
         let lane = state.lanes.entry(Arc::clone(&self.resource)).or_default();
-        match lane.step(call, hold).map_err(|no| no.refused(&self.resource, call.token))? {
+        match lane
+            .step(call, hold)
+            .map_err(|rejection| rejection.refused(&self.resource, call.token))?
+        {
             Step::Wait(wait) => {
                 let record = wait == Wait::Storage;
                 self.permit(call, if record { Queue::Record } else { Queue::Older })?;
@@ -245,13 +248,13 @@ impl Seat {
                 // What will have to wait for older writes is not recorded before it may.
                 let older = !change.clear;
                 self.permit(call, if older { Queue::Older } else { Queue::Record })?;
-                lane.asked.push(change.token);
+                lane.pending.push(change.token);
                 lane.seats += 1;
-                let (answer, told) = oneshot::channel();
-                Ok(Next::Ask(Job { seat: self.copied(), change, answer: Some(answer) }, told))
+                let (answer, reply) = oneshot::channel();
+                Ok(Next::Ask(Job { seat: self.copied(), change, answer: Some(answer) }, reply))
             }
             Step::Enter { mark } => {
-                *lane.flying.entry(call.token).or_default() += 1;
+                *lane.in_flight.entry(call.token).or_default() += 1;
                 lane.seats += 1 + usize::from(mark);
                 state.passes += 1;
                 let change = Change { token: call.token, clear: true, use_up: false };
@@ -315,21 +318,21 @@ enum Step {
 
 impl Lane {
     /// The rule.
-    fn step(&mut self, call: &Call, hold: Option<Instant>) -> Result<Step, No> {
+    fn step(&mut self, call: &Call, hold: Option<Instant>) -> Result<Step, Rejection> {
         let Call { token, aim, .. } = *call;
         let once = aim == Aim::Once && !call.used_up;
         let row = self.row.unwrap_or_default();
         row.changed(Change { token, clear: false, use_up: once })?;
-        if self.asked.iter().any(|asked| *asked > token) {
+        if self.pending.iter().any(|pending| *pending > token) {
             // The newer one says whether it is the only one to wait for: were this one let
             // through meanwhile, the newer could be recorded as cleared although it is not.
             return Ok(Step::Wait(Wait::Storage));
         }
-        let older = self.flying.range(..token).next().is_some();
+        let older = self.in_flight.range(..token).next().is_some();
         let hold = hold.filter(|_| row.cleared < token);
         let clear = !older && hold.is_none();
         if token > row.token || (once && clear) {
-            let shared = self.asked.contains(&token);
+            let shared = self.pending.contains(&token);
             let change = Change { token, clear, use_up: once && clear };
             return Ok(if shared { Step::Wait(Wait::Storage) } else { Step::Ask(change) });
         }
@@ -359,11 +362,11 @@ impl Lane {
 pub(super) struct Job {
     seat: Seat,
     pub(super) change: Change,
-    answer: Option<oneshot::Sender<Told>>,
+    answer: Option<oneshot::Sender<StoreReply>>,
 }
 
 /// What came of a change: the rows before and after it, or the row that stands in its way.
-pub(super) type Outcome = Result<Result<(Row, Row), (No, Row)>, StorageFault>;
+pub(super) type Outcome = Result<Result<(Row, Row), (Rejection, Row)>, StorageFault>;
 
 impl Job {
     pub(super) fn resource(&self) -> &Arc<str> {
@@ -385,19 +388,19 @@ impl Job {
         self.seat.with(|lane| {
             learned.into_iter().for_each(|row| lane.learn(row));
             if answer.is_some()
-                && let Some(at) = lane.asked.iter().position(|asked| *asked == token)
+                && let Some(at) = lane.pending.iter().position(|pending| *pending == token)
             {
-                lane.asked.swap_remove(at);
+                lane.pending.swap_remove(at);
             }
             lane.changed.notify_waiters();
         });
-        let told = match outcome {
+        let reply = match outcome {
             Ok(Ok((before, _))) => Ok(before),
-            Ok(Err((no, _))) => Err(no.refused(&self.seat.resource, token)),
+            Ok(Err((rejection, _))) => Err(rejection.refused(&self.seat.resource, token)),
             Err(fault) => Err(Refused::Storage(fault)),
         };
         // Nobody may wait for it any more.
-        answer.into_iter().for_each(|answer| drop(answer.send(told.clone())));
+        answer.into_iter().for_each(|answer| drop(answer.send(reply.clone())));
     }
 }
 
@@ -439,10 +442,10 @@ impl Drop for Pass {
         let mut state = self.seat.lanes.state.lock();
         state.passes -= 1;
         let Some(lane) = state.lanes.get_mut(&self.seat.resource) else { return };
-        if let Some(count) = lane.flying.get_mut(&self.token) {
+        if let Some(count) = lane.in_flight.get_mut(&self.token) {
             *count -= 1;
             if *count == 0 {
-                lane.flying.remove(&self.token);
+                lane.in_flight.remove(&self.token);
                 lane.changed.notify_waiters();
             }
         }

@@ -6,11 +6,9 @@
 //! another server to turn to.
 
 use crate::client::Client;
-use crate::servers::{Fault, Turn};
-use crate::transport::Cut;
-use bytes::Bytes;
-use http_body_util::Full;
-use hyper::Request;
+use crate::failure::Failure;
+use crate::servers::{Choice, Fault};
+use crate::transport;
 use std::future::pending;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -25,7 +23,7 @@ pub(crate) const FIRST_SHARE: f64 = 0.25;
 impl Client {
     /// Returns once the server of this turn left a question without an answer for `patience`, and
     /// has it left alone from then on.
-    pub(crate) async fn silence(&self, turn: Turn, patience: Duration) {
+    pub(crate) async fn silence(&self, choice: Choice, patience: Duration) {
         let servers = &self.inner.servers;
         if servers.count() == 1 {
             return pending().await;
@@ -33,32 +31,29 @@ impl Client {
         let begun = Instant::now();
         let every = self.inner.times.attempt.mul_f64(EVERY_SHARE);
         loop {
-            let heard = servers.last_heard(turn).map_or(begun, |heard| heard.max(begun));
+            let heard = servers.last_heard(choice).map_or(begun, |heard| heard.max(begun));
             sleep_until(heard + every).await;
-            let _one = servers.asking(turn).await;
-            if servers.is_silent_since(turn, begun) {
+            let _one = servers.asking(choice).await;
+            if servers.is_silent_since(choice, begun) {
                 return;
             }
             // Somebody else may have asked, or was served, in the meantime.
-            if servers.last_heard(turn).is_some_and(|heard| heard.elapsed() < every) {
+            if servers.last_heard(choice).is_some_and(|heard| heard.elapsed() < every) {
                 continue;
             }
-            if timeout(patience, self.is_there(turn)).await.unwrap_or(false) {
-                servers.heard(turn);
+            if timeout(patience, self.probe(choice)).await.unwrap_or(false) {
+                servers.heard(choice);
             } else {
-                servers.move_on(turn, Fault::Silent);
+                servers.move_on(choice, Fault::Silent);
                 return;
             }
         }
     }
 
     /// Any answer is a sign of life, also that there is no such route, or a connection that ends.
-    async fn is_there(&self, turn: Turn) -> bool {
-        let mut request = Request::new(Full::<Bytes>::default());
-        match format!("{}/livez", self.inner.servers.base(turn)).parse() {
-            Ok(uri) => *request.uri_mut() = uri,
-            Err(_) => return true,
-        }
-        !matches!(self.inner.transport.send(request).await, Err(Cut::NotSent(_)))
+    async fn probe(&self, choice: Choice) -> bool {
+        let base = self.inner.servers.base(choice);
+        let Ok(request) = transport::request(base, "/livez") else { return true };
+        !matches!(self.inner.transport.send(request).await, Err(Failure::NotSent(_)))
     }
 }
