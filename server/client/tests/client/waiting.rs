@@ -1,19 +1,10 @@
 //! Standing in line: parts of a long wait, and nothing left behind by who gave up.
 
+use crate::{count, fake};
+use leasehold_client::Error;
 use leasehold_client::wire::{Code, Problem, Release, Released, WaitCancelled};
-use leasehold_client::{Client, Error};
-use leasehold_client_fake::{Fake, Received, Reply};
+use leasehold_client_fake::{Received, Reply};
 use std::time::Duration;
-
-async fn fake(handler: impl FnMut(&Received) -> Reply + Send + 'static) -> (Fake, Client) {
-    let fake = Fake::start(handler).await.expect("a port");
-    let client = Client::builder().server(fake.url()).client_id("c").build();
-    (fake, client.expect("legal settings"))
-}
-
-fn count(received: &[Received], path: &str) -> usize {
-    received.iter().filter(|received| received.path() == path).count()
-}
 
 #[tokio::test]
 async fn a_long_wait_is_several_requests_that_keep_the_place() {
@@ -35,9 +26,9 @@ async fn a_long_wait_is_several_requests_that_keep_the_place() {
     assert!((1..=25_000).contains(&last_wait), "{last_wait}");
     // What the server is told is the end of the wait, not of the client's patience.
     for request in fake.received() {
-        let told: u64 =
+        let timeout_ms: u64 =
             request.header("leasehold-timeout-ms").expect("it").parse().expect("a number");
-        assert!(told <= 25_250, "{told}");
+        assert!(timeout_ms <= 25_250, "{timeout_ms}");
     }
     assert_eq!(count(&fake.received(), "/v1/cancel-wait"), 0);
 }

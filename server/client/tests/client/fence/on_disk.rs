@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
-fn place() -> (TempDir, PathBuf) {
+fn temp_path() -> (TempDir, PathBuf) {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("fence.redb");
     (dir, path)
@@ -22,7 +22,7 @@ fn open(path: &Path, options: Options) -> RedbFence {
 
 #[tokio::test]
 async fn what_was_seen_is_there_again() {
-    let (_dir, path) = place();
+    let (_dir, path) = temp_path();
     let fence = open(&path, Options::new());
     assert!(fence.was_closed_cleanly(), "new");
     fence.seal(R, 34).await.expect("new");
@@ -49,7 +49,7 @@ async fn what_was_seen_is_there_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn tokens_that_arrive_together_share_a_sync_and_equal_ones_cost_none() {
-    let (_dir, path) = place();
+    let (_dir, path) = temp_path();
     let fence = open(&path, Options::new());
     let calls = (0..500).map(|n| {
         let fence = fence.clone();
@@ -70,7 +70,7 @@ async fn tokens_that_arrive_together_share_a_sync_and_equal_ones_cost_none() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn of_many_strict_writes_on_disk_one_passes() {
-    let (_dir, path) = place();
+    let (_dir, path) = temp_path();
     let fence = open(&path, Options::new());
     for token in 1..=30 {
         let calls = (0..8).map(|_| {
@@ -84,7 +84,7 @@ async fn of_many_strict_writes_on_disk_one_passes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn no_update_is_lost_with_a_fence_on_disk() {
-    let (_dir, path) = place();
+    let (_dir, path) = temp_path();
     let fence = open(&path, Options::new());
     let (accepted, value) = race(Some(fence), ROUNDS).await;
     println!("{ROUNDS} rounds on disk: {accepted} accepted, {} lost", accepted - value);
@@ -94,7 +94,7 @@ async fn no_update_is_lost_with_a_fence_on_disk() {
 
 #[tokio::test]
 async fn while_newer_tokens_are_held_only_a_cleared_one_passes() {
-    let (_dir, path) = place();
+    let (_dir, path) = temp_path();
     let fence = open(&path, impatient());
     let pass = fence.admit(R, 34, Usage::Many).await.expect("new");
     assert_eq!(code(fence.admit(R, 35, Usage::Many).await), "older_in_flight");
@@ -125,7 +125,7 @@ async fn while_newer_tokens_are_held_only_a_cleared_one_passes() {
 
 #[tokio::test]
 async fn the_floor_is_kept() {
-    let (_dir, path) = place();
+    let (_dir, path) = temp_path();
     let fence = open(&path, Options::new().resources_max(3));
     for token in 1..=10 {
         fence.seal(&format!("r{token}"), token).await.expect("newer than all");
@@ -140,7 +140,7 @@ async fn the_floor_is_kept() {
 
 #[tokio::test]
 async fn a_second_process_is_refused() {
-    let (_dir, path) = place();
+    let (_dir, path) = temp_path();
     let fence = open(&path, Options::new());
     let second = RedbFence::open(&path, Options::new()).expect_err("in use");
     assert!(matches!(second, OpenError::InUse { .. }), "{second:?}");
@@ -151,7 +151,7 @@ async fn a_second_process_is_refused() {
 #[test]
 fn what_is_no_fence_is_refused_and_left_alone() {
     const OTHER: TableDefinition<'_, &str, u64> = TableDefinition::new("other");
-    let (dir, path) = place();
+    let (dir, path) = temp_path();
     fs::write(&path, "a text of somebody, much longer than any header".repeat(200))
         .expect("written");
     let before = fs::read(&path).expect("read");
@@ -184,7 +184,7 @@ fn what_is_no_fence_is_refused_and_left_alone() {
 fn another_format_is_refused() {
     const META: TableDefinition<'_, &str, u64> = TableDefinition::new("leasehold_fence_meta");
     for other in [0, 2] {
-        let (_dir, path) = place();
+        let (_dir, path) = temp_path();
         drop(open(&path, Options::new()));
         let db = Database::open(&path).expect("opens");
         let txn = db.begin_write().expect("begun");
@@ -200,7 +200,7 @@ fn another_format_is_refused() {
 
 #[test]
 fn a_damaged_file_is_an_error_and_never_a_panic() {
-    let (_dir, path) = place();
+    let (_dir, path) = temp_path();
     block_on(async {
         let fence = open(&path, Options::new());
         for n in 0..200 {
@@ -230,7 +230,7 @@ fn a_damaged_file_is_an_error_and_never_a_panic() {
 #[test]
 fn a_caller_s_own_transaction_checks_and_writes_as_one() {
     const DATA: TableDefinition<'_, &str, u64> = TableDefinition::new("data");
-    let (dir, _) = place();
+    let (dir, _) = temp_path();
     let db = Database::create(dir.path().join("data.redb")).expect("made");
     let write = |token, usage| -> Result<(), Refused> {
         let txn = db.begin_write().expect("begun");
@@ -272,11 +272,11 @@ fn child_that_seals() {
 
 #[test]
 fn what_was_sealed_survives_a_kill() {
-    let (_dir, path) = place();
+    let (_dir, path) = temp_path();
     let mut highest = 0;
     for round in 1..=10 {
         let mut child = Command::new(std::env::current_exe().expect("this test"))
-            .args(["--exact", "on_disk::child_that_seals", "--nocapture"])
+            .args(["--exact", "fence::on_disk::child_that_seals", "--nocapture"])
             .env(CHILD, &path)
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -306,7 +306,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
     #[test]
     fn on_disk_it_does_what_the_plain_rule_says(acts in prop::collection::vec(act(), 1..40)) {
-        let (_dir, path) = place();
+        let (_dir, path) = temp_path();
         block_on(async {
             let fence = open(&path, impatient());
             follow(&fence, &acts).await;

@@ -1,5 +1,6 @@
 //! Watching over connections that are cut anywhere: every event once and in order, gaps told.
 
+use crate::client;
 use leasehold_client::wire::{Code, Event, EventKind, Gap, Problem, Time};
 use leasehold_client::{Client, Error, Watch, WatchFilter, WatchItem};
 use leasehold_client_fake::{Closed, Fake, Received, Reply};
@@ -24,7 +25,7 @@ fn gap() -> Gap<'static> {
     Gap { from: "12".into(), to: "20".into() }
 }
 
-fn written(event: &Event<'_>, end: &str) -> String {
+fn encode(event: &Event<'_>, end: &str) -> String {
     let data = serde_json::to_string(event).expect("it can be written");
     format!("id: {}{end}event: granted{end}data: {data}{end}{end}", event.revision)
 }
@@ -33,7 +34,7 @@ fn written(event: &Event<'_>, end: &str) -> String {
 fn stream_after(from: u64, end: &str) -> String {
     let mut stream = String::new();
     for revision in [9, 10, 12].into_iter().filter(|revision| *revision > from) {
-        stream.push_str(&written(&event(revision), end));
+        stream.push_str(&encode(&event(revision), end));
         let _ = write!(stream, ": alive{end}{end}");
     }
     if from < 20 {
@@ -44,20 +45,20 @@ fn stream_after(from: u64, end: &str) -> String {
         let _ = write!(stream, "id: 25{end}{end}");
     }
     if from < LAST {
-        stream.push_str(&written(&event(LAST), end));
+        stream.push_str(&encode(&event(LAST), end));
     }
     stream
 }
 
-fn told() -> Vec<WatchItem> {
+fn expected() -> Vec<WatchItem> {
     let events = [9, 10, 12].map(|revision| WatchItem::Event(event(revision)));
-    let mut told = Vec::from(events);
-    told.extend([WatchItem::Gap(gap()), WatchItem::Event(event(LAST))]);
-    told
+    let mut expected = Vec::from(events);
+    expected.extend([WatchItem::Gap(gap()), WatchItem::Event(event(LAST))]);
+    expected
 }
 
 /// A connection that tells this and then ends, or stays.
-fn telling(bytes: &[u8], stays: bool) -> Reply {
+fn streaming(bytes: &[u8], stays: bool) -> Reply {
     let (sender, pieces) = mpsc::unbounded_channel();
     sender.send(bytes.to_vec()).expect("the receiver is here");
     if stays {
@@ -69,10 +70,6 @@ fn telling(bytes: &[u8], stays: bool) -> Reply {
 
 fn from(received: &Received) -> Option<u64> {
     received.parameter("from")?.parse().ok()
-}
-
-fn client(fake: &Fake) -> Client {
-    Client::new(fake.url()).expect("a URL")
 }
 
 async fn take(watch: &mut Watch, items: usize) -> Vec<WatchItem> {
@@ -90,11 +87,11 @@ async fn watch_cut_every(cut: usize, end: &'static str) {
     let fake = Fake::start(move |received| {
         let stream = stream_after(from(received).unwrap_or(0), end);
         let bytes = stream.as_bytes();
-        telling(&bytes[..cut.min(bytes.len())], false)
+        streaming(&bytes[..cut.min(bytes.len())], false)
     });
     let fake = fake.await.expect("a port");
     let mut watch = client(&fake).watch(WatchFilter::All, Some("8".to_owned()));
-    assert_eq!(take(&mut watch, told().len()).await, told(), "cut after {cut} bytes");
+    assert_eq!(take(&mut watch, expected().len()).await, expected(), "cut after {cut} bytes");
 }
 
 /// Only the first connection ends, after `cut` bytes.
@@ -103,11 +100,11 @@ async fn watch_cut_once(cut: usize, end: &'static str) {
     let fake = Fake::start(move |received| {
         let stream = stream_after(from(received).unwrap_or(0), end);
         let whole = !std::mem::take(&mut first);
-        telling(if whole { stream.as_bytes() } else { &stream.as_bytes()[..cut] }, whole)
+        streaming(if whole { stream.as_bytes() } else { &stream.as_bytes()[..cut] }, whole)
     });
     let fake = fake.await.expect("a port");
     let mut watch = client(&fake).watch(WatchFilter::All, Some("8".to_owned()));
-    assert_eq!(take(&mut watch, told().len()).await, told(), "cut after {cut} bytes");
+    assert_eq!(take(&mut watch, expected().len()).await, expected(), "cut after {cut} bytes");
     // Nothing is asked for twice, and nothing is left out.
     let asked: Vec<_> = fake.received().iter().filter_map(from).collect();
     assert_eq!(asked[0], 8);
@@ -125,7 +122,7 @@ async fn a_cut_at_every_byte_changes_nothing() {
 
 #[tokio::test]
 async fn a_watch_that_is_cut_again_and_again_gets_everything() {
-    let longest = written(&event(LAST), "\n").len() + 16;
+    let longest = encode(&event(LAST), "\n").len() + 16;
     let cuts = (longest..longest + 40).map(|cut| watch_cut_every(cut, "\n"));
     futures_util::future::join_all(cuts).await;
 }
@@ -134,11 +131,11 @@ async fn a_watch_that_is_cut_again_and_again_gets_everything() {
 async fn an_event_that_was_told_is_not_told_again() {
     // A server that begins at the same place whatever it is asked for, and gets further each time.
     let revisions = [9, 10, 12, LAST];
-    let stream: String = revisions.map(|revision| written(&event(revision), "\n")).concat();
+    let stream: String = revisions.map(|revision| encode(&event(revision), "\n")).concat();
     let mut reached = 0;
     let fake = Fake::start(move |_| {
         reached += 150;
-        telling(&stream.as_bytes()[..reached.min(stream.len())], false)
+        streaming(&stream.as_bytes()[..reached.min(stream.len())], false)
     });
     let fake = fake.await.expect("a port");
     let mut watch = client(&fake).watch(WatchFilter::All, Some("9".to_owned()));
@@ -153,11 +150,11 @@ async fn a_cut_before_the_first_event_leaves_no_hole() {
     let fake = Fake::start(move |_| {
         let now = std::mem::take(&mut first);
         let stream = if now { String::new() } else { stream_after(8, "\n") };
-        telling(stream.as_bytes(), !now).with("Leasehold-Revision", if now { "8" } else { "99" })
+        streaming(stream.as_bytes(), !now).with("Leasehold-Revision", if now { "8" } else { "99" })
     });
     let fake = fake.await.expect("a port");
     let mut watch = client(&fake).watch(WatchFilter::All, None);
-    assert_eq!(take(&mut watch, told().len()).await, told());
+    assert_eq!(take(&mut watch, expected().len()).await, expected());
     let asked: Vec<_> = fake.received().iter().map(from).collect();
     assert_eq!(asked, [None, Some(8)]);
 }
@@ -167,8 +164,8 @@ async fn an_idle_stream_moves_on() {
     let mut first = true;
     let fake = Fake::start(move |_| {
         let now = std::mem::take(&mut first);
-        let stream = if now { "id: 17\n\n".to_owned() } else { written(&event(LAST), "\n") };
-        telling(stream.as_bytes(), !now)
+        let stream = if now { "id: 17\n\n".to_owned() } else { encode(&event(LAST), "\n") };
+        streaming(stream.as_bytes(), !now)
     });
     let fake = fake.await.expect("a port");
     let mut watch = client(&fake).watch(WatchFilter::Prefix("a b/".into()), Some("8".to_owned()));
@@ -182,8 +179,8 @@ async fn silence_is_a_cut() {
     let mut first = true;
     let fake = Fake::start(move |_| {
         let now = std::mem::take(&mut first);
-        let stream = if now { String::new() } else { written(&event(LAST), "\n") };
-        telling(stream.as_bytes(), true)
+        let stream = if now { String::new() } else { encode(&event(LAST), "\n") };
+        streaming(stream.as_bytes(), true)
     });
     let fake = fake.await.expect("a port");
     let client = Client::builder().server(fake.url()).watch_silence(Duration::from_millis(50));
@@ -195,11 +192,11 @@ async fn silence_is_a_cut() {
 #[tokio::test]
 async fn a_server_that_cannot_serve_now_is_asked_again_or_another_is() {
     let first = Fake::start(|_| Reply::code(503, Code::NoLeader)).await.expect("a port");
-    let second = Fake::start(|_| telling(stream_after(8, "\n").as_bytes(), true)).await;
+    let second = Fake::start(|_| streaming(stream_after(8, "\n").as_bytes(), true)).await;
     let second = second.expect("a port");
     let client = Client::builder().servers([first.url(), second.url()]).build().expect("legal");
     let mut watch = client.watch(WatchFilter::Domain("a".into()), Some("8".to_owned()));
-    assert_eq!(take(&mut watch, told().len()).await, told());
+    assert_eq!(take(&mut watch, expected().len()).await, expected());
     assert_eq!(second.received()[0].target, "/v1/watch?domain=a&from=8");
 }
 
@@ -210,13 +207,13 @@ async fn a_gap_is_told_and_leads_back_where_the_service_is_behind() {
     let data = serde_json::to_string(&back).expect("it can be written");
     let behind = format!("id: 3\nevent: gap\ndata: {data}\n\nid: 4\n\n");
     let fake = Fake::start(move |received| match from(received) {
-        Some(999_999) => telling(behind.as_bytes(), false),
-        _ => telling(written(&event(9), "\n").as_bytes(), true),
+        Some(999_999) => streaming(behind.as_bytes(), false),
+        _ => streaming(encode(&event(9), "\n").as_bytes(), true),
     });
     let fake = fake.await.expect("a port");
     let mut watch = client(&fake).watch(WatchFilter::All, Some("999999".to_owned()));
-    let told = [WatchItem::Gap(back), WatchItem::Event(event(9))];
-    assert_eq!(take(&mut watch, 2).await, told);
+    let expected = [WatchItem::Gap(back), WatchItem::Event(event(9))];
+    assert_eq!(take(&mut watch, 2).await, expected);
     let asked: Vec<_> = fake.received().iter().filter_map(from).collect();
     assert_eq!(asked, [999_999, 4]);
 }
@@ -226,8 +223,8 @@ async fn a_place_without_data_never_leads_back() {
     let mut first = true;
     let fake = Fake::start(move |_| {
         let now = std::mem::take(&mut first);
-        let stream = if now { "id: 3\n\n".to_owned() } else { written(&event(9), "\n") };
-        telling(stream.as_bytes(), !now)
+        let stream = if now { "id: 3\n\n".to_owned() } else { encode(&event(9), "\n") };
+        streaming(stream.as_bytes(), !now)
     });
     let fake = fake.await.expect("a port");
     let mut watch = client(&fake).watch(WatchFilter::All, Some("8".to_owned()));
@@ -249,13 +246,13 @@ async fn a_service_that_is_full_is_asked_again_also_after_a_cut() {
         asked += 1;
         match asked {
             1 | 3 | 4 => full(),
-            2 => telling(written(&event(9), "\n").as_bytes(), false),
-            _ => telling(stream_after(from(received).unwrap_or(0), "\n").as_bytes(), true),
+            2 => streaming(encode(&event(9), "\n").as_bytes(), false),
+            _ => streaming(stream_after(from(received).unwrap_or(0), "\n").as_bytes(), true),
         }
     });
     let fake = fake.await.expect("a port");
     let mut watch = client(&fake).watch(WatchFilter::All, Some("8".to_owned()));
-    assert_eq!(take(&mut watch, told().len()).await, told());
+    assert_eq!(take(&mut watch, expected().len()).await, expected());
     assert_eq!(fake.received().len(), 5);
 }
 
@@ -294,9 +291,9 @@ async fn nobody_there_at_the_start_ends_the_watch() {
 async fn what_cannot_be_read_ends_the_watch_after_what_could() {
     for broken in ["id: 40\ndata: {\n\n".to_owned(), "x".repeat(70_000)] {
         let stream = stream_after(8, "\n") + &broken;
-        let fake = Fake::start(move |_| telling(stream.as_bytes(), true)).await.expect("a port");
+        let fake = Fake::start(move |_| streaming(stream.as_bytes(), true)).await.expect("a port");
         let mut watch = client(&fake).watch(WatchFilter::All, Some("8".to_owned()));
-        assert_eq!(take(&mut watch, told().len()).await, told());
+        assert_eq!(take(&mut watch, expected().len()).await, expected());
         let error = watch.next().await.expect("an error").expect_err("not readable");
         assert!(matches!(error, Error::Transport { .. }), "{error:?}");
         assert_eq!(watch.next().await, None);
@@ -318,8 +315,8 @@ async fn a_dropped_wait_for_the_next_item_misses_nothing() {
             () = tokio::task::yield_now() => {}
         }
     }
-    let rest = told().len() - taken.len();
+    let rest = expected().len() - taken.len();
     taken.extend(take(&mut watch, rest).await);
-    assert_eq!(taken, told());
+    assert_eq!(taken, expected());
     assert_eq!(fake.received().len(), 1);
 }

@@ -1,5 +1,6 @@
 //! Several servers of which some fail: frozen, cut off, leaderless, stopping, or not the leader.
 
+use crate::{acquires, requests_to};
 use leasehold_client::wire::{Code, Event, EventKind, Time};
 use leasehold_client::{Client, Error, WatchFilter, WatchItem};
 use leasehold_client_fake::{Closed, Fake, Received, Reply};
@@ -31,14 +32,6 @@ fn client_of(servers: impl IntoIterator<Item = String>) -> Client {
     client.build().expect("legal settings")
 }
 
-fn of(fake: &Fake, path: &str) -> Vec<Received> {
-    fake.received().into_iter().filter(|received| received.path() == path).collect()
-}
-
-fn acquires(fake: &Fake) -> Vec<Received> {
-    of(fake, "/v1/acquire-lock")
-}
-
 fn request_ids<'a>(fakes: impl IntoIterator<Item = &'a Fake>) -> BTreeSet<String> {
     let asked = fakes.into_iter().flat_map(acquires);
     asked.map(|asked| asked.json()["request_id"].to_string()).collect()
@@ -61,17 +54,17 @@ async fn a_wait_at_a_frozen_server_goes_on_at_the_next_under_its_id() {
 #[tokio::test]
 async fn a_wait_that_is_long_because_the_lock_is_held_stays_where_it_is() {
     let (asked, mut answered) = (watch::Sender::new(0), None);
-    let told = asked.subscribe();
+    let seen = asked.subscribe();
     let patient = fake(move |received| {
         if received.path() != "/v1/acquire-lock" {
             asked.send_modify(|times| *times += 1);
             return Reply::code(404, Code::NotFound);
         }
         let grant = Reply::grant(received, 7, 60_000);
-        let mut told = answered.take().unwrap_or_else(|| told.clone());
+        let mut seen = answered.take().unwrap_or_else(|| seen.clone());
         Reply::Later(Box::pin(async move {
             // The server goes away only if the whole test does.
-            let _ = told.wait_for(|times| *times >= 3).await;
+            let _ = seen.wait_for(|times| *times >= 3).await;
             grant
         }))
     })
@@ -90,7 +83,7 @@ async fn many_waits_at_one_server_ask_after_it_together() {
     let waits = (0..20).map(|n| client.acquire(format!("r/{n}")).wait(FOREVER).grant());
     let granted = timeout(PATIENCE, futures_util::future::join_all(waits)).await;
     assert!(granted.expect("in time").iter().all(Result::is_ok));
-    assert_eq!(of(&frozen, "/livez").len(), 1);
+    assert_eq!(requests_to(&frozen, "/livez").len(), 1);
 }
 
 #[tokio::test]
@@ -203,7 +196,10 @@ async fn a_leader_that_nobody_named_is_not_asked_and_looked_for_once() {
         client.acquire("r").grant().await.expect("a grant");
     }
     assert_eq!((acquires(&one).len(), acquires(&two).len()), (6, 0));
-    assert_eq!((of(&one, "/v1/stats").len(), of(&two, "/v1/stats").len()), (1, 1));
+    assert_eq!(
+        (requests_to(&one, "/v1/stats").len(), requests_to(&two, "/v1/stats").len()),
+        (1, 1)
+    );
 }
 
 fn granted_event(revision: u64) -> Vec<u8> {
@@ -244,11 +240,11 @@ async fn a_watch_at_a_server_that_freezes_goes_on_elsewhere_after_what_it_was_to
         .expect("legal settings");
     let mut watch = client.watch(WatchFilter::All, None);
     for expected in ["5", "6"] {
-        let told = timeout(PATIENCE, watch.next()).await.expect("in time").expect("it goes on");
-        let WatchItem::Event(event) = told.expect("an event") else { panic!("a gap") };
+        let seen = timeout(PATIENCE, watch.next()).await.expect("in time").expect("it goes on");
+        let WatchItem::Event(event) = seen.expect("an event") else { panic!("a gap") };
         assert_eq!(event.revision, expected);
     }
-    assert_eq!(of(&living, "/v1/watch").len(), 1);
+    assert_eq!(requests_to(&living, "/v1/watch").len(), 1);
     // Both streams were open to the end.
     assert!(streams.try_recv().is_ok() && other_streams.try_recv().is_ok());
 }
@@ -272,6 +268,6 @@ async fn a_watch_is_not_delayed_by_servers_that_cannot_tell() {
     let client = client_of([first.url(), second.url(), telling.url()]);
     let mut watch = client.watch(WatchFilter::All, None);
     // The pause that they ask for is cut off at ten seconds for a watch; two would be twenty.
-    let told = timeout(Duration::from_secs(15), watch.next()).await.expect("no pause in between");
-    assert!(matches!(told, Some(Ok(WatchItem::Event(_)))), "{told:?}");
+    let seen = timeout(Duration::from_secs(15), watch.next()).await.expect("no pause in between");
+    assert!(matches!(seen, Some(Ok(WatchItem::Event(_)))), "{seen:?}");
 }

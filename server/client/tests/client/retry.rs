@@ -1,6 +1,7 @@
 //! Repeats: the same request, within the budget, on the next server, and only where that is safe.
 
-use leasehold_client::wire::{Code, Health, HexId, LeaseOpened, Lock, LockState, Problem};
+use crate::{acquires, client, lease_opened};
+use leasehold_client::wire::{Code, Health, HexId, Lock, LockState, Problem};
 use leasehold_client::{Client, Error};
 use leasehold_client_fake::{Closed, Fake, Received, Reply};
 use std::collections::VecDeque;
@@ -16,19 +17,10 @@ async fn scripted(replies: impl IntoIterator<Item = Reply>) -> Fake {
     Fake::start(granting).await.expect("a port")
 }
 
-fn client(server: &Fake) -> Client {
-    Client::builder().server(server.url()).client_id("c").build().expect("legal settings")
-}
-
 /// Two names for the same server, so that a repeat comes without a pause.
 fn hurried(server: &Fake) -> Client {
     let urls = [server.url(), server.url()];
     Client::builder().servers(urls).client_id("c").build().expect("legal settings")
-}
-
-fn acquires(fake: &Fake) -> Vec<Received> {
-    let received = fake.received().into_iter();
-    received.filter(|received| received.path() == "/v1/acquire-lock").collect()
 }
 
 fn assert_all_same(requests: &[Received]) {
@@ -124,13 +116,13 @@ async fn the_budget_is_told_and_kept() {
     assert_eq!(error.code(), Some(Code::NoLeader));
     let requests = acquires(&fake);
     assert!(requests.len() >= 2, "{} attempts", requests.len());
-    let told = |request: &Received| -> u64 {
+    let timeout_ms = |request: &Received| -> u64 {
         let header = request.header("leasehold-timeout-ms").expect("the header");
         header.parse().expect("a number")
     };
-    let told: Vec<_> = requests.iter().map(told).collect();
-    assert!(told.iter().all(|left| (1..=400).contains(left)), "{told:?}");
-    assert!(told.is_sorted_by(|earlier, later| earlier >= later), "{told:?}");
+    let timeouts: Vec<_> = requests.iter().map(timeout_ms).collect();
+    assert!(timeouts.iter().all(|left| (1..=400).contains(left)), "{timeouts:?}");
+    assert!(timeouts.is_sorted_by(|earlier, later| earlier >= later), "{timeouts:?}");
 }
 
 #[tokio::test]
@@ -209,20 +201,7 @@ async fn nobody_there_is_unavailable() {
 }
 
 fn opened() -> Reply {
-    let (ttl_ms, expires_in_ms, valid_for_ms) = (60_000, 60_000, 60_000);
-    let client_id = "c".into();
-    let lease_id = HexId(7);
-    Reply::json(
-        200,
-        &LeaseOpened {
-            remaining_ms: None,
-            lease_id,
-            client_id,
-            ttl_ms,
-            expires_in_ms,
-            valid_for_ms,
-        },
-    )
+    lease_opened(60_000, 60_000)
 }
 
 #[tokio::test]

@@ -1,20 +1,19 @@
 //! Lists page by page, batches, and the calls of operators: what is sent, and what is read.
 
+use crate::fake;
 use leasehold_client::wire::{
     self, BatchResults, ClientSummary, Code, Domain, DomainReset, ForceRelease, ForceReleased,
     ForceWhen, Page, Release, SetDomain, Time,
 };
-use leasehold_client::{Client, Error, GrantsFilter, LocksFilter};
+use leasehold_client::{Error, GrantsFilter, LocksFilter};
 use leasehold_client_fake::{Fake, Received, Reply};
-
-async fn fake(handler: impl FnMut(&Received) -> Reply + Send + 'static) -> (Fake, Client) {
-    let fake = Fake::start(handler).await.expect("a port");
-    let client = Client::builder().server(fake.url()).client_id("c").build();
-    (fake, client.expect("legal settings"))
-}
 
 fn targets(fake: &Fake) -> Vec<String> {
     fake.received().into_iter().map(|received| received.target).collect()
+}
+
+fn force_release() -> ForceRelease<'static> {
+    ForceRelease { resource: "r".into(), token: 34, reason: "stuck".into(), when: ForceWhen::Now }
 }
 
 /// Three pages of one client each.
@@ -139,12 +138,7 @@ async fn operators_say_which_version_and_which_grant_they_mean() {
     let settings = SetDomain { queue_max: Some(5) };
     let changed = client.set_domain("d/é", &settings, "7", None).await.expect("changed");
     assert_eq!(changed.version, "8");
-    let asked = ForceRelease {
-        resource: "r".into(),
-        token: 34,
-        reason: "stuck".into(),
-        when: ForceWhen::Now,
-    };
+    let asked = force_release();
     assert!(client.force_release(&asked).await.expect("ended").overlap);
 
     let received = fake.received();
@@ -195,12 +189,7 @@ async fn what_an_operator_may_have_done_is_not_done_again() {
             false => Reply::code(410, Code::GrantEnded),
         })
         .await;
-        let asked = ForceRelease {
-            resource: "r".into(),
-            token: 34,
-            reason: "stuck".into(),
-            when: ForceWhen::Now,
-        };
+        let asked = force_release();
         let error = client.force_release(&asked).await.expect_err("nobody knows");
         assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error:?}");
         assert_eq!(fake.received().len(), 1);
@@ -215,12 +204,7 @@ async fn an_operator_whose_call_was_surely_not_done_is_heard_again() {
         false => Reply::json(200, &ForceReleased { ended: true, expires_in_ms: 0, overlap: false }),
     })
     .await;
-    let asked = ForceRelease {
-        resource: "r".into(),
-        token: 34,
-        reason: "stuck".into(),
-        when: ForceWhen::Now,
-    };
+    let asked = force_release();
     client.force_release(&asked).await.expect("the second attempt");
     assert_eq!(fake.received().len(), 2);
 }

@@ -1,11 +1,11 @@
 //! Guards and leases: what is believed, for how long, and how it ends.
 
+use crate::{count, fake, lease_opened};
 use leasehold_client::wire::{
-    Code, DrainingGrant, EndedGrant, HexId, KeptAlive, LeaseEnded, LeaseOpened, Problem, Released,
-    Renewed, Time,
+    Code, DrainingGrant, EndedGrant, HexId, KeptAlive, LeaseEnded, Problem, Released, Renewed, Time,
 };
 use leasehold_client::{Belief, BootInstant, Client, Error, Guard, Lost, State};
-use leasehold_client_fake::{Fake, Received, Reply};
+use leasehold_client_fake::{Fake, Reply};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,24 +18,18 @@ const LONG_MS: u64 = 60_000;
 /// Grants for `valid_for_ms`, answers renewals as told and then always well, and releases.
 async fn service(valid_for_ms: u64, renewals: impl IntoIterator<Item = Reply>) -> (Fake, Client) {
     let mut renewals = VecDeque::from_iter(renewals);
-    let fake = Fake::start(move |received| match received.path() {
+    fake(move |received| match received.path() {
         "/v1/acquire-lock" => Reply::grant(received, 34, valid_for_ms),
         "/v1/renew-lock" => renewals.pop_front().unwrap_or_else(|| Reply::renewed(LONG_MS)),
         _ => Reply::json(200, &Released { released: true, reason: None }),
-    });
-    let fake = fake.await.expect("a port");
-    let client = Client::builder().server(fake.url()).client_id("c").build();
-    (fake, client.expect("legal settings"))
+    })
+    .await
 }
 
 /// A guard that is renewed at once.
 async fn claimed(client: &Client) -> Guard {
     let asked = client.acquire("a/é").ttl(Duration::from_secs(60)).claim(Duration::from_secs(2));
     asked.await.expect("a grant")
-}
-
-fn count(received: &[Received], path: &str) -> usize {
-    received.iter().filter(|received| received.path() == path).count()
 }
 
 #[tokio::test]
@@ -207,22 +201,8 @@ async fn lease_service(
     mut kept: impl FnMut() -> Reply + Send + 'static,
 ) -> (Fake, Client) {
     let mut token = 0;
-    let fake = Fake::start(move |received| match (received.method.as_str(), received.path()) {
-        ("POST", "/v1/leases") => {
-            let client_id = "c".into();
-            let (lease_id, ttl_ms, expires_in_ms) = (HexId(7), 120_000, valid_for_ms);
-            Reply::json(
-                200,
-                &LeaseOpened {
-                    remaining_ms: None,
-                    lease_id,
-                    client_id,
-                    ttl_ms,
-                    expires_in_ms,
-                    valid_for_ms,
-                },
-            )
-        }
+    fake(move |received| match (received.method.as_str(), received.path()) {
+        ("POST", "/v1/leases") => lease_opened(120_000, valid_for_ms),
         ("POST", "/v1/acquire-lock") => {
             token += 1;
             Reply::grant(received, token, valid_for_ms)
@@ -230,10 +210,8 @@ async fn lease_service(
         ("DELETE", _) => Reply::json(200, &LeaseEnded { ended: true }),
         (_, path) if path.ends_with("/keep-alive") => kept(),
         _ => Reply::json(200, &Released { released: true, reason: None }),
-    });
-    let fake = fake.await.expect("a port");
-    let client = Client::builder().server(fake.url()).client_id("c").build();
-    (fake, client.expect("legal settings"))
+    })
+    .await
 }
 
 /// A renewal that keeps all but these.
@@ -262,7 +240,7 @@ fn draining(resource: &'static str, token: u64) -> DrainingGrant<'static> {
 }
 
 /// The first renewal of a lease is answered when the sender says how, every later one well.
-fn told_later(answer: oneshot::Receiver<Reply>) -> impl FnMut() -> Reply + Send + 'static {
+fn reply_later(answer: oneshot::Receiver<Reply>) -> impl FnMut() -> Reply + Send + 'static {
     let mut answer = Some(answer);
     move || match answer.take() {
         Some(later) => Reply::Later(Box::pin(async { later.await.unwrap_or(Reply::Silence) })),
@@ -273,14 +251,14 @@ fn told_later(answer: oneshot::Receiver<Reply>) -> impl FnMut() -> Reply + Send 
 #[tokio::test]
 async fn one_renewal_keeps_every_grant_of_a_lease_but_those_that_ended() {
     let (answer, later) = oneshot::channel();
-    let (fake, client) = lease_service(20_000, told_later(later)).await;
+    let (fake, client) = lease_service(20_000, reply_later(later)).await;
     let lease = client.open_lease(Duration::from_secs(120)).await.expect("a lease");
     let first = lease.acquire("a").await.expect("a grant");
     let second = lease.acquire("b").await.expect("a grant");
     let before = second.valid_until();
     fake.until(|received| received.iter().any(|one| one.path().ends_with("/keep-alive"))).await;
-    let told = kept_alive(vec![ended("a", first.token())], Vec::new());
-    answer.send(told).expect("the server waits for it");
+    let reply = kept_alive(vec![ended("a", first.token())], Vec::new());
+    answer.send(reply).expect("the server waits for it");
     let how = Some("forced".to_owned());
     assert_eq!(first.lost().await, Lost::Ended { code: Code::GrantEnded, how });
     while second.valid_until() == before {
@@ -294,7 +272,7 @@ async fn one_renewal_keeps_every_grant_of_a_lease_but_those_that_ended() {
 #[tokio::test]
 async fn a_renewal_does_not_extend_a_draining_grant_of_the_lease() {
     let (answer, later) = oneshot::channel();
-    let (_fake, client) = lease_service(2_000, told_later(later)).await;
+    let (_fake, client) = lease_service(2_000, reply_later(later)).await;
     let lease = client.open_lease(Duration::from_secs(120)).await.expect("a lease");
     let first = lease.acquire("a").await.expect("a grant");
     let second = lease.acquire("b").await.expect("a grant");
@@ -313,7 +291,7 @@ async fn a_renewal_does_not_extend_a_draining_grant_of_the_lease() {
 #[tokio::test]
 async fn what_is_told_of_a_grant_before_its_guard_is_there_counts() {
     let (answer, later) = oneshot::channel();
-    let (_fake, client) = lease_service(20_000, told_later(later)).await;
+    let (_fake, client) = lease_service(20_000, reply_later(later)).await;
     let lease = client.open_lease(Duration::from_secs(120)).await.expect("a lease");
     let before = lease.valid_until();
     answer.send(kept_alive(vec![ended("a", 1)], vec![draining("b", 2)])).expect("it waits");
@@ -340,8 +318,8 @@ async fn a_renewal_that_calls_its_own_grant_draining_does_not_extend_it() {
     let (_fake, client) = service(20_000, [Reply::json(200, &renewed)]).await;
     let guard = claimed(&client).await;
     let until = guard.valid_until();
-    let told = timeout(Duration::from_secs(60), guard.changed(State::Held)).await;
-    assert_eq!(told, Ok(State::Uncertain));
+    let reply = timeout(Duration::from_secs(60), guard.changed(State::Held)).await;
+    assert_eq!(reply, Ok(State::Uncertain));
     assert_eq!(guard.valid_until(), until);
 }
 

@@ -323,5 +323,4 @@ async fn no_update_is_lost_with_the_fence_and_many_are_without() {
 }
 
 #[cfg(feature = "redb")]
-#[path = "fence/on_disk.rs"]
 mod on_disk;
