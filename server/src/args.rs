@@ -14,9 +14,9 @@ pub mod exit {
     pub const DISK: u8 = 74;
     /// The node was removed from its cluster. Starting it again changes nothing.
     pub const REMOVED: u8 = 77;
-    /// The cluster, or the data directory, takes a newer release than this one.
+    /// The cluster or the data directory needs a newer release.
     pub const OUTDATED: u8 = 78;
-    /// The state of this node is not that of the others.
+    /// This node's state differs from the majority's.
     pub const DIVERGED: u8 = 80;
 }
 
@@ -38,7 +38,7 @@ Exit codes: 0 stopped in order, 64 wrong use or settings, 70 could not start, 74
 release of this program on this node, 80 the state of this node is not that of the others, which must
 never be: its data is kept, and nobody starts on it.";
 
-/// The version, and the commit where the build was told of one.
+/// The version, with the commit if the build recorded one.
 fn version() -> String {
     let version = env!("CARGO_PKG_VERSION");
     match option_env!("BUILD_COMMIT") {
@@ -47,7 +47,7 @@ fn version() -> String {
     }
 }
 
-/// The same, and what it can read: what an operator compares before an upgrade or a way back.
+/// Adds the supported formats, which operators compare before an upgrade or a rollback.
 fn long_version() -> String {
     let (format, commands) = (leasehold_node::DATA_FORMAT, leasehold_core::Command::NEWEST);
     format!(

@@ -1,4 +1,4 @@
-//! `leasehold backup`: everything that the service has, as one file.
+//! `leasehold backup`: saves state and history to one file.
 
 use clap::{Arg, ArgMatches, Command, value_parser};
 use leasehold_cli::args::switch;
@@ -51,7 +51,6 @@ pub async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
         Ok(checked)
     });
     if saved.is_err() {
-        // What came so far is no backup.
         let _ = fs::remove_file(&part);
     }
     service.output.show(&saved?, |checked| render(checked, &file))

@@ -1,7 +1,6 @@
-//! `--join`: an empty node asks a running cluster to take it in, again and again until it is.
+//! `--join`: an empty node calls `POST /v1/cluster/add` until a running cluster adds it.
 //!
-//! It asks as anybody would, over the HTTP API: `POST /v1/cluster/add`. Whether the answer arrived
-//! does not matter. The node is in once the leader has sent it the log.
+//! A lost response does not matter. The node has joined once the leader has sent it the log.
 
 use crate::settings::Settings;
 use leasehold_client::{Client, Error};
@@ -9,16 +8,15 @@ use leasehold_node::Node;
 use leasehold_wire::AddNode;
 use std::time::Duration;
 
-/// The first pause between two rounds; each is twice the one before, up to the second.
+/// The first and the longest pause between attempts. Each pause doubles.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(15));
-/// How long one cluster may take: it greets this node, and waits for a quorum.
+/// Covers the leader's handshake with this node and a commit.
 const REQUEST_BUDGET: Duration = Duration::from_secs(10);
 
-/// Refusals that no second attempt changes.
 const PERMANENT: [&str; 2] = ["id_taken", "id_retired"];
 
-/// Asks for as long as the node is empty, and returns only if it is refused for good. The caller
-/// drops it once the node has its place.
+/// Retries while the node is empty, and returns only on a permanent refusal. The caller drops the
+/// future once the node is a member.
 pub(crate) async fn ask(settings: &Settings, node: &Node) -> Error {
     let Some(peers) = settings.node.peers.as_ref().filter(|_| !settings.join.is_empty()) else {
         return std::future::pending().await;

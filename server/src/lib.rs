@@ -1,15 +1,14 @@
-//! The `leasehold` binary: the only place that knows every part.
+//! The `leasehold` binary: the only crate that knows every part.
 //!
 //! | file | does |
 //! | --- | --- |
-//! | [`args`] | the command line |
-//! | [`usage`] | help that fits the terminal, and advice on a mistyped command line |
-//! | `token_floor` | asks storage for the highest token that it has seen |
-//! | [`settings`] | every setting: its key, default and meaning; raw to resolved |
-//! | `join` | asks a running cluster to take this node in |
-//! | [`data`] | backups and data directories, for the commands that bring them back |
-//! | [`serve`] | wiring: starts the parts in order, stops them in the other |
-//! | [`telemetry`] | log lines and the registry of metrics |
+//! | [`args`], [`usage`] | the command line, help, and advice on typing errors |
+//! | `settings` | the settings of `serve` |
+//! | [`serve`] | starts the parts in order and stops them in reverse |
+//! | `join` | asks a running cluster to add this node |
+//! | `token_floor` | derives the token floor from the settings and the storage |
+//! | [`backup`], [`restore`] | the commands that work on a node's files |
+//! | [`telemetry`] | logging |
 
 pub mod args;
 pub mod backup;

@@ -17,7 +17,7 @@ fn run() -> ExitCode {
     let matches = match args::command().try_get_matches() {
         Ok(matches) => matches,
         Err(error) => {
-            // Help and version come this way too, and are no mistakes.
+            // Clap reports help and version as errors too.
             let code = if error.use_stderr() { args::exit::USAGE } else { 0 };
             let _ = usage::with_advice(error, std::env::args_os()).print();
             return ExitCode::from(code);

@@ -1,4 +1,4 @@
-//! `leasehold serve`: starts the parts in order, waits, and stops them in the other order.
+//! `leasehold serve`: starts the parts in order, waits, and stops them in reverse.
 
 use crate::args::exit;
 use crate::settings::{Raw, Settings};
@@ -22,8 +22,8 @@ pub fn main(given: &ArgMatches) -> ExitCode {
     main_knowing(given, Command::NEWEST, |_| {})
 }
 
-/// The same for a node that says that it knows commands up to a version. `started` is called once
-/// it has its place in the cluster. For tests of upgrades.
+/// For upgrade tests: runs a node that claims the command version `commands`. Calls `started` once
+/// the node is a member.
 #[doc(hidden)]
 #[must_use]
 pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> ExitCode {
@@ -34,7 +34,7 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
     let mut settings = match raw.resolve() {
         Ok(settings) => settings,
         Err(mistakes) => {
-            // A misspelt one may be the cause.
+            // A misspelt variable may be the cause.
             for name in raw.unknown_variables() {
                 complain(&format!("{name} names no setting and is ignored"));
             }
@@ -70,7 +70,7 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
 }
 
 async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode {
-    // From the start: process 1 would not even die of a signal that it does not listen for.
+    // Listen first: the kernel drops signals for which process 1 has no handler.
     let mut stop = tokio::spawn(stop_signal());
     let registry = Registry::new();
     let counted = registry.register(Box::new(log::DROPPED.clone()));
@@ -78,7 +78,7 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
         Ok(metrics) => metrics,
         Err(error) => return failed(&error),
     };
-    // Peers are told where clients reach this node from the first word on.
+    // Bind first: the first message to a peer carries the HTTP address.
     let sockets = match Sockets::bind(&settings.http) {
         Ok(sockets) => sockets,
         Err(error) => return failed(&error),
@@ -146,21 +146,20 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
             complain(&outdated.to_string());
             ExitCode::from(exit::OUTDATED)
         }
-        // No drain: nothing in memory may be acknowledged any more, and the next start finds
-        // what is durable.
+        // No drain: nothing in memory may be acknowledged now. The next start reads what is
+        // durable.
         End::Disk(fault) => return stopped_by(&fault),
     };
     tracing::info!("stopping");
     let stopped = async {
-        // First, while everybody is still answered: what is asked from here on goes to the next
-        // leader, and clients lose no election.
+        // Transfer leadership while still serving, so that clients do not wait for an election.
         node.hand_over().await;
         server.drain();
         node.refuse();
         server.stop(settings.drain).await;
         node.shutdown().await;
     };
-    // The disk may fail on the way out as well, and then not everything answered is known.
+    // The disk can also fail during shutdown.
     tokio::select! {
         () = stopped => {
             tracing::info!("stopped");
@@ -172,20 +171,15 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
 
 /// Why a node ends.
 enum End {
-    /// A signal.
     Signal,
-    /// It did not get a place in a cluster.
     NotAMember(StartError),
-    /// The cluster will never take it in under its id.
     JoinRefused(leasehold_client::Error),
-    /// It has lost it.
     Removed(Removed),
-    /// The cluster takes a newer release.
     Outdated(Outdated),
     Disk(StorageFault),
 }
 
-/// Starts the listeners, and says where they are.
+/// Starts the listeners and prints their addresses.
 fn listen(
     sockets: Sockets,
     settings: &Settings,
@@ -208,7 +202,7 @@ fn listen(
     Ok(server)
 }
 
-/// Gets the node its place, and says once it serves. Returns only if it gets none.
+/// Founds or joins the cluster and prints "ready". Returns only on failure.
 async fn take_part(settings: &Settings, node: &Node, started: fn(Node)) -> End {
     let taken = tokio::select! {
         taken = node.take_part(&settings.node) => taken,

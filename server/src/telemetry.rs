@@ -8,8 +8,8 @@ use tracing_subscriber::EnvFilter;
 
 const DEFAULT: &str = "warn,leasehold=info,leasehold_http::refused=off,leasehold_fence_proxy::refused=off,openraft=off";
 
-/// Starts logging. `LEASEHOLD_LOG` chooses what is logged, in the directives of
-/// `tracing_subscriber`; by default our own information and everybody's warnings.
+/// Starts logging. `LEASEHOLD_LOG` holds `tracing_subscriber` directives. The default is `info` for
+/// our crates and `warn` for others.
 pub fn start(json: bool) {
     let typed = std::env::var_os("LEASEHOLD_LOG").unwrap_or_default();
     let read = filter(&typed.to_string_lossy());
@@ -20,7 +20,7 @@ pub fn start(json: bool) {
     let lines = tracing_subscriber::fmt()
         .with_ansi(colours)
         .with_env_filter(filter)
-        // Those would be written past the queue.
+        // These would bypass the queue.
         .log_internal_errors(false)
         .with_writer(|| &log::STDERR);
     std::panic::set_hook(Box::new(|panic| {
@@ -46,8 +46,7 @@ pub fn start(json: bool) {
     }
 }
 
-/// Directives that name no level for everything add to the default, so a misspelt target silences
-/// nothing.
+/// Directives without a global level extend the default, so a misspelt target silences nothing.
 fn filter(typed: &str) -> Result<EnvFilter, String> {
     let mut directives: Vec<&str> =
         typed.split(',').map(str::trim).filter(|one| !one.is_empty()).collect();

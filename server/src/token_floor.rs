@@ -11,8 +11,7 @@ pub(crate) struct Doubt {
     pub(crate) exit_code: u8,
 }
 
-/// The floor that the settings ask for, and why it may be too low. A floor that was typed counts
-/// in any case.
+/// Returns the floor, and any reason why it may be too low. An explicit floor always applies.
 pub(crate) async fn find(settings: &Settings) -> (TokenFloor, Option<Doubt>) {
     let ca_file = settings.fence_ca_file.as_deref();
     let seen = highest_token::read(&settings.fence_urls, ca_file, Duration::from_secs(10)).await;

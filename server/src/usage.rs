@@ -18,8 +18,8 @@ const SYNONYMS: [(&str, &str); 6] = [
 pub(crate) fn reflow(command: Command) -> Command {
     let command = command.mut_subcommands(reflow);
     let Some(text) = command.get_after_help().map(ToString::to_string) else { return command };
-    // Indented lines are examples, tables and lists; one that is indented further goes on with its
-    // item, unless that is a command which says so itself.
+    // Indented lines are examples, tables and lists. A deeper indent continues the item, except
+    // after a backslash.
     let is_prose = |line: &str| !line.is_empty() && !line.starts_with(' ');
     let goes_on = |one: &str, next: &str| {
         one.starts_with(' ') && !one.ends_with('\\') && next.starts_with("    ")

@@ -1,4 +1,4 @@
-//! Arguments that several commands have.
+//! Arguments that several commands share.
 
 use crate::duration::duration;
 use clap::builder::PossibleValuesParser;
@@ -63,7 +63,7 @@ pub(crate) fn pairs(given: &ArgMatches) -> impl Iterator<Item = &(String, String
     given.get_many("metadata").into_iter().flatten()
 }
 
-/// A flag that narrows a list down.
+/// A flag with a value.
 pub fn option(name: &'static str, value: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).value_name(value).help(help)
 }
@@ -82,7 +82,7 @@ pub fn ms(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The value of an argument that is text, where there is such an argument.
+/// The value of a string argument; `None` also if the command does not define it.
 pub fn text<'a>(given: &'a ArgMatches, name: &str) -> Option<&'a str> {
     given.try_get_one::<String>(name).ok().flatten().map(String::as_str)
 }

@@ -20,10 +20,10 @@ pub(crate) fn run(given: &ArgMatches, whole: &Command) -> Result<(), Failure> {
     let Some(shell) = given.get_one::<Shell>("shell") else {
         return Err(Failure::Usage("for which shell?".to_owned()));
     };
-    // What `exec` starts of itself is nobody else's to type.
+    // The helper commands of `exec` are internal.
     let visible = whole.get_subcommands().filter(|command| !command.is_hide_set()).cloned();
     let mut whole = Command::new("leasehold").subcommands(visible.collect::<Vec<_>>());
-    // The generator panics when it cannot write, as into a closed pipe; into memory it can.
+    // The generator panics on a write error such as a closed pipe, so it writes to memory.
     let mut text = Vec::new();
     clap_complete::generate(*shell, &mut whole, "leasehold", &mut text);
     match io::stdout().write_all(&text) {

@@ -1,11 +1,8 @@
-//! Paths that no shell has read. Taken as they are, they would make a new, empty data directory.
+//! Catches unexpanded or badly quoted paths, which would create a new, empty data directory.
 
 use std::path::Path;
 
-/// Refuses a path that cannot be meant as it stands. One that exists passes: data may be in it.
-///
-/// # Errors
-/// What is wrong, and what to write.
+/// Refuses such a path, with advice. An existing directory passes, because it may hold data.
 pub fn check(dir: &Path) -> Result<(), String> {
     let text = dir.to_string_lossy();
     let is_quote = |c| matches!(c, '"' | '\'' | '“' | '”');

@@ -2,10 +2,8 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Raises the limit as far as this process may, since systems start processes with a low one that
-/// is meant for others. Answers what it is now; nothing if there is none.
-///
-/// Whoever serves connections calls it once, before the first of them.
+/// Raises the soft limit to the hard limit and returns it; `None` if unlimited. A server calls this
+/// before it accepts connections.
 pub fn raise_limit() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };

@@ -7,11 +7,8 @@ const UNITS: &[(&str, u64)] =
 const FORM: &str = "write each number with a unit, the largest first: 500ms, 1.5s, 1m30s, 2h, 1d";
 const TOO_LONG: &str = "it is too long";
 
-/// Reads a duration, also all that [`human`] prints. A plain number is refused: its unit would be a
-/// guess that costs somebody a lock.
-///
-/// # Errors
-/// Says what is wrong and what would be right, for people.
+/// Parses a duration, including all output of [`human`]. Refuses a plain number, because a wrong
+/// guess at its unit could cost a lock.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let numeric = |c: char| c.is_ascii_digit() || c == '.';
     if text.chars().all(numeric) && text.parse::<f64>().is_ok() {
@@ -59,10 +56,7 @@ impl Share {
     }
 }
 
-/// Reads a share between 5 and 50 percent.
-///
-/// # Errors
-/// Says what would be right, for people.
+/// Parses a share from 5 to 50 percent.
 pub fn share(text: &str) -> Result<Share, String> {
     let percent = text.strip_suffix('%').and_then(|number| number.parse::<u32>().ok());
     match percent {

@@ -1,6 +1,6 @@
 //! Exit codes, after `sysexits.h` where it has one. Part of the contract: scripts switch on them.
 
-/// The service refused, for a reason that none of the others tells.
+/// A refusal that no other code covers.
 pub const REFUSED: u8 = 1;
 /// Wrong use of the command line, or a request that cannot be understood.
 pub const USAGE: u8 = 64;
@@ -8,13 +8,13 @@ pub const USAGE: u8 = 64;
 pub const UNAVAILABLE: u8 = 69;
 /// A part of the program itself could not start.
 pub const FAILED: u8 = 70;
-/// Standard output could not be written, other than because nobody reads it.
+/// Writing to standard output failed. A closed pipe does not count.
 pub const OUTPUT: u8 = 74;
-/// The lock was not got: held, the wait is over, or refused to protect others.
+/// The lock was not granted: held, wait timed out, or request shed.
 pub const NOT_GOT: u8 = 75;
 /// The lock was lost, or had ended.
 pub const LOST: u8 = 76;
-/// `fence-proxy`: stopped while writes were in flight, because its time to stop was over.
+/// `fence-proxy`: the drain time ended with writes in flight.
 pub const UNCLEAN: u8 = 79;
 /// `exec`: the command was found and cannot be run.
 pub const COMMAND_NOT_EXECUTABLE: u8 = 126;

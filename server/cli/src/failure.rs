@@ -1,4 +1,4 @@
-//! What goes wrong, as a line for people or the problem for programs, and the exit code for it.
+//! Failures of commands: their text, JSON and exit code.
 
 use crate::duration::human;
 use crate::output::escape;
@@ -8,26 +8,26 @@ use leasehold_wire::Problem;
 use serde::Serialize;
 use std::io;
 
-/// Why a command did not do what it was asked to.
+/// Why a command failed.
 #[derive(Debug)]
 pub enum Failure {
-    /// The service, or the way to it.
+    /// The service refused or was unreachable.
     Service(Box<Error>),
-    /// A store, or the way to it.
+    /// A store refused or was unreachable.
     Store(leasehold_fences::Error),
     /// The command line.
     Usage(String),
     /// Standard output.
     Output(io::Error),
-    /// Another process has what can be had once.
+    /// Another proxy holds the upstream or the data directory.
     Held(String),
-    /// A stop that left work behind for the next start.
+    /// The proxy stopped with writes in flight.
     Unclean(String),
-    /// Anything else of this machine.
+    /// Any other local failure.
     Local(String),
 }
 
-/// The part of a problem that the command itself can tell of.
+/// The JSON of a failure without a problem from the service.
 #[derive(Serialize)]
 struct Own<'a> {
     code: &'a str,
@@ -35,7 +35,7 @@ struct Own<'a> {
 }
 
 impl Failure {
-    /// A code that stays the same: that of the service where it gave one.
+    /// A stable code: the service's, if it sent one.
     pub(crate) fn code(&self) -> &str {
         match self {
             Self::Service(error) => match error.code() {
@@ -52,7 +52,7 @@ impl Failure {
         }
     }
 
-    /// What happened, for people.
+    /// The human-readable message.
     pub fn detail(&self) -> String {
         match self {
             Self::Service(error) => match error.problem() {
@@ -107,7 +107,7 @@ impl Failure {
     }
 }
 
-/// Adds what the fields of a problem say beyond its sentence.
+/// Appends the structured fields of a problem to its message.
 fn with_fields(mut sentence: String, problem: &Problem<'_>) -> String {
     let mut more = Vec::new();
     for one in problem.holders.iter().flatten() {

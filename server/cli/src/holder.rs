@@ -1,4 +1,4 @@
-//! Who a client is, for people: its address, its last renewal, what it attached.
+//! Formats a holder's address, last renewal and metadata.
 
 use crate::duration::human;
 use crate::output::escape;

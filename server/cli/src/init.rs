@@ -1,4 +1,4 @@
-//! The duties of process 1 of a PID namespace, as in a container without an init.
+//! Stop signals, and the duties of process 1 in a container without an init.
 
 use rustix::process::{WaitOptions, getpid, wait};
 use std::future::pending;

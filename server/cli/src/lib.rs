@@ -1,27 +1,20 @@
-//! The commands of the binary that are clients of the service.
+//! The commands of the binary that do not need the node's code.
 //!
 //! | file | does |
 //! | --- | --- |
-//! | [`exec`] | runs a command while holding a lock |
-//! | [`fence_proxy`] | stands before an HTTP storage |
-//! | `acquire`, `renew`, `release`, `force_release` | one grant |
-//! | `lock`, `locks`, `why`, `grants`, `watch`, `clients` | what there is, was and happens |
-//! | `leases`, `domains`, `cluster` | their own small sets of commands |
-//! | `stats`, `attention`, `config`, `audit` | the service about itself |
-//! | `backup`, `restore`, `recover`, [`data`] | the data itself: kept elsewhere, brought back |
-//! | `fence` | what refuses stale tokens in a store: install, test |
-//! | `completions` | for shells |
-//! | `args`, `service`, `duration`, [`data_dir`] | what several commands take |
-//! | [`descriptors`] | what whoever serves connections needs of the system |
-//! | [`log`] | lines that never wait for their reader |
-//! | `output`, `table`, `when`, `holder` | answers, for people and for programs |
-//! | `notice`, `waiting` | warnings on standard error, and what a command waits for |
-//! | `nesting` | the locks of the `exec` commands around this process |
-//! | [`init`] | the duties of process 1 in a container |
-//! | `failure`, [`exit`] | what goes wrong, and the exit codes |
+//! | `verbs` | the commands that call the HTTP API |
+//! | [`exec`], `nesting` | runs a command under a lock, also inside another `exec` |
+//! | `fence`, [`fence_proxy`], [`highest_token`] | the storage side |
+//! | `completions` | shell completions |
+//! | [`args`], [`service`], [`duration`], [`data_dir`] | shared flags and their parsers |
+//! | [`settings`] | file, environment and flags of `serve` and `fence-proxy` |
+//! | [`output`], `pages`, `table`, `when`, `holder` | standard output |
+//! | `notice`, `waiting`, [`log`] | standard error |
+//! | [`init`], [`descriptors`] | signals, orphans, the descriptor limit |
+//! | `failure`, [`exit`] | failures and exit codes |
 //!
-//! What must stay true: standard output holds the answer and nothing else, standard error
-//! everything else; an error starts with the `code` of the service; a code has one exit code.
+//! Standard output carries only the result. An error starts with its `code`, and each code has one
+//! exit code.
 
 pub mod args;
 mod completions;
@@ -55,7 +48,7 @@ use service::Service;
 use std::process::{ExitCode, Termination};
 use verbs::VERBS;
 
-/// The client commands, in the order of the help.
+/// The commands in help order. `data` are the root package's commands for a node's files.
 pub fn commands(data: [Command; 3]) -> impl Iterator<Item = Command> {
     let verbs = VERBS.iter().map(|verb| {
         let command = (verb.command)().args(service::flags());
@@ -116,7 +109,7 @@ pub fn call(
             service.client = service.client.failing_fast(service::FAIL_FAST);
         }
         let client = &service.client;
-        // `acquire` has a line of its own, which names the holder.
+        // `acquire` prints its own notice, which names the holder.
         let line = async {
             (name != "acquire" && !client.was_served()).then(|| waiting::for_service(client))
         };
@@ -136,7 +129,7 @@ fn only_reads(name: &str, given: &ArgMatches) -> bool {
         || matches!(given.subcommand_name(), Some("list" | "show" | "get" | "status"))
 }
 
-/// Flags of the service may stand behind a command of a command.
+/// The matches of the deepest subcommand, which include the global flags.
 fn innermost(given: &ArgMatches) -> &ArgMatches {
     given.subcommand().map_or(given, |(_, inner)| innermost(inner))
 }
@@ -154,7 +147,7 @@ fn print_failure(failure: &Failure, output: Output) {
     }
 }
 
-/// A line on standard error. If nobody can read it, nobody can be told.
+/// Prints a line on standard error, ignoring write errors.
 pub fn complain(line: &str) {
     log::STDERR.message(format_args!("leasehold: {line}"));
 }

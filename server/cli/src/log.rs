@@ -34,9 +34,9 @@ pub struct Stream {
 #[derive(Debug)]
 struct Queue {
     lines: VecDeque<Vec<u8>>,
-    /// Of those lines, and of the one that is being written.
+    /// Includes the line that is being written.
     bytes: usize,
-    /// Dropped lines that the log has not told of.
+    /// Dropped lines that have not been logged as such.
     unreported: u64,
 }
 
@@ -69,7 +69,7 @@ impl Stream {
         }
     }
 
-    /// Sets how much may wait for the reader.
+    /// Sets the bound of the queue.
     pub fn set_max_bytes(&self, bytes: usize) {
         self.max_bytes.store(bytes, Ordering::Relaxed);
     }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// Not `LEASEHOLD_...`: a job may be `leasehold serve`, which reads those as settings.
 pub(crate) const VARIABLE: &str = "FENCING_HELD";
-/// So many entries with the longest names fit into the 128 KiB of one variable.
+/// This many entries with the longest names fit into the 128 KiB of one variable.
 const DEPTH_MAX: usize = 64;
 /// How long the service has to confirm a grant: enough for an election.
 const LOOKUP: Duration = Duration::from_secs(3);
@@ -27,7 +27,7 @@ pub(crate) struct Outer {
     token: u64,
     pub(crate) client_id: String,
     mode: Mode,
-    /// Tells the grant from one with the same token and label at another service.
+    /// Distinguishes a grant with the same token and label at another service.
     granted_at_ms: u64,
     pid: i32,
     session: i32,
@@ -86,7 +86,7 @@ pub(crate) async fn check(
     let client = client.with_budget(LOOKUP).failing_fast(FAIL_FAST);
     let mut held = Vec::new();
     for outer in inherited() {
-        // The acquire that follows has more patience, and reports what is wrong.
+        // The acquire that follows retries for longer and reports the error.
         let Ok(lock) = client.lock(&outer.resource).await else { break };
         if !lock.holders.iter().any(|holder| outer.is(holder)) {
             continue;

@@ -9,7 +9,7 @@ use std::io::{self, Write as _};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Who reads.
+/// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Output {
     /// People: tables and sentences.
@@ -53,7 +53,7 @@ pub(crate) fn json(value: &impl Serialize) -> Result<String, Failure> {
     serde_json::to_string(value).map_err(|error| Failure::Local(error.to_string()))
 }
 
-/// Writes a line. A reader that has seen enough, as `head` has, ends the command in peace.
+/// Writes a line. Exits with 0 on a closed pipe, as after `head`.
 pub(crate) fn line(text: &impl Display) -> Result<(), Failure> {
     part(&format!("{text}\n"))
 }
@@ -67,8 +67,8 @@ pub(crate) fn part(text: &str) -> Result<(), Failure> {
     }
 }
 
-/// Resolves when nobody reads standard output any more, for a command that may have nothing to write
-/// for hours. Never where that cannot be seen, as of a file.
+/// Resolves when the reader closes standard output, for a command that may be idle for hours. Never
+/// resolves for a file.
 pub(crate) async fn abandoned() {
     #[expect(deprecated, reason = "its successor is unsafe; this owns its descriptor")]
     let stdout = AsyncFd::with_interest(io::stdout(), Interest::ERROR);
@@ -78,7 +78,7 @@ pub(crate) async fn abandoned() {
     }
 }
 
-/// What clients chose goes to a terminal: nothing in it may steer the terminal or break the row.
+/// Escapes client-supplied text, so that it cannot control the terminal or break a row.
 pub fn escape(text: &str) -> String {
     if text.is_empty() {
         return "-".to_owned();
@@ -91,8 +91,7 @@ pub fn escape(text: &str) -> String {
     if text.starts_with(' ') || text.ends_with(' ') { format!("\"{escaped}\"") } else { escaped }
 }
 
-/// Control characters, and what is invisible and changes the order or the place of its neighbours:
-/// with it a name could be shown as another one.
+/// Control characters, and invisible or bidirectional ones that could disguise a name.
 fn steers(c: char) -> bool {
     c.is_control()
         || (c.is_whitespace() && c != ' ')

@@ -27,8 +27,8 @@ pub(crate) fn flags() -> [Arg; 3] {
     ]
 }
 
-/// Shows a list: one page on a terminal or with `--limit`, else all of it. Only one page is in
-/// memory at a time. `empty` is what people are told if there is nothing.
+/// Prints one page on a terminal or with `--limit`, else the whole list. Keeps one page in memory.
+/// `empty` is the message for an empty list.
 pub(crate) async fn show<T: DeserializeOwned>(
     service: &Service,
     given: &ArgMatches,

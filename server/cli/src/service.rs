@@ -1,4 +1,4 @@
-//! Where the service is, who calls it, and how the answer is wanted: what all commands share.
+//! Builds the service client from flags and environment, and makes calls with it.
 
 use crate::failure::Failure;
 use crate::output::{self, Output};
@@ -16,7 +16,7 @@ use std::time::Duration;
 const DEFAULT_SERVER: &str = "http://127.0.0.1:7070";
 pub(crate) const SERVER: &str = "LEASEHOLD_SERVER";
 pub(crate) const CREDENTIAL: &str = "LEASEHOLD_CREDENTIAL";
-/// A credential is short; a larger file is another file.
+/// A larger file cannot be a credential.
 const CREDENTIAL_MAX: u64 = 64 * 1024;
 
 /// The flags that every client command has.
@@ -45,13 +45,12 @@ pub fn flags() -> [Arg; 3] {
     ]
 }
 
-/// How long one attempt of a call may take; a wait in line comes on top.
+/// The limit of one attempt, excluding the wait in the queue.
 pub(crate) const ATTEMPT_MAX: Duration = Duration::from_secs(5);
-/// How long a command that only reads tries servers that are not there: enough for a server that
-/// the line before it has started.
+/// How long a read tries unreachable servers: enough for one that a script has just started.
 pub(crate) const FAIL_FAST: Duration = Duration::from_millis(750);
 
-/// A client of the service, and how its answers are wanted.
+/// A client of the service, and the output format.
 #[derive(Debug)]
 pub struct Service {
     /// The client.
@@ -60,7 +59,7 @@ pub struct Service {
     pub output: Output,
 }
 
-/// An answer as it came, and what it says.
+/// A response, both raw and parsed.
 #[derive(Debug)]
 pub(crate) struct Reply<T> {
     pub(crate) raw: Box<RawValue>,
@@ -95,7 +94,6 @@ impl Service {
         Ok(Self { client: builder.build()?, output: output::format(given) })
     }
 
-    /// Reads.
     pub(crate) async fn get<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -106,7 +104,7 @@ impl Service {
         parse(self.client.get(path, &query).await)
     }
 
-    /// Posts what may be repeated.
+    /// Posts an idempotent request.
     pub(crate) async fn post<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -115,7 +113,7 @@ impl Service {
         parse(self.client.post(path, body).await)
     }
 
-    /// Shows an answer as it was wanted.
+    /// Prints the service's JSON unchanged, or the result of `human`.
     pub(crate) fn show<T, D: Display>(
         &self,
         reply: &Reply<T>,
@@ -173,7 +171,7 @@ fn from_file(path: &Path) -> Result<String, Failure> {
     trimmed(&text).ok_or_else(|| wrong(&"there is no credential in it"))
 }
 
-/// Without what editors and `echo` put around a credential.
+/// Strips a byte order mark and surrounding whitespace.
 fn trimmed(text: &str) -> Option<String> {
     let credential = text.trim_start_matches('\u{feff}').trim();
     (!credential.is_empty()).then(|| credential.to_owned())
@@ -189,7 +187,7 @@ pub(crate) fn variable(name: &str) -> Result<Option<String>, Failure> {
     }
 }
 
-/// `USER@HOST`, as far as they are known: what an operator wants to read beside a lock.
+/// The default client label, `USER@HOST`.
 pub(crate) fn own_label() -> String {
     let user = ["USER", "LOGNAME"].iter().find_map(|name| std::env::var(name).ok());
     let user = user.unwrap_or_else(|| rustix::process::getuid().as_raw().to_string());

@@ -37,7 +37,7 @@ pub enum Origin {
     Default,
     /// A file.
     File(PathBuf),
-    /// The environment.
+    /// The variable with this name.
     Environment(String),
     /// A flag.
     Flag,

@@ -7,7 +7,6 @@ use std::io::IsTerminal as _;
 /// The widest cell on a terminal: one long name must not push every row over the edge.
 const CELL_MAX: usize = 60;
 
-/// Rows under a head.
 #[derive(Debug)]
 pub(crate) struct Table {
     rows: Vec<Vec<String>>,
@@ -27,7 +26,7 @@ impl Table {
         let columns = self.rows.first().map_or(0, Vec::len);
         let mut row: Vec<String> = cells.iter().take(columns).map(|cell| escape(cell)).collect();
         if self.on_terminal {
-            // The last cell pushes no other.
+            // A long last cell shifts no other column.
             row.iter_mut().rev().skip(1).for_each(shorten);
         }
         self.rows.push(row);

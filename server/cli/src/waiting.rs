@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 /// How long a command waits in silence.
 const SILENCE: Duration = Duration::from_secs(1);
-/// How long the service has to say who holds the lock.
+/// The time limit for looking up the holder.
 const LOOKUP: Duration = Duration::from_secs(1);
 const HOLDERS_SHOWN: usize = 3;
 

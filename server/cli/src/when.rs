@@ -4,13 +4,12 @@ use crate::duration::human;
 use leasehold_wire::Time;
 use std::time::SystemTime;
 
-/// The present time of this machine.
 pub(crate) fn now() -> Time {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     Time(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// How long ago it was. Clocks differ a little: what lies ahead by seconds is now.
+/// Relative time. Up to 5 s in the future is clock skew and prints as "now".
 pub(crate) fn ago(time: Time) -> String {
     let now = now().0;
     match now.checked_sub(time.0) {
@@ -25,7 +24,6 @@ pub(crate) fn both(time: Time) -> String {
     format!("{} ({time})", ago(time))
 }
 
-/// A duration of the service.
 pub(crate) fn left(ms: Option<u64>) -> String {
     ms.map(human).unwrap_or_default()
 }

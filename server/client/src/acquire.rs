@@ -1,4 +1,4 @@
-//! Asking for a lock: once, or in line for any length of time.
+//! Acquires a lock, with an optional wait of any length.
 
 use crate::answer::Answer;
 use crate::backoff;
@@ -24,18 +24,18 @@ const TTL: Duration = Duration::from_secs(10);
 const PART_MAX: Duration = Duration::from_secs(25);
 /// How much of a wait is spent on servers that cannot serve. The client's budget comes on top.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
-/// The shortest: without a wait, a request that stands in line already would be answered as if
-/// it had not waited, and its place would be kept.
+/// The shortest wait of one request. With zero, the service would treat a queued request as one
+/// without a wait, and keep its ticket.
 const PART_MIN: Duration = Duration::from_millis(1);
 /// The highest backoff step between two parts: 400 ms, well within the claim window.
 const SPREAD: u32 = 3;
-/// How long an acquire that nobody waits for any more is tidied up behind.
+/// The budget for cleaning up after an abandoned acquire.
 const CLEANUP_BUDGET: Duration = Duration::from_secs(10);
 
-/// A lock to be asked for; await it for a [`Guard`].
+/// A lock request; await it for a [`Guard`].
 ///
-/// Dropping the future on the way is safe: the client leaves the line, or gives back what it may
-/// have been granted, in the background.
+/// Dropping the future is safe: the client cancels the ticket or releases the grant in the
+/// background.
 #[derive(Debug, Clone)]
 #[must_use = "nothing is asked for until it is awaited"]
 pub struct Acquire {
@@ -78,8 +78,7 @@ impl Acquire {
         Self { basis: Basis::Lease(lease), ..Self::new(client, resource) }
     }
 
-    /// How long the lock outlives the last renewal: 10 s unless it is said otherwise. On a lease
-    /// that was opened before it is that lease's, and this has no effect.
+    /// How long the lock outlives the last renewal. Default 10 s. Ignored on an existing lease.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         if let Basis::Ttl(own) = &mut self.basis {
             *own = ttl;
@@ -87,21 +86,21 @@ impl Acquire {
         self
     }
 
-    /// Exclusive unless it is said otherwise.
+    /// Sets the mode. Default exclusive.
     pub fn mode(mut self, mode: Mode) -> Self {
         self.mode = mode;
         self
     }
 
-    /// Many may hold it in this mode at a time, for reading: the tokens do not fence.
+    /// Requests a shared lock, for reading. Its token does not fence.
     pub fn shared(self) -> Self {
         self.mode(Mode::Shared)
     }
 
-    /// How long to stand in line, however long: not at all unless it is said otherwise.
+    /// How long to wait in the queue. Default zero.
     ///
-    /// The client asks in requests of at most 25 s that keep the place in line. If the line is
-    /// full, it tries again as the service advises until the wait is over.
+    /// The client sends requests of at most 25 s that keep the ticket. If the queue is full, it
+    /// retries as the service advises until the wait ends.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = wait.min(SPAN_MAX);
         self
@@ -113,28 +112,27 @@ impl Acquire {
         self
     }
 
-    /// Says what this client holds already, so that the service sees waits for each other.
+    /// Declares a lock that this client holds, for deadlock detection.
     pub fn holding(mut self, guard: &Guard) -> Self {
         self.holding.push((guard.resource().to_owned(), guard.token()));
         self
     }
 
-    /// The same for a grant without a guard.
+    /// Like [`Acquire::holding`], for a grant without a guard.
     pub fn holding_token(mut self, resource: impl Into<String>, token: u64) -> Self {
         self.holding.push((resource.into(), token));
         self
     }
 
-    /// The grant passes on to the next in line unless the client is heard of within this time: a
-    /// short one keeps a client that died on the way from blocking the others for a whole TTL.
+    /// Passes the grant to the next waiter unless the client renews or releases within this time. A
+    /// client that died while waiting then does not block others for a whole TTL.
     pub fn claim(mut self, claim: Duration) -> Self {
         self.claim = Some(claim);
         self
     }
 
-    /// Repeats an earlier request, or gives this one an id that outlives the process. Left out:
-    /// a new random one. After [`Error::OutcomeUnknown`] the place in line is then left alone, so
-    /// that a repeat finds it.
+    /// Sets the request id, so that the request can be repeated, also by another process. Default
+    /// random. With an explicit id, [`Error::OutcomeUnknown`] leaves the ticket for that repeat.
     pub fn request_id(mut self, request_id: impl Into<String>) -> Self {
         self.request_id = Some(request_id.into());
         self
@@ -147,14 +145,14 @@ impl Acquire {
         self
     }
 
-    /// Keeps the place in line for the service's claim window after the wait is over, for a repeat
-    /// with the same [`Acquire::request_id`].
+    /// Keeps the ticket for the service's claim window after the wait ends, for a repeat with the
+    /// same [`Acquire::request_id`].
     pub fn keep_place(mut self) -> Self {
         self.keep_place = true;
         self
     }
 
-    /// Asks, and has the guard renew what was granted.
+    /// Acquires the lock and returns a guard that renews it.
     ///
     /// # Errors
     /// [`Error::Held`] without a wait, [`Error::WaitTimeout`] after one; [`Error::WouldDeadlock`],
@@ -170,10 +168,8 @@ impl Acquire {
         Guard::new(&client, self.grant().await?, lease, claimed)
     }
 
-    /// Asks, and leaves renewal and release to the caller: [`Client::renew`], [`Client::release`].
-    ///
-    /// # Errors
-    /// As of [`Acquire::guard`].
+    /// Acquires the lock. The caller uses [`Client::renew`] and [`Client::release`]. Fails like
+    /// [`Acquire::guard`].
     pub async fn grant(self) -> Result<Answer<Grant<'static>>, Error> {
         let request_id = match &self.request_id {
             Some(id) => id.clone(),
@@ -193,10 +189,10 @@ impl Acquire {
                     cleanup.armed = false;
                     return Ok(granted);
                 }
-                // The answer was on its way for too long; a repeat confirms the grant.
+                // The validity ended in transit; a repeat confirms the grant.
                 Ok(_) => late = true,
                 Err(Error::WaitTimeout(_)) if !last => {}
-                // A refusal without `retry_after_ms` does not pass with time.
+                // A refusal without `retry_after_ms` is permanent.
                 Err(full @ Error::Shed(_)) if !left.is_zero() && full.retry_after().is_some() => {
                     let left = wait_ends.saturating_duration_since(Instant::now());
                     sleep(backoff::pause(SPREAD, full.retry_after()).min(left)).await;
@@ -209,7 +205,7 @@ impl Acquire {
                 }
             }
             if asked.elapsed() < PART_MAX / 2 {
-                // Whoever ends a part so early may do so again at once.
+                // Avoid a busy loop if requests keep ending early.
                 sleep(backoff::pause(early, None)).await;
                 early = SPREAD.min(early + 1);
             }
@@ -217,7 +213,7 @@ impl Acquire {
         Err(too_late(request_id))
     }
 
-    /// One request, with as much of the wait as one request may have.
+    /// Sends one request with the next part of the wait.
     async fn ask(
         &self,
         request_id: &str,
@@ -257,7 +253,7 @@ impl Acquire {
         Ok(call.json(&body)?.waiting(wait_ends, request_id))
     }
 
-    /// Whether a place in line or a grant may be left behind by a call that ends so.
+    /// Whether this error may have left a ticket or a grant behind.
     fn leaves_something(&self, error: &Error) -> bool {
         match error {
             Error::OutcomeUnknown { .. } => self.request_id.is_none(),
@@ -289,8 +285,7 @@ fn too_late(request_id: String) -> Error {
     }
 }
 
-/// Leaves the line, or gives the grant back, when the acquire ends without its caller having got
-/// either: dropped on the way, or out of time.
+/// Cancels the ticket or releases the grant when an acquire is dropped or runs out of time.
 struct Cleanup {
     armed: bool,
     client: Client,
@@ -331,8 +326,7 @@ async fn leave(client: &Client, find: Call, resource: &str, request_id: &str) {
     if let Ok(true) = client.cancel_wait(request_id).await {
         return;
     }
-    // Not in line: it was granted, or has not arrived. A request that was refused meanwhile leaves
-    // nothing behind, and one that is granted now is given back at once.
+    // Not queued: the request was granted, refused or lost. Repeat it and release any grant.
     if let Ok(granted) = client.run::<Grant<'static>>(find).await
         && let Err(error) = client.release(resource, granted.token).await
     {

@@ -16,22 +16,14 @@ use std::time::Duration;
 pub struct Alarm(OwnedFd);
 
 impl Alarm {
-    /// One that is not set. Reading it never blocks, and a program that is executed does not
-    /// inherit it.
-    ///
-    /// # Errors
-    /// When the process has no descriptor left.
+    /// Creates an unset, non-blocking, close-on-exec timer. Fails if no descriptor is left.
     pub fn new() -> io::Result<Self> {
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
         Ok(Self(timerfd_create(TimerfdClockId::Boottime, flags)?))
     }
 
-    /// Readable from `due` on, at once if that has passed, and no more for what was set before.
-    /// A later jump of the wall clock does not move it: set it again every
-    /// [`BootInstant::JUMP_CHECK`].
-    ///
-    /// # Errors
-    /// As of the kernel; none is known.
+    /// Makes the descriptor readable from `due` on, replacing any earlier setting. A later jump of
+    /// the wall clock does not move it: set it again every [`BootInstant::JUMP_CHECK`].
     pub fn set(&self, due: Option<BootInstant>) -> io::Result<()> {
         let never = Timespec { tv_sec: 0, tv_nsec: 0 };
         let it_value = due.map_or(never, |due| timespec(due.as_of(BootInstant::now())));
@@ -40,10 +32,7 @@ impl Alarm {
         Ok(())
     }
 
-    /// Succeeds once after it was due.
-    ///
-    /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] otherwise.
+    /// Succeeds once after the alarm is due, else fails with [`io::ErrorKind::WouldBlock`].
     pub fn ring(&self) -> io::Result<()> {
         rustix::io::read(&self.0, &mut [0; 8])?;
         Ok(())
@@ -82,7 +71,7 @@ mod tests {
             rung.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
         };
         assert!(would_block(alarm.ring()));
-        // The start of the machine is long over, and is no request to disarm it.
+        // Instant zero must fire the timer and not disarm it.
         alarm.set(Some(BootInstant::from_start(Duration::ZERO))).expect("set");
         alarm.ring().expect("due at once");
         assert!(would_block(alarm.ring()));

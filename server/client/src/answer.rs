@@ -1,4 +1,4 @@
-//! An answer, with what stands beside it.
+//! A response with its metadata.
 
 use crate::clock::BootInstant;
 use crate::renewal::Extension;
@@ -6,12 +6,12 @@ use crate::wire::{Grant, LeaseOpened, Renewed};
 use std::ops::Deref;
 use std::time::Duration;
 
-/// What the service answered. Reads like the shape itself.
+/// A response of the service. Dereferences to its body.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer<T> {
-    /// The shape of the answer.
+    /// The body.
     pub value: T,
-    /// When the request was sent that this is the answer to: what `valid_for_ms` counts from.
+    /// When the request was sent. `valid_for_ms` counts from here.
     pub sent: BootInstant,
     /// The revision that a linearizable answer saw: watch from it to miss nothing.
     pub revision: Option<String>,
@@ -28,7 +28,7 @@ impl<T> Deref for Answer<T> {
 }
 
 impl<T> Answer<T> {
-    /// The same answer with another shape.
+    /// Converts the body and keeps the metadata.
     pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Answer<U> {
         Answer {
             value: change(self.value),
@@ -42,14 +42,14 @@ impl<T> Answer<T> {
 macro_rules! with_validity {
     ($($shape:ty),+) => {$(
         impl Answer<$shape> {
-            /// The instant at which the validity that this answer states is over.
+            /// When the stated validity ends.
             #[must_use]
             pub fn valid_until(&self) -> BootInstant {
                 self.sent.saturating_add(Duration::from_millis(self.valid_for_ms))
             }
 
-            /// How long the caller may still act, from now on. `valid_for_ms` is more: it counts
-            /// from the sending of the request, and so includes the wait in line.
+            /// How long the caller may still act. `valid_for_ms` is larger: it counts from sending,
+            /// and so includes the wait in the queue.
             #[must_use]
             pub fn remaining(&self) -> Duration {
                 self.valid_until().remaining()

@@ -10,8 +10,7 @@ fn ceiling(failures: u32) -> Duration {
     FIRST.saturating_mul(1 << failures.min(16)).min(LONGEST)
 }
 
-/// A random pause, so that clients that failed together do not come back together. What the
-/// service asks for comes first and is never cut short.
+/// The service's `retry_after` plus jitter, so that clients do not retry in step.
 pub(crate) fn pause(failures: u32, retry_after: Option<Duration>) -> Duration {
     let jitter = ceiling(failures).mul_f64(fastrand::f64());
     retry_after.unwrap_or_default().saturating_add(jitter)

@@ -1,4 +1,4 @@
-//! A backup of the whole service, as it comes.
+//! Streams a backup of the whole service.
 
 use crate::client::Client;
 use crate::error::Error;
@@ -12,7 +12,7 @@ use std::fmt;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// A backup on its way. It is complete only if its own end says so: whoever keeps it checks that.
+/// A backup download. Only its trailer proves it complete, so the caller must check the file.
 pub struct Backup {
     body: Incoming,
     silence: Duration,
@@ -32,11 +32,10 @@ impl Backup {
         self.revision.as_deref()
     }
 
-    /// The next bytes of the file; `None` when no more come.
+    /// The next bytes of the file; `None` at the end.
     ///
     /// # Errors
-    /// [`Error::Transport`] when the connection breaks or says nothing for too long. What came
-    /// before is no backup, and there is no going on: begin another.
+    /// [`Error::Transport`] if the connection breaks or stalls. Discard the bytes and start again.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         transport::next_chunk(&mut self.body, self.silence).await.map_err(|failure| {
             Error::transport(match failure {
@@ -48,10 +47,7 @@ impl Backup {
 }
 
 impl Client {
-    /// Begins a backup of everything, from the first server that gives one.
-    ///
-    /// # Errors
-    /// As of any read; [`Error::Denied`] for whoever may not.
+    /// Starts a backup at the first server that can serve it.
     pub async fn backup(&self) -> Result<Backup, Error> {
         let deadline = Instant::now() + self.budget;
         let mut failures = 0;

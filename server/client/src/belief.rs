@@ -1,4 +1,4 @@
-//! A shared handle on the belief in one grant or lease: ask it, or wait for it to change.
+//! A shared handle on the client's view of one grant or lease.
 
 use crate::clock::BootInstant;
 use crate::renewal::Renewal;
@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// What may be believed about one grant or lease, now and later. Cheap to clone, and good for as
-/// long as you like: it does not keep the lock, it only tells about it.
+/// The client's view of whether a grant or lease is valid. Cheap to clone. It does not keep the
+/// lock and may outlive it.
 #[derive(Debug, Clone)]
 pub struct Belief {
     shared: Arc<Shared>,
@@ -20,7 +20,7 @@ pub struct Belief {
 #[derive(Debug)]
 struct Shared {
     validity: Mutex<Validity>,
-    /// Counts the changes of `validity`, so that whoever sleeps looks again.
+    /// Wakes waiters when `validity` changes.
     changes: watch::Sender<u64>,
 }
 
@@ -30,7 +30,7 @@ impl Belief {
         Self { shared: Arc::new(shared) }
     }
 
-    /// What may be believed at this moment. Reads the clock: no task has to have run for it.
+    /// The current state. Reads the clock, so it does not depend on a background task.
     #[must_use]
     pub fn state(&self) -> State {
         self.look(Validity::state)
@@ -67,10 +67,8 @@ impl Belief {
         .await;
     }
 
-    /// Resolves once the state is another one than `seen`, with the new one. Never resolves after
-    /// [`State::Lost`], which is final.
-    ///
-    /// A state that came and went between two calls is not told; what is told is always present.
+    /// Resolves with the current state once it differs from `seen`. States between two calls can be
+    /// missed. Never resolves after [`State::Lost`], which is final.
     pub async fn changed(&self, seen: State) -> State {
         self.when(|validity, now| match validity.state(now) {
             State::Lost if seen == State::Lost => Err(None),
@@ -122,7 +120,7 @@ impl Belief {
         self.shared.changes.send_modify(|count| *count = count.wrapping_add(1));
     }
 
-    /// Looks after every change, and at the instant that the last look named.
+    /// Runs `look` after each change, and at the instant that its last `Err` named.
     fn when<T>(
         &self,
         look: impl Fn(&Validity, BootInstant) -> Result<T, Option<BootInstant>>,

@@ -1,4 +1,4 @@
-//! What a client is made of.
+//! Client settings.
 
 use crate::client::Client;
 use crate::error::Error;
@@ -8,7 +8,7 @@ use hyper::header::HeaderValue;
 use std::fmt;
 use std::time::Duration;
 
-/// Nothing is waited for longer: a year, so that sums of times stay far from what a clock can say.
+/// Caps every duration at a year, so that deadlines cannot overflow.
 pub(crate) const SPAN_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Settings of a [`Client`]; start with [`Client::builder`].
@@ -21,12 +21,11 @@ pub struct Builder {
     times: Times,
 }
 
-/// How long things may take.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Times {
-    /// A whole call, repeats and all; a wait in line comes on top.
+    /// A whole call with its retries, excluding the wait in the queue.
     pub(crate) budget: Duration,
-    /// One attempt, from sending to the whole answer; a wait in line comes on top.
+    /// One attempt, excluding the wait in the queue.
     pub(crate) attempt: Duration,
     /// One connection to one server.
     pub(crate) connect: Duration,
@@ -47,7 +46,7 @@ impl Default for Builder {
     }
 }
 
-/// Without the credential, which has no place in logs.
+/// Omits the credential.
 impl fmt::Debug for Builder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Builder")
@@ -59,10 +58,9 @@ impl fmt::Debug for Builder {
 }
 
 impl Builder {
-    /// Adds a server, such as `http://127.0.0.1:7070`: a node of the cluster, whose every node
-    /// answers every call. The first one is asked first. Another one is asked when it cannot be
-    /// reached, cannot serve or says nothing, also in the middle of a wait or a watch; and once it
-    /// is known which of them leads, that one. No address but these is ever asked.
+    /// Adds a node, such as `http://127.0.0.1:7070`. Any node serves any call. The client starts
+    /// with the first, prefers the leader once known, and fails over when a node is unreachable,
+    /// unavailable or silent, also during a wait or a watch. It contacts no other address.
     #[must_use]
     pub fn server(mut self, url: impl Into<String>) -> Self {
         self.servers.push(url.into());
@@ -76,15 +74,14 @@ impl Builder {
         self
     }
 
-    /// The label under which the service knows this client: 1 to 256 bytes. Left out: one that
-    /// no other process has.
+    /// The client's label, 1 to 256 bytes. Default: one that is unique to this client.
     #[must_use]
     pub fn client_id(mut self, client_id: impl Into<String>) -> Self {
         self.client_id = Some(client_id.into());
         self
     }
 
-    /// The secret that says who calls, sent as a bearer token.
+    /// The credential, sent as a bearer token.
     #[must_use]
     pub fn credential(mut self, credential: impl Into<String>) -> Self {
         self.credential = Some(credential.into());
@@ -99,42 +96,37 @@ impl Builder {
         self
     }
 
-    /// How long a call may take with all its repeats: 15 s unless it is said otherwise. Time in
-    /// line comes on top.
+    /// The limit of a call with all retries, excluding the wait in the queue. Default 15 s.
     #[must_use]
     pub fn budget(mut self, budget: Duration) -> Self {
         self.times.budget = budget.min(SPAN_MAX);
         self
     }
 
-    /// How long one attempt may take before the call is repeated: 5 s unless it is said otherwise.
-    /// With several servers the first attempt at each has a quarter of it, and twice as much every
-    /// further round, unless the call is one that must not be repeated.
+    /// The limit of one attempt. Default 5 s. With several servers, a repeatable call starts with a
+    /// quarter of it and doubles that each round.
     #[must_use]
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.times.attempt = timeout.min(SPAN_MAX);
         self
     }
 
-    /// How long a server may take to accept a connection: 2 s unless it is said otherwise.
+    /// The limit for opening a connection. Default 2 s.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.times.connect = timeout.min(SPAN_MAX);
         self
     }
 
-    /// How long a watch may be silent before its connection counts as cut: 45 s unless it is said
-    /// otherwise. The service says something every 15 s, if only that it is there.
+    /// How long a watch may be silent before it reconnects. Default 45 s. The service sends a
+    /// heartbeat every 15 s.
     #[must_use]
     pub fn watch_silence(mut self, silence: Duration) -> Self {
         self.times.silence = silence.min(SPAN_MAX);
         self
     }
 
-    /// The client. Connects to nobody yet.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] names the setting that makes no sense.
+    /// Builds the client without connecting. [`Error::Invalid`] names a wrong setting.
     pub fn build(self) -> Result<Client, Error> {
         let servers = Servers::parse(&self.servers)?;
         let credential = self.credential.as_deref().map(bearer).transpose()?;

@@ -19,12 +19,12 @@ use serde::de::DeserializeOwned;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// What the service may be told about how long its caller waits: a day.
+/// The largest `Leasehold-Timeout-Ms`: a day.
 const TIMEOUT_MS_MAX: u64 = 86_400_000;
-/// A wait in line ends by the service's own clock, with a proper answer, before ours cuts it off.
+/// Lets the service end a wait with a proper response before our timeout cuts it.
 const WAIT_SLACK: Duration = Duration::from_millis(250);
 
-/// A wait that was cut after this long had reached the line: a proxy's idle timeout ended it.
+/// A wait that was cut after this long had reached the queue: a proxy's idle timeout ended it.
 const STOOD_MIN: Duration = Duration::from_millis(500);
 
 /// When a call may be sent again.
@@ -32,7 +32,7 @@ const STOOD_MIN: Duration = Duration::from_millis(500);
 pub(crate) enum Repeat {
     /// It changes nothing.
     Reading,
-    /// Doing it twice is doing it once.
+    /// It is idempotent.
     Freely,
     /// Only while it is certain that no earlier attempt took effect.
     IfNothingWasDone,
@@ -47,12 +47,12 @@ pub(crate) struct Call {
     body: Bytes,
     headers: HeaderMap,
     repeat: Repeat,
-    /// The call stands in line until then.
+    /// When the wait in the queue ends.
     wait_ends: Option<Instant>,
     request_id: Option<String>,
 }
 
-/// An answer that says that the call was done.
+/// A successful response.
 #[derive(Debug)]
 pub(crate) struct Done {
     pub(crate) sent: BootInstant,
@@ -85,14 +85,13 @@ impl Call {
         Ok(self)
     }
 
-    /// The call stands in line until then, under this id.
     pub(crate) fn waiting(mut self, wait_ends: Option<Instant>, request_id: &str) -> Self {
         self.wait_ends = wait_ends;
         self.request_id = Some(request_id.to_owned());
         self
     }
 
-    /// How long one attempt may take, and what the service is told about it.
+    /// Returns the local timeout of one attempt, and the timeout to send to the service.
     fn times(&self, attempt: Duration, left: Duration) -> (Duration, Duration) {
         match self.wait_ends {
             Some(wait_ends) => {
@@ -161,7 +160,7 @@ impl Client {
             };
             let stood = call.wait_ends.is_some() && begun.elapsed() >= STOOD_MIN;
             let mut pause = match failure {
-                // The place in line is kept for the claim window only.
+                // The ticket is kept for the claim window only.
                 Failure::Unanswered(_) if stood => Duration::ZERO,
                 _ => self.pause(&failure, failures),
             };
@@ -183,9 +182,8 @@ impl Client {
         }
     }
 
-    /// How long a server has for its answer. With others to turn to, little at first: a frozen one
-    /// must not use up the time in which they could serve. More with every round, so that what
-    /// takes long gets done.
+    /// The timeout of one attempt. With several servers it starts short, so that a frozen one
+    /// cannot use up the budget. It doubles each round, so that slow calls finish.
     pub(crate) fn patience(&self, call: &Call, failures: u32) -> Duration {
         match call.repeat {
             Repeat::IfNothingWasDone => self.inner.times.attempt,
@@ -193,7 +191,7 @@ impl Client {
         }
     }
 
-    /// The same for whatever may be repeated.
+    /// That timeout for a repeatable call.
     pub(crate) fn brief(&self, failures: u32) -> Duration {
         let (attempt, servers) = (self.inner.times.attempt, self.servers());
         if servers == 1 {
@@ -207,7 +205,7 @@ impl Client {
         u32::try_from(self.inner.servers.count()).unwrap_or(u32::MAX)
     }
 
-    /// How long to wait after a failure: not at all while there is a server that was not asked.
+    /// The pause after a failure: zero while this round has an untried server.
     pub(crate) fn pause(&self, failure: &Failure, failures: u32) -> Duration {
         let servers = self.servers();
         if failure.server_fault().is_some() && !failures.is_multiple_of(servers) {
@@ -216,9 +214,8 @@ impl Client {
         backoff::pause(failures / servers, failure.retry_after())
     }
 
-    /// One attempt with this much patience and of at most `limit`; a wait in line comes on top of
-    /// the patience, not of the limit. Moves on to another server for later ones if this one
-    /// cannot serve.
+    /// Makes one attempt, and fails over if the server cannot serve. A wait in the queue extends
+    /// `patience` but not `limit`.
     pub(crate) async fn once(
         &self,
         call: &Call,
@@ -247,7 +244,7 @@ impl Client {
             return Err(Failure::NotSent("no time was left".to_owned()));
         }
         let request = call.request(self.inner.servers.base(choice), announced)?;
-        // Before the first byte, and before any connection: too early is safe, too late is not.
+        // Taken before connecting: an earlier start of the validity is safe, a later one is not.
         let sent = BootInstant::now();
         let answered = tokio::select! {
             answered = timeout(within, self.inner.transport.send(request)) => answered,
@@ -263,7 +260,7 @@ impl Client {
             Ok(Ok(whole)) if whole.status.is_success() => Ok(Done { sent, whole }),
             Ok(Ok(whole)) => Err(refusal(&whole)),
             Ok(Err(failure)) => Err(failure),
-            // A caller in a hurry says nothing about the server.
+            // The caller's limit cut the attempt short, so the server does not count as silent.
             Err(_) if within < patience => {
                 Err(Failure::Unanswered(format!("no answer within {within:?}")))
             }

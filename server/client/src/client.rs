@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// A client of one Leasehold service. Cheap to clone; clones share connections.
 ///
-/// Calls must be made within a tokio runtime, and guards live on the one that they were made on.
+/// Calls need a tokio runtime. A guard renews on the runtime that created it.
 ///
 /// ```
 /// # use leasehold_client::Client;
@@ -53,10 +53,7 @@ impl fmt::Debug for Client {
 }
 
 impl Client {
-    /// A client of one server, with a label of its own.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if the URL makes no sense.
+    /// A client of one server, with a unique label. [`Error::Invalid`] means a wrong URL.
     pub fn new(url: impl Into<String>) -> Result<Self, Error> {
         Self::builder().server(url).build()
     }
@@ -83,15 +80,14 @@ impl Client {
         }
     }
 
-    /// The same client, whose calls may take this long with all their repeats.
+    /// A clone with another time limit for each call, retries included.
     #[must_use]
     pub fn with_budget(&self, budget: Duration) -> Self {
         Self { budget: budget.min(SPAN_MAX), ..self.clone() }
     }
 
-    /// The same client, whose calls are not repeated after `limit` if none of the servers answers.
-    /// A service that answers, if only that it has no leader yet, still gets the whole budget. So
-    /// do watches and backups.
+    /// A clone that stops retrying after `limit` if no server responds. Any response, even
+    /// `no_leader`, keeps the whole budget. Watches and backups keep it too.
     #[must_use]
     pub fn failing_fast(&self, limit: Duration) -> Self {
         Self { fail_fast: Some(limit.min(SPAN_MAX)), ..self.clone() }

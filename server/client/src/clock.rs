@@ -71,13 +71,13 @@ impl BootInstant {
         self.boot.saturating_sub(earlier.boot)
     }
 
-    /// This much later; the end of time where there is no such instant.
+    /// Adds a span, saturating at the largest instant.
     #[must_use]
     pub const fn saturating_add(self, span: Duration) -> Self {
         Self { boot: self.boot.saturating_add(span), ..self }
     }
 
-    /// This much earlier; the start of the machine where there is no such instant.
+    /// Subtracts a span, saturating at boot.
     #[must_use]
     pub const fn saturating_sub(self, span: Duration) -> Self {
         Self { boot: self.boot.saturating_sub(span), ..self }

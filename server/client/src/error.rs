@@ -1,19 +1,17 @@
-//! What can come of a call that did not succeed: one variant for each thing that a caller does.
+//! The errors of a call, grouped by how a caller reacts.
 
 use leasehold_wire::{Code, Problem};
 use std::fmt;
 use std::time::Duration;
 
-/// Why a call did not do what it was asked to.
-///
-/// Whatever the service said is kept whole: [`Error::problem`].
+/// Why a call failed. [`Error::problem`] has the service's full response.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// Somebody else has the lock, and the call did not want to wait. Nothing was done.
+    /// Another client holds the lock, and the call had no wait. Nothing changed.
     #[error("{}", .0.detail)]
     Held(Box<Problem<'static>>),
-    /// The wait is over without a grant. The place in line is given up.
+    /// The wait ended without a grant. The ticket is cancelled.
     #[error("{}", .0.detail)]
     WaitTimeout(Box<Problem<'static>>),
     /// The wait would never end; the problem names the cycle.
@@ -25,13 +23,13 @@ pub enum Error {
     /// The grant or lease has ended, or is somebody else's.
     #[error("{}", .0.detail)]
     Ended(Box<Problem<'static>>),
-    /// Refused to protect others; [`Error::retry_after`] says when to come again.
+    /// A quota is reached; see [`Error::retry_after`].
     #[error("{}", .0.detail)]
     Shed(Box<Problem<'static>>),
     /// No server could serve the call before its budget was over. Nothing was done.
     #[error("no server could serve the call in time: {detail}")]
     Unavailable {
-        /// What the last attempt met.
+        /// The failure of the last attempt.
         detail: String,
         /// The last refusal, if a server answered at all.
         problem: Option<Box<Problem<'static>>>,
@@ -39,20 +37,20 @@ pub enum Error {
     /// The call may or may not have taken effect, and the budget was over before this was settled.
     #[error("the outcome is not known: {detail}")]
     OutcomeUnknown {
-        /// What the last attempt met.
+        /// The failure of the last attempt.
         detail: String,
-        /// What the service said, if it said anything.
+        /// The service's response, if there was one.
         problem: Option<Box<Problem<'static>>>,
-        /// Repeat the acquire with it ([`crate::Acquire::request_id`]) to settle what came of it.
+        /// Repeat the acquire with this id ([`crate::Acquire::request_id`]) to learn the outcome.
         request_id: Option<String>,
     },
-    /// The call makes no sense; the problem names the field and what is allowed.
+    /// The request is invalid; the problem names the field and what is allowed.
     #[error("{}", .0.detail)]
     Invalid(Box<Problem<'static>>),
     /// Any other refusal.
     #[error("{}", .0.detail)]
     Problem(Box<Problem<'static>>),
-    /// What answered does not speak this protocol.
+    /// The response does not follow the protocol.
     #[error("{detail}")]
     Transport {
         /// What was wrong with the answer.
@@ -61,7 +59,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// What the service said.
+    /// The service's response, if there was one.
     #[must_use]
     pub fn problem(&self) -> Option<&Problem<'static>> {
         match self {
@@ -80,9 +78,8 @@ impl Error {
         }
     }
 
-    /// The service's code for it, if the service said anything.
-    ///
-    /// [`Error::OutcomeUnknown`] always has [`Code::OutcomeUnknown`], whoever found it out.
+    /// The service's error code, if any. [`Error::OutcomeUnknown`] always has
+    /// [`Code::OutcomeUnknown`], also when the client detected it.
     #[must_use]
     pub fn code(&self) -> Option<Code> {
         match self {

@@ -1,4 +1,4 @@
-//! What came of one attempt that was not done, and what that means for the next one.
+//! Classifies a failed attempt for the retry logic.
 
 use crate::call::Repeat;
 use crate::error::Error;
@@ -10,18 +10,16 @@ use hyper::body::Incoming;
 use hyper::http::response::Parts;
 use std::time::Duration;
 
-/// What came of one attempt that was not done.
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// Nothing left this machine.
     NotSent(String),
-    /// It may or may not have been done.
+    /// The request may have taken effect.
     Unanswered(String),
-    /// The same, and the server has said nothing at all for as long as it was given.
+    /// Like `Unanswered`, and the server was silent for its whole timeout.
     Silent(String),
-    /// The service said no.
     Refused(Box<Problem<'static>>),
-    /// Something that is not this service answered.
+    /// The response does not follow the protocol.
     Malformed(String),
 }
 
@@ -35,7 +33,6 @@ impl Failure {
         }
     }
 
-    /// A later attempt may fare better.
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::NotSent(_) | Self::Unanswered(_) | Self::Silent(_) => true,
@@ -44,12 +41,11 @@ impl Failure {
         }
     }
 
-    /// Refused to protect others, for as long as there is no room.
     pub(crate) fn is_shed(&self) -> bool {
         matches!(self, Self::Refused(problem) if problem.code == Code::Shed)
     }
 
-    /// Another server may fare better right now: then how this one failed.
+    /// The server's fault, if another server might succeed right now.
     pub(crate) fn server_fault(&self) -> Option<Fault> {
         match self {
             Self::Silent(_) => Some(Fault::Silent),
@@ -74,7 +70,7 @@ impl Failure {
         }
     }
 
-    /// What a service has said tells more than that another server is not there.
+    /// Prefers an earlier refusal to a connection failure, because it explains more.
     pub(crate) fn or_refusal(self, earlier: Option<Self>) -> Self {
         match self {
             Self::NotSent(_) | Self::Unanswered(_) | Self::Silent(_) => earlier.unwrap_or(self),
@@ -92,12 +88,11 @@ impl Failure {
         }
     }
 
-    /// The error for a read that ends here.
     pub(crate) fn into_read_error(self) -> Error {
         self.into_error(Repeat::Reading, None, false)
     }
 
-    /// The error for a call that ends here. `doubt`: some attempt may have been done.
+    /// The final error of a call. `doubt` means that some attempt may have taken effect.
     pub(crate) fn into_error(self, repeat: Repeat, request_id: Option<&str>, doubt: bool) -> Error {
         match self {
             Self::Malformed(detail) => Error::Transport { detail },
@@ -114,7 +109,7 @@ impl Failure {
     }
 }
 
-/// The head of an answer whose body is read as it comes, and that body.
+/// Splits a successful streamed response, or reads the refusal.
 pub(crate) async fn stream_of(answer: Response<Incoming>) -> Result<(Parts, Incoming), Failure> {
     let (head, body) = answer.into_parts();
     if head.status.is_success() {
@@ -124,11 +119,11 @@ pub(crate) async fn stream_of(answer: Response<Incoming>) -> Result<(Parts, Inco
     Err(refusal(&FullResponse { status: head.status, headers: head.headers, body }))
 }
 
-/// What an answer that is no success says.
+/// Parses an error response.
 pub(crate) fn refusal(whole: &FullResponse) -> Failure {
     match serde_json::from_slice::<Problem<'static>>(&whole.body) {
         Ok(problem) => Failure::Refused(Box::new(problem)),
-        // A proxy on the way that lost its server: the request may have gone through.
+        // A proxy lost its upstream; the request may have gone through.
         Err(_) if matches!(whole.status.as_u16(), 502..=504) => Failure::Unanswered(format!(
             "a proxy answered {} in place of the service",
             whole.status

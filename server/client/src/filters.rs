@@ -1,4 +1,4 @@
-//! What lists and the history are narrowed down to.
+//! Filters for lists and for the history.
 
 use crate::wire::Time;
 
@@ -17,7 +17,7 @@ pub struct LocksFilter {
     pub state: Option<String>,
     /// Items a page, 1 to 1,000.
     pub limit: Option<usize>,
-    /// What the answering node knows is good enough.
+    /// Allows a stale read from any node.
     pub stale: bool,
 }
 
@@ -43,7 +43,7 @@ pub struct LeasesFilter {
     pub client_id: Option<String>,
     /// Items a page, 1 to 1,000.
     pub limit: Option<usize>,
-    /// What the answering node knows is good enough.
+    /// Allows a stale read from any node.
     pub stale: bool,
 }
 

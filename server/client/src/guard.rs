@@ -17,12 +17,11 @@ use tokio::task::AbortHandle;
 
 /// A lock that this client holds, renewed in the background until it is released or dropped.
 ///
-/// Whoever works under it watches [`Guard::lost`], and sends [`Guard::fencing_headers`] (or the
-/// token) with every write.
+/// Watch [`Guard::lost`] while working, and send [`Guard::fencing_headers`] or the token with every
+/// write.
 ///
-/// Dropping it ends belief at once and releases the lock in the background, as well as that goes:
-/// when the runtime stops first, the lock stays until its TTL is over. [`Guard::release`] says
-/// what came of it.
+/// Dropping the guard marks the lock as lost and releases it in the background. If the runtime
+/// stops first, the lock lasts until its TTL ends. [`Guard::release`] returns the outcome.
 ///
 /// ```
 /// # use leasehold_client::{Client, Lost, State};
@@ -55,12 +54,12 @@ pub struct Guard {
     grant: Grant<'static>,
     belief: Belief,
     client: Client,
-    /// What renews a grant on its own lease, or claims one on another.
+    /// The task that renews the grant, or claims it if it is on a shared lease.
     renewals: Option<AbortHandle>,
     /// Of a grant on a lease that was opened before.
     lease: Option<Arc<lease::Shared>>,
     runtime: Handle,
-    /// The lock is given back, or left to somebody else.
+    /// The lock was released or handed to the caller.
     settled: bool,
 }
 
@@ -109,16 +108,16 @@ impl Guard {
         self.grant.mode
     }
 
-    /// The grant as the service answered it.
+    /// The grant as the service returned it.
     #[must_use]
     pub fn grant(&self) -> &Grant<'static> {
         &self.grant
     }
 
-    /// The headers that tell storage which grant a request is made under.
+    /// The headers that identify this grant to storage.
     ///
-    /// Those of a shared grant say `Fencing-Mode: shared`, and a fence refuses a write that bears
-    /// them: were a reader's token recorded, the next reader's would make it stale.
+    /// A fence refuses writes with `Fencing-Mode: shared`: if it recorded a reader's token, the
+    /// next reader's would make it stale.
     #[must_use]
     pub fn fencing_headers(&self) -> [(&'static str, String); 3] {
         let mode = match self.mode() {
@@ -132,7 +131,7 @@ impl Guard {
         ]
     }
 
-    /// What may be believed at this moment.
+    /// The current state.
     #[must_use]
     pub fn state(&self) -> State {
         self.belief.state()
@@ -162,7 +161,7 @@ impl Guard {
         self.belief.closing(margin).await;
     }
 
-    /// Resolves once the state is another one than `seen`, with the new one.
+    /// Resolves with the new state once it differs from `seen`.
     pub async fn changed(&self, seen: State) -> State {
         self.belief.changed(seen).await
     }
@@ -173,14 +172,14 @@ impl Guard {
         self.belief.clone()
     }
 
-    /// Gives the lock back. Belief ends before the request is sent, whatever comes of it.
+    /// Releases the lock. The state becomes lost before the request is sent.
     ///
     /// # Errors
-    /// [`Error::Ended`] if it had ended otherwise before. [`Error::OutcomeUnknown`] and
-    /// [`Error::Unavailable`] if the service did not say: the lock ends with its TTL at the latest.
+    /// [`Error::Ended`] if it had already ended. After [`Error::OutcomeUnknown`] or
+    /// [`Error::Unavailable`] it ends with its TTL at the latest.
     pub async fn release(mut self) -> Result<Released, Error> {
         self.detach();
-        // Settled only afterwards, so that a release that is dropped on the way goes on.
+        // Set `settled` afterwards, so that `drop` finishes a cancelled release.
         let outcome = self.client.release(&self.grant.resource, self.grant.token).await;
         self.settled = true;
         outcome.map(|answer| answer.value)
@@ -195,7 +194,7 @@ impl Guard {
         self.grant.clone()
     }
 
-    /// Ends belief and renewal.
+    /// Marks it as lost and stops renewing.
     fn detach(&self) {
         self.belief.end(Lost::Released);
         if let Some(renewals) = &self.renewals {
@@ -212,7 +211,7 @@ impl Drop for Guard {
         if self.settled {
             return;
         }
-        // Nothing is left to give back where the service itself ended it.
+        // A grant that the service ended needs no release.
         let ended = matches!(self.belief.lost_now(), Some(Lost::Ended { .. }));
         self.detach();
         if !ended {

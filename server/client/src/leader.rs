@@ -1,7 +1,6 @@
-//! Which of the servers leads, so that requests go there without a detour.
+//! Finds the leader among the servers, to avoid forwarding.
 //!
-//! A node that does not lead passes requests on and says to whom: with an id. Which server has that
-//! id, each of them says itself when it is asked, beside the calls and never in their way.
+//! A follower names the leader by node id. A background task asks each server for its id.
 
 use crate::client::{Client, Inner};
 use crate::servers::{Choice, Hint};
@@ -14,25 +13,25 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 const HEADER: &str = "leasehold-leader";
-/// How long all servers together have to say who they are.
+/// The timeout of a search.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// A leader that none of the servers is, is not looked for again before.
+/// The minimum pause between searches.
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
 
-/// Whether somebody looks for the leader.
+/// Set during a search and the pause after it.
 #[derive(Debug, Default)]
 pub(crate) struct Search(AtomicBool);
 
-/// The one thing that is read of what a server says about itself.
+/// The part of `/v1/stats` that the search reads.
 #[derive(Deserialize)]
 struct About {
     node_id: u64,
 }
 
 impl Client {
-    /// Takes the hint of an answer, if there is one in it.
+    /// Follows the leader header of a response.
     pub(crate) fn take_hint(&self, choice: Choice, answer: &FullResponse) {
-        // Whoever could not serve may still believe in a leader that is gone.
+        // An unavailable node may name a former leader.
         if answer.status.as_u16() == 503 {
             return;
         }
@@ -49,7 +48,7 @@ async fn search(inner: Arc<Inner>, leader: u64) {
     let asked = inner.servers.bases().iter().map(|base| node(&inner, base));
     let nodes = join_all(asked).await;
     inner.servers.learn(&nodes, leader);
-    // A client that nobody has any more is not kept for this.
+    // The pause must not keep a dropped client alive.
     let inner_left = Arc::downgrade(&inner);
     drop(inner);
     tokio::time::sleep(AGAIN_AFTER).await;
@@ -58,7 +57,7 @@ async fn search(inner: Arc<Inner>, leader: u64) {
     }
 }
 
-/// Which node a server is, if it says so in time.
+/// Fetches a server's node id.
 async fn node(inner: &Inner, base: &str) -> Option<u64> {
     let request = transport::request(base, "/v1/stats").ok()?;
     let whole = timeout(PATIENCE, inner.transport.send(request)).await.ok()?.ok()?;

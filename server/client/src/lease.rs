@@ -16,10 +16,10 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
-/// A lease that this client opened, renewed in the background. One renewal keeps every grant and
-/// every place in line on it, and the service sees which waits would never end.
+/// A lease that is renewed in the background. One renewal keeps all its grants and tickets, and the
+/// service detects deadlocks among leases.
 ///
-/// Dropping it ends it in the background, with everything on it: its guards are lost then.
+/// Dropping it ends the lease in the background, and its guards become lost.
 ///
 /// ```
 /// # use leasehold_client::{Client, State};
@@ -49,7 +49,7 @@ pub struct Lease {
     settled: bool,
 }
 
-/// What the lease, its keeper and its guards share.
+/// Shared by the lease, its renewal task and its guards.
 #[derive(Debug)]
 pub(crate) struct Shared {
     id: HexId,
@@ -60,10 +60,9 @@ pub(crate) struct Shared {
 /// The grants on a lease, by token.
 #[derive(Debug, Default)]
 struct Grants {
-    /// Those that are believed in.
     believed: HashMap<u64, Belief>,
-    /// What the last renewal told of grants that it did not keep. The service tells it for a
-    /// while, so that this has it when the answer to the acquire itself comes late.
+    /// Losses that the last renewal reported. The service repeats them for a while, so they also
+    /// apply to a grant whose acquire response arrives late.
     reported: HashMap<u64, Fate>,
 }
 
@@ -93,7 +92,7 @@ impl Lease {
         Ok(Self { shared, client: client.clone(), renewals, runtime, settled: false })
     }
 
-    /// Its id. Whoever knows it can use and end the lease.
+    /// The lease id. It is a secret: it suffices to use and end the lease.
     #[must_use]
     pub fn id(&self) -> HexId {
         self.shared.id
@@ -104,7 +103,7 @@ impl Lease {
         Acquire::on(&self.client, resource.into(), Arc::clone(&self.shared))
     }
 
-    /// What may be believed at this moment.
+    /// The current state.
     #[must_use]
     pub fn state(&self) -> State {
         self.shared.belief.state()
@@ -127,7 +126,7 @@ impl Lease {
         self.shared.belief.lost().await
     }
 
-    /// Resolves once the state is another one than `seen`, with the new one.
+    /// Resolves with the new state once it differs from `seen`.
     pub async fn changed(&self, seen: State) -> State {
         self.shared.belief.changed(seen).await
     }
@@ -138,11 +137,11 @@ impl Lease {
         self.shared.belief.clone()
     }
 
-    /// Ends it with everything on it. Belief ends before the request is sent, whatever comes of it.
+    /// Ends the lease and its grants. The state becomes lost before the request is sent.
     ///
     /// # Errors
-    /// [`Error::Ended`] if it had ended before. [`Error::OutcomeUnknown`] and
-    /// [`Error::Unavailable`] if the service did not say: it ends with its TTL at the latest.
+    /// [`Error::Ended`] if it had already ended. After [`Error::OutcomeUnknown`] or
+    /// [`Error::Unavailable`] it ends with its TTL at the latest.
     pub async fn end(mut self) -> Result<(), Error> {
         self.detach();
         let outcome = self.client.end_lease(self.shared.id).await;
@@ -150,7 +149,7 @@ impl Lease {
         outcome.map(drop)
     }
 
-    /// Ends belief and renewal.
+    /// Marks it as lost and stops renewing.
     fn detach(&self) {
         self.shared.end(&Lost::Released);
         self.renewals.abort();
@@ -180,7 +179,7 @@ impl Shared {
         self.id
     }
 
-    /// A grant is on it from now on, unless it has ended in between.
+    /// Tracks a new grant, which may already have ended.
     pub(crate) fn add_grant(&self, grant: &Grant<'_>, belief: &Belief) {
         let mut grants = self.grants.lock();
         if let Some(lost) = self.belief.lost_now() {
@@ -191,7 +190,6 @@ impl Shared {
         }
     }
 
-    /// Its guard gives it back.
     pub(crate) fn remove_grant(&self, token: u64) {
         self.grants.lock().believed.remove(&token);
     }
@@ -207,9 +205,9 @@ impl Shared {
         grants.believed.values().for_each(|belief| belief.apply(renewal));
     }
 
-    /// Ends belief in the lease and in everything on it.
+    /// Marks the lease and its grants as lost.
     fn end(&self, why: &Lost) {
-        // Under the lock, so that a grant that joins meanwhile sees the one or is seen by the other.
+        // Hold the lock, so that a concurrent `add_grant` cannot miss the end.
         let mut grants = self.grants.lock();
         self.belief.end(why.clone());
         for (_, belief) in grants.believed.drain() {
@@ -219,7 +217,6 @@ impl Shared {
 }
 
 impl Grants {
-    /// Ends belief in what has ended, and fixes the end of what is draining.
     fn apply_fates(&mut self) {
         for (token, fate) in &self.reported {
             let Some(belief) = self.believed.get(token) else { continue };
@@ -234,7 +231,6 @@ impl Grants {
     }
 }
 
-/// What an answer tells of the grants that it does not keep.
 fn fates(confirmed: &Extension) -> HashMap<u64, Fate> {
     let draining = confirmed.draining_grants.iter().map(|grant| (grant.token, Fate::Draining));
     let ended = confirmed.ended_grants.iter().map(|grant| {

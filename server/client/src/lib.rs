@@ -1,6 +1,6 @@
 //! The async client of Leasehold: leases, guards, fencing tokens, and watch.
 //!
-//! Take a lock, write with its token, give it back:
+//! Acquire a lock, write with its token, release it:
 //!
 //! ```
 //! use leasehold_client::{Client, State};
@@ -13,7 +13,7 @@
 //! // Several servers may be named; any of them answers for the cluster.
 //! let client = Client::builder().server(url).client_id("billing-worker-7").build()?;
 //!
-//! // Stands in line for up to a minute. The guard renews in the background until it is dropped.
+//! // Waits in the queue for up to a minute. The guard renews in the background until it is dropped.
 //! let guard = client
 //!     .acquire("payments/invoice/42")
 //!     .ttl(Duration::from_secs(10))
@@ -41,26 +41,23 @@
 //! | file | holds |
 //! | --- | --- |
 //! | [`Client`] (`client`, `builder`, `verbs`, `readers`, `operator`) | the handle and its calls |
-//! | [`Acquire`], [`Guard`], [`Lease`] | asking for a lock, holding it, holding many |
-//! | [`Belief`], [`validity`], `keeper` | held, uncertain, lost; renewal in the background |
+//! | [`Acquire`], [`Guard`], [`Lease`] | a lock request, a held lock, a lease with many locks |
+//! | [`Belief`], [`validity`], `renewal` | held, uncertain, lost; the renewal rule |
 //! | [`BootInstant`] (`clock`), [`Alarm`], `timer` | the clock that runs through a suspend |
-//! | [`Watch`] (`watch`, `sse`) | events in order, once, over any number of connections |
-//! | [`Pages`] (`pages`) | lists, page by page |
-//! | [`Backup`] (`backup`) | everything that the service has, as one file |
-//! | [`fence`] | for the other side: storage in Rust that refuses stale tokens |
-//! | [`Error`] | what a caller can act upon |
-//! | `call`, `failure`, `backoff`, `transport`, `encode` | repeats within a budget, over HTTP |
-//! | `servers`, `leader`, `vigil` | which server is asked; which one leads; whether one is still there |
+//! | [`Watch`] (`watch`, `sse`), [`Pages`], [`Backup`] | events, lists, backups |
+//! | [`fence`] | fencing for storage written in Rust |
+//! | [`Error`], `call`, `failure`, `backoff`, `transport`, `encode` | HTTP, errors and retries |
+//! | `servers`, `leader`, `liveness` | failover, leader discovery, probes |
 //!
-//! What must stay true:
+//! Invariants:
 //!
-//! - A holder never believes longer than the instant at which the confirmed request was sent +
-//!   its `valid_for_ms`. See [`validity`]. The exception is a machine that a hypervisor paused:
-//!   it believes until its wall clock jumps ahead or the service answers. See [`BootInstant`].
-//! - A call that may have taken effect is repeated only with the same `request_id`, or where
-//!   doing it twice is doing it once.
-//! - No call outlives its budget, and no place in line and no lock outlives the call that asked
-//!   for it, as far as the network lets the client say so.
+//! - A lock counts as held for at most `valid_for_ms` after the confirmed request was sent; see
+//!   [`validity`]. The exception is a hypervisor pause, which goes unnoticed until the wall clock
+//!   jumps or the service responds; see [`BootInstant`].
+//! - A call that may have taken effect is repeated only with the same `request_id`, or if it is
+//!   idempotent.
+//! - No call outlives its budget. An abandoned acquire leaves no ticket and no grant, if the
+//!   service is reachable.
 //!
 //! Linux only: the clock and its timers are the kernel's.
 

@@ -1,9 +1,7 @@
-//! Whether a server is still there that is silent for a good reason.
+//! Probes a server during a queued request or an idle watch.
 //!
-//! A request that stands in line and a watch with nothing to tell hear nothing for long, and a
-//! server whose process is frozen looks the same: the kernel keeps its connections alive. So while
-//! one of them waits, the server is asked something that it answers at once. Only where there is
-//! another server to turn to.
+//! Both are silent for long, and so is a frozen server, whose kernel keeps its connections alive.
+//! Probes run only if there is another server to fail over to.
 
 use crate::client::Client;
 use crate::failure::Failure;
@@ -13,16 +11,14 @@ use std::future::pending;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// A server that says nothing is asked this often, as a part of an attempt. With [`FIRST_SHARE`]
-/// it sums up to less than a place in line outlives the node through which it was asked for: a
-/// second until the leader misses that node, and the two of the claim window.
+/// The probe interval, as a share of the attempt timeout. Together with [`FIRST_SHARE`] it must
+/// stay below the 3 s that a ticket outlives its node: 1 s of detection and 2 s of claim window.
 const EVERY_SHARE: f64 = 0.3;
-/// The patience with a first attempt, as a part of the whole of it.
+/// The timeout of a first attempt, as a share of the attempt timeout.
 pub(crate) const FIRST_SHARE: f64 = 0.25;
 
 impl Client {
-    /// Returns once the server of this turn left a question without an answer for `patience`, and
-    /// has it left alone from then on.
+    /// Resolves when a probe gets no response within `patience`, and marks the server as silent.
     pub(crate) async fn silence(&self, choice: Choice, patience: Duration) {
         let servers = &self.inner.servers;
         if servers.count() == 1 {
@@ -37,7 +33,7 @@ impl Client {
             if servers.is_silent_since(choice, begun) {
                 return;
             }
-            // Somebody else may have asked, or was served, in the meantime.
+            // Another call may have got a response meanwhile.
             if servers.last_heard(choice).is_some_and(|heard| heard.elapsed() < every) {
                 continue;
             }
@@ -50,7 +46,7 @@ impl Client {
         }
     }
 
-    /// Any answer is a sign of life, also that there is no such route, or a connection that ends.
+    /// Any response counts as alive, even a 404 or a closed connection.
     async fn probe(&self, choice: Choice) -> bool {
         let base = self.inner.servers.base(choice);
         let Ok(request) = transport::request(base, "/livez") else { return true };

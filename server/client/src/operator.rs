@@ -1,8 +1,7 @@
-//! The calls of operators, against what is not their own.
+//! Operator calls: force-release, membership and domains.
 //!
-//! None of them is repeated once it may have been done: a repeat would be refused for what the first
-//! attempt did or still does, and would stand in the audit a second time. [`Error::OutcomeUnknown`] says so, and a look at the lock, the domain or the cluster says
-//! what came of it.
+//! A change is never retried once it may have taken effect: the retry would conflict with the first
+//! attempt and add an audit record. After [`Error::OutcomeUnknown`], read the current state.
 
 use crate::answer::Answer;
 use crate::call::{Call, Repeat};
@@ -19,11 +18,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 impl Client {
-    /// Ends a grant against its holder's will, if it still is the one with this token.
+    /// Ends the grant with this token against its holder's will.
     ///
     /// # Errors
-    /// [`Error::Ended`] if another grant holds by now, [`Error::Denied`] for whoever may not;
-    /// [`Error::OutcomeUnknown`] if the answer was lost.
+    /// [`Error::Ended`] if that grant has ended, [`Error::Denied`] without permission,
+    /// [`Error::OutcomeUnknown`] if the response was lost.
     pub async fn force_release(
         &self,
         request: &ForceRelease<'_>,
@@ -32,25 +31,21 @@ impl Client {
         self.run(Call::new(Method::POST, target, Repeat::IfNothingWasDone).json(request)?).await
     }
 
-    /// The nodes, and how they are, as the answering one sees them. Needs no leader.
-    ///
-    /// # Errors
-    /// As of any read.
+    /// The status of all nodes, as the responding node sees it. Needs no leader.
     pub async fn cluster(&self) -> Result<Answer<Cluster<'static>>, Error> {
         self.get("/v1/cluster", &[]).await
     }
 
-    /// Makes the empty node at this address a learner. One that is a member already stays what it
-    /// is.
+    /// Adds an empty node as a learner. An existing member is unchanged.
     ///
     /// # Errors
-    /// [`Error::Problem`] with `conflict` says what stands in the way, its `reason` in one word.
+    /// [`Error::Problem`] with `conflict`, whose `reason` names the obstacle.
     pub async fn add_node(&self, request: &AddNode<'_>) -> Result<Answer<NodeChanged>, Error> {
         self.change_cluster("add", request).await
     }
 
-    /// A change of members waits for those that do not answer, so no server is left early for
-    /// another one, where it would meet itself.
+    /// A membership change may wait for silent members. An early retry on another server would
+    /// conflict with it.
     async fn change_cluster<T: DeserializeOwned>(
         &self,
         what: &str,
@@ -60,10 +55,8 @@ impl Client {
         self.run(Call::new(Method::POST, target, Repeat::IfNothingWasDone).json(request)?).await
     }
 
-    /// Gives a learner that has caught up a vote. A voter stays one.
-    ///
-    /// # Errors
-    /// As of [`Client::add_node`]; with the reason `behind` it may be asked for again.
+    /// Makes a caught-up learner a voter. Fails like [`Client::add_node`]; the reason `behind` is
+    /// worth a retry.
     pub async fn promote_node(
         &self,
         request: &ChangeNode<'_>,
@@ -74,7 +67,7 @@ impl Client {
     /// Removes a node, reachable or not.
     ///
     /// # Errors
-    /// As of [`Client::add_node`], and with `not_found` if it is no member;
+    /// Like [`Client::add_node`], and with `not_found` if it is no member;
     /// [`Error::OutcomeUnknown`] if the answer was lost.
     pub async fn remove_node(
         &self,
@@ -83,10 +76,10 @@ impl Client {
         self.change_cluster("remove", request).await
     }
 
-    /// Has another voter lead, or the one that has caught up furthest.
+    /// Transfers leadership to the given voter, or to the most up-to-date one.
     ///
     /// # Errors
-    /// As of [`Client::add_node`], and with `not_found` if it is no member;
+    /// Like [`Client::add_node`], and with `not_found` if it is no member;
     /// [`Error::OutcomeUnknown`] if the answer was lost.
     pub async fn transfer_leadership(
         &self,
@@ -102,15 +95,12 @@ impl Client {
     }
 
     /// The settings of one domain.
-    ///
-    /// # Errors
-    /// As of any read.
     pub async fn domain(&self, domain: &str) -> Result<Answer<Domain<'static>>, Error> {
         self.get("/v1/domains", &[("domain", domain)]).await
     }
 
-    /// Replaces all settings of a domain, if its version still is `version`. The reason stands in
-    /// the audit.
+    /// Replaces a domain's settings if its version is `version`. `reason` goes into the audit
+    /// record.
     ///
     /// # Errors
     /// [`Error::Problem`] with `precondition_failed` if somebody changed it in between;
@@ -128,7 +118,7 @@ impl Client {
         self.run(call).await
     }
 
-    /// Sets the first settings of a domain that has none. The reason stands in the audit.
+    /// Creates a domain's settings. `reason` goes into the audit record.
     ///
     /// # Errors
     /// [`Error::Problem`] with `precondition_failed` if it has some by now;
@@ -144,11 +134,8 @@ impl Client {
         self.run(call).await
     }
 
-    /// Drops all settings of a domain, if its version still is `version`. The reason stands in the
-    /// audit.
-    ///
-    /// # Errors
-    /// As of [`Client::set_domain`].
+    /// Removes a domain's settings if its version is `version`. `reason` goes into the audit
+    /// record. Fails like [`Client::set_domain`].
     pub async fn reset_domain(
         &self,
         domain: &str,

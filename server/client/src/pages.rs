@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use std::fmt;
 use std::marker::PhantomData;
 
-/// A list that is read as far as you want it.
+/// A list that is fetched lazily.
 pub struct Pages<T> {
     client: Client,
     path: &'static str,
@@ -44,17 +44,14 @@ impl<T: DeserializeOwned> Pages<T> {
         Self { client: client.clone(), path, query, cursor: Cursor::Start, items: PhantomData }
     }
 
-    /// Goes on where an earlier reader of the same list stopped.
+    /// Resumes at the cursor of an earlier page.
     #[must_use]
     pub fn from_cursor(mut self, cursor: impl Into<String>) -> Self {
         self.cursor = Cursor::At(cursor.into());
         self
     }
 
-    /// The next page; `None` after the last one.
-    ///
-    /// # Errors
-    /// As of any read; the same page is asked for again by the next call.
+    /// The next page; `None` after the last. After an error, the next call retries the same page.
     pub async fn next_page(&mut self) -> Result<Option<Answer<Page<'static, T>>>, Error> {
         let cursor = match &self.cursor {
             Cursor::Start => None,
@@ -82,9 +79,6 @@ impl<T: DeserializeOwned> Pages<T> {
     }
 
     /// Every item at once. For lists that are known to be short.
-    ///
-    /// # Errors
-    /// As of any read.
     pub async fn all(self) -> Result<Vec<T>, Error> {
         self.items().try_collect().await
     }

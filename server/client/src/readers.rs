@@ -1,4 +1,4 @@
-//! The calls that change nothing: on any server, as often as it takes.
+//! Read-only calls, which are retried on any server.
 
 use crate::answer::Answer;
 use crate::client::Client;
@@ -12,10 +12,10 @@ use crate::wire::{
 };
 
 impl Client {
-    /// One lock with its holders and its line.
+    /// One lock with its holders and its queue.
     ///
     /// # Errors
-    /// As of any read: [`Error::Unavailable`], [`Error::Invalid`], [`Error::Denied`].
+    /// Like every read: [`Error::Unavailable`], [`Error::Invalid`], [`Error::Denied`].
     pub async fn lock(&self, resource: &str) -> Result<Answer<Lock<'static>>, Error> {
         self.get("/v1/lock", &[("resource", resource)]).await
     }
@@ -26,10 +26,7 @@ impl Client {
         Pages::new(self, "/v1/locks", filter.query())
     }
 
-    /// Where a client stands with a resource, and what is in its way.
-    ///
-    /// # Errors
-    /// As of any read.
+    /// Explains whether a client holds or waits for a resource, and what blocks it.
     pub async fn why(
         &self,
         resource: &str,
@@ -38,10 +35,7 @@ impl Client {
         self.get("/v1/lock/why", &[("resource", resource), ("client_id", client_id)]).await
     }
 
-    /// Where a request stands, and what is in its way.
-    ///
-    /// # Errors
-    /// As of any read.
+    /// Like [`Client::why`], for one request.
     pub async fn why_request(
         &self,
         resource: &str,
@@ -56,7 +50,7 @@ impl Client {
         Pages::new(self, "/v1/grants", filter.query())
     }
 
-    /// Who has anything.
+    /// The clients with grants, tickets or leases.
     #[must_use]
     pub fn clients(&self) -> Pages<ClientSummary<'static>> {
         Pages::new(self, "/v1/clients", Vec::new())
@@ -68,57 +62,39 @@ impl Client {
         Pages::new(self, "/v1/leases", filter.query())
     }
 
-    /// One lease, with its grants and with its earliest and latest end.
-    ///
-    /// # Errors
-    /// As of any read; [`Error::Ended`] if it has ended.
+    /// One lease with its grants and its earliest and latest end, or [`Error::Ended`].
     pub async fn lease_status(&self, lease: HexId) -> Result<Answer<Lease<'static>>, Error> {
         self.get(&format!("/v1/leases/{lease}"), &[]).await
     }
 
     /// The service in numbers.
-    ///
-    /// # Errors
-    /// As of any read.
     pub async fn stats(&self) -> Result<Answer<Stats<'static>>, Error> {
         self.get("/v1/stats", &[]).await
     }
 
-    /// What needs somebody now.
-    ///
-    /// # Errors
-    /// As of any read.
+    /// Conditions that need an operator.
     pub async fn attention(&self) -> Result<Answer<Attention<'static>>, Error> {
         self.get("/v1/attention", &[]).await
     }
 
     /// The settings in force on the answering node.
-    ///
-    /// # Errors
-    /// As of any read.
     pub async fn config(&self) -> Result<Answer<Config<'static>>, Error> {
         self.get("/v1/config", &[]).await
     }
 
-    /// Who did what to what is not their own.
+    /// The audit records of operator actions.
     #[must_use]
     pub fn audit(&self) -> Pages<AuditRecord<'static>> {
         Pages::new(self, "/v1/audit", Vec::new())
     }
 
-    /// Whether the server can serve, as it says itself.
-    ///
-    /// # Errors
-    /// As of any read: [`Error::Unavailable`] with the reason if it cannot.
+    /// Checks readiness. [`Error::Unavailable`] has the reason if the server is not ready.
     pub async fn health(&self) -> Result<Answer<Health>, Error> {
         self.get("/readyz", &[]).await
     }
 
     /// Whether a token is the one of a live exclusive grant. For storage that cannot keep the
     /// highest token itself; weaker than a comparison inside the write.
-    ///
-    /// # Errors
-    /// As of any read.
     pub async fn fence_check(
         &self,
         resource: &str,
@@ -128,8 +104,7 @@ impl Client {
         self.post("/v1/fence/check", &body).await
     }
 
-    /// Everything that happens from now on, or after the revision `from`, in order and once. See
-    /// [`Watch`].
+    /// Streams events from now, or after the revision `from`. See [`Watch`].
     #[must_use]
     pub fn watch(&self, filter: WatchFilter, from: Option<String>) -> Watch {
         Watch::new(self, filter, from)

@@ -1,7 +1,6 @@
-//! Which server is asked: the one that served last, or the one that leads where that is known.
+//! Chooses the server: the leader if known, else the last one that served.
 //!
-//! Only servers that the caller named are ever asked. What the service says about its leader makes
-//! a choice among them and adds none to them: a credential goes nowhere else.
+//! Leader hints only choose among the configured servers, so a credential goes nowhere else.
 
 use crate::error::Error;
 use hyper::Uri;
@@ -9,9 +8,9 @@ use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A server that left a request without an answer is asked again this late, unless none is left.
+/// How long a silent server is avoided if others remain.
 const SILENT_FOR: Duration = Duration::from_secs(30);
-/// A server that could not serve is not preferred again before.
+/// How long leader hints to a failed server are ignored.
 const UNABLE_FOR: Duration = Duration::from_secs(2);
 
 /// The servers in the order in which they were named, with what is known of each.
@@ -20,7 +19,7 @@ pub(crate) struct Servers {
     /// Without the slash at the end.
     bases: Vec<String>,
     known: Mutex<Known>,
-    /// One asks whether a server is still there, for all who wait on it.
+    /// One liveness probe per server at a time.
     asking: Vec<tokio::sync::Mutex<()>>,
 }
 
@@ -37,32 +36,32 @@ struct Known {
 struct Mark {
     failed: Option<(Instant, Fault)>,
     heard: Option<Instant>,
-    /// The id of its node, once it was asked for it.
+    /// Its node id, once fetched.
     node: Option<u64>,
 }
 
 /// How a server failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// It said so, or the connection did.
+    /// It refused, or the connection failed.
     Unable,
-    /// It said nothing for as long as it was given.
+    /// It timed out.
     Silent,
 }
 
-/// One turn of the list: which server an attempt went to.
+/// The server of one attempt, and the number of switches before it was chosen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Choice {
     number: u64,
     server: usize,
 }
 
-/// What naming the leader led to.
+/// The result of a leader hint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hint {
-    /// It is asked from now on, or there is a reason not to.
+    /// The hint was followed or deliberately ignored.
     Settled,
-    /// Nobody knows yet which of the servers it is.
+    /// No server is known to have that node id.
     Unknown,
 }
 
@@ -91,8 +90,7 @@ impl Servers {
         &self.bases[choice.server]
     }
 
-    /// The server of this turn did not serve: another one is asked from now on. Calls that fail at
-    /// the same time move on once, not past each other.
+    /// Records a failure and switches servers. Concurrent failures cause only one switch.
     pub(crate) fn move_on(&self, choice: Choice, fault: Fault) {
         let mut known = self.known.lock();
         known.marks[choice.server].failed = Some((Instant::now(), fault));
@@ -102,43 +100,40 @@ impl Servers {
         }
     }
 
-    /// The server of this turn said something.
+    /// Records any response.
     pub(crate) fn heard(&self, choice: Choice) {
         self.known.lock().marks[choice.server].heard = Some(Instant::now());
     }
 
-    /// The server of this turn served.
+    /// Records a success.
     pub(crate) fn served(&self, choice: Choice) {
         let mark = &mut self.known.lock().marks[choice.server];
         mark.failed = None;
         mark.heard = Some(Instant::now());
     }
 
-    /// When the server of this turn was last heard of.
     pub(crate) fn last_heard(&self, choice: Choice) -> Option<Instant> {
         self.known.lock().marks[choice.server].heard
     }
 
-    /// Whether the server of this turn was found silent after `since`.
     pub(crate) fn is_silent_since(&self, choice: Choice, since: Instant) -> bool {
         let failed = self.known.lock().marks[choice.server].failed;
         matches!(failed, Some((at, Fault::Silent)) if at >= since)
     }
 
-    /// Waits for the turn to ask the server of this turn whether it is there.
+    /// Takes the server's probe lock.
     pub(crate) async fn asking(&self, choice: Choice) -> tokio::sync::MutexGuard<'_, ()> {
         self.asking[choice.server].lock().await
     }
 
-    /// The server of this turn passed a request on to the node `leader`. Whoever leads is asked
-    /// without a detour from now on, if it is one of the servers and has not just failed.
+    /// Handles a forwarded request: prefers `leader` if it is configured and has not just failed.
     pub(crate) fn follow_leader(&self, choice: Choice, leader: u64) -> Hint {
         if self.count() == 1 {
             return Hint::Settled;
         }
         let mut known = self.known.lock();
         if known.marks[choice.server].node == Some(leader) {
-            // It does not pass on to itself, so the ids are of nodes that are not there any more.
+            // A node does not forward to itself, so the cached ids are outdated.
             known.marks.iter_mut().for_each(|mark| mark.node = None);
         }
         match known.marks.iter().position(|mark| mark.node == Some(leader)) {
@@ -148,7 +143,7 @@ impl Servers {
         Hint::Settled
     }
 
-    /// What the servers say which nodes they are; nothing for those that said nothing.
+    /// Stores the node ids from a search; `None` for a server that did not respond.
     pub(crate) fn learn(&self, nodes: &[Option<u64>], leader: u64) {
         let mut known = self.known.lock();
         for (mark, node) in known.marks.iter_mut().zip(nodes) {
@@ -159,15 +154,13 @@ impl Servers {
         }
     }
 
-    /// All of them.
     pub(crate) fn bases(&self) -> &[String] {
         &self.bases
     }
 }
 
 impl Known {
-    /// The server to try when this one failed: none that was silent a moment ago if there is
-    /// another one, then whichever failed longest ago or never.
+    /// The next server: avoids recently silent ones, then picks the one that failed longest ago.
     fn after(&self, server: usize) -> usize {
         let count = self.marks.len();
         let ring = (1..=count).map(|step| (server + step) % count);
@@ -202,7 +195,7 @@ impl Mark {
     }
 }
 
-/// A TLS connector would take `https` here; there is none yet.
+/// Validates a server URL. `https` is refused, because the client has no TLS connector.
 fn base(url: &str) -> Result<String, Error> {
     let refused = |why: &str| Err(Error::invalid("server", format!("`{url}` {why}")));
     let Ok(uri) = url.parse::<Uri>() else { return refused("is not a URL") };
@@ -288,7 +281,7 @@ mod tests {
         assert_eq!(asked(&servers), "http://c/p");
         assert_eq!(servers.follow_leader(servers.choice(), 1), Hint::Settled);
         assert_eq!(asked(&servers), "http://a");
-        // Node 2 may be the one that said nothing, or none of these.
+        // Node 2 may be the silent server, or none of these.
         assert_eq!(servers.follow_leader(servers.choice(), 2), Hint::Unknown);
         assert_eq!(asked(&servers), "http://a");
     }

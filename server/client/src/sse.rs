@@ -1,7 +1,6 @@
-//! Server-sent events out of bytes that come in any pieces.
+//! An incremental parser of server-sent events.
 //!
-//! As the WHATWG describes the format, with bounds: lines end with CR, LF or both; a block ends
-//! with an empty line; a block that is cut off is no event.
+//! It follows the WHATWG format and adds size limits. A truncated block is not an event.
 
 use std::mem;
 
@@ -35,7 +34,7 @@ pub(crate) enum Broken {
 pub(crate) struct Parser {
     line: Vec<u8>,
     block: Block,
-    /// The id field stood in this block.
+    /// This block had an id field.
     moved: bool,
     after_cr: bool,
     /// The first line may begin with a byte order mark.
@@ -43,10 +42,7 @@ pub(crate) struct Parser {
 }
 
 impl Parser {
-    /// Adds the blocks that `bytes` completes: those with data, and those that move the id on.
-    ///
-    /// # Errors
-    /// [`Broken`] if the stream exceeds a bound; nothing after it can be trusted.
+    /// Appends the completed blocks that have data or an id. After an error the stream is unusable.
     pub(crate) fn read(&mut self, bytes: &[u8], blocks: &mut Vec<Block>) -> Result<(), Broken> {
         for byte in bytes {
             let after_cr = mem::replace(&mut self.after_cr, *byte == b'\r');

@@ -1,4 +1,4 @@
-//! Tables of streams, and streams cut anywhere.
+//! Tests with fixed streams and with random splits.
 
 use super::*;
 use proptest::prelude::*;
@@ -78,7 +78,7 @@ fn empty_lines_of_data_are_bounded_too() {
     assert_eq!(parser.read(lines.as_bytes(), &mut Vec::new()), Err(Broken::DataTooLong));
 }
 
-/// Pieces out of which most streams, and all their corners, can be put together.
+/// Random streams that cover the format's edge cases.
 fn stream() -> impl Strategy<Value = String> {
     let piece = prop_oneof![
         Just("id: 12".to_owned()),

@@ -10,7 +10,7 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
 
-/// How long to sleep at once where the machine has no timer left.
+/// The polling step when no timer descriptor is available.
 const STEP_MAX: Duration = Duration::from_millis(100);
 
 /// Resolves at `instant` or soon after, never before.

@@ -1,4 +1,4 @@
-//! HTTP over TCP: the one file that knows the HTTP library.
+//! HTTP connections and bodies.
 
 use crate::failure::Failure;
 use bytes::Bytes;
@@ -38,7 +38,6 @@ pub(crate) struct Transport {
     served: AtomicBool,
 }
 
-/// A whole answer.
 #[derive(Debug)]
 pub(crate) struct FullResponse {
     pub(crate) status: StatusCode,
@@ -55,8 +54,7 @@ impl Transport {
         let mut connector = HttpConnector::new();
         connector.set_connect_timeout(Some(connect));
         connector.set_nodelay(true);
-        // A request that stands in line is silent for long; whether its server is still there
-        // only the kernel can ask.
+        // A queued request is silent for long, so TCP keep-alive detects a dead server.
         connector.set_keepalive(Some(PROBE_AFTER));
         connector.set_keepalive_interval(Some(PROBE_EVERY));
         connector.set_keepalive_retries(Some(PROBES));
@@ -123,7 +121,7 @@ pub(crate) async fn whole(body: Incoming) -> Result<Bytes, String> {
     collected.map(http_body_util::Collected::to_bytes).map_err(|error| error.to_string())
 }
 
-/// The innermost cause: the library's own layers say next to nothing.
+/// The innermost cause; hyper's outer errors add nothing useful.
 fn cause(mut error: &dyn std::error::Error) -> String {
     while let Some(source) = error.source() {
         error = source;

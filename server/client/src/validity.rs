@@ -1,25 +1,25 @@
-//! For how long a client may believe: pure, with the present instant as an argument.
+//! How long a grant or lease is valid. Pure: the current instant is an argument.
 //!
-//! What must stay true:
+//! Invariants:
 //!
-//! - Nothing is believed longer than the instant at which some request was *sent* + the
-//!   `valid_for_ms` of the answer to that very request, however late the answer came.
-//! - A wall clock that jumps ahead counts as time passed; one that jumps back adds none.
-//! - Lost is final: no later answer and no earlier clock reading brings belief back.
-//! - What is draining is never believed in for longer than before.
-//! - Belief ends before the first byte of a release leaves.
+//! - Validity ends at most `valid_for_ms` after the confirmed request was *sent*, however late the
+//!   response came.
+//! - A forward jump of the wall clock counts as time passed. A backward jump adds none.
+//! - Lost is final, whatever responses or clock readings follow.
+//! - A draining grant is never extended.
+//! - Validity ends before a release is sent.
 
 use crate::clock::BootInstant;
 use leasehold_wire::Code;
 use std::time::Duration;
 
-/// What a holder may believe.
+/// The holder's view of its lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum State {
     /// It holds: the service confirmed it, and the validity is not over.
     Held,
-    /// It still holds, but the last renewal was not confirmed, or an operator has asked for its
-    /// end. If none is before the validity is over, the lock is lost: time to bring work to an end.
+    /// Still valid, but the last renewal failed or the grant is draining. Prepare to stop work:
+    /// without a confirmed renewal the lock is lost when the validity ends.
     Uncertain,
     /// It does not hold any more, and never will again.
     Lost,
@@ -38,7 +38,7 @@ pub enum Lost {
         /// How it ended: `expired`, `forced`, ...
         how: Option<String>,
     },
-    /// This client gave it back, or stopped believing in it on its own.
+    /// This client released it or stopped tracking it.
     Released,
 }
 
@@ -53,7 +53,7 @@ impl std::fmt::Display for Lost {
     }
 }
 
-/// The belief in one grant or lease.
+/// The validity of one grant or lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Validity {
     until: BootInstant,
@@ -64,14 +64,14 @@ pub struct Validity {
 }
 
 impl Validity {
-    /// Belief that starts with an answer to the request sent at `sent`.
+    /// Starts from the response to a request sent at `sent`.
     #[must_use]
     pub const fn new(sent: BootInstant, valid_for: Duration) -> Self {
         let until = sent.saturating_add(valid_for);
         Self { until, confirmed: true, draining: false, lost: None }
     }
 
-    /// The end of belief, unless a renewal moves it.
+    /// When the validity ends, unless it is renewed.
     #[must_use]
     pub const fn until(&self) -> BootInstant {
         self.until
@@ -87,7 +87,7 @@ impl Validity {
         }
     }
 
-    /// What may be believed at `now`.
+    /// The state at `now`.
     #[must_use]
     pub fn state(&self, now: BootInstant) -> State {
         if self.lost.is_some() || now >= self.until.as_of(now) {
@@ -114,7 +114,7 @@ impl Validity {
         if self.lost.is_none() && !self.draining {
             self.until = self.until.max(sent.saturating_add(valid_for).as_of(now));
             self.confirmed = true;
-            // The answer may have been on its way for longer than it is good for.
+            // The validity may have ended in transit.
             self.settle(now);
         }
     }
@@ -125,14 +125,13 @@ impl Validity {
         self.confirmed = false;
     }
 
-    /// The service says that it is draining: it stands until its end, and what is confirmed from
-    /// now on is not meant for it.
+    /// Marks the grant as draining. Later confirmations do not extend it.
     pub fn drain(&mut self, now: BootInstant) {
         self.doubt(now);
         self.draining = true;
     }
 
-    /// Belief ends at once. The first reason stays.
+    /// Ends the validity now. The first reason is kept.
     pub fn end(&mut self, now: BootInstant, why: Lost) {
         self.settle(now);
         self.lost.get_or_insert(why);

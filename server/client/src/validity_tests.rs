@@ -1,4 +1,4 @@
-//! Random histories of sends, answers, doubts and ends, against a model that knows everything.
+//! Tests random histories against a model.
 
 use super::*;
 use proptest::prelude::*;
@@ -15,7 +15,7 @@ fn ms(ms: u64) -> Duration {
 enum Step {
     Pass(u64),
     Send,
-    /// To one of those sent, whichever, however late.
+    /// A response to any earlier request.
     Answer {
         which: usize,
         valid_for_ms: u64,

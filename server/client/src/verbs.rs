@@ -1,6 +1,6 @@
-//! The calls that change locks and leases, as they are: nothing renews, nothing believes.
+//! The calls that change locks and leases.
 //!
-//! [`Client::acquire`] and [`Client::open_lease`] are what most callers want.
+//! Most callers want [`Client::acquire`] and [`Client::open_lease`], which also renew.
 
 use crate::acquire::Acquire;
 use crate::answer::Answer;
@@ -20,14 +20,13 @@ use serde::de::DeserializeOwned;
 use std::time::Duration;
 
 impl Client {
-    /// Asks for a lock; await it for a [`crate::Guard`]. Tries once unless [`Acquire::wait`] says
-    /// how long to stand in line.
+    /// Requests a lock; await it for a [`crate::Guard`]. Tries once unless [`Acquire::wait`] is
+    /// set.
     pub fn acquire(&self, resource: impl Into<String>) -> Acquire {
         Acquire::new(self, resource.into())
     }
 
-    /// Asks for a lock once, without standing in line: the same as [`Client::acquire`] without a
-    /// wait, for those who want to read it.
+    /// An alias of [`Client::acquire`] for a call without a wait.
     pub fn try_acquire(&self, resource: impl Into<String>) -> Acquire {
         self.acquire(resource)
     }
@@ -44,10 +43,8 @@ impl Client {
         Lease::new(self, opened)
     }
 
-    /// Opens a lease that nothing renews but [`Client::keep_alive`].
-    ///
-    /// # Errors
-    /// As of [`Client::open_lease`].
+    /// Opens a lease that the caller renews with [`Client::keep_alive`]. Fails like
+    /// [`Client::open_lease`].
     pub async fn open_lease_raw(
         &self,
         request: &OpenLease<'_>,
@@ -65,7 +62,7 @@ impl Client {
         self.post(&format!("/v1/leases/{lease}/keep-alive"), &body).await
     }
 
-    /// Ends a lease with all its grants and places in line.
+    /// Ends a lease with all its grants and tickets.
     ///
     /// # Errors
     /// [`Error::Ended`] if it has ended before.
@@ -94,7 +91,7 @@ impl Client {
         self.post("/v1/renew-lock", &body).await
     }
 
-    /// Gives a grant back.
+    /// Releases a grant.
     ///
     /// # Errors
     /// [`Error::Ended`] if it had ended otherwise before, or is somebody else's.
@@ -104,11 +101,8 @@ impl Client {
         self.post("/v1/release-lock", &body).await
     }
 
-    /// Leaves the line on purpose. Says whether such a request stood in line: if not, it may have
-    /// been granted.
-    ///
-    /// # Errors
-    /// As of any call.
+    /// Cancels a ticket. Returns false if the request was not queued; it may then have been
+    /// granted.
     pub async fn cancel_wait(&self, request_id: &str) -> Result<bool, Error> {
         let body = CancelWait { client_id: self.client_id().into(), request_id: request_id.into() };
         match self.post::<WaitCancelled, _>("/v1/cancel-wait", &body).await {
@@ -118,11 +112,8 @@ impl Client {
         }
     }
 
-    /// Does up to 256 operations in order, each with its own outcome. Every acquire without a
-    /// `request_id` gets one, so that the whole can be repeated.
-    ///
-    /// # Errors
-    /// As of any call. What comes of one operation is in its result.
+    /// Runs up to 256 operations in order, each with its own result. Adds a `request_id` to
+    /// acquires without one, so that the batch can be retried.
     pub async fn batch(
         &self,
         operations: Vec<Operation<'_>>,
@@ -133,9 +124,6 @@ impl Client {
 
     /// Any read that this version has no method for. `path` is encoded already, the values of the
     /// query are not.
-    ///
-    /// # Errors
-    /// As of any read.
     pub async fn get<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -145,11 +133,7 @@ impl Client {
         self.run(Call::new(Method::GET, target, Repeat::Reading)).await
     }
 
-    /// Any post that this version has no method for, repeated until it is answered: doing it
-    /// twice must be doing it once.
-    ///
-    /// # Errors
-    /// As of any call.
+    /// Sends any POST, with retries. The request must be idempotent.
     pub async fn post<T: DeserializeOwned, B: Serialize + ?Sized>(
         &self,
         path: &str,
@@ -164,10 +148,8 @@ pub(crate) fn ms(span: Duration) -> u64 {
     u64::try_from(span.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
-/// A new id for a request, for [`Acquire::request_id`]: 128 random bits, in hexadecimal.
-///
-/// # Errors
-/// [`Error::Transport`] when the machine has no randomness to give.
+/// 128 random bits in hexadecimal, for [`Acquire::request_id`]. Fails with [`Error::Transport`] if
+/// the system has no randomness.
 pub fn new_request_id() -> Result<String, Error> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes)

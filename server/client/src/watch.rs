@@ -1,4 +1,4 @@
-//! Everything that happens, in order and once, over any number of connections.
+//! The event stream: ordered and without duplicates across reconnects.
 
 use crate::backoff;
 use crate::client::Client;
@@ -24,9 +24,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Whatever a server asks for: somebody wants to hear of events.
+/// Caps the server's `retry_after`.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// A connection that lasted this long was a good one, also if there was nothing to tell.
+/// A connection that lasted this long resets the backoff, even without events.
 const GOOD: Duration = Duration::from_secs(5);
 
 /// What is watched.
@@ -49,9 +49,9 @@ pub enum WatchFilter {
 pub enum WatchItem {
     /// A change.
     Event(Event<'static>),
-    /// Changes that cannot be told any more, or a place that the service does not know, because
-    /// it was restored to an earlier state: read the present state anew. The watch goes on after
-    /// [`Gap::to`], also if that is earlier than what was told before.
+    /// Events are no longer retained, or the service was restored to an earlier state. Read the
+    /// current state again. The watch continues after [`Gap::to`], which may be an earlier
+    /// revision.
     Gap(Gap<'static>),
 }
 
@@ -66,9 +66,8 @@ impl WatchItem {
     }
 }
 
-/// A stream of what happens. It reconnects by itself, for as long as it takes, and goes on where
-/// it was cut: every event comes once and in order, and what cannot be told comes as a
-/// [`WatchItem::Gap`].
+/// A stream of events that reconnects and resumes by itself. Each event comes once and in order.
+/// Unavailable events come as a [`WatchItem::Gap`].
 ///
 /// It ends after the first error: when the service refuses it, or when no server could be reached
 /// within the client's budget at the very start.
@@ -139,21 +138,20 @@ impl Watch {
         Self { items: items.boxed() }
     }
 
-    /// What happens next; `None` after an error. Nothing is missed if the future is dropped.
+    /// The next item; `None` after an error. Cancel-safe.
     pub async fn next(&mut self) -> Option<Result<WatchItem, Error>> {
         self.items.next().await
     }
 }
 
-/// The watch between two items.
 struct Reader {
     client: Client,
     filter: WatchFilter,
-    /// Everything up to here was told.
+    /// The last revision received.
     position: Option<String>,
     link: Option<Link>,
     ready: VecDeque<WatchItem>,
-    /// What ends the watch once everything that is ready was told.
+    /// The error to return once `ready` is empty.
     broken: Option<Error>,
     /// Connections in a row that brought nothing and did not last.
     failures: u32,
@@ -197,7 +195,7 @@ impl Reader {
         }
     }
 
-    /// Whatever ended the connection, another server may fare better.
+    /// Drops the connection and switches servers.
     fn cut(&mut self, failure: Failure) {
         let fault = failure.server_fault().unwrap_or(Fault::Unable);
         let (why, _) = failure.into_parts();
@@ -210,8 +208,7 @@ impl Reader {
         self.failures = failures_after(self.failures, lasted);
     }
 
-    /// One connection, or a pause before the next try: none while there is a server that was not
-    /// asked.
+    /// Tries to connect once. Pauses only after a round of all servers.
     async fn connect(&mut self) -> Result<(), Error> {
         let count = self.client.servers();
         if self.failures > 0 && self.failures.is_multiple_of(count) {
@@ -260,7 +257,7 @@ impl Reader {
         if !text("content-type").is_some_and(|kind| kind.starts_with("text/event-stream")) {
             return Err(Failure::Malformed("the answer is no stream of events".to_owned()));
         }
-        // Where "now" was, so that a cut before the first event leaves no hole.
+        // Remember the starting revision, so that a cut before the first event loses nothing.
         if self.position.is_none() {
             self.position = text("leasehold-revision").map(str::to_owned);
         }
@@ -287,7 +284,7 @@ impl Reader {
         };
         let next = if block.event == Gap::EVENT {
             let gap: Gap<'static> = read(data)?;
-            // Also backwards: what the service told after this place is not what was told before.
+            // The position may move back after a restore.
             self.position = Some(gap.to.clone().into_owned());
             Some(WatchItem::Gap(gap))
         } else {
@@ -301,7 +298,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Whether this is later than everything that was told.
+    /// Advances the position. Returns false if `revision` is not later.
     fn move_on(&mut self, revision: &str) -> bool {
         if revision.is_empty() {
             return false;

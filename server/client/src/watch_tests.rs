@@ -1,4 +1,4 @@
-//! What a connection counts for once it is cut.
+//! Tests of the reconnect backoff.
 
 use super::*;
 
@@ -28,7 +28,7 @@ const GAP: &str = r#"{"from":"8","to":"20"}"#;
 #[tokio::test]
 async fn only_what_is_told_makes_up_for_failures() {
     let mut reader = reader();
-    // A server that is stopping tells where it stands, and no more.
+    // A stopping server sends only its position.
     reader.block(block("9", "", None)).expect("legal");
     assert_eq!((reader.failures, reader.position.as_deref()), (3, Some("9")));
     reader.cut(Failure::Unanswered("it stopped".to_owned()));
@@ -39,7 +39,7 @@ async fn only_what_is_told_makes_up_for_failures() {
         reader.block(block("", event, Some(data))).expect("legal");
         assert_eq!(reader.failures, 0, "{event}");
     }
-    // Nor does it help to tell the same again.
+    // A duplicate does not reset the count either.
     reader.failures = 4;
     reader.block(block("10", "granted", Some(GRANTED))).expect("legal");
     assert_eq!((reader.failures, reader.ready.len()), (4, 2));

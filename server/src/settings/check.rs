@@ -1,4 +1,4 @@
-//! What the text of a setting can mean, beyond its type.
+//! Checks of single settings beyond their type.
 
 use leasehold_client::Client;
 use std::net::SocketAddr;

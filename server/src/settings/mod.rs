@@ -1,12 +1,11 @@
-//! Every setting once: key, default, meaning. Raw texts become resolved values in one step that
-//! reports all mistakes together.
+//! The settings of `serve`.
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | [`KEYS`] (`keys`) | the table of all settings |
-//! | [`Raw`] (`raw`) | texts from defaults, file, environment and flags, each with its origin |
-//! | `check` | values that cannot be meant |
-//! | [`Settings`] (`resolve`) | what they mean, or all mistakes |
+//! | `keys` | the table of all settings |
+//! | `raw` | their texts and origins |
+//! | `check` | checks of single values |
+//! | `resolve` | parsing, and checks across settings |
 
 mod check;
 mod keys;

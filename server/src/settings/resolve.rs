@@ -1,4 +1,4 @@
-//! What the texts mean.
+//! Parses the settings and checks them against each other.
 
 use super::Raw;
 use super::check::check;
@@ -15,37 +15,27 @@ use std::time::Duration;
 /// JSON has no larger number that every program reads exactly.
 const NODE_ID_MAX: u64 = leasehold_wire::schema::EXACT_MAX;
 
-/// What `serve` needs to know.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
-    /// For the node.
     pub(crate) node: NodeConfig,
-    /// For the listeners.
     pub(crate) http: leasehold_http::Settings,
-    /// The address for clients is that of the first listener, once its port is known.
+    /// Advertise the first listener's address once its port is known.
     pub(crate) http_as_bound: bool,
-    /// Running nodes that are asked to take this one in, by their base addresses.
+    /// Base URLs of running nodes.
     pub(crate) join: Vec<String>,
-    /// Log lines as JSON.
     pub(crate) json_log: bool,
-    /// How long a stop waits for answers.
+    /// How long shutdown waits for requests in flight.
     pub(crate) drain: Duration,
-    /// Bytes of log lines that may wait for their reader.
     pub(crate) log_queue_bytes: usize,
-    /// Above which token to grant.
     pub(crate) token_floor: Option<Floor>,
-    /// Stores that are asked for their highest token.
     pub(crate) fence_urls: Vec<String>,
-    /// The authorities that vouch for them.
     pub(crate) fence_ca_file: Option<PathBuf>,
 }
 
-/// A token floor as it was typed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Floor {
-    /// This token.
     At(u64),
-    /// Well above what the stores have seen.
+    /// Well above the highest token in the stores.
     Auto,
 }
 
@@ -165,7 +155,7 @@ impl Reader<'_> {
         networks
     }
 
-    /// In a cluster no TTL is shorter than two elections: a change of leader would end it.
+    /// In a cluster a TTL must span two elections, or a leader change would end the lease.
     fn check_ttl_min(&mut self, node: &mut NodeConfig) {
         if node.peers.is_none() {
             return;
@@ -197,7 +187,7 @@ impl Reader<'_> {
         Some(PeerConfig { listen, advertise, founders })
     }
 
-    /// Others are told of it: an address that only this machine understands leads them astray.
+    /// Peers dial this address, so it cannot be a wildcard or port 0.
     fn check_advertised(&mut self, advertise: &str) {
         let Ok(address) = advertise.parse::<SocketAddr>() else { return };
         if address.ip().is_unspecified() || address.port() == 0 {
@@ -206,7 +196,6 @@ impl Reader<'_> {
         }
     }
 
-    /// Whom to ask for a place in a running cluster.
     fn join(&mut self, peers: Option<&PeerConfig>) -> Vec<String> {
         let urls = self.list("join");
         if urls.is_empty() {

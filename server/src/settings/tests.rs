@@ -1,4 +1,4 @@
-//! Settings from their texts to what they mean.
+//! Tests of parsing, precedence and error reports.
 
 use super::*;
 use leasehold_core::Limits;

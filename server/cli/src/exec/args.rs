@@ -61,7 +61,6 @@ pub(crate) fn commands() -> [Command; 3] {
     [exec(), part(GUARDIAN), part(STARTER)]
 }
 
-/// Whether it is one of [`commands`].
 pub(crate) fn is_part(name: &str) -> bool {
     ["exec", GUARDIAN, STARTER].contains(&name)
 }
@@ -115,11 +114,10 @@ fn exec() -> Command {
         .args(service::flags())
 }
 
-/// What the command line asks for.
 #[derive(Debug)]
 pub(crate) struct ExecOptions {
     pub(crate) request: LockRequest,
-    /// How long stopping may take.
+    /// How long stopping the job may take.
     pub(crate) margin: Duration,
     pub(crate) client_id: Option<String>,
     pub(crate) conflict_exit_code: Option<u8>,

@@ -1,8 +1,7 @@
 //! The process group of a job.
 //!
-//! Its number stays taken for as long as its first process is not reaped. The guardian, whose
-//! child that process is, never reaps it, and `exec`, which inherits it if the guardian dies,
-//! does not either: so a signal to the group cannot hit somebody who got the number later.
+//! The group id stays reserved until its first process is reaped. Neither the guardian nor `exec`,
+//! which inherits that process if the guardian dies, reaps it. So a signal cannot hit a reused id.
 
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getpid, kill_process_group, test_kill_process};
@@ -22,8 +21,7 @@ impl Group {
         Self(leader)
     }
 
-    /// From the number in a message. None for numbers that would mean somebody else: `kill`
-    /// takes 0 and 1 as "my own group" and "everybody".
+    /// Refuses ids below 2: `kill` reads 0 as the caller's group and 1 as all processes.
     pub(crate) fn from_raw(number: i32) -> Option<Self> {
         (number > 1).then(|| Pid::from_raw(number)).flatten().map(Self)
     }
@@ -32,22 +30,21 @@ impl Group {
         self.0
     }
 
-    /// Signals all of it. That nobody is left to hear is no failure, and processes of other users
-    /// in the group are out of reach anyway.
+    /// Ignores errors: the group may be empty, or its processes may belong to other users.
     pub(crate) fn signal(self, signal: Signal) {
         let _ = kill_process_group(self.0, signal);
     }
 
-    /// Whether somebody in it can still run. Ended processes that nobody has reaped cannot.
-    /// Where there is no `/proc` it cannot be told; then a kill has to be trusted.
+    /// Whether any member can still run; zombies cannot. Without `/proc` this is false, and the
+    /// kill has to be trusted.
     pub(crate) fn is_alive(self) -> bool {
         self.running().next().is_some()
     }
 
-    /// Whether something in it runs, and all that does belongs to others who may not be signalled.
+    /// Whether members run and we may signal none of them.
     ///
-    /// Each process is asked about: a signal to the group succeeds already where it reaches the
-    /// first process, which stays in the group although it has ended.
+    /// Tests each process, because a signal to the group succeeds as long as its zombie leader
+    /// exists.
     pub(crate) fn is_out_of_reach(self) -> bool {
         let mut running = self.running().peekable();
         running.peek().is_some()
@@ -82,7 +79,7 @@ impl Group {
         let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
         processes.filter_map(move |entry| {
             let number = entry.file_name().to_str()?.parse().ok()?;
-            // Bytes, not text: a name is cut after 15 of them, wherever that is.
+            // The kernel cuts the name after 15 bytes, so it may not be UTF-8.
             let stat = fs::read(entry.path().join("stat")).ok()?;
             runs_in(&stat, self.0.as_raw_pid()).then(|| Pid::from_raw(number))?
         })
@@ -96,7 +93,7 @@ fn fields(stat: &[u8]) -> Option<impl Iterator<Item = &str>> {
     Some(std::str::from_utf8(&stat[name_ends + 2..]).ok()?.split(' '))
 }
 
-/// Whether a line of `/proc/PID/stat` tells of a process of `group` that has not ended.
+/// Whether a `/proc/PID/stat` line describes a live process of `group`.
 fn runs_in(stat: &[u8], group: i32) -> bool {
     let Some(mut fields) = fields(stat) else { return false };
     let (state, _parent, of_group) = (fields.next(), fields.next(), fields.next());

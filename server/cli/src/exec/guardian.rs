@@ -1,14 +1,14 @@
-//! The guardian: a process beside `exec` that ends the job where `exec` cannot.
+//! The guardian: a process that ends the job when `exec` cannot.
 //!
-//! | it sees | it does |
+//! | event | action |
 //! | --- | --- |
-//! | `exec` died: the line between them ends without a farewell | kills the job's group at once |
-//! | no renewal was told in time: `exec` is frozen, or nobody answers it | asks the group to end, then kills it, both before the validity is over |
+//! | `exec` died: the link closes without `Farewell` | kills the job's group at once |
+//! | no renewal arrived in time | SIGTERM, then SIGKILL, both before the validity ends |
 //!
-//! It stands in a process group of its own, so that signals to the group of `exec` or of the job
-//! pass it by, but in the same session, as the job needs the terminal. It is the parent of the
-//! job and does not reap it (see [`super::group`]). It allocates little, has one thread, and
-//! speaks to no network: what it has to do in the last moment must not fail.
+//! It has its own process group, so signals to `exec` or to the job miss it. It shares their
+//! session, because the job needs the terminal. It is the job's parent and does not reap it (see
+//! [`super::group`]). To be reliable at the deadline, it has one thread, allocates little and uses
+//! no network.
 
 use super::group::Group;
 use super::link::Link;
@@ -27,7 +27,6 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::process::CommandExt as _;
 use std::process::ExitCode;
 
-/// Runs the guardian for `command`.
 pub(crate) fn main(command: &[OsString]) -> ExitCode {
     match guard(command) {
         Ok(()) => ExitCode::SUCCESS,
@@ -67,7 +66,7 @@ fn guard(command: &[OsString]) -> io::Result<()> {
     begin(&starter, order, &descriptors)?;
     drop((starter, descriptors));
     let register = guardian.run();
-    // On every way out, and without effect where all is over: nothing runs unguarded.
+    // Kill on every exit path, so that nothing runs unguarded.
     guardian.group.signal(Signal::KILL);
     register
 }
@@ -90,16 +89,16 @@ struct Guardian {
     alarm: Alarm,
     group: Group,
     schedule: Schedule,
-    /// The group was asked to end: nothing that `exec` says later takes that back.
+    /// Once set, later schedules are ignored.
     term_sent: bool,
     killed: bool,
     ended: bool,
-    /// Not sent yet, as `exec` does not read.
+    /// Reports that did not fit into the socket yet.
     reports: VecDeque<Report>,
 }
 
 impl Guardian {
-    /// Returns when there is nobody left to guard for.
+    /// Returns when `exec` has finished or died.
     fn run(&mut self) -> io::Result<()> {
         loop {
             self.enforce();
@@ -108,7 +107,7 @@ impl Guardian {
             self.alarm.set(self.next_step())?;
             self.wait()?;
             while self.children.read_signal()?.is_some() {}
-            // First what the clock says: a thaw may have brought a deadline and an order at once.
+            // Deadlines first: after a freeze, a deadline and an order may be ready together.
             self.enforce();
             if self.handle()? {
                 return Ok(());
@@ -140,8 +139,8 @@ impl Guardian {
         }
     }
 
-    /// Ends the job where its time is over. Goes by the clock alone, so that it does the right
-    /// thing first after a suspend or a freeze.
+    /// Signals the job when a deadline has passed. Uses only the clock, so it is correct right
+    /// after a suspend or a freeze.
     fn enforce(&mut self) {
         if self.schedule.kill().has_passed() && !self.killed {
             self.group.signal(Signal::KILL);
@@ -172,14 +171,14 @@ impl Guardian {
         let leader = WaitId::Pid(self.group.leader());
         let paused = WaitIdOptions::STOPPED | WaitIdOptions::CONTINUED | WaitIdOptions::NOHANG;
         if let Ok(Some(status)) = waitid(leader, paused) {
-            // Of what nobody reads only the last counts.
+            // Only the latest unsent state matters.
             self.reports.retain(|one| !matches!(one, Report::Stopped(_) | Report::Continued));
             self.reports
                 .push_back(status.stopping_signal().map_or(Report::Continued, Report::Stopped));
         }
     }
 
-    /// Sends what can be sent. If nobody is there any more, reading tells.
+    /// Sends without blocking. The next read detects a closed link.
     fn report(&mut self) {
         while let Some(report) = self.reports.front() {
             if self.link.send(report, &[]).is_err() {
@@ -189,7 +188,7 @@ impl Guardian {
         }
     }
 
-    /// Reads what `exec` said. True if there is nobody left to guard for.
+    /// Reads the pending orders. Returns true if `exec` has finished or died.
     fn handle(&mut self) -> io::Result<bool> {
         loop {
             match self.link.try_receive() {
@@ -211,7 +210,7 @@ impl Guardian {
         }
     }
 
-    /// First the kill, and nothing before it, not even a look at what there is to kill.
+    /// Kills before doing anything else.
     fn kill_orphaned_job(&self) {
         self.group.signal(Signal::KILL);
         notice::coded(
@@ -221,7 +220,7 @@ impl Guardian {
     }
 }
 
-/// How a process ended, as shells tell it.
+/// The exit code as a shell reports it.
 fn code(status: WaitIdStatus) -> u8 {
     let code = status.exit_status().or_else(|| status.terminating_signal().map(|it| 128 + it));
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)

@@ -1,5 +1,5 @@
-//! The line between `exec` and its guardian: whole messages, descriptors with them, and an end
-//! that is seen at once when the other side dies.
+//! The socket between `exec` and its guardian. It carries whole messages with descriptors, and
+//! closes at once when one side dies.
 
 use rustix::cmsg_space;
 use rustix::net::{
@@ -17,19 +17,18 @@ const MESSAGE_MAX: usize = 4096;
 /// Standard input, output and error.
 const DESCRIPTORS_MAX: usize = 3;
 
-/// One end of the line.
 #[derive(Debug)]
 pub(crate) struct Link(OwnedFd);
 
 impl Link {
-    /// Two ends. Neither passes to programs that are started, unless as their standard input.
+    /// Both ends are close-on-exec; a child gets one only as its standard input.
     pub(crate) fn pair() -> io::Result<(Self, OwnedFd)> {
         let flags = SocketFlags::CLOEXEC;
         let (ours, theirs) = socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, flags, None)?;
         Ok((Self(ours), theirs))
     }
 
-    /// The end that whoever started this process gave it.
+    /// The end that the parent passed as standard input.
     pub(crate) fn inherited() -> io::Result<Self> {
         Ok(Self(io::stdin().as_fd().try_clone_to_owned()?))
     }
@@ -51,12 +50,12 @@ impl Link {
         Ok(())
     }
 
-    /// Waits for a message, or the end of the line: nothing.
+    /// Blocks for a message. Returns `None` when the link is closed.
     pub(crate) fn receive<T: DeserializeOwned>(&self) -> io::Result<Option<(T, Vec<OwnedFd>)>> {
         self.receive_with(RecvFlags::CMSG_CLOEXEC)
     }
 
-    /// The same without waiting: `WouldBlock` if nothing is there.
+    /// Fails with `WouldBlock` if no message is ready.
     pub(crate) fn try_receive<T: DeserializeOwned>(&self) -> io::Result<Option<(T, Vec<OwnedFd>)>> {
         self.receive_with(RecvFlags::CMSG_CLOEXEC | RecvFlags::DONTWAIT)
     }
@@ -70,8 +69,8 @@ impl Link {
         let mut extra = RecvAncillaryBuffer::new(&mut space);
         let mut parts = [IoSliceMut::new(&mut bytes)];
         let received = match recvmsg(&self.0, &mut parts, &mut extra, flags) {
-            // Told once, and before what was still said: the other end is gone and left something
-            // unread. What it had said is behind that, a farewell perhaps.
+            // The peer closed with unread data. The kernel reports that once, ahead of the peer's
+            // last messages, which may include `Farewell`.
             Err(rustix::io::Errno::CONNRESET) => {
                 recvmsg(&self.0, &mut parts, &mut extra, flags)?.bytes
             }

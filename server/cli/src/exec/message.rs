@@ -1,22 +1,19 @@
-//! What `exec` and its guardian say to each other.
+//! The messages between `exec` and its guardian.
 
 use leasehold_client::BootInstant;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// When the job has to be ended, unless a later schedule comes first.
+/// When the job gets SIGTERM and SIGKILL, unless a later schedule replaces this one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Schedule {
-    /// From here on it is asked to end.
     term: BootInstant,
-    /// From here on it is made to.
     kill: BootInstant,
 }
 
 impl Schedule {
-    /// For a validity that ends at `until`: the request to end comes `margin` before, and half of
-    /// the margin later the end. The other half is for the kill to take effect, however late this
-    /// process is woken up for it.
+    /// SIGTERM comes `margin` before `until`, and SIGKILL half a margin later. The other half
+    /// covers scheduling delay and the kill itself.
     pub(crate) fn new(until: BootInstant, margin: Duration) -> Self {
         let term = until.saturating_sub(margin);
         let kill = until.saturating_sub(margin / 2);
@@ -32,21 +29,21 @@ impl Schedule {
     }
 }
 
-/// From `exec` to its guardian, and in the first case further on to the starter.
+/// From `exec` to the guardian, which forwards `Start` to the starter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Order {
     /// Start the job with the three descriptors that come along.
     Start {
-        /// When it has to be ended; it is not begun later than the first of the two.
+        /// The job does not start after the SIGTERM time.
         schedule: Schedule,
         /// Whether its group gets the terminal.
         terminal: bool,
-        /// The process number of the guardian, without which the job must not begin.
+        /// The guardian's pid. The job starts only if this is still its parent.
         guardian: i32,
     },
     /// The lock was renewed.
     Until(Schedule),
-    /// All is over; nobody is left to guard.
+    /// The job has ended, and the guardian may exit.
     Farewell,
 }
 
@@ -59,15 +56,12 @@ pub(crate) enum Report {
     Acknowledged,
     /// The job's first process was stopped by the signal with this number.
     Stopped(i32),
-    /// It goes on.
     Continued,
-    /// The guardian asked the group to end.
     TermSent,
-    /// The guardian killed the group.
     Killed,
     /// The job's first process has ended.
     Ended {
-        /// As shells tell it: 128 and the number of the signal, if one ended it.
+        /// The exit status, or 128 plus the signal number.
         code: u8,
         /// When the guardian saw it.
         at: BootInstant,

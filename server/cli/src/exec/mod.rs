@@ -1,6 +1,6 @@
 //! `leasehold exec`: runs a command while holding a lock.
 //!
-//! Three processes, all of this binary until the last becomes the command:
+//! It uses three processes of this binary. The last one becomes the command.
 //!
 //! ```text
 //! exec       gets and renews the lock, passes signals on, gives the lock back
@@ -11,22 +11,19 @@
 //! | file | does |
 //! | --- | --- |
 //! | `args` | the command line |
-//! | `ask` | gets the lock: one place in line, and leaving it |
-//! | `keeper` | renews |
-//! | `supervisor` | watches job, lock and signals, and judges how it ended |
+//! | `request`, `renewal` | acquire and renew the lock |
+//! | `supervisor` | watches job, lock and signals, and decides the outcome |
 //! | `guardian`, `starter` | the other two processes |
-//! | `link`, `message` | how they talk |
+//! | `link`, `message` | their socket and messages |
 //! | `group`, `signals`, `terminal` | processes and the terminal |
 //!
-//! What must stay true:
+//! Invariants:
 //!
-//! - Nothing of the job's process group runs when the validity of the lock is over, as long as
-//!   one of exec and guardian can run: each of them ends it alone. A pause by a hypervisor counts
-//!   only once the wall clock has jumped ahead.
-//! - The job does not begin before its guardian watches, nor when there is no time left.
-//! - The lock is given back only when nothing of the group is left, and only if the job ended
-//!   by itself.
-//! - A signal never goes to a process group whose number may be somebody else's by now.
+//! - The job's process group is gone when the validity ends, as long as either `exec` or the
+//!   guardian can run. A hypervisor pause counts only once the wall clock has jumped ahead.
+//! - The job starts only after its guardian, and only if validity is left.
+//! - The lock is released only if the job ended by itself and its group is empty.
+//! - No signal goes to a group id that may have been reused.
 
 mod args;
 mod group;
@@ -78,7 +75,7 @@ fn command_of(given: &ArgMatches) -> Vec<OsString> {
     given.get_many::<OsString>("command").unwrap_or_default().cloned().collect()
 }
 
-/// This very program, whatever has become of its file since.
+/// Runs this same binary, even if its file has been replaced.
 fn myself(part: &str) -> Command {
     let mut command = Command::new("/proc/self/exe");
     command.arg0("leasehold").arg(part);
@@ -95,13 +92,13 @@ fn register<T: AsRawFd>(owner: T) -> io::Result<AsyncFd<T>> {
 
 fn run(given: &ArgMatches) -> ExitCode {
     let outcome = ExecOptions::from(given).and_then(|options| {
-        // If the guardian dies, its child must become ours and not that of a stranger who reaps it.
+        // If the guardian dies, we must inherit its child. Another parent would reap it.
         set_child_subreaper(Some(getpid())).map_err(|error| Failure::Local(error.to_string()))?;
         crate::block_on(lock_and_run(options, given))?
     });
     outcome.unwrap_or_else(|failure| {
         if failure.exit_code() == exit::UNAVAILABLE && !notice::is_json() {
-            // An unknown outcome is that of the request for the lock, never that of the job.
+            // Make clear that an unknown outcome refers to the acquire and not to the job.
             notice::coded(
                 failure.code(),
                 &format!("{}; the job was not started", failure.detail()),
@@ -112,14 +109,14 @@ fn run(given: &ArgMatches) -> ExitCode {
         ExitCode::from(match failure {
             Failure::Local(_) | Failure::Output(_) => exit::FAILED,
             wrong if wrong.exit_code() == exit::USAGE => exit::USAGE,
-            // Whatever kept it from the lock: the command did not run.
+            // For any other failure, the command did not run.
             _ => exit::NOT_GOT,
         })
     })
 }
 
 async fn lock_and_run(mut options: ExecOptions, given: &ArgMatches) -> Result<ExitCode, Failure> {
-    // A renewal must not hang for longer than the next one is away.
+    // A renewal must time out before the next one is due.
     let patience = renewal::timeout(options.request.ttl);
     let own = || format!("{}/{}", own_label(), std::process::id());
     let label = options.client_id.clone().unwrap_or_else(own);
@@ -159,7 +156,7 @@ async fn lock_and_run(mut options: ExecOptions, given: &ArgMatches) -> Result<Ex
     Ok(conclude(options, &client, &grant, verdict).await)
 }
 
-/// Whether the only obstacle is that others hold the lock or stand in its line.
+/// Whether the only obstacle is another holder or a full queue.
 fn is_conflict(error: &Error) -> bool {
     match error {
         Error::Held(_) | Error::WaitTimeout(_) => true,
@@ -168,7 +165,7 @@ fn is_conflict(error: &Error) -> bool {
     }
 }
 
-/// Gives back what may be given back, and says what has to be said.
+/// Releases the lock if that is safe, and reports the outcome.
 async fn conclude(
     options: &ExecOptions,
     client: &Client,

@@ -1,4 +1,4 @@
-//! Getting the lock: one place in line, however many requests it takes, and leaving it again.
+//! Acquires the lock under one request id, and cancels the request if the wait is interrupted.
 
 use super::signals::{Signals, ends};
 use super::terminal;
@@ -8,10 +8,9 @@ use leasehold_wire::{Grant, Mode};
 use rustix::process::{Signal, WaitOptions, wait};
 use std::time::Duration;
 
-/// How long tidying up may take.
+/// The time limit for cleaning up.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// What is asked for.
 #[derive(Debug, Clone)]
 pub(crate) struct LockRequest {
     pub(crate) resource: String,
@@ -24,12 +23,9 @@ pub(crate) struct LockRequest {
     pub(crate) holding: Vec<(String, u64)>,
 }
 
-/// How an attempt to get the lock ended.
 #[derive(Debug)]
 pub(crate) enum WaitOutcome {
-    /// Here it is.
     Lock(Box<Answer<Grant<'static>>>),
-    /// A signal asked this process to end instead.
     Interrupted,
 }
 
@@ -47,7 +43,7 @@ impl LockRequest {
                 caught = signals.next() => caught.signal,
             };
             if signal == Signal::TSTP {
-                // The place in line is that of the request, and outlives the connection.
+                // The ticket belongs to the request id and outlives the connection.
                 terminal::stop();
             }
             if signal == Signal::CHILD {
@@ -55,7 +51,7 @@ impl LockRequest {
                 while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
             }
             if ends(signal) {
-                // `granted` is not polled again: it would retry, and join the line anew.
+                // Do not poll `granted` again: it would retry and rejoin the queue.
                 let client = client.failing_fast(FAIL_FAST);
                 let _ = tokio::time::timeout(GRACE, self.undo(&client)).await;
                 return Ok(WaitOutcome::Interrupted);
@@ -74,7 +70,7 @@ impl LockRequest {
         granted.map(|grant| WaitOutcome::Lock(Box::new(grant)))
     }
 
-    /// The same request at every call, as far as the service compares it.
+    /// Builds the request identically each time, so that the service recognises a repeat.
     fn request(&self, client: &Client) -> Acquire {
         let mut asked = client.acquire(&*self.resource).ttl(self.ttl).mode(self.mode);
         for (name, value) in &self.metadata {
@@ -86,14 +82,13 @@ impl LockRequest {
         asked.request_id(&*self.request_id)
     }
 
-    /// Gives the place up. Whatever comes of it, the service forgets the place by itself soon.
-    /// Says whether there was one.
+    /// Cancels the ticket and returns whether there was one. If this fails, the ticket expires.
     async fn leave(&self, client: &Client) -> bool {
         let left = client.with_budget(GRACE).cancel_wait(&self.request_id).await;
         matches!(left, Ok(true))
     }
 
-    /// Gives the place up, or the lock that was granted without an answer that arrived.
+    /// Cancels the ticket, or releases a grant whose response was lost.
     async fn undo(&self, client: &Client) {
         if self.leave(client).await {
             return;
@@ -104,7 +99,7 @@ impl LockRequest {
     }
 }
 
-/// A lock that nobody wants any more. If this fails it ends with its TTL.
+/// Best effort: on failure the lock ends with its TTL.
 pub(crate) async fn release(client: &Client, grant: &Grant<'_>) {
     let _ = client.with_budget(GRACE).release(&grant.resource, grant.token).await;
 }

@@ -29,8 +29,7 @@ const PASSED_ON: &[Signal] = &[
     Signal::CONT,
 ];
 
-/// Those of the signals that were not ignored when this process was started, and the deaths of
-/// children.
+/// The forwarded signals that were not ignored at start, and SIGCHLD.
 #[derive(Debug)]
 pub(crate) struct Signals {
     passed_on: AsyncFd<SignalFd>,
@@ -38,7 +37,6 @@ pub(crate) struct Signals {
     children: unix::Signal,
 }
 
-/// A signal that has arrived.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Caught {
     pub(crate) signal: Signal,
@@ -55,8 +53,8 @@ pub(crate) enum Target {
 }
 
 impl Signals {
-    /// Starts to catch them; call it before any thread starts. What is ignored stays so, for the
-    /// job as well: `nohup` and shells without job control rely on it.
+    /// Call before any thread starts. Ignored signals stay ignored, also for the job: `nohup` and
+    /// shells without job control rely on that.
     pub(crate) fn catch() -> io::Result<Self> {
         let ignored = own_mask("SigIgn:");
         let caught = set(PASSED_ON.iter().copied().filter(|one| !bit(ignored, one.as_raw())));
@@ -66,7 +64,7 @@ impl Signals {
         Ok(Self { passed_on, children: signal(SignalKind::child())? })
     }
 
-    /// The next one that `exec` did not send itself. Can be dropped and called again without loss.
+    /// The next signal that `exec` did not send itself. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Caught {
         tokio::select! {
             caught = read(&self.passed_on) => caught,

@@ -1,7 +1,7 @@
-//! The starter: what the job's process is before it is the job.
+//! The starter: the job's process before it executes the command.
 //!
-//! It gets the job's standard input, output and error in a message, and that message is the
-//! permission to begin. So nothing of the job runs before its guardian is in place.
+//! It waits for the guardian's message with the job's standard streams, so the job never runs
+//! unguarded.
 
 use super::link::Link;
 use super::message::Order;
@@ -15,7 +15,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 
-/// Becomes `command`, or says why it cannot.
+/// Executes `command`; returns only on failure.
 pub(crate) fn main(command: &[OsString]) -> ExitCode {
     let [program, arguments @ ..] = command else { return ExitCode::from(exit::USAGE) };
     match protect_and_ask() {
@@ -41,8 +41,7 @@ pub(crate) fn main(command: &[OsString]) -> ExitCode {
 }
 
 fn protect_and_ask() -> io::Result<Option<[OwnedFd; 3]>> {
-    // The guardian's eye on `exec` is what protects the job's lock. Should somebody kill the
-    // guardian too, the kernel ends at least this process.
+    // If both `exec` and the guardian are killed, the kernel kills at least this process.
     set_parent_process_death_signal(Some(Signal::KILL))?;
     permission(&Link::inherited()?)
 }
@@ -56,7 +55,7 @@ fn permission(link: &Link) -> io::Result<Option<[OwnedFd; 3]>> {
     else {
         return Err(io::Error::other("the guardian sent no order to start"));
     };
-    // A guardian that died before the kernel was told to watch it may have left its order.
+    // The guardian may have sent its order and died before the death signal was set.
     if getppid().map(Pid::as_raw_pid) != Some(guardian) {
         return Err(guardian_died());
     }
@@ -83,7 +82,7 @@ mod tests {
         let input = io::stdin();
         let descriptors = [input.as_fd(); 3];
         ours.send(&Order::Start { schedule, terminal: false, guardian }, &descriptors)?;
-        // As of a guardian that died with its order on the way.
+        // Simulates a guardian that died after sending.
         drop(ours);
         permission(&Link::from(theirs))
     }

@@ -1,4 +1,4 @@
-//! Watches job, lock and signals at once, and judges how it ended.
+//! Watches job, lock and signals, and decides the outcome.
 
 use super::args::ExecOptions;
 use super::group::Group;
@@ -25,29 +25,25 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
-/// How long what CMD left running is left alone: a daemon may be about to call `setsid`, a `tee`
-/// about to write its last line.
+/// The delay before leftover processes get SIGTERM. A daemon may be about to call `setsid`, or
+/// `tee` about to write its last line.
 const LEFTOVER_GRACE: Duration = Duration::from_millis(100);
-/// How long what CMD left running has to end before it is killed.
+/// The delay from their SIGTERM to SIGKILL.
 const LEFTOVER_PATIENCE: Duration = Duration::from_secs(5);
-/// How long what may not be signalled is waited for after the others were killed.
+/// After SIGKILL, how long to wait for processes that we may not signal.
 const OUT_OF_REACH_PATIENCE: Duration = Duration::from_secs(1);
-/// How often the process table is looked at while a group ends: often at first, then less. No event
-/// tells of processes that are children of others.
+/// The growing poll interval while a group ends. No event reports the exit of a non-child.
 const LOOK_AGAIN: RangeInclusive<Duration> = Duration::from_millis(5)..=Duration::from_millis(100);
 
-/// What is said of processes that nothing here may stop.
 pub(crate) const OTHERS_RUN: &str = "processes of other users in its group still run";
 
-/// A guardian that has not heard of so many renewals is not there.
+/// With more unacknowledged schedules, the guardian counts as frozen.
 const UNACKNOWLEDGED_MAX: u32 = 1;
 
-/// How it ended.
 #[derive(Debug)]
 pub(crate) enum Verdict {
     /// The job ended by itself, within the validity of the lock.
     Ended {
-        /// Its exit code.
         code: u8,
         /// The end of that validity.
         until: BootInstant,
@@ -56,24 +52,20 @@ pub(crate) enum Verdict {
         /// Who gets SIGINT after the release, if Ctrl-C ended the job.
         interrupt: Option<Target>,
     },
-    /// The job ended by itself, but in its group run processes that may not be signalled.
-    Left {
-        /// Its exit code.
-        code: u8,
-    },
+    /// The job ended by itself, but its group has processes that we may not signal.
+    Left { code: u8 },
     /// The job was stopped, or ended too late, and why.
     Lost(String),
     /// The job did not start, and why.
     NotStarted(String),
 }
 
-/// Something happened.
 enum Event {
-    /// The guardian said something; nothing if it died.
+    /// `None` if the guardian died.
     Report(Option<Report>),
     News(News),
     Signal(Caught),
-    /// The guardian should have killed the group by now, and has not said so.
+    /// The guardian should have killed the group by now.
     Overdue,
 }
 
@@ -94,17 +86,17 @@ pub(crate) struct Supervisor {
     terminal: Option<Terminal>,
     /// Known as soon as the guardian has prepared it.
     group: Option<Group>,
-    /// Signals that came before. Each kind once, as the kernel keeps them too.
+    /// Signals that arrived before the group was known, each kind once.
     early: Vec<Signal>,
     until: BootInstant,
     /// The job was asked to end or killed because of the lock.
     stopped: bool,
     /// The job's first process is stopped.
     asleep: bool,
-    /// Schedules that were sent since the guardian last said that it heard one.
+    /// Schedules sent since the guardian's last acknowledgement.
     unacknowledged: u32,
     warned: bool,
-    /// Why the lock is not valid any longer, as far as it is known.
+    /// Why renewals stopped, if known.
     reason: Option<String>,
     /// The processes that were still running when the job had ended.
     leftovers: Option<String>,
@@ -172,7 +164,7 @@ impl Supervisor {
         })
     }
 
-    /// Watches until the job has ended one way or the other and nothing of it is left.
+    /// Returns when the job has ended and its group is cleared.
     pub(crate) async fn run(mut self) -> Verdict {
         let verdict = loop {
             let event = self.next().await;
@@ -202,7 +194,7 @@ impl Supervisor {
     async fn next(&mut self) -> Event {
         let overdue = self.overdue();
         tokio::select! {
-            // What the guardian says goes first: it was there in time, where we were not.
+            // Guardian reports come first: it may have acted on time while we were frozen.
             biased;
             report = report(&self.line), if self.guardian_lives => Event::Report(report),
             () = overdue.reached(), if !self.was_overdue => Event::Overdue,
@@ -218,8 +210,8 @@ impl Supervisor {
             Event::News(news) => self.handle_renewal(news),
             Event::Signal(signal) => self.handle_signal(signal),
             Event::Overdue => {
-                // The guardian is frozen or stuck, or all of us were. Nobody may be let in while
-                // the job runs.
+                // The guardian is or was frozen. The job must die before another client gets the
+                // lock.
                 self.was_overdue = true;
                 self.stop();
                 self.signal(Signal::KILL);
@@ -268,7 +260,7 @@ impl Supervisor {
         None
     }
 
-    /// There is no way back: a lock whose job was told to end is not renewed for what is left.
+    /// Final: once the job was signalled to end, its lock is never renewed.
     fn stop(&mut self) {
         self.stopped = true;
         self.renewals.abort();
@@ -298,7 +290,7 @@ impl Supervisor {
 
     fn handle_renewal(&mut self, news: News) {
         match news.renewal {
-            // Lost is final, and `Overdue` is about to say so.
+            // A loss is final; `Overdue` follows.
             Renewal::Confirmed(_) if self.until.has_passed() => {}
             Renewal::Confirmed(reply) => {
                 self.until = self.until.max(reply.valid_until());
@@ -361,8 +353,8 @@ impl Supervisor {
         self.update_pause();
     }
 
-    /// The lock is renewed for a job that works and is guarded. A guardian that is frozen would
-    /// not end the job if we were killed now.
+    /// Renews only while the job runs and the guardian responds. A frozen guardian could not end
+    /// the job if we were killed.
     fn update_pause(&mut self) {
         let unguarded = self.unacknowledged > UNACKNOWLEDGED_MAX;
         if unguarded {
@@ -387,8 +379,8 @@ impl Supervisor {
         }
     }
 
-    /// Reaps what the job's processes left behind, as we inherit their orphans. Once the guardian
-    /// is gone its child may be among them, whose number must stay taken.
+    /// Reaps inherited orphans. Stops once the guardian is dead, because its child may then be
+    /// among them, and that pid must stay reserved.
     fn reap(&mut self) {
         while self.reaping {
             match wait(WaitOptions::NOHANG) {
@@ -399,14 +391,13 @@ impl Supervisor {
         }
     }
 
-    /// From here on the guardian is late. A quarter of the margin is left for a kill of our own.
+    /// When the guardian counts as late. This leaves a quarter of the margin for our own kill.
     fn overdue(&self) -> BootInstant {
         self.until.saturating_sub(self.margin / 4)
     }
 
-    /// Returns when nothing of the group can run any more: true. What was asked to end because of
-    /// the lock has until the end of the margin; what a job that ended left behind is asked here.
-    /// False if processes that may not be signalled run on after that.
+    /// Ends the rest of the group. After a lost lock it has until the margin ends; otherwise it
+    /// gets SIGTERM here. Returns false if processes remain that we may not signal.
     async fn clear_away(&mut self, group: Group) -> bool {
         let begun = BootInstant::now();
         let grace = begun.saturating_add(LEFTOVER_GRACE);
@@ -441,7 +432,7 @@ impl Supervisor {
     }
 }
 
-/// The next report, or the end of the guardian.
+/// The next report; `None` if the guardian died.
 async fn report(line: &AsyncFd<Link>) -> Option<Report> {
     loop {
         let Ok(mut ready) = line.readable().await else { return None };

@@ -140,13 +140,13 @@ impl Terminal {
     }
 }
 
-/// Stops an `exec` that has no job yet. Returns when it goes on.
+/// Suspends an `exec` that has no job yet. Returns when it is continued.
 pub(crate) fn stop() {
     let signal = if Terminal::open().is_some() { Signal::TSTP } else { Signal::STOP };
     signals::raise(signal, Target::Exec);
 }
 
-/// The terminal may be gone; then nobody misses it.
+/// Ignores errors, because the terminal may be gone.
 pub(crate) fn give_to_own_group(terminal: &impl AsFd) {
     let _ = tcsetpgrp(terminal, getpgrp());
 }

@@ -1,4 +1,4 @@
-//! The command lines, and which store is meant.
+//! The command lines of `fence`, and the choice of store.
 
 use crate::args::{option, switch, text};
 use crate::duration::duration;
@@ -79,7 +79,6 @@ const AFTER_STATUS: &str = "\
 Exit codes: 0 it is installed and no hole was found, 1 it is not installed, or there is a hole,
 64 wrong use, 69 the store could not be reached. A warning is no hole.";
 
-/// The store that is meant.
 #[derive(Debug)]
 pub(super) enum Store {
     Postgres(postgres::Database),
@@ -121,7 +120,6 @@ impl Store {
     }
 }
 
-/// The command.
 pub(crate) const NAME: &str = "fence";
 
 pub(crate) fn command() -> Command {

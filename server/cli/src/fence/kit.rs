@@ -60,7 +60,7 @@ fn installed(before: Option<i64>, now: i64) -> String {
     }
 }
 
-/// Exits otherwise than with 0 if nobody could rely on the fence.
+/// The exit code is non-zero if the fence is missing or has a hole.
 pub(super) async fn status(store: &Store, given: &ArgMatches) -> Result<ExitCode, Failure> {
     match store {
         Store::Postgres(database) => {

@@ -1,12 +1,4 @@
-//! `leasehold fence`: what refuses a stale token where the data is.
-//!
-//! | file | does |
-//! | --- | --- |
-//! | `args` | the command lines, and which store is meant |
-//! | `kit` | `install`, `status`, `remove` |
-//! | `test` | `test`: the races, their report, and stopping them |
-//!
-//! None of it needs a server of Leasehold.
+//! `leasehold fence`: manages and tests the fence in a store. Needs no Leasehold server.
 
 mod args;
 mod kit;

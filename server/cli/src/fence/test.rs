@@ -38,7 +38,7 @@ fn code(report: &Report) -> u8 {
     }
 }
 
-/// The first signal lets the test tidy up, the second one does not.
+/// The first signal stops the test with cleanup, the second without.
 fn stop_on_signals(stop: &Stop) -> Result<(), Failure> {
     let local = |error: std::io::Error| Failure::Local(error.to_string());
     for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()] {
@@ -67,8 +67,7 @@ fn stop_in_time(stop: &Stop, given: &ArgMatches) {
     });
 }
 
-/// # Errors
-/// What only PostgreSQL has cannot be asked of a Redis.
+/// Refuses PostgreSQL-only flags for Redis.
 fn wish(store: &Store, given: &ArgMatches) -> Result<Wanted, Failure> {
     let isolated = given.value_source("isolation") == Some(ValueSource::CommandLine);
     let of_postgres = given.get_flag("autocommit") || isolated;
@@ -183,7 +182,7 @@ fn table(rows: &[Row]) -> Table {
 fn remark(row: &Row) -> &'static str {
     let bad = match row.weight {
         Weight::Judged => row.got_through > 0 || row.denied > 0,
-        // That somebody is refused is no loss.
+        // A refused holder is not a lost write.
         Weight::Control => row.got_through > 0,
     };
     match (row.weight, bad) {
@@ -203,7 +202,7 @@ fn verdict(report: &Report) -> &'static str {
     }
 }
 
-/// Why races in which nothing got through show nothing.
+/// Explains why a run without a stale write still proves nothing.
 fn unproven(rows: &[Row]) -> &'static str {
     let has = |weight| rows.iter().any(|row| row.weight == weight);
     match (has(Weight::Judged), has(Weight::Control)) {

@@ -1,4 +1,4 @@
-//! The command line of the proxy, and what it says in the terms of the proxy.
+//! The proxy's flags, and their conversion to its settings.
 
 use crate::duration::{duration, human};
 use crate::failure::Failure;
@@ -87,7 +87,6 @@ const COUNTS: &[Bound<usize>] = &[
         "How many tokens the service is asked about at a time"),
 ];
 
-/// The command.
 pub(crate) fn command() -> Command {
     let text =
         |name: &'static str, value: &'static str| Arg::new(name).long(name).value_name(value);
@@ -141,7 +140,6 @@ fn set_bounds<T: Copy + Send + Sync + 'static>(
     }
 }
 
-/// What was given, checked.
 pub(super) fn settings(given: &ArgMatches) -> Result<Settings, Failure> {
     let text = |name: &str| given.get_one::<String>(name).map(String::as_str);
     let upstream = text("upstream").ok_or_else(|| {

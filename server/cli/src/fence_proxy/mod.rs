@@ -1,12 +1,4 @@
-//! `leasehold fence-proxy`: a reverse proxy that refuses stale writes, before any HTTP storage.
-//!
-//! Unlike the other commands it serves, so it has a runtime with a thread for each core, and
-//! settings from a file and the environment as `serve` has them.
-//!
-//! | file | does |
-//! | --- | --- |
-//! | `args` | the command line, and what it says in the terms of the proxy |
-//! | `sources` | file and environment, where the command line says nothing |
+//! `leasehold fence-proxy`: a reverse proxy that refuses stale writes to HTTP storage.
 
 mod args;
 mod sources;
@@ -56,7 +48,7 @@ fn run(given: &ArgMatches) -> Result<(), Failure> {
     }
     let dir = given.get_one::<PathBuf>("data-dir").cloned().unwrap_or_default();
     crate::data_dir::check(&dir).map_err(|why| Failure::Usage(format!("--data-dir {why}")))?;
-    // Before there is anything in the directory, as a start that comes to nothing leaves it.
+    // Validate first, so that a failed start leaves nothing in the directory.
     Proxy::check(&settings).map_err(not_started)?;
     Service::new(given, None, ATTEMPT_MAX)?;
     let home = Home::open(&dir, &service::own_label());
@@ -64,7 +56,7 @@ fn run(given: &ArgMatches) -> Result<(), Failure> {
     let client = Service::new(given, Some(home.client_id().to_owned()), ATTEMPT_MAX)?.client;
     prometheus::register(Box::new(log::DROPPED.clone()))
         .map_err(|error| Failure::Local(error.to_string()))?;
-    // Every client takes two, its own and one to the upstream; those beyond the limit wait.
+    // Each client needs two descriptors, one of them for the upstream.
     descriptors::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::Local(error.to_string()))?;
@@ -90,7 +82,7 @@ fn not_started(error: StartError) -> Failure {
 fn stopped(how: Stopped) -> Result<(), Failure> {
     match how {
         Stopped::Clean => Ok(()),
-        // Nothing of this process was cut, so it did what it was asked to.
+        // No write of this process was cut off, so the stop succeeded.
         Stopped::Settling => {
             complain(
                 "stopped before the writes from before its start had settled: the next start waits \

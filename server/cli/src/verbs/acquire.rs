@@ -71,8 +71,8 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
     let resource = args::text(given, "resource").unwrap_or_default();
     let wait = span(given, "wait").unwrap_or_default();
     let outers = nesting::check(&service.client, resource, mode(given)).await?;
-    // Inside `exec` the label stays the caller's own, since its leases and request ids belong to it,
-    // unless it names a lock of that `exec` as its own.
+    // Inside `exec` the caller keeps its label, which owns its leases and request ids. It takes the
+    // label of `exec` only if `--holding` names that lock.
     let outer = holding(given).find_map(|(name, token)| nesting::label_of(&outers, name, *token));
     let client = &match outer.filter(|_| args::text(given, "client-id").is_none()) {
         Some(label) => service.client.with_client_id(&label),
@@ -130,7 +130,7 @@ fn render(grant: &Grant<'_>, remaining: Duration) -> String {
     )
 }
 
-/// The name may have a `=` in it, the token has none.
+/// Splits at the last `=`, because a resource name may contain one.
 fn held(text: &str) -> Result<(String, u64), String> {
     let (resource, token) = text.rsplit_once('=').ok_or("write RESOURCE=TOKEN")?;
     let token = token.parse().map_err(|_| "the token is a number: write RESOURCE=TOKEN")?;

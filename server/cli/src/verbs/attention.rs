@@ -1,4 +1,4 @@
-//! `leasehold attention`: what needs somebody now.
+//! `leasehold attention`: conditions that need an operator.
 
 use crate::failure::Failure;
 use crate::service::Service;

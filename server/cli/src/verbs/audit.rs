@@ -1,4 +1,4 @@
-//! `leasehold audit`: who did what to what is not their own.
+//! `leasehold audit`: the records of operator actions.
 
 use crate::failure::Failure;
 use crate::service::Service;

@@ -1,4 +1,4 @@
-//! `leasehold clients`: who has anything.
+//! `leasehold clients`: clients with grants, tickets or leases.
 
 use crate::failure::Failure;
 use crate::service::Service;

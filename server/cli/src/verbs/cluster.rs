@@ -1,4 +1,4 @@
-//! `leasehold cluster`: which nodes there are, how they are, and changes to them.
+//! `leasehold cluster`: status, membership changes and leadership transfer.
 
 use crate::args;
 use crate::duration::human;
@@ -113,7 +113,7 @@ fn change(given: &ArgMatches) -> ChangeNode<'_> {
     ChangeNode { id: id(given), reason: given_reason(given) }
 }
 
-/// Asks again while the refusal is one that passes, ever more seldom: the audit keeps each attempt.
+/// Retries transient refusals. The pause grows, because each attempt leaves an audit record.
 async fn promote(given: &ArgMatches, service: &Service) -> Result<Answer<NodeChanged>, Error> {
     let (began, wait) =
         (Instant::now(), given.get_one::<Duration>("wait").copied().unwrap_or_default());
@@ -212,7 +212,7 @@ fn details(cluster: &Cluster<'_>) -> Table {
     table
 }
 
-/// How many voters may still go.
+/// Describes how many more voters may fail.
 fn majority(cluster: &Cluster<'_>) -> String {
     let voters = || cluster.nodes.iter().filter(|node| node.voter);
     let answering = voters().filter(|node| node.role != NodeRole::Unreachable).count();
@@ -224,9 +224,9 @@ fn majority(cluster: &Cluster<'_>) -> String {
     }
 }
 
-/// A clock that is off by less is as good as any.
+/// A smaller clock offset is not reported.
 const CLOCK_OFF_MS: u64 = 1_000;
-/// Under load every follower lacks some entries that are on their way.
+/// A smaller lag is normal under load.
 const BEHIND: u64 = 100;
 
 fn notes(node: &ClusterNode<'_>, cluster: &Cluster<'_>, newest: u64) -> Vec<String> {
@@ -254,7 +254,7 @@ fn notes(node: &ClusterNode<'_>, cluster: &Cluster<'_>, newest: u64) -> Vec<Stri
     notes
 }
 
-/// With several in one cluster its elections go wrong.
+/// Mixed profiles break election timing.
 fn profiles_differ(cluster: &Cluster<'_>) -> bool {
     let mut profiles = cluster.nodes.iter().filter_map(|node| node.raft_profile.as_deref());
     let first = profiles.next();

@@ -1,4 +1,4 @@
-//! What an operator reads about a cluster.
+//! Tests of the output of `cluster status`.
 
 use super::*;
 

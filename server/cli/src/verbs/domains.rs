@@ -99,7 +99,7 @@ async fn reset(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     service.output.show(&done.value, |_| "it is as the service has it again")
 }
 
-/// What the change is conditional on: what was given, or what is there now.
+/// The expected version: `--if-version`, or else the current one.
 async fn version(
     given: &ArgMatches,
     service: &Service,

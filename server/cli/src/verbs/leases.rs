@@ -124,7 +124,7 @@ pub(crate) fn losses(ended: &[EndedGrant<'_>], draining: &[DrainingGrant<'_>]) -
     ended.chain(draining).collect()
 }
 
-/// The service compares the label of the client. Whoever knows the secret id need not know it.
+/// The service checks the client label. The lease id is the secret, so the label may be looked up.
 async fn end(id: HexId, given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let ended = match args::text(given, "client-id") {
         Some(_) => service.client.end_lease(id).await?,

@@ -1,4 +1,4 @@
-//! `leasehold lock`: one lock with its holders and its line.
+//! `leasehold lock`: one lock with its holders and its queue.
 
 use crate::failure::Failure;
 use crate::output::escape;

@@ -1,4 +1,4 @@
-//! `leasehold renew`: keeps a lock.
+//! `leasehold renew`: renews a lock.
 
 use crate::args;
 use crate::duration::human;

@@ -1,4 +1,4 @@
-//! `leasehold watch`: what happens, as it happens.
+//! `leasehold watch`: prints events as they happen.
 
 use crate::args;
 use crate::failure::Failure;
@@ -51,7 +51,7 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
     }
 }
 
-/// A gap among events, told apart by the same field.
+/// A gap, with the same `event` field that events have.
 #[derive(Serialize)]
 struct GapLine<'a> {
     event: &'static str,

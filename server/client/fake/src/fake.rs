@@ -1,4 +1,4 @@
-//! A server that answers as it is told.
+//! A scripted HTTP server.
 
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
-/// So long that only what never comes exhausts it.
+/// Only a hung test reaches this.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// One request as it came.
@@ -64,20 +64,20 @@ pub enum Reply {
     Answer {
         /// The status.
         status: u16,
-        /// Beside the length.
+        /// Headers other than `Content-Length`.
         headers: Vec<(&'static str, String)>,
         /// The body.
         body: Vec<u8>,
     },
     /// These bytes and then the end of the connection.
     Bytes(Vec<u8>),
-    /// Nothing, while the connection stays.
+    /// No response; the connection stays open.
     Silence,
-    /// What the future says, when it says it.
+    /// The reply that the future resolves to.
     Later(Pin<Box<dyn Future<Output = Reply> + Send>>),
     /// A stream of events: its head, and every piece as it comes, until the channel closes.
     Stream {
-        /// Beside the type.
+        /// Headers other than `Content-Type`.
         headers: Vec<(&'static str, String)>,
         /// Sent as they come.
         pieces: mpsc::UnboundedReceiver<Vec<u8>>,
@@ -202,10 +202,7 @@ impl fmt::Debug for Fake {
 }
 
 impl Fake {
-    /// Listens, and answers every request as `handler` says.
-    ///
-    /// # Errors
-    /// When no port can be had.
+    /// Listens on a free port and replies with `handler`.
     pub async fn start(
         handler: impl FnMut(&Received) -> Reply + Send + 'static,
     ) -> io::Result<Self> {
@@ -225,16 +222,13 @@ impl Fake {
         format!("http://{}", self.addr)
     }
 
-    /// Everything that came so far.
+    /// The requests so far.
     #[must_use]
     pub fn received(&self) -> Vec<Received> {
         self.shared.received.borrow().clone()
     }
 
-    /// Waits until `enough` says that enough came, and tells what did.
-    ///
-    /// # Panics
-    /// When it never does.
+    /// Waits until `enough` accepts the requests, and returns them. Panics after a minute.
     pub async fn until(&self, enough: impl Fn(&[Received]) -> bool) -> Vec<Received> {
         let mut received = self.shared.received.subscribe();
         match timeout(PATIENCE, received.wait_for(|received| enough(received))).await {
@@ -250,27 +244,21 @@ impl Drop for Fake {
     }
 }
 
-/// A port on which nobody listens, and nobody else can until this is dropped.
+/// A reserved port that refuses connections.
 #[derive(Debug)]
 pub struct Closed {
     socket: TcpSocket,
 }
 
 impl Closed {
-    /// Takes a port.
-    ///
-    /// # Errors
-    /// When none can be had.
+    /// Reserves a free port.
     pub fn new() -> io::Result<Self> {
         let socket = TcpSocket::new_v4()?;
         socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
         Ok(Self { socket })
     }
 
-    /// Where nobody listens.
-    ///
-    /// # Errors
-    /// When the system does not tell the port.
+    /// Its URL.
     pub fn url(&self) -> io::Result<String> {
         Ok(format!("http://{}", self.socket.local_addr()?))
     }
@@ -279,7 +267,7 @@ impl Closed {
 async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     let mut connections = JoinSet::new();
     while let Ok((stream, _)) = listener.accept().await {
-        // Whoever hangs up in the middle is no failure of a server.
+        // A client may disconnect at any time.
         let shared = Arc::clone(&shared);
         connections.spawn(async move { serve(stream, &shared).await.is_ok() });
     }
@@ -297,7 +285,7 @@ async fn serve(mut stream: TcpStream, shared: &Shared) -> io::Result<()> {
     Ok(())
 }
 
-/// Sends a reply. Says whether the connection goes on.
+/// Returns whether the connection stays open.
 async fn send(stream: &mut TcpStream, mut reply: Reply) -> io::Result<bool> {
     loop {
         match reply {

@@ -1,4 +1,4 @@
-//! One small node that behaves: enough for examples to be true.
+//! A minimal node for the documentation examples.
 
 use crate::fake::{Fake, Received, Reply};
 use leasehold_wire::{
@@ -30,10 +30,7 @@ struct Table {
 }
 
 impl Service {
-    /// Listens on a port of its own.
-    ///
-    /// # Errors
-    /// When no port can be had.
+    /// Listens on a free port.
     pub async fn start() -> io::Result<Self> {
         let table = Arc::new(Mutex::new(Table::default()));
         let fake = Fake::start(move |received| table.lock().answer(received)).await?;

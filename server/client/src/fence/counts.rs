@@ -23,16 +23,16 @@ pub(super) struct Counts {
     floor: AtomicU64,
 }
 
-/// What a call waits for; each is counted, and bounded, by itself.
+/// The two queues, each with its own bound.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Queue {
-    /// Older writes in flight, for as long as their storage takes.
+    /// Calls that wait for older writes.
     Older,
-    /// The disk, for as long as a sync takes.
+    /// Calls that wait for a sync.
     Record,
 }
 
-/// Leave to wait.
+/// A slot in a queue.
 #[derive(Debug)]
 pub(super) struct Permit {
     queue: Queue,
@@ -52,7 +52,7 @@ impl Drop for Permit {
 }
 
 impl Counts {
-    /// Leave to wait in a queue, unless `max` calls do already.
+    /// Takes a slot, unless `max` are taken.
     pub(super) fn permit(counts: &Arc<Self>, queue: Queue, max: usize) -> Option<Permit> {
         let more = |waiting: usize| (waiting < max).then_some(waiting + 1);
         counts.queue(queue).fetch_update(Relaxed, Relaxed, more).ok()?;
@@ -86,20 +86,20 @@ impl Counts {
         counter.fetch_add(1, Relaxed);
     }
 
-    /// One transaction with some changes is durable.
+    /// Counts a durable transaction.
     pub(super) fn committed(&self, raises: u64, folded: u64) {
         self.commits.fetch_add(1, Relaxed);
         self.raises.fetch_add(raises, Relaxed);
         self.folded.fetch_add(folded, Relaxed);
     }
 
-    /// What the storage holds.
+    /// Sets the gauges of the storage.
     pub(super) fn holds(&self, resources: u64, floor: u64) {
         self.resources.store(resources, Relaxed);
         self.floor.store(floor, Relaxed);
     }
 
-    /// All but what the lanes know.
+    /// The caller fills in the figures of the lanes.
     pub(super) fn stats(&self) -> Stats {
         let read = |counter: &AtomicU64| counter.load(Relaxed);
         Stats {

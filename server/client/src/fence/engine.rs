@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::futures::Notified;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// How long a call waits for the storage. A disk that needs longer is not one to write to.
+/// The timeout for the storage. A slower disk counts as failed.
 const STORAGE_PATIENCE: Duration = Duration::from_secs(30);
 
 /// Where rows are kept.
@@ -19,12 +19,12 @@ pub(super) trait Store: Send + Sync + 'static {
     /// Reads the row of a resource, as it is durable.
     fn load(&self, resource: &str) -> impl Future<Output = Result<Row, StorageFault>> + Send;
 
-    /// Why nobody may be let through any more, if that is so.
+    /// The permanent fault, if any. It refuses all calls.
     fn failed(&self) -> Option<StorageFault> {
         None
     }
 
-    /// Makes a change durable, in the order of the calls, and says so with [`Job::done`].
+    /// Makes changes durable in call order, then calls [`Job::done`].
     fn submit(&self, job: Job);
 }
 
@@ -79,7 +79,7 @@ impl<S: Store> Engine<S> {
         }
     }
 
-    /// Takes a call through its lane. Answers T_max as it was, beside the pass.
+    /// Runs a call through its lane. Returns the pass and the previous T_max.
     async fn run(
         &self,
         resource: &str,
@@ -93,10 +93,10 @@ impl<S: Store> Engine<S> {
         }
         let mut call = Call::new(token, aim);
         let notify = seat.changed();
-        // Counted from the first wait on, so that a slow disk costs no patience with others.
+        // Starts at the first wait, so that a slow disk does not use up `wait_max`.
         let mut since = None;
         loop {
-            // Made before the look, so that no change in between is missed.
+            // Subscribe before checking, so that no change is missed.
             let changed = std::pin::pin!(notify.notified());
             if let Some(fault) = self.store.failed() {
                 return Err(Refused::Storage(fault));
@@ -122,7 +122,7 @@ impl<S: Store> Engine<S> {
         }
     }
 
-    /// Waits until there is something new to look at.
+    /// Waits for a change in the lane or for a deadline.
     async fn wait(
         &self,
         seat: &Seat,
@@ -134,14 +134,14 @@ impl<S: Store> Engine<S> {
         let wait_max = self.lanes.options().wait_max;
         let patience =
             if wait == Wait::Storage { wait_max.max(STORAGE_PATIENCE) } else { wait_max };
-        // Without such an instant the caller waits for ever, and that is what was asked for.
+        // A `wait_max` that overflows means no deadline.
         let deadline = since.checked_add(patience);
         let hold = if let Wait::Hold(until) = wait { Some(until) } else { None };
         if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
             return Err(seat.too_long(call, wait));
         }
         match deadline.into_iter().chain(hold).min() {
-            // Whether it is over is seen at the next look.
+            // The next iteration detects a timeout.
             Some(due) => drop(timeout_at(due, changed).await),
             None => changed.await,
         }

@@ -1,6 +1,6 @@
-//! The passes of each resource in this process, and who waits for whom.
+//! One lane per busy resource: its passes and its waiting calls.
 //!
-//! Time of a newer token, from its arrival to its pass:
+//! The steps of a newer token:
 //!
 //! ```text
 //! arrives ── recorded, durable ───── older passes are over ── passes
@@ -8,13 +8,12 @@
 //!        the record               this one waits
 //! ```
 //!
-//! What must stay true:
+//! Invariants:
 //!
-//! - A token is let through only while no older one is in flight, and no newer one is recorded.
-//! - Every decision is made under one lock, from the row as the storage last confirmed it; what
-//!   the storage confirms is published under the same lock, whether or not the call that asked
-//!   for it still waits.
-//! - A resource without a call, a pass or a change on its way has no lane.
+//! - A token passes only while no older one is in flight and no newer one is recorded.
+//! - Decisions use the last durable row, under one lock. A new durable row is published under that
+//!   lock, even if its caller is gone.
+//! - A resource without a call, a pass or a pending change has no lane.
 
 use super::counts::{Counts, Permit, Queue};
 use super::options::Options;
@@ -27,7 +26,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-/// When to ask again where nothing says how long older writes still take.
+/// The suggested retry delay when the end of older writes is unknown.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 /// All lanes of a fence.
@@ -41,7 +40,7 @@ pub(super) struct Lanes {
 #[derive(Debug, Default)]
 struct LaneTable {
     lanes: HashMap<Arc<str>, Lane>,
-    /// Until then writes may be in flight that this process knows nothing of.
+    /// Until then, writes of an earlier process may be in flight.
     hold_until: Option<Instant>,
     /// Passes of all lanes.
     passes: u64,
@@ -51,18 +50,17 @@ struct LaneTable {
 /// One resource.
 #[derive(Debug, Default)]
 struct Lane {
-    /// Calls, passes and changes that keep the lane.
+    /// Reference count: calls, passes and pending changes.
     seats: usize,
-    /// As the storage last confirmed it; nothing before it was read.
+    /// The last durable row; `None` until loaded.
     row: Option<Row>,
     /// Passes, by token.
     in_flight: BTreeMap<u64, usize>,
-    /// The tokens of changes that are on their way to the storage.
+    /// Tokens of changes that are not durable yet.
     pending: Vec<u64>,
     changed: Arc<Notify>,
 }
 
-/// What a call wants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Aim {
     Seal,
@@ -70,14 +68,13 @@ pub(super) enum Aim {
     Once,
 }
 
-/// A call on its way through its lane.
 #[derive(Debug)]
 pub(super) struct Call {
     pub(super) token: u64,
     pub(super) aim: Aim,
     /// T_max before this call changed it.
     pub(super) before: Option<Option<u64>>,
-    /// The one use of the token is this call's.
+    /// This call consumed the token's single use.
     pub(super) used_up: bool,
     permit: Option<Permit>,
 }
@@ -85,11 +82,11 @@ pub(super) struct Call {
 /// What a call does next.
 #[derive(Debug)]
 pub(super) enum Next {
-    /// It is through. A token that had to wait is marked as cleared, and nobody waits for that.
+    /// Admitted. The job marks the token as cleared; the call does not wait for it.
     Done(Pass, Option<Job>),
-    /// It asks the storage.
+    /// Submit a change to the storage.
     Ask(Job, oneshot::Receiver<StoreReply>),
-    /// It waits for a change in its lane.
+    /// Wait for a change in the lane.
     Wait(Wait),
 }
 
@@ -104,7 +101,7 @@ pub(super) enum Wait {
     Hold(Instant),
 }
 
-/// What the storage says to a change: the row before it.
+/// The row before the change.
 pub(super) type StoreReply = Result<Row, Refused>;
 
 impl Call {
@@ -147,16 +144,16 @@ impl Lanes {
         self.state.lock().lanes.get(resource)?.row
     }
 
-    /// From now on for `span`, a token that was not cleared waits.
+    /// Makes uncleared tokens wait for `span` from now.
     #[cfg_attr(not(feature = "redb"), expect(dead_code, reason = "memory is not closed"))]
     pub(super) fn hold(&self, span: Duration) {
         let mut state = self.state.lock();
-        // A span beyond the end of time is a mistake, but not one to be let through for.
+        // Capped, because an overflow would disable the hold.
         let end = Instant::now().checked_add(span.min(Duration::from_secs(1 << 32)));
         state.hold_until = state.hold_until.max(end);
     }
 
-    /// Lets nobody in any more, and answers how many passes are left and whether tokens are held.
+    /// Refuses further calls. Returns the number of live passes and whether a hold is active.
     #[cfg_attr(not(feature = "redb"), expect(dead_code, reason = "memory is not closed"))]
     pub(super) fn close(&self) -> (u64, bool) {
         let mut state = self.state.lock();
@@ -167,7 +164,7 @@ impl Lanes {
         (state.passes, state.hold().is_some())
     }
 
-    /// Passes, and lanes.
+    /// The numbers of passes and of lanes.
     pub(super) fn busy(&self) -> (u64, u64) {
         let state = self.state.lock();
         (state.passes, state.lanes.len() as u64)
@@ -191,7 +188,7 @@ impl LaneTable {
     }
 }
 
-/// Keeps a lane.
+/// A counted reference to a lane.
 #[derive(Debug)]
 pub(super) struct Seat {
     lanes: Arc<Lanes>,
@@ -210,24 +207,22 @@ impl Seat {
         change(state.lanes.entry(Arc::clone(&self.resource)).or_default())
     }
 
-    /// For whoever has counted the seat already.
+    /// The caller must have incremented `seats`.
     fn copied(&self) -> Self {
         let (lanes, changed) = (Arc::clone(&self.lanes), Arc::clone(&self.changed));
         Self { lanes, resource: Arc::clone(&self.resource), changed }
     }
 
-    /// Whether the row is in memory.
     pub(super) fn is_loaded(&self) -> bool {
         self.with(|lane| lane.row.is_some())
     }
 
-    /// The storage was read. What is known already is newer: no change is on its way before the
-    /// row is known, and the lane has stayed since.
+    /// Caches a loaded row. A cached row wins: changes start only after a load, and the lane has
+    /// existed since.
     pub(super) fn loaded(&self, row: Row) {
         self.with(|lane| _ = lane.row.get_or_insert(row));
     }
 
-    /// What a call does next.
     pub(super) fn look(&self, call: &mut Call) -> Result<Next, Refused> {
         let mut state = self.lanes.state.lock();
         if state.closed {
@@ -245,7 +240,7 @@ impl Seat {
                 Ok(Next::Wait(wait))
             }
             Step::Ask(change) => {
-                // What will have to wait for older writes is not recorded before it may.
+                // Take the slot to wait for older writes before recording the token.
                 let older = !change.clear;
                 self.permit(call, if older { Queue::Older } else { Queue::Record })?;
                 lane.pending.push(change.token);
@@ -264,7 +259,7 @@ impl Seat {
         }
     }
 
-    /// A place in a queue, in exchange for the one in another.
+    /// Moves the call's slot to `queue`.
     fn permit(&self, call: &mut Call, queue: Queue) -> Result<(), Refused> {
         if call.permit.as_ref().is_some_and(|permit| permit.queue() == queue) {
             return Ok(());
@@ -278,7 +273,6 @@ impl Seat {
         Ok(())
     }
 
-    /// A call waited for too long.
     pub(super) fn too_long(&self, call: &Call, wait: Wait) -> Refused {
         let retry_after = match wait {
             Wait::Storage => return slow(),
@@ -293,7 +287,6 @@ impl Seat {
     }
 }
 
-/// The storage does not answer.
 pub(super) fn slow() -> Refused {
     Refused::Storage(StorageFault::plain("the storage of the fence did not answer in time"))
 }
@@ -317,15 +310,14 @@ enum Step {
 }
 
 impl Lane {
-    /// The rule.
     fn step(&mut self, call: &Call, hold: Option<Instant>) -> Result<Step, Rejection> {
         let Call { token, aim, .. } = *call;
         let once = aim == Aim::Once && !call.used_up;
         let row = self.row.unwrap_or_default();
         row.changed(Change { token, clear: false, use_up: once })?;
         if self.pending.iter().any(|pending| *pending > token) {
-            // The newer one says whether it is the only one to wait for: were this one let
-            // through meanwhile, the newer could be recorded as cleared although it is not.
+            // Admitting this token now could let the pending newer one be recorded as cleared while
+            // an older write is in flight.
             return Ok(Step::Wait(Wait::Storage));
         }
         let older = self.in_flight.range(..token).next().is_some();
@@ -343,7 +335,7 @@ impl Lane {
         })
     }
 
-    /// Whether that was not known.
+    /// Marks the token as cleared. Returns whether that is new.
     fn clear(&mut self, token: u64) -> bool {
         let row = self.row.get_or_insert_default();
         let new = row.cleared < token;
@@ -356,8 +348,7 @@ impl Lane {
     }
 }
 
-/// A change on its way to the storage. It reaches its lane even if the call is gone; one that is
-/// dropped without an answer has failed.
+/// A pending change. It updates its lane even if the call is gone. Dropping it fails the call.
 #[derive(Debug)]
 pub(super) struct Job {
     seat: Seat,
@@ -365,7 +356,7 @@ pub(super) struct Job {
     answer: Option<oneshot::Sender<StoreReply>>,
 }
 
-/// What came of a change: the rows before and after it, or the row that stands in its way.
+/// The rows before and after a change, or the rejection with the current row.
 pub(super) type Outcome = Result<Result<(Row, Row), (Rejection, Row)>, StorageFault>;
 
 impl Job {
@@ -399,7 +390,7 @@ impl Job {
             Ok(Err((rejection, _))) => Err(rejection.refused(&self.seat.resource, token)),
             Err(fault) => Err(Refused::Storage(fault)),
         };
-        // Nobody may wait for it any more.
+        // The caller may be gone.
         answer.into_iter().for_each(|answer| drop(answer.send(reply.clone())));
     }
 }
@@ -412,10 +403,9 @@ impl Drop for Job {
     }
 }
 
-/// Leave to write once: until it is dropped, no newer token is let through.
+/// Permission for one write. No newer token passes until it is dropped.
 ///
-/// Whoever does not know whether the write is over keeps it, in a task of its own if need be,
-/// until it surely is.
+/// If the outcome of the write is unknown, keep the pass until the write has certainly ended.
 #[derive(Debug)]
 #[must_use = "the write counts as over once this is dropped"]
 pub struct Pass {
@@ -424,7 +414,7 @@ pub struct Pass {
 }
 
 impl Pass {
-    /// What may be written.
+    /// The resource of the write.
     #[must_use]
     pub fn resource(&self) -> &str {
         &self.seat.resource

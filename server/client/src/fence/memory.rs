@@ -11,10 +11,9 @@ use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// A fence for storage that forgets as well when the process ends: a cache, a map, a test.
+/// A fence for storage that ends with the process: a cache, a map, a test.
 ///
-/// Storage that outlives the process needs a T_max that does so too:
-/// [`RedbFence`](super::RedbFence).
+/// Durable storage needs a durable T_max: [`RedbFence`](super::RedbFence).
 ///
 /// ```
 /// use leasehold_client::fence::{Fence, MemoryFence, Refused, Usage};
@@ -71,7 +70,7 @@ impl MemoryFence {
         Self(Arc::new(Engine::new(options, counts, memory)))
     }
 
-    /// What it has counted.
+    /// Its counters and gauges.
     #[must_use]
     pub fn stats(&self) -> Stats {
         self.0.stats()

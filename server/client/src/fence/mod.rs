@@ -1,9 +1,7 @@
-//! The other half of a lock: storage that refuses a holder who was overtaken without noticing it.
+//! Fencing for storage written in Rust: refuses a holder that has lost its lock.
 //!
-//! The rule: per resource, storage keeps the highest token that it has seen, T_max. A write with a
-//! lower token is refused and changes nothing. For storage written in Rust this module has the
-//! rule ready; the storage asks a [`Fence`] for a [`Pass`] before each write and drops it when the
-//! write is over.
+//! Storage keeps the highest token of each resource, T_max, and refuses a write with a lower one.
+//! It asks a [`Fence`] for a [`Pass`] before each write and drops the pass afterwards.
 //!
 //! ```
 //! use leasehold_client::fence::{Fence, MemoryFence, Refused, Usage};
@@ -50,9 +48,8 @@
 //!
 //! # Seal before read
 //!
-//! T_max knows of token 34 only once storage has *seen* 34. A new holder that reads first and
-//! writes later can be overtaken in between by a late write of the old holder, and overwrites it
-//! blindly. So its first act is [`Fence::seal`], and then it reads.
+//! T_max rises only when storage sees a token. If a new holder reads first, a late write of the old
+//! holder can land after that read and be overwritten. So call [`Fence::seal`] before reading.
 //!
 //! # Which one
 //!
@@ -62,32 +59,30 @@
 //! | keeps, and writes take time (files, another server) | `RedbFence`, feature `redb` |
 //! | is itself in a redb file | `fence::redb::guard`, feature `redb`: check and write in one transaction |
 //!
-//! Two fences before one storage are no fence: each knows only what went through itself.
+//! Use one fence per storage. Two fences would each see only some of the tokens.
 //!
-//! # What waits, and what is refused
+//! # Waiting
 //!
-//! A newer token is recorded when it arrives, durably; from then on older ones are refused, also
-//! those that wait. Then it waits until the older passes are dropped, for at most
-//! [`Options::wait_max`]. Equal tokens pass side by side. A call that is dropped while it waits
-//! leaves nothing but its token.
+//! A newer token is recorded durably on arrival. From then on older tokens are refused, including
+//! waiting ones. It then waits up to [`Options::wait_max`] for older passes to be dropped. Equal
+//! tokens pass concurrently. A call that is dropped while waiting leaves only its token.
 //!
-//! Only the tokens of exclusive grants fence. A shared grant is for reading: its token is neither
-//! sealed nor admitted, for the next reader's would make it stale.
+//! Only exclusive grants fence. Do not seal or admit the token of a shared grant: the next reader's
+//! token would make it stale.
 //!
 //! # Bounds
 //!
-//! T_max is kept for [`Options::resources_max`] resources. Beyond, those with the lowest tokens
-//! are folded into one floor, which is the T_max of every resource without one of its own. Tokens
-//! grow over the whole cluster, so what is below the floor is older than everything that is kept
-//! apart. The price: a holder whose token is below the floor is refused although nobody
-//! overtook it, and takes the lock anew. [`Stats::folded`] says whether it came to that.
+//! T_max is kept for [`Options::resources_max`] resources. Beyond that, the lowest tokens are
+//! folded into one floor, which is the T_max of every resource without a row. Tokens grow across
+//! the cluster, so the folded ones are the oldest. A valid holder whose token is below the floor is
+//! refused and must acquire again. [`Stats::folded`] counts the folded rows.
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | `row` | what is kept of a resource, and the rule; pure |
-//! | `line`, `engine` | passes, waiting, what is asked of the storage |
-//! | [`MemoryFence`], `redb` | where rows are kept |
-//! | [`Refused`], [`Options`], [`Stats`] | what is said, bounded and counted |
+//! | `row` | the stored row and the pure rule |
+//! | `lanes`, `engine` | passes, waiting, calls to the storage |
+//! | [`MemoryFence`], `redb` | the storage of rows |
+//! | [`Refused`], [`Options`], [`Stats`] | errors, limits, counters |
 
 mod counts;
 mod engine;
@@ -109,10 +104,10 @@ pub use refused::{Refused, StorageFault};
 /// How often a token may write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Usage {
-    /// As often as its holder likes, side by side.
+    /// Any number of times, also concurrently.
     #[default]
     Many,
-    /// Once. A call that was let through, or was dropped when it nearly was, has used it.
+    /// Once. A call that is dropped just before it passes may also consume the use.
     Once,
 }
 
@@ -125,12 +120,12 @@ impl From<Usage> for lanes::Aim {
     }
 }
 
-/// What stands before storage and lets no stale write through.
+/// Keeps stale writes from reaching storage.
 ///
 /// Its calls need a tokio runtime with time. See the [module](self) for when to use which.
 pub trait Fence: Send + Sync {
-    /// Records a token before its holder reads, and waits until the writes of older ones are
-    /// over. Answers T_max as it was; nothing if no token was seen.
+    /// Records a token before its holder reads, and waits for older writes to end. Returns the
+    /// previous T_max, if any.
     ///
     /// # Errors
     /// [`Refused::Stale`] if a newer token was seen, also while this waits.
@@ -140,8 +135,7 @@ pub trait Fence: Send + Sync {
         token: u64,
     ) -> impl Future<Output = Result<Option<u64>, Refused>> + Send;
 
-    /// Lets one write through. When this answers, T_max is durable and no older write is in
-    /// flight; none is let through any more either.
+    /// Admits one write. On return T_max is durable, and no older write is in flight or can pass.
     ///
     /// # Errors
     /// [`Refused::Stale`] if a newer token was seen, also while this waits. [`Refused::Used`]

@@ -82,20 +82,19 @@ pub struct Stats {
     pub in_flight: u64,
     /// Resources with a pass or a call; every other resource takes no memory beside its T_max.
     pub resources_busy: u64,
-    /// For how much longer every newer token waits, because of what may be in flight that this fence
-    /// has not let through.
+    /// The remaining hold on newer tokens, for writes that an earlier process may have admitted.
     pub held_for: Duration,
     /// Calls that wait for older writes at this moment.
     pub waiting: u64,
-    /// The bound of it.
+    /// The limit of `waiting`.
     pub waiting_max: u64,
     /// Calls that wait for the disk at this moment.
     pub recording: u64,
-    /// The bound of it.
+    /// The limit of `recording`.
     pub recording_max: u64,
     /// Resources whose T_max is kept apart.
     pub resources: u64,
-    /// The bound of it.
+    /// The limit of `resources`.
     pub resources_max: u64,
     /// The T_max of every resource that has none of its own; 0 if nothing was folded.
     pub floor: u64,
@@ -115,8 +114,7 @@ pub struct Stats {
     pub failed: u64,
     /// Changes of T_max or of its use that are durable.
     pub raises: u64,
-    /// Transactions in which they became so: the fewer for the same number of raises, the more of
-    /// them shared a sync.
+    /// Transactions. Several raises can share one.
     pub commits: u64,
     /// Resources that were folded into the floor.
     pub folded: u64,

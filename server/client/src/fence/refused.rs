@@ -1,21 +1,20 @@
-//! Why a fence lets a write not through.
+//! Why a fence refuses a write.
 
 use std::error::Error;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A write, or a seal, that was not let through. Nothing of it has happened, save that T_max may
-/// have risen to its token.
+/// A refused write or seal. Its only possible effect is that T_max rose to its token.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum Refused {
-    /// A newer token was seen: whoever writes with this one has lost the lock.
+    /// A newer token was seen, so this writer has lost the lock.
     ///
     /// If fresh grants are refused too, a new service may be in front of used storage. It has to be
     /// founded with `leasehold serve --token-floor N`, at or above the highest token of the old one.
     Stale {
-        /// What is written.
+        /// The resource of the write.
         resource: String,
         /// The token of the write.
         token: u64,
@@ -24,22 +23,22 @@ pub enum Refused {
     },
     /// The token has written once already, and [`Usage::Once`](super::Usage::Once) was asked for.
     Used {
-        /// What is written.
+        /// The resource of the write.
         resource: String,
         /// The token of the write.
         token: u64,
         /// T_max: the same token, as a lower one would be stale.
         highest: u64,
     },
-    /// The resource or the token cannot be one.
+    /// The resource or the token is invalid.
     Invalid {
-        /// What is wrong with which of them.
+        /// Which one, and why.
         detail: String,
     },
     /// The write of an older token is in flight, or may be, and did not end within
     /// [`Options::wait_max`](super::Options::wait_max). The token is recorded.
     OlderInFlight {
-        /// What is written.
+        /// The resource of the write.
         resource: String,
         /// The token of the write.
         token: u64,
@@ -58,7 +57,7 @@ pub enum Refused {
     Storage(StorageFault),
 }
 
-/// What the storage under a fence says.
+/// A failure of the fence's own storage.
 #[derive(Debug, Clone)]
 pub struct StorageFault {
     doing: &'static str,
@@ -66,7 +65,7 @@ pub struct StorageFault {
 }
 
 impl Refused {
-    /// For programs: one word that stays the same in every release, and in every store.
+    /// A code that is stable across releases and stores.
     #[must_use]
     pub const fn code(&self) -> &'static str {
         match self {
@@ -113,7 +112,7 @@ impl Refused {
     }
 }
 
-/// In the order in which every store has it.
+/// The field order is the same in every store.
 #[derive(Default, serde::Serialize)]
 struct Document<'a> {
     code: &'static str,
@@ -177,7 +176,7 @@ impl StorageFault {
     }
 }
 
-/// With its cause: whoever answers a client with it has no chain of causes to show.
+/// Includes the cause, because this text goes to clients without the error chain.
 impl fmt::Display for StorageFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.cause {

@@ -1,4 +1,4 @@
-//! What a fence keeps of a resource, and how it may change: pure.
+//! The stored row of a resource, and the pure rule that changes it.
 //!
 //! | | |
 //! | --- | --- |
@@ -6,9 +6,8 @@
 //! | `used` | the newest token that wrote under [`Usage::Once`](super::Usage::Once) |
 //! | `cleared` | the newest token before which no write of an older one can be in flight |
 //!
-//! `cleared` is what makes a crash safe. A token is recorded when it arrives and waits for older
-//! writes afterwards; without it a restart would find T_max = 35 and let 35 pass, although it had
-//! never been its turn.
+//! `cleared` makes a crash safe. A token is recorded first and waits for older writes afterwards.
+//! Without `cleared`, a restart would admit T_max while older writes may still be in flight.
 
 use super::Refused;
 
@@ -18,7 +17,7 @@ pub(super) const TOKEN_MAX: u64 = (1 << 53) - 1;
 /// The longest resource, in bytes of UTF-8.
 const RESOURCE_BYTES_MAX: usize = 512;
 
-/// What is kept of one resource. All zero: nothing was seen.
+/// All zero if no token was seen.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Row {
     pub(super) token: u64,
@@ -26,7 +25,7 @@ pub(super) struct Row {
     pub(super) cleared: u64,
 }
 
-/// A change that is durable before anything is let through because of it.
+/// A change that must be durable before it admits a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Change {
     pub(super) token: u64,
@@ -44,8 +43,8 @@ pub(super) enum Rejection {
 }
 
 impl Row {
-    /// Of a resource without a row of its own. A row that was folded is not told from one that
-    /// never was, so whatever is at the floor counts as used, and as not cleared.
+    /// The row of an unknown resource. It may have been folded, so the floor counts as used and as
+    /// not cleared.
     pub(super) const fn at_floor(floor: u64) -> Self {
         Self { token: floor, used: floor, cleared: 0 }
     }
@@ -71,7 +70,7 @@ impl Row {
         })
     }
 
-    /// What is known when two readings of one row meet in any order.
+    /// Merges two readings of one row, in any order.
     pub(super) fn merged(self, other: Self) -> Self {
         Self {
             token: self.token.max(other.token),
@@ -105,7 +104,6 @@ pub(super) fn check_resource(resource: &str) -> Result<(), Refused> {
     Err(Refused::Invalid { detail })
 }
 
-/// Checks what a call names.
 pub(super) fn check(resource: &str, token: u64) -> Result<(), Refused> {
     check_resource(resource)?;
     if (1..=TOKEN_MAX).contains(&token) {

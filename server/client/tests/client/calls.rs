@@ -181,7 +181,7 @@ async fn operators_say_why_they_change_a_domain() {
 
 #[tokio::test]
 async fn what_an_operator_may_have_done_is_not_done_again() {
-    // Whatever way the answer got lost; a second attempt would be told of the first one.
+    // However the response was lost, a retry would conflict with the first attempt.
     for lost in [|| Reply::Bytes(Vec::new()), || Reply::code(503, Code::OutcomeUnknown)] {
         let mut first = true;
         let (fake, client) = fake(move |_| match std::mem::take(&mut first) {

@@ -1,4 +1,4 @@
-//! Guards and leases: what is believed, for how long, and how it ends.
+//! The validity, renewal and end of guards and leases.
 
 use crate::{count, fake, lease_opened};
 use leasehold_client::wire::{
@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 const LONG_MS: u64 = 60_000;
 
-/// Grants for `valid_for_ms`, answers renewals as told and then always well, and releases.
+/// Grants for `valid_for_ms`. Replies to renewals with `renewals`, then with successes.
 async fn service(valid_for_ms: u64, renewals: impl IntoIterator<Item = Reply>) -> (Fake, Client) {
     let mut renewals = VecDeque::from_iter(renewals);
     fake(move |received| match received.path() {
@@ -36,7 +36,7 @@ async fn claimed(client: &Client) -> Guard {
 async fn a_renewal_that_is_not_confirmed_makes_it_uncertain_until_one_is() {
     let (fake, client) = service(LONG_MS, [Reply::code(503, Code::NoLeader)]).await;
     let guard = claimed(&client).await;
-    // Whoever asks too late for the first change finds it held again, and that is right as well.
+    // Subscribe early: a late observer would see only `Held`.
     let belief = guard.belief();
     let seen = tokio::spawn(async move { belief.changed(State::Held).await });
     assert_eq!(seen.await.expect("no panic"), State::Uncertain);
@@ -195,7 +195,7 @@ async fn renewal_goes_on_for_as_long_as_it_is_held() {
     assert_eq!(belief.lost().await, Lost::Released);
 }
 
-/// A service of one lease, whose keep-alives are answered as told.
+/// A service with one lease. `kept` replies to its keep-alives.
 async fn lease_service(
     valid_for_ms: u64,
     mut kept: impl FnMut() -> Reply + Send + 'static,
@@ -239,7 +239,7 @@ fn draining(resource: &'static str, token: u64) -> DrainingGrant<'static> {
     DrainingGrant { resource: resource.into(), token, expires_in_ms: 900, valid_for_ms: 800 }
 }
 
-/// The first renewal of a lease is answered when the sender says how, every later one well.
+/// The first keep-alive gets its reply from the channel. Later ones succeed.
 fn reply_later(answer: oneshot::Receiver<Reply>) -> impl FnMut() -> Reply + Send + 'static {
     let mut answer = Some(answer);
     move || match answer.take() {
@@ -327,7 +327,7 @@ async fn a_renewal_that_calls_its_own_grant_draining_does_not_extend_it() {
 async fn a_lease_that_ended_takes_its_grants_with_it() {
     let (fake, client) = lease_service(LONG_MS, || Reply::code(410, Code::LeaseEnded)).await;
     let lease = client.open_lease(Duration::from_secs(120)).await.expect("a lease");
-    // Before or after the renewal that tells: it is lost either way.
+    // The grant is lost whether it arrives before or after the renewal.
     let guard = lease.acquire("a").await.expect("a grant");
     let lost = Lost::Ended { code: Code::LeaseEnded, how: None };
     assert_eq!((guard.lost().await, lease.lost().await), (lost.clone(), lost));

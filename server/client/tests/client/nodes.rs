@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
-/// So long that only what never comes exhausts it.
+/// Only a hung test reaches this.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Short enough for a test that has to wait for it, and long enough for a busy machine.
 const ATTEMPT: Duration = Duration::from_secs(2);
@@ -46,7 +46,7 @@ async fn a_wait_at_a_frozen_server_goes_on_at_the_next_under_its_id() {
     assert_eq!(granted.expect("a grant").token, 7);
     assert_eq!((acquires(&frozen).len(), acquires(&living).len()), (1, 1));
     assert_eq!(request_ids([&frozen, &living]).len(), 1);
-    // Whoever was silent is left alone for a while.
+    // The silent server is avoided for a while.
     client.acquire("r").grant().await.expect("a grant");
     assert_eq!(acquires(&frozen).len(), 1);
 }
@@ -180,7 +180,7 @@ async fn the_leader_is_asked_without_a_detour_once_it_is_known() {
         client.acquire("r").grant().await.expect("a grant");
     }
     assert_eq!((acquires(&follower).len(), acquires(&leader).len()), (before, 6));
-    // Finding it out is nothing that a call has to do with.
+    // Leader discovery sends no acquires.
     assert!(acquires(&silent).is_empty());
 }
 
@@ -234,7 +234,7 @@ async fn a_watch_at_a_server_that_freezes_goes_on_elsewhere_after_what_it_was_to
     let client = Client::builder()
         .servers([freezing.url(), living.url()])
         .attempt_timeout(ATTEMPT)
-        // Nothing but a question that is not answered tells in time.
+        // Only the liveness probe can detect the freeze in time.
         .watch_silence(FOREVER)
         .build()
         .expect("legal settings");

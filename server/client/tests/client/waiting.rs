@@ -1,4 +1,4 @@
-//! Standing in line: parts of a long wait, and nothing left behind by who gave up.
+//! Long waits, and cleanup after abandoned acquires.
 
 use crate::{count, fake};
 use leasehold_client::Error;
@@ -20,11 +20,11 @@ async fn a_long_wait_is_several_requests_that_keep_the_place() {
         assert_eq!((&part["wait_ms"], &part["keep_place"]), (&25_000.into(), &true.into()));
         assert_eq!(part["request_id"], last["request_id"]);
     }
-    // The last one leaves the line before it is answered.
+    // The last request does not keep the ticket.
     assert_eq!(last.get("keep_place"), None);
     let last_wait = last["wait_ms"].as_u64().expect("a wait");
     assert!((1..=25_000).contains(&last_wait), "{last_wait}");
-    // What the server is told is the end of the wait, not of the client's patience.
+    // The header carries the end of the wait, not the client's longer timeout.
     for request in fake.received() {
         let timeout_ms: u64 =
             request.header("leasehold-timeout-ms").expect("it").parse().expect("a number");

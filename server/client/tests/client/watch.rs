@@ -1,4 +1,4 @@
-//! Watching over connections that are cut anywhere: every event once and in order, gaps told.
+//! Watches over connections that are cut anywhere.
 
 use crate::client;
 use leasehold_client::wire::{Code, Event, EventKind, Gap, Problem, Time};
@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// More than a stream of the tests has; the last one tells that it is through.
+/// The revision of the last event in every stream.
 const LAST: u64 = 30;
 
 fn event(revision: u64) -> Event<'static> {
@@ -30,7 +30,7 @@ fn encode(event: &Event<'_>, end: &str) -> String {
     format!("id: {}{end}event: granted{end}data: {data}{end}{end}", event.revision)
 }
 
-/// What a server tells whoever has everything up to `from`.
+/// The stream after revision `from`.
 fn stream_after(from: u64, end: &str) -> String {
     let mut stream = String::new();
     for revision in [9, 10, 12].into_iter().filter(|revision| *revision > from) {
@@ -57,7 +57,7 @@ fn expected() -> Vec<WatchItem> {
     expected
 }
 
-/// A connection that tells this and then ends, or stays.
+/// Sends `bytes`, then closes unless `stays`.
 fn streaming(bytes: &[u8], stays: bool) -> Reply {
     let (sender, pieces) = mpsc::unbounded_channel();
     sender.send(bytes.to_vec()).expect("the receiver is here");
@@ -129,7 +129,7 @@ async fn a_watch_that_is_cut_again_and_again_gets_everything() {
 
 #[tokio::test]
 async fn an_event_that_was_told_is_not_told_again() {
-    // A server that begins at the same place whatever it is asked for, and gets further each time.
+    // This server ignores `from` and sends more of the stream each time.
     let revisions = [9, 10, 12, LAST];
     let stream: String = revisions.map(|revision| encode(&event(revision), "\n")).concat();
     let mut reached = 0;
@@ -202,7 +202,7 @@ async fn a_server_that_cannot_serve_now_is_asked_again_or_another_is() {
 
 #[tokio::test]
 async fn a_gap_is_told_and_leads_back_where_the_service_is_behind() {
-    // Restored to an earlier state: the place of the watch has not happened yet.
+    // After a restore, the watch's revision lies in the future.
     let back = Gap { from: "999999".into(), to: "3".into() };
     let data = serde_json::to_string(&back).expect("it can be written");
     let behind = format!("id: 3\nevent: gap\ndata: {data}\n\nid: 4\n\n");

@@ -19,14 +19,14 @@ const CACHE_BYTES: usize = 64 << 20;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// The system refuses something.
+    /// An I/O error.
     #[error("{}: {doing}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
-        /// What was tried.
+        /// The failed operation.
         doing: &'static str,
-        /// What the system says.
+        /// The system's error.
         #[source]
         cause: io::Error,
     },
@@ -36,12 +36,12 @@ pub enum OpenError {
         /// The file.
         path: PathBuf,
     },
-    /// A file of something else. It was left as it is.
+    /// The file is not a fence. It was left unchanged.
     #[error("{}: the file is not that of a fence", path.display())]
     Foreign {
         /// The file.
         path: PathBuf,
-        /// What redb says, if it is not one of its files at all.
+        /// The error of redb, if this is not a redb file.
         #[source]
         cause: Option<Box<dyn Error + Send + Sync>>,
     },
@@ -55,21 +55,20 @@ pub enum OpenError {
         /// The format that this release reads.
         reads: u64,
     },
-    /// The file is damaged. Whoever takes it away takes the fence away with it.
+    /// The file is damaged. Deleting it loses all recorded tokens.
     #[error("{}: the file is damaged", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What redb says, if it says anything.
+        /// The error of redb, if any.
         #[source]
         cause: Option<Box<dyn Error + Send + Sync>>,
     },
 }
 
-/// Opens a file as often as it takes, and marks it as in use.
+/// Opens or reopens the file and marks it as in use.
 pub(super) type Opener = Box<dyn Fn() -> Result<(Database, bool), OpenError> + Send + Sync>;
 
-/// What opens the file at `path`, which is made if there is none.
 pub(super) fn opener(path: &Path, sync_failed: Arc<AtomicBool>) -> Opener {
     let path = path.to_owned();
     Box::new(move || {
@@ -77,7 +76,7 @@ pub(super) fn opener(path: &Path, sync_failed: Arc<AtomicBool>) -> Opener {
         let file = File::options().read(true).write(true).open(&path);
         let file = file.map_err(|cause| io_error(&path, doing, cause))?;
         if file.metadata().map_err(|cause| io_error(&path, doing, cause))?.len() == 0 {
-            // redb would make a new database of it, and a fence without T_max is none.
+            // redb would initialise an empty file, which would silently reset T_max.
             return Err(OpenError::Foreign { path: path.clone(), cause: None });
         }
         let backend = FileBackend::new(file).map_err(|cause| open_error(&path, cause))?;
@@ -85,8 +84,7 @@ pub(super) fn opener(path: &Path, sync_failed: Arc<AtomicBool>) -> Opener {
     })
 }
 
-/// Makes the file unless there is one. A crash leaves it whole or not at all, and of two
-/// processes one makes it.
+/// Creates a missing file atomically. Safe against a crash and a concurrent creator.
 pub(super) fn ensure(path: &Path) -> Result<(), OpenError> {
     if path.try_exists().map_err(|cause| io_error(path, "could not look for it", cause))? {
         return Ok(());
@@ -122,7 +120,7 @@ fn link(unfinished: &Path, path: &Path) -> io::Result<()> {
     leasehold_util::durable::sync_parent(path)
 }
 
-/// Opens a database, checks it from end to end, and takes the mark of a clean end away.
+/// Opens the database, checks its integrity, and clears the clean-shutdown mark.
 pub(super) fn open(
     path: &Path,
     backend: impl StorageBackend,
@@ -136,7 +134,7 @@ pub(super) fn open(
         let clean = begin(path, &db)?;
         Ok((db, clean))
     };
-    // redb says that it may panic on a file that was altered by others. That is an answer here.
+    // redb may panic on a damaged file.
     catch_unwind(AssertUnwindSafe(run))
         .unwrap_or_else(|_| Err(OpenError::Damaged { path: path.to_owned(), cause: None }))
 }

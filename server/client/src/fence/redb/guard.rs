@@ -51,11 +51,8 @@ pub fn guard(
     raise(txn, resource, token, usage == Usage::Once).map(drop)
 }
 
-/// Records a token in the caller's transaction before its holder reads. Answers T_max as it was.
-/// It counts once the transaction is committed.
-///
-/// # Errors
-/// As of [`guard`].
+/// Records a token in the caller's transaction before its holder reads, and returns the previous
+/// T_max. Takes effect on commit. Fails like [`guard`].
 pub fn seal(txn: &WriteTransaction, resource: &str, token: u64) -> Result<Option<u64>, Refused> {
     raise(txn, resource, token, false).map(Row::highest)
 }

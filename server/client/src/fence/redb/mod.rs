@@ -1,4 +1,4 @@
-//! T_max in redb: in a file of the fence's own, or in the transactions of the caller's.
+//! T_max in redb, either in its own file or in the caller's transactions.
 //!
 //! | file | holds |
 //! | --- | --- |
@@ -74,10 +74,10 @@ pub struct RedbFence(Arc<Engine<File>>);
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CloseError {
-    /// Writes may be in flight. The fence is closed, and its next process is told.
+    /// Writes may be in flight. The fence is closed, and the file is marked as unclean.
     #[error("{}", unclean(*in_flight))]
     Unclean {
-        /// Passes that were not dropped; 0 if it is only that newer tokens were held still.
+        /// Live passes; 0 if only a hold was still active.
         in_flight: u64,
     },
     /// The mark could not be made durable.
@@ -95,7 +95,7 @@ fn unclean(in_flight: u64) -> String {
 
 struct File {
     storage: Arc<Storage>,
-    /// Nothing once it is dropped: the writer ends when nobody can write to it.
+    /// Taken on drop, which ends the writer.
     messages: Option<mpsc::Sender<Message>>,
     writer: Option<JoinHandle<()>>,
     was_clean: bool,
@@ -108,10 +108,7 @@ impl std::fmt::Debug for File {
 }
 
 impl RedbFence {
-    /// Opens the file, or makes it; its directory must be there. Reads all of it once. Blocks.
-    ///
-    /// # Errors
-    /// [`OpenError`] says why the file cannot be used.
+    /// Opens or creates the file in an existing directory. Blocks while it reads the whole file.
     pub fn open(path: impl AsRef<Path>, options: Options) -> Result<Self, OpenError> {
         let path = path.as_ref();
         file::ensure(path)?;
@@ -150,39 +147,34 @@ impl RedbFence {
         self.0.store.was_clean
     }
 
-    /// For `span` from now on, writes may be in flight that this process knows nothing of: a
-    /// token waits unless it is known that none of them can be older. The token of the present
-    /// holder passes; a newer one is recorded at once, and waits.
+    /// Holds newer tokens for `span`, because writes of an earlier process may be in flight. The
+    /// current holder passes. A newer token is recorded at once and then waits.
     ///
-    /// A token that was recorded while older writes were in flight waits as well, although it is
-    /// T_max: its turn had not come when the last process ended.
+    /// T_max itself also waits if it was still waiting for older writes when the last process
+    /// ended.
     pub fn hold_newer_for(&self, span: Duration) {
         self.0.lanes.hold(span);
     }
 
-    /// What it has counted.
+    /// Its counters and gauges.
     #[must_use]
     pub fn stats(&self) -> Stats {
         self.0.stats()
     }
 
-    /// The highest token that any resource has seen, as it is durable; nothing if none has.
+    /// The highest durable token of any resource, if any.
     ///
-    /// Comparing tokens of two resources says nothing about either. This is for whoever has to
-    /// tell a number that can have been here from one that cannot.
-    ///
-    /// # Errors
-    /// The file cannot be read.
+    /// Use it only to check whether a token is plausible. It does not show that a token is stale.
     pub async fn highest_of_all(&self) -> Result<Option<u64>, StorageFault> {
         self.0.store.read(tables::highest).await
     }
 
-    /// Lets nobody in any more, and marks the file as closed cleanly. Calls that wait are
-    /// refused. A fence that is dropped without it was not closed cleanly.
+    /// Refuses new and waiting calls, and marks the file as closed cleanly. Dropping the fence does
+    /// not set that mark.
     ///
     /// # Errors
-    /// [`CloseError::Unclean`] while a pass is not dropped, or the time of
-    /// [`RedbFence::hold_newer_for`] is not over: the file says so, and is closed all the same.
+    /// [`CloseError::Unclean`] if a pass is live or [`RedbFence::hold_newer_for`] is active. The
+    /// file is then closed without the mark.
     pub async fn close(&self) -> Result<(), CloseError> {
         let (in_flight, held) = self.0.lanes.close();
         let clean = in_flight == 0 && !held;
@@ -209,7 +201,7 @@ impl Fence for RedbFence {
 }
 
 impl File {
-    /// Looks at the file as it is durable. A page that is not cached comes from the disk.
+    /// Reads the durable state on a blocking thread.
     async fn read<T: Send + 'static>(
         &self,
         look: impl FnOnce(&::redb::ReadTransaction) -> Result<T, ::redb::Error> + Send + 'static,
@@ -229,7 +221,7 @@ impl File {
 
     fn send(&self, message: Message) {
         if let Some(messages) = &self.messages {
-            // What cannot be sent is dropped, and tells its call so.
+            // A dropped message fails its call.
             drop(messages.send(message));
         }
     }
@@ -254,7 +246,7 @@ impl Drop for File {
     fn drop(&mut self) {
         drop(self.messages.take());
         if let Some(writer) = self.writer.take() {
-            // One sync at the longest, and then the file is free for the next to open it.
+            // Waits for at most one sync, so that the file can be reopened.
             drop(writer.join());
         }
     }

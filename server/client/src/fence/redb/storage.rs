@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-/// For the writer and for those who read.
+/// Shared by the writer and the readers.
 pub(super) struct Storage {
     state: Mutex<Handle>,
     opener: Opener,
@@ -17,13 +17,13 @@ pub(super) struct Storage {
 
 enum Handle {
     Open(Arc<Database>),
-    /// After a failure. Whoever needs it next opens it.
+    /// After a failure. The next access reopens the file.
     GivenUp,
     Closed,
 }
 
 impl Storage {
-    /// Opens the database, and answers whether it was closed cleanly.
+    /// Also returns whether the database was closed cleanly.
     pub(super) fn open(
         opener: Opener,
         sync_failed: Arc<AtomicBool>,
@@ -42,7 +42,7 @@ impl Storage {
             Handle::GivenUp => {}
         }
         if let Some(fault) = self.sync_failed() {
-            // What is read from the file now need not be on the disk.
+            // Reads may now return data that is not durable.
             return Err(fault);
         }
         let opened = (self.opener)();
@@ -54,14 +54,14 @@ impl Storage {
         Ok(db)
     }
 
-    /// Once a sync has failed, a newer token may be on the disk or not: the next process may know it, so
-    /// this one lets neither it nor an older one through.
+    /// After a failed sync, a newer token may or may not be on disk. So neither it nor an older one
+    /// may pass.
     pub(super) fn sync_failed(&self) -> Option<StorageFault> {
         let what = "a sync of the fence's file failed before: check the disk and start again";
         self.sync_failed.load(SeqCst).then(|| StorageFault::plain(what))
     }
 
-    /// redb does not use a file that failed before until it is opened anew.
+    /// After an I/O error, redb needs the file reopened.
     pub(super) fn give_up(&self) {
         let mut state = self.state.lock();
         if matches!(*state, Handle::Open(_)) {

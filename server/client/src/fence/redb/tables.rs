@@ -23,8 +23,7 @@ const BY_TOKEN: TableDefinition<'_, (u64, &str), ()> =
 const FORMAT_KEY: &str = "format";
 const FLOOR: &str = "floor";
 const CLEAN: &str = "clean";
-/// How often the file was opened. Counting makes each opening a commit that syncs whatever an
-/// earlier process wrote without knowing whether it is durable.
+/// Counts openings. That forces a commit, which syncs anything an earlier process left unsynced.
 const OPENED: &str = "opened";
 
 /// All tables, to be written to.
@@ -35,7 +34,7 @@ pub(super) struct Tables<'t> {
     floor: u64,
 }
 
-/// What came of a change: the rows before and after, or the one in its way.
+/// The rows before and after a change, or the rejection with the current row.
 pub(super) type Changed = Result<(Row, Row), (Rejection, Row)>;
 
 impl<'t> Tables<'t> {
@@ -55,7 +54,7 @@ impl<'t> Tables<'t> {
         Ok(found.unwrap_or(FORMAT))
     }
 
-    /// Takes the mark of a clean end away, and answers whether it was there.
+    /// Clears the clean-shutdown mark and returns its previous value.
     pub(super) fn begin(&mut self) -> Result<bool, ::redb::Error> {
         let clean = number(&self.meta, CLEAN)? == Some(1);
         let opened = number(&self.meta, OPENED)?.unwrap_or_default();
@@ -94,8 +93,8 @@ impl<'t> Tables<'t> {
         Ok(Ok((before, after)))
     }
 
-    /// Folds the lowest tokens into the floor until no more than `resources_max` rows are left.
-    /// Answers how many.
+    /// Folds the lowest tokens into the floor until `resources_max` rows are left. Returns how
+    /// many.
     pub(super) fn fold(&mut self, resources_max: u64) -> Result<u64, ::redb::Error> {
         let mut folded = 0;
         while self.rows.len()? > resources_max {
@@ -126,7 +125,6 @@ pub(super) fn format(txn: &ReadTransaction) -> Result<Option<u64>, ::redb::Error
     }
 }
 
-/// The row of a resource.
 pub(super) fn read(txn: &ReadTransaction, resource: &str) -> Result<Row, ::redb::Error> {
     let floor = number(&txn.open_table(META)?, FLOOR)?.unwrap_or_default();
     row(&txn.open_table(ROWS)?, floor, resource)

@@ -131,7 +131,7 @@ async fn a_full_disk_lets_no_new_token_through_and_is_got_over() {
         let refused = fence.admit(R, 35, Usage::Many).await.expect_err("full");
         assert_eq!(refused.code(), "fence_storage_failed");
     }
-    // Nobody else suffers: the token that is known writes on, as nothing newer was recorded.
+    // The current token still writes, because nothing newer was recorded.
     drop(fence.admit(R, 34, Usage::Many).await.expect("equal"));
     assert_eq!(disk.after_a_loss_of_power().fence().highest(R).await.expect("read"), Some(34));
 
@@ -153,7 +153,7 @@ async fn after_a_failed_sync_no_token_is_let_through_any_more() {
     disk.0.lock().no_sync = true;
     fence.seal(R, 35).await.expect_err("not durable");
     disk.0.lock().no_sync = false;
-    // The kernel may show 35 now, and the disk not have it, or have it and be read by another.
+    // Token 35 may or may not be on disk.
     for token in [34, 35, 36] {
         let refused = fence.admit(R, token, Usage::Many).await.expect_err("who knows");
         assert_eq!(refused.code(), "fence_storage_failed");

@@ -6,11 +6,8 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-/// Passes everything on.
-///
-/// After a failed sync the kernel may show as written what the disk does not have, and a later
-/// sync succeeds without writing it. So what is read then proves nothing, unlike after a write
-/// that failed for want of space.
+/// After a failed sync, the page cache may hold data that the disk lacks, and a later sync succeeds
+/// without writing it. Reads then prove nothing, unlike after a full disk.
 #[derive(Debug)]
 pub(super) struct Watched<B> {
     pub(super) backend: B,

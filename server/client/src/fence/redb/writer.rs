@@ -11,15 +11,14 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use tokio::sync::oneshot;
 
-/// The most changes in one transaction, so that the first of them is not kept for long.
+/// Bounds the latency of the first change in a transaction.
 const BATCH_MAX: usize = 4096;
 
 const WRITING: &str = "the fence could not write its file";
 
-/// What the writer is told.
 pub(super) enum Message {
     Change(Job),
-    /// The end, with the mark that it was a clean one, if it was.
+    /// Writes the shutdown mark and ends the thread.
     Close {
         clean: bool,
         closed: oneshot::Sender<Result<(), StorageFault>>,
@@ -33,9 +32,9 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Counts what is there already.
+    /// Initialises the gauges.
     pub(super) fn look(&self) {
-        // Whoever changes something counts anew, so that a failure here is told then.
+        // The next write updates them again and reports any failure.
         let nothing = |tables: &mut Tables<'_>| Ok(((), Effect::none(tables)?));
         drop(self.transact(nothing));
     }
@@ -54,7 +53,7 @@ impl Writer {
             if let Some((clean, closed)) = close {
                 let outcome = self.mark(clean);
                 self.storage.close();
-                // Nobody may wait for it any more.
+                // The caller may be gone.
                 drop(closed.send(outcome));
                 return;
             }
@@ -96,8 +95,7 @@ impl Writer {
         })
     }
 
-    /// Runs one transaction. After a failure the database is given up: redb does not use a file
-    /// that failed before until it is opened anew.
+    /// Runs one transaction. After a failure, the next access reopens the database.
     fn transact<T>(
         &self,
         work: impl FnOnce(&mut Tables<'_>) -> Result<(T, Effect), ::redb::Error>,
@@ -107,7 +105,7 @@ impl Writer {
             let txn = db.begin_write()?;
             let (done, effect) = work(&mut Tables::open(&txn)?)?;
             if effect.raises > 0 {
-                // Durable before anybody is told of it.
+                // Commit before any caller sees the result.
                 txn.commit()?;
             }
             Ok((done, effect))

@@ -1,4 +1,4 @@
-//! What both fences promise, and what it is worth when writers race.
+//! The guarantees of both fences, also under racing writers.
 
 #![allow(clippy::print_stdout, reason = "counts are part of what is shown")]
 
@@ -60,7 +60,7 @@ async fn a_newer_token_waits_for_older_writes_and_is_overtaken_while_it_waits() 
     assert_eq!(code(fence.admit(R, 34, Usage::Many).await), "stale_token");
     let mut third = Box::pin(fence.admit(R, 36, Usage::Many));
     assert!((&mut third).now_or_never().is_none(), "34 is in flight");
-    // 35 hears of 36 while 34 is still in flight.
+    // 36 makes 35 stale while 34 is still in flight.
     let refused = second.now_or_never().expect("decided");
     assert!(matches!(refused, Err(Refused::Stale { token: 35, highest: 36, .. })));
     assert_eq!(fence.stats().waiting, 1);
@@ -103,11 +103,11 @@ async fn what_waits_is_bounded_in_time_and_in_number() {
     let pass = fence.admit(R, 34, Usage::Many).await.expect("new");
     let mut second = Box::pin(fence.seal(R, 35));
     assert!((&mut second).now_or_never().is_none());
-    // What has nothing to wait for takes nobody's place.
+    // A call that need not wait takes no slot.
     let other = fence.admit("other", 36, Usage::Many).await.expect("nothing older");
     assert_eq!((fence.stats().waiting, fence.stats().recording), (1, 0));
     assert_eq!(code(fence.admit("other", 37, Usage::Many).await), "fence_full");
-    // Nor is it recorded, so that whoever is at work goes on.
+    // The refused token is not recorded, so the current writer continues.
     assert_eq!(fence.highest("other").await.expect("read"), Some(36));
     assert_eq!((fence.stats().full, fence.stats().waiting_max), (1, 1));
     drop((pass, other));
@@ -167,7 +167,7 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-/// The rule, said again in the plainest way.
+/// A naive model of the rule.
 #[derive(Debug, Default)]
 struct Model {
     highest: HashMap<usize, u64>,
@@ -259,9 +259,8 @@ struct Counter {
     writing: Mutex<Vec<u64>>,
 }
 
-/// Races holders, each with a newer token than the one before and none waiting for another: the
-/// moment at which each lease ends is the worst for its holder. Answers the updates that were
-/// accepted, and what the counter says.
+/// Races holders with rising tokens, as if each lease ended at the worst moment. Returns the number
+/// of accepted updates and the counter's value.
 async fn race<F: Fence + Clone + 'static>(fence: Option<F>, rounds: u64) -> (u64, u64) {
     let counter = Arc::new(Counter::default());
     let mut accepted = 0;
@@ -276,7 +275,7 @@ async fn race<F: Fence + Clone + 'static>(fence: Option<F>, rounds: u64) -> (u64
     (accepted, value)
 }
 
-/// Seals, reads, and writes what it read and one more; says whether the write was accepted.
+/// Seals, reads and increments. Returns whether the write was accepted.
 async fn hold<F: Fence>(fence: Option<F>, counter: Arc<Counter>, token: u64) -> bool {
     if let Some(fence) = &fence
         && fence.seal(R, token).await.is_err()

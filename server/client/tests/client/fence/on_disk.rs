@@ -242,7 +242,7 @@ fn a_caller_s_own_transaction_checks_and_writes_as_one() {
     write(33, Usage::Many).expect("new");
     let txn = db.begin_write().expect("begun");
     assert_eq!(seal(&txn, R, 34).expect("newer"), Some(33));
-    // Not committed, so it never was.
+    // An uncommitted seal has no effect.
     drop(txn);
     write(33, Usage::Many).expect("equal");
     let txn = db.begin_write().expect("begun");
@@ -256,7 +256,7 @@ fn a_caller_s_own_transaction_checks_and_writes_as_one() {
 
 const CHILD: &str = "LEASEHOLD_TEST_FENCE_FILE";
 
-/// Not a test of its own: what the next one kills. Says each token once it is sealed.
+/// The child process of the next test. Prints each token after sealing it.
 #[test]
 fn child_that_seals() {
     let Some(path) = std::env::var_os(CHILD) else { return };
@@ -291,7 +291,7 @@ fn what_was_sealed_survives_a_kill() {
         assert!(first > highest, "round {round}");
         highest = sealed.by_ref().take(round * 7).last().unwrap_or(first);
         child.kill().expect("killed");
-        // Said before the kill, and read after it.
+        // Lines printed just before the kill.
         highest = sealed.last().unwrap_or(highest);
         child.wait().expect("gone");
         let fence = open(&path, Options::new());
