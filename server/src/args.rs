@@ -23,20 +23,21 @@ pub mod exit {
 const AFTER_SERVE: &str = "\
 Settings are taken from defaults, then --config FILE (TOML, one `key = value` a line), then the
 environment (LEASEHOLD_ and the key in upper case), then flags. --print-config shows each value
-and where it came from. Settings marked (new cluster) are replicated: they count when a cluster is
-founded and change nothing later.
+and where it came from. A duration (MS) is a number of milliseconds, or has a unit: 30s.
+Settings marked (new cluster) are replicated: they apply when a cluster is founded and are
+ignored later.
 
 Storage that an earlier service has used refuses the low tokens of a new one. Give every node
 --token-floor auto and a --fence-url for each PostgreSQL or Redis, or --token-floor N. A cluster
 that has passed its floor is not changed, so both can stay.
 
 LEASEHOLD_LOG chooses what is logged to standard error, e.g. `warn,leasehold=info`;
-`info,leasehold_http::refused=info` tells of every refused request with its trace_id.
+`info,leasehold_http::refused=info` logs every refused request with its trace_id.
 
-Exit codes: 0 stopped in order, 64 wrong use or settings, 70 could not start, 74 the disk failed,
-77 the node was removed from its cluster: starting it again is no use, 78 the cluster takes a newer
-release of this program on this node, 80 the state of this node is not that of the others, which must
-never be: its data is kept, and nobody starts on it.";
+Exit codes: 0 clean shutdown, 64 wrong use or settings, 70 could not start, 74 the disk failed,
+77 the node was removed from its cluster (do not restart it), 78 the cluster needs a newer release
+on this node, 80 this node's state differs from the majority's (its data is kept, and no node
+starts on it).";
 
 /// The version, with the commit if the build recorded one.
 fn version() -> String {

@@ -14,9 +14,9 @@ use std::io::{BufReader, Write as _};
 use std::path::{Path, PathBuf};
 
 const AFTER: &str = "\
-Any server gives a backup, while the service works: the state and the history as of one instant, and
-everything that was answered before it. The file is checked before it gets its name, so a file with
-that name is whole. Keep it where the service's disks are not.
+Any node serves a backup while the service runs. It holds the state and the history as of one
+instant, including everything acknowledged before it. The file gets its name only after it is
+checked. Store it away from the service's disks.
 
 Example:
   leasehold backup /backups/leasehold-$(date +%F)";
@@ -30,9 +30,9 @@ pub(crate) fn command() -> Command {
                 .value_name("FILE")
                 .required(true)
                 .value_parser(value_parser!(PathBuf))
-                .help("Where to; it must not be there"),
+                .help("The file to create"),
         )
-        .arg(switch("force", "Replace a file that is there"))
+        .arg(switch("force", "Replace an existing file"))
         .args(service::flags())
 }
 

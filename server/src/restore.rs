@@ -11,14 +11,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 const AFTER: &str = "\
-What storage remembers decides: a token that storage has seen, or that somebody was given after the
-data was last seen, must never come again. So the floor has no default:
+A token must never be issued twice, and the data lacks the tokens issued after it was saved.
+So the floor has no default:
   --token-floor auto   2^40 above the newest token on record or at any --fence-url, more by the age
                        of the data, and at least 2^36 above the floor that was noted last
-  --token-floor N      N, where you know better. Lower than what is on record, or than what is found
-                       at a --fence-url, is refused
+  --token-floor N      exactly N; refused if it is below the newest token on record or at a
+                       --fence-url
 A --fence-url is a database with the kit for PostgreSQL (postgres://, as the role that owns the kit)
-or a Redis with the library (redis://, rediss://; of a cluster each server). A fence proxy and other
+or a Redis with the library (redis://, rediss://; name each server of a cluster). A fence proxy and other
 storage cannot be asked this way: with those, look for the highest token there yourself.
 
 `restore` notes its floor in .leasehold-token-floor beside the backup, `recover` in token-floor in
@@ -26,11 +26,10 @@ the data directory. Copy that file with the data. Without it (a copy, a read-onl
 node), a second `auto` is above the first service only if that service wrote to a --fence-url or the
 clocks of both machines were right. If you are not sure of either, give N.
 
-Every lease ends (`how: restored`), every place in line is gone, the cluster has a new id, watchers
-are told of a gap, and nothing is granted until the longest TTL on record is over: whoever held a
-lock may believe in it for that long. Locks that were granted after the data was last seen are not
-on record: if they had longer TTLs, say --wait. Where no lease is on record --wait or --no-wait has
-to be said. `auto` is refused while this machine's clock is behind the data.";
+Every lease ends (`how: restored`), every waiter is dropped, the cluster gets a new id, and watchers
+get a gap. Nothing is granted until the longest TTL on record has passed, because earlier holders
+may still be working. Locks granted after the data was saved are not on record: if they had longer
+TTLs, give --wait. If no lease is on record, --wait or --no-wait is required. `auto` is refused while this machine's clock is behind the data.";
 
 const RESTORE_EXAMPLE: &str = "\
 Example:
@@ -43,13 +42,12 @@ Exit codes: 0 done, 1 refused or failed, and nothing is left in the directory, 6
 storage could not be asked.";
 
 const RECOVER_ABOUT: &str = "\
-A cluster that has lost the majority of its nodes for good answers nobody any more. This makes the
-data of one stopped node that is left the beginning of another cluster, of that node alone.
+A cluster that has permanently lost its majority cannot serve. This command turns the data of one
+stopped, surviving node into a new cluster of one node.
 
-It is unsafe, as the name of its flag says: what only the lost nodes had is lost, also locks that
-were granted and answered. So nothing that is on record goes on, as after a restore. Never do it
-while the other nodes may come back: then there are two services, each of which grants the locks of
-the other. The files of before are kept beside the new ones.";
+It is unsafe: changes that only the lost nodes had are gone, including acknowledged grants. So all
+leases end, as after a restore. Never run it if the other nodes may return: two services would then
+grant the same locks. The old files are kept beside the new ones.";
 
 const RECOVER_EXAMPLE: &str = "\
 Example:
@@ -82,7 +80,7 @@ pub(crate) fn restore_command() -> Command {
 
 pub(crate) fn recover_command() -> Command {
     Command::new("recover")
-        .about("Make a new cluster from the one node that is left of another")
+        .about("Make a new cluster from one surviving node")
         .long_about(RECOVER_ABOUT)
         .after_help(format!("{AFTER}\n\n{RECOVER_EXAMPLE}"))
         .arg(switch(
@@ -106,7 +104,7 @@ fn arguments() -> [Arg; 7] {
         .action(ArgAction::Append),
         option("ca-file", "FILE", "Trust the authorities in this file [default: the machine's]")
             .value_parser(value_parser!(PathBuf)),
-        option("wait", "TIME", "Grant nothing for this long [default: the longest TTL on record; to be said where there is none]")
+        option("wait", "TIME", "Grant nothing for this long [default: the longest TTL on record; required if there is none]")
             .value_parser(duration)
             .conflicts_with("no-wait"),
         switch("no-wait", "Grant at once: every holder from before is known to have stopped"),

@@ -23,7 +23,7 @@ pub(crate) fn flags() -> [Arg; 3] {
             .value_parser(value_parser!(u16).range(1..=i64::from(PAGE_MAX)))
             .help("Rows a page, 1 to 1000 [default: 100 on a terminal, else all rows]"),
         args::option("cursor", "CURSOR", "Go on where a page ended: its `next_cursor`"),
-        args::switch("all", "Page after page; as JSON one document a page"),
+        args::switch("all", "Print all pages; as JSON, one document per page"),
     ]
 }
 

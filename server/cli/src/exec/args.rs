@@ -15,32 +15,31 @@ CMD gets these variables:
   FENCING_RESOURCE  the name of the lock; percent-encode it for a header
   FENCING_TOKEN     send it with every write, so that stale ones are refused
   FENCING_MODE      exclusive or shared
-  FENCING_HELD      tells exec and acquire inside CMD of this lock
-LEASEHOLD_CREDENTIAL is kept from it: a CMD that calls the service itself needs a --credential-file.
+  FENCING_HELD      this lock, for exec and acquire inside CMD
+LEASEHOLD_CREDENTIAL is not passed on: a CMD that calls the service itself needs a --credential-file.
 
-The lock is renewed at a third of the TTL. If a renewal is not confirmed, exec says so once. If none
-is before the validity ends, CMD is stopped: SIGTERM at the end less the margin, SIGKILL at the end
-less half of it, so that nothing runs any more when somebody else may be let in. A service that is
-away for less than TTL x 2/3 - margin is not noticed: by the time that a renewal fails, a third of
-the TTL is over. A longer TTL or a smaller margin bears a longer absence.
+The lock is renewed at a third of the TTL. If a renewal is not confirmed, exec warns once. If none
+is confirmed before the validity ends, CMD is stopped: SIGTERM at the end less the margin, SIGKILL at the end
+less half of it, so that it has ended before another client can get the lock. An outage of less than TTL x 2/3 - margin does not stop CMD: by the time that a renewal fails, a third of
+the TTL is over. A longer TTL or a smaller margin survives a longer outage.
 
 A wall clock that jumps ahead counts as time passed. A machine that a hypervisor has paused notices
 nothing until its wall clock is stepped or the next renewal is due.
 
-CMD runs in a process group of its own. All of what this says is about that group:
+CMD runs in a process group of its own. These rules apply to that group:
   - SIGTERM, INT, HUP, QUIT, USR1, USR2, WINCH, TSTP and CONT are passed on to it.
   - When CMD ends, what it left running in the group gets SIGTERM, and SIGKILL five seconds later;
     only then the lock is given back. One line names these processes.
   - While CMD is stopped (SIGSTOP, Ctrl-Z) the lock is not renewed: a job that does not work does
-    not keep others waiting. If it goes on in time nothing is lost.
+    not keep others waiting. If it resumes in time nothing is lost.
   - A second process, the guardian, kills the group if exec itself is killed, and stops it in time if
     exec is frozen. If all of them are frozen at once, the group is stopped as soon as they thaw.
     If exec and guardian are both killed or both frozen and CMD is not, nobody is left to stop it:
     CMD itself dies with a killed guardian, but not what it has started.
-  - What leaves the group, as daemons do with setsid, is not stopped, nor is what runs as another
+  - A process that leaves the group (setsid) is not stopped, nor is one that runs as another
     user (sudo), nor anything in the instant after a thaw. Only fencing protects from all of these:
     storage that compares FENCING_TOKEN.
-  - If what runs as another user is still in the group a second after SIGKILL, exec says so and ends.
+  - If a process of another user is still in the group a second after SIGKILL, exec says so and ends.
     The lock is not given back then, nor renewed any more: it ends with its TTL.
 
 CMD can use the terminal, also in a pipeline. Ctrl-C, Ctrl-Z, fg and bg act on the whole pipeline.

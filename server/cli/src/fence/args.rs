@@ -33,7 +33,7 @@ Races stale and current holders through the store, and reports what got through.
 it makes tables of its own, tests each part of what `fence install` installed, and removes them. In
 PostgreSQL its role needs USAGE on the schema leasehold, and CREATE on the database for that.
 
-The races, in each of which what the current holder writes must stay:
+In each race, the current holder's writes must survive:
   equal-token       the holder writes three times
   once              one token writes three times at once, where it may once
   paused-holder     a holder that was paused writes after a newer one sealed
@@ -45,14 +45,14 @@ The races, in each of which what the current holder writes must stay:
   read-before-seal  the same in the wrong order: a control, which has to lose something
 The parts: guard, passes, trigger, strict and conditional as the guide of the PostgreSQL kit has
 them, one-transaction for seal, read, guard and write in a single one; set, hset, call and once in
-Redis; and none, which has no fence and is a control as well. What gets through a control is no hole:
-it shows that the races are sharp enough to find one, and without any nothing is shown. A control
+Redis; and none, which has no fence and is a control as well. A control is
+expected to lose writes. That shows that the races can find a hole; without it the test proves nothing. A control
 runs as many rounds as the others; past 10,000 it ends as soon as it has lost a hundred writes.
 token-widths takes a resource of its own through 9 and 10, 99 and 100 and so on to sixteen digits,
 and past 2^15, 2^16, 2^24, 2^31 and 2^32. It runs for statements of yours and in Redis, and never
 with --resource, as no token is left above afterwards.
 REFUSED counts the writes that were refused, which stale ones have to be; RETRIED the transactions
-that the database wanted once more; GOT THROUGH stale writes that were accepted, and accepted ones
+that the database asked to retry; GOT THROUGH stale writes that were accepted, and accepted ones
 that are gone; HOLDER REFUSED the writes of a current holder that were refused, which is a fault.
 
 With --read and --write it tests your own statements, with the parameters :resource, :token and
@@ -61,7 +61,7 @@ one flag share a transaction, unless --autocommit says otherwise: so a table in 
 tested with `SET LOCAL leasehold.resource = :resource` and `SET LOCAL leasehold.token = :token`
 before the statement of --setup, --write and --cleanup. --cleanup runs before a test as well. The value is a whole number that counts the accepted writes; --setup makes it, as 0.
 A write is refused when a statement of it raises an LH... SQLSTATE or one of --refusal, or changes
-or finds no row; in Redis, when it answers nothing.
+or finds no row; in Redis, when it returns nil.
 
 Example:
   leasehold fence test --postgres postgres://app@db/shop \\
@@ -125,7 +125,7 @@ pub(crate) const NAME: &str = "fence";
 pub(crate) fn command() -> Command {
     let sub = |name, about| Command::new(name).about(about).args(address());
     Command::new(NAME)
-        .about("Install, look at, remove and test what refuses stale tokens in a store")
+        .about("Install, inspect, remove and test the fence in a store")
         .after_help(format!("{AFTER}\n\n{}", exit::HELP))
         .subcommand_required(true)
         .arg_required_else_help(true)
@@ -153,7 +153,7 @@ pub(crate) fn command() -> Command {
                 .arg(switch("unprotect", "PostgreSQL: take tables out of trigger mode first"))
                 .arg(switch(
                     "forget-tokens",
-                    "PostgreSQL: remove the highest tokens as well; whoever still holds an older \
+                    "PostgreSQL: remove the highest tokens as well; any holder of an older \
                      lock can write then",
                 )),
         )
@@ -192,12 +192,8 @@ fn test(command: Command) -> Command {
                 .value_parser(duration),
         )
         .arg(
-            many(
-                "race",
-                "RACE",
-                "Only this race, and the one that has to lose something; may be repeated",
-            )
-            .value_parser(PossibleValuesParser::new(races)),
+            many("race", "RACE", "Only this race, and the control; may be repeated")
+                .value_parser(PossibleValuesParser::new(races)),
         )
         .arg(
             many("only", "PART", "Only this part of what is installed; may be repeated")
@@ -243,9 +239,9 @@ fn statements() -> [Arg; 11] {
     let own = |arg: Arg| arg.help_heading("Your own statements");
     [
         own(many("seal", "SQL", "Records a token; without it there is no seal")),
-        own(many("read", "SQL", "Answers the value").requires("write")),
+        own(many("read", "SQL", "Returns the value").requires("write")),
         own(many("write", "SQL", "Writes the value, if the token is not stale").requires("read")),
-        own(many("setup", "SQL", "Makes the value of a resource, 0")),
+        own(many("setup", "SQL", "Creates the value of a resource as 0")),
         own(many("cleanup", "SQL", "Removes it again")),
         own(switch("autocommit", "PostgreSQL: each statement is a transaction of its own")),
         own(switch("once", "Each token is meant to write once")),
@@ -258,10 +254,10 @@ fn statements() -> [Arg; 11] {
             "resource",
             "NAME",
             "A resource to use, instead of names of the test's own. It is tested for real: its \
-             value is overwritten, and its tokens rise, so that whoever holds its lock is refused \
+             value is overwritten, and its tokens rise, so that its current holder is refused \
              from then on",
         )),
-        own(switch("overwrite", "Use --resource although somebody does").requires("resource")),
+        own(switch("overwrite", "Use --resource even if it is in use").requires("resource")),
         own(option("token-from", "N", "The lowest token to use")
             .default_value("1")
             .value_parser(value_parser!(u64).range(1..=9_007_199_254_740_991))),

@@ -26,8 +26,8 @@ first request of a new holder.
 are texts, * or {name} for any one, and ** at the end for all the rest; RESOURCE may use the names:
   --protect '/invoices/{id}=invoice/{id}'
 The first pattern that matches a path counts, and otherwise the nearest one above it; a path that
-belongs to none is passed on as it is. A write on a path below which others have theirs is refused;
---makes-only METHOD PATTERN says which of them only make something new:
+belongs to none is passed on as it is. A write to a parent of protected paths is refused, unless
+--makes-only METHOD PATTERN declares that it only creates something:
   --makes-only 'POST /invoices'
 
 One proxy stands before one upstream: it holds the lock fence-proxy/UPSTREAM, and a second one ends
@@ -39,11 +39,11 @@ flag with _ for -, times are texts such as 30s in quotes, several values a list)
 (LEASEHOLD_FENCE_PROXY_ and the key in upper case, several values with ; between them), then flags.
 An unknown variable is a warning; an unknown flag or key is an error.
 
-LEASEHOLD_LOG chooses what is logged; `info,leasehold_fence_proxy::refused=info` tells of every
+LEASEHOLD_LOG chooses what is logged; `info,leasehold_fence_proxy::refused=info` logs every
 refused request with its trace_id.
 
 Exit codes: 0 stopped in order, 1 refused by the service, 64 wrong use or settings, 69 no server
-could serve, 70 could not start, 75 another proxy stands before this upstream, 79 stopped while
+could serve, 70 could not start, 75 another proxy holds this upstream, 79 stopped while
 writes were in flight: --drain was over.";
 
 /// A limit: its flag, its field, and its help. The default is that of [`Limits`].
@@ -52,7 +52,7 @@ type Bound<T> = (&'static str, fn(&mut Limits) -> &mut T, &'static str);
 #[rustfmt::skip]
 const TIMES: &[Bound<Duration>] = &[
     ("upstream-timeout", |limits| &mut limits.upstream_timeout,
-        "How long the upstream may neither take nor say a byte"),
+        "How long the upstream may go without reading or sending a byte"),
     ("upstream-settle", |limits| &mut limits.upstream_settle,
         "How long a write without a complete answer counts as in flight after its connection ended: longer than the upstream works on one"),
     ("upstream-idle", |limits| &mut limits.upstream_idle,
@@ -66,11 +66,11 @@ const TIMES: &[Bound<Duration>] = &[
     ("head-timeout", |limits| &mut limits.head_timeout,
         "How long a client may take for a head, and leave a connection unused"),
     ("client-timeout", |limits| &mut limits.client_timeout,
-        "How long a client may be silent in a body, and take nothing of an answer"),
+        "How long a client may stall while sending a body or reading a response"),
     ("check-timeout", |limits| &mut limits.check_timeout,
-        "How long the service may take to say whether a token is its own"),
+        "How long the service may take to verify a token"),
     ("drain", |limits| &mut limits.drain,
-        "How long a stop waits for what is under way"),
+        "How long shutdown waits for requests in flight"),
     ("lock-ttl", |limits| &mut limits.lock_ttl,
         "The TTL of the proxy's own lock"),
 ];
@@ -91,12 +91,12 @@ pub(crate) fn command() -> Command {
     let text =
         |name: &'static str, value: &'static str| Arg::new(name).long(name).value_name(value);
     Command::new(NAME)
-        .about("Stand before an HTTP storage and refuse stale writes")
+        .about("Run a proxy that refuses stale writes to HTTP storage")
         .after_help(AFTER)
         .args([
             crate::settings::config_flag(),
             text("upstream", "URL").help("The storage: http://HOST:PORT or https://HOST"),
-            text("listen", "ADDR").value_parser(value_parser!(SocketAddr)).default_value("127.0.0.1:7080").help("Where clients come in"),
+            text("listen", "ADDR").value_parser(value_parser!(SocketAddr)).default_value("127.0.0.1:7080").help("Address to listen on"),
             text("data-dir", "DIR").value_parser(value_parser!(PathBuf)).default_value("./leasehold-fence").help("Where the highest tokens are kept"),
             text("protect", "PATTERN[=RESOURCE]").action(ArgAction::Append).help("What is protected, and by which resource; may be given several times [default: /**]"),
             text("makes-only", "METHOD PATTERN").action(ArgAction::Append).help("Writes that make something new and change nothing that is there, beside MKCOL; may be given several times"),
@@ -104,7 +104,7 @@ pub(crate) fn command() -> Command {
             text("strict", "").action(ArgAction::SetTrue).help("Let each token pass only once"),
             text("check-tokens", "on|off").value_parser(["on", "off"]).default_value("on").hide_possible_values(true).help("Ask the service about a token higher than any seen, so that nobody can invent one"),
             text("upstream-name", "NAME").value_parser(NonEmptyStringValueParser::new()).help("What the upstream is called in the proxy's lock, where several URLs lead to it [default: its URL]"),
-            text("upstream-ca", "FILE").value_parser(value_parser!(PathBuf)).help("Who may have signed the upstream's certificate, in PEM [default: whom the machine trusts]"),
+            text("upstream-ca", "FILE").value_parser(value_parser!(PathBuf)).help("Authorities for the upstream's certificate, in PEM [default: the machine's]"),
             text("ops-listen", "ADDR").value_parser(value_parser!(SocketAddr)).help("Where /livez, /readyz and /metrics are [default: nowhere]"),
             text("log-format", "text|json").value_parser(["text", "json"]).default_value("text").hide_possible_values(true).help("How log lines are written to standard error"),
             text("resources-max", "N").value_parser(value_parser!(u64).range(1..)).help(format!("How many resources have a highest token of their own [default: {}]", Limits::default().resources_max)),

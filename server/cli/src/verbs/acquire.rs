@@ -61,9 +61,7 @@ pub(crate) fn command() -> Command {
                 .value_name("RESOURCE=TOKEN")
                 .action(ArgAction::Append)
                 .value_parser(held)
-                .help(
-                    "What you hold already, so that a deadlock is seen; may be given several times",
-                ),
+                .help("A lock that you hold, for deadlock detection; may be given several times"),
         )
 }
 

@@ -11,7 +11,7 @@ Example:
   leasehold attention --output json | jq -e '.items == []'";
 
 pub(crate) fn command() -> Command {
-    Command::new("attention").about("Show what needs somebody now").after_help(AFTER)
+    Command::new("attention").about("Show conditions that need an operator").after_help(AFTER)
 }
 
 pub(crate) async fn run(_given: &ArgMatches, service: &Service) -> Result<(), Failure> {

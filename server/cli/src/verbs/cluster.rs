@@ -15,8 +15,8 @@ use leasehold_wire::{
 use std::time::{Duration, Instant};
 
 const AFTER: &str = "\
-A node is added as a learner: it gets everything and has no vote. Once it has caught up it is
-promoted. Members change one at a time; what would leave no majority that answers is refused.
+A node is added as a learner: it replicates the log and has no vote. Once it has caught up it is
+promoted. Members change one at a time; a change that leaves no reachable quorum is refused.
 
 Examples:
   leasehold cluster status
@@ -29,11 +29,11 @@ Replace node 3, which is gone for good, by a new one under an id that was never 
 
 pub(crate) fn command() -> Command {
     Command::new("cluster")
-        .about("Show the nodes and how they are; change them, and which one leads")
+        .about("Show node status, change the membership, transfer leadership")
         .after_help(AFTER)
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommand(Command::new("status").about("Show the nodes, and how they are"))
+        .subcommand(Command::new("status").about("Show the status of each node"))
         .subcommand(
             Command::new("add")
                 .about("Add a node that is running and empty, without a vote")
@@ -42,7 +42,7 @@ pub(crate) fn command() -> Command {
                     Arg::new("peer-addr")
                         .value_name("HOST:PORT")
                         .required(true)
-                        .help("Where it answers other nodes: its --peer-listen"),
+                        .help("Its peer address: its --peer-listen"),
                 )
                 .arg(args::reason()),
         )
@@ -65,7 +65,7 @@ pub(crate) fn command() -> Command {
         )
         .subcommand(
             Command::new("transfer")
-                .about("Have another node lead, before work on the one that does")
+                .about("Transfer leadership, for example before maintenance")
                 .arg(
                     node("Which one [default: the voter that has caught up furthest]")
                         .required(false),

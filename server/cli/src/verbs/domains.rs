@@ -9,7 +9,7 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use leasehold_wire::{Code, Domain, SetDomain};
 
 const AFTER: &str = "\
-The domain of a lock is what stands before the first slash of its name, or `default`.
+The domain of a lock is the part before the first slash of its name, or `default`.
 
 Example:
   leasehold domains set payments --queue-max 500";
@@ -28,9 +28,7 @@ pub(crate) fn command() -> Command {
         .subcommand(Command::new("get").about("Show the settings of a domain").arg(name()))
         .subcommand(
             Command::new("set")
-                .about(
-                    "Replace all settings of a domain; what is left out is as the service has it",
-                )
+                .about("Replace all settings of a domain; omitted ones take the service's defaults")
                 .arg(name())
                 .arg(
                     args::option("queue-max", "N", "Waiters for one of its locks")
@@ -41,7 +39,7 @@ pub(crate) fn command() -> Command {
         )
         .subcommand(
             Command::new("reset")
-                .about("Drop all settings of a domain: what the service has counts again")
+                .about("Drop all settings of a domain: the service's defaults apply again")
                 .arg(name())
                 .arg(condition())
                 .arg(args::reason()),
@@ -52,7 +50,7 @@ fn condition() -> Arg {
     args::option(
         "if-version",
         "VERSION",
-        "Only if this still is its version [default: what it is just before]",
+        "Only if this still is its version [default: the current version]",
     )
 }
 

@@ -9,7 +9,7 @@ use leasehold_wire::{ForceRelease, ForceReleased, ForceWhen};
 
 const AFTER: &str = "\
 By default the grant drains: it is not renewed any more and ends at its deadline, so that nobody is
-let in while the holder may still believe. --now lets the next one in at once, and only fencing
+let in while the holder may still be working. --now lets the next one in at once, and only fencing
 keeps the old holder from writing. Both are recorded in the audit.
 
 Example:

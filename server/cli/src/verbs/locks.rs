@@ -26,7 +26,7 @@ pub(crate) fn command() -> Command {
                 .hide_possible_values(true)
                 .help("Only those that are held, or held and waited for"),
         )
-        .arg(args::switch("stale", "What the answering node knows is good enough"))
+        .arg(args::switch("stale", "Allow a stale read from any node"))
         .args(pages::flags())
 }
 

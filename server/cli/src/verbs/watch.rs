@@ -11,8 +11,8 @@ use serde::Serialize;
 use std::pin::pin;
 
 const AFTER: &str = "\
-Every event comes once and in order, however often the connection is cut. What the service does not
-keep any more comes as a gap: then read the present state anew. As JSON, one object a line, a gap
+Every event comes once and in order, however often the connection is cut. Events that are no
+longer retained come as a gap: then read the current state again. As JSON, one object a line, a gap
 with \"event\": \"gap\".
 
 Example:
@@ -20,7 +20,7 @@ Example:
 
 pub(crate) fn command() -> Command {
     Command::new("watch")
-        .about("Print what happens, as it happens")
+        .about("Print events as they happen")
         .after_help(AFTER)
         .arg(args::option("resource", "RESOURCE", "Of this lock"))
         .arg(args::option("prefix", "TEXT", "Of the locks whose names start with this"))
