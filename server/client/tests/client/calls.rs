@@ -208,3 +208,16 @@ async fn an_operator_whose_call_was_surely_not_done_is_heard_again() {
     client.force_release(&asked).await.expect("the second attempt");
     assert_eq!(fake.received().len(), 2);
 }
+
+#[tokio::test]
+async fn why_asks_about_a_request_or_a_client() {
+    let why = serde_json::json!({
+        "resource": "a/b", "state": "waits", "explanation": "", "ahead": [], "ahead_total": 2,
+        "holders": [], "holders_total": 1, "limits": [], "policies": [],
+    });
+    let (fake, client) = fake(move |_| Reply::json(200, &why)).await;
+    assert_eq!(client.why_request("a/b", "x&y").await.expect("a reply").ahead_total, 2);
+    client.why("a/b", "w").await.expect("a reply");
+    let expected = ["request_id=x%26y", "client_id=w"];
+    assert_eq!(targets(&fake), expected.map(|who| format!("/v1/lock/why?resource=a%2Fb&{who}")));
+}
