@@ -90,7 +90,7 @@ impl WatchItem {
 ///         assert_eq!(event.event, EventKind::Granted);
 ///         assert_eq!(event.token, Some(guard.token()));
 ///     }
-///     Some(Ok(WatchItem::Gap(gap))) => println!("read anew: nothing is told up to {}", gap.to),
+///     Some(Ok(WatchItem::Gap(gap))) => println!("read again: events are missing up to {}", gap.to),
 ///     Some(Err(error)) => return Err(error.into()),
 ///     None => println!("refused before"),
 /// }

@@ -25,7 +25,7 @@ use std::pin::Pin;
 
 type Done<'a> = Pin<Box<dyn Future<Output = Result<(), Failure>> + 'a>>;
 
-/// One command: its line, and what it does with what was given.
+/// A command line and the function that runs it.
 pub(crate) struct Verb {
     pub(crate) command: fn() -> Command,
     pub(crate) run: for<'a> fn(&'a ArgMatches, &'a Service) -> Done<'a>,
