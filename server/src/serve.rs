@@ -188,9 +188,14 @@ fn listen(
     raw: &Raw,
 ) -> Result<Server, leasehold_http::StartError> {
     let raw = raw.clone();
-    let effective = Arc::new(move |limits: &Limits| raw.effective(limits));
-    let http = settings.http.clone();
-    let server = leasehold_http::start(sockets, http, node.clone(), registry, effective)?;
+    let parts = leasehold_http::Parts {
+        settings: settings.http.clone(),
+        node: node.clone(),
+        registry,
+        list_settings: Arc::new(move |limits: &Limits| raw.effective(limits)),
+        admission: None,
+    };
+    let server = leasehold_http::start(sockets, parts)?;
     for address in server.addresses() {
         say(&format!("leasehold {} listening on http://{address}", env!("CARGO_PKG_VERSION")));
     }

@@ -1,7 +1,7 @@
 //! Answers as bytes and headers.
 
-use crate::fault::Fault;
-use crate::trace::TraceId;
+use crate::failure::Fault;
+use crate::request::trace::TraceId;
 use actix_web::HttpResponse;
 use actix_web::body::{BodySize, BodyStream, BoxBody, MessageBody as _};
 use actix_web::http::header::{self, HeaderName, HeaderValue};
@@ -70,7 +70,7 @@ impl Answer {
 
     /// Anything else.
     pub(crate) fn bytes(mut body: Vec<u8>, content_type: HeaderValue) -> Self {
-        if body.len() > crate::outgoing::PIECE {
+        if body.len() > crate::connection::outgoing::PIECE {
             // Only its length counts against `answers_max`.
             body.shrink_to_fit();
         }
@@ -87,7 +87,7 @@ impl Answer {
         chunks: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
         content_type: HeaderValue,
     ) -> Self {
-        Self::new(Content::Stream(chunks.boxed()), content_type).unstored()
+        Self::new(Content::Stream(chunks.boxed()), content_type).no_store()
     }
 
     fn new(body: Content, content_type: HeaderValue) -> Self {
@@ -124,7 +124,7 @@ impl Answer {
     }
 
     /// A reader's answer, which is out of date at once: nobody on the way may keep it.
-    pub(crate) fn unstored(self) -> Self {
+    pub(crate) fn no_store(self) -> Self {
         Self { stored: false, ..self }
     }
 
@@ -195,7 +195,7 @@ impl Fault {
 }
 
 /// Attaches warnings to a handler's result, good or bad.
-pub(crate) fn warned(answered: Answered, warnings: Vec<String>) -> Answered {
+pub(crate) fn with_warnings(answered: Answered, warnings: Vec<String>) -> Answered {
     match answered {
         Ok(answer) => Ok(Answer { warnings, ..answer }),
         Err(fault) => Err(Fault { warnings, ..fault }),
@@ -243,7 +243,7 @@ pub(crate) fn name_leader(response: &mut HttpResponse, leader: u64) {
 }
 
 /// The answer of another node, as it came.
-pub(crate) fn passed_back(answer: ForwardedAnswer) -> HttpResponse {
+pub(crate) fn from_leader(answer: ForwardedAnswer) -> HttpResponse {
     let status = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = HttpResponse::with_body(status, BoxBody::new(answer.body));
     for (name, value) in &answer.headers {

@@ -1,10 +1,11 @@
 //! What all handlers share.
 
-use crate::caller::Caller;
-use crate::forward::Onward;
+use crate::admission::Admission;
+use crate::forward::Forwarder;
 use crate::metrics::Metrics;
+use crate::request::caller::Caller;
+use crate::server::watchdog::Watchdog;
 use crate::settings::Settings;
-use crate::watchdog::Watchdog;
 use leasehold_core::Limits;
 use leasehold_node::Node;
 use leasehold_wire::Setting;
@@ -16,20 +17,36 @@ use std::time::Instant;
 use tokio::sync::{Semaphore, watch};
 
 /// The settings of the whole node with the limits in force, without secrets.
-pub type Shown = Arc<dyn Fn(&Limits) -> Vec<Setting<'static>> + Send + Sync>;
+pub type ListSettings = Arc<dyn Fn(&Limits) -> Vec<Setting<'static>> + Send + Sync>;
+
+/// What [`crate::start`] puts together.
+#[expect(missing_debug_implementations, reason = "it holds closures")]
+pub struct Parts {
+    /// The settings of the listeners.
+    pub settings: Settings,
+    /// The node behind the API.
+    pub node: Node,
+    /// Takes the HTTP metrics, and is served at `/metrics`.
+    pub registry: Registry,
+    /// The source of `GET /v1/config`.
+    pub list_settings: ListSettings,
+    /// Judges every acquire. Without it all are admitted.
+    pub admission: Option<Arc<dyn Admission>>,
+}
 
 /// One a server, shared by its workers.
 pub(crate) struct App {
     pub(crate) node: Node,
+    pub(crate) admission: Option<Arc<dyn Admission>>,
     /// The way to the other nodes.
-    pub(crate) onward: Arc<dyn Onward>,
+    pub(crate) forwarder: Arc<dyn Forwarder>,
     pub(crate) settings: Settings,
     pub(crate) metrics: Metrics,
     pub(crate) registry: Registry,
     /// Who everybody is while authentication is off.
     pub(crate) anonymous: Caller,
     /// The settings of the whole node, for those who ask.
-    pub(crate) shown: Shown,
+    pub(crate) list_settings: ListSettings,
     pub(crate) started: Instant,
     pub(crate) watchdog: Watchdog,
     /// Bytes of large answers that are being sent.
@@ -44,23 +61,20 @@ pub(crate) struct App {
 }
 
 impl App {
-    pub(crate) fn new(
-        settings: Settings,
-        node: Node,
-        registry: Registry,
-        metrics: Metrics,
-        shown: Shown,
-    ) -> Self {
-        let (anonymous, onward) = (Caller::anonymous(), Arc::new(node.clone()));
+    pub(crate) fn new(parts: Parts) -> prometheus::Result<Self> {
+        let Parts { settings, node, registry, list_settings, admission } = parts;
+        let metrics = Metrics::new(&registry)?;
+        let (anonymous, forwarder) = (Caller::anonymous(), Arc::new(node.clone()));
         let (stopping, started) = (watch::Sender::new(false), Instant::now());
-        Self {
+        Ok(Self {
             node,
-            onward,
+            admission,
+            forwarder,
             settings,
             metrics,
             registry,
             anonymous,
-            shown,
+            list_settings,
             started,
             watchdog: Watchdog::default(),
             unread: AtomicUsize::new(0),
@@ -68,7 +82,7 @@ impl App {
             logged_credential: AtomicBool::new(false),
             logged_host: AtomicBool::new(false),
             stopping,
-        }
+        })
     }
 
     pub(crate) fn stopping(&self) -> bool {

@@ -2,17 +2,17 @@
 
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
-use crate::ask::{self, Ask};
-use crate::caller::Caller;
-use crate::fault::Fault;
-use crate::forward::Passed;
-use crate::head::{Head, TRACE_PARENT};
-use crate::link::Link;
+use crate::connection::outgoing::{Charge, Outgoing};
+use crate::connection::progress::Progress;
+use crate::failure::Fault;
+use crate::forward::{self, Relayed};
 use crate::metrics::{Metrics, RouteMetrics, UNKNOWN_ROUTE};
-use crate::outgoing::{Charge, Outgoing};
+use crate::overload;
+use crate::request::caller::Caller;
+use crate::request::head::{Head, TRACE_PARENT};
+use crate::request::trace::TraceId;
+use crate::request::{self, Request, accept, body, browser, deadline, ignored};
 use crate::routes::{Body, Class, Route};
-use crate::trace::TraceId;
-use crate::{accept, body, browser, deadline, forward, ignored, overload};
 use actix_web::dev::Payload;
 use actix_web::http::header::HeaderValue;
 use actix_web::http::{ConnectionType, Method, Version, header};
@@ -31,13 +31,13 @@ use std::time::Instant;
 
 /// One path, with the routes that share it. No routes: nothing is there.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct Endpoint {
     routes: &'static [Route],
     /// One a route, and at the end those of requests that no route takes.
     metrics: Vec<RouteMetrics>,
 }
 
-impl Place {
+impl Endpoint {
     pub(crate) fn new(routes: &'static [Route], metrics: &Metrics) -> Self {
         let names = routes.iter().map(|route| route.name).chain([UNKNOWN_ROUTE]);
         Self { routes, metrics: names.map(|name| metrics.route(name)).collect() }
@@ -71,80 +71,83 @@ impl Place {
 }
 
 /// Who answered a request, and what.
-enum Told {
+enum Served {
     Own(Answer),
-    Passed { leader: u64, answer: ForwardedAnswer },
+    Relayed { leader: u64, answer: ForwardedAnswer },
 }
 
 /// Answers one request.
 pub(crate) async fn dispatch(
     app: Arc<App>,
-    place: Arc<Place>,
+    endpoint: Arc<Endpoint>,
     http: HttpRequest,
     payload: Payload,
 ) -> HttpResponse {
     // The head is there, so the client began to send before this: what it counts from its sending
     // ends no later than what is counted from here.
     let received = Instant::now();
-    let route = place.route(http.method());
-    let index = route.as_ref().map_or(place.routes.len(), |index| *index);
-    let link = http.conn_data::<Rc<Link>>().cloned();
-    if let Some(link) = &link {
-        link.entered(http.headers().contains_key(header::TRANSFER_ENCODING));
+    let route = endpoint.route(http.method());
+    let index = route.as_ref().map_or(endpoint.routes.len(), |index| *index);
+    let progress = http.conn_data::<Rc<Progress>>().cloned();
+    if let Some(progress) = &progress {
+        progress.entered(http.headers().contains_key(header::TRANSFER_ENCODING));
     }
-    let watch = place.metrics[index].watch(received);
-    let mut told = match route {
-        Ok(index) => serve(&app, &place.routes[index], &http, payload, received).await,
+    let watch = endpoint.metrics[index].watch(received);
+    let mut served = match route {
+        Ok(index) => serve(&app, &endpoint.routes[index], &http, payload, received).await,
         Err(fault) => refuse(&app, fault, &http, payload).await,
     };
-    if let Some(link) = &link {
-        link.answered();
+    if let Some(progress) = &progress {
+        progress.answered();
     }
-    let size = match &told {
-        Ok(Told::Own(answer)) => answer.size(),
-        Ok(Told::Passed { answer, .. }) => answer.body.len(),
+    let size = match &served {
+        Ok(Served::Own(answer)) => answer.size(),
+        Ok(Served::Relayed { answer, .. }) => answer.body.len(),
         Err(_) => 0,
     };
     let mut charge = Charge::of(&app, size);
     // Only a read can be refused after it was done.
-    if charge.take_if(|charge| !charge.fits && place.routes[index].class == Class::Read).is_some() {
-        told = Err(overload::refuse_answer(&app));
+    if charge
+        .take_if(|charge| !charge.fits && endpoint.routes[index].class == Class::Read)
+        .is_some()
+    {
+        served = Err(overload::refuse_answer(&app));
     }
-    watch.end(code(&told));
-    let mut response = match told {
-        Ok(Told::Own(answer)) => answer.respond(),
-        Ok(Told::Passed { leader, answer }) => {
-            let mut response = answer::passed_back(answer);
+    watch.end(code(&served));
+    let mut response = match served {
+        Ok(Served::Own(answer)) => answer.respond(),
+        Ok(Served::Relayed { leader, answer }) => {
+            let mut response = answer::from_leader(answer);
             answer::name_leader(&mut response, leader);
             response
         }
-        Err(fault) => refused(&app, fault, &Asked::of(&http)),
+        Err(fault) => refused(&app, fault, &LogContext::of(&http)),
     };
-    if let Some(route) = place.routes.get(index) {
+    if let Some(route) = endpoint.routes.get(index) {
         let mut warnings = ignored::in_head(&app, route, &http);
         if route.name == "readyz" {
             warnings.extend(browser::unknown_host(http.headers(), &app.settings.hosts));
         }
         answer::warn(&mut response, &warnings);
     }
-    let Some(link) = link else { return response };
+    let Some(progress) = progress else { return response };
     if http.version() < Version::HTTP_11 && answer::end_by_close(&mut response) {
-        link.ends_by_close.set(true);
+        progress.ends_by_close.set(true);
     }
-    if link.surplus {
+    if progress.surplus {
         response.head_mut().set_connection_type(ConnectionType::Close);
     }
-    response.map_body(|_, body| Outgoing::new(body, link, charge)).map_into_boxed_body()
+    response.map_body(|_, body| Outgoing::new(body, progress, charge)).map_into_boxed_body()
 }
 
 /// The code of the problem that the answer is, if it is one.
-fn code(told: &Result<Told, Fault>) -> Option<Code> {
+fn code(served: &Result<Served, Fault>) -> Option<Code> {
     #[derive(Deserialize)]
     struct Coded {
         code: Code,
     }
-    match told {
-        Ok(Told::Passed { answer, .. }) if answer.status >= 400 => {
+    match served {
+        Ok(Served::Relayed { answer, .. }) if answer.status >= 400 => {
             // The leader may be of a later version, with codes that are not known here.
             let coded = serde_json::from_slice::<Coded>(&answer.body);
             Some(coded.map_or(Code::Internal, |coded| coded.code))
@@ -160,39 +163,40 @@ async fn serve(
     http: &HttpRequest,
     mut payload: Payload,
     received: Instant,
-) -> Result<Told, Fault> {
+) -> Result<Served, Fault> {
     let (caller, call) = match enter(app, route, http, received) {
         Ok(entered) => entered,
         Err(fault) => return refuse(app, fault, http, payload).await,
     };
     let body = whole_body(app, route, http, &mut payload).await?;
-    if let Some(link) = http.conn_data::<Rc<Link>>() {
-        link.serving();
+    if let Some(progress) = http.conn_data::<Rc<Progress>>() {
+        progress.serving();
     }
-    let ask = Ask { app: Arc::clone(app), head: Head::of(http), body, caller, call };
-    let _permit = match overload::is_page(route, &ask.head) {
-        true => Some(deadline::keep(route, &ask, overload::page_permit(app)).await?),
+    let request = Request { app: Arc::clone(app), head: Head::of(http), body, caller, call };
+    let _permit = match overload::is_page(route, &request.head) {
+        true => Some(deadline::keep(route, &request, overload::page_permit(app)).await?),
         false => None,
     };
-    match forward::elsewhere(app, route, &ask.head) {
-        Some(leader) => pass_on(app, route, ask, leader).await,
-        None => handle(app, route, ask).await.map(Told::Own),
+    match forward::remote_leader(app, route, &request.head) {
+        Some(leader) => to_leader(app, route, request, leader).await,
+        None => handle(app, route, request).await.map(Served::Own),
     }
 }
 
 /// Has the leader answer, whoever that is by the time it does.
-async fn pass_on(
+async fn to_leader(
     app: &Arc<App>,
     route: &'static Route,
-    ask: Ask,
+    request: Request,
     leader: u64,
-) -> Result<Told, Fault> {
-    match guarded(app, forward::pass_on(route, &ask, leader)).await? {
-        Passed::Answered { leader, answer } => Ok(Told::Passed { leader, answer }),
-        Passed::Here { doubt } => {
-            let answered = handle(app, route, ask.clone()).await.map(Told::Own);
-            answered
-                .map_err(|fault| if doubt { forward::doubted(route, &ask, fault) } else { fault })
+) -> Result<Served, Fault> {
+    match catch_panic(app, forward::to_leader(route, &request, leader)).await? {
+        Relayed::Answered { leader, answer } => Ok(Served::Relayed { leader, answer }),
+        Relayed::Here { doubt } => {
+            let answered = handle(app, route, request.clone()).await.map(Served::Own);
+            answered.map_err(|fault| {
+                if doubt { forward::keep_doubt(route, &request, fault) } else { fault }
+            })
         }
     }
 }
@@ -218,15 +222,18 @@ async fn whole_body(
 }
 
 /// Runs the handler of a route within the time that the client has given.
-pub(crate) async fn handle(app: &App, route: &Route, ask: Ask) -> Answered {
-    match ask.call.deadline {
-        Some(_) => deadline::keep(route, &ask, guarded(app, (route.handler)(ask.clone()))).await,
-        None => guarded(app, (route.handler)(ask)).await,
+pub(crate) async fn handle(app: &App, route: &Route, request: Request) -> Answered {
+    match request.call.deadline {
+        Some(_) => {
+            deadline::keep(route, &request, catch_panic(app, (route.handler)(request.clone())))
+                .await
+        }
+        None => catch_panic(app, (route.handler)(request)).await,
     }
 }
 
 /// Runs a handler. A panic costs one answer.
-pub(crate) async fn guarded<T>(
+pub(crate) async fn catch_panic<T>(
     app: &App,
     handler: impl Future<Output = Result<T, Fault>>,
 ) -> Result<T, Fault> {
@@ -248,7 +255,7 @@ fn enter(
     received: Instant,
 ) -> Result<(Caller, Call), Fault> {
     let headers = http.headers();
-    if http.conn_data::<Rc<Link>>().is_some_and(|link| link.surplus) {
+    if http.conn_data::<Rc<Progress>>().is_some_and(|progress| progress.surplus) {
         overload::admit_surplus(app, route)?;
     }
     if head_size(http) > app.settings.head_max {
@@ -267,10 +274,10 @@ fn enter(
     }
     let source = http
         .peer_addr()
-        .map(|peer| crate::source::of(peer, headers, &app.settings.trusted_proxies));
+        .map(|peer| crate::request::source::of(peer, headers, &app.settings.trusted_proxies));
     let caller = Caller { source, ..app.anonymous.clone() };
     admit(app, route, &caller)?;
-    Ok((caller, ask::call(headers, received)?))
+    Ok((caller, request::call(headers, received)?))
 }
 
 /// Whether a caller may ask this now, whichever node it reached.
@@ -307,13 +314,13 @@ async fn refuse<T>(
 }
 
 /// What the log says of a request.
-pub(crate) struct Asked<'a> {
+pub(crate) struct LogContext<'a> {
     pub(crate) trace: TraceId,
     pub(crate) method: &'a str,
     pub(crate) path: &'a str,
 }
 
-impl<'a> Asked<'a> {
+impl<'a> LogContext<'a> {
     fn of(http: &'a HttpRequest) -> Self {
         let parent = http.headers().get(TRACE_PARENT).map(HeaderValue::as_bytes);
         Self { trace: TraceId::of(parent), method: http.method().as_str(), path: http.path() }
@@ -321,8 +328,8 @@ impl<'a> Asked<'a> {
 }
 
 /// The answer to a request that has none.
-pub(crate) fn refused(app: &App, mut fault: Fault, asked: &Asked<'_>) -> HttpResponse {
-    let Asked { trace, method, path } = *asked;
+pub(crate) fn refused(app: &App, mut fault: Fault, asked: &LogContext<'_>) -> HttpResponse {
+    let LogContext { trace, method, path } = *asked;
     if let Some(cause) = fault.internal.take() {
         tracing::error!(%trace, method, path, cause, "request failed");
     }
@@ -336,7 +343,7 @@ pub(crate) fn refused(app: &App, mut fault: Fault, asked: &Asked<'_>) -> HttpRes
     let mut response = fault.respond(trace);
     // Not this node itself: it has just found that it cannot say so.
     if matches!(code, Code::NoLeader | Code::OutcomeUnknown)
-        && let Some(leader) = app.onward.leader().filter(|leader| *leader != app.node.id())
+        && let Some(leader) = app.forwarder.leader().filter(|leader| *leader != app.node.id())
     {
         answer::name_leader(&mut response, leader);
     }

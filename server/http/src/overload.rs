@@ -1,9 +1,9 @@
 //! The bounds on connections and on unread answers, and the refusals beyond them.
 
 use crate::app::App;
-use crate::fault::Fault;
+use crate::failure::Fault;
 use crate::forward;
-use crate::head::Head;
+use crate::request::head::Head;
 use crate::routes::Route;
 use leasehold_wire::{Code, Concern, Problem, Severity};
 use prometheus::IntCounter;
@@ -131,7 +131,7 @@ fn refusal(code: Code, reason: &'static str, max: usize, detail: String) -> Faul
 /// reads that wait for a quorum.
 pub(crate) fn is_page(route: &Route, head: &Head) -> bool {
     matches!(route.name, "locks" | "grants" | "leases" | "clients" | "audit")
-        && forward::is_leaders(route, head)
+        && forward::needs_leader(route, head)
 }
 
 /// Waits until another page may be built.

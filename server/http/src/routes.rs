@@ -1,15 +1,17 @@
 //! The one table: which route takes what, asks for which permission, and is served by whom.
 
-use crate::accept::Gives;
 use crate::answer::Answered;
 use crate::app::App;
-use crate::ask::Ask;
-use crate::caller::Permission;
-use crate::dispatch::{self, Place};
+use crate::dispatch::{self, Endpoint};
+use crate::handlers::{
+    about, acquire, audit, backup, batch, cancel_wait, clients, cluster, domains, fence,
+    force_release, grants, health, leases, locks, release, renew, watch, why,
+};
 use crate::metrics::Metrics;
-use crate::{about, audit, backup, clients, cluster, domains, force_release, grants};
-use crate::{acquire, batch, cancel_wait, fence, health, leases, locks, release, renew};
-use crate::{openapi, watch, why};
+use crate::openapi;
+use crate::request::Request;
+use crate::request::accept::Gives;
+use crate::request::caller::Permission;
 use actix_web::http::Method;
 use actix_web::web::{self, ServiceConfig};
 use futures_util::future::BoxFuture;
@@ -53,7 +55,7 @@ pub(crate) enum Answers {
 }
 
 /// A handler, ready to be called.
-pub(crate) type Handler = fn(Ask) -> BoxFuture<'static, Answered>;
+pub(crate) type Handler = fn(Request) -> BoxFuture<'static, Answered>;
 
 /// One row of the table.
 #[derive(Debug)]
@@ -89,7 +91,7 @@ macro_rules! table {
             class: Class::$class,
             body: Body::$body,
             answers: Answers::$answers,
-            handler: |ask| Box::pin($handler(ask)),
+            handler: |request| Box::pin($handler(request)),
         },)+]
     };
 }
@@ -157,24 +159,24 @@ impl Serves {
 }
 
 /// The places of a listener, with their counters looked up.
-pub(crate) fn places(serves: Serves, metrics: &Metrics) -> Vec<Arc<Place>> {
+pub(crate) fn endpoints(serves: Serves, metrics: &Metrics) -> Vec<Arc<Endpoint>> {
     TABLE
         .chunk_by(|a, b| a.path == b.path)
         .filter(|rows| rows.iter().all(|row| serves.takes(row)))
-        .map(|rows| Arc::new(Place::new(rows, metrics)))
+        .map(|rows| Arc::new(Endpoint::new(rows, metrics)))
         .collect()
 }
 
 /// Puts the places into an application.
-pub(crate) fn configure(app: &Arc<App>, places: &[Arc<Place>], config: &mut ServiceConfig) {
-    for place in places {
-        let (shared, app) = (Arc::clone(place), Arc::clone(app));
+pub(crate) fn configure(app: &Arc<App>, endpoints: &[Arc<Endpoint>], config: &mut ServiceConfig) {
+    for endpoint in endpoints {
+        let (shared, app) = (Arc::clone(endpoint), Arc::clone(app));
         let serve = move |http, payload: web::Payload| {
             dispatch::dispatch(Arc::clone(&app), Arc::clone(&shared), http, payload.into_inner())
         };
-        config.service(web::resource(place.path()).to(serve));
+        config.service(web::resource(endpoint.path()).to(serve));
     }
-    let (app, nowhere) = (Arc::clone(app), Arc::new(Place::new(&[], &app.metrics)));
+    let (app, nowhere) = (Arc::clone(app), Arc::new(Endpoint::new(&[], &app.metrics)));
     config.default_service(web::to(move |http, payload: web::Payload| {
         dispatch::dispatch(Arc::clone(&app), Arc::clone(&nowhere), http, payload.into_inner())
     }));

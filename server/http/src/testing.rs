@@ -1,8 +1,7 @@
 //! An application around a node of its own, with other nodes that a test makes up.
 
-use crate::app::App;
-use crate::forward::Onward;
-use crate::metrics::Metrics;
+use crate::app::{App, Parts};
+use crate::forward::Forwarder;
 use crate::settings::Settings;
 use futures_util::future::BoxFuture;
 use leasehold_node::{Failure, Forwarded, ForwardedAnswer, Node, NodeConfig};
@@ -16,14 +15,14 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 pub(crate) struct Alone {
     pub(crate) app: Arc<App>,
-    pub(crate) news: UnboundedReceiver<News>,
+    pub(crate) events: UnboundedReceiver<PeerEvent>,
     files: TempDir,
 }
 
 /// What the made-up nodes see.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum News {
-    Asked(Box<Forwarded>),
+pub(crate) enum PeerEvent {
+    Received(Box<Forwarded>),
     /// Whoever waited for the answer has gone.
     Dropped,
 }
@@ -44,20 +43,20 @@ pub(crate) enum Leader {
 /// How old the state is behind any of them that can be asked.
 pub(crate) const AGE: Duration = Duration::from_micros(70_300);
 
-struct Others {
+struct FakePeers {
     /// The one that leads, and those that lead after it.
     leaders: Mutex<VecDeque<Leader>>,
-    seen: UnboundedSender<News>,
+    seen: UnboundedSender<PeerEvent>,
 }
 
-impl Others {
+impl FakePeers {
     fn leader_now(&self) -> Leader {
         let leaders = self.leaders.lock().expect("nobody panicked with it");
         leaders.front().cloned().expect("there is always one left")
     }
 }
 
-impl Onward for Others {
+impl Forwarder for FakePeers {
     fn leads(&self) -> bool {
         matches!(self.leader_now(), Leader::Here)
     }
@@ -78,7 +77,7 @@ impl Onward for Others {
     }
 
     fn forward(&self, request: Forwarded) -> BoxFuture<'static, Result<ForwardedAnswer, Failure>> {
-        self.seen.send(News::Asked(Box::new(request))).expect("the test listens");
+        self.seen.send(PeerEvent::Received(Box::new(request))).expect("the test listens");
         let (leader, seen) = (self.leader_now(), self.seen.clone());
         Box::pin(async move {
             match leader {
@@ -104,12 +103,12 @@ impl Onward for Others {
     }
 }
 
-struct Gone(UnboundedSender<News>);
+struct Gone(UnboundedSender<PeerEvent>);
 
 impl Drop for Gone {
     fn drop(&mut self) {
         // A test that ends first does not listen any more.
-        let _ = self.0.send(News::Dropped);
+        let _ = self.0.send(PeerEvent::Dropped);
     }
 }
 
@@ -138,9 +137,14 @@ pub(crate) async fn starting(leaders: impl IntoIterator<Item = Leader>) -> Alone
         workers: 1,
         ..Settings::default()
     };
-    let metrics = Metrics::new(&registry).expect("new names");
-    let (seen, news) = unbounded_channel();
-    let mut app = App::new(settings, node, registry, metrics, Arc::new(|_| Vec::new()));
-    app.onward = Arc::new(Others { leaders: Mutex::new(leaders.into_iter().collect()), seen });
-    Alone { app: Arc::new(app), news, files }
+    let (seen, events) = unbounded_channel();
+    let mut app = App::new(parts(settings, &node, registry)).expect("new names");
+    app.forwarder =
+        Arc::new(FakePeers { leaders: Mutex::new(leaders.into_iter().collect()), seen });
+    Alone { app: Arc::new(app), events, files }
+}
+
+pub(crate) fn parts(settings: Settings, node: &Node, registry: Registry) -> Parts {
+    let list_settings = Arc::new(|_: &_| Vec::new());
+    Parts { settings, node: node.clone(), registry, list_settings, admission: None }
 }

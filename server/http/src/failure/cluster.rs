@@ -1,7 +1,7 @@
 //! Changes to the cluster that were not made. The sentence is the node's own; programs have a word.
 
 use super::{outcome_unknown, retry, soon, with_field};
-use crate::fault::Fault;
+use crate::failure::Fault;
 use leasehold_node::{MembershipError, TransferError};
 use leasehold_wire::{Code, Problem};
 

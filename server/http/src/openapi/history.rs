@@ -2,7 +2,7 @@
 
 use super::entry::{Entry, Parameter, Revision, Tag, Where};
 use super::parameters::{client_filter, cursor, domain, limit, prefix, query, resource, text};
-use crate::{audit, grants, watch};
+use crate::handlers::{audit, grants, watch};
 use leasehold_wire::schema::{self, Schemas};
 use leasehold_wire::{self as wire, Code};
 use serde_json::json;

@@ -2,7 +2,7 @@
 
 use super::entry::{Entry, Revision, Tag};
 use super::parameters::{client_filter, client_id, consistency, cursor, lease_id, limit, reason};
-use crate::leases::{END_PARAMETERS, LIST_PARAMETERS};
+use crate::handlers::leases::{END_PARAMETERS, LIST_PARAMETERS};
 use leasehold_wire::{self as wire, Code};
 
 pub(super) fn entries() -> Vec<Entry> {

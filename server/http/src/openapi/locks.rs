@@ -5,8 +5,8 @@ use super::parameters::{
     client_filter, client_id, consistency, cursor, domain, idempotency_key, limit, prefix,
     resource, words,
 };
-use crate::locks::{LIST_PARAMETERS, ONE_PARAMETERS};
-use crate::why;
+use crate::handlers::locks::{LIST_PARAMETERS, ONE_PARAMETERS};
+use crate::handlers::why;
 use leasehold_wire::schema::{self, REQUEST_ID_MAX};
 use leasehold_wire::{self as wire, Code};
 

@@ -25,7 +25,7 @@ mod service;
 mod tests;
 
 use crate::answer::{Answer, Answered};
-use crate::ask::Ask;
+use crate::request::Request;
 use actix_web::http::header::HeaderValue;
 use entry::Entry;
 use std::sync::LazyLock;
@@ -37,8 +37,8 @@ static DOCUMENT: LazyLock<Vec<u8>> = LazyLock::new(|| {
 });
 
 /// `GET /v1/openapi.json`
-pub(crate) async fn get(ask: Ask) -> Answered {
-    ask.query(&[])?;
+pub(crate) async fn get(request: Request) -> Answered {
+    request.query(&[])?;
     Ok(Answer::bytes(DOCUMENT.clone(), HeaderValue::from_static("application/json")))
 }
 

@@ -2,7 +2,7 @@
 
 use super::entry::{Entry, Parameter, Revision, Shape, Tag, Where};
 use super::parameters::{client_filter, consistency, cursor, domain, limit, reason};
-use crate::{backup, clients, domains};
+use crate::handlers::{backup, clients, domains};
 use leasehold_wire::schema::Schemas;
 use leasehold_wire::{self as wire, Code};
 use serde_json::{Value, json};

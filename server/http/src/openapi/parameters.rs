@@ -1,7 +1,7 @@
 //! The parameters that several routes share.
 
 use super::entry::{Parameter, Where};
-use crate::locks::{LIMIT, LIMIT_DEFAULT};
+use crate::handlers::locks::{LIMIT, LIMIT_DEFAULT};
 use leasehold_wire::schema::{self, CLIENT_ID_MAX, REQUEST_ID_MAX, RESOURCE_MAX};
 use serde_json::json;
 
@@ -103,6 +103,7 @@ pub(super) fn idempotency_key() -> Parameter {
 pub(super) fn timeout() -> Parameter {
     let description =
         "For how long the caller is still prepared to wait; work whose time is over is not begun.";
-    let schema = json!({ "type": "integer", "minimum": 1, "maximum": crate::ask::TIMEOUT_MS_MAX });
-    Parameter::new(Where::Header, crate::ask::TIMEOUT, description, schema)
+    let schema =
+        json!({ "type": "integer", "minimum": 1, "maximum": crate::request::TIMEOUT_MS_MAX });
+    Parameter::new(Where::Header, crate::request::TIMEOUT, description, schema)
 }

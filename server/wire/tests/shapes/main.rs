@@ -3,6 +3,8 @@
 
 mod operators;
 mod readers;
+mod schema;
+mod strict;
 
 use leasehold_wire::batch::{RawOperation, Verb};
 use leasehold_wire::health::HealthStatus;

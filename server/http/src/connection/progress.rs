@@ -1,0 +1,135 @@
+//! What a connection and the request on it know of each other.
+//!
+//! The HTTP layer watches neither how long the heads of all requests take, nor how much a
+//! client sends on while its request is being served. Both ends of this link together do.
+
+use std::cell::Cell;
+use std::time::Instant;
+
+/// Shared by a connection and its requests, which live on the same thread.
+#[derive(Debug)]
+pub(crate) struct Progress {
+    stage: Cell<Stage>,
+    /// The connection is beyond `connections_max`: it gets one answer.
+    pub(crate) surplus: bool,
+    /// The body of an answer is being sent.
+    pub(crate) sending: Cell<bool>,
+    /// The last answer is beyond `answers_max`, and could not be refused.
+    pub(crate) over_bound: Cell<bool>,
+    /// The answer has neither a length nor chunks: it ends where the connection ends.
+    pub(crate) ends_by_close: Cell<bool>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// Nothing of the next request is there.
+    Idle,
+    /// Its head is arriving.
+    Head { since: Instant },
+    /// Its body is arriving.
+    Body { chunked: bool },
+    /// It was answered before the end of its body, which only the body itself can tell.
+    Rest { since: Instant },
+    /// It is there as a whole and has no answer yet.
+    Serving,
+}
+
+impl Progress {
+    /// A connection is new: whoever opens one is about to say something.
+    pub(crate) fn new(surplus: bool) -> Self {
+        Self {
+            stage: Cell::new(Stage::Head { since: Instant::now() }),
+            surplus,
+            sending: Cell::new(false),
+            over_bound: Cell::new(false),
+            ends_by_close: Cell::new(false),
+        }
+    }
+
+    /// Bytes arrived.
+    pub(crate) fn received(&self) {
+        if self.stage.get() == Stage::Idle {
+            self.stage.set(Stage::Head { since: Instant::now() });
+        }
+    }
+
+    /// Whether a request is being served or answered, so that no input is needed.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.stage.get() == Stage::Serving || self.sending.get()
+    }
+
+    /// Since when a head has been arriving that is not complete.
+    pub(crate) fn head_since(&self) -> Option<Instant> {
+        match self.stage.get() {
+            Stage::Head { since } => Some(since),
+            _ => None,
+        }
+    }
+
+    /// Since when the rest of an answered request has been arriving. The HTTP layer waits for it
+    /// without a limit.
+    pub(crate) fn rest_since(&self) -> Option<Instant> {
+        match self.stage.get() {
+            Stage::Rest { since } => Some(since),
+            _ => None,
+        }
+    }
+
+    /// The head is complete.
+    pub(crate) fn entered(&self, chunked: bool) {
+        self.stage.set(Stage::Body { chunked });
+    }
+
+    /// The body is complete too.
+    pub(crate) fn serving(&self) {
+        self.stage.set(Stage::Serving);
+    }
+
+    /// The answer is known. Told by the request and not by the write of its answer, before which
+    /// the next request may have begun.
+    pub(crate) fn answered(&self) {
+        let next = match self.stage.get() {
+            Stage::Body { chunked: true } => Stage::Rest { since: Instant::now() },
+            _ => Stage::Idle,
+        };
+        self.stage.set(next);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_head_is_timed_from_its_first_byte_until_it_is_complete() {
+        let progress = Progress::new(false);
+        assert!(progress.head_since().is_some(), "a new connection is timed from its start");
+        progress.answered();
+        assert_eq!(progress.head_since(), None);
+        progress.received();
+        let since = progress.head_since().expect("a head has begun");
+        progress.received();
+        assert_eq!(progress.head_since(), Some(since));
+        progress.entered(false);
+        progress.received();
+        assert_eq!(progress.head_since(), None);
+        progress.answered();
+        assert_eq!(progress.head_since(), None);
+    }
+
+    #[test]
+    fn the_rest_of_a_chunked_body_is_timed_after_the_answer() {
+        let progress = Progress::new(false);
+        progress.entered(true);
+        assert_eq!(progress.rest_since(), None);
+        progress.answered();
+        assert!(progress.rest_since().is_some());
+        progress.entered(true);
+        progress.serving();
+        progress.answered();
+        assert_eq!(progress.rest_since(), None, "all of it was there");
+        progress.entered(false);
+        progress.answered();
+        assert_eq!(progress.rest_since(), None, "there is none");
+    }
+}

@@ -1,0 +1,76 @@
+//! Answers on the listeners while the node reads its data.
+//!
+//! Liveness probes get 200. Everything else gets `not_ready`, which sends a client on to another
+//! node. A connection gets one answer, so none has to be handed to the real workers.
+
+use crate::connection;
+use crate::failure::Fault;
+use crate::overload::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS};
+use crate::request::trace::TraceId;
+use std::io;
+use std::sync::Arc;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+
+/// Bytes that are read of one request.
+const REQUEST_MAX: u64 = 512 << 10;
+
+const ALIVE: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n\
+    cache-control: no-store\r\nconnection: close\r\ncontent-length: 15\r\n\r\n{\"status\":\"ok\"}";
+
+/// Answers probes until it is ended or dropped.
+#[derive(Debug, Default)]
+pub struct Starting(JoinSet<()>);
+
+impl Starting {
+    pub(crate) fn add(&mut self, listener: std::net::TcpListener, health: bool) -> io::Result<()> {
+        self.0.spawn(accept(TcpListener::from_std(listener)?, health));
+        Ok(())
+    }
+
+    /// Accepted connections still get their answer. New ones wait for [`crate::start`].
+    pub async fn end(mut self) {
+        self.0.shutdown().await;
+    }
+}
+
+async fn accept(listener: TcpListener, health: bool) {
+    let slots = Arc::new(Semaphore::new(SURPLUS_CONNECTIONS));
+    while let Ok(slot) = Arc::clone(&slots).acquire_owned().await {
+        let Ok((socket, _)) = listener.accept().await else {
+            // Out of descriptors, most likely: another try at once would spin.
+            tokio::time::sleep(SHORT_TIMEOUT / 10).await;
+            continue;
+        };
+        tokio::spawn(async move {
+            let _ = tokio::time::timeout(SHORT_TIMEOUT, answer(socket, health)).await;
+            drop(slot);
+        });
+    }
+}
+
+async fn answer(mut socket: TcpStream, health: bool) -> io::Result<()> {
+    let (input, mut output) = socket.split();
+    let mut input = BufReader::new(input.take(REQUEST_MAX));
+    let mut line = Vec::new();
+    input.read_until(b'\n', &mut line).await?;
+    let mut words = line.split(|byte| b" ?".contains(byte));
+    let mut answer = match (words.next(), words.next()) {
+        (Some(b"GET" | b"HEAD"), Some(b"/livez" | b"/healthz")) if health => ALIVE.to_vec(),
+        _ => connection::closing_response(
+            *Fault::not_ready(Some("its data to be read")).problem,
+            TraceId::random(),
+        ),
+    };
+    if line.starts_with(b"HEAD ")
+        && let Some(end) = answer.windows(4).position(|four| four == b"\r\n\r\n")
+    {
+        answer.truncate(end + 4);
+    }
+    output.write_all(&answer).await?;
+    output.shutdown().await?;
+    // Closing with unread input would reset the connection, and the answer could be lost.
+    tokio::io::copy_buf(&mut input, &mut tokio::io::sink()).await.map(drop)
+}

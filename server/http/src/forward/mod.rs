@@ -1,0 +1,239 @@
+//! Requests that only the leader can answer, on their way from here to it.
+//!
+//! The way itself is the node's. What is decided here is which requests take it, what is told of
+//! their clients, and what these are answered when it leads nowhere.
+//!
+//! When the leader is lost on the way, nobody knows whether it has done what was asked. What only
+//! looks, or names its request so that it is known again, is then sent to the next leader; of
+//! everything else the client is told, who knows whether it may be repeated.
+
+pub(crate) mod inbound;
+
+use crate::app::App;
+use crate::failure::{self, Fault};
+use crate::handlers::acquire;
+use crate::request::deadline::overdue;
+use crate::request::head::Head;
+use crate::request::{Request, query};
+use crate::routes::{Answers, Class, Route};
+use futures_util::future::BoxFuture;
+use leasehold_core::RequestId;
+use leasehold_node::{Failure, Forwarded, ForwardedAnswer, Node};
+use leasehold_wire::parse::without_bom;
+use serde::Deserialize;
+use std::borrow::Cow;
+use std::time::{Duration, Instant};
+
+/// What the rim has to know of the other nodes: the node's own view, or one that a test makes up.
+pub(crate) trait Forwarder: Send + Sync {
+    /// Whether this node leads.
+    fn leads(&self) -> bool;
+    /// Who leads, as far as this node knows.
+    fn leader(&self) -> Option<u64>;
+    /// How old the state of this node is at most, if that is known.
+    fn age(&self) -> Option<Duration>;
+    /// Brings a request to the leader. Dropping the future tells it that the client is gone.
+    fn forward(&self, request: Forwarded) -> BoxFuture<'static, Result<ForwardedAnswer, Failure>>;
+    /// Waits until what `before` was asked in vain may be asked again, of another node or of the same
+    /// one; says whether that came about in time.
+    fn led_again(&self, before: u64, within: Duration) -> BoxFuture<'static, bool>;
+}
+
+impl Forwarder for Node {
+    fn leads(&self) -> bool {
+        self.is_leading()
+    }
+
+    fn leader(&self) -> Option<u64> {
+        Self::leader(self)
+    }
+
+    fn age(&self) -> Option<Duration> {
+        Self::age(self)
+    }
+
+    fn forward(&self, request: Forwarded) -> BoxFuture<'static, Result<ForwardedAnswer, Failure>> {
+        let node = self.clone();
+        Box::pin(async move { Self::forward(&node, request).await })
+    }
+
+    fn led_again(&self, before: u64, within: Duration) -> BoxFuture<'static, bool> {
+        let node = self.clone();
+        Box::pin(async move { Self::led_again(&node, before, within).await })
+    }
+}
+
+/// How long a stopping node still waits for the answers to what it passed on.
+const STOP_PATIENCE: Duration = Duration::from_secs(1);
+/// How long a request that lost its leader waits for the next one: longer than most elections take,
+/// and shorter than clients wait for an answer.
+const NEXT_LEADER_WITHIN: Duration = Duration::from_secs(3);
+
+/// Whether the leader has to answer this.
+pub(crate) fn needs_leader(route: &Route, head: &Head) -> bool {
+    match route.answers {
+        Answers::Here => false,
+        Answers::Leader => true,
+        Answers::Either => !query::says_stale(head.query_string()),
+    }
+}
+
+/// The other node that has to answer this, if one leads. With no leader known this node answers
+/// after all: that there is none.
+pub(crate) fn remote_leader(app: &App, route: &Route, head: &Head) -> Option<u64> {
+    if !needs_leader(route, head) || app.forwarder.leads() {
+        return None;
+    }
+    app.forwarder.leader().filter(|leader| *leader != app.node.id())
+}
+
+/// What became of a request that was passed on.
+pub(crate) enum Relayed {
+    /// This node answered.
+    Answered { leader: u64, answer: ForwardedAnswer },
+    /// Nobody did, and by now this node leads: it answers itself. `doubt`: somebody may have done
+    /// what was asked already.
+    Here { doubt: bool },
+}
+
+/// Passes a request on and waits for its answer.
+pub(crate) async fn to_leader(
+    route: &Route,
+    request: &Request,
+    leader: u64,
+) -> Result<Relayed, Fault> {
+    let mut counted = request.app.metrics.passing_on();
+    let result = tokio::select! {
+        biased;
+        result = send(route, request, leader) => result,
+        () = stopped(&request.app) => Err(Failure::OutcomeUnknown { request_id: None }),
+        () = overdue(request.call.deadline) => Err(Failure::OutcomeUnknown { request_id: None }),
+    };
+    counted.ended(match &result {
+        Ok(Relayed::Answered { .. }) => "answered",
+        Ok(Relayed::Here { .. }) | Err(Failure::OutcomeUnknown { .. }) => "no_answer",
+        Err(_) => "not_sent",
+    });
+    result.map_err(|failure| unanswered(route, request, failure))
+}
+
+/// Sends a request to whoever leads: once, or until there is an answer where that is safe.
+async fn send(route: &Route, request: &Request, mut leader: u64) -> Result<Relayed, Failure> {
+    let unknown = || Failure::OutcomeUnknown { request_id: None };
+    let forwarder = &request.app.forwarder;
+    // Set once somebody may have done what was asked.
+    let mut doubt_ends: Option<Instant> = None;
+    loop {
+        let result = forwarder.forward(forwarded(request)).await;
+        match result {
+            // Of what was sent before, one who cannot serve says nothing.
+            Ok(answer) if doubt_ends.is_some() && answer.status == 503 => {}
+            Ok(answer) => return Ok(Relayed::Answered { leader, answer }),
+            Err(Failure::OutcomeUnknown { .. }) if is_safe_to_repeat(route, request) => {
+                doubt_ends = Some(Instant::now() + patience(request));
+            }
+            Err(_) if doubt_ends.is_some() => {}
+            // Nothing was sent, and meanwhile somebody else may lead.
+            Err(_) if forwarder.leads() => return Ok(Relayed::Here { doubt: false }),
+            Err(failure) => match forwarder.leader().filter(|now| *now != leader) {
+                Some(now) => {
+                    leader = now;
+                    continue;
+                }
+                None => return Err(failure),
+            },
+        }
+        let left = doubt_ends.map(|ends| ends.saturating_duration_since(Instant::now()));
+        let left = left.filter(|left| !left.is_zero()).ok_or_else(unknown)?;
+        if !forwarder.led_again(leader, left).await {
+            return Err(unknown());
+        }
+        if forwarder.leads() {
+            return Ok(Relayed::Here { doubt: true });
+        }
+        leader = forwarder.leader().unwrap_or(leader);
+    }
+}
+
+/// How long whoever leads next is waited for, or the same leader again.
+fn patience(request: &Request) -> Duration {
+    let deadline = request.call.deadline;
+    let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+    left.map_or(NEXT_LEADER_WITHIN, |left| left.min(NEXT_LEADER_WITHIN))
+}
+
+/// Whether a request may be sent a second time: it only looks, or it has an id by which the service
+/// knows it again. A release or a renewal has none: done twice it does no harm, but its client would
+/// be told what became of the second one.
+fn is_safe_to_repeat(route: &Route, request: &Request) -> bool {
+    let is_known_again = route.name == "acquire-lock" && request_id_of(request).is_some();
+    route.class == Class::Read || is_known_again
+}
+
+/// The answer of this node to a request that another one may have done already: that it cannot
+/// serve would be understood as that nothing was done.
+pub(crate) fn keep_doubt(route: &Route, request: &Request, fault: Fault) -> Fault {
+    if fault.problem.status == 503 {
+        return unanswered(route, request, Failure::OutcomeUnknown { request_id: None });
+    }
+    fault
+}
+
+/// Returns a moment after the node began to stop.
+async fn stopped(app: &App) {
+    let mut stopping = app.stop_signal();
+    // An error would mean that the application is gone, and with it whoever asks here.
+    let _ = stopping.wait_for(|stopping| *stopping).await;
+    tokio::time::sleep(STOP_PATIENCE).await;
+}
+
+fn forwarded(request: &Request) -> Forwarded {
+    let (head, caller) = (&request.head, &request.caller);
+    let now = Instant::now();
+    let headers = head.headers.iter();
+    Forwarded {
+        method: head.method.as_str().to_owned(),
+        target: head.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned(),
+        headers: headers
+            .map(|(name, value)| (name.as_str().to_owned(), value.as_bytes().to_vec()))
+            .collect(),
+        body: request.body.clone(),
+        principal: caller.principal.as_str().to_owned(),
+        role: caller.role.as_str().to_owned(),
+        source: caller.source,
+        elapsed: now.saturating_duration_since(request.call.received),
+        remaining: request.call.deadline.map(|deadline| deadline.saturating_duration_since(now)),
+    }
+}
+
+/// What a client is told whose request has no answer of the leader.
+fn unanswered(route: &Route, request: &Request, failure: Failure) -> Fault {
+    match failure {
+        Failure::OutcomeUnknown { .. } if route.class == Class::Read => {
+            failure::leader_silent().into()
+        }
+        Failure::OutcomeUnknown { request_id } => {
+            Failure::OutcomeUnknown { request_id: request_id.or_else(|| request_id_of(request)) }
+                .into()
+        }
+        other => other.into(),
+    }
+}
+
+/// The one thing of a body that is looked at where it is not answered.
+#[derive(Deserialize)]
+struct Named<'a> {
+    #[serde(borrow)]
+    request_id: Cow<'a, str>,
+}
+
+/// What the client can repeat its request with. Whether the rest of the body is right, only the
+/// leader says.
+pub(crate) fn request_id_of(request: &Request) -> Option<RequestId> {
+    let named = serde_json::from_slice::<Named<'_>>(without_bom(&request.body)).ok();
+    let key = acquire::idempotency_key(&request.head, None).ok().flatten();
+    RequestId::parse(&named.map(|named| named.request_id).or(key)?).ok()
+}
+
+#[cfg(test)]
+mod tests;

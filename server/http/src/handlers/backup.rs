@@ -1,0 +1,48 @@
+//! `GET /v1/backup`: everything that there is, as one file.
+//!
+//! It is written as fast as its reader takes it, and no faster. A backup that ends early fails as a
+//! transfer: it lacks the last chunk, or with HTTP/1.0 its connection is reset. The file also has
+//! an end mark of its own.
+
+use crate::answer::{self, Answer, Answered};
+use crate::request::Request;
+use actix_web::http::Method;
+use actix_web::http::header::HeaderValue;
+use bytes::Bytes;
+use futures_util::stream;
+use leasehold_node::backup::Backup;
+use std::io;
+
+pub(crate) const PARAMETERS: &[&str] = &[];
+
+const BACKUP: HeaderValue = HeaderValue::from_static("application/octet-stream");
+
+const FIRST_RELEASE: &str = "without a User-Agent the backup is one that release 0.1.0 can read: \
+    its grants lack client addresses, last renewals and the metadata of ended leases";
+
+/// `GET /v1/backup`
+pub(crate) async fn get(request: Request) -> Answered {
+    request.query(PARAMETERS)?;
+    if request.head.method == Method::HEAD {
+        return Ok(Answer::stream(stream::empty(), BACKUP));
+    }
+    // `leasehold backup` of release 0.1.0 sends none, and discards a file that it cannot read.
+    let first_release = !request.head.has_user_agent;
+    let backup = request.node().backup(request.call, first_release).await?;
+    let revision = backup.revision();
+    let answer = Answer::stream(stream::unfold(backup, next), BACKUP).at(revision);
+    answer::with_warnings(
+        Ok(answer),
+        first_release.then(|| FIRST_RELEASE.to_owned()).into_iter().collect(),
+    )
+}
+
+async fn next(mut backup: Backup) -> Option<(io::Result<Bytes>, Backup)> {
+    match backup.next().await {
+        Ok(bytes) => Some((Ok(Bytes::from(bytes?)), backup)),
+        Err(failure) => {
+            tracing::error!(?failure, "a backup ended before its end");
+            Some((Err(io::Error::other("the backup is incomplete")), backup))
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! `POST /v1/batch`
+
+use crate::admission::{self, Verdict};
+use crate::answer::{self, Answer, Answered};
+use crate::request::{Request, ignored};
+use crate::{from_wire, to_wire};
+use leasehold_node::{Operated, Operation};
+use leasehold_wire::{self as wire, BatchResult};
+
+pub(crate) async fn post(request: Request) -> Answered {
+    let shape: wire::Batch<'_> = wire::parse(&request.body)?;
+    let operations = from_wire::batch(shape, &request.rules())?;
+    let mut warnings = Vec::new();
+    for (index, operation) in operations.iter().enumerate() {
+        if let Operation::Acquire(command) = operation {
+            let found = ignored::in_acquire(command).into_iter();
+            warnings.extend(found.map(|warning| format!("operations[{index}]: {warning}")));
+        }
+    }
+    let operated = admission::batch(&request, operations).await?;
+    let results = operated.value.iter().map(result).collect();
+    answer::with_warnings(
+        Ok(Answer::json(&wire::BatchResults { results }).at(operated.revision)),
+        warnings,
+    )
+}
+
+fn result(operated: &Verdict<Operated>) -> BatchResult<'_> {
+    let good = BatchResult { status: 200, ..BatchResult::default() };
+    match operated {
+        Ok(Operated::Granted(granted)) => {
+            BatchResult { grant: Some(to_wire::granted(granted)), ..good }
+        }
+        Ok(Operated::Renewed(renewed)) => {
+            BatchResult { renewed: Some(to_wire::renewed(renewed)), ..good }
+        }
+        Ok(Operated::Released(released)) => {
+            BatchResult { released: Some(to_wire::released(released)), ..good }
+        }
+        Err(problem) => {
+            BatchResult { status: problem.status, problem: Some(problem.clone()), ..good }
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! `/v1/cluster`: which nodes there are, how they are, and changes to them.
+//!
+//! A change leaves two marks in the audit: that it was begun, before anything is done, and that it
+//! was done or refused. After a change of leader the next one writes that it was done.
+
+use crate::answer::{Answer, Answered};
+use crate::failure::Fault;
+use crate::request::Request;
+use crate::{from_wire, to_wire};
+use leasehold_core::command::ClusterChange;
+use leasehold_core::command::Stage::{Begun, Done, Refused};
+use leasehold_node::Operator;
+use leasehold_wire::{self as wire, Code, NodeStanding};
+use std::future::Future;
+
+/// `GET /v1/cluster`. Asks every node how it is, and none whether it may: it is looked at most when
+/// nobody leads.
+pub(crate) async fn get(request: Request) -> Answered {
+    request.query(&[])?;
+    let view = request.node().cluster_view().await;
+    Ok(Answer::json(&to_wire::cluster::cluster(&view)).no_store())
+}
+
+/// `POST /v1/cluster/add`
+pub(crate) async fn add(request: Request) -> Answered {
+    let shape: wire::AddNode<'_> = wire::parse(&request.body)?;
+    let node = from_wire::node_id("id", shape.id)?;
+    let address = from_wire::peer_addr(&shape.peer_addr)?;
+    let adding = request.node().add_learner(node, address);
+    change(&request, shape.reason.as_deref(), ClusterChange::Add { node }, adding).await?;
+    // One that is a member already stays what it is.
+    let voter = request.node().is_voter(node);
+    Ok(changed(node, if voter { NodeStanding::Voter } else { NodeStanding::Learner }))
+}
+
+/// `POST /v1/cluster/promote`
+pub(crate) async fn promote(request: Request) -> Answered {
+    let shape: wire::ChangeNode<'_> = wire::parse(&request.body)?;
+    let node = from_wire::node_id("id", shape.id)?;
+    let promoting = request.node().promote(node);
+    change(&request, shape.reason.as_deref(), ClusterChange::Promote { node }, promoting).await?;
+    Ok(changed(node, NodeStanding::Voter))
+}
+
+/// `POST /v1/cluster/remove`
+pub(crate) async fn remove(request: Request) -> Answered {
+    let shape: wire::ChangeNode<'_> = wire::parse(&request.body)?;
+    let node = from_wire::node_id("id", shape.id)?;
+    let removing = request.node().remove(node);
+    change(&request, shape.reason.as_deref(), ClusterChange::Remove { node }, removing).await?;
+    Ok(changed(node, NodeStanding::Removed))
+}
+
+fn changed(id: u64, standing: NodeStanding) -> Answer {
+    Answer::json(&wire::NodeChanged { id, standing }).no_store()
+}
+
+/// `POST /v1/cluster/transfer`
+pub(crate) async fn transfer(request: Request) -> Answered {
+    let shape: wire::TransferLeadership<'_> = match request.body.is_empty() {
+        true => wire::TransferLeadership::default(),
+        false => wire::parse(&request.body)?,
+    };
+    let node = shape.to.map(|to| from_wire::node_id("to", to)).transpose()?;
+    let transferring = request.node().transfer(node);
+    let change =
+        change(&request, shape.reason.as_deref(), ClusterChange::Transfer { node }, transferring);
+    Ok(Answer::json(&wire::LeadershipTransferred { leader: change.await? }).no_store())
+}
+
+/// Runs a change between its marks in the audit.
+async fn change<T, E>(
+    request: &Request,
+    reason: Option<&str>,
+    change: ClusterChange,
+    run: impl Future<Output = Result<T, E>>,
+) -> Result<T, Fault>
+where
+    Fault: From<E>,
+{
+    let operator = request.caller.operator(from_wire::reason_or_none(reason)?);
+    let note = async |operator: Operator, stage| {
+        request.node().note_cluster_change(request.call, operator, change, stage).await
+    };
+    note(operator.clone(), Begun).await?;
+    let done = run.await.map_err(Fault::from);
+    let stage = match &done {
+        Ok(_) => Done,
+        Err(fault) if fault.problem.code == Code::OutcomeUnknown => return done,
+        Err(_) => Refused,
+    };
+    // The result is answered in any case; a leader that has just lost its place cannot note it.
+    let _ = note(operator, stage).await;
+    done
+}

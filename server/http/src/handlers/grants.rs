@@ -1,0 +1,111 @@
+//! `GET /v1/grants`: how it was.
+
+use crate::answer::{Answer, Answered};
+use crate::failure::Fault;
+use crate::handlers::locks::{LIMIT, LIMIT_DEFAULT, bad_cursor};
+use crate::request::Request;
+use crate::request::query::Query;
+use crate::{from_wire, to_wire};
+use leasehold_core::{ResourceName, Token};
+use leasehold_node::{GrantSeen, GrantsFilter, NoGrant};
+use leasehold_wire::{self as wire, Code, Invalid, Problem, Time};
+
+pub(crate) const PARAMETERS: &[&str] = &["resource", "token", "client_id", "at", "limit", "cursor"];
+
+/// `GET /v1/grants`
+pub(crate) async fn list(request: Request) -> Answered {
+    let query = request.query(PARAMETERS)?;
+    let at_ms = query.text("at").map(|text| instant(text, &request)).transpose()?;
+    let resource = query.text("resource").map(from_wire::resource).transpose()?;
+    if let Some(token) = query.token("token")? {
+        return one(request, &query, token, resource, at_ms).await;
+    }
+    let since_ms = request.node().grants_complete_since_ms();
+    if at_ms.is_some_and(|at_ms| at_ms < since_ms) {
+        return Err(before_the_record(since_ms).into());
+    }
+    let filter = GrantsFilter {
+        resource,
+        client: query.text("client_id").map(from_wire::client_id).transpose()?,
+        at_ms,
+    };
+    let cursor = query.text("cursor");
+    if cursor.is_some_and(|text| !filter.goes_on_from(text)) {
+        return Err(bad_cursor().into());
+    }
+    let limit = query.number("limit", LIMIT)?.unwrap_or(LIMIT_DEFAULT);
+    let page = request.node().grants(request.call, filter, cursor, limit).await?;
+    let items = page.value.items.iter().map(|seen| to_wire::history::grant_record(seen, None));
+    let shape = wire::Page {
+        items: items.collect(),
+        next_cursor: page.value.next.as_deref().map(Into::into),
+        total: None,
+    };
+    Ok(Answer::json(&shape).at(page.revision).no_store())
+}
+
+/// One grant by its token: with `at`, the answer to "was token N valid at time T".
+async fn one(
+    request: Request,
+    query: &Query,
+    token: Token,
+    resource: Option<ResourceName>,
+    at_ms: Option<u64>,
+) -> Answered {
+    if let Some(other) = ["client_id", "cursor"].into_iter().find(|name| query.text(name).is_some())
+    {
+        let allowed = "token with resource, at and limit only";
+        return Err(Invalid::field(other, "stands beside `token`", allowed).into());
+    }
+    query.number("limit", LIMIT)?;
+    let found = request.node().grant(request.call, token).await?;
+    let seen = found.value.map_err(|why| unknown(token, why))?;
+    if resource.is_some_and(|resource| seen.grant.resource != resource) {
+        return Err(other_resource(&seen).into());
+    }
+    let items = vec![to_wire::history::grant_record(&seen, at_ms)];
+    let shape = wire::Page { items, next_cursor: None, total: Some(1) };
+    Ok(Answer::json(&shape).at(found.revision).no_store())
+}
+
+/// The future is not known, so a question about it has no answer.
+fn instant(text: &str, request: &Request) -> Result<u64, Invalid> {
+    let allowed = "a time in the past, like 2026-05-04T03:02:01.000Z";
+    let read =
+        Time::read(text).ok_or_else(|| Invalid::field("at", Time::explain(text), allowed))?;
+    if read.0 > request.node().wall_clock_ms() {
+        return Err(Invalid::field("at", "lies in the future", allowed));
+    }
+    Ok(read.0)
+}
+
+fn unknown(token: Token, why: NoGrant) -> Fault {
+    let (reason, detail) = match why {
+        NoGrant::NeverIssued => ("never_issued", format!("token {token} was never given out")),
+        NoGrant::Forgotten => (
+            "forgotten",
+            format!("the grant with token {token} ended so long ago that it is not known any more"),
+        ),
+    };
+    let problem = Problem::new(404, Code::NotFound, detail);
+    Problem { reason: Some(reason.into()), token: Some(token.0), ..problem }.into()
+}
+
+/// Not an empty page: that would say that nothing was valid.
+fn before_the_record(since_ms: u64) -> Problem<'static> {
+    let since = Time(since_ms);
+    let detail = format!(
+        "not all that was valid then is known any more: the record is whole from {since} on"
+    );
+    Problem { reason: Some("forgotten".into()), ..Problem::new(404, Code::NotFound, detail) }
+}
+
+fn other_resource(seen: &GrantSeen) -> Problem<'static> {
+    let token = seen.grant.token;
+    let detail = format!("token {token} was given out for another resource");
+    Problem {
+        reason: Some("other_resource".into()),
+        token: Some(token.0),
+        ..Problem::new(404, Code::NotFound, detail)
+    }
+}

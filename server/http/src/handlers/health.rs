@@ -1,0 +1,40 @@
+//! `/livez`, `/readyz`, `/healthz`, `/metrics`: never shed, and none waits for anything.
+
+use crate::answer::{Answer, Answered};
+use crate::failure::Fault;
+use crate::request::Request;
+use actix_web::http::header::HeaderValue;
+use leasehold_wire::Health;
+use leasehold_wire::health::HealthStatus;
+use prometheus::{Encoder as _, TextEncoder};
+use std::future::{Ready, ready};
+
+/// Whether the process can serve. It cannot while one of its threads is stuck.
+pub(crate) fn live(request: Request) -> Ready<Answered> {
+    ready(
+        request.app.watchdog.stuck().map_or_else(|| Ok(healthy()), |name| Err(Fault::stuck(name))),
+    )
+}
+
+/// Whether a load balancer should send requests here.
+pub(crate) fn ready_to_serve(request: Request) -> Ready<Answered> {
+    if let Some(name) = request.app.watchdog.stuck() {
+        return ready(Err(Fault::stuck(name)));
+    }
+    let stopping = request.app.stopping().then(|| "its end: it is stopping".to_owned());
+    let unready = stopping.or_else(|| request.node().unready());
+    ready(unready.map_or_else(|| Ok(healthy()), |what| Err(Fault::not_ready(Some(&what)))))
+}
+
+/// Everything that the registry knows, in Prometheus' text format.
+pub(crate) fn metrics(request: Request) -> Ready<Answered> {
+    let mut body = Vec::with_capacity(64 << 10);
+    let written = TextEncoder::new().encode(&request.app.registry.gather(), &mut body);
+    let answer =
+        Answer::bytes(body, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
+    ready(written.map(|()| answer.no_store()).map_err(|cause| Fault::internal(cause.to_string())))
+}
+
+fn healthy() -> Answer {
+    Answer::json(&Health { status: HealthStatus::Ok }).no_store()
+}

@@ -1,0 +1,131 @@
+//! `/v1/leases`: leases that can hold many grants.
+
+use crate::answer::{Answer, Answered};
+use crate::failure::{self, Fault};
+use crate::handlers::locks::{LIMIT, LIMIT_DEFAULT, bad_cursor};
+use crate::request::Request;
+use crate::request::caller::Permission;
+use crate::{from_wire, to_wire};
+use leasehold_core::LeaseId;
+use leasehold_node::{Failure, LeasesFilter, Opened, Renewed};
+use leasehold_wire::{self as wire, KeptAlive};
+
+/// `POST /v1/leases`
+pub(crate) async fn open(request: Request) -> Answered {
+    let shape: wire::OpenLease<'_> = wire::parse(&request.body)?;
+    let command = from_wire::open_lease(shape, &request.rules())?;
+    let (lease, client) = (command.lease, command.owner.client.clone());
+    let opened = request.node().open_lease(request.call, command).await?;
+    let Opened { validity, ttl_ms } = opened.value;
+    let shape = wire::LeaseOpened {
+        lease_id: to_wire::hex(lease),
+        client_id: client.as_str().into(),
+        ttl_ms,
+        expires_in_ms: validity.expires_in_ms,
+        valid_for_ms: validity.valid_for_ms,
+        remaining_ms: Some(validity.remaining_ms),
+    };
+    Ok(Answer::json(&shape).at(opened.revision))
+}
+
+/// `POST /v1/leases/{id}/keep-alive`
+pub(crate) async fn keep_alive(request: Request) -> Answered {
+    let shape: wire::KeepAlive<'_> = if request.body.is_empty() {
+        wire::KeepAlive::default()
+    } else {
+        wire::parse(&request.body)?
+    };
+    let lease = from_wire::lease_id(request.id())?;
+    let caller = from_wire::acting_for(shape.client_id.as_deref(), &request.caller)?;
+    let mut results = request.node().keep_alive(request.call, caller, vec![lease]).await?;
+    let renewed = results.pop().unwrap_or(Err(Failure::NotReady))?;
+    let revision = renewed.revision;
+    Ok(Answer::json(&kept_alive(lease, &Ok(renewed))).at(revision))
+}
+
+/// `POST /v1/leases/keep-alive`
+pub(crate) async fn keep_alive_many(request: Request) -> Answered {
+    let shape: wire::KeepAliveMany<'_> = wire::parse(&request.body)?;
+    let (caller, leases) = from_wire::keep_alive_many(&shape, &request.caller)?;
+    let before = request.node().revision();
+    let renewed = request.node().keep_alive(request.call, caller, leases.clone()).await?;
+    // What any of the answers has not seen comes after the lowest of their revisions.
+    let seen = renewed.iter().flatten().map(|renewed| renewed.revision).min();
+    let results =
+        leases.into_iter().zip(&renewed).map(|(lease, renewed)| kept_alive(lease, renewed));
+    let answer = Answer::json(&wire::KeptAliveMany { results: results.collect() });
+    Ok(answer.at(seen.unwrap_or(before)))
+}
+
+fn kept_alive(lease: LeaseId, renewed: &Result<Renewed, Failure>) -> KeptAlive<'static> {
+    let mut result = KeptAlive {
+        lease_id: to_wire::hex(lease),
+        expires_in_ms: None,
+        valid_for_ms: None,
+        remaining_ms: None,
+        code: None,
+        ended_grants: Vec::new(),
+        draining_grants: Vec::new(),
+    };
+    match renewed {
+        Ok(renewed) => {
+            result.expires_in_ms = Some(renewed.validity.expires_in_ms);
+            result.valid_for_ms = Some(renewed.validity.valid_for_ms);
+            result.remaining_ms = Some(renewed.validity.remaining_ms);
+            result.ended_grants = to_wire::ended_grants(&renewed.lost);
+            result.draining_grants = to_wire::draining_grants(&renewed.draining);
+        }
+        Err(failure) => result.code = Some(failure::problem(failure.clone()).code),
+    }
+    result
+}
+
+/// `GET /v1/leases/{id}`
+pub(crate) async fn get(request: Request) -> Answered {
+    request.query(&[])?;
+    let lease = from_wire::lease_id(request.id())?;
+    let status = request.node().lease(request.call, lease).await?;
+    Ok(Answer::json(&to_wire::lease(&status.value)).at(status.revision).no_store())
+}
+
+pub(crate) const LIST_PARAMETERS: &[&str] = &["client_id", "limit", "cursor", "consistency"];
+
+/// `GET /v1/leases`
+pub(crate) async fn list(request: Request) -> Answered {
+    let query = request.query(LIST_PARAMETERS)?;
+    let stale = query.stale()?;
+    let mut filter = LeasesFilter {
+        client: query.text("client_id").map(from_wire::client_id).transpose()?,
+        limit: query.number("limit", LIMIT)?.unwrap_or(LIMIT_DEFAULT),
+        ..LeasesFilter::default()
+    };
+    if let Some(cursor) = query.text("cursor") {
+        filter = filter.go_on(cursor).ok_or_else(bad_cursor)?;
+    }
+    let reading = request.reading(stale);
+    let page = request.node().leases(request.call, filter, stale).await?;
+    Ok(reading.answered(Answer::json(&to_wire::leases(&page.value)), page.revision))
+}
+
+pub(crate) const END_PARAMETERS: &[&str] = &["client_id", "reason"];
+
+/// `DELETE /v1/leases/{id}`: by its owner, or with a reason by an operator.
+pub(crate) async fn end(request: Request) -> Answered {
+    let query = request.query(END_PARAMETERS)?;
+    let lease = from_wire::lease_id(request.id())?;
+    if let Some(reason) = query.text("reason") {
+        return revoke(&request, lease, reason).await;
+    }
+    let caller = from_wire::acting_for(query.text("client_id"), &request.caller)?;
+    let ended = request.node().end_lease(request.call, caller, lease).await?;
+    Ok(Answer::json(&wire::LeaseEnded { ended: true }).at(ended.revision))
+}
+
+async fn revoke(request: &Request, lease: LeaseId, reason: &str) -> Answered {
+    if !request.caller.role.may(Permission::Operate) {
+        return Err(Fault::forbidden());
+    }
+    let operator = request.caller.operator(from_wire::reason(reason)?);
+    let revoked = request.node().revoke_lease(request.call, operator, lease).await?;
+    Ok(Answer::json(&wire::LeaseEnded { ended: true }).at(revoked.revision))
+}

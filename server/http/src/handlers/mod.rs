@@ -1,0 +1,22 @@
+//! One handler for each route. It parses the request, calls the node and renders the result.
+
+pub(crate) mod about;
+pub(crate) mod acquire;
+pub(crate) mod attention;
+pub(crate) mod audit;
+pub(crate) mod backup;
+pub(crate) mod batch;
+pub(crate) mod cancel_wait;
+pub(crate) mod clients;
+pub(crate) mod cluster;
+pub(crate) mod domains;
+pub(crate) mod fence;
+pub(crate) mod force_release;
+pub(crate) mod grants;
+pub(crate) mod health;
+pub(crate) mod leases;
+pub(crate) mod locks;
+pub(crate) mod release;
+pub(crate) mod renew;
+pub(crate) mod watch;
+pub(crate) mod why;

@@ -1,0 +1,184 @@
+//! Keeps web pages of others from using the API through the browser of somebody inside.
+//!
+//! A browser says where a request comes from. Programs do not, and are not affected. Reads by
+//! foreign pages need no check of their own, since nothing here permits them to see the answer;
+//! unless a name of theirs points to this node, which the check of the host prevents.
+
+use crate::failure::Fault;
+use actix_web::http::Method;
+use actix_web::http::header::{self, HeaderMap};
+use leasehold_wire::{Code, Problem};
+use std::net::IpAddr;
+
+/// Refuses a write that a page of another site made.
+pub(crate) fn check_origin(method: &Method, headers: &HeaderMap) -> Result<(), Fault> {
+    if *method == Method::GET || *method == Method::HEAD {
+        return Ok(());
+    }
+    if let Some(site) = headers.get("sec-fetch-site")
+        && !matches!(site.as_bytes(), b"same-origin" | b"none")
+    {
+        return Err(forbidden("the request was made by a page of another site"));
+    }
+    match headers.get(header::ORIGIN) {
+        Some(origin) if !is_own(origin.as_bytes(), headers) => {
+            Err(forbidden("the origin of the request is another site"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// An origin is a scheme and an authority; ours is the authority that the request names as host.
+fn is_own(origin: &[u8], headers: &HeaderMap) -> bool {
+    let authority = origin.strip_prefix(b"http://").or_else(|| origin.strip_prefix(b"https://"));
+    match (authority, headers.get(header::HOST)) {
+        (Some(authority), Some(host)) => authority.eq_ignore_ascii_case(host.as_bytes()),
+        _ => false,
+    }
+}
+
+/// Refuses a request that a browser may have sent to a name that is not known to be this node's.
+pub(crate) fn check_host(
+    method: &Method,
+    headers: &HeaderMap,
+    own: &[String],
+) -> Result<(), Fault> {
+    let unknown = may_be_browser(method, headers).then(|| unknown_host(headers, own)).flatten();
+    unknown.map_or(Ok(()), |detail| Err(Problem::new(403, Code::Forbidden, detail).into()))
+}
+
+/// The rule rests on headers that a browser sends and a page can neither set nor remove. On a
+/// write that is `Origin`. A read over plain HTTP has no `Origin` and no `Sec-Fetch-*`, but its
+/// `Accept-Encoding` offers `deflate`, unless it asks for a `Range`.
+///
+/// A page has some control over the other signs. They count in addition, for old browsers and
+/// for proxies that rewrite `Accept-Encoding`.
+fn may_be_browser(method: &Method, headers: &HeaderMap) -> bool {
+    let reads = *method == Method::GET || *method == Method::HEAD;
+    headers.iter().any(|(name, value)| match name.as_str() {
+        "origin" | "sec-fetch-site" | "referer" => true,
+        "user-agent" => value.as_bytes().starts_with(b"Mozilla/"),
+        "accept-encoding" => reads && !matches!(value.as_bytes(), b"gzip" | b"identity"),
+        "range" | "accept-language" => reads,
+        _ => false,
+    })
+}
+
+/// What to tell a client that uses a host name which is not known to be this node's.
+///
+/// An IP address is always ours: the attack needs a name that its owner can point elsewhere.
+pub(crate) fn unknown_host(headers: &HeaderMap, own: &[String]) -> Option<String> {
+    let host = String::from_utf8_lossy(headers.get(header::HOST)?.as_bytes());
+    let name = without_port(&host);
+    if is_address(name)
+        || name.eq_ignore_ascii_case("localhost")
+        || own.iter().any(|own| name.eq_ignore_ascii_case(without_port(own)))
+    {
+        return None;
+    }
+    // An operator may paste the advice into a shell, so only a plain name goes into it.
+    let plain = (1..=253).contains(&name.len())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
+    if !plain {
+        return Some("the Host header is neither a host name nor an IP address".to_owned());
+    }
+    Some(format!(
+        "`{name}` is not a name of this node: start it with --hosts {name}. Under an unknown \
+         name the API refuses requests that may come from a browser (DNS rebinding)"
+    ))
+}
+
+fn without_port(host: &str) -> &str {
+    match host.rsplit_once(':') {
+        Some((name, port)) if port.bytes().all(|b| b.is_ascii_digit()) => name,
+        _ => host,
+    }
+}
+
+fn is_address(name: &str) -> bool {
+    let bare = name.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(name);
+    bare.parse::<IpAddr>().is_ok()
+}
+
+fn forbidden(detail: &'static str) -> Fault {
+    Problem::new(403, Code::Forbidden, detail).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use actix_web::http::header::{HeaderName, HeaderValue};
+
+    fn headers(pairs: &[(&'static str, &'static str)]) -> HeaderMap {
+        pairs
+            .iter()
+            .map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)))
+            .collect()
+    }
+
+    fn write(pairs: &[(&'static str, &'static str)]) -> bool {
+        check_origin(&Method::POST, &headers(pairs)).is_ok()
+    }
+
+    #[test]
+    fn programs_and_own_pages_write() {
+        let host = ("host", "localhost:7070");
+        assert!(write(&[host]));
+        assert!(write(&[host, ("origin", "http://localhost:7070")]));
+        assert!(write(&[host, ("sec-fetch-site", "same-origin")]));
+        assert!(write(&[host, ("sec-fetch-site", "none")]));
+    }
+
+    #[test]
+    fn pages_of_others_do_not() {
+        let host = ("host", "localhost:7070");
+        for origin in [
+            "http://evil.example",
+            "http://localhost:7071",
+            "null",
+            "",
+            "http://localhost:7070.evil.example",
+        ] {
+            assert!(!write(&[host, ("origin", origin)]), "{origin}");
+        }
+        for site in ["cross-site", "same-site", ""] {
+            assert!(!write(&[host, ("sec-fetch-site", site)]), "{site}");
+        }
+        assert!(!write(&[("origin", "http://localhost:7070")]));
+    }
+
+    #[test]
+    fn reads_are_left_to_the_browser() {
+        let foreign =
+            headers(&[("origin", "http://evil.example"), ("sec-fetch-site", "cross-site")]);
+        assert!(check_origin(&Method::GET, &foreign).is_ok());
+    }
+
+    #[test]
+    fn addresses_and_configured_names_are_known() {
+        let own = ["locks.internal".to_owned()];
+        let known = |host| unknown_host(&headers(&[("host", host)]), &own).is_none();
+        for host in [
+            "localhost",
+            "LOCALHOST:7070",
+            "127.0.0.1:7070",
+            "10.1.2.3",
+            "[::1]:7070",
+            "[fe80::1]",
+            "locks.internal:80",
+        ] {
+            assert!(known(host), "{host}");
+        }
+        for host in [
+            "evil.example",
+            "evil.example:7070",
+            "localhost.evil.example",
+            "127.0.0.1.evil.example",
+            "",
+            "[::1",
+        ] {
+            assert!(!known(host), "{host}");
+        }
+        assert!(unknown_host(&HeaderMap::new(), &own).is_none());
+    }
+}

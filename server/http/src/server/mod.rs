@@ -1,0 +1,342 @@
+//! Starts the listeners, and stops them without losing anybody's answer.
+
+#[cfg(test)]
+mod tests;
+pub(crate) mod watchdog;
+
+use crate::app::{App, Parts};
+use crate::connection::listen::{self, Bound};
+use crate::connection::starting::Starting;
+use crate::connection::{Connection, Timeouts};
+use crate::dispatch::Endpoint;
+use crate::forward::inbound;
+use crate::metrics::{RouteMetrics, UNREADABLE};
+use crate::overload::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS, Slot, Slots};
+use crate::routes::{self, Serves};
+use crate::settings::Settings;
+use actix_http::HttpService;
+use actix_http::error::DispatchError;
+use actix_service::{
+    IntoServiceFactory as _, ServiceFactory, ServiceFactoryExt as _, fn_service, map_config,
+};
+use actix_web::dev::{AppConfig, Server as HttpServer, ServerHandle};
+use actix_web::rt::{System, net::TcpStream};
+use futures_util::future::try_join_all;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+/// Why the listeners did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// An address cannot be listened at.
+    #[error("cannot listen at {address}")]
+    Listen {
+        /// The address.
+        address: SocketAddr,
+        /// What the system says.
+        #[source]
+        cause: io::Error,
+    },
+    /// There is no address to listen at.
+    #[error("no address to listen at is configured")]
+    NoAddress,
+    /// The metrics are in the registry already.
+    #[error("cannot register the metrics of the HTTP API")]
+    Metrics(#[source] prometheus::Error),
+    /// The workers cannot be started.
+    #[error("cannot start the threads of the HTTP API")]
+    Threads(#[source] io::Error),
+}
+
+/// How long a stop waits, beyond the time to drain, for workers that do not end.
+const FORCED_MAX: Duration = Duration::from_secs(2);
+
+/// Listeners that serve.
+#[derive(Debug)]
+pub struct Server {
+    addresses: Vec<SocketAddr>,
+    ops_address: Option<SocketAddr>,
+    app: Arc<App>,
+    handles: Vec<ServerHandle>,
+    thread: JoinHandle<()>,
+    /// Dropped to end the workers at once.
+    force: oneshot::Sender<()>,
+    ended: oneshot::Receiver<()>,
+}
+
+impl Server {
+    /// Where the API listens, in the order of the settings, with the real ports.
+    #[must_use]
+    pub fn addresses(&self) -> &[SocketAddr] {
+        &self.addresses
+    }
+
+    /// Where health and metrics listen, if they have an address of their own.
+    #[must_use]
+    pub fn ops_address(&self) -> Option<SocketAddr> {
+        self.ops_address
+    }
+
+    /// From now on the node says that it is not ready, and refuses to grant.
+    ///
+    /// The first step of [`Server::stop`], for a caller that has more to do in between.
+    pub fn drain(&self) {
+        self.app.begin_stopping();
+    }
+
+    /// Stops: not ready, nothing new, every request answered, then the workers end.
+    ///
+    /// Requests that wait for a lock end when the node is shut down, so that belongs beside this
+    /// (`join!`) or between [`Server::drain`] and this. What is not answered within `drain` is cut.
+    pub async fn stop(mut self, drain: Duration) {
+        self.drain();
+        let deadline = Instant::now() + drain;
+        tokio::time::sleep(self.app.settings.linger.min(drain)).await;
+        // Only the request is awaited here, not its effect: `ended` tells of that.
+        self.handles.iter().for_each(|handle| drop(handle.stop(true)));
+        if timeout_at(deadline, &mut self.ended).await.is_err() {
+            tracing::warn!("requests were cut because they did not end in time");
+            drop(self.force);
+            let _ = tokio::time::timeout(FORCED_MAX, &mut self.ended).await;
+        }
+        // The thread has nothing left to do but return.
+        let _ = tokio::task::spawn_blocking(move || self.thread.join()).await;
+    }
+}
+
+/// Addresses that are this process's own, before it serves anybody.
+#[derive(Debug)]
+pub struct Sockets {
+    api: Vec<Bound>,
+    ops: Option<Bound>,
+}
+
+impl Sockets {
+    /// Takes the addresses of the settings. They refuse connections until
+    /// [`Sockets::answer_probes`] or [`start`].
+    ///
+    /// # Errors
+    /// [`StartError`] if there is none, or one is taken.
+    pub fn bind(settings: &Settings) -> Result<Self, StartError> {
+        if settings.listen.is_empty() {
+            return Err(StartError::NoAddress);
+        }
+        let api = settings.listen.iter().map(|address| bind(*address));
+        let api = api.collect::<Result<Vec<_>, _>>()?;
+        Ok(Self { api, ops: settings.ops_listen.map(bind).transpose()? })
+    }
+
+    /// Answers liveness probes, and `not_ready` to everything else, on the current runtime.
+    ///
+    /// # Errors
+    /// [`StartError`] if an address is taken after all.
+    pub fn answer_probes(&self) -> Result<Starting, StartError> {
+        let mut starting = Starting::default();
+        let api = self.api.iter().map(|bound| (bound, self.ops.is_none()));
+        for (bound, health) in api.chain(self.ops.iter().map(|bound| (bound, true))) {
+            starting.add(listen(bound)?, health).map_err(StartError::Threads)?;
+        }
+        Ok(starting)
+    }
+
+    /// Where clients will be served.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<SocketAddr> {
+        self.api.iter().map(|bound| bound.address).collect()
+    }
+}
+
+fn bind(address: SocketAddr) -> Result<Bound, StartError> {
+    Bound::to(address).map_err(|cause| StartError::Listen { address, cause })
+}
+
+fn listen(bound: &Bound) -> Result<TcpListener, StartError> {
+    let address = bound.address;
+    bound.listen().map_err(|cause| StartError::Listen { address, cause })
+}
+
+/// Starts to serve.
+///
+/// Until the node has its place in a cluster, health alone is told of; everything else is refused
+/// with what it waits for. `shown` answers `GET /v1/config`.
+/// Call it on the node's runtime, which `/livez` then watches. The workers have their own runtimes.
+///
+/// # Errors
+/// [`StartError`] if an address is taken after all, or threads or metrics cannot be had.
+pub fn start(sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
+    let app = Arc::new(App::new(parts).map_err(StartError::Metrics)?);
+    app.watchdog.watch_current("a thread of the node's runtime");
+    let server = serve(Arc::clone(&app), sockets)?;
+    app.node.answer_forwarded_with(inbound::answer_forwarded(&app));
+    Ok(server)
+}
+
+/// Starts the listeners of an application.
+pub(crate) fn serve(app: Arc<App>, sockets: Sockets) -> Result<Server, StartError> {
+    let addresses = sockets.addresses();
+    let ops_address = sockets.ops.as_ref().map(|bound| bound.address);
+    let api_serves = if ops_address.is_some() { Serves::OnlyApi } else { Serves::Everything };
+    let api = sockets.api.into_iter().map(|bound| (bound, api_serves));
+    let ops = sockets.ops.map(|bound| (bound, Serves::OnlyOps));
+    let listeners = api.chain(ops).map(|(bound, serves)| Ok((listen(&bound)?, serves)));
+    let listeners = listeners.collect::<Result<Vec<_>, StartError>>()?;
+    let (force, forced) = oneshot::channel();
+    let (end, ended) = oneshot::channel();
+    let (started, starting) = std::sync::mpsc::channel();
+    let shared = Arc::clone(&app);
+    let thread = std::thread::Builder::new()
+        .name("http".to_owned())
+        .spawn(move || run(&shared, listeners, &started, forced, end))
+        .map_err(StartError::Threads)?;
+    let handles = starting
+        .recv()
+        .unwrap_or_else(|_| Err(io::Error::other("the thread ended at once")))
+        .map_err(StartError::Threads)?;
+    Ok(Server { addresses, ops_address, app, handles, thread, force, ended })
+}
+
+/// The body of the thread that the workers hang on.
+fn run(
+    app: &Arc<App>,
+    listeners: Vec<(TcpListener, Serves)>,
+    started: &std::sync::mpsc::Sender<io::Result<Vec<ServerHandle>>>,
+    forced: oneshot::Receiver<()>,
+    end: oneshot::Sender<()>,
+) {
+    System::new().block_on(async move {
+        match build(app, listeners) {
+            Ok(servers) => {
+                let _ = started.send(Ok(servers.iter().map(HttpServer::handle).collect()));
+                // Dropping the server ends its workers without waiting for them.
+                tokio::select! {
+                    ended = try_join_all(servers) => if let Err(cause) = ended {
+                        tracing::error!(%cause, "http workers ended");
+                    },
+                    _ = forced => {}
+                    () = app.watchdog.run(app.settings.stuck_after) => {}
+                }
+            }
+            Err(cause) => drop(started.send(Err(cause))),
+        }
+    });
+    let _ = end.send(());
+}
+
+/// Open connections at the address for health and metrics.
+const OPS_CONNECTIONS_MAX: usize = 256;
+
+/// The address for health and metrics has its own worker, so that it answers while the workers of
+/// the API are stuck or have all the connections that they may have.
+fn build(app: &Arc<App>, listeners: Vec<(TcpListener, Serves)>) -> io::Result<Vec<HttpServer>> {
+    let settings = &app.settings;
+    let (ops, api): (Vec<_>, Vec<_>) =
+        listeners.into_iter().partition(|(_, serves)| *serves == Serves::OnlyOps);
+    let mut servers =
+        vec![pool(app, api, settings.workers.clamp(1, 512), settings.connections_max)?];
+    if !ops.is_empty() {
+        servers.push(pool(app, ops, 1, OPS_CONNECTIONS_MAX)?);
+    }
+    Ok(servers)
+}
+
+fn pool(
+    app: &Arc<App>,
+    listeners: Vec<(TcpListener, Serves)>,
+    workers: usize,
+    connections_max: usize,
+) -> io::Result<HttpServer> {
+    let mut builder = HttpServer::build()
+        .workers(workers)
+        // Above all slots: at this limit connections would wait in the kernel, unanswered.
+        .max_concurrent_connections(
+            connections_max.saturating_add(2 * SURPLUS_CONNECTIONS).div_ceil(workers),
+        )
+        .shutdown_timeout(u64::from(u32::MAX))
+        .disable_signals();
+    let unreadable = Arc::new(app.metrics.route(UNREADABLE));
+    let slots = Slots::new(connections_max);
+    for (listener, serves) in listeners {
+        let slots = slots.clone();
+        let app = Arc::clone(app);
+        let endpoints = routes::endpoints(serves, &app.metrics);
+        let unreadable = Arc::clone(&unreadable);
+        let stopping = builder.graceful_shutdown_signal();
+        builder = builder.listen("http", listener, move || {
+            // Each worker runs this on its own thread.
+            app.watchdog.watch_current("an HTTP worker thread");
+            let (counted, unreadable) = (Arc::clone(&app), Arc::clone(&unreadable));
+            let stopping = stopping.clone();
+            let slots = slots.clone();
+            fn_service(move |socket: TcpStream| {
+                let slot = slots.take();
+                if serves != Serves::OnlyOps && slot.as_ref().is_none_or(|slot| slot.surplus) {
+                    counted.metrics.connections_refused.count();
+                }
+                let connection = slot.map(|slot| connect(socket, slot, &counted, &unreadable));
+                let refused = || DispatchError::Io(io::ErrorKind::ConnectionRefused.into());
+                std::future::ready(connection.ok_or_else(refused))
+            })
+            .and_then(http(&app, &endpoints, move || {
+                let stopping = stopping.clone();
+                async move { stopping.notified().await }
+            }))
+        })?;
+    }
+    Ok(builder.run())
+}
+
+fn connect(socket: TcpStream, slot: Slot, app: &App, unreadable: &Arc<RouteMetrics>) -> Accepted {
+    let peer = socket.peer_addr().ok();
+    // A socket that cannot be tuned is one that its client has already closed.
+    if let Err(cause) = listen::tune(&socket) {
+        tracing::debug!(%cause, "connection not tuned");
+    }
+    let counted = app.metrics.connection();
+    let timeouts = match slot.surplus {
+        true => Timeouts { head: SHORT_TIMEOUT, write: SHORT_TIMEOUT },
+        false => Timeouts { head: app.settings.head_timeout, write: app.settings.write_timeout },
+    };
+    (Connection::new(socket, timeouts, Arc::clone(unreadable), counted, slot), peer)
+}
+
+/// How long a connection that is being closed may take to read its last answer.
+const CLOSE_MAX: Duration = Duration::from_secs(1);
+
+/// What speaks HTTP/1.1 on one connection.
+fn http<F, Fut>(
+    app: &Arc<App>,
+    endpoints: &[Arc<Endpoint>],
+    stopping: F,
+) -> impl ServiceFactory<Accepted, Config = (), Response = (), Error = DispatchError, InitError = ()>
++ use<F, Fut>
+where
+    F: Fn() -> Fut + 'static,
+    Fut: Future<Output = ()> + 'static,
+{
+    let settings = &app.settings;
+    let service = actix_web::App::new()
+        .configure(|config| routes::configure(app, endpoints, config))
+        .into_factory()
+        .map_err(|fault: actix_web::Error| fault.error_response());
+    HttpService::build()
+        .keep_alive(settings.idle_timeout)
+        // Heads are timed at the rim: this timer would see only the first one.
+        .client_request_timeout(Duration::ZERO)
+        .client_disconnect_timeout(CLOSE_MAX)
+        // A client that closes its side has hung up: its handler, and with it whatever it waits
+        // for, is dropped. The read side is polled all the while, so this is seen at once.
+        .h1_allow_half_closed(false)
+        .on_connect_ext(|connection: &Connection, shared| {
+            drop(shared.insert(connection.progress()))
+        })
+        .graceful_shutdown_signal(stopping)
+        .h1(map_config(service, |()| AppConfig::default()))
+}
+
+/// A connection, and where it comes from.
+type Accepted = (Connection, Option<SocketAddr>);
