@@ -10,7 +10,6 @@ use bytes::Bytes;
 use futures_util::stream::{BoxStream, Stream, StreamExt as _};
 use leasehold_node::ForwardedAnswer;
 use serde::Serialize;
-use std::fmt;
 use std::io;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
@@ -35,7 +34,6 @@ const WARNING_BYTES_MAX: usize = 400;
 pub(crate) type Answered = Result<Answer, Fault>;
 
 /// A good answer.
-#[derive(Debug)]
 pub(crate) struct Answer {
     body: Content,
     content_type: HeaderValue,
@@ -51,15 +49,6 @@ pub(crate) struct Answer {
 enum Content {
     Whole(Vec<u8>),
     Stream(BoxStream<'static, io::Result<Bytes>>),
-}
-
-impl fmt::Debug for Content {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Whole(body) => write!(f, "{} bytes", body.len()),
-            Self::Stream(_) => f.write_str("a stream"),
-        }
-    }
 }
 
 impl Answer {
@@ -172,8 +161,8 @@ impl Fault {
     pub(crate) fn respond(mut self, trace: TraceId) -> HttpResponse {
         crate::failure::spread(&mut self.problem);
         let trace = trace.to_string();
-        let status = StatusCode::from_u16(self.problem.status)
-            .expect("statuses are literals, which a test goes through");
+        let status =
+            StatusCode::from_u16(self.problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let traced = HeaderValue::from_str(&trace).expect("hexadecimal digits are a legal header");
         self.problem.trace_id = Some(trace.into());
         let mut response =

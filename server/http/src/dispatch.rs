@@ -12,14 +12,14 @@ use crate::request::caller::Caller;
 use crate::request::head::{Head, TRACE_PARENT};
 use crate::request::trace::TraceId;
 use crate::request::{self, Request, accept, body, browser, deadline, ignored};
-use crate::routes::{Body, Class, Route};
+use crate::routes::{Body, Draining, Effect, Route};
 use actix_web::dev::Payload;
 use actix_web::http::header::HeaderValue;
 use actix_web::http::{ConnectionType, Method, Version, header};
 use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use leasehold_node::{Call, ForwardedAnswer};
+use leasehold_node::{Call, Failure, ForwardedAnswer};
 use leasehold_wire::Code;
 use serde::Deserialize;
 use std::any::Any;
@@ -92,9 +92,12 @@ pub(crate) async fn dispatch(
     if let Some(progress) = &progress {
         progress.entered(http.headers().contains_key(header::TRANSFER_ENCODING));
     }
-    let watch = endpoint.metrics[index].watch(received);
+    let timer = endpoint.metrics[index].timer(received);
     let mut served = match route {
-        Ok(index) => serve(&app, &endpoint.routes[index], &http, payload, received).await,
+        Ok(index) => {
+            serve(&app, &endpoint.routes[index], &http, progress.as_deref(), payload, received)
+                .await
+        }
         Err(fault) => refuse(&app, fault, &http, payload).await,
     };
     if let Some(progress) = &progress {
@@ -106,14 +109,12 @@ pub(crate) async fn dispatch(
         Err(_) => 0,
     };
     let mut charge = Charge::of(&app, size);
-    // Only a read can be refused after it was done.
-    if charge
-        .take_if(|charge| !charge.fits && endpoint.routes[index].class == Class::Read)
-        .is_some()
-    {
+    // Only a read can be refused after it has run, and metrics are always served.
+    let may_refuse = |route: &Route| route.effect == Effect::Read && !route.is_ops();
+    if charge.take_if(|charge| !charge.fits && may_refuse(&endpoint.routes[index])).is_some() {
         served = Err(overload::refuse_answer(&app));
     }
-    watch.end(code(&served));
+    timer.end(code(&served));
     let mut response = match served {
         Ok(Served::Own(answer)) => answer.respond(),
         Ok(Served::Relayed { leader, answer }) => {
@@ -121,14 +122,10 @@ pub(crate) async fn dispatch(
             answer::name_leader(&mut response, leader);
             response
         }
-        Err(fault) => refused(&app, fault, &LogContext::of(&http)),
+        Err(fault) => respond_with_fault(&app, fault, &LogContext::of(&http)),
     };
     if let Some(route) = endpoint.routes.get(index) {
-        let mut warnings = ignored::in_head(&app, route, &http);
-        if route.name == "readyz" {
-            warnings.extend(browser::unknown_host(http.headers(), &app.settings.hosts));
-        }
-        answer::warn(&mut response, &warnings);
+        answer::warn(&mut response, &ignored::in_head(&app, route, &http));
     }
     let Some(progress) = progress else { return response };
     if http.version() < Version::HTTP_11 && answer::end_by_close(&mut response) {
@@ -161,43 +158,38 @@ async fn serve(
     app: &Arc<App>,
     route: &'static Route,
     http: &HttpRequest,
+    progress: Option<&Progress>,
     mut payload: Payload,
     received: Instant,
 ) -> Result<Served, Fault> {
-    let (caller, call) = match enter(app, route, http, received) {
+    let (caller, call) = match enter(app, route, http, progress, received) {
         Ok(entered) => entered,
         Err(fault) => return refuse(app, fault, http, payload).await,
     };
     let body = whole_body(app, route, http, &mut payload).await?;
-    if let Some(progress) = http.conn_data::<Rc<Progress>>() {
+    if let Some(progress) = progress {
         progress.serving();
     }
-    let request = Request { app: Arc::clone(app), head: Head::of(http), body, caller, call };
+    let request = Request { app: Arc::clone(app), route, head: Head::of(http), body, caller, call };
+    // The rare paths are boxed: their size would be copied with every request.
     let _permit = match overload::is_page(route, &request.head) {
-        true => Some(deadline::keep(route, &request, overload::page_permit(app)).await?),
+        true => Some(Box::pin(deadline::keep(&request, overload::page_permit(app))).await?),
         false => None,
     };
     match forward::remote_leader(app, route, &request.head) {
-        Some(leader) => to_leader(app, route, request, leader).await,
-        None => handle(app, route, request).await.map(Served::Own),
+        Some(leader) => Box::pin(to_leader(app, request, leader)).await,
+        None => handle(app, request).await.map(Served::Own),
     }
 }
 
 /// Has the leader answer, whoever that is by the time it does.
-async fn to_leader(
-    app: &Arc<App>,
-    route: &'static Route,
-    request: Request,
-    leader: u64,
-) -> Result<Served, Fault> {
-    match catch_panic(app, forward::to_leader(route, &request, leader)).await? {
+async fn to_leader(app: &Arc<App>, request: Request, leader: u64) -> Result<Served, Fault> {
+    match catch_panic(app, forward::to_leader(&request, leader)).await? {
         Relayed::Answered { leader, answer } => Ok(Served::Relayed { leader, answer }),
-        Relayed::Here { doubt } => {
-            let answered = handle(app, route, request.clone()).await.map(Served::Own);
-            answered.map_err(|fault| {
-                if doubt { forward::keep_doubt(route, &request, fault) } else { fault }
-            })
-        }
+        Relayed::Here { doubt } => match handle(app, request.clone()).await {
+            Err(fault) if doubt => Err(forward::keep_doubt(&request, fault)),
+            answered => answered.map(Served::Own),
+        },
     }
 }
 
@@ -211,8 +203,8 @@ async fn whole_body(
     let (settings, headers) = (&app.settings, http.headers());
     let size_max = match route.body {
         Body::None => return Ok(Bytes::new()),
-        Body::Single => settings.body_max,
-        Body::Bulk => settings.bulk_body_max,
+        Body::Single(_) => settings.body_max,
+        Body::Bulk(_) => settings.bulk_body_max,
     };
     if let Err(fault) = body::check_type(headers) {
         body::discard(payload, headers, size_max).await;
@@ -221,15 +213,14 @@ async fn whole_body(
     body::read(headers, payload, size_max, settings.body_timeout).await
 }
 
-/// Runs the handler of a route within the time that the client has given.
-pub(crate) async fn handle(app: &App, route: &Route, request: Request) -> Answered {
-    match request.call.deadline {
-        Some(_) => {
-            deadline::keep(route, &request, catch_panic(app, (route.handler)(request.clone())))
-                .await
-        }
-        None => catch_panic(app, (route.handler)(request)).await,
-    }
+/// Runs the handler within the client's deadline. Not `async`: only the boxed handler is kept.
+pub(crate) fn handle(app: &App, request: Request) -> impl Future<Output = Answered> {
+    let handler = request.route.handler;
+    let work = match request.call.deadline {
+        None => handler(request),
+        Some(_) => async move { deadline::keep(&request, handler(request.clone())).await }.boxed(),
+    };
+    catch_panic(app, work)
 }
 
 /// Runs a handler. A panic costs one answer.
@@ -252,17 +243,18 @@ fn enter(
     app: &App,
     route: &Route,
     http: &HttpRequest,
+    progress: Option<&Progress>,
     received: Instant,
 ) -> Result<(Caller, Call), Fault> {
     let headers = http.headers();
-    if http.conn_data::<Rc<Progress>>().is_some_and(|progress| progress.surplus) {
+    if progress.is_some_and(|progress| progress.surplus) {
         overload::admit_surplus(app, route)?;
     }
     if head_size(http) > app.settings.head_max {
         return Err(Fault::headers_too_large(app.settings.head_max));
     }
     // Probes and scrapers reach a node by any name, and learn nothing about locks.
-    if route.class != Class::Ops {
+    if !route.is_ops() {
         browser::check_host(http.method(), headers, &app.settings.hosts).inspect_err(|fault| {
             if !app.logged_host.swap(true, Ordering::Relaxed) {
                 tracing::warn!("request refused: {} (logged once)", fault.problem.detail);
@@ -270,30 +262,30 @@ fn enter(
         })?;
         ignored::check_query(route, http.query_string())?;
         browser::check_origin(http.method(), headers)?;
-        accept::check(headers, route.gives())?;
+        accept::check(headers, route.gives)?;
     }
     let source = http
         .peer_addr()
-        .map(|peer| crate::request::source::of(peer, headers, &app.settings.trusted_proxies));
+        .map(|peer| request::source::of(peer, headers, &app.settings.trusted_proxies));
     let caller = Caller { source, ..app.anonymous.clone() };
-    admit(app, route, &caller)?;
+    authorize(app, route, &caller)?;
     Ok((caller, request::call(headers, received)?))
 }
 
 /// Whether a caller may ask this now, whichever node it reached.
-pub(crate) fn admit(app: &App, route: &Route, caller: &Caller) -> Result<(), Fault> {
+pub(crate) fn authorize(app: &App, route: &Route, caller: &Caller) -> Result<(), Fault> {
     // What is not applied yet must not be answered from.
-    if route.class != Class::Ops
+    if !route.is_ops()
         && let Some(what) = app.node.waits_for()
     {
-        return Err(Fault::not_ready(Some(&what)));
+        return Err(Fault::not_ready(&what));
     }
     if !caller.role.may(route.permission) {
         return Err(Fault::forbidden());
     }
     // A stopping node takes nothing new, but whoever wants to give something back still can.
-    if route.class == Class::Acquire && app.stopping() {
-        return Err(Fault::shutting_down());
+    if route.draining == Draining::Refuse && app.stopping() {
+        return Err(Failure::ShuttingDown.into());
     }
     Ok(())
 }
@@ -328,8 +320,12 @@ impl<'a> LogContext<'a> {
 }
 
 /// The answer to a request that has none.
-pub(crate) fn refused(app: &App, mut fault: Fault, asked: &LogContext<'_>) -> HttpResponse {
-    let LogContext { trace, method, path } = *asked;
+pub(crate) fn respond_with_fault(
+    app: &App,
+    mut fault: Fault,
+    context: &LogContext<'_>,
+) -> HttpResponse {
+    let LogContext { trace, method, path } = *context;
     if let Some(cause) = fault.internal.take() {
         tracing::error!(%trace, method, path, cause, "request failed");
     }

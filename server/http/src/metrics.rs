@@ -1,87 +1,19 @@
 //! What the rim counts. All names stand in [`CATALOGUE`], and nowhere else.
 
 use crate::overload::Refusals;
+use leasehold_util::metrics::Maker;
 use leasehold_wire::{Code, Latency};
 use prometheus::core::Collector as _;
-use prometheus::{
-    Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry,
-};
+use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, Registry};
 use std::time::Instant;
 
-/// A metric: its name, and what it means.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Named {
-    /// Its name in Prometheus.
-    pub name: &'static str,
-    /// What it means.
-    pub help: &'static str,
-}
-
-const REQUESTS: Named = Named {
-    name: "leasehold_http_requests_total",
-    help: "Requests by route and outcome: ok, the code of the problem, or hung_up if the client left before the answer.",
-};
-const SECONDS: Named = Named {
-    name: "leasehold_http_request_seconds",
-    help: "Time from the receipt of a request's head to its answer, waits for a lock included.",
-};
-const WAITING: Named =
-    Named { name: "leasehold_http_waiting", help: "Requests that wait for a lock on this node." };
-const CONNECTIONS: Named =
-    Named { name: "leasehold_http_connections", help: "Open connections of clients." };
-const REFUSED: Named = Named {
-    name: "leasehold_http_over_bound_total",
-    help: "Connections beyond connections_max, and reads refused at answers_max_bytes, by bound.",
-};
-const UNREAD: Named = Named {
-    name: "leasehold_http_unread_bytes",
-    help: "Bytes of large answers that clients have not read to the end.",
-};
-const PANICS: Named = Named {
-    name: "leasehold_http_panics_total",
-    help: "Handlers that panicked: each is a fault of the service.",
-};
-
-const FORWARDED: Named = Named {
-    name: "leasehold_http_forwarded_total",
-    help: "Requests that this node passed on to the leader, by outcome: answered, not_sent, no_answer if it is not known what became of it, or hung_up if the client left first.",
-};
-const FORWARDED_IN: Named = Named {
-    name: "leasehold_http_forwarded_in_total",
-    help: "Requests that other nodes passed on to this one. Their outcomes are counted where their clients are.",
-};
-const STREAMS: Named =
-    Named { name: "leasehold_watch_streams", help: "Open streams of watchers on this node." };
-const EVENTS: Named =
-    Named { name: "leasehold_watch_events_total", help: "Events that were sent to watchers." };
-const GAPS: Named = Named {
-    name: "leasehold_watch_gaps_total",
-    help: "Gaps that watchers were told of: they came back too late, or fell too far behind.",
-};
-
-/// Every metric of this crate.
-pub const CATALOGUE: &[Named] = &[
-    REQUESTS,
-    SECONDS,
-    WAITING,
-    CONNECTIONS,
-    REFUSED,
-    UNREAD,
-    PANICS,
-    FORWARDED,
-    FORWARDED_IN,
-    STREAMS,
-    EVENTS,
-    GAPS,
-];
-
 /// The label of requests that no route takes.
-pub const UNKNOWN_ROUTE: &str = "unknown";
+pub(crate) const UNKNOWN_ROUTE: &str = "unknown";
 /// The label of requests whose head could not be read.
-pub const UNREADABLE: &str = "unreadable";
+pub(crate) const UNREADABLE: &str = "unreadable";
 
 /// What can become of a request on its way to the leader.
-const PASSED: [&str; 4] = ["answered", "not_sent", "no_answer", "hung_up"];
+const FORWARD_OUTCOMES: [&str; 4] = ["answered", "not_sent", "no_answer", "hung_up"];
 
 /// A hundredth of the fsync of a fast disk, up to the longest wait.
 const BUCKETS: &[f64] = &[
@@ -97,15 +29,15 @@ const LONGEST: f64 = 60.0;
 pub(crate) struct Metrics {
     requests: IntCounterVec,
     seconds: HistogramVec,
-    waiting: IntGauge,
-    connections: IntGauge,
+    pub(crate) waiting: IntGauge,
+    pub(crate) connections: IntGauge,
     pub(crate) connections_refused: Refusals,
     pub(crate) answers_refused: Refusals,
     pub(crate) unread: IntGauge,
     pub(crate) panics: IntCounter,
     forwarded: IntCounterVec,
     pub(crate) forwarded_in: IntCounter,
-    streams: IntGauge,
+    pub(crate) streams: IntGauge,
     pub(crate) events: IntCounter,
     pub(crate) gaps: IntCounter,
 }
@@ -114,40 +46,63 @@ impl Metrics {
     /// Registers everything, with every combination of labels: a counter that is born at one
     /// hides its first event.
     pub(crate) fn new(registry: &Registry) -> prometheus::Result<Self> {
-        let opts = |named: Named| Opts::new(named.name, named.help);
-        let seconds = HistogramOpts::new(SECONDS.name, SECONDS.help).buckets(BUCKETS.to_vec());
-        let refused = IntCounterVec::new(opts(REFUSED), &["bound"])?;
-        let metrics = Self {
-            requests: IntCounterVec::new(opts(REQUESTS), &["route", "outcome"])?,
-            seconds: HistogramVec::new(seconds, &["route"])?,
-            waiting: IntGauge::with_opts(opts(WAITING))?,
-            connections: IntGauge::with_opts(opts(CONNECTIONS))?,
+        let make = Maker(registry);
+        let refused = make.counters(
+            "leasehold_http_over_bound_total",
+            "Connections beyond connections_max, and reads refused at answers_max_bytes, by bound.",
+            &["bound"],
+        )?;
+        Ok(Self {
             connections_refused: Refusals::new(refused.with_label_values(&["connections_max"])),
             answers_refused: Refusals::new(refused.with_label_values(&["answers_max_bytes"])),
-            unread: IntGauge::with_opts(opts(UNREAD))?,
-            panics: IntCounter::with_opts(opts(PANICS))?,
-            forwarded: IntCounterVec::new(opts(FORWARDED), &["outcome"])?,
-            forwarded_in: IntCounter::with_opts(opts(FORWARDED_IN))?,
-            streams: IntGauge::with_opts(opts(STREAMS))?,
-            events: IntCounter::with_opts(opts(EVENTS))?,
-            gaps: IntCounter::with_opts(opts(GAPS))?,
-        };
-        registry.register(Box::new(metrics.requests.clone()))?;
-        registry.register(Box::new(metrics.seconds.clone()))?;
-        registry.register(Box::new(metrics.waiting.clone()))?;
-        registry.register(Box::new(metrics.connections.clone()))?;
-        registry.register(Box::new(refused))?;
-        registry.register(Box::new(metrics.unread.clone()))?;
-        registry.register(Box::new(metrics.panics.clone()))?;
-        for outcome in PASSED {
-            metrics.forwarded.with_label_values(&[outcome]);
-        }
-        registry.register(Box::new(metrics.forwarded.clone()))?;
-        registry.register(Box::new(metrics.forwarded_in.clone()))?;
-        registry.register(Box::new(metrics.streams.clone()))?;
-        registry.register(Box::new(metrics.events.clone()))?;
-        registry.register(Box::new(metrics.gaps.clone()))?;
-        Ok(metrics)
+            requests: make.counters(
+                "leasehold_http_requests_total",
+                "Requests by route and outcome: ok, the code of the problem, or hung_up if the \
+                 client left before the answer.",
+                &["route", "outcome"],
+            )?,
+            seconds: make.histograms(
+                "leasehold_http_request_seconds",
+                "Time from the receipt of a request's head to its answer, waits for a lock \
+                 included.",
+                &["route"],
+                BUCKETS,
+            )?,
+            forwarded: make.counters_by(
+                "leasehold_http_forwarded_total",
+                "Requests that this node passed on to the leader, by outcome: answered, \
+                 not_sent, no_answer if it is not known what became of it, or hung_up if the \
+                 client left first.",
+                "outcome",
+                FORWARD_OUTCOMES,
+            )?,
+            waiting: make
+                .gauge("leasehold_http_waiting", "Requests that wait for a lock on this node.")?,
+            connections: make
+                .gauge("leasehold_http_connections", "Open connections of clients.")?,
+            unread: make.gauge(
+                "leasehold_http_unread_bytes",
+                "Bytes of large answers that clients have not read to the end.",
+            )?,
+            streams: make
+                .gauge("leasehold_watch_streams", "Open streams of watchers on this node.")?,
+            panics: make.counter(
+                "leasehold_http_panics_total",
+                "Handlers that panicked: each is a fault of the service.",
+            )?,
+            forwarded_in: make.counter(
+                "leasehold_http_forwarded_in_total",
+                "Requests that other nodes passed on to this one. Their outcomes are counted \
+                 where their clients are.",
+            )?,
+            events: make
+                .counter("leasehold_watch_events_total", "Events that were sent to watchers.")?,
+            gaps: make.counter(
+                "leasehold_watch_gaps_total",
+                "Gaps that watchers were told of: they came back too late, or fell too far \
+                 behind.",
+            )?,
+        })
     }
 
     /// The counters of one route, looked up once.
@@ -161,27 +116,9 @@ impl Metrics {
         }
     }
 
-    /// Counts a waiting request until the guard is dropped, however that comes about.
-    pub(crate) fn waiting(&self) -> Raised {
-        Raised::new(&self.waiting)
-    }
-
     /// Counts a request on its way to the leader, once it has ended.
-    pub(crate) fn passing_on(&self) -> Passing {
-        Passing { counters: self.forwarded.clone(), outcome: "hung_up" }
-    }
-
-    /// Counts a watcher's stream until the guard is dropped.
-    pub(crate) fn watching(&self) -> Raised {
-        Raised::new(&self.streams)
-    }
-
-    pub(crate) fn streams_open(&self) -> i64 {
-        self.streams.get()
-    }
-
-    pub(crate) fn connections_open(&self) -> i64 {
-        self.connections.get()
+    pub(crate) fn count_forward(&self) -> ForwardCount {
+        ForwardCount { counters: self.forwarded.clone(), outcome: "hung_up" }
     }
 
     /// How long the requests of each route took, of those routes that had any.
@@ -191,11 +128,6 @@ impl Metrics {
             families.iter().flat_map(|family| family.get_metric()).filter_map(latency).collect();
         latencies.sort_by(|a, b| a.route.cmp(&b.route));
         latencies
-    }
-
-    /// Counts a connection until the guard is dropped.
-    pub(crate) fn connection(&self) -> Raised {
-        Raised::new(&self.connections)
     }
 }
 
@@ -231,8 +163,8 @@ pub(crate) struct RouteMetrics {
 }
 
 impl RouteMetrics {
-    pub(crate) fn watch(&self, received: Instant) -> Watch<'_> {
-        Watch { metrics: self, received, ended: false }
+    pub(crate) fn timer(&self, received: Instant) -> Timer<'_> {
+        Timer { metrics: self, received, ended: false }
     }
 
     pub(crate) fn count(&self, code: Code) {
@@ -242,13 +174,13 @@ impl RouteMetrics {
 
 /// One request under way. Dropped without an end, it was abandoned by its client.
 #[derive(Debug)]
-pub(crate) struct Watch<'a> {
+pub(crate) struct Timer<'a> {
     metrics: &'a RouteMetrics,
     received: Instant,
     ended: bool,
 }
 
-impl Watch<'_> {
+impl Timer<'_> {
     /// The request has its answer: good, or a problem with this code.
     pub(crate) fn end(mut self, problem: Option<Code>) {
         self.ended = true;
@@ -260,7 +192,7 @@ impl Watch<'_> {
     }
 }
 
-impl Drop for Watch<'_> {
+impl Drop for Timer<'_> {
     fn drop(&mut self) {
         if !self.ended {
             self.metrics.hung_up.inc();
@@ -270,44 +202,22 @@ impl Drop for Watch<'_> {
 
 /// One request on its way to the leader. Dropped without an end, its client has left.
 #[derive(Debug)]
-pub(crate) struct Passing {
+pub(crate) struct ForwardCount {
     counters: IntCounterVec,
     outcome: &'static str,
 }
 
-impl Passing {
+impl ForwardCount {
     /// What became of it: one of [`PASSED`].
     pub(crate) fn ended(&mut self, outcome: &'static str) {
-        debug_assert!(PASSED.contains(&outcome), "{outcome}");
+        debug_assert!(FORWARD_OUTCOMES.contains(&outcome), "{outcome}");
         self.outcome = outcome;
     }
 }
 
-impl Drop for Passing {
+impl Drop for ForwardCount {
     fn drop(&mut self) {
         self.counters.with_label_values(&[self.outcome]).inc();
-    }
-}
-
-/// A gauge that goes down again when this is dropped.
-#[derive(Debug)]
-pub(crate) struct Raised(IntGauge);
-
-impl Raised {
-    /// How many there are now, this one included.
-    pub(crate) fn count(&self) -> usize {
-        usize::try_from(self.0.get()).unwrap_or(0)
-    }
-
-    fn new(gauge: &IntGauge) -> Self {
-        gauge.inc();
-        Self(gauge.clone())
-    }
-}
-
-impl Drop for Raised {
-    fn drop(&mut self) {
-        self.0.dec();
     }
 }
 
@@ -321,7 +231,8 @@ mod tests {
         let metrics = Metrics::new(&registry).expect("names are legal and new");
         let route = metrics.route("acquire-lock");
         let families = registry.gather();
-        let requests = families.iter().find(|family| family.name() == REQUESTS.name);
+        let requests =
+            families.iter().find(|family| family.name() == "leasehold_http_requests_total");
         assert_eq!(requests.expect("registered").get_metric().len(), Code::ALL.len() + 2);
         for (index, code) in Code::ALL.iter().enumerate() {
             assert_eq!(*code as usize, index);
@@ -335,12 +246,8 @@ mod tests {
     fn an_abandoned_request_is_counted_as_such() {
         let metrics = Metrics::new(&Registry::new()).expect("names are legal and new");
         let route = metrics.route("acquire-lock");
-        drop(route.watch(Instant::now()));
-        route.watch(Instant::now()).end(None);
+        drop(route.timer(Instant::now()));
+        route.timer(Instant::now()).end(None);
         assert_eq!((route.hung_up.get(), route.ok.get()), (1, 1));
-        let waiting = metrics.waiting();
-        assert_eq!(metrics.waiting.get(), 1);
-        drop(waiting);
-        assert_eq!(metrics.waiting.get(), 0);
     }
 }

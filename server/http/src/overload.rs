@@ -6,8 +6,9 @@ use crate::forward;
 use crate::request::head::Head;
 use crate::routes::Route;
 use leasehold_wire::{Code, Concern, Problem, Severity};
+use parking_lot::Mutex;
 use prometheus::IntCounter;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
@@ -62,11 +63,11 @@ impl Refusals {
 
     pub(crate) fn count(&self) {
         self.total.inc();
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.last.lock() = Some(Instant::now());
     }
 
     fn concern(&self, code: &'static str, what: &str, advice: &str) -> Option<Concern<'static>> {
-        let ago = (*self.last.lock().unwrap_or_else(PoisonError::into_inner))?.elapsed();
+        let ago = (*self.last.lock())?.elapsed();
         (ago < RECENT).then(|| Concern {
             severity: Severity::Warning,
             code: code.into(),
@@ -96,7 +97,7 @@ pub(crate) fn concerns(app: &App) -> Vec<Concern<'static>> {
 
 /// A surplus connection serves only what keeps the node alive and explains the refusals.
 pub(crate) fn admit_surplus(app: &App, route: &Route) -> Result<(), Fault> {
-    if matches!(route.name, "livez" | "healthz" | "metrics" | "attention") {
+    if route.on_surplus {
         return Ok(());
     }
     let max = app.settings.connections_max;
@@ -130,8 +131,7 @@ fn refusal(code: Code, reason: &'static str, max: usize, detail: String) -> Faul
 /// Whether a request counts against [`PAGES_MAX`]. A stale read does not: it must not queue behind
 /// reads that wait for a quorum.
 pub(crate) fn is_page(route: &Route, head: &Head) -> bool {
-    matches!(route.name, "locks" | "grants" | "leases" | "clients" | "audit")
-        && forward::needs_leader(route, head)
+    route.paged && forward::needs_leader(route, head)
 }
 
 /// Waits until another page may be built.

@@ -2,13 +2,19 @@
 
 use crate::app::{App, Parts};
 use crate::forward::Forwarder;
+use crate::routes::{self, Serves};
 use crate::settings::Settings;
+use actix_web::http::{StatusCode, header::HeaderMap};
+use actix_web::test::{TestRequest, call_service, init_service, read_body};
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use leasehold_node::{Failure, Forwarded, ForwardedAnswer, Node, NodeConfig};
+use leasehold_wire::Problem;
+use parking_lot::Mutex;
 use prometheus::Registry;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -51,7 +57,7 @@ struct FakePeers {
 
 impl FakePeers {
     fn leader_now(&self) -> Leader {
-        let leaders = self.leaders.lock().expect("nobody panicked with it");
+        let leaders = self.leaders.lock();
         leaders.front().cloned().expect("there is always one left")
     }
 }
@@ -94,7 +100,7 @@ impl Forwarder for FakePeers {
 
     fn led_again(&self, before: u64, _within: Duration) -> BoxFuture<'static, bool> {
         assert_eq!(self.leader(), Some(before), "who was asked last");
-        let mut leaders = self.leaders.lock().expect("nobody panicked with it");
+        let mut leaders = self.leaders.lock();
         let anew = leaders.len() > 1;
         if anew {
             leaders.pop_front();
@@ -147,4 +153,46 @@ pub(crate) async fn starting(leaders: impl IntoIterator<Item = Leader>) -> Alone
 pub(crate) fn parts(settings: Settings, node: &Node, registry: Registry) -> Parts {
     let list_settings = Arc::new(|_: &_| Vec::new());
     Parts { settings, node: node.clone(), registry, list_settings, admission: None }
+}
+
+pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+
+pub(crate) struct Response {
+    pub(crate) status: StatusCode,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
+}
+
+impl Response {
+    pub(crate) fn header(&self, name: &str) -> Vec<&str> {
+        self.headers.get_all(name).map(|value| value.to_str().expect("text")).collect()
+    }
+
+    pub(crate) fn problem(&self) -> Problem<'_> {
+        serde_json::from_slice(&self.body).expect("a problem")
+    }
+}
+
+pub(crate) async fn exchange(alone: &Alone, request: TestRequest) -> Response {
+    let endpoints = routes::endpoints(Serves::Everything, &alone.app.metrics);
+    let service = actix_web::App::new();
+    let service = service.configure(|config| routes::configure(&alone.app, &endpoints, config));
+    let response = call_service(&init_service(service).await, request.to_request()).await;
+    let (status, headers) = (response.status(), response.headers().clone());
+    Response { status, headers, body: read_body(response).await }
+}
+
+/// A request as another node forwards it.
+pub(crate) fn from_peer(method: &str, target: &str, body: &'static str) -> Forwarded {
+    Forwarded {
+        method: method.to_owned(),
+        target: target.to_owned(),
+        headers: Vec::new(),
+        body: Bytes::from_static(body.as_bytes()),
+        principal: "anonymous".to_owned(),
+        role: "client".to_owned(),
+        source: None,
+        elapsed: Duration::ZERO,
+        remaining: None,
+    }
 }

@@ -3,7 +3,7 @@
 use crate::id::HexId;
 use crate::metadata::Metadata;
 use crate::mode::Mode;
-use crate::parse::{Field, Kind, Shape, given, given_text};
+use crate::parse::{Field, Kind, Shape, given, text};
 use crate::schema;
 use crate::time::Time;
 use schemars::JsonSchema;
@@ -28,12 +28,7 @@ pub struct Acquire<'a> {
     #[schemars(schema_with = "schema::duration_ms")]
     pub ttl_ms: Option<u64>,
     /// Attaches the grant to a lease that was opened before.
-    #[serde(
-        borrow,
-        default,
-        deserialize_with = "given_text",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::hex_id")]
     pub lease_id: Option<Cow<'a, str>>,
     /// Exclusive unless it says otherwise.
@@ -44,12 +39,7 @@ pub struct Acquire<'a> {
     #[schemars(range(max = 60_000))]
     pub wait_ms: u64,
     /// Makes the request safe to repeat: 1 to 128 bytes.
-    #[serde(
-        borrow,
-        default,
-        deserialize_with = "given_text",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::request_id")]
     pub request_id: Option<Cow<'a, str>>,
     /// The grant passes on unless a renewal or release arrives within this many milliseconds.

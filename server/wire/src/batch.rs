@@ -3,7 +3,7 @@
 use crate::acquire::{Acquire, Grant, HOLDING_FIELDS, Holding};
 use crate::metadata::Metadata;
 use crate::mode::Mode;
-use crate::parse::{Field, Invalid, Kind, Shape, given, given_text};
+use crate::parse::{Field, Invalid, Kind, Shape, given, text};
 use crate::problem::Problem;
 use crate::release::{Release, Released};
 use crate::renew::{Renew, Renewed};
@@ -45,12 +45,7 @@ pub struct RawOperation<'a> {
     #[serde(borrow)]
     pub resource: Cow<'a, str>,
     /// Of all verbs; acquire needs it.
-    #[serde(
-        borrow,
-        default,
-        deserialize_with = "given_text",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     pub client_id: Option<Cow<'a, str>>,
     /// Of renew and release, which need it.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
@@ -59,34 +54,19 @@ pub struct RawOperation<'a> {
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
     /// Of acquire.
-    #[serde(
-        borrow,
-        default,
-        deserialize_with = "given_text",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     pub lease_id: Option<Cow<'a, str>>,
     /// Of acquire.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub mode: Option<Mode>,
     /// Of acquire.
-    #[serde(
-        borrow,
-        default,
-        deserialize_with = "given_text",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     pub request_id: Option<Cow<'a, str>>,
     /// Of acquire.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub claim_ms: Option<u64>,
     /// Of acquire.
-    #[serde(
-        borrow,
-        default,
-        deserialize_with = "given_holding",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(borrow, default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub holding: Option<Vec<Holding<'a>>>,
     /// Of acquire.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
@@ -243,12 +223,6 @@ fn missing(name: &'static str, kind: Kind) -> Invalid {
 
 fn not_taken(name: &'static str, verb: &str) -> Invalid {
     Invalid::field(name, format!("is not a field of {verb}"), "nothing")
-}
-
-fn given_holding<'de: 'a, 'a, D: serde::Deserializer<'de>>(
-    source: D,
-) -> Result<Option<Vec<Holding<'a>>>, D::Error> {
-    Vec::deserialize(source).map(Some)
 }
 
 /// One result an operation, in order.

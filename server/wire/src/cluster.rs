@@ -1,6 +1,6 @@
 //! `/v1/cluster`: which nodes there are, how they are, and changes to them.
 
-use crate::parse::{Field, Kind, Shape, given, given_text};
+use crate::parse::{Field, Kind, Shape, given, text};
 use crate::schema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -122,12 +122,7 @@ pub struct AddNode<'a> {
     #[schemars(schema_with = "schema::peer_addr")]
     pub peer_addr: Cow<'a, str>,
     /// Why, for the audit: 1 to 512 bytes.
-    #[serde(
-        default,
-        borrow,
-        deserialize_with = "given_text",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(default, borrow, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::reason")]
     pub reason: Option<Cow<'a, str>>,
 }
@@ -149,12 +144,7 @@ pub struct ChangeNode<'a> {
     #[schemars(schema_with = "schema::node_id")]
     pub id: u64,
     /// Why, for the audit: 1 to 512 bytes.
-    #[serde(
-        default,
-        borrow,
-        deserialize_with = "given_text",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(default, borrow, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::reason")]
     pub reason: Option<Cow<'a, str>>,
 }
@@ -194,12 +184,7 @@ pub struct TransferLeadership<'a> {
     #[schemars(schema_with = "schema::node_id")]
     pub to: Option<u64>,
     /// Why, for the audit: 1 to 512 bytes.
-    #[serde(
-        default,
-        borrow,
-        deserialize_with = "given_text",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(default, borrow, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::reason")]
     pub reason: Option<Cow<'a, str>>,
 }

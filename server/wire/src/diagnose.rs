@@ -8,7 +8,7 @@ use crate::metadata;
 use crate::parse::{Field, Invalid, Kind};
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use std::cell::RefCell;
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 /// Names from a body are cut to this many characters before they go into an error.
 const NAME_SHOWN: usize = 64;
@@ -194,12 +194,7 @@ impl Trail {
         }
         let path = steps.iter().fold(String::new(), |path, step| match step {
             Step::Key(name) => join(&path, name),
-            Step::Index(index) => {
-                let mut path = path;
-                // Writing to a string cannot fail.
-                let _ = write!(path, "[{index}]");
-                path
-            }
+            Step::Index(index) => format!("{path}[{index}]"),
         });
         (!path.is_empty()).then_some(path)
     }

@@ -4,7 +4,7 @@ use crate::code::Code;
 use crate::id::HexId;
 use crate::metadata::Metadata;
 use crate::mode::Mode;
-use crate::parse::{Field, Kind, Shape, given, given_text};
+use crate::parse::{Field, Kind, Shape, given, text};
 use crate::renew::{DrainingGrant, EndedGrant};
 use crate::schema;
 use crate::time::Time;
@@ -60,12 +60,7 @@ pub struct LeaseOpened<'a> {
 #[serde(deny_unknown_fields)]
 pub struct KeepAlive<'a> {
     /// The label of the client; compared if it is given.
-    #[serde(
-        borrow,
-        default,
-        deserialize_with = "given_text",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::client_id")]
     pub client_id: Option<Cow<'a, str>>,
 }
@@ -83,12 +78,7 @@ pub struct KeepAliveMany<'a> {
     #[schemars(schema_with = "schema::lease_ids")]
     pub lease_ids: Vec<Cow<'a, str>>,
     /// The label of the client; compared if it is given.
-    #[serde(
-        borrow,
-        default,
-        deserialize_with = "given_text",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::client_id")]
     pub client_id: Option<Cow<'a, str>>,
 }

@@ -166,7 +166,7 @@ where
 }
 
 /// Like [`given`], for strings that borrow from the body.
-pub(crate) fn given_text<'de: 'a, 'a, D>(source: D) -> Result<Option<Cow<'a, str>>, D::Error>
+pub(crate) fn text<'de: 'a, 'a, D>(source: D) -> Result<Option<Cow<'a, str>>, D::Error>
 where
     D: Deserializer<'de>,
 {

@@ -1,6 +1,6 @@
 //! `POST /v1/release-lock`: gives a grant back.
 
-use crate::parse::{Field, Kind, Shape, given_text};
+use crate::parse::{Field, Kind, Shape, text};
 use crate::schema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -18,12 +18,7 @@ pub struct Release<'a> {
     #[schemars(schema_with = "schema::token")]
     pub token: u64,
     /// The label of the holder; compared if it is given.
-    #[serde(
-        borrow,
-        default,
-        deserialize_with = "given_text",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::client_id")]
     pub client_id: Option<Cow<'a, str>>,
 }

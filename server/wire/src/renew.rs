@@ -1,6 +1,6 @@
 //! `POST /v1/renew-lock`: keeps a grant.
 
-use crate::parse::{Field, Kind, Shape, given, given_text};
+use crate::parse::{Field, Kind, Shape, given, text};
 use crate::schema;
 use crate::time::Time;
 use schemars::JsonSchema;
@@ -19,12 +19,7 @@ pub struct Renew<'a> {
     #[schemars(schema_with = "schema::token")]
     pub token: u64,
     /// The label of the holder; compared if it is given.
-    #[serde(
-        borrow,
-        default,
-        deserialize_with = "given_text",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::client_id")]
     pub client_id: Option<Cow<'a, str>>,
     /// A new time to live, for a lease that was opened for this grant alone.

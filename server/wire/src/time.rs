@@ -92,9 +92,7 @@ impl Time {
         let ms = hour * 3_600_000 + minute * 60_000 + second * 1_000 + number(20, 23)?;
         Some(Self(days * DAY_MS + ms))
     }
-}
 
-impl Time {
     /// Reads RFC 3339 as people write it: with any number of fractional digits or none, and with
     /// any offset. What is finer than a millisecond is cut off.
     ///

@@ -8,6 +8,7 @@ use crate::request::Request;
 use futures_util::future::BoxFuture;
 use leasehold_core::command::Acquire;
 use leasehold_node::{AtRevision, Call, Failure, Granted, Operated, Operation};
+use leasehold_util::metrics::GaugeGuard;
 use leasehold_wire::Problem;
 
 /// A value, or the problem that the client gets instead.
@@ -52,7 +53,7 @@ pub(crate) async fn acquire(
     mut wait_ms: u64,
 ) -> Result<Granted, Fault> {
     admit(request, &mut acquire, &mut wait_ms).await.map_err(|problem| *problem)?;
-    let _waiting = (wait_ms > 0).then(|| request.app.metrics.waiting());
+    let _waiting = (wait_ms > 0).then(|| GaugeGuard::new(&request.app.metrics.waiting));
     Ok(request.node().acquire(request.call, acquire, wait_ms).await?)
 }
 
@@ -82,3 +83,6 @@ pub(crate) async fn batch(
     }
     Ok(AtRevision { value, revision })
 }
+
+#[cfg(test)]
+mod tests;

@@ -18,10 +18,11 @@ pub(crate) mod starting;
 use crate::connection::pipeline::Pipeline;
 use crate::connection::progress::Progress;
 use crate::connection::request_line::RequestLine;
-use crate::metrics::{Raised, RouteMetrics};
+use crate::metrics::RouteMetrics;
 use crate::overload::{SHORT_TIMEOUT, Slot};
 use crate::request::trace::TraceId;
 use actix_web::rt::net::TcpStream;
+use leasehold_util::metrics::GaugeGuard;
 use leasehold_wire::{Code, Problem};
 use socket2::SockRef;
 use std::io;
@@ -54,7 +55,7 @@ pub(crate) struct Connection {
     sent: usize,
     /// Closing the socket resets the connection.
     resets: bool,
-    _counted: Raised,
+    _counted: GaugeGuard,
     _slot: Slot,
 }
 
@@ -95,7 +96,7 @@ impl Connection {
         socket: TcpStream,
         timeouts: Timeouts,
         unreadable: Arc<RouteMetrics>,
-        counted: Raised,
+        counted: GaugeGuard,
         slot: Slot,
     ) -> Self {
         let progress = Rc::new(Progress::new(slot.surplus));
@@ -379,7 +380,7 @@ mod tests {
             socket,
             timeouts,
             Arc::new(metrics.route(UNREADABLE)),
-            metrics.connection(),
+            GaugeGuard::new(&metrics.connections),
             slot,
         );
         let timeout =

@@ -108,16 +108,26 @@ impl Pipeline {
 
     /// How many of these bytes belong to this turn.
     fn share(&mut self, bytes: &[u8]) -> usize {
-        for (index, byte) in bytes.iter().enumerate().filter(|(_, byte)| **byte != b'\r') {
+        let mut start = 0;
+        for end in memchr::memchr_iter(b'\n', bytes) {
+            self.remember(&bytes[start..end]);
             // No JSON has a line that ends like this.
-            let ends_line = *byte == b'\n' && self.recent.to_be_bytes().starts_with(b"HTTP/1.");
-            self.recent = self.recent << 8 | u64::from(*byte);
-            self.heads += u8::from(ends_line);
+            self.heads += u8::from(self.recent >> 8 == u64::from_be_bytes(*b"\0HTTP/1."));
+            (self.recent, start) = (0, end + 1);
             if self.heads == HEADS_MAX {
-                return index + 1;
+                return start;
             }
         }
+        self.remember(&bytes[start..]);
         bytes.len()
+    }
+
+    fn remember(&mut self, line: &[u8]) {
+        for &byte in &line[line.len().saturating_sub("HTTP/1.1\r".len())..] {
+            if byte != b'\r' {
+                self.recent = self.recent << 8 | u64::from(byte);
+            }
+        }
     }
 }
 
@@ -125,6 +135,16 @@ impl Pipeline {
 mod tests {
     use super::*;
     use std::task::Waker;
+
+    #[test]
+    fn a_request_line_counts_wherever_a_read_splits_it() {
+        let input = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n";
+        for at in 0..input.len() {
+            let mut pipeline = Pipeline::default();
+            let passed = pipeline.share(&input[..at]) + pipeline.share(&input[at..]);
+            assert_eq!((passed, pipeline.heads), (input.len(), 1), "{at}");
+        }
+    }
 
     #[test]
     fn a_turn_has_a_few_heads_and_none_while_an_answer_is_sent() {

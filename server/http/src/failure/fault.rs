@@ -54,21 +54,9 @@ impl Fault {
         Problem { reason: Some("stuck".into()), ..Problem::new(503, Code::NotReady, detail) }.into()
     }
 
-    pub(crate) fn shutting_down() -> Self {
-        let mut problem = Problem::new(503, Code::ShuttingDown, "the node is stopping");
-        problem.retry_after_ms = Some(1_000);
-        problem.into()
-    }
-
-    /// `waits_for` says what has to come first.
-    pub(crate) fn not_ready(waits_for: Option<&str>) -> Self {
-        let detail = match waits_for {
-            Some(what) => format!("the node is not ready to serve: it waits for {what}"),
-            None => "the node is not ready to serve".to_owned(),
-        };
-        let mut problem = Problem::new(503, Code::NotReady, detail);
-        problem.retry_after_ms = Some(1_000);
-        problem.into()
+    pub(crate) fn not_ready(waits_for: &str) -> Self {
+        let detail = format!("the node is not ready to serve: it waits for {waits_for}");
+        super::retry(super::SOON_MS, Problem::new(503, Code::NotReady, detail)).into()
     }
 
     /// A fault of the service; `cause` goes to the log and not to the client.

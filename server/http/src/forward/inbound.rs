@@ -41,9 +41,9 @@ impl AnswerForwarded for Inbound {
         Box::pin(async move {
             match app {
                 Some(app) => answer(&app, &paths, &forwarded).await,
-                None => {
-                    answer::whole(Fault::shutting_down().respond(log_context(&forwarded).trace))
-                }
+                None => answer::whole(
+                    Fault::from(Failure::ShuttingDown).respond(log_context(&forwarded).trace),
+                ),
             }
         })
     }
@@ -58,7 +58,7 @@ async fn answer(app: &Arc<App>, paths: &Paths, forwarded: &Forwarded) -> Forward
     let answered = serve(app, paths, forwarded).await;
     answer::whole(match answered {
         Ok(answer) => answer.respond(),
-        Err(fault) => dispatch::refused(app, fault, &log_context(forwarded)),
+        Err(fault) => dispatch::respond_with_fault(app, fault, &log_context(forwarded)),
     })
 }
 
@@ -107,8 +107,8 @@ async fn serve(app: &Arc<App>, paths: &Paths, forwarded: &Forwarded) -> Answered
     if app.node.waits_for().is_some() {
         return Err(Failure::NoLeader.into());
     }
-    dispatch::admit(app, route, &caller)?;
-    if route.gives() == Gives::Events {
+    dispatch::authorize(app, route, &caller)?;
+    if route.gives == Gives::Events {
         // It has no end that could be waited for. Every node streams by itself.
         return Err(Fault::not_found());
     }
@@ -116,8 +116,8 @@ async fn serve(app: &Arc<App>, paths: &Paths, forwarded: &Forwarded) -> Answered
         return Err(Failure::NoLeader.into());
     }
     let (body, call) = (forwarded.body.clone(), call(forwarded));
-    let request = Request { app: Arc::clone(app), head, body, caller, call };
-    dispatch::handle(app, route, request).await
+    let request = Request { app: Arc::clone(app), route, head, body, caller, call };
+    dispatch::handle(app, request).await
 }
 
 fn head(forwarded: &Forwarded) -> Result<Head, Fault> {

@@ -15,7 +15,7 @@ use crate::handlers::acquire;
 use crate::request::deadline::overdue;
 use crate::request::head::Head;
 use crate::request::{Request, query};
-use crate::routes::{Answers, Class, Route};
+use crate::routes::{Answers, Effect, Repeat, Route};
 use futures_util::future::BoxFuture;
 use leasehold_core::RequestId;
 use leasehold_node::{Failure, Forwarded, ForwardedAnswer, Node};
@@ -97,15 +97,11 @@ pub(crate) enum Relayed {
 }
 
 /// Passes a request on and waits for its answer.
-pub(crate) async fn to_leader(
-    route: &Route,
-    request: &Request,
-    leader: u64,
-) -> Result<Relayed, Fault> {
-    let mut counted = request.app.metrics.passing_on();
+pub(crate) async fn to_leader(request: &Request, leader: u64) -> Result<Relayed, Fault> {
+    let mut counted = request.app.metrics.count_forward();
     let result = tokio::select! {
         biased;
-        result = send(route, request, leader) => result,
+        result = send(request, leader) => result,
         () = stopped(&request.app) => Err(Failure::OutcomeUnknown { request_id: None }),
         () = overdue(request.call.deadline) => Err(Failure::OutcomeUnknown { request_id: None }),
     };
@@ -114,11 +110,11 @@ pub(crate) async fn to_leader(
         Ok(Relayed::Here { .. }) | Err(Failure::OutcomeUnknown { .. }) => "no_answer",
         Err(_) => "not_sent",
     });
-    result.map_err(|failure| unanswered(route, request, failure))
+    result.map_err(|failure| unanswered(request, failure))
 }
 
 /// Sends a request to whoever leads: once, or until there is an answer where that is safe.
-async fn send(route: &Route, request: &Request, mut leader: u64) -> Result<Relayed, Failure> {
+async fn send(request: &Request, mut leader: u64) -> Result<Relayed, Failure> {
     let unknown = || Failure::OutcomeUnknown { request_id: None };
     let forwarder = &request.app.forwarder;
     // Set once somebody may have done what was asked.
@@ -129,7 +125,7 @@ async fn send(route: &Route, request: &Request, mut leader: u64) -> Result<Relay
             // Of what was sent before, one who cannot serve says nothing.
             Ok(answer) if doubt_ends.is_some() && answer.status == 503 => {}
             Ok(answer) => return Ok(Relayed::Answered { leader, answer }),
-            Err(Failure::OutcomeUnknown { .. }) if is_safe_to_repeat(route, request) => {
+            Err(Failure::OutcomeUnknown { .. }) if is_safe_to_repeat(request) => {
                 doubt_ends = Some(Instant::now() + patience(request));
             }
             Err(_) if doubt_ends.is_some() => {}
@@ -162,19 +158,19 @@ fn patience(request: &Request) -> Duration {
     left.map_or(NEXT_LEADER_WITHIN, |left| left.min(NEXT_LEADER_WITHIN))
 }
 
-/// Whether a request may be sent a second time: it only looks, or it has an id by which the service
-/// knows it again. A release or a renewal has none: done twice it does no harm, but its client would
-/// be told what became of the second one.
-fn is_safe_to_repeat(route: &Route, request: &Request) -> bool {
-    let is_known_again = route.name == "acquire-lock" && request_id_of(request).is_some();
-    route.class == Class::Read || is_known_again
+fn is_safe_to_repeat(request: &Request) -> bool {
+    match request.route.repeat {
+        Repeat::Always => true,
+        Repeat::WithId => request_id_of(request).is_some(),
+        Repeat::Never => false,
+    }
 }
 
 /// The answer of this node to a request that another one may have done already: that it cannot
 /// serve would be understood as that nothing was done.
-pub(crate) fn keep_doubt(route: &Route, request: &Request, fault: Fault) -> Fault {
+pub(crate) fn keep_doubt(request: &Request, fault: Fault) -> Fault {
     if fault.problem.status == 503 {
-        return unanswered(route, request, Failure::OutcomeUnknown { request_id: None });
+        return unanswered(request, Failure::OutcomeUnknown { request_id: None });
     }
     fault
 }
@@ -207,9 +203,9 @@ fn forwarded(request: &Request) -> Forwarded {
 }
 
 /// What a client is told whose request has no answer of the leader.
-fn unanswered(route: &Route, request: &Request, failure: Failure) -> Fault {
+fn unanswered(request: &Request, failure: Failure) -> Fault {
     match failure {
-        Failure::OutcomeUnknown { .. } if route.class == Class::Read => {
+        Failure::OutcomeUnknown { .. } if request.route.effect == Effect::Read => {
             failure::leader_silent().into()
         }
         Failure::OutcomeUnknown { request_id } => {

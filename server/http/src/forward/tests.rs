@@ -1,12 +1,12 @@
 //! What is passed on, what is decided here, and what becomes of both.
 
 use super::*;
-use crate::routes::{self, Serves, TABLE};
-use crate::testing::{Alone, Leader, PeerEvent, alone, alone_with};
+use crate::request::accept::Gives;
+use crate::routes::TABLE;
+use crate::testing::{Alone, Leader, PATIENCE, PeerEvent, alone, alone_with, exchange};
 use crate::{dispatch, server};
-use actix_web::http::header::HeaderMap;
 use actix_web::http::{Method, StatusCode};
-use actix_web::test::{TestRequest, call_service, init_service, read_body};
+use actix_web::test::TestRequest;
 use bytes::Bytes;
 use leasehold_wire::{Code, Problem};
 use std::net::SocketAddr;
@@ -14,33 +14,6 @@ use std::sync::Arc;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-const PATIENCE: Duration = Duration::from_secs(20);
-
-struct Response {
-    status: StatusCode,
-    headers: HeaderMap,
-    body: Bytes,
-}
-
-impl Response {
-    fn header(&self, name: &str) -> Vec<&str> {
-        self.headers.get_all(name).map(|value| value.to_str().expect("text")).collect()
-    }
-
-    fn problem(&self) -> Problem<'_> {
-        serde_json::from_slice(&self.body).expect("a problem")
-    }
-}
-
-async fn exchange(alone: &Alone, request: TestRequest) -> Response {
-    let endpoints = routes::endpoints(Serves::Everything, &alone.app.metrics);
-    let service = actix_web::App::new();
-    let service = service.configure(|config| routes::configure(&alone.app, &endpoints, config));
-    let response = call_service(&init_service(service).await, request.to_request()).await;
-    let (status, headers) = (response.status(), response.headers().clone());
-    Response { status, headers, body: read_body(response).await }
-}
 
 fn post(uri: &str, body: &'static str) -> TestRequest {
     TestRequest::post().uri(uri).set_payload(body)
@@ -145,7 +118,7 @@ async fn each_route_is_answered_where_the_table_says() {
             let request = TestRequest::with_uri(&uri).method(route.method.clone());
             // Its stream would have no end.
             let request =
-                if route.name == "watch" { request.method(Method::HEAD) } else { request };
+                if route.gives == Gives::Events { request.method(Method::HEAD) } else { request };
             exchange(&alone, request).await;
             let sent = match route.answers {
                 Answers::Here => false,
@@ -439,12 +412,12 @@ async fn a_panic_costs_one_answer() {
 async fn a_handler_that_ignores_the_deadline_is_ended() {
     let alone = alone(Leader::Here).await;
     let app = &alone.app;
-    for (class, code, id) in
-        [(Class::Read, Code::Overloaded, None), (Class::Renew, Code::OutcomeUnknown, Some("r-1"))]
+    for (effect, code, id) in
+        [(Effect::Read, Code::Overloaded, None), (Effect::Write, Code::OutcomeUnknown, Some("r-1"))]
     {
         let route = Route {
             method: Method::POST,
-            class,
+            effect,
             handler: |_| Box::pin(std::future::pending()),
             ..TABLE[0]
         };

@@ -9,7 +9,7 @@ use leasehold_wire as wire;
 
 /// `GET /v1/stats`
 pub(crate) async fn stats(request: Request) -> Answered {
-    request.query(&[])?;
+    request.query()?;
     let (app, node) = (&request.app, request.node());
     let stats = node.stats().await?;
     let counts = &stats.counts;
@@ -27,7 +27,7 @@ pub(crate) async fn stats(request: Request) -> Answered {
         leases: counts.leases as u64,
         clients: stats.clients as u64,
         oldest_event: stats.oldest_change.map(|revision| revision.to_string().into()),
-        watch_streams: app.metrics.streams_open() as u64,
+        watch_streams: app.metrics.streams.get() as u64,
         usage: stats.usage.iter().chain(&own_usage(&request)).map(usage).collect(),
         latency: app.metrics.latencies(),
     };
@@ -36,7 +36,7 @@ pub(crate) async fn stats(request: Request) -> Answered {
 
 /// `GET /v1/attention`
 pub(crate) async fn attention(request: Request) -> Answered {
-    request.query(&[])?;
+    request.query()?;
     let stats = request.node().stats().await?;
     let own = own_usage(&request);
     let usage: Vec<Usage> = stats.usage.iter().chain(&own).copied().collect();
@@ -58,7 +58,7 @@ pub(crate) async fn attention(request: Request) -> Answered {
 
 /// `GET /v1/config`
 pub(crate) async fn config(request: Request) -> Answered {
-    request.query(&[])?;
+    request.query()?;
     let settings = (request.app.list_settings)(&request.node().limits());
     Ok(Answer::json(&wire::Config { settings }).no_store())
 }
@@ -69,12 +69,12 @@ fn own_usage(request: &Request) -> [Usage; 2] {
     [
         Usage {
             name: "connections_max",
-            used: metrics.connections_open() as u64,
+            used: metrics.connections.get() as u64,
             max: settings.connections_max as u64,
         },
         Usage {
             name: "watch_streams_max",
-            used: metrics.streams_open() as u64,
+            used: metrics.streams.get() as u64,
             max: settings.watch_streams_max as u64,
         },
     ]

@@ -2,6 +2,7 @@
 
 use leasehold_node::{ClockJump, JumpEffect, Usage};
 use leasehold_wire::{Concern, Severity};
+use std::borrow::Cow;
 
 /// What there is to judge.
 #[derive(Debug, Clone, Copy)]
@@ -46,87 +47,73 @@ pub(crate) fn concerns(
     concerns
 }
 
+fn concern(
+    severity: Severity,
+    code: &'static str,
+    message: impl Into<Cow<'static, str>>,
+    value: u64,
+    threshold: u64,
+) -> Concern<'static> {
+    Concern { severity, code: code.into(), message: message.into(), value, threshold }
+}
+
 fn no_leader(seen: &Seen<'_>) -> Option<Concern<'static>> {
-    (!seen.leader).then(|| Concern {
-        severity: Severity::Critical,
-        code: "no_leader".into(),
-        message: "Nobody leads: nothing is granted, renewed or released. Look whether most nodes \
-                  of the cluster run and reach each other."
-            .into(),
-        value: 0,
-        threshold: 1,
-    })
+    (!seen.leader).then(|| {
+let message = "Nobody leads: nothing is granted, renewed or released. Look whether most nodes \
+                  of the cluster run and reach each other.";
+concern(Severity::Critical, "no_leader", message, 0, 1)
+})
 }
 
 fn storage_full(seen: &Seen<'_>) -> Option<Concern<'static>> {
-    seen.storage_full.then(|| Concern {
-        severity: Severity::Critical,
-        code: "storage_full".into(),
-        message: "The disk of this node, or of so many that no quorum would be left, has only its \
+    seen.storage_full.then(|| {
+let message = "The disk of this node, or of so many that no quorum would be left, has only its \
                   reserve left: acquires are refused, releases still work. Free some space: \
-                  `leasehold cluster status` says where."
-            .into(),
-        value: 1,
-        threshold: 0,
-    })
+                  `leasehold cluster status` says where.";
+concern(Severity::Critical, "storage_full", message, 1, 0)
+})
 }
 
 fn on_hold(seen: &Seen<'_>) -> Option<Concern<'static>> {
-    (seen.hold_ms > 0).then(|| Concern {
-        severity: Severity::Warning,
-        code: "on_hold".into(),
-        message: "The service was restored, and nothing is granted while somebody may still \
-                  believe in a lock from before. It ends by itself."
-            .into(),
-        value: seen.hold_ms,
-        threshold: 0,
+    (seen.hold_ms > 0).then(|| {
+        let message = "The service was restored, and nothing is granted while somebody may still \
+                  believe in a lock from before. It ends by itself.";
+        concern(Severity::Warning, "on_hold", message, seen.hold_ms, 0)
     })
 }
 
 fn tokens_behind(seen: &Seen<'_>) -> Option<Concern<'static>> {
     let Seen { last_token, outside_token, .. } = *seen;
-    (outside_token > last_token).then(|| Concern {
-        severity: Severity::Warning,
-        code: "tokens_behind".into(),
-        message: format!(
+    (outside_token > last_token).then(|| {
+        let message = format!(
             "Storage, a fence check or this node's token floor names token {outside_token}, and \
              this service is at {last_token}. Storage that an earlier service has used refuses \
              lower tokens: restart every node with `--token-floor auto --fence-url URL` or \
              `--token-floor N`."
-        )
-        .into(),
-        value: last_token,
-        threshold: outside_token,
+        );
+        concern(Severity::Warning, "tokens_behind", message, last_token, outside_token)
     })
 }
 
 fn unreachable(seen: &Seen<'_>) -> Option<Concern<'static>> {
     let one = seen.unreachable == 1;
-    (seen.unreachable > 0).then(|| Concern {
-        severity: Severity::Warning,
-        code: "members_unreachable".into(),
-        message: format!(
+    (seen.unreachable > 0).then(|| {
+let message = format!(
             "{} other member{} not answer this node: `leasehold cluster status` says which, and how \
              many more may fail.",
             seen.unreachable,
             if one { " does" } else { "s do" }
-        )
-        .into(),
-        value: seen.unreachable,
-        threshold: 0,
-    })
+        );
+concern(Severity::Warning, "members_unreachable", message, seen.unreachable, 0)
+})
 }
 
 fn panicked(seen: &Seen<'_>) -> Option<Concern<'static>> {
-    (seen.panics > 0).then(|| Concern {
-        severity: Severity::Warning,
-        code: "handler_panicked".into(),
-        message: "A request was answered with 500 because of a fault of the service. Its log has \
-                  the trace; please report it."
-            .into(),
-        value: seen.panics,
-        threshold: 0,
-    })
+    (seen.panics > 0).then(|| {
+let message = "A request was answered with 500 because of a fault of the service. Its log has \
+                  the trace; please report it.";
+concern(Severity::Warning, "handler_panicked", message, seen.panics, 0)
+})
 }
 
 fn clock_jumped(ClockJump { by_ms, effect }: ClockJump) -> Concern<'static> {
@@ -148,24 +135,19 @@ fn clock_jumped(ClockJump { by_ms, effect }: ClockJump) -> Concern<'static> {
              Set the clock if it is wrong."
         ),
     };
-    let (code, message) = ("clock_jumped".into(), message.into());
-    Concern { severity: Severity::Warning, code, message, value, threshold: 0 }
+    concern(Severity::Warning, "clock_jumped", message, value, 0)
 }
 
 fn stamps_ahead(seen: &Seen<'_>) -> Option<Concern<'static>> {
-    (seen.stamps_ahead_ms > 0).then(|| Concern {
-        severity: Severity::Warning,
-        code: "stamps_ahead".into(),
-        message: format!(
+    (seen.stamps_ahead_ms > 0).then(|| {
+        let message = format!(
             "The newest time stamp is {} ahead of this node's clock: this clock is behind, or a \
              leader's was ahead. Stamps never fall, so new records carry that time until the \
              leader's clock reaches it, and `grants --at` misses them. Locks and tokens are not \
              affected.",
             roughly(seen.stamps_ahead_ms)
-        )
-        .into(),
-        value: seen.stamps_ahead_ms,
-        threshold: 0,
+        );
+        concern(Severity::Warning, "stamps_ahead", message, seen.stamps_ahead_ms, 0)
     })
 }
 
@@ -187,13 +169,13 @@ fn near(usage: &Usage) -> Option<Concern<'static>> {
         (Severity::Warning, "is nearly reached: what goes beyond it will be refused")
     };
     let Usage { name, used, max } = usage;
-    Some(Concern {
+    Some(concern(
         severity,
-        code: (*name).into(),
-        message: format!("{used} of {max}: the bound {name} {state}.").into(),
-        value: *used,
-        threshold: *max,
-    })
+        name,
+        format!("{used} of {max}: the bound {name} {state}."),
+        *used,
+        *max,
+    ))
 }
 
 #[cfg(test)]

@@ -1,19 +1,17 @@
 //! `GET /v1/audit`: who did what.
 
 use crate::answer::{Answer, Answered};
-use crate::handlers::locks::{LIMIT, LIMIT_DEFAULT, bad_cursor};
 use crate::request::Request;
+use crate::request::query::bad_cursor;
 use crate::to_wire;
 use leasehold_wire as wire;
 
-pub(crate) const PARAMETERS: &[&str] = &["limit", "cursor"];
-
 /// `GET /v1/audit`
 pub(crate) async fn list(request: Request) -> Answered {
-    let query = request.query(PARAMETERS)?;
+    let query = request.query()?;
     let before = query.text("cursor").map(|text| text.parse::<u64>());
     let before = before.transpose().map_err(|_| bad_cursor())?;
-    let limit = query.number("limit", LIMIT)?.unwrap_or(LIMIT_DEFAULT);
+    let limit = query.limit()?;
     let page = request.node().audit(request.call, before, limit).await?;
     let shape = wire::Page {
         items: page.value.items.iter().map(to_wire::history::audit_record).collect(),

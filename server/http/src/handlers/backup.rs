@@ -13,8 +13,6 @@ use futures_util::stream;
 use leasehold_node::backup::Backup;
 use std::io;
 
-pub(crate) const PARAMETERS: &[&str] = &[];
-
 const BACKUP: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
 const FIRST_RELEASE: &str = "without a User-Agent the backup is one that release 0.1.0 can read: \
@@ -22,7 +20,7 @@ const FIRST_RELEASE: &str = "without a User-Agent the backup is one that release
 
 /// `GET /v1/backup`
 pub(crate) async fn get(request: Request) -> Answered {
-    request.query(PARAMETERS)?;
+    request.query()?;
     if request.head.method == Method::HEAD {
         return Ok(Answer::stream(stream::empty(), BACKUP));
     }

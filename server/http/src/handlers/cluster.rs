@@ -16,7 +16,7 @@ use std::future::Future;
 /// `GET /v1/cluster`. Asks every node how it is, and none whether it may: it is looked at most when
 /// nobody leads.
 pub(crate) async fn get(request: Request) -> Answered {
-    request.query(&[])?;
+    request.query()?;
     let view = request.node().cluster_view().await;
     Ok(Answer::json(&to_wire::cluster::cluster(&view)).no_store())
 }

@@ -3,10 +3,9 @@
 use crate::answer::{Answer, Answered};
 use crate::failure::Fault;
 use crate::from_wire;
-use crate::handlers::locks::{LIMIT, LIMIT_DEFAULT, bad_cursor};
 use crate::request::Request;
 use crate::request::head::Head;
-use crate::request::query::Query;
+use crate::request::query::{Query, bad_cursor, digits};
 use actix_web::http::header;
 use leasehold_core::Revision;
 use leasehold_core::command::Expected;
@@ -14,13 +13,10 @@ use leasehold_core::limits::{DomainLimits, DomainSettings};
 use leasehold_wire::{self as wire, Code, Invalid, Problem};
 use std::sync::Arc;
 
-pub(crate) const PARAMETERS: &[&str] = &["domain", "limit", "cursor"];
-pub(crate) const ONE_PARAMETERS: &[&str] = &["domain", "reason"];
-
 /// `GET /v1/domains`: one of them, or a page of all.
 pub(crate) async fn get(request: Request) -> Answered {
-    let query = request.query(PARAMETERS)?;
-    let limit = query.number("limit", LIMIT)?.unwrap_or(LIMIT_DEFAULT);
+    let query = request.query()?;
+    let limit = query.limit()?;
     let Some(name) = query.text("domain") else { return list(request, &query, limit).await };
     if query.text("cursor").is_some() {
         let allowed = "a domain, or a cursor of the list";
@@ -70,7 +66,7 @@ async fn change(
     request: &Request,
     limits: Option<DomainLimits>,
 ) -> Result<(Arc<str>, Option<Revision>, u64), Fault> {
-    let query = request.query(ONE_PARAMETERS)?;
+    let query = request.query()?;
     let domain = from_wire::domain(query.required("domain")?)?;
     let reason = from_wire::reason_or_none(query.text("reason"))?;
     let operator = request.caller.operator(reason);
@@ -130,9 +126,7 @@ fn listed(head: &Head, current: Option<Revision>) -> Option<Revision> {
 /// A proxy that compresses an answer marks its tag as weak. It still names the same version.
 fn version(tag: &str) -> Option<Revision> {
     let tag = tag.strip_prefix("W/").unwrap_or(tag);
-    let digits = tag.strip_prefix('"')?.strip_suffix('"')?;
-    let plain = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-    plain.then(|| digits.parse().ok().map(Revision)).flatten()
+    digits(tag.strip_prefix('"')?.strip_suffix('"')?).map(Revision)
 }
 
 fn shape(name: &str, settings: DomainSettings) -> wire::Domain<'static> {

@@ -2,45 +2,34 @@
 
 use crate::answer::{Answer, Answered};
 use crate::failure::Fault;
-use crate::handlers::locks::{LIMIT, LIMIT_DEFAULT, bad_cursor};
 use crate::request::Request;
-use crate::request::query::Query;
+use crate::request::query::{Query, bad_cursor};
 use crate::{from_wire, to_wire};
 use leasehold_core::{ResourceName, Token};
 use leasehold_node::{GrantSeen, GrantsFilter, NoGrant};
 use leasehold_wire::{self as wire, Code, Invalid, Problem, Time};
 
-pub(crate) const PARAMETERS: &[&str] = &["resource", "token", "client_id", "at", "limit", "cursor"];
-
 /// `GET /v1/grants`
 pub(crate) async fn list(request: Request) -> Answered {
-    let query = request.query(PARAMETERS)?;
+    let query = request.query()?;
     let at_ms = query.text("at").map(|text| instant(text, &request)).transpose()?;
     let resource = query.text("resource").map(from_wire::resource).transpose()?;
-    if let Some(token) = query.token("token")? {
+    if let Some(token) = query.token()? {
         return one(request, &query, token, resource, at_ms).await;
     }
     let since_ms = request.node().grants_complete_since_ms();
     if at_ms.is_some_and(|at_ms| at_ms < since_ms) {
         return Err(before_the_record(since_ms).into());
     }
-    let filter = GrantsFilter {
-        resource,
-        client: query.text("client_id").map(from_wire::client_id).transpose()?,
-        at_ms,
-    };
+    let filter = GrantsFilter { resource, client: query.client()?, at_ms };
     let cursor = query.text("cursor");
     if cursor.is_some_and(|text| !filter.goes_on_from(text)) {
         return Err(bad_cursor().into());
     }
-    let limit = query.number("limit", LIMIT)?.unwrap_or(LIMIT_DEFAULT);
+    let limit = query.limit()?;
     let page = request.node().grants(request.call, filter, cursor, limit).await?;
-    let items = page.value.items.iter().map(|seen| to_wire::history::grant_record(seen, None));
-    let shape = wire::Page {
-        items: items.collect(),
-        next_cursor: page.value.next.as_deref().map(Into::into),
-        total: None,
-    };
+    let shape = to_wire::page(&page.value, |seen| to_wire::history::grant_record(seen, None));
+    let shape = wire::Page { total: None, ..shape };
     Ok(Answer::json(&shape).at(page.revision).no_store())
 }
 
@@ -57,7 +46,7 @@ async fn one(
         let allowed = "token with resource, at and limit only";
         return Err(Invalid::field(other, "stands beside `token`", allowed).into());
     }
-    query.number("limit", LIMIT)?;
+    query.limit()?;
     let found = request.node().grant(request.call, token).await?;
     let seen = found.value.map_err(|why| unknown(token, why))?;
     if resource.is_some_and(|resource| seen.grant.resource != resource) {

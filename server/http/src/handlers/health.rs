@@ -23,7 +23,7 @@ pub(crate) fn ready_to_serve(request: Request) -> Ready<Answered> {
     }
     let stopping = request.app.stopping().then(|| "its end: it is stopping".to_owned());
     let unready = stopping.or_else(|| request.node().unready());
-    ready(unready.map_or_else(|| Ok(healthy()), |what| Err(Fault::not_ready(Some(&what)))))
+    ready(unready.map_or_else(|| Ok(healthy()), |what| Err(Fault::not_ready(&what))))
 }
 
 /// Everything that the registry knows, in Prometheus' text format.

@@ -2,9 +2,9 @@
 
 use crate::answer::{Answer, Answered};
 use crate::failure::{self, Fault};
-use crate::handlers::locks::{LIMIT, LIMIT_DEFAULT, bad_cursor};
 use crate::request::Request;
 use crate::request::caller::Permission;
+use crate::request::query::bad_cursor;
 use crate::{from_wire, to_wire};
 use leasehold_core::LeaseId;
 use leasehold_node::{Failure, LeasesFilter, Opened, Renewed};
@@ -38,7 +38,8 @@ pub(crate) async fn keep_alive(request: Request) -> Answered {
     let lease = from_wire::lease_id(request.id())?;
     let caller = from_wire::acting_for(shape.client_id.as_deref(), &request.caller)?;
     let mut results = request.node().keep_alive(request.call, caller, vec![lease]).await?;
-    let renewed = results.pop().unwrap_or(Err(Failure::NotReady))?;
+    let renewed =
+        results.pop().ok_or_else(|| Fault::internal("no result for the lease".to_owned()))??;
     let revision = renewed.revision;
     Ok(Answer::json(&kept_alive(lease, &Ok(renewed))).at(revision))
 }
@@ -82,36 +83,30 @@ fn kept_alive(lease: LeaseId, renewed: &Result<Renewed, Failure>) -> KeptAlive<'
 
 /// `GET /v1/leases/{id}`
 pub(crate) async fn get(request: Request) -> Answered {
-    request.query(&[])?;
+    request.query()?;
     let lease = from_wire::lease_id(request.id())?;
     let status = request.node().lease(request.call, lease).await?;
     Ok(Answer::json(&to_wire::lease(&status.value)).at(status.revision).no_store())
 }
 
-pub(crate) const LIST_PARAMETERS: &[&str] = &["client_id", "limit", "cursor", "consistency"];
-
 /// `GET /v1/leases`
 pub(crate) async fn list(request: Request) -> Answered {
-    let query = request.query(LIST_PARAMETERS)?;
+    let query = request.query()?;
     let stale = query.stale()?;
-    let mut filter = LeasesFilter {
-        client: query.text("client_id").map(from_wire::client_id).transpose()?,
-        limit: query.number("limit", LIMIT)?.unwrap_or(LIMIT_DEFAULT),
-        ..LeasesFilter::default()
-    };
+    let mut filter =
+        LeasesFilter { client: query.client()?, limit: query.limit()?, ..LeasesFilter::default() };
     if let Some(cursor) = query.text("cursor") {
         filter = filter.go_on(cursor).ok_or_else(bad_cursor)?;
     }
     let reading = request.reading(stale);
     let page = request.node().leases(request.call, filter, stale).await?;
-    Ok(reading.answered(Answer::json(&to_wire::leases(&page.value)), page.revision))
+    Ok(reading
+        .stamp(Answer::json(&to_wire::page(&page.value, to_wire::lease_summary)), page.revision))
 }
-
-pub(crate) const END_PARAMETERS: &[&str] = &["client_id", "reason"];
 
 /// `DELETE /v1/leases/{id}`: by its owner, or with a reason by an operator.
 pub(crate) async fn end(request: Request) -> Answered {
-    let query = request.query(END_PARAMETERS)?;
+    let query = request.query()?;
     let lease = from_wire::lease_id(request.id())?;
     if let Some(reason) = query.text("reason") {
         return revoke(&request, lease, reason).await;

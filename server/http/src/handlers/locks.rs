@@ -2,61 +2,47 @@
 
 use crate::answer::{Answer, Answered};
 use crate::request::Request;
+use crate::request::query::bad_cursor;
 use crate::{from_wire, to_wire};
 use leasehold_node::{LockState, LocksFilter};
 use leasehold_wire::Invalid;
-use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
-
-/// Items of one page.
-pub(crate) const LIMIT: RangeInclusive<usize> = 1..=1_000;
-pub(crate) const LIMIT_DEFAULT: usize = 100;
 
 /// Waiters that one lock's answer lists; its `queue_length` counts them all.
 const QUEUE_SHOWN: usize = 256;
 
-pub(crate) const ONE_PARAMETERS: &[&str] = &["resource", "consistency"];
-
 /// `GET /v1/lock?resource=`
 pub(crate) async fn one(request: Request) -> Answered {
-    let query = request.query(ONE_PARAMETERS)?;
+    let query = request.query()?;
     let resource = from_wire::resource(query.required("resource")?)?;
     let reading = request.reading(query.stale()?);
     let status = request.node().lock(request.call, resource, QUEUE_SHOWN, reading.stale).await?;
-    Ok(reading.answered(Answer::json(&to_wire::lock(&status.value)), status.revision))
+    Ok(reading.stamp(Answer::json(&to_wire::lock(&status.value)), status.revision))
 }
 
 /// `GET /v1/locks`
 pub(crate) async fn list(request: Request) -> Answered {
     let filter = filter(&request)?;
-    let reading = request.reading(request.query(LIST_PARAMETERS)?.stale()?);
+    let reading = request.reading(request.query()?.stale()?);
     let page = request.node().locks(request.call, filter, reading.stale).await?;
-    Ok(reading.answered(Answer::json(&to_wire::locks(&page.value)), page.revision))
+    Ok(reading.stamp(Answer::json(&to_wire::locks(&page.value)), page.revision))
 }
 
-pub(crate) const LIST_PARAMETERS: &[&str] =
-    &["prefix", "domain", "client_id", "state", "limit", "cursor", "consistency"];
-
 fn filter(request: &Request) -> Result<LocksFilter, Invalid> {
-    let query = request.query(LIST_PARAMETERS)?;
+    let query = request.query()?;
     let states = [("held", LockState::Held), ("contended", LockState::Contended)];
     let filter = LocksFilter {
         prefix: query.text("prefix").map(from_wire::prefix).transpose()?,
         domain: query.text("domain").map(from_wire::domain).transpose()?.map(|d| d.to_string()),
-        client: query.text("client_id").map(from_wire::client_id).transpose()?,
+        client: query.client()?,
         state: query.choice("state", &states)?,
-        limit: query.number("limit", LIMIT)?.unwrap_or(LIMIT_DEFAULT),
+        limit: query.limit()?,
         ..LocksFilter::default()
     };
     match query.text("cursor") {
         Some(cursor) => filter.go_on(cursor).ok_or_else(bad_cursor),
         None => Ok(filter),
     }
-}
-
-/// A cursor that no page of this list gave out.
-pub(crate) fn bad_cursor() -> Invalid {
-    Invalid::field("cursor", "is not from a page of this list", "a `next_cursor` of the same query")
 }
 
 /// A read that is about to be made, and for a stale one how old the state was before.
@@ -81,7 +67,7 @@ impl Reading {
     ///
     /// The age counts from when this node certainly knew all that had happened: whatever has
     /// happened since, it may not know of.
-    pub(crate) fn answered(self, answer: Answer, revision: u64) -> Answer {
+    pub(crate) fn stamp(self, answer: Answer, revision: u64) -> Answer {
         let age_ms = self.seen.map(|(age, begun)| {
             // A node that is its own quorum knows everything.
             let age = if age.is_zero() { age } else { age + begun.elapsed() };

@@ -6,14 +6,15 @@
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
-use crate::metrics::Raised;
 use crate::request::Request;
 use crate::request::head::LAST_EVENT_ID;
+use crate::request::query::digits;
 use crate::{from_wire, to_wire};
 use actix_web::http::Method;
 use bytes::Bytes;
 use futures_util::stream::{self, Stream};
 use leasehold_node::{Change, Failure, Watch, WatchFilter, Watched};
+use leasehold_util::metrics::GaugeGuard;
 use leasehold_wire::{Code, Gap, Invalid, Problem};
 use std::fmt::Write as _;
 use std::io;
@@ -21,8 +22,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch as flag;
 use tokio::time::timeout;
-
-pub(crate) const PARAMETERS: &[&str] = &["resource", "prefix", "domain", "from"];
 
 /// A silent stream says at least this often that it lives. The contract promises 15 s.
 const HEARTBEAT: Duration = Duration::from_secs(10);
@@ -34,9 +33,9 @@ pub(crate) async fn get(request: Request) -> Answered {
     if request.head.method == Method::HEAD {
         return Ok(Answer::events(stream::empty()));
     }
-    let counted = request.app.metrics.watching();
+    let counted = GaugeGuard::new(&request.app.metrics.streams);
     let max = request.app.settings.watch_streams_max;
-    if counted.count() > max {
+    if request.app.metrics.streams.get() as usize > max {
         return Err(too_many(max).into());
     }
     let watch = request.node().watch(request.call, filter, from).await?;
@@ -58,7 +57,7 @@ fn too_many(max: usize) -> Problem<'static> {
 }
 
 fn filter(request: &Request) -> Result<WatchFilter, Invalid> {
-    let query = request.query(PARAMETERS)?;
+    let query = request.query()?;
     match (query.text("resource"), query.text("prefix"), query.text("domain")) {
         (None, None, None) => Ok(WatchFilter::All),
         (Some(name), None, None) => Ok(WatchFilter::Resource(from_wire::resource(name)?)),
@@ -79,7 +78,7 @@ fn one_of(field: &'static str) -> Invalid {
 /// A browser connects again with the address of the first time, and the last event as a header:
 /// so the header counts if both are there.
 fn from(request: &Request) -> Result<Option<u64>, Invalid> {
-    let query = request.query(PARAMETERS)?;
+    let query = request.query()?;
     let header = request.head.header(LAST_EVENT_ID);
     match (header, query.text("from")) {
         (Some(value), _) if !value.is_empty() => {
@@ -92,10 +91,7 @@ fn from(request: &Request) -> Result<Option<u64>, Invalid> {
 
 /// Revisions are opaque to clients, which give back what they were given.
 fn revision(field: &'static str, text: &str) -> Result<u64, Invalid> {
-    let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    digits
-        .then(|| text.parse().ok())
-        .flatten()
+    digits(text)
         .ok_or_else(|| Invalid::field(field, "is not a revision", "a revision that was given out"))
 }
 
@@ -105,7 +101,7 @@ struct Streaming {
     watch: Watch,
     stopping: flag::Receiver<bool>,
     begun: bool,
-    _counted: Raised,
+    _counted: GaugeGuard,
 }
 
 impl Streaming {

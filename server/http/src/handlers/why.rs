@@ -9,14 +9,12 @@ use leasehold_core::standing::{Usage, Whom};
 use leasehold_node::WhyStatus;
 use leasehold_wire::{self as wire, Code, Invalid, WhyState};
 
-pub(crate) const PARAMETERS: &[&str] = &["resource", "client_id", "request_id"];
-
 pub(crate) async fn get(request: Request) -> Answered {
-    let query = request.query(PARAMETERS)?;
+    let query = request.query()?;
     let resource = from_wire::resource(query.required("resource")?)?;
     let request_id = query.text("request_id");
     let whom = Whom {
-        client: query.text("client_id").map(from_wire::client_id).transpose()?,
+        client: query.client()?,
         request: request_id.map(|id| from_wire::request_id("request_id", id)).transpose()?,
     };
     if whom == Whom::default() {

@@ -2,7 +2,7 @@
 
 use super::entry::{Entry, Parameter, Revision, Tag, Where};
 use super::{parameters, problems};
-use crate::routes::{Answers, Class, Route};
+use crate::routes::{Answers, Route};
 use leasehold_wire::schema::Schemas;
 use leasehold_wire::{Code, Problem};
 use serde_json::{Map, Value, json};
@@ -61,7 +61,7 @@ fn operation(route: &Route, entry: &Entry, problem: &Value, schemas: &mut Schema
         "description": entry.description,
         "responses": responses(route, entry, problem, schemas),
     });
-    let shared = (route.class != Class::Ops).then(parameters::timeout);
+    let shared = (!route.is_ops()).then(parameters::timeout);
     let parameters: Vec<Value> = entry.parameters.iter().chain(&shared).map(parameter).collect();
     if !parameters.is_empty() {
         operation["parameters"] = parameters.into();
@@ -72,7 +72,7 @@ fn operation(route: &Route, entry: &Entry, problem: &Value, schemas: &mut Schema
             "content": { "application/json": { "schema": shape(schemas) } },
         });
     }
-    if route.class == Class::Ops {
+    if route.is_ops() {
         operation["security"] = json!([]);
     }
     for shape in &entry.beside {
@@ -91,7 +91,7 @@ pub(super) fn operation_id(route: &Route) -> String {
         id.push_str(&first.to_ascii_uppercase());
         id.push_str(rest);
     }
-    if route.class != Class::Ops && !route.path.starts_with("/v1/") {
+    if !route.is_ops() && !route.path.starts_with("/v1/") {
         id.push_str("AtRoot");
     }
     id

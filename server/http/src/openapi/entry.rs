@@ -28,16 +28,8 @@ impl Tag {
         (Self::Health, "For load balancers, supervisors and monitoring."),
     ];
 
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Locks => "Locks",
-            Self::Leases => "Leases",
-            Self::History => "History",
-            Self::Operators => "Operators",
-            Self::Cluster => "Cluster",
-            Self::Service => "Service",
-            Self::Health => "Health",
-        }
+    pub(super) fn name(self) -> String {
+        format!("{self:?}")
     }
 }
 
@@ -95,8 +87,6 @@ pub(super) struct Entry {
     pub(super) tag: Tag,
     pub(super) summary: &'static str,
     pub(super) description: &'static str,
-    /// The parameters that the handler reads from the query.
-    pub(super) reads: &'static [&'static str],
     pub(super) parameters: Vec<Parameter>,
     pub(super) request: Option<Shape>,
     pub(super) request_optional: bool,
@@ -123,7 +113,6 @@ impl Entry {
             tag,
             summary,
             description,
-            reads: &[],
             parameters: Vec::new(),
             request: None,
             request_optional: false,
@@ -137,12 +126,7 @@ impl Entry {
     }
 
     /// The query: the names that the handler reads, and what is to be said about each.
-    pub(super) fn query<const N: usize>(
-        mut self,
-        reads: &'static [&'static str],
-        parameters: [Parameter; N],
-    ) -> Self {
-        self.reads = reads;
+    pub(super) fn query<const N: usize>(mut self, parameters: [Parameter; N]) -> Self {
         self.parameters.extend(parameters);
         self
     }

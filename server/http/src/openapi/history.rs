@@ -2,7 +2,6 @@
 
 use super::entry::{Entry, Parameter, Revision, Tag, Where};
 use super::parameters::{client_filter, cursor, domain, limit, prefix, query, resource, text};
-use crate::handlers::{audit, grants, watch};
 use leasehold_wire::schema::{self, Schemas};
 use leasehold_wire::{self as wire, Code};
 use serde_json::json;
@@ -35,15 +34,12 @@ fn follow() -> Entry {
          cannot be told any more, the kind is `gap` and the data a `Gap`. A comment comes at \
          least every 15 seconds. With HTTP/1.0 the stream ends with its connection.",
     )
-    .query(
-        watch::PARAMETERS,
-        [
-            resource("Only this one."),
-            prefix("Only resources whose name starts so."),
-            domain("Only resources of this domain."),
-            text("from", "The revision after which to begin; left out: with what comes next."),
-        ],
-    )
+    .query([
+        resource("Only this one."),
+        prefix("Only resources whose name starts so."),
+        domain("Only resources of this domain."),
+        text("from", "The revision after which to begin; left out: with what comes next."),
+    ])
     .with(last_event_id)
     .gives_as("text/event-stream", |_| json!({ "type": "string" }))
     .beside::<wire::Event<'static>>()
@@ -62,21 +58,18 @@ fn list_grants() -> Entry {
          `forgotten` or `other_resource`; with `at` beside it, the grant says whether it was \
          `valid` then.",
     )
-    .query(
-        grants::PARAMETERS,
-        [
-            resource("Only those of this resource."),
-            query("token", "Only the one with this token.", exact),
-            client_filter(),
-            query(
-                "at",
-                "Only those that were valid at this time, which is past. It needs a time zone.",
-                json!({ "type": "string", "format": "date-time" }),
-            ),
-            limit(),
-            cursor(),
-        ],
-    )
+    .query([
+        resource("Only those of this resource."),
+        query("token", "Only the one with this token.", exact),
+        client_filter(),
+        query(
+            "at",
+            "Only those that were valid at this time, which is past. It needs a time zone.",
+            json!({ "type": "string", "format": "date-time" }),
+        ),
+        limit(),
+        cursor(),
+    ])
     .gives::<wire::Page<'static, wire::GrantRecord<'static>>>()
     .revised(Revision::Always)
     .fails([(404, Code::NotFound)])
@@ -84,7 +77,7 @@ fn list_grants() -> Entry {
 
 fn list_audit() -> Entry {
     Entry::new("audit", Tag::Operators, "Who did what", "Newest first.")
-        .query(audit::PARAMETERS, [limit(), cursor()])
+        .query([limit(), cursor()])
         .gives::<wire::Page<'static, wire::AuditRecord<'static>>>()
         .revised(Revision::Always)
 }

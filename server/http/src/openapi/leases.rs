@@ -2,7 +2,6 @@
 
 use super::entry::{Entry, Revision, Tag};
 use super::parameters::{client_filter, client_id, consistency, cursor, lease_id, limit, reason};
-use crate::handlers::leases::{END_PARAMETERS, LIST_PARAMETERS};
 use leasehold_wire::{self as wire, Code};
 
 pub(super) fn entries() -> Vec<Entry> {
@@ -53,7 +52,7 @@ fn one() -> Entry {
 
 fn list() -> Entry {
     Entry::new("leases", Tag::Leases, "List leases", "Everybody's; for operators.")
-        .query(LIST_PARAMETERS, [client_filter(), limit(), cursor(), consistency()])
+        .query([client_filter(), limit(), cursor(), consistency()])
         .gives::<wire::Page<'static, wire::Lease<'static>>>()
         .revised(Revision::UnlessStale)
 }
@@ -66,13 +65,10 @@ fn end() -> Entry {
         "Gives back all its grants and all its places in lines.",
     )
     .with(lease_id())
-    .query(
-        END_PARAMETERS,
-        [
-            client_id("The label of the client; compared if it is given."),
-            reason("Ends a lease of somebody else, for operators; goes into the audit."),
-        ],
-    )
+    .query([
+        client_id("The label of the client; compared if it is given."),
+        reason("Ends a lease of somebody else, for operators; goes into the audit."),
+    ])
     .gives::<wire::LeaseEnded>()
     .revised(Revision::Always)
     .fails([(404, Code::NotFound), (410, Code::LeaseEnded)])

@@ -5,8 +5,6 @@ use super::parameters::{
     client_filter, client_id, consistency, cursor, domain, idempotency_key, limit, prefix,
     resource, words,
 };
-use crate::handlers::locks::{LIST_PARAMETERS, ONE_PARAMETERS};
-use crate::handlers::why;
 use leasehold_wire::schema::{self, REQUEST_ID_MAX};
 use leasehold_wire::{self as wire, Code};
 
@@ -119,29 +117,26 @@ fn batch() -> Entry {
 
 fn one() -> Entry {
     Entry::new("lock", Tag::Locks, "Look at one lock", "Who holds it and who stands in line.")
-        .query(ONE_PARAMETERS, [resource("Which lock.").required(), consistency()])
+        .query([resource("Which lock.").required(), consistency()])
         .gives::<wire::Lock<'static>>()
         .revised(Revision::UnlessStale)
 }
 
 fn list() -> Entry {
     Entry::new("locks", Tag::Locks, "List locks", "Those that are held or waited for, by name.")
-        .query(
-            LIST_PARAMETERS,
-            [
-                prefix("Only those whose name starts so."),
-                domain("Only those of this domain: what stands before the first `/`."),
-                client_filter(),
-                words(
-                    "state",
-                    "`held`: somebody holds it; `contended`: somebody waits for it.",
-                    &["held", "contended"],
-                ),
-                limit(),
-                cursor(),
-                consistency(),
-            ],
-        )
+        .query([
+            prefix("Only those whose name starts so."),
+            domain("Only those of this domain: what stands before the first `/`."),
+            client_filter(),
+            words(
+                "state",
+                "`held`: somebody holds it; `contended`: somebody waits for it.",
+                &["held", "contended"],
+            ),
+            limit(),
+            cursor(),
+            consistency(),
+        ])
         .gives::<wire::Page<'static, wire::LockSummary<'static>>>()
         .revised(Revision::UnlessStale)
 }
@@ -167,18 +162,15 @@ fn reason() -> Entry {
         "Where a client stands with a lock, and what is in its way. Names the client, the \
          request, or both.",
     )
-    .query(
-        why::PARAMETERS,
-        [
-            resource("Which lock.").required(),
-            client_id("Which client."),
-            super::parameters::query(
-                "request_id",
-                "Which request.",
-                schema::name(REQUEST_ID_MAX).to_value(),
-            ),
-        ],
-    )
+    .query([
+        resource("Which lock.").required(),
+        client_id("Which client."),
+        super::parameters::query(
+            "request_id",
+            "Which request.",
+            schema::name(REQUEST_ID_MAX).to_value(),
+        ),
+    ])
     .gives::<wire::Why<'static>>()
     .revised(Revision::Always)
 }

@@ -38,7 +38,7 @@ static DOCUMENT: LazyLock<Vec<u8>> = LazyLock::new(|| {
 
 /// `GET /v1/openapi.json`
 pub(crate) async fn get(request: Request) -> Answered {
-    request.query(&[])?;
+    request.query()?;
     Ok(Answer::bytes(DOCUMENT.clone(), HeaderValue::from_static("application/json")))
 }
 

@@ -2,7 +2,6 @@
 
 use super::entry::{Entry, Parameter, Revision, Shape, Tag, Where};
 use super::parameters::{client_filter, consistency, cursor, domain, limit, reason};
-use crate::handlers::{backup, clients, domains};
 use leasehold_wire::schema::Schemas;
 use leasehold_wire::{self as wire, Code};
 use serde_json::{Value, json};
@@ -29,7 +28,7 @@ fn settings() -> Entry {
         "Settings of domains",
         "Of one domain if it is named; otherwise a page of all that have any.",
     )
-    .query(domains::PARAMETERS, [domain_name(), limit(), cursor()])
+    .query([domain_name(), limit(), cursor()])
     .gives_as("application/json", shape)
     .revised(Revision::Always)
     .header("ETag", false, "The version of the one domain.")
@@ -60,7 +59,7 @@ fn set_domain() -> Entry {
         "Replace the settings of a domain",
         "What is left out is as the service has it. Goes into the audit.",
     )
-    .query(domains::ONE_PARAMETERS, [domain_name().required(), reason("Why, for the audit.")])
+    .query([domain_name().required(), reason("Why, for the audit.")])
     .with(if_match())
     .with(if_none_match)
     .takes::<wire::SetDomain>()
@@ -82,7 +81,7 @@ fn reset_domain() -> Entry {
         "Drop the settings of a domain",
         "From then on it is as the service has it. Goes into the audit.",
     )
-    .query(domains::ONE_PARAMETERS, [domain_name().required(), reason("Why, for the audit.")])
+    .query([domain_name().required(), reason("Why, for the audit.")])
     .with(if_match())
     .gives::<wire::DomainReset<'static>>()
     .revised(Revision::Always)
@@ -109,7 +108,7 @@ fn force_release() -> Entry {
 
 fn list_clients() -> Entry {
     Entry::new("clients", Tag::Operators, "List clients", "Those that hold or want anything.")
-        .query(clients::PARAMETERS, [client_filter(), limit(), cursor(), consistency()])
+        .query([client_filter(), limit(), cursor(), consistency()])
         .gives::<wire::Page<'static, wire::ClientSummary<'static>>>()
         .revised(Revision::UnlessStale)
 }
@@ -123,7 +122,6 @@ fn backup() -> Entry {
         "All that was answered before this was asked for, by any node. The file has checksums and an \
          end of its own, so one that was cut off is seen as such; `leasehold restore` takes it.",
     )
-    .query(backup::PARAMETERS, [])
     .gives_as("application/octet-stream", file)
     .revised(Revision::Always)
     .fails([(503, Code::Overloaded)])

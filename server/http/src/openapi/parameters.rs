@@ -1,7 +1,7 @@
 //! The parameters that several routes share.
 
 use super::entry::{Parameter, Where};
-use crate::handlers::locks::{LIMIT, LIMIT_DEFAULT};
+use crate::request::query::{LIMIT, LIMIT_DEFAULT};
 use leasehold_wire::schema::{self, CLIENT_ID_MAX, REQUEST_ID_MAX, RESOURCE_MAX};
 use serde_json::json;
 

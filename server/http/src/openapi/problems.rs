@@ -1,7 +1,7 @@
 //! Which problems a route can answer with.
 
 use super::entry::Entry;
-use crate::routes::{Body, Class, Route};
+use crate::routes::{Effect, Route};
 use leasehold_wire::Code;
 
 /// A status, with a code that can stand in its body.
@@ -32,13 +32,13 @@ const CHANGE: &[Pair] = &[(503, Code::StorageFull), (503, Code::OutcomeUnknown)]
 /// All problems of a route, in the order of status and code, each once.
 pub(super) fn of(route: &Route, entry: &Entry) -> Vec<Pair> {
     let mut all = HEAD.to_vec();
-    if route.class != Class::Ops {
+    if !route.is_ops() {
         all.extend(GATE.iter().chain(NODE));
     }
-    if !matches!(route.class, Class::Ops | Class::Read) {
+    if route.effect != Effect::Read {
         all.extend(CHANGE);
     }
-    if route.body != Body::None {
+    if route.has_body() {
         all.extend(BODY);
     }
     all.extend(&entry.problems);

@@ -4,7 +4,7 @@ use super::document::operation_id;
 use super::entry::{Entry, Where};
 use super::{entries, problems};
 use crate::failure;
-use crate::routes::{Answers, Body, Class, Route, TABLE};
+use crate::routes::{Answers, Effect, Route, TABLE};
 use leasehold_core::command::EndedHow;
 use leasehold_core::command::Holding;
 use leasehold_core::outcome::{Blockers, Bound, Refusal};
@@ -78,12 +78,12 @@ fn names(entry: &Entry, place: Where) -> BTreeSet<&str> {
 /// What a route reads is what its entry describes.
 fn fits(route: &Route, entry: &Entry) {
     let name = route.name;
-    let read: BTreeSet<&str> = entry.reads.iter().copied().collect();
+    let read: BTreeSet<&str> = route.query.iter().copied().collect();
     assert_eq!(names(entry, Where::Query), read, "{name}: the query");
     assert_eq!(names(entry, Where::Path), segments(route.path), "{name}: the path");
     let stale = route.answers == Answers::Either;
     assert_eq!(read.contains("consistency"), stale, "{name}: who answers");
-    let body = route.body != Body::None;
+    let body = route.has_body();
     assert_eq!(entry.request.is_some(), body, "{name}: the body");
     assert!(entry.answer.is_some(), "{name}: the answer");
     assert!(!entry.summary.ends_with('.') && entry.description.ends_with('.'), "{name}");
@@ -178,9 +178,9 @@ fn what_any_node_may_answer_is_listed_everywhere() {
     let request_id = RequestId::parse("r-1").ok();
     let writes =
         || vec![Failure::StorageFull, Failure::OutcomeUnknown { request_id: request_id.clone() }];
-    for route in TABLE.iter().filter(|route| route.class != Class::Ops) {
+    for route in TABLE.iter().filter(|route| !route.is_ops()) {
         let mut failures = reads();
-        if route.class != Class::Read {
+        if route.effect != Effect::Read {
             failures.extend(writes());
         }
         lists(route, &document, failures);

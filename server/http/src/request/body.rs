@@ -4,14 +4,11 @@ use crate::failure::Fault;
 use actix_web::dev::Payload;
 use actix_web::error::PayloadError;
 use actix_web::http::header::{self, HeaderMap};
-use bytes::{Bytes, BytesMut};
-use futures_util::{Stream, StreamExt as _};
+use bytes::Bytes;
+use futures_util::StreamExt as _;
 use leasehold_wire::{Code, Problem};
-use std::future::Future;
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::Poll;
 use std::time::Duration;
-use tokio::time::Sleep;
 
 const READ_TYPES: &str = "application/json; charset=utf-8";
 
@@ -61,15 +58,31 @@ pub(crate) async fn read(
     if announced.and_then(|text| text.parse::<u64>().ok()).is_some_and(|n| n > size_max as u64) {
         return Err(too_large(size_max));
     }
-    Reading {
-        payload,
-        size_max,
-        timeout,
-        first: Bytes::new(),
-        rest: BytesMut::new(),
-        late: Late::NotYet,
-    }
-    .await
+    // Nearly every body is one chunk that is there at the second poll. So the first chunk is not
+    // copied, and the timer starts only when the second poll leaves the body incomplete.
+    let (mut first, mut rest) = (Bytes::new(), Vec::new());
+    let (mut polled, mut timer) = (false, None);
+    std::future::poll_fn(|cx| {
+        while let Poll::Ready(next) = payload.poll_next_unpin(cx) {
+            let Some(chunk) = next else { return Poll::Ready(Ok(())) };
+            let chunk = chunk.map_err(|cause| broken(&cause))?;
+            if first.len() + rest.len() + chunk.len() > size_max {
+                return Poll::Ready(Err(too_large(size_max)));
+            }
+            if first.is_empty() {
+                first = chunk;
+            } else {
+                rest.extend_from_slice(&chunk);
+            }
+        }
+        if !std::mem::replace(&mut polled, true) {
+            return Poll::Pending;
+        }
+        let timer = timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(timeout)));
+        timer.as_mut().poll(cx).map(|()| Err(timed_out(timeout)))
+    })
+    .await?;
+    Ok(if rest.is_empty() { first } else { [&first[..], &rest[..]].concat().into() })
 }
 
 fn too_large(size_max: usize) -> Fault {
@@ -79,83 +92,10 @@ fn too_large(size_max: usize) -> Fault {
     problem.into()
 }
 
-/// Collects chunks. Nearly every body is one chunk that is there at the second look, so the
-/// first chunk is not copied, and the timer is not set before a third look is needed.
-struct Reading<'a> {
-    payload: &'a mut Payload,
-    size_max: usize,
-    timeout: Duration,
-    first: Bytes,
-    rest: BytesMut,
-    late: Late,
-}
-
-enum Late {
-    NotYet,
-    LookedOnce,
-    Timed(Pin<Box<Sleep>>),
-}
-
-impl Future for Reading<'_> {
-    type Output = Result<Bytes, Fault>;
-
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let this = self.get_mut();
-        loop {
-            match Pin::new(&mut *this.payload).poll_next(cx) {
-                Poll::Ready(Some(Ok(chunk))) => this.take(chunk)?,
-                Poll::Ready(Some(Err(cause))) => return Poll::Ready(Err(broken(&cause))),
-                Poll::Ready(None) => return Poll::Ready(Ok(this.finish())),
-                Poll::Pending => return this.late(cx),
-            }
-        }
-    }
-}
-
-impl Reading<'_> {
-    fn take(&mut self, chunk: Bytes) -> Result<(), Fault> {
-        if self.first.len() + self.rest.len() + chunk.len() > self.size_max {
-            return Err(too_large(self.size_max));
-        }
-        if self.first.is_empty() {
-            self.first = chunk;
-        } else {
-            self.rest.extend_from_slice(&chunk);
-        }
-        Ok(())
-    }
-
-    fn finish(&mut self) -> Bytes {
-        if self.rest.is_empty() {
-            return std::mem::take(&mut self.first);
-        }
-        let mut whole = BytesMut::with_capacity(self.first.len() + self.rest.len());
-        whole.extend_from_slice(&self.first);
-        whole.extend_from_slice(&self.rest);
-        whole.freeze()
-    }
-
-    fn late(&mut self, cx: &mut Context<'_>) -> Poll<Result<Bytes, Fault>> {
-        match &mut self.late {
-            Late::NotYet => {
-                self.late = Late::LookedOnce;
-                Poll::Pending
-            }
-            Late::LookedOnce => {
-                let mut sleep = Box::pin(tokio::time::sleep(self.timeout));
-                let ended = sleep.as_mut().poll(cx);
-                self.late = Late::Timed(sleep);
-                ended.map(|()| Err(self.timed_out()))
-            }
-            Late::Timed(sleep) => sleep.as_mut().poll(cx).map(|()| Err(self.timed_out())),
-        }
-    }
-
-    fn timed_out(&self) -> Fault {
-        let ms = self.timeout.as_millis();
-        let detail = format!("the body did not arrive within {ms} ms; nothing was done");
-        Problem::new(408, Code::RequestTimeout, detail).into()
-    }
+fn timed_out(timeout: Duration) -> Fault {
+    let ms = timeout.as_millis();
+    let detail = format!("the body did not arrive within {ms} ms; nothing was done");
+    Problem::new(408, Code::RequestTimeout, detail).into()
 }
 
 fn broken(cause: &PayloadError) -> Fault {
@@ -204,7 +144,7 @@ mod tests {
     use actix_web::test::TestRequest;
     use futures_util::{FutureExt as _, stream};
 
-    type BoxedPayloadStream = Pin<Box<dyn Stream<Item = Result<Bytes, PayloadError>>>>;
+    type BoxedPayloadStream = stream::LocalBoxStream<'static, Result<Bytes, PayloadError>>;
 
     fn typed(value: &'static str) -> Result<(), Fault> {
         let mut headers = HeaderMap::new();

@@ -10,12 +10,14 @@ use actix_web::http::header::{self, HeaderMap};
 use leasehold_wire::{Code, Problem};
 use std::net::IpAddr;
 
+const FETCH_SITE: header::HeaderName = header::HeaderName::from_static("sec-fetch-site");
+
 /// Refuses a write that a page of another site made.
 pub(crate) fn check_origin(method: &Method, headers: &HeaderMap) -> Result<(), Fault> {
     if *method == Method::GET || *method == Method::HEAD {
         return Ok(());
     }
-    if let Some(site) = headers.get("sec-fetch-site")
+    if let Some(site) = headers.get(FETCH_SITE)
         && !matches!(site.as_bytes(), b"same-origin" | b"none")
     {
         return Err(forbidden("the request was made by a page of another site"));
@@ -55,10 +57,12 @@ pub(crate) fn check_host(
 /// for proxies that rewrite `Accept-Encoding`.
 fn may_be_browser(method: &Method, headers: &HeaderMap) -> bool {
     let reads = *method == Method::GET || *method == Method::HEAD;
-    headers.iter().any(|(name, value)| match name.as_str() {
+    headers.keys().any(|name| match name.as_str() {
         "origin" | "sec-fetch-site" | "referer" => true,
-        "user-agent" => value.as_bytes().starts_with(b"Mozilla/"),
-        "accept-encoding" => reads && !matches!(value.as_bytes(), b"gzip" | b"identity"),
+        "user-agent" => headers.get_all(name).any(|it| it.as_bytes().starts_with(b"Mozilla/")),
+        "accept-encoding" => {
+            reads && headers.get_all(name).any(|it| it != "gzip" && it != "identity")
+        }
         "range" | "accept-language" => reads,
         _ => false,
     })

@@ -2,8 +2,8 @@
 
 use crate::failure::Fault;
 use crate::forward;
-use crate::request::{Request, TIMEOUT};
-use crate::routes::{Class, Route};
+use crate::request::Request;
+use crate::routes::Effect;
 use leasehold_node::Failure;
 use leasehold_wire::{Code, Problem};
 use std::time::{Duration, Instant};
@@ -21,20 +21,19 @@ pub(crate) async fn overdue(deadline: Option<Instant>) {
 
 /// Drops `work` when it is overdue, exactly as a hang-up of the client does.
 pub(crate) async fn keep<T>(
-    route: &Route,
     request: &Request,
     work: impl Future<Output = Result<T, Fault>>,
 ) -> Result<T, Fault> {
     tokio::select! {
         biased;
         done = work => done,
-        () = overdue(request.call.deadline) => Err(missed(route, request)),
+        () = overdue(request.call.deadline) => Err(missed(request)),
     }
 }
 
 /// A 503, because clients repeat those and give up on a 408.
-fn missed(route: &Route, request: &Request) -> Fault {
-    if route.class != Class::Read {
+fn missed(request: &Request) -> Fault {
+    if request.route.effect != Effect::Read {
         return Failure::OutcomeUnknown { request_id: forward::request_id_of(request) }.into();
     }
     let detail = format!("the node had no answer within {TIMEOUT}; nothing was changed");

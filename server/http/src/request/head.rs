@@ -23,26 +23,39 @@ pub(crate) struct Head {
 
 pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 pub(crate) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+pub(crate) const TIMEOUT_MS: HeaderName = HeaderName::from_static("leasehold-timeout-ms");
 pub(crate) const TRACE_PARENT: HeaderName = HeaderName::from_static("traceparent");
 
 /// The headers that handlers, or whoever answers for them, read.
-static KEPT: [HeaderName; 5] =
-    [IDEMPOTENCY_KEY, LAST_EVENT_ID, TRACE_PARENT, header::IF_MATCH, header::IF_NONE_MATCH];
+const KEPT: [&str; 5] =
+    ["idempotency-key", "last-event-id", "traceparent", "if-match", "if-none-match"];
 
 impl Head {
     /// The head of a request that was matched with its route.
     pub(crate) fn of(http: &HttpRequest) -> Self {
-        let kept = http.headers().iter().filter(|(name, _)| KEPT.contains(name));
-        // As a header, the fact reaches the leader when the request is passed on.
-        let via =
-            came_through_proxy(http).then(|| (header::VIA, HeaderValue::from_static("1.1 proxy")));
-        Self {
-            method: http.method().clone(),
-            uri: http.uri().clone(),
-            has_user_agent: http.headers().contains_key(header::USER_AGENT),
-            id: http.match_info().get("id").map(str::to_owned),
-            headers: kept.map(|(name, value)| (name.clone(), value.clone())).chain(via).collect(),
+        let (all, mut headers) = (http.headers(), Vec::new());
+        let (mut proxied, mut has_user_agent) = (false, false);
+        for name in all.keys() {
+            match name.as_str() {
+                "user-agent" => has_user_agent = true,
+                "via" | "forwarded" | "x-forwarded-for" | "x-real-ip" => proxied = true,
+                // A bare `proxy_pass` of nginx adds none of those. It sends HTTP/1.0 with
+                // `Connection: close`, which a client of that version has no reason to say.
+                "connection" if http.version() == Version::HTTP_10 => {
+                    proxied |= all.get_all(name).any(|value| value == "close");
+                }
+                kept if KEPT.contains(&kept) => {
+                    headers.extend(all.get_all(name).map(|value| (name.clone(), value.clone())));
+                }
+                _ => {}
+            }
         }
+        if proxied {
+            // A header, so that it reaches the leader with a forwarded request.
+            headers.push((header::VIA, HeaderValue::from_static("1.1 proxy")));
+        }
+        let id = http.match_info().get("id").map(str::to_owned);
+        Self { method: http.method().clone(), uri: http.uri().clone(), id, headers, has_user_agent }
     }
 
     pub(crate) fn is_proxied(&self) -> bool {
@@ -60,19 +73,9 @@ impl Head {
 
     /// All values of a header, which has to be one of [`KEPT`].
     pub(crate) fn all(&self, name: HeaderName) -> impl Iterator<Item = &HeaderValue> {
-        debug_assert!(KEPT.contains(&name), "{name} is not kept");
+        debug_assert!(KEPT.contains(&name.as_str()), "{name} is not kept");
         self.headers.iter().filter(move |(kept, _)| *kept == name).map(|(_, value)| value)
     }
-}
-
-/// A bare `proxy_pass` of nginx adds none of the usual headers. It sends HTTP/1.0 with
-/// `Connection: close`, which a client of that version has no reason to say.
-fn came_through_proxy(http: &HttpRequest) -> bool {
-    http.headers().iter().any(|(name, value)| match name.as_str() {
-        "via" | "forwarded" | "x-forwarded-for" | "x-real-ip" => true,
-        "connection" => http.version() == Version::HTTP_10 && value == "close",
-        _ => false,
-    })
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use crate::from_wire::Rules;
 use crate::request::caller::Caller;
 use crate::request::head::Head;
 use crate::request::query::Query;
+use crate::routes::Route;
 use actix_web::http::header::HeaderMap;
 use bytes::Bytes;
 use leasehold_node::{Call, Node};
@@ -27,6 +28,7 @@ use std::time::{Duration, Instant};
 #[derive(Clone)]
 pub(crate) struct Request {
     pub(crate) app: Arc<App>,
+    pub(crate) route: &'static Route,
     pub(crate) head: Head,
     /// The whole body; empty where the route reads none.
     pub(crate) body: Bytes,
@@ -45,8 +47,8 @@ impl Request {
     }
 
     /// The query, in which only `known` parameters may stand.
-    pub(crate) fn query(&self, known: &'static [&'static str]) -> Result<Query, Invalid> {
-        Query::parse(self.head.query_string(), known)
+    pub(crate) fn query(&self) -> Result<Query, Invalid> {
+        Query::parse(self.head.query_string(), self.route.query)
     }
 
     /// What stands in the place of `{id}` in the path.
@@ -61,14 +63,10 @@ pub(crate) const TIMEOUT_MS_MAX: u64 = 86_400_000;
 
 /// When the request came, and until when its sender still wants an answer.
 pub(crate) fn call(headers: &HeaderMap, received: Instant) -> Result<Call, Invalid> {
-    let Some(value) = headers.get("leasehold-timeout-ms") else {
+    let Some(value) = headers.get(head::TIMEOUT_MS) else {
         return Ok(Call { received, deadline: None });
     };
-    let digits = value.as_bytes();
-    let number = (digits.len() <= 20 && digits.iter().all(u8::is_ascii_digit))
-        .then(|| value.to_str().ok()?.parse::<u64>().ok())
-        .flatten();
-    match number {
+    match value.to_str().ok().filter(|text| text.len() <= 20).and_then(query::digits) {
         Some(ms @ 1..=TIMEOUT_MS_MAX) => {
             Ok(Call { received, deadline: Some(received + Duration::from_millis(ms)) })
         }

@@ -1,8 +1,13 @@
 //! Strict reading of a query string: unknown, repeated and undecodable parameters are errors.
 
-use leasehold_core::Token;
+use crate::from_wire;
+use leasehold_core::{ClientId, Token};
 use leasehold_wire::Invalid;
 use std::ops::RangeInclusive;
+
+/// Items of one page.
+pub(crate) const LIMIT: RangeInclusive<u64> = 1..=1_000;
+pub(crate) const LIMIT_DEFAULT: u64 = 100;
 
 /// The parameters of one request.
 #[derive(Debug)]
@@ -39,14 +44,13 @@ impl Query {
     }
 
     /// A whole number within a range.
-    pub(crate) fn number(
+    fn number(
         &self,
         name: &'static str,
-        range: RangeInclusive<usize>,
-    ) -> Result<Option<usize>, Invalid> {
+        range: RangeInclusive<u64>,
+    ) -> Result<Option<u64>, Invalid> {
         let Some(text) = self.text(name) else { return Ok(None) };
-        let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
-        match digits.then(|| text.parse::<usize>().ok()).flatten() {
+        match digits(text) {
             Some(number) if range.contains(&number) => Ok(Some(number)),
             _ => {
                 let allowed = format!("{} to {}", range.start(), range.end());
@@ -55,17 +59,16 @@ impl Query {
         }
     }
 
-    /// A token.
-    pub(crate) fn token(&self, name: &'static str) -> Result<Option<Token>, Invalid> {
-        let Some(text) = self.text(name) else { return Ok(None) };
-        let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
-        match digits.then(|| text.parse::<u64>().ok()).flatten() {
-            Some(number) if (1..Token::LIMIT).contains(&number) => Ok(Some(Token(number))),
-            _ => {
-                let allowed = format!("1 to {}", Token::LIMIT - 1);
-                Err(Invalid::field(name, format!("must be a number from {allowed}"), allowed))
-            }
-        }
+    pub(crate) fn token(&self) -> Result<Option<Token>, Invalid> {
+        Ok(self.number("token", 1..=Token::LIMIT - 1)?.map(Token))
+    }
+
+    pub(crate) fn limit(&self) -> Result<usize, Invalid> {
+        Ok(self.number("limit", LIMIT)?.unwrap_or(LIMIT_DEFAULT) as usize)
+    }
+
+    pub(crate) fn client(&self) -> Result<Option<ClientId>, Invalid> {
+        self.text("client_id").map(from_wire::client_id).transpose()
     }
 
     /// One of a few words.
@@ -89,11 +92,18 @@ impl Query {
     }
 }
 
-/// Whether a query says so, whatever else is in it.
+/// Parses a decimal number. Unlike `str::parse` it refuses a sign.
+pub(crate) fn digits(text: &str) -> Option<u64> {
+    text.parse().ok().filter(|_| !text.starts_with('+'))
+}
+
+pub(crate) fn bad_cursor() -> Invalid {
+    Invalid::field("cursor", "is not from a page of this list", "a `next_cursor` of the same query")
+}
+
+/// Whether a query, valid or not, asks for a stale read.
 pub(crate) fn says_stale(text: &str) -> bool {
-    let is = |raw: &str, word: &str| raw == word || decode(raw).as_deref() == Some(word);
-    let pairs = text.split('&').filter_map(|pair| pair.split_once('='));
-    pairs.into_iter().any(|(name, value)| is(name, "consistency") && is(value, "stale"))
+    pairs(text).any(|(name, value)| name == "consistency" && value == "stale")
 }
 
 /// Every name with its value, unchecked, and decoded where that is possible.
@@ -129,12 +139,7 @@ fn decode(text: &str) -> Option<String> {
 }
 
 fn hex(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        b'A'..=b'F' => Some(digit - b'A' + 10),
-        _ => None,
-    }
+    char::from(digit).to_digit(16).map(|value| value as u8)
 }
 
 #[cfg(test)]

@@ -9,6 +9,9 @@ use std::net::SocketAddr;
 pub(crate) fn of(peer: SocketAddr, headers: &HeaderMap, trusted: &[IpNet]) -> SocketAddr {
     let is_trusted =
         |at: SocketAddr| trusted.iter().any(|net| net.contains(&at.ip().to_canonical()));
+    if !is_trusted(peer) {
+        return peer;
+    }
     let lines = headers.get_all(X_FORWARDED_FOR).rev();
     let mut hops = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
     let mut source = peer;

@@ -22,6 +22,7 @@ use actix_service::{
 use actix_web::dev::{AppConfig, Server as HttpServer, ServerHandle};
 use actix_web::rt::{System, net::TcpStream};
 use futures_util::future::try_join_all;
+use leasehold_util::metrics::GaugeGuard;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -296,7 +297,7 @@ fn connect(socket: TcpStream, slot: Slot, app: &App, unreadable: &Arc<RouteMetri
     if let Err(cause) = listen::tune(&socket) {
         tracing::debug!(%cause, "connection not tuned");
     }
-    let counted = app.metrics.connection();
+    let counted = GaugeGuard::new(&app.metrics.connections);
     let timeouts = match slot.surplus {
         true => Timeouts { head: SHORT_TIMEOUT, write: SHORT_TIMEOUT },
         false => Timeouts { head: app.settings.head_timeout, write: app.settings.write_timeout },

@@ -344,11 +344,7 @@ async fn what_is_not_answered_in_time_is_cut() {
 async fn health_can_have_an_address_of_its_own() {
     let running = running_with(|settings| settings.ops_listen = None).await;
     assert_eq!(running.server.ops_address(), None);
-    let files = tempfile::tempdir().expect("a directory");
-    let registry = Registry::new();
-    let config = NodeConfig::new(1, files.path().to_owned());
-    let node =
-        Node::start(config, Metrics::new(&registry).expect("new names")).await.expect("founded");
+    let (node, registry) = (running.node.clone(), Registry::new());
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let settings =
         Settings { listen: vec![any, any], ops_listen: Some(any), ..Settings::default() };

@@ -3,7 +3,7 @@
 //! The watchdog counts its own rounds, not elapsed time. When the whole process is frozen or gets
 //! no CPU, the watchdog stands still with the threads that it watches, and raises no false alarm.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;
@@ -42,12 +42,12 @@ impl Watchdog {
             _ => 0,
         };
         let (probe, pool) = (runtime.spawn(async {}), vec![Thread::default(); threads]);
-        self.watched().push(Watched { name, runtime, probe, missed: 0, pool });
+        self.0.lock().push(Watched { name, runtime, probe, missed: 0, pool });
     }
 
     /// Names a thread that is stuck.
     pub(crate) fn stuck(&self) -> Option<&'static str> {
-        self.watched().iter().find(|watched| watched.is_stuck()).map(|watched| watched.name)
+        self.0.lock().iter().find(|watched| watched.is_stuck()).map(|watched| watched.name)
     }
 
     /// Checks until it is dropped. It must run on a thread that it does not watch.
@@ -55,17 +55,13 @@ impl Watchdog {
         loop {
             tokio::time::sleep(stuck_after / ROUNDS).await;
             let before = self.stuck();
-            self.watched().iter_mut().for_each(Watched::check);
+            self.0.lock().iter_mut().for_each(Watched::check);
             match (before, self.stuck()) {
                 (None, Some(name)) => tracing::error!("{name} is stuck: /livez and /readyz fail"),
                 (Some(name), None) => tracing::warn!("{name} is no longer stuck"),
                 _ => {}
             }
         }
-    }
-
-    fn watched(&self) -> MutexGuard<'_, Vec<Watched>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -119,7 +115,7 @@ mod tests {
                 done.send(())
             });
             ran.recv().expect("the task runs");
-            watchdog.watched().iter_mut().for_each(Watched::check);
+            watchdog.0.lock().iter_mut().for_each(Watched::check);
             assert_eq!(watchdog.stuck(), None);
         }
     }

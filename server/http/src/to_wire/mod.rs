@@ -105,11 +105,7 @@ pub(crate) fn locks(page: &Page<LockSummary>) -> wire::Page<'_, wire::LockSummar
         holders_total: summary.holders_total,
         queue_length: summary.queue_length,
     };
-    wire::Page {
-        items: page.items.iter().map(item).collect(),
-        next_cursor: page.next.as_deref().map(Into::into),
-        total: page.total,
-    }
+    self::page(page, item)
 }
 
 fn state(holders: &[Holder]) -> wire::LockState {
@@ -179,7 +175,7 @@ pub(crate) fn lease(status: &LeaseStatus) -> wire::Lease<'_> {
     }
 }
 
-fn lease_summary(status: &LeaseStatus) -> wire::Lease<'_> {
+pub(crate) fn lease_summary(status: &LeaseStatus) -> wire::Lease<'_> {
     wire::Lease {
         lease_id: hex(status.id),
         client_id: status.client_id.as_str().into(),
@@ -198,12 +194,9 @@ fn lease_summary(status: &LeaseStatus) -> wire::Lease<'_> {
     }
 }
 
-pub(crate) fn leases(page: &Page<LeaseStatus>) -> wire::Page<'_, wire::Lease<'_>> {
-    wire::Page {
-        items: page.items.iter().map(lease_summary).collect(),
-        next_cursor: page.next.as_deref().map(Into::into),
-        total: page.total,
-    }
+pub(crate) fn page<'a, T, W>(page: &'a Page<T>, item: impl Fn(&'a T) -> W) -> wire::Page<'a, W> {
+    let next_cursor = page.next.as_deref().map(Into::into);
+    wire::Page { next_cursor, items: page.items.iter().map(item).collect(), total: page.total }
 }
 
 pub(crate) fn clients(page: &Page<ClientStatus>) -> wire::Page<'_, wire::ClientSummary<'_>> {
@@ -217,11 +210,7 @@ pub(crate) fn clients(page: &Page<ClientStatus>) -> wire::Page<'_, wire::ClientS
         renewed_at: lease.as_ref().and_then(|lease| lease.renewed_at_ms).map(Time),
         metadata: lease.as_ref().and_then(|lease| lease.metadata.as_ref()).map(metadata),
     };
-    wire::Page {
-        items: page.items.iter().map(item).collect(),
-        next_cursor: page.next.as_deref().map(Into::into),
-        total: page.total,
-    }
+    self::page(page, item)
 }
 
 pub(crate) fn cycle(steps: &[CycleStep]) -> Vec<wire::CycleStep<'static>> {

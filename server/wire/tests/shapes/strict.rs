@@ -108,19 +108,7 @@ fn a_number_is_a_whole_number_and_nothing_else() {
 
 #[test]
 fn null_is_never_an_absence() {
-    for field in [
-        "ttl_ms",
-        "lease_id",
-        "mode",
-        "wait_ms",
-        "request_id",
-        "claim_ms",
-        "keep_place",
-        "holding",
-        "metadata",
-        "resource",
-        "client_id",
-    ] {
+    for field in Acquire::FIELDS.iter().map(|field| field.name) {
         let body = if field == "resource" {
             r#"{"resource":null}"#.to_owned()
         } else if field == "client_id" {
@@ -295,9 +283,9 @@ fn the_table_of_fields_explains_whatever_the_types_refuse() {
         "{\"a\":\"b\"}",
         "{\"a\":1}",
     ];
-    fn all<'a, T: leasehold_wire::Shape<'a>>(body: &'a [u8], typed: fn(&'a [u8]) -> bool) {
+    fn all<'a, T: leasehold_wire::Shape<'a>>(body: &'a [u8]) {
         match parse::<T>(body) {
-            Ok(_) => assert!(typed(body)),
+            Ok(_) => assert!(serde_json::from_slice::<T>(body).is_ok()),
             Err(invalid) => assert!(
                 !invalid.problem.contains("is not as expected"),
                 "{invalid} for {}",
@@ -305,30 +293,9 @@ fn the_table_of_fields_explains_whatever_the_types_refuse() {
             ),
         }
     }
-    let names = [
-        "resource",
-        "client_id",
-        "ttl_ms",
-        "lease_id",
-        "mode",
-        "wait_ms",
-        "request_id",
-        "claim_ms",
-        "keep_place",
-        "holding",
-        "metadata",
-        "token",
-        "operations",
-        "op",
-        "lease_ids",
-        "reason",
-        "when",
-        "queue_max",
-        "id",
-        "peer_addr",
-        "to",
-        "other",
-    ];
+    let fields = [Acquire::FIELDS, Batch::FIELDS, KeepAliveMany::FIELDS, ForceRelease::FIELDS];
+    let fields = fields.into_iter().chain([SetDomain::FIELDS, AddNode::FIELDS]).flatten();
+    let names = fields.map(|field| field.name).chain(["op", "to", "other"]);
     for name in names {
         for value in values {
             for rest in [
@@ -341,35 +308,21 @@ fn the_table_of_fields_explains_whatever_the_types_refuse() {
             ] {
                 let body = format!(r#"{{"{name}":{value}{rest}}}"#);
                 let body = body.as_bytes();
-                all::<Acquire<'_>>(body, |b| serde_json::from_slice::<Acquire<'_>>(b).is_ok());
-                all::<Renew<'_>>(body, |b| serde_json::from_slice::<Renew<'_>>(b).is_ok());
-                all::<Release<'_>>(body, |b| serde_json::from_slice::<Release<'_>>(b).is_ok());
-                all::<CancelWait<'_>>(body, |b| {
-                    serde_json::from_slice::<CancelWait<'_>>(b).is_ok()
-                });
-                all::<FenceCheck<'_>>(body, |b| {
-                    serde_json::from_slice::<FenceCheck<'_>>(b).is_ok()
-                });
-                all::<OpenLease<'_>>(body, |b| serde_json::from_slice::<OpenLease<'_>>(b).is_ok());
-                all::<KeepAlive<'_>>(body, |b| serde_json::from_slice::<KeepAlive<'_>>(b).is_ok());
-                all::<KeepAliveMany<'_>>(body, |b| {
-                    serde_json::from_slice::<KeepAliveMany<'_>>(b).is_ok()
-                });
-                all::<ForceRelease<'_>>(body, |b| {
-                    serde_json::from_slice::<ForceRelease<'_>>(b).is_ok()
-                });
-                all::<AddNode<'_>>(body, |b| serde_json::from_slice::<AddNode<'_>>(b).is_ok());
-                all::<ChangeNode<'_>>(body, |b| {
-                    serde_json::from_slice::<ChangeNode<'_>>(b).is_ok()
-                });
-                all::<TransferLeadership<'_>>(body, |b| {
-                    serde_json::from_slice::<TransferLeadership<'_>>(b).is_ok()
-                });
-                all::<SetDomain>(body, |b| serde_json::from_slice::<SetDomain>(b).is_ok());
+                all::<Acquire<'_>>(body);
+                all::<Renew<'_>>(body);
+                all::<Release<'_>>(body);
+                all::<CancelWait<'_>>(body);
+                all::<FenceCheck<'_>>(body);
+                all::<OpenLease<'_>>(body);
+                all::<KeepAlive<'_>>(body);
+                all::<KeepAliveMany<'_>>(body);
+                all::<ForceRelease<'_>>(body);
+                all::<AddNode<'_>>(body);
+                all::<ChangeNode<'_>>(body);
+                all::<TransferLeadership<'_>>(body);
+                all::<SetDomain>(body);
                 let operation = format!(r#"{{"operations":[{}]}}"#, String::from_utf8_lossy(body));
-                all::<Batch<'_>>(operation.as_bytes(), |b| {
-                    serde_json::from_slice::<Batch<'_>>(b).is_ok()
-                });
+                all::<Batch<'_>>(operation.as_bytes());
             }
         }
     }

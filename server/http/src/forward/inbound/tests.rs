@@ -1,7 +1,7 @@
 //! What another node passes on is answered as if its client had come here.
 
 use super::*;
-use crate::testing::{Alone, Leader, alone, starting};
+use crate::testing::{Alone, Leader, PATIENCE, alone, from_peer, starting};
 use actix_web::test::{TestRequest, call_service, init_service, read_body};
 use actix_web::{HttpRequest, web};
 use bytes::Bytes;
@@ -11,24 +11,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::timeout;
 
-const PATIENCE: Duration = Duration::from_secs(20);
-
-fn request(method: &str, target: &str, body: &'static str) -> Forwarded {
-    Forwarded {
-        method: method.to_owned(),
-        target: target.to_owned(),
-        headers: Vec::new(),
-        body: Bytes::from_static(body.as_bytes()),
-        principal: "anonymous".to_owned(),
-        role: "client".to_owned(),
-        source: None,
-        elapsed: Duration::ZERO,
-        remaining: None,
-    }
-}
-
 fn acquire() -> Forwarded {
-    request("POST", "/v1/acquire-lock", r#"{"resource":"r","client_id":"c","ttl_ms":60000}"#)
+    from_peer("POST", "/v1/acquire-lock", r#"{"resource":"r","client_id":"c","ttl_ms":60000}"#)
 }
 
 async fn exchange(alone: &Alone, request: Forwarded) -> (u16, Value) {
@@ -98,7 +82,7 @@ async fn paths_are_matched_as_the_workers_match_them() {
         });
         assert_eq!(ours, theirs, "{target}");
     }
-    let api = routes::TABLE.iter().filter(|route| route.class != routes::Class::Ops);
+    let api = routes::TABLE.iter().filter(|route| !route.is_ops());
     assert_eq!(found, api.map(|route| route.path).collect(), "every path was found");
     alone.app.node.shutdown().await;
 }
@@ -106,11 +90,11 @@ async fn paths_are_matched_as_the_workers_match_them() {
 #[actix_web::test]
 async fn a_method_that_the_path_does_not_take_is_told() {
     let alone = alone(Leader::Here).await;
-    let answer = answer_forwarded(&alone.app).answer(request("GET", "/v1/batch", "")).await;
+    let answer = answer_forwarded(&alone.app).answer(from_peer("GET", "/v1/batch", "")).await;
     assert_eq!(answer.status, 405);
     assert!(answer.headers.contains(&("allow".to_owned(), b"POST".to_vec())));
-    is_problem(&exchange(&alone, request("GET", "/livez", "")).await, 404, "not_found");
-    is_problem(&exchange(&alone, request("GET", "/v1/watch", "")).await, 404, "not_found");
+    is_problem(&exchange(&alone, from_peer("GET", "/livez", "")).await, 404, "not_found");
+    is_problem(&exchange(&alone, from_peer("GET", "/v1/watch", "")).await, 404, "not_found");
     alone.app.node.shutdown().await;
 }
 
@@ -129,7 +113,7 @@ async fn what_another_node_passes_on_is_answered_as_here() {
     let held = exchange(&alone, acquire()).await;
     is_problem(&held, 409, "held");
     let lease = format!("/v1/leases/{}", shape["lease_id"].as_str().expect("an id"));
-    let (status, found) = exchange(&alone, request("GET", &lease, "")).await;
+    let (status, found) = exchange(&alone, from_peer("GET", &lease, "")).await;
     assert_eq!((status, &found["lease_id"]), (200, &shape["lease_id"]));
     let families = alone.app.registry.gather();
     let count = families.iter().find(|family| family.name() == "leasehold_http_forwarded_in_total");
@@ -163,7 +147,7 @@ async fn the_role_counts_here_as_well() {
     let alone = alone(Leader::Here).await;
     let viewer = Forwarded { role: "viewer".to_owned(), ..acquire() };
     is_problem(&exchange(&alone, viewer).await, 403, "forbidden");
-    is_problem(&exchange(&alone, request("GET", "/v1/audit", "")).await, 403, "forbidden");
+    is_problem(&exchange(&alone, from_peer("GET", "/v1/audit", "")).await, 403, "forbidden");
     for garbled in [
         Forwarded { role: "root".to_owned(), ..acquire() },
         Forwarded { principal: String::new(), ..acquire() },
@@ -226,7 +210,7 @@ async fn a_waiter_whose_client_is_gone_leaves_the_line() {
     let node = &alone.app.node;
     let mut watch = node.watch(Call::now(), WatchFilter::All, None).await.expect("it leads");
     let body = r#"{"resource":"r","client_id":"d","ttl_ms":60000,"wait_ms":60000}"#;
-    let waiting = answer_forwarded(&alone.app).answer(request("POST", "/v1/acquire-lock", body));
+    let waiting = answer_forwarded(&alone.app).answer(from_peer("POST", "/v1/acquire-lock", body));
     let waiting = tokio::spawn(waiting);
     until(&mut watch, |kind| matches!(kind, ChangeKind::Queued { .. })).await;
     waiting.abort();

@@ -1,0 +1,193 @@
+//! The columns of the route table, and how its rows are mounted.
+
+mod table;
+
+pub(crate) use table::TABLE;
+
+use crate::answer::Answered;
+use crate::app::App;
+use crate::dispatch::{self, Endpoint};
+use crate::metrics::Metrics;
+use crate::request::Request;
+use crate::request::accept::Gives;
+use crate::request::caller::Permission;
+use actix_web::HttpRequest;
+use actix_web::http::Method;
+use actix_web::web::{self, ServiceConfig};
+use futures_util::future::BoxFuture;
+use leasehold_wire::parse::Field;
+use std::sync::Arc;
+
+/// One row of the table.
+#[derive(Debug)]
+pub(crate) struct Route {
+    pub(crate) method: Method,
+    pub(crate) path: &'static str,
+    pub(crate) permission: Permission,
+    pub(crate) class: Class,
+    pub(crate) effect: Effect,
+    pub(crate) draining: Draining,
+    pub(crate) repeat: Repeat,
+    pub(crate) answers: Answers,
+    /// The label in metrics and OpenAPI, shared by aliases. No behaviour depends on it.
+    pub(crate) name: &'static str,
+    pub(crate) handler: fn(Request) -> BoxFuture<'static, Answered>,
+    pub(crate) body: Body,
+    /// The query parameters that the handler accepts.
+    pub(crate) query: &'static [&'static str],
+    /// The headers that the handler reads, in lower case.
+    pub(crate) headers: &'static [&'static str],
+    pub(crate) gives: Gives,
+    /// Builds a large page, which needs a permit.
+    pub(crate) paged: bool,
+    /// Is served on a connection beyond `connections_max`.
+    pub(crate) on_surplus: bool,
+    /// Makes a `Leasehold-Warning` that is specific to this route.
+    pub(crate) warning: fn(&App, &HttpRequest) -> Option<String>,
+}
+
+impl Route {
+    /// Whether this is health or metrics, which may have a listener of their own.
+    pub(crate) fn is_ops(&self) -> bool {
+        self.class == Class::Ops
+    }
+
+    pub(crate) fn has_body(&self) -> bool {
+        !matches!(self.body, Body::None)
+    }
+}
+
+/// The order for shedding load: the last goes first, and `Ops` never.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Class {
+    Ops,
+    Release,
+    Renew,
+    Acquire,
+    Read,
+}
+
+/// What a request does to the state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// Nothing, so its answer may be dropped and its outcome is never unknown.
+    Read,
+    Write,
+    /// A write that can grant a lock, through [`crate::admission`].
+    Grant,
+}
+
+/// What a draining node does with the request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Draining {
+    Serve,
+    Refuse,
+}
+
+/// Whether a forwarded request is sent again after the leader was lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Repeat {
+    Always,
+    /// Only with a request id, by which the leader recognises it.
+    WithId,
+    /// Even where a repeat is harmless, as of a release: the client would get the repeat's result.
+    Never,
+}
+
+/// The size limit and the fields of the body.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Body {
+    /// A body is ignored, with a warning.
+    None,
+    Single(&'static [Field]),
+    Bulk(&'static [Field]),
+}
+
+/// Which node answers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Answers {
+    Here,
+    Leader,
+    /// This node with `consistency=stale`, otherwise the leader.
+    Either,
+}
+
+/// Which routes a listener serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Serves {
+    Everything,
+    OnlyApi,
+    OnlyOps,
+}
+
+impl Serves {
+    fn takes(self, route: &Route) -> bool {
+        match self {
+            Self::Everything => true,
+            Self::OnlyApi => !route.is_ops(),
+            Self::OnlyOps => route.is_ops(),
+        }
+    }
+}
+
+/// The places of a listener, with their counters looked up.
+pub(crate) fn endpoints(serves: Serves, metrics: &Metrics) -> Vec<Arc<Endpoint>> {
+    TABLE
+        .chunk_by(|a, b| a.path == b.path)
+        .filter(|rows| rows.iter().all(|row| serves.takes(row)))
+        .map(|rows| Arc::new(Endpoint::new(rows, metrics)))
+        .collect()
+}
+
+/// Puts the places into an application.
+pub(crate) fn configure(app: &Arc<App>, endpoints: &[Arc<Endpoint>], config: &mut ServiceConfig) {
+    for endpoint in endpoints {
+        let (shared, app) = (Arc::clone(endpoint), Arc::clone(app));
+        let serve = move |http, payload: web::Payload| {
+            dispatch::dispatch(Arc::clone(&app), Arc::clone(&shared), http, payload.into_inner())
+        };
+        config.service(web::resource(endpoint.path()).to(serve));
+    }
+    let (app, nowhere) = (Arc::clone(app), Arc::new(Endpoint::new(&[], &app.metrics)));
+    config.default_service(web::to(move |http, payload: web::Payload| {
+        dispatch::dispatch(Arc::clone(&app), Arc::clone(&nowhere), http, payload.into_inner())
+    }));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn rows_of_one_path_stand_together_and_differ_in_method() {
+        let mut paths = BTreeSet::new();
+        for rows in TABLE.chunk_by(|a, b| a.path == b.path) {
+            assert!(paths.insert(rows[0].path), "{} stands in two places", rows[0].path);
+            let methods: BTreeSet<&str> = rows.iter().map(|row| row.method.as_str()).collect();
+            assert_eq!(methods.len(), rows.len(), "{}", rows[0].path);
+        }
+    }
+
+    #[test]
+    fn only_health_and_the_description_ask_for_no_permission() {
+        for route in TABLE {
+            let open = route.permission == Permission::None;
+            let expected = route.is_ops() || route.name == "openapi";
+            assert_eq!(open, expected, "{}", route.path);
+            assert!(route.method != Method::GET || !route.has_body(), "{}", route.path);
+        }
+    }
+
+    #[test]
+    fn both_names_of_a_verb_are_the_same_thing() {
+        for alias in TABLE.iter().filter(|route| route.path.ends_with("-lock")) {
+            let twins = TABLE.iter().filter(|route| route.name == alias.name).collect::<Vec<_>>();
+            assert_eq!(twins.len(), 2, "{}", alias.path);
+            let columns = |r: &Route| {
+                (r.permission, r.class, r.effect, r.draining, r.repeat, r.answers, r.headers)
+            };
+            assert_eq!(columns(twins[0]), columns(twins[1]));
+        }
+    }
+}
