@@ -1,4 +1,4 @@
-//! Answers as bytes and headers.
+//! Turns answers and faults into HTTP responses.
 
 use crate::failure::Fault;
 use crate::request::trace::TraceId;
@@ -30,10 +30,10 @@ const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 const WARNINGS_MAX: usize = 6;
 const WARNING_BYTES_MAX: usize = 400;
 
-/// What a handler says when all went well, and what when not.
+/// The result of a handler.
 pub(crate) type Answered = Result<Answer, Fault>;
 
-/// A good answer.
+/// A successful answer.
 pub(crate) struct Answer {
     body: Content,
     content_type: HeaderValue,
@@ -45,19 +45,16 @@ pub(crate) struct Answer {
     warnings: Vec<String>,
 }
 
-/// What an answer consists of.
 enum Content {
     Whole(Vec<u8>),
     Stream(BoxStream<'static, io::Result<Bytes>>),
 }
 
 impl Answer {
-    /// A shape as JSON.
     pub(crate) fn json(shape: &impl Serialize) -> Self {
         Self::bytes(write(shape), JSON)
     }
 
-    /// Anything else.
     pub(crate) fn bytes(mut body: Vec<u8>, content_type: HeaderValue) -> Self {
         if body.len() > crate::connection::outgoing::PIECE {
             // Only its length counts against `answers_max`.
@@ -71,7 +68,7 @@ impl Answer {
         Self::stream(chunks, EVENTS)
     }
 
-    /// Anything that is sent as it is made.
+    /// A body that is sent while it is produced.
     pub(crate) fn stream(
         chunks: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
         content_type: HeaderValue,
@@ -92,12 +89,12 @@ impl Answer {
         }
     }
 
-    /// The version of what is answered, to be given back in `If-Match`.
+    /// Sets the `ETag`.
     pub(crate) fn tagged(self, version: u64) -> Self {
         Self { tag: Some(version), ..self }
     }
 
-    /// The header that the holder sends on to storage.
+    /// Sets `Fencing-Token`, which the holder passes to its storage.
     pub(crate) fn with_token(self, token: Option<u64>) -> Self {
         Self { fencing_token: token, ..self }
     }
@@ -107,12 +104,12 @@ impl Answer {
         Self { revision: Some(revision), ..self }
     }
 
-    /// How old the answer may be.
+    /// Sets the upper bound on staleness.
     pub(crate) fn aged(self, age_ms: Option<u64>) -> Self {
         Self { age_ms, ..self }
     }
 
-    /// A reader's answer, which is out of date at once: nobody on the way may keep it.
+    /// Forbids caching.
     pub(crate) fn no_store(self) -> Self {
         Self { stored: false, ..self }
     }
@@ -223,7 +220,7 @@ pub(crate) fn end_by_close(response: &mut HttpResponse) -> bool {
     streams
 }
 
-/// Names the node that leads, unless another node has named one already.
+/// Sets `Leasehold-Leader`, unless the forwarded answer has it already.
 pub(crate) fn name_leader(response: &mut HttpResponse, leader: u64) {
     let headers = response.headers_mut();
     if !headers.contains_key(LEADER) {
@@ -231,7 +228,7 @@ pub(crate) fn name_leader(response: &mut HttpResponse, leader: u64) {
     }
 }
 
-/// The answer of another node, as it came.
+/// The leader's answer, unchanged.
 pub(crate) fn from_leader(answer: ForwardedAnswer) -> HttpResponse {
     let status = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = HttpResponse::with_body(status, BoxBody::new(answer.body));
@@ -244,7 +241,7 @@ pub(crate) fn from_leader(answer: ForwardedAnswer) -> HttpResponse {
     response
 }
 
-/// An answer on its way to another node. Streams do not take it: their body would be empty.
+/// Packs a response for the node that forwarded the request. A stream's body would be lost.
 pub(crate) fn whole(response: HttpResponse) -> ForwardedAnswer {
     let (head, body) = response.into_parts();
     let headers = head.headers().iter();

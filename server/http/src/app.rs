@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Instant;
 use tokio::sync::{Semaphore, watch};
 
-/// The settings of the whole node with the limits in force, without secrets.
+/// Lists the node's settings with the limits in force, without secrets.
 pub type ListSettings = Arc<dyn Fn(&Limits) -> Vec<Setting<'static>> + Send + Sync>;
 
 /// What [`crate::start`] puts together.
@@ -34,18 +34,16 @@ pub struct Parts {
     pub admission: Option<Arc<dyn Admission>>,
 }
 
-/// One a server, shared by its workers.
+/// The state that all workers of a server share.
 pub(crate) struct App {
     pub(crate) node: Node,
     pub(crate) admission: Option<Arc<dyn Admission>>,
-    /// The way to the other nodes.
     pub(crate) forwarder: Arc<dyn Forwarder>,
     pub(crate) settings: Settings,
     pub(crate) metrics: Metrics,
     pub(crate) registry: Registry,
-    /// Who everybody is while authentication is off.
+    /// The caller while authentication is off.
     pub(crate) anonymous: Caller,
-    /// The settings of the whole node, for those who ask.
     pub(crate) list_settings: ListSettings,
     pub(crate) started: Instant,
     pub(crate) watchdog: Watchdog,
@@ -53,9 +51,9 @@ pub(crate) struct App {
     pub(crate) unread: AtomicUsize,
     /// Permits to build a page of a list.
     pub(crate) pages: Semaphore,
-    /// Whether the log has said that a client's credential is not checked.
+    /// Whether the warning about unchecked credentials was logged.
     pub(crate) logged_credential: AtomicBool,
-    /// Whether the log has said that a request was refused for its host name.
+    /// Whether a refused host name was logged.
     pub(crate) logged_host: AtomicBool,
     stopping: watch::Sender<bool>,
 }

@@ -1,4 +1,4 @@
-//! What every request goes through, whichever its route.
+//! The steps that all requests share: checks, body, forwarding or handler, metrics.
 
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
@@ -29,11 +29,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-/// One path, with the routes that share it. No routes: nothing is there.
+/// One path with its routes. Without routes it answers 404.
 #[derive(Debug)]
 pub(crate) struct Endpoint {
     routes: &'static [Route],
-    /// One a route, and at the end those of requests that no route takes.
+    /// One for each route, then one for unmatched requests.
     metrics: Vec<RouteMetrics>,
 }
 
@@ -70,7 +70,7 @@ impl Endpoint {
     }
 }
 
-/// Who answered a request, and what.
+/// An answer, and the node that made it.
 enum Served {
     Own(Answer),
     Relayed { leader: u64, answer: ForwardedAnswer },
@@ -83,8 +83,8 @@ pub(crate) async fn dispatch(
     http: HttpRequest,
     payload: Payload,
 ) -> HttpResponse {
-    // The head is there, so the client began to send before this: what it counts from its sending
-    // ends no later than what is counted from here.
+    // The client began sending before this instant, so a validity that it counts from its sending
+    // ends no later than ours.
     let received = Instant::now();
     let route = endpoint.route(http.method());
     let index = route.as_ref().map_or(endpoint.routes.len(), |index| *index);
@@ -137,7 +137,7 @@ pub(crate) async fn dispatch(
     response.map_body(|_, body| Outgoing::new(body, progress, charge)).map_into_boxed_body()
 }
 
-/// The code of the problem that the answer is, if it is one.
+/// The problem code of an answer, if it failed.
 fn code(served: &Result<Served, Fault>) -> Option<Code> {
     #[derive(Deserialize)]
     struct Coded {
@@ -182,7 +182,7 @@ async fn serve(
     }
 }
 
-/// Has the leader answer, whoever that is by the time it does.
+/// Forwards a request, or handles it here if this node becomes the leader meanwhile.
 async fn to_leader(app: &Arc<App>, request: Request, leader: u64) -> Result<Served, Fault> {
     match catch_panic(app, forward::to_leader(&request, leader)).await? {
         Relayed::Answered { leader, answer } => Ok(Served::Relayed { leader, answer }),
@@ -223,12 +223,12 @@ pub(crate) fn handle(app: &App, request: Request) -> impl Future<Output = Answer
     catch_panic(app, work)
 }
 
-/// Runs a handler. A panic costs one answer.
+/// Turns a panic into a 500 for this request alone.
 pub(crate) async fn catch_panic<T>(
     app: &App,
     handler: impl Future<Output = Result<T, Fault>>,
 ) -> Result<T, Fault> {
-    // A handler is a future of its own, so nothing outside it can be left half changed.
+    // A handler owns its state, so a panic leaves nothing shared half changed.
     match AssertUnwindSafe(handler).catch_unwind().await {
         Ok(answered) => answered,
         Err(panic) => {
@@ -238,7 +238,7 @@ pub(crate) async fn catch_panic<T>(
     }
 }
 
-/// Everything that can be decided from the head.
+/// Runs the checks that need only the head.
 fn enter(
     app: &App,
     route: &Route,
@@ -272,9 +272,9 @@ fn enter(
     Ok((caller, request::call(headers, received)?))
 }
 
-/// Whether a caller may ask this now, whichever node it reached.
+/// Checks readiness, permission and draining. A forwarded request passes this on both nodes.
 pub(crate) fn authorize(app: &App, route: &Route, caller: &Caller) -> Result<(), Fault> {
-    // What is not applied yet must not be answered from.
+    // Never answer from a state that has not caught up with the log.
     if !route.is_ops()
         && let Some(what) = app.node.waits_for()
     {
@@ -283,7 +283,6 @@ pub(crate) fn authorize(app: &App, route: &Route, caller: &Caller) -> Result<(),
     if !caller.role.may(route.permission) {
         return Err(Fault::forbidden());
     }
-    // A stopping node takes nothing new, but whoever wants to give something back still can.
     if route.draining == Draining::Refuse && app.stopping() {
         return Err(Failure::ShuttingDown.into());
     }
@@ -305,7 +304,7 @@ async fn refuse<T>(
     Err(fault)
 }
 
-/// What the log says of a request.
+/// The fields that identify a request in the log.
 pub(crate) struct LogContext<'a> {
     pub(crate) trace: TraceId,
     pub(crate) method: &'a str,
@@ -319,7 +318,7 @@ impl<'a> LogContext<'a> {
     }
 }
 
-/// The answer to a request that has none.
+/// Logs a fault and renders it.
 pub(crate) fn respond_with_fault(
     app: &App,
     mut fault: Fault,
@@ -330,14 +329,13 @@ pub(crate) fn respond_with_fault(
         tracing::error!(%trace, method, path, cause, "request failed");
     }
     let (status, code) = (fault.problem.status, fault.problem.code);
-    // A target of its own: a refusal is everyday work, and a log of all of them is for whoever
-    // looks for one trace.
+    // Refusals are routine, so they have their own target, which is off by default.
     tracing::info!(
         target: "leasehold_http::refused",
         %trace, method, path, status, ?code, "request refused"
     );
     let mut response = fault.respond(trace);
-    // Not this node itself: it has just found that it cannot say so.
+    // Never name this node: it has just failed to act as the leader.
     if matches!(code, Code::NoLeader | Code::OutcomeUnknown)
         && let Some(leader) = app.forwarder.leader().filter(|leader| *leader != app.node.id())
     {

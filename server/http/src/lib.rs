@@ -1,36 +1,24 @@
-//! The rim of Leasehold: everything between a socket and the node.
+//! The HTTP layer of Leasehold: everything between a socket and the node.
 //!
-//! One request, in the order of reading:
-//!
-//! | file | does |
+//! | module, in the order of a request | does |
 //! | --- | --- |
-//! | [`server`], `listen`, `rim`, `link`, `request_line` | listeners, socket options, connections, stop |
-//! | `starting` | answers probes while the node reads its data |
-//! | `overload`, `outgoing`, `pipeline`, `deadline` | bounds on connections, unread answers, pipelining and time |
-//! | `watchdog` | notices stuck threads, for `/livez` |
-//! | `routes` | the one table: route, permission, class, handler |
-//! | `dispatch` | what every request goes through: who, how, may they; panic guard; counting |
-//! | `forward`, `forwarded` | what only the leader answers: the way to it, and the other end |
-//! | `acquire`, `renew`, `release`, `cancel_wait`, `batch`, `leases`, `locks`, `clients`, `why`, `fence`, `health` | one verb, one story |
-//! | `watch`, `grants`, `audit` | what happens, and how it was |
-//! | `force_release`, `domains`, `cluster`, `backup` | what operators do |
-//! | `about`, `attention` | the service about itself |
-//! | `ask`, `head`, `body`, `query`, `caller`, `browser`, `accept`, `trace` | the parts of a request |
-//! | `from_wire` | shapes to meaning, every value checked once |
-//! | `ignored` | input that has no effect: an error or a warning |
-//! | `to_wire`, `answer` | meaning to shapes |
-//! | `failure`, `fault` | every failure to its status and code, in one `match` |
-//! | [`metrics`] | the catalogue of names |
-//! | `openapi` | the same API, described for programs |
+//! | `server` | starts and stops listeners and workers; notices stuck threads |
+//! | `connection`, `overload` | socket options, time-outs, pipelining; bounds on connections and answers |
+//! | `routes` | the table of routes and their properties |
+//! | `dispatch`, `request` | the steps that all requests share; head, body, query, caller, deadline |
+//! | `forward` | sends a request to the leader, and serves it there |
+//! | `handlers`, `openapi` | one file for each verb; the API's description |
+//! | `from_wire` | validates wire shapes and converts them to core types |
+//! | `admission` | judges every acquire; the only way to a grant |
+//! | `to_wire`, `failure`, `answer` | results to shapes, failures to problems, both to responses |
 //!
-//! What must stay true:
+//! Invariants:
 //!
-//! - The clock of a request is read after its first byte came, and never from what it says: a
+//! - A request's clock starts after its first byte, never at a time that the client names. So a
 //!   client that counts from its sending stops before the service does.
-//! - A request takes one hop at most. Unless it only looks or has a request id, it is sent once:
-//!   repeating it is for its client.
-//! - A request whose client is gone is dropped, and with it whatever it waits for.
-//! - Every error has the one shape. The only exceptions are written at `rim`.
+//! - A request takes at most one hop. It is sent again only if its route is repeatable.
+//! - When a client hangs up, its handler is dropped, and its wait with it.
+//! - Every error is a problem document. `connection` names the one exception.
 //! - Health and metrics wait for nothing but a worker thread.
 
 mod admission;

@@ -1,4 +1,4 @@
-//! What the rim counts. All names stand in [`CATALOGUE`], and nowhere else.
+//! The metrics of the HTTP layer.
 
 use crate::overload::Refusals;
 use leasehold_util::metrics::Maker;
@@ -12,7 +12,6 @@ pub(crate) const UNKNOWN_ROUTE: &str = "unknown";
 /// The label of requests whose head could not be read.
 pub(crate) const UNREADABLE: &str = "unreadable";
 
-/// What can become of a request on its way to the leader.
 const FORWARD_OUTCOMES: [&str; 4] = ["answered", "not_sent", "no_answer", "hung_up"];
 
 /// A hundredth of the fsync of a fast disk, up to the longest wait.
@@ -43,8 +42,7 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    /// Registers everything, with every combination of labels: a counter that is born at one
-    /// hides its first event.
+    /// Registers all metrics. Every series starts at zero, or `rate` would miss its first event.
     pub(crate) fn new(registry: &Registry) -> prometheus::Result<Self> {
         let make = Maker(registry);
         let refused = make.counters(
@@ -116,12 +114,12 @@ impl Metrics {
         }
     }
 
-    /// Counts a request on its way to the leader, once it has ended.
+    /// Counts a forwarded request when the guard is dropped.
     pub(crate) fn count_forward(&self) -> ForwardCount {
         ForwardCount { counters: self.forwarded.clone(), outcome: "hung_up" }
     }
 
-    /// How long the requests of each route took, of those routes that had any.
+    /// The latency of each route that has had requests.
     pub(crate) fn latencies(&self) -> Vec<Latency<'static>> {
         let families = self.seconds.collect();
         let mut latencies: Vec<_> =
@@ -131,7 +129,7 @@ impl Metrics {
     }
 }
 
-/// Quantiles as their buckets tell them: the upper end of the one that holds it.
+/// Estimates each quantile as the upper bound of its bucket.
 fn latency(metric: &prometheus::proto::Metric) -> Option<Latency<'static>> {
     let route = metric.get_label().iter().find(|label| label.name() == "route")?.value().to_owned();
     let histogram = metric.get_histogram();
@@ -141,7 +139,7 @@ fn latency(metric: &prometheus::proto::Metric) -> Option<Latency<'static>> {
         let buckets = histogram.get_bucket().iter();
         let holding = buckets.filter(|bucket| bucket.cumulative_count() >= rank);
         let ends = holding.map(prometheus::proto::Bucket::upper_bound);
-        // What is beyond the last bucket is only known to be that.
+        // Values beyond the last bucket are clamped.
         ends.reduce(f64::min).filter(|end| end.is_finite()).unwrap_or(LONGEST) * 1_000.0
     };
     (count > 0).then(|| Latency {
@@ -172,7 +170,7 @@ impl RouteMetrics {
     }
 }
 
-/// One request under way. Dropped without an end, it was abandoned by its client.
+/// Times one request. Dropped without `end`, it counts as `hung_up`.
 #[derive(Debug)]
 pub(crate) struct Timer<'a> {
     metrics: &'a RouteMetrics,
@@ -181,7 +179,7 @@ pub(crate) struct Timer<'a> {
 }
 
 impl Timer<'_> {
-    /// The request has its answer: good, or a problem with this code.
+    /// Records success, or the problem's code.
     pub(crate) fn end(mut self, problem: Option<Code>) {
         self.ended = true;
         self.metrics.seconds.observe(self.received.elapsed().as_secs_f64());
@@ -200,7 +198,7 @@ impl Drop for Timer<'_> {
     }
 }
 
-/// One request on its way to the leader. Dropped without an end, its client has left.
+/// Counts one forwarded request. Dropped without an outcome, it counts as `hung_up`.
 #[derive(Debug)]
 pub(crate) struct ForwardCount {
     counters: IntCounterVec,
@@ -208,7 +206,6 @@ pub(crate) struct ForwardCount {
 }
 
 impl ForwardCount {
-    /// What became of it: one of [`PASSED`].
     pub(crate) fn ended(&mut self, outcome: &'static str) {
         debug_assert!(FORWARD_OUTCOMES.contains(&outcome), "{outcome}");
         self.outcome = outcome;

@@ -1,4 +1,4 @@
-//! What an operator may choose about the rim.
+//! The settings of the HTTP layer.
 
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
@@ -11,7 +11,7 @@ pub struct Settings {
     pub listen: Vec<SocketAddr>,
     /// Moves health and metrics to an address of their own.
     pub ops_listen: Option<SocketAddr>,
-    /// Threads that speak HTTP.
+    /// HTTP worker threads.
     pub workers: usize,
     /// Open connections in all; further ones are refused.
     pub connections_max: usize,
@@ -21,8 +21,8 @@ pub struct Settings {
     /// A request that may come from a browser is refused under any other name, because a name
     /// that an attacker owns can be made to point here (DNS rebinding).
     pub hosts: Vec<String>,
-    /// Largest head of a request: address, and names and values of headers, in bytes. Above it
-    /// stand the bounds of the HTTP layer, 96 headers and 128 KiB, which are not to be chosen.
+    /// Largest request head (URL and headers) in bytes. Actix also has fixed limits of 96 headers
+    /// and 128 KiB.
     pub head_max: usize,
     /// Largest body of a single operation, in bytes.
     pub body_max: usize,
@@ -32,14 +32,14 @@ pub struct Settings {
     pub body_timeout: Duration,
     /// How long the head of a request may take to arrive.
     pub head_timeout: Duration,
-    /// How long a client may take nothing of an answer that is being sent.
+    /// How long a write to a client may be blocked.
     pub write_timeout: Duration,
     /// The longest wait of an acquire that came through a proxy, in milliseconds. The default
     /// leaves time to answer before the common proxy time-out of 60 s.
     pub proxied_wait_ms_max: u64,
     /// How long a thread may make no progress before `/livez` fails.
     pub stuck_after: Duration,
-    /// Streams of watchers on this node.
+    /// Open watch streams on this node.
     pub watch_streams_max: usize,
     /// How long a connection may be idle between requests.
     pub idle_timeout: Duration,

@@ -1,4 +1,4 @@
-//! An application around a node of its own, with other nodes that a test makes up.
+//! Test support: an application with a real single node and fake peers.
 
 use crate::app::{App, Parts};
 use crate::forward::Forwarder;
@@ -25,32 +25,30 @@ pub(crate) struct Alone {
     files: TempDir,
 }
 
-/// What the made-up nodes see.
+/// What the fake peers observe.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum PeerEvent {
     Received(Box<Forwarded>),
-    /// Whoever waited for the answer has gone.
+    /// The forwarded request was cancelled.
     Dropped,
 }
 
-/// What they do.
+/// The leader's id and behaviour.
 #[derive(Debug, Clone)]
 pub(crate) enum Leader {
-    /// There is none but this node.
+    /// This node leads.
     Here,
-    /// The node with this id, which answers so.
     Answers(u64, ForwardedAnswer),
-    /// Likewise, which cannot be asked, or says nothing any more.
     Fails(u64, Failure),
-    /// Likewise, which takes its time.
+    /// It never answers.
     Silent(u64),
 }
 
-/// How old the state is behind any of them that can be asked.
+/// The staleness behind a leader that is not silent.
 pub(crate) const AGE: Duration = Duration::from_micros(70_300);
 
 struct FakePeers {
-    /// The one that leads, and those that lead after it.
+    /// The current leader, then its successors.
     leaders: Mutex<VecDeque<Leader>>,
     seen: UnboundedSender<PeerEvent>,
 }
@@ -118,12 +116,12 @@ impl Drop for Gone {
     }
 }
 
-/// Node 1 leads itself; what its rim believes of that is up to the test.
+/// Starts node 1 as its own cluster. The HTTP layer sees `leader` instead.
 pub(crate) async fn alone(leader: Leader) -> Alone {
     alone_with([leader]).await
 }
 
-/// The same with leaders that follow one another as one is lost.
+/// Like [`alone`], with a sequence of leaders.
 pub(crate) async fn alone_with(leaders: impl IntoIterator<Item = Leader>) -> Alone {
     let alone = starting(leaders).await;
     let config = NodeConfig::new(1, alone.files.path().to_owned());
@@ -131,7 +129,7 @@ pub(crate) async fn alone_with(leaders: impl IntoIterator<Item = Leader>) -> Alo
     alone
 }
 
-/// The same before it has its place in a cluster.
+/// Like [`alone_with`], before the cluster is founded.
 pub(crate) async fn starting(leaders: impl IntoIterator<Item = Leader>) -> Alone {
     let files = tempfile::tempdir().expect("a directory");
     let registry = Registry::new();

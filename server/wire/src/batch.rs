@@ -44,31 +44,31 @@ pub struct RawOperation<'a> {
     /// See [`Acquire`], [`Renew`] and [`Release`].
     #[serde(borrow)]
     pub resource: Cow<'a, str>,
-    /// Of all verbs; acquire needs it.
+    /// For all verbs; required for acquire.
     #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     pub client_id: Option<Cow<'a, str>>,
-    /// Of renew and release, which need it.
+    /// Required for renew and release.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub token: Option<u64>,
-    /// Of acquire and renew.
+    /// For acquire and renew.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
-    /// Of acquire.
+    /// For acquire only.
     #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     pub lease_id: Option<Cow<'a, str>>,
-    /// Of acquire.
+    /// For acquire only.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub mode: Option<Mode>,
-    /// Of acquire.
+    /// For acquire only.
     #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
     pub request_id: Option<Cow<'a, str>>,
-    /// Of acquire.
+    /// For acquire only.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub claim_ms: Option<u64>,
-    /// Of acquire.
+    /// For acquire only.
     #[serde(borrow, default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub holding: Option<Vec<Holding<'a>>>,
-    /// Of acquire.
+    /// For acquire only.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Metadata<'a>>,
 }
@@ -100,7 +100,7 @@ impl RawOperation<'_> {
         Field::optional("metadata", Kind::TextMap),
     ];
 
-    /// The fields that are there although only an acquire takes them.
+    /// The first field that is set and that only an acquire takes.
     fn only_of_acquire(&self) -> Option<&'static str> {
         [
             ("lease_id", self.lease_id.is_some()),
@@ -127,10 +127,7 @@ pub enum Operation<'a> {
 }
 
 impl<'a> RawOperation<'a> {
-    /// Gives the operation the shape of its verb.
-    ///
-    /// # Errors
-    /// [`Invalid`] names a field, relative to the operation, that the verb needs or does not take.
+    /// Converts to the verb's own shape. The error names a missing or surplus field.
     pub fn shaped(self) -> Result<Operation<'a>, Invalid> {
         match self.op {
             Verb::Acquire => self.into_acquire().map(Operation::Acquire),
@@ -176,7 +173,7 @@ impl<'a> RawOperation<'a> {
     }
 }
 
-/// One schema a verb, because that is what can be said exactly and what clients build.
+/// One schema for each verb: it is exact, and suits generated clients.
 impl JsonSchema for RawOperation<'_> {
     fn schema_name() -> Cow<'static, str> {
         "BatchOperation".into()

@@ -1,4 +1,4 @@
-//! `POST /v1/cancel-wait`: leaves the line on purpose.
+//! `POST /v1/cancel-wait`: leaves the queue.
 
 use crate::parse::{Field, Kind, Shape};
 use crate::schema;

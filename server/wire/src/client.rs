@@ -1,4 +1,4 @@
-//! `GET /v1/clients`: who has anything.
+//! `GET /v1/clients`: clients with a lease, grant or ticket.
 
 use crate::metadata::Metadata;
 use crate::time::Time;

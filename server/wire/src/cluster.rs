@@ -1,4 +1,4 @@
-//! `/v1/cluster`: which nodes there are, how they are, and changes to them.
+//! `/v1/cluster`: status, membership changes and leadership transfer.
 
 use crate::parse::{Field, Kind, Shape, given, text};
 use crate::schema;
@@ -98,7 +98,7 @@ pub enum NodeRole {
 }
 
 impl NodeRole {
-    /// The role as it stands in JSON.
+    /// The role's name in JSON.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -13,7 +13,7 @@ use std::fmt;
 /// Names from a body are cut to this many characters before they go into an error.
 const NAME_SHOWN: usize = 64;
 
-/// Says what is wrong with `body`, of which `cause` is the typed parser's opinion.
+/// Explains why the typed parse of `body` failed with `cause`.
 #[cold]
 pub(crate) fn explain(body: &[u8], fields: &[Field], cause: &serde_json::Error) -> Invalid {
     if body.iter().all(u8::is_ascii_whitespace) {
@@ -169,7 +169,7 @@ fn join(at: &str, name: &str) -> String {
     path
 }
 
-/// Where in the body the loose reader is. What went wrong leaves it standing at the place.
+/// The reader's path in the body. After an error it points at the faulty value.
 #[derive(Default)]
 struct Trail(RefCell<Vec<Step>>);
 
@@ -186,7 +186,7 @@ impl Trail {
         Ok(value)
     }
 
-    /// Nothing if the body is a list, whose items are no fields.
+    /// `None` if the body is a list.
     fn path(&self) -> Option<String> {
         let steps = self.0.borrow();
         if matches!(steps.first(), Some(Step::Index(_))) {

@@ -102,7 +102,7 @@ macro_rules! kinds {
             /// All that this version sends.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)+];
 
-            /// The kind as it stands in the stream.
+            /// The kind's name in the stream.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $word,)+ Self::Other => "other" }

@@ -1,4 +1,4 @@
-//! What Leasehold says and hears: JSON shapes and the closed set of error codes, as pure data.
+//! The Leasehold API: JSON shapes and the closed set of error codes, as pure data.
 //!
 //! | file | holds |
 //! | --- | --- |
@@ -11,11 +11,12 @@
 //! | [`mode`], [`metadata`], [`id`], [`time`] | the pieces that several shapes share |
 //! | [`schema`] | all of it as JSON Schema, for descriptions of the API |
 //!
-//! What must stay true:
+//! Invariants:
 //!
+//! - Doc comments on types that derive `JsonSchema` are served in the OpenAPI document.
 //! - A request with an unknown or repeated field, a `null`, or a value of the wrong kind is never
 //!   read as something else. The error names the field and says what is allowed.
-//! - Answers may gain fields, so whoever reads them ignores what it does not know.
+//! - Answers may gain fields, so readers ignore unknown ones.
 //! - Tokens are numbers below 2^53; every other identifier is an opaque string.
 
 pub mod acquire;

@@ -22,7 +22,7 @@ pub struct Field {
     pub name: &'static str,
     /// Whether a body without it is refused.
     pub required: bool,
-    /// What may stand in it.
+    /// Its JSON type.
     pub kind: Kind,
 }
 
@@ -40,7 +40,7 @@ impl Field {
     }
 }
 
-/// What may stand in a field.
+/// The JSON type of a field.
 #[derive(Debug, Clone, Copy)]
 pub enum Kind {
     /// A string.
@@ -113,10 +113,7 @@ impl fmt::Display for Invalid {
 
 impl std::error::Error for Invalid {}
 
-/// Reads a body, borrowing its strings where they have no escapes.
-///
-/// # Errors
-/// [`Invalid`] names the first field that is wrong.
+/// Parses a body, borrowing strings without escapes. The error names the first wrong field.
 pub fn parse<'a, T: Shape<'a>>(body: &'a [u8]) -> Result<T, Invalid> {
     let body = without_bom(body);
     let read = match serde_json::from_slice(body) {
@@ -133,8 +130,7 @@ pub fn without_bom(body: &[u8]) -> &[u8] {
     body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body)
 }
 
-/// Whether a list stands where only an object may: as the whole body, or in another list. No shape
-/// has a list of lists.
+/// Whether the body is a list or has a list of lists. No shape allows either.
 fn has_list_for_object(body: &[u8]) -> bool {
     if !body.contains(&b'[') {
         return false;

@@ -80,14 +80,14 @@ impl Schemas {
     }
 }
 
-/// Takes out of a schema what the type system says and JSON does not.
+/// Removes the artefacts of Rust's types from a schema.
 fn plain(schema: &mut Schema) {
     refuse_null(schema);
     join_words(schema);
     if let Some(Value::String(text)) = schema.get_mut("description") {
         *text = without_links(text);
     }
-    // Names of integer types of this language, which mean nothing to others.
+    // Formats such as `uint64` are not standard.
     if schema.get("format").and_then(Value::as_str).is_some_and(|name| name.starts_with("uint")) {
         schema.remove("format");
     }
@@ -128,7 +128,7 @@ fn without_null(property: &mut Value) {
     }
 }
 
-/// One list of words instead of a branch a word; what each means goes into the description.
+/// Turns a `oneOf` of constants into an `enum`, and lists their meanings in the description.
 fn join_words(schema: &mut Schema) {
     let Some(Value::Array(branches)) = schema.get("oneOf") else { return };
     let words: Option<Vec<(&str, Option<&str>)>> = branches
@@ -151,7 +151,7 @@ fn join_words(schema: &mut Schema) {
     schema.insert("description".to_owned(), text.into());
 }
 
-/// The names that doc comments link to, as mere names.
+/// Strips rustdoc links.
 fn without_links(text: &str) -> String {
     text.replace("[`", "`").replace("`]", "`").replace("(parse())", "")
 }
@@ -202,7 +202,7 @@ pub fn node_id(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "integer", "minimum": 1, "maximum": EXACT_MAX })
 }
 
-/// Where a node answers other nodes.
+/// A node's peer address.
 pub fn peer_addr(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "string",
@@ -229,15 +229,14 @@ pub(crate) fn lease_ids(generator: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// Either the one field or the other, and never both.
+/// Requires exactly one of `ttl_ms` and `lease_id`.
 pub(crate) fn basis(schema: &mut Schema) {
     schema.insert("if".to_owned(), serde_json::json!({ "required": ["lease_id"] }));
     schema.insert("then".to_owned(), serde_json::json!({ "not": { "required": ["ttl_ms"] } }));
     schema.insert("else".to_owned(), serde_json::json!({ "required": ["ttl_ms"] }));
 }
 
-/// The schema of one operation of a batch: that of its verb, with the verb, and without what
-/// needs a request of its own.
+/// The schema of a batch operation: the verb's schema, plus `op`, minus the fields in `without`.
 pub(crate) fn operation<T: JsonSchema>(
     generator: &mut SchemaGenerator,
     verb: &str,

@@ -34,7 +34,7 @@ fn month_days(year: u64) -> [u64; 12] {
 /// Year, month and day of the month, from days since 1970-01-01.
 fn date(days: u64) -> (u64, usize, u64) {
     let days = days + days_before(1970);
-    // Too early by at most one year in either direction, which the loop sets right.
+    // The estimate is off by at most a year, which the loops correct.
     let mut year = days * 400 / 146_097 + 1;
     while days_before(year + 1) <= days {
         year += 1;
@@ -132,7 +132,7 @@ impl Time {
     }
 }
 
-/// What stands before the offset, and the offset in milliseconds.
+/// Splits off the zone offset, in milliseconds.
 fn split_offset(text: &str) -> Option<(&str, i64)> {
     const SECONDS_END: usize = "2026-05-04T03:02:01".len();
     let in_fraction = |c: char| c.is_ascii_digit() || matches!(c, '.' | ',');

@@ -1,4 +1,4 @@
-//! Listening sockets, and what is set on accepted ones.
+//! Listening sockets, and the options of accepted ones.
 
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
@@ -8,11 +8,11 @@ use std::time::Duration;
 /// Connections that the kernel holds until a worker takes them.
 const BACKLOG: i32 = 1_024;
 
-/// A client that is gone without a word (power, network) is noticed after about 11 s of silence.
+/// Detects a dead client after about 11 s of silence.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEPALIVE_PROBES: u32 = 3;
-/// Likewise while something is sent to it that it does not acknowledge.
+/// Detects a dead client while sent data is unacknowledged.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(10);
 /// The kernel takes no longer time-out.
 const USER_TIMEOUT_MAX: Duration = Duration::from_millis(i32::MAX as u64);
@@ -20,7 +20,7 @@ const USER_TIMEOUT_MAX: Duration = Duration::from_millis(i32::MAX as u64);
 /// for more only after a large part has left, so a slow reader looks like one that has stopped.
 const UNSENT_MAX: u32 = 128 << 10;
 
-/// A socket that has an address. It refuses connections until it listens.
+/// A bound socket. It refuses connections until it listens.
 #[derive(Debug)]
 pub(crate) struct Bound {
     socket: Socket,
@@ -28,17 +28,17 @@ pub(crate) struct Bound {
 }
 
 impl Bound {
-    /// At `address`, or at a free port there if that is 0.
+    /// Binds `address`. Port 0 takes a free port.
     pub(crate) fn to(address: SocketAddr) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-        // A restart must not wait for the kernel to forget the connections of the process before.
+        // A restart must not wait for connections in `TIME_WAIT`.
         socket.set_reuse_address(true)?;
         socket.bind(&address.into())?;
         let bound = socket.local_addr()?;
         Ok(Self { socket, address: bound.as_socket().unwrap_or(address) })
     }
 
-    /// From here on connections are taken. Every call gives a handle of the same socket.
+    /// Starts listening. Every call returns a handle of the same socket.
     pub(crate) fn listen(&self) -> io::Result<TcpListener> {
         self.socket.listen(BACKLOG)?;
         self.socket.set_nonblocking(true)?;
@@ -46,7 +46,7 @@ impl Bound {
     }
 }
 
-/// Sets what makes a dead client noticed: a waiter whose client is gone must leave the line.
+/// Sets the options that detect a dead client, whose ticket must leave the queue.
 pub(crate) fn tune<'s>(accepted: impl Into<SockRef<'s>>) -> io::Result<()> {
     let socket: SockRef<'_> = accepted.into();
     let keepalive = TcpKeepalive::new()

@@ -1,12 +1,10 @@
-//! A client's connection.
+//! A client's connection: a wrapper around its socket.
 //!
-//! The HTTP layer answers a head that it cannot read by itself, with an empty body, before any
-//! of our code runs. This wrapper recognises those answers on their way out and gives them the
-//! one shape of all errors. An answer that shares a write with one before it (a client that sent
-//! several requests without waiting, the last one malformed) keeps its empty body.
+//! Actix answers a malformed head itself, with an empty body. The wrapper recognises those writes
+//! and replaces them with a problem. Exception: a pipelined answer that shares a write with an
+//! earlier one keeps its empty body.
 //!
-//! It also cuts off a client whose next head does not arrive in time, or who sends on without
-//! waiting for answers.
+//! It also disconnects a client whose head is late, who stops reading, or who pipelines too much.
 
 pub(crate) mod listen;
 pub(crate) mod outgoing;
@@ -41,11 +39,10 @@ pub(crate) struct Connection {
     progress: Rc<Progress>,
     unreadable: Arc<RouteMetrics>,
     timeouts: Timeouts,
-    /// Wakes a connection whose head is arriving. Set once in a while, not for every request.
+    /// Times the head. It is reset when it fires, not for every request.
     head_timer: Option<Pin<Box<Sleep>>>,
-    /// Runs while the client takes nothing of what is being sent.
+    /// Runs while a write is blocked.
     stalled: Option<Pin<Box<Sleep>>>,
-    /// What is sent in the place of a write that was recognised.
     replacement: Option<Replacement>,
     line: RequestLine,
     pipeline: Pipeline,
@@ -62,12 +59,11 @@ pub(crate) struct Connection {
 /// An answer of up to this size fits the smallest receive window, so its reader cannot stall it.
 const SMALL_ANSWER: usize = 1 << 10;
 
-/// How long a client may take for what only it can do.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Timeouts {
-    /// To send the head of a request.
+    /// For the head of a request to arrive.
     pub(crate) head: Duration,
-    /// To take anything of an answer.
+    /// For a blocked write to make progress.
     pub(crate) write: Duration,
 }
 
@@ -75,9 +71,8 @@ pub(crate) struct Timeouts {
 struct Replacement {
     bytes: Vec<u8>,
     sent: usize,
-    /// Once everything is sent: what the client goes on sending is read and dropped for a while.
-    /// Closing a socket with unread input makes the kernel tell the client of a reset, and the
-    /// client would never see its answer.
+    /// Discards further input after the write. Closing with unread input would reset the
+    /// connection, and the client would lose its answer.
     dropping: Option<Dropping>,
 }
 
@@ -118,12 +113,11 @@ impl Connection {
         }
     }
 
-    /// What the requests on this connection share with it.
     pub(crate) fn progress(&self) -> Rc<Progress> {
         Rc::clone(&self.progress)
     }
 
-    /// Whether the head, or the rest of an answered request, that is arriving has had its time.
+    /// Whether the head, or the rest of an answered request, has timed out.
     fn is_late(&mut self, cx: &mut Context<'_>) -> bool {
         while let Some(since) = self.progress.head_since().or(self.progress.rest_since()) {
             let due = Instant::from_std(since) + self.timeouts.head;
@@ -134,14 +128,13 @@ impl Connection {
             if Instant::now() >= due {
                 return true;
             }
-            // Set for an earlier request, which has had its answer long ago.
+            // The timer was set for an earlier request.
             timer.as_mut().reset(due);
         }
         false
     }
 
-    /// Sends as much as the client takes. One that takes nothing for long holds a buffer, and with
-    /// a stream of events a place, for nobody: it is cut off.
+    /// Writes with a time-out: a stalled reader would hold a buffer, and perhaps a watch slot.
     fn send(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.pipeline.resume(&self.progress, cx);
         if self.progress.ends_by_close.take() {
@@ -199,7 +192,7 @@ impl Connection {
         self.set_sent(0)
     }
 
-    /// Tells the client as far as it listens, and ends the connection like one that it closed.
+    /// Sends a 408 if possible, then reports end of input.
     fn cut_late_head(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.line.is_empty() {
             // A connection pool would take an unasked 408 for the answer to its next request.
@@ -207,7 +200,7 @@ impl Connection {
         }
         let answer = closing_response(late_head(), TraceId::random());
         self.unreadable.count(Code::RequestTimeout);
-        // One attempt: the buffer of a client that waits for nothing else has room.
+        // One attempt is enough: no other answer fills the buffer.
         let _ = Pin::new(&mut self.socket).poll_write(cx, &answer);
         Poll::Ready(Ok(()))
     }
@@ -238,7 +231,7 @@ impl Dropping {
         Self { until: Box::pin(tokio::time::sleep(DROPPED_MAX)), bytes_left: DROPPED_BYTES_MAX }
     }
 
-    /// Ready when the client has closed its side, or has had enough patience.
+    /// Ready when the client has closed its side, or the time or byte limit is reached.
     fn poll(&mut self, socket: &mut TcpStream, cx: &mut Context<'_>) -> Poll<()> {
         let mut space = [0; 4096];
         while self.bytes_left > 0 && self.until.as_mut().poll(cx).is_pending() {
@@ -300,7 +293,7 @@ impl AsyncRead for Connection {
         match pipeline.poll_read(socket, progress, cx, into) {
             Poll::Ready(Ok(())) => Poll::Ready(self.received(into, before)),
             Poll::Pending if self.is_late(cx) => match self.progress.rest_since() {
-                // It has had its answer: this reads like a connection that the client closed.
+                // The request is answered already, so only report end of input.
                 Some(_) => Poll::Ready(Ok(())),
                 None => self.cut_late_head(cx),
             },
@@ -309,8 +302,7 @@ impl AsyncRead for Connection {
     }
 }
 
-/// The problem that stands behind an answer without a body, if this is one of those that the
-/// HTTP layer makes by itself. Our own answers always have a body.
+/// The problem for an error response that actix made itself. Ours always have a body.
 fn recognise(bytes: &[u8]) -> Option<Problem<'static>> {
     let rest = bytes.strip_prefix(b"HTTP/1.1 4")?;
     let (status, rest) = (rest.get(..2)?, rest.get(2..)?);
@@ -335,7 +327,7 @@ fn late_head() -> Problem<'static> {
     Problem::new(408, Code::RequestTimeout, "the head of the request did not arrive in time")
 }
 
-/// A whole answer that ends its connection.
+/// Serialises a problem as a complete response with `Connection: close`.
 pub(crate) fn closing_response(mut problem: Problem<'static>, trace: TraceId) -> Vec<u8> {
     let trace = trace.to_string();
     let (status, reason) = match problem.code {

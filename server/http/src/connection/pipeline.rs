@@ -24,7 +24,7 @@ pub(crate) struct Pipeline {
     ahead: BytesMut,
     /// Request lines in this turn.
     heads: u8,
-    /// The last eight bytes, without carriage returns.
+    /// The last eight bytes of the current line, without carriage returns.
     recent: u64,
     /// The last read held input back.
     held: bool,

@@ -1,7 +1,7 @@
-//! What a connection and the request on it know of each other.
+//! The progress of the current request, shared by the connection and the dispatcher.
 //!
-//! The HTTP layer watches neither how long the heads of all requests take, nor how much a
-//! client sends on while its request is being served. Both ends of this link together do.
+//! Actix neither times every head nor bounds the input that arrives while a request is served. The
+//! connection does both with this state.
 
 use std::cell::Cell;
 use std::time::Instant;
@@ -22,20 +22,20 @@ pub(crate) struct Progress {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// Nothing of the next request is there.
+    /// No byte of the next request has arrived.
     Idle,
-    /// Its head is arriving.
+    /// The head is arriving.
     Head { since: Instant },
-    /// Its body is arriving.
+    /// The body is arriving.
     Body { chunked: bool },
-    /// It was answered before the end of its body, which only the body itself can tell.
+    /// The request was answered before its chunked body ended.
     Rest { since: Instant },
-    /// It is there as a whole and has no answer yet.
+    /// The request is complete and unanswered.
     Serving,
 }
 
 impl Progress {
-    /// A connection is new: whoever opens one is about to say something.
+    /// The first head is timed from the accept.
     pub(crate) fn new(surplus: bool) -> Self {
         Self {
             stage: Cell::new(Stage::Head { since: Instant::now() }),
@@ -58,7 +58,7 @@ impl Progress {
         self.stage.get() == Stage::Serving || self.sending.get()
     }
 
-    /// Since when a head has been arriving that is not complete.
+    /// When the incomplete head began.
     pub(crate) fn head_since(&self) -> Option<Instant> {
         match self.stage.get() {
             Stage::Head { since } => Some(since),
@@ -66,8 +66,7 @@ impl Progress {
         }
     }
 
-    /// Since when the rest of an answered request has been arriving. The HTTP layer waits for it
-    /// without a limit.
+    /// Since when the rest of an answered request is outstanding. Actix would wait for ever.
     pub(crate) fn rest_since(&self) -> Option<Instant> {
         match self.stage.get() {
             Stage::Rest { since } => Some(since),
@@ -85,8 +84,7 @@ impl Progress {
         self.stage.set(Stage::Serving);
     }
 
-    /// The answer is known. Told by the request and not by the write of its answer, before which
-    /// the next request may have begun.
+    /// The dispatcher calls this, not the write: the next request may arrive before the write.
     pub(crate) fn answered(&self) {
         let next = match self.stage.get() {
             Stage::Body { chunked: true } => Stage::Rest { since: Instant::now() },

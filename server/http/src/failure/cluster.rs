@@ -1,11 +1,11 @@
-//! Changes to the cluster that were not made. The sentence is the node's own; programs have a word.
+//! Maps failed cluster changes to problems. `detail` is the node's text; `reason` is for programs.
 
 use super::{outcome_unknown, retry, soon, with_field};
 use crate::failure::Fault;
 use leasehold_node::{MembershipError, TransferError};
 use leasehold_wire::{Code, Problem};
 
-/// When a change that is on its way may be over, or a learner has caught up further.
+/// Retry delay while a change is in progress or a learner catches up.
 const CHANGED_MS: u64 = 1_000;
 
 impl From<MembershipError> for Fault {
@@ -14,7 +14,6 @@ impl From<MembershipError> for Fault {
     }
 }
 
-/// The problem that a refused change of the members is.
 pub(crate) fn membership(error: &MembershipError) -> Problem<'static> {
     use MembershipError as E;
     let conflict = |reason: &'static str| conflict(reason, error);
@@ -56,7 +55,6 @@ impl From<TransferError> for Fault {
     }
 }
 
-/// The problem that a transfer of the leadership is that was not made.
 pub(crate) fn transfer(error: &TransferError) -> Problem<'static> {
     use TransferError as E;
     let conflict = |reason: &'static str| conflict(reason, error);
@@ -74,7 +72,6 @@ pub(crate) fn transfer(error: &TransferError) -> Problem<'static> {
     }
 }
 
-/// What was asked for does not fit the cluster as it is.
 fn conflict(reason: &'static str, error: &dyn std::error::Error) -> Problem<'static> {
     let problem = Problem::new(409, Code::Conflict, error.to_string());
     Problem { reason: Some(reason.into()), ..problem }
@@ -89,7 +86,6 @@ mod tests {
         text.to_owned()
     }
 
-    /// What an operator can mend is a conflict that says how, and in one word what it is.
     #[test]
     fn a_change_that_does_not_fit_says_why_in_a_word_and_in_a_sentence() {
         let (id, address, cause) = (4, || text("a:1"), || text("refused"));

@@ -1,8 +1,8 @@
-//! An answer that is a problem, on its way out.
+//! The error type of handlers.
 
 use leasehold_wire::{Code, Invalid, Problem};
 
-/// A problem, and what only headers say about it.
+/// A problem with its headers and its cause for the log.
 #[derive(Debug)]
 pub(crate) struct Fault {
     pub(crate) problem: Box<Problem<'static>>,

@@ -1,5 +1,4 @@
-//! Every failure of the node to its status, code and fields. Decided here, for changes to the
-//! cluster in `cluster`, and nowhere else.
+//! Maps each failure of the node to its status, code and fields.
 
 pub(crate) mod cluster;
 mod fault;
@@ -12,14 +11,13 @@ use leasehold_core::outcome::{Blockers, Bound, CycleStep, Grant, Refusal};
 use leasehold_node::{Failure, Gone, Holder, WaitTimeout};
 use leasehold_wire::{self as wire, Code, Problem, Time};
 
-/// When to come back if the reason is gone within moments.
+/// Retry delay for a short-lived cause.
 const SOON_MS: u64 = 1_000;
-/// When to come back during an election: they end within one or two seconds, and whoever comes
-/// back late waits for longer than the service does.
+/// Retry delay during an election. It is short, so that clients add little to the 1-2 s outage.
 const ELECTION_MS: u64 = 250;
-/// When to come back at the latest if any release or expiry makes room.
+/// Longest retry delay when any release or expiry makes room.
 const ROOM_MS: u64 = 2_000;
-/// When to come back if an operator has to act first.
+/// Retry delay when an operator has to act.
 const LATER_MS: u64 = 5_000;
 
 impl From<Failure> for Fault {
@@ -38,8 +36,8 @@ pub(crate) fn problem(failure: Failure) -> Problem<'static> {
     problem
 }
 
-/// Draws the pause of a refusal for lack of room, from a quarter of it to all of it. Otherwise
-/// clients that were refused together come back together.
+/// Jitters the retry delay of a capacity refusal to 25-100 %, so that clients do not retry
+/// together.
 pub(crate) fn spread(problem: &mut Problem<'_>) {
     let full = problem.max.is_some()
         || matches!(problem.code, Code::Shed | Code::Overloaded | Code::StorageFull);
@@ -161,7 +159,7 @@ fn refused(refusal: Refusal) -> Problem<'static> {
                           believe in a lock from before";
             retry(hold_ms.max(50), Problem::new(503, Code::NotReady, detail))
         }
-        // The leader changed between decision and effect; what was asked did not happen.
+        // The term changed before the command was applied, so it had no effect.
         Refusal::Void => no_leader("the leader changed; nothing was done"),
     }
 }
@@ -328,7 +326,7 @@ fn outcome_unknown(request_id: Option<&leasehold_core::RequestId>) -> Problem<'s
     }
 }
 
-/// For a request that only looks, and may have been looked at without its answer coming back.
+/// The problem for a forwarded read that got no answer.
 pub(crate) fn leader_silent() -> Problem<'static> {
     no_leader("the node that leads did not answer; nothing was changed")
 }

@@ -1,4 +1,4 @@
-//! Every failure beside the status, code and fields that it becomes.
+//! The status, code and fields of every failure.
 
 use super::*;
 use leasehold_core::Token;
@@ -41,7 +41,7 @@ fn holder() -> Holder {
     Holder { lease_metadata: None, renewed_at_ms: None, grant: grant(), expires_in_ms: Some(9) }
 }
 
-/// All that a problem says beyond its status and code, as JSON without what is always there.
+/// The optional fields of a problem, as JSON without quotes.
 fn fields(problem: &Problem<'static>) -> String {
     let serde_json::Value::Object(mut all) = serde_json::to_value(problem).expect("a shape") else {
         panic!("a problem is an object")

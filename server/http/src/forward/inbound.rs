@@ -1,8 +1,7 @@
-//! Requests that reached another node, which passed them on to this one because it leads.
+//! Serves requests that other nodes have forwarded, with the same table and handlers.
 //!
-//! The same table, and the same handlers. What that node found out about the client is taken as
-//! it says; that the client's role permits what it asks is looked at once more, since the two
-//! nodes may be of different versions. One hop only: nothing is passed on from here.
+//! The peer is trusted about the caller. The permission is checked again, because the two nodes may
+//! run different versions. A request is never forwarded twice.
 
 use crate::answer::{self, Answered};
 use crate::app::App;
@@ -24,13 +23,13 @@ use leasehold_node::{AnswerForwarded, Call, Failure, Forwarded, ForwardedAnswer}
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-/// Answers what other nodes pass on, for as long as the application is there.
+/// The node's callback for forwarded requests.
 pub(crate) fn answer_forwarded(app: &Arc<App>) -> Arc<dyn AnswerForwarded> {
     Arc::new(Inbound { app: Arc::downgrade(app), paths: Arc::new(Paths::new(app)) })
 }
 
 struct Inbound {
-    /// The application has the node, which has this.
+    /// Weak, because the application owns the node, which owns this.
     app: Weak<App>,
     paths: Arc<Paths>,
 }
@@ -85,7 +84,7 @@ impl Paths {
         )
     }
 
-    /// The route of a request, and what stands in the place of `{id}` in its path.
+    /// Finds the route and its `{id}` segment.
     pub(crate) fn find(
         &self,
         method: &Method,
@@ -103,13 +102,13 @@ async fn serve(app: &Arc<App>, paths: &Paths, forwarded: &Forwarded) -> Answered
     let (route, id) = paths.find(&head.method, &head.uri)?;
     let head = Head { id, ..head };
     let caller = caller(forwarded)?;
-    // That this node is not ready is its own affair: its peer's client learns that nobody leads.
+    // The client's own node is ready, so `no_leader` fits better than `not_ready`.
     if app.node.waits_for().is_some() {
         return Err(Failure::NoLeader.into());
     }
     dispatch::authorize(app, route, &caller)?;
     if route.gives == Gives::Events {
-        // It has no end that could be waited for. Every node streams by itself.
+        // An endless stream cannot be forwarded. Every node serves watches itself.
         return Err(Fault::not_found());
     }
     if forward::needs_leader(route, &head) && !app.forwarder.leads() {
@@ -129,7 +128,7 @@ fn head(forwarded: &Forwarded) -> Result<Head, Fault> {
         method: Method::from_bytes(forwarded.method.as_bytes()).map_err(|_| garbled("method"))?,
         uri: Uri::try_from(&*forwarded.target).map_err(|_| garbled("target"))?,
         id: None,
-        // Only a backup asks, and none is passed on.
+        // Only a backup reads this, and backups are not forwarded.
         has_user_agent: true,
         headers: headers.collect::<Option<_>>().ok_or_else(|| garbled("headers"))?,
     })
@@ -141,13 +140,13 @@ fn caller(forwarded: &Forwarded) -> Result<Caller, Fault> {
     Ok(Caller { principal, role, source: forwarded.source })
 }
 
-/// A node sends only what it has read, so this is a fault of one of the two.
+/// A peer forwards only what it has parsed, so this is a bug in one of the two nodes.
 fn garbled(what: &str) -> Fault {
     Fault::internal(format!("the {what} of a request from another node cannot be read"))
 }
 
-/// The time that the request took from node to node counts for nobody: what is promised ends a
-/// little earlier for it, and its client is given up a little later.
+/// Ignores the transit time between the nodes. That is safe: the client's validity ends slightly
+/// earlier, and its deadline slightly later.
 fn call(forwarded: &Forwarded) -> Call {
     let now = Instant::now();
     Call {

@@ -1,11 +1,8 @@
-//! Requests that only the leader can answer, on their way from here to it.
+//! Forwards requests to the leader.
 //!
-//! The way itself is the node's. What is decided here is which requests take it, what is told of
-//! their clients, and what these are answered when it leads nowhere.
-//!
-//! When the leader is lost on the way, nobody knows whether it has done what was asked. What only
-//! looks, or names its request so that it is known again, is then sent to the next leader; of
-//! everything else the client is told, who knows whether it may be repeated.
+//! The node provides the transport. This module decides what is forwarded and how failures are
+//! reported. If the leader is lost, the outcome is unknown: a repeatable request goes to the next
+//! leader, and any other gets `outcome_unknown`.
 
 pub(crate) mod inbound;
 
@@ -24,18 +21,16 @@ use serde::Deserialize;
 use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
-/// What the rim has to know of the other nodes: the node's own view, or one that a test makes up.
+/// The node's view of the leader. Tests replace it.
 pub(crate) trait Forwarder: Send + Sync {
-    /// Whether this node leads.
     fn leads(&self) -> bool;
     /// Who leads, as far as this node knows.
     fn leader(&self) -> Option<u64>;
-    /// How old the state of this node is at most, if that is known.
+    /// The upper bound on this node's staleness, if known.
     fn age(&self) -> Option<Duration>;
-    /// Brings a request to the leader. Dropping the future tells it that the client is gone.
+    /// Sends a request to the leader. Dropping the future cancels it there.
     fn forward(&self, request: Forwarded) -> BoxFuture<'static, Result<ForwardedAnswer, Failure>>;
-    /// Waits until what `before` was asked in vain may be asked again, of another node or of the same
-    /// one; says whether that came about in time.
+    /// Waits until a leader, new or `before` again, can be tried. False on time-out.
     fn led_again(&self, before: u64, within: Duration) -> BoxFuture<'static, bool>;
 }
 
@@ -63,13 +58,11 @@ impl Forwarder for Node {
     }
 }
 
-/// How long a stopping node still waits for the answers to what it passed on.
+/// How long a draining node waits for the answers to forwarded requests.
 const STOP_PATIENCE: Duration = Duration::from_secs(1);
-/// How long a request that lost its leader waits for the next one: longer than most elections take,
-/// and shorter than clients wait for an answer.
+/// How long a request waits for the next leader: above most elections, below client time-outs.
 const NEXT_LEADER_WITHIN: Duration = Duration::from_secs(3);
 
-/// Whether the leader has to answer this.
 pub(crate) fn needs_leader(route: &Route, head: &Head) -> bool {
     match route.answers {
         Answers::Here => false,
@@ -78,8 +71,7 @@ pub(crate) fn needs_leader(route: &Route, head: &Head) -> bool {
     }
 }
 
-/// The other node that has to answer this, if one leads. With no leader known this node answers
-/// after all: that there is none.
+/// The node to forward to. Without a known leader the local handler runs and reports that.
 pub(crate) fn remote_leader(app: &App, route: &Route, head: &Head) -> Option<u64> {
     if !needs_leader(route, head) || app.forwarder.leads() {
         return None;
@@ -87,16 +79,19 @@ pub(crate) fn remote_leader(app: &App, route: &Route, head: &Head) -> Option<u64
     app.forwarder.leader().filter(|leader| *leader != app.node.id())
 }
 
-/// What became of a request that was passed on.
+/// The result of forwarding.
 pub(crate) enum Relayed {
-    /// This node answered.
-    Answered { leader: u64, answer: ForwardedAnswer },
-    /// Nobody did, and by now this node leads: it answers itself. `doubt`: somebody may have done
-    /// what was asked already.
-    Here { doubt: bool },
+    Answered {
+        leader: u64,
+        answer: ForwardedAnswer,
+    },
+    /// This node has become the leader. With `doubt`, an earlier attempt may have taken effect.
+    Here {
+        doubt: bool,
+    },
 }
 
-/// Passes a request on and waits for its answer.
+/// Forwards a request and waits for its answer.
 pub(crate) async fn to_leader(request: &Request, leader: u64) -> Result<Relayed, Fault> {
     let mut counted = request.app.metrics.count_forward();
     let result = tokio::select! {
@@ -113,23 +108,23 @@ pub(crate) async fn to_leader(request: &Request, leader: u64) -> Result<Relayed,
     result.map_err(|failure| unanswered(request, failure))
 }
 
-/// Sends a request to whoever leads: once, or until there is an answer where that is safe.
+/// Sends a request once, or until it is answered if it is repeatable.
 async fn send(request: &Request, mut leader: u64) -> Result<Relayed, Failure> {
     let unknown = || Failure::OutcomeUnknown { request_id: None };
     let forwarder = &request.app.forwarder;
-    // Set once somebody may have done what was asked.
+    // Set once an attempt may have taken effect.
     let mut doubt_ends: Option<Instant> = None;
     loop {
         let result = forwarder.forward(forwarded(request)).await;
         match result {
-            // Of what was sent before, one who cannot serve says nothing.
+            // A 503 says nothing about the earlier attempt.
             Ok(answer) if doubt_ends.is_some() && answer.status == 503 => {}
             Ok(answer) => return Ok(Relayed::Answered { leader, answer }),
             Err(Failure::OutcomeUnknown { .. }) if is_safe_to_repeat(request) => {
                 doubt_ends = Some(Instant::now() + patience(request));
             }
             Err(_) if doubt_ends.is_some() => {}
-            // Nothing was sent, and meanwhile somebody else may lead.
+            // Nothing was sent, and the leader may have changed.
             Err(_) if forwarder.leads() => return Ok(Relayed::Here { doubt: false }),
             Err(failure) => match forwarder.leader().filter(|now| *now != leader) {
                 Some(now) => {
@@ -151,7 +146,7 @@ async fn send(request: &Request, mut leader: u64) -> Result<Relayed, Failure> {
     }
 }
 
-/// How long whoever leads next is waited for, or the same leader again.
+/// How long to wait for a leader.
 fn patience(request: &Request) -> Duration {
     let deadline = request.call.deadline;
     let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
@@ -166,8 +161,7 @@ fn is_safe_to_repeat(request: &Request) -> bool {
     }
 }
 
-/// The answer of this node to a request that another one may have done already: that it cannot
-/// serve would be understood as that nothing was done.
+/// Turns a 503 into an unknown outcome, because an earlier attempt may have taken effect.
 pub(crate) fn keep_doubt(request: &Request, fault: Fault) -> Fault {
     if fault.problem.status == 503 {
         return unanswered(request, Failure::OutcomeUnknown { request_id: None });
@@ -178,7 +172,7 @@ pub(crate) fn keep_doubt(request: &Request, fault: Fault) -> Fault {
 /// Returns a moment after the node began to stop.
 async fn stopped(app: &App) {
     let mut stopping = app.stop_signal();
-    // An error would mean that the application is gone, and with it whoever asks here.
+    // This cannot fail: `app` holds the sender.
     let _ = stopping.wait_for(|stopping| *stopping).await;
     tokio::time::sleep(STOP_PATIENCE).await;
 }
@@ -202,7 +196,7 @@ fn forwarded(request: &Request) -> Forwarded {
     }
 }
 
-/// What a client is told whose request has no answer of the leader.
+/// The fault for a request that the leader did not answer.
 fn unanswered(request: &Request, failure: Failure) -> Fault {
     match failure {
         Failure::OutcomeUnknown { .. } if request.route.effect == Effect::Read => {
@@ -216,15 +210,14 @@ fn unanswered(request: &Request, failure: Failure) -> Fault {
     }
 }
 
-/// The one thing of a body that is looked at where it is not answered.
+/// The only field that a forwarding node reads.
 #[derive(Deserialize)]
 struct Named<'a> {
     #[serde(borrow)]
     request_id: Cow<'a, str>,
 }
 
-/// What the client can repeat its request with. Whether the rest of the body is right, only the
-/// leader says.
+/// The request id from the body or the header. The leader validates the rest.
 pub(crate) fn request_id_of(request: &Request) -> Option<RequestId> {
     let named = serde_json::from_slice::<Named<'_>>(without_bom(&request.body)).ok();
     let key = acquire::idempotency_key(&request.head, None).ok().flatten();

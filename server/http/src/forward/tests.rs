@@ -1,4 +1,4 @@
-//! What is passed on, what is decided here, and what becomes of both.
+//! Which requests are forwarded, and what the client gets when that fails.
 
 use super::*;
 use crate::request::accept::Gives;
@@ -233,7 +233,7 @@ fn lost(id: u64) -> Leader {
     Leader::Fails(id, Failure::OutcomeUnknown { request_id: None })
 }
 
-/// How often something was sent, and that it was the same each time.
+/// Counts the forwarded requests, and asserts that all were equal.
 fn sent(alone: &mut Alone) -> usize {
     let mut bodies = Vec::new();
     while let Ok(events) = alone.events.try_recv() {
@@ -286,7 +286,7 @@ async fn everything_else_is_sent_once() {
     let once = [
         post("/v1/acquire-lock", body),
         post("/v1/acquire-lock", "{\"request_id\":1}"),
-        // Of a second one that found it done, the client would not know whose doing that was.
+        // After a repeat the client could not tell which request released the lock.
         post("/v1/release-lock", body),
         post("/v1/renew-lock", body),
         post("/v1/leases/0a/keep-alive", "{}"),
@@ -319,7 +319,7 @@ async fn one_who_cannot_serve_does_not_settle_what_another_may_have_done() {
     assert_eq!(sent(&mut alone), 2);
     alone.app.node.shutdown().await;
 
-    // Nothing was sent before: it is as it says.
+    // Without an earlier attempt the 503 passes unchanged.
     let alone = self::alone(deposed()).await;
     let response = exchange(&alone, post("/v1/acquire-lock", ACQUIRE)).await;
     assert_eq!(
@@ -336,7 +336,7 @@ async fn a_node_that_becomes_the_leader_answers_what_it_had_passed_on() {
     let response = exchange(&alone, post("/v1/acquire-lock", body)).await;
     assert_eq!((response.status, response.header("leasehold-leader").len()), (StatusCode::OK, 0));
     assert_eq!(sent(&mut alone), 1);
-    // Stopped, it cannot serve: that does not say that nothing was done.
+    // A stopped node cannot serve, but the first attempt may have taken effect.
     alone.app.node.shutdown().await;
     let mut alone = alone_with([lost(5), Leader::Here]).await;
     alone.app.node.shutdown().await;

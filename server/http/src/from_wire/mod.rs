@@ -1,4 +1,4 @@
-//! Shapes to meaning. Every value is checked here, once; the types are the proof.
+//! Converts wire shapes to core types. Every value is validated here, once.
 
 use crate::request::caller::Caller;
 use leasehold_core::command::{self, Basis, ForceWhen, GrantRef, Holding};
@@ -10,14 +10,14 @@ use leasehold_wire::{self as wire, Invalid, schema};
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// What a request is read against.
+/// The context for validation.
 pub(crate) struct Rules<'a> {
     pub(crate) caller: &'a Caller,
     pub(crate) limits: Limits,
     pub(crate) ids: &'a dyn LeaseIds,
 }
 
-/// Makes the id of a lease that is opened on the way.
+/// Makes ids for new leases.
 pub(crate) trait LeaseIds {
     fn new_lease_id(&self) -> LeaseId;
 }
@@ -105,7 +105,7 @@ pub(crate) fn keep_alive_many(
     Ok((acting_for(shape.client_id.as_deref(), caller)?, leases.collect::<Result<_, _>>()?))
 }
 
-/// All operations or none: a batch with a mistake in it is not begun.
+/// One invalid operation rejects the whole batch.
 pub(crate) fn batch(shape: wire::Batch<'_>, rules: &Rules<'_>) -> Result<Vec<Operation>, Invalid> {
     bounded("operations", shape.operations.len(), wire::Batch::OPERATIONS_MAX)?;
     let operations = shape.operations.into_iter().enumerate().map(|(index, raw)| {
@@ -177,7 +177,6 @@ fn one_request_id(body: Option<&str>, key: Option<&str>) -> Result<Option<Reques
     }
 }
 
-/// Which grant an operator ends, and when the next client is let in.
 pub(crate) fn force_release(
     shape: &wire::ForceRelease<'_>,
 ) -> Result<(ResourceName, Token, ForceWhen), Invalid> {
@@ -188,7 +187,7 @@ pub(crate) fn force_release(
     Ok((resource(&shape.resource)?, token(shape.token)?, when))
 }
 
-/// An operator's words.
+/// The reason for an audit record.
 pub(crate) fn reason(text: &str) -> Result<Arc<str>, Invalid> {
     let max = wire::ForceRelease::REASON_MAX;
     if (1..=max).contains(&text.len()) && !text.chars().any(char::is_control) {
@@ -198,18 +197,15 @@ pub(crate) fn reason(text: &str) -> Result<Arc<str>, Invalid> {
     Err(Invalid::field("reason", format!("must have {allowed}"), allowed))
 }
 
-/// An operator's words, where they may be left out.
 pub(crate) fn reason_or_none(text: Option<&str>) -> Result<Arc<str>, Invalid> {
     text.map_or_else(|| Ok(Arc::from("")), reason)
 }
 
-/// The id of a node.
 pub(crate) fn node_id(field: &'static str, number: u64) -> Result<u64, Invalid> {
     number_within(field, number, 1, schema::EXACT_MAX)
 }
 
-/// Where a node answers other nodes: a host and a port. Whether anybody answers there is found out
-/// by asking.
+/// Checks the form `HOST:PORT`. The node checks reachability.
 pub(crate) fn peer_addr(text: &str) -> Result<&str, Invalid> {
     let legal = |host: &str| {
         let odd = |c: char| matches!(c, '\0'..=' ' | '\u{7f}'..='\u{9f}' | '/' | '@');
@@ -224,7 +220,7 @@ pub(crate) fn peer_addr(text: &str) -> Result<&str, Invalid> {
     })
 }
 
-/// A domain is what stands before the first slash of a resource's name.
+/// A domain is the part of a resource name before the first slash.
 pub(crate) fn domain(text: &str) -> Result<Arc<str>, Invalid> {
     let allowed = "the name of a resource up to its first slash, or default";
     let problem = match ResourceName::parse(text) {
@@ -251,7 +247,7 @@ pub(crate) fn domain_limits(shape: &wire::SetDomain) -> Result<DomainLimits, Inv
     Ok(DomainLimits { queue_max })
 }
 
-/// The longest line that a domain may allow: as long as it can be written down.
+/// The limit is stored as a `u32`.
 const QUEUE_MAX: u64 = u32::MAX as u64;
 
 pub(crate) fn lease_id(text: &str) -> Result<LeaseId, Invalid> {
@@ -340,8 +336,7 @@ fn metadata(pairs: wire::Metadata<'_>) -> command::Metadata {
     pairs.0.into_iter().map(|(name, value)| (Arc::from(&*name), Arc::from(&*value))).collect()
 }
 
-/// The same fault, seen from one level further out. A path that ends in a dot keeps the name of
-/// the field; any other one replaces it.
+/// Prefixes the field with `path` if that ends in a dot, and otherwise replaces it.
 fn within(path: &str, invalid: Invalid) -> Invalid {
     let field = match (path.ends_with('.'), &invalid.field) {
         (true, Some(inner)) => format!("{path}{inner}"),

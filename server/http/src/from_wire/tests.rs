@@ -1,4 +1,4 @@
-//! Every value at its edges: taken exactly, or refused by name.
+//! Boundary values are accepted exactly, or refused with the field's name.
 
 use super::*;
 use std::cell::Cell;

@@ -1,5 +1,5 @@
-//! `GET /v1/stats`, `/v1/attention`, `/v1/config`: the service about itself. None of them waits
-//! for a leader: they are asked most when there is none.
+//! `GET /v1/stats`, `/v1/attention` and `/v1/config`. They work without a leader, when they are
+//! needed most.
 
 use crate::answer::{Answer, Answered};
 use crate::handlers::attention::{self, Seen};
@@ -63,7 +63,7 @@ pub(crate) async fn config(request: Request) -> Answered {
     Ok(Answer::json(&wire::Config { settings }).no_store())
 }
 
-/// The bounds of the rim.
+/// The bounds of the HTTP layer.
 fn own_usage(request: &Request) -> [Usage; 2] {
     let (settings, metrics) = (&request.app.settings, &request.app.metrics);
     [

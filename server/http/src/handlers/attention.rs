@@ -1,10 +1,10 @@
-//! What needs somebody now: a pure function of what is seen.
+//! Derives what needs an operator's attention. Pure functions.
 
 use leasehold_node::{ClockJump, JumpEffect, Usage};
 use leasehold_wire::{Concern, Severity};
 use std::borrow::Cow;
 
-/// What there is to judge.
+/// The facts to judge.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Seen<'a> {
     pub(crate) leader: bool,
@@ -21,13 +21,13 @@ pub(crate) struct Seen<'a> {
     pub(crate) usage: &'a [Usage],
 }
 
-/// Percent of a bound from which on it is worth a look.
+/// Usage of a bound, in percent, from which it is reported.
 const NEAR: u64 = 80;
 
 /// Bounds that are meant to be reached: what is above them is dropped, oldest first.
 const ROLLING: &[&str] = &["history_max", "remembered_max"];
 
-/// Adds to the `concerns` that were found elsewhere. The worst first.
+/// Adds to `concerns` and sorts them, worst first.
 pub(crate) fn concerns(
     seen: &Seen<'_>,
     mut concerns: Vec<Concern<'static>>,

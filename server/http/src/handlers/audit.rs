@@ -6,7 +6,6 @@ use crate::request::query::bad_cursor;
 use crate::to_wire;
 use leasehold_wire as wire;
 
-/// `GET /v1/audit`
 pub(crate) async fn list(request: Request) -> Answered {
     let query = request.query()?;
     let before = query.text("cursor").map(|text| text.parse::<u64>());

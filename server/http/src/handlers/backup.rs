@@ -1,8 +1,7 @@
-//! `GET /v1/backup`: everything that there is, as one file.
+//! `GET /v1/backup`: the whole state as one file, streamed at the reader's pace.
 //!
-//! It is written as fast as its reader takes it, and no faster. A backup that ends early fails as a
-//! transfer: it lacks the last chunk, or with HTTP/1.0 its connection is reset. The file also has
-//! an end mark of its own.
+//! An incomplete backup fails as a transfer: it lacks the last chunk, or with HTTP/1.0 its
+//! connection is reset. The file also has its own end mark.
 
 use crate::answer::{self, Answer, Answered};
 use crate::request::Request;
@@ -18,7 +17,6 @@ const BACKUP: HeaderValue = HeaderValue::from_static("application/octet-stream")
 const FIRST_RELEASE: &str = "without a User-Agent the backup is one that release 0.1.0 can read: \
     its grants lack client addresses, last renewals and the metadata of ended leases";
 
-/// `GET /v1/backup`
 pub(crate) async fn get(request: Request) -> Answered {
     request.query()?;
     if request.head.method == Method::HEAD {

@@ -1,4 +1,4 @@
-//! `GET /v1/clients`: who has anything.
+//! `GET /v1/clients`
 
 use crate::answer::{Answer, Answered};
 use crate::request::Request;

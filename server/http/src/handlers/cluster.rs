@@ -1,7 +1,7 @@
-//! `/v1/cluster`: which nodes there are, how they are, and changes to them.
+//! `/v1/cluster`: status, membership changes and leadership transfer.
 //!
-//! A change leaves two marks in the audit: that it was begun, before anything is done, and that it
-//! was done or refused. After a change of leader the next one writes that it was done.
+//! A change writes two audit records: `begun` before it starts, then `done` or `refused`. If the
+//! leader changes in between, the next leader writes `done`.
 
 use crate::answer::{Answer, Answered};
 use crate::failure::Fault;
@@ -13,8 +13,7 @@ use leasehold_node::Operator;
 use leasehold_wire::{self as wire, Code, NodeStanding};
 use std::future::Future;
 
-/// `GET /v1/cluster`. Asks every node how it is, and none whether it may: it is looked at most when
-/// nobody leads.
+/// `GET /v1/cluster`. Asks every member for its status, and works without a leader.
 pub(crate) async fn get(request: Request) -> Answered {
     request.query()?;
     let view = request.node().cluster_view().await;
@@ -28,7 +27,7 @@ pub(crate) async fn add(request: Request) -> Answered {
     let address = from_wire::peer_addr(&shape.peer_addr)?;
     let adding = request.node().add_learner(node, address);
     change(&request, shape.reason.as_deref(), ClusterChange::Add { node }, adding).await?;
-    // One that is a member already stays what it is.
+    // An existing member keeps its role.
     let voter = request.node().is_voter(node);
     Ok(changed(node, if voter { NodeStanding::Voter } else { NodeStanding::Learner }))
 }
@@ -68,7 +67,7 @@ pub(crate) async fn transfer(request: Request) -> Answered {
     Ok(Answer::json(&wire::LeadershipTransferred { leader: change.await? }).no_store())
 }
 
-/// Runs a change between its marks in the audit.
+/// Runs a change between its two audit records.
 async fn change<T, E>(
     request: &Request,
     reason: Option<&str>,
@@ -89,7 +88,7 @@ where
         Err(fault) if fault.problem.code == Code::OutcomeUnknown => return done,
         Err(_) => Refused,
     };
-    // The result is answered in any case; a leader that has just lost its place cannot note it.
+    // A leader that has just stepped down cannot write the record. The result stands anyway.
     let _ = note(operator, stage).await;
     done
 }

@@ -1,4 +1,4 @@
-//! `/v1/domains`: what single domains have set for themselves.
+//! `/v1/domains`: per-domain settings.
 
 use crate::answer::{Answer, Answered};
 use crate::failure::Fault;
@@ -61,7 +61,7 @@ pub(crate) async fn delete(request: Request) -> Answered {
     Ok(Answer::json(&shape).at(revision).no_store())
 }
 
-/// Sets or drops what a domain has set, if it is as the caller saw it; answers its new version.
+/// Sets or resets a domain if the precondition holds. Returns its name, version and revision.
 async fn change(
     request: &Request,
     limits: Option<DomainLimits>,
@@ -82,8 +82,7 @@ async fn change(
     Ok((domain, done.value, done.revision))
 }
 
-/// Two operators who change the same thing must not undo each other unseen, so every change names
-/// what its author saw.
+/// Reads the precondition. Every change needs one, so that no update is lost.
 fn expected(head: &Head, current: Option<Revision>) -> Result<Expected, Fault> {
     let text = |name| head.header(name).map(|value| value.to_str().unwrap_or_default().trim());
     let shown = current.map_or_else(|| "none".to_owned(), |version| version.0.to_string());

@@ -1,4 +1,4 @@
-//! `GET /v1/grants`: how it was.
+//! `GET /v1/grants`: the history of grants.
 
 use crate::answer::{Answer, Answered};
 use crate::failure::Fault;
@@ -9,7 +9,6 @@ use leasehold_core::{ResourceName, Token};
 use leasehold_node::{GrantSeen, GrantsFilter, NoGrant};
 use leasehold_wire::{self as wire, Code, Invalid, Problem, Time};
 
-/// `GET /v1/grants`
 pub(crate) async fn list(request: Request) -> Answered {
     let query = request.query()?;
     let at_ms = query.text("at").map(|text| instant(text, &request)).transpose()?;
@@ -57,7 +56,7 @@ async fn one(
     Ok(Answer::json(&shape).at(found.revision).no_store())
 }
 
-/// The future is not known, so a question about it has no answer.
+/// Parses a time, which must be in the past.
 fn instant(text: &str, request: &Request) -> Result<u64, Invalid> {
     let allowed = "a time in the past, like 2026-05-04T03:02:01.000Z";
     let read =
@@ -80,7 +79,7 @@ fn unknown(token: Token, why: NoGrant) -> Fault {
     Problem { reason: Some(reason.into()), token: Some(token.0), ..problem }.into()
 }
 
-/// Not an empty page: that would say that nothing was valid.
+/// An empty page would wrongly claim that no grant was valid.
 fn before_the_record(since_ms: u64) -> Problem<'static> {
     let since = Time(since_ms);
     let detail = format!(

@@ -26,7 +26,7 @@ pub(crate) fn ready_to_serve(request: Request) -> Ready<Answered> {
     ready(unready.map_or_else(|| Ok(healthy()), |what| Err(Fault::not_ready(&what))))
 }
 
-/// Everything that the registry knows, in Prometheus' text format.
+/// Renders the registry in the Prometheus text format.
 pub(crate) fn metrics(request: Request) -> Ready<Answered> {
     let mut body = Vec::with_capacity(64 << 10);
     let written = TextEncoder::new().encode(&request.app.registry.gather(), &mut body);

@@ -50,7 +50,7 @@ pub(crate) async fn keep_alive_many(request: Request) -> Answered {
     let (caller, leases) = from_wire::keep_alive_many(&shape, &request.caller)?;
     let before = request.node().revision();
     let renewed = request.node().keep_alive(request.call, caller, leases.clone()).await?;
-    // What any of the answers has not seen comes after the lowest of their revisions.
+    // Report the lowest revision: every result reflects at least that one.
     let seen = renewed.iter().flatten().map(|renewed| renewed.revision).min();
     let results =
         leases.into_iter().zip(&renewed).map(|(lease, renewed)| kept_alive(lease, renewed));

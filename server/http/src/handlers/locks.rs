@@ -45,7 +45,7 @@ fn filter(request: &Request) -> Result<LocksFilter, Invalid> {
     }
 }
 
-/// A read that is about to be made, and for a stale one how old the state was before.
+/// A read, with the node's staleness at its start if it is a stale read.
 #[derive(Clone, Copy)]
 pub(crate) struct Reading {
     pub(crate) stale: bool,
@@ -53,8 +53,7 @@ pub(crate) struct Reading {
 }
 
 impl Request {
-    /// Looks at the age now: by the time of the answer this node may have heard of more than was
-    /// read.
+    /// Samples the staleness before the read: afterwards the node may be fresher than the data.
     pub(crate) fn reading(&self, stale: bool) -> Reading {
         let begun = Instant::now();
         let age = stale.then(|| self.app.forwarder.age()).flatten();
@@ -63,13 +62,10 @@ impl Request {
 }
 
 impl Reading {
-    /// Marks the answer with the revision that was seen, or a stale one with its age.
-    ///
-    /// The age counts from when this node certainly knew all that had happened: whatever has
-    /// happened since, it may not know of.
+    /// Sets the revision, or for a stale read the upper bound on its staleness.
     pub(crate) fn stamp(self, answer: Answer, revision: u64) -> Answer {
         let age_ms = self.seen.map(|(age, begun)| {
-            // A node that is its own quorum knows everything.
+            // A node that is its own quorum is never stale.
             let age = if age.is_zero() { age } else { age + begun.elapsed() };
             age.as_micros().div_ceil(1_000) as u64
         });

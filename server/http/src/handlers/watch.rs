@@ -1,8 +1,7 @@
-//! `GET /v1/watch`: server-sent events, written as fast as their reader takes them and no faster.
+//! `GET /v1/watch`: server-sent events, streamed at the reader's pace.
 //!
-//! Nothing is buffered for a slow reader: it is asked for more only when it has taken what there
-//! was, and then reads on from the history. One that takes nothing for long is cut off at the
-//! rim, and resumes with the number of the last event that it saw.
+//! Nothing is buffered for a slow reader: it continues from the history. A stalled reader is
+//! disconnected, and resumes with its last event id.
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
@@ -23,10 +22,9 @@ use std::time::Duration;
 use tokio::sync::watch as flag;
 use tokio::time::timeout;
 
-/// A silent stream says at least this often that it lives. The contract promises 15 s.
+/// An idle stream sends a comment this often. The API promises 15 s.
 const HEARTBEAT: Duration = Duration::from_secs(10);
 
-/// `GET /v1/watch`
 pub(crate) async fn get(request: Request) -> Answered {
     let filter = filter(&request)?;
     let from = from(&request)?;
@@ -75,8 +73,7 @@ fn one_of(field: &'static str) -> Invalid {
     Invalid::field(field, "stands beside another filter", allowed)
 }
 
-/// A browser connects again with the address of the first time, and the last event as a header:
-/// so the header counts if both are there.
+/// The header wins over `from`: a browser reconnects with its first URL and the last event id.
 fn from(request: &Request) -> Result<Option<u64>, Invalid> {
     let query = request.query()?;
     let header = request.head.header(LAST_EVENT_ID);
@@ -89,13 +86,11 @@ fn from(request: &Request) -> Result<Option<u64>, Invalid> {
     }
 }
 
-/// Revisions are opaque to clients, which give back what they were given.
 fn revision(field: &'static str, text: &str) -> Result<u64, Invalid> {
     digits(text)
         .ok_or_else(|| Invalid::field(field, "is not a revision", "a revision that was given out"))
 }
 
-/// One stream.
 struct Streaming {
     app: Arc<App>,
     watch: Watch,
@@ -116,7 +111,7 @@ impl Streaming {
     /// The next piece, and whether another follows.
     async fn chunk(&mut self) -> (String, bool) {
         if !std::mem::replace(&mut self.begun, true) {
-            // At once, so that whoever is cut before the first event knows where it was.
+            // Send the position first, so that a reader can resume before any event.
             return (format!("retry: 1000\n{}", position_marker(self.watch.position())), true);
         }
         let Self { watch, stopping, .. } = self;
@@ -131,7 +126,7 @@ impl Streaming {
                 (format!(": still here\n{}", position_marker(self.watch.position())), true)
             }
             Some(Ok(Ok(next))) => (self.render(&next), true),
-            // Elsewhere it goes on, from the last place that it was told.
+            // The reader resumes on another node.
             Some(Ok(Err(Failure::NoLeader))) => {
                 (": this node has lost touch with the leader\n\n".to_owned(), false)
             }
@@ -170,7 +165,7 @@ fn write(id: u64, kind: &str, data: &impl serde::Serialize, into: &mut String) {
     writeln!(into, "id: {id}\nevent: {kind}\ndata: {data}\n").expect("a string grows");
 }
 
-/// An id without data tells of nothing, but moves the place from which a reader resumes.
+/// An id without data is no event, but moves the position from which a reader resumes.
 fn position_marker(revision: u64) -> String {
     format!("id: {revision}\n\n")
 }

@@ -1,4 +1,4 @@
-//! The nodes of a cluster, and changes to them.
+//! OpenAPI entries for the cluster.
 
 use super::entry::{Entry, Tag};
 use leasehold_wire::{self as wire, Code};

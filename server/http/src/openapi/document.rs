@@ -17,7 +17,7 @@ const DESCRIPTION: &str = "A lock service with fencing tokens. A grant carries a
     A field of the body in the query of a POST is refused. Other input that has no effect, such \
     as a credential that the node does not check, is named in a `Leasehold-Warning` header.";
 
-/// The document about the routes that have an entry.
+/// Builds the document from the routes that have an entry.
 pub(super) fn build(table: &[Route], entries: &[Entry]) -> Value {
     let mut schemas = Schemas::default();
     let problem = schemas.answer::<Problem<'static>>();
@@ -43,7 +43,7 @@ pub(super) fn build(table: &[Route], entries: &[Entry]) -> Value {
             .iter()
             .map(|(tag, description)| json!({ "name": tag.name(), "description": description }))
             .collect::<Vec<_>>(),
-        // None at all is allowed as well: a node may run without authentication.
+        // The empty entry allows a node without authentication.
         "security": [{}, { "bearer": [] }],
         "paths": paths,
         "components": {
@@ -81,8 +81,7 @@ fn operation(route: &Route, entry: &Entry, problem: &Value, schemas: &mut Schema
     operation
 }
 
-/// Stable: generated clients name their functions after it. A route that stands at the root as
-/// well has a name of its own there.
+/// Must stay stable: generated clients name their functions after it. Aliases get a suffix.
 pub(super) fn operation_id(route: &Route) -> String {
     let mut words = route.name.split('-');
     let mut id = words.next().unwrap_or_default().to_owned();

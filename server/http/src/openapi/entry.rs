@@ -1,4 +1,4 @@
-//! What can be said about one route beyond its row in the table.
+//! The description of a route, beyond its row in the table.
 
 use leasehold_wire::Code;
 use leasehold_wire::schema::Schemas;
@@ -68,21 +68,17 @@ impl Parameter {
     }
 }
 
-/// Whether a good answer names the revision that it reflects.
+/// Whether a successful answer has `Leasehold-Revision`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Revision {
-    /// It does not.
     None,
-    /// It does, unless the caller was content with what the node knows.
     UnlessStale,
-    /// It does.
     Always,
 }
 
-/// One route, described.
 #[derive(Debug, Clone)]
 pub(super) struct Entry {
-    /// That of the row in the table of routes.
+    /// The route's name in the table.
     pub(super) name: &'static str,
     pub(super) tag: Tag,
     pub(super) summary: &'static str,
@@ -93,9 +89,9 @@ pub(super) struct Entry {
     pub(super) answer: Option<Shape>,
     pub(super) answer_type: &'static str,
     pub(super) revision: Revision,
-    /// Further headers of a good answer: name, whether it is always there, what it says.
+    /// More headers of a successful answer: name, required, description.
     pub(super) headers: Vec<(&'static str, bool, &'static str)>,
-    /// What can go wrong beyond what goes wrong everywhere.
+    /// Problems beyond the common ones.
     pub(super) problems: Vec<(u16, Code)>,
     /// Shapes that belong to the answer although no schema can refer to them.
     pub(super) beside: Vec<Shape>,
@@ -125,7 +121,7 @@ impl Entry {
         }
     }
 
-    /// The query: the names that the handler reads, and what is to be said about each.
+    /// Describes the route's query parameters.
     pub(super) fn query<const N: usize>(mut self, parameters: [Parameter; N]) -> Self {
         self.parameters.extend(parameters);
         self
@@ -150,7 +146,7 @@ impl Entry {
         Self { answer: Some(Schemas::answer::<T>), ..self }
     }
 
-    /// Something else than JSON, or JSON whose shape is not one type of ours.
+    /// An answer that is not a single wire type.
     pub(super) fn gives_as(self, answer_type: &'static str, shape: Shape) -> Self {
         Self { answer: Some(shape), answer_type, ..self }
     }

@@ -1,4 +1,4 @@
-//! What happens, and how it was.
+//! OpenAPI entries for watches, grant history and the audit.
 
 use super::entry::{Entry, Parameter, Revision, Tag, Where};
 use super::parameters::{client_filter, cursor, domain, limit, prefix, query, resource, text};

@@ -1,4 +1,4 @@
-//! Leases that can hold many grants.
+//! OpenAPI entries for leases.
 
 use super::entry::{Entry, Revision, Tag};
 use super::parameters::{client_filter, client_id, consistency, cursor, lease_id, limit, reason};

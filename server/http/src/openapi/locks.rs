@@ -1,4 +1,4 @@
-//! Locks: the verbs, and what readers ask.
+//! OpenAPI entries for locks.
 
 use super::entry::{Entry, Revision, Tag};
 use super::parameters::{

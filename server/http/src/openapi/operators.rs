@@ -1,4 +1,4 @@
-//! What operators do.
+//! OpenAPI entries for operator routes.
 
 use super::entry::{Entry, Parameter, Revision, Shape, Tag, Where};
 use super::parameters::{client_filter, consistency, cursor, domain, limit, reason};

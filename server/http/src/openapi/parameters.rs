@@ -42,7 +42,6 @@ pub(super) fn client_filter() -> Parameter {
     client_id("Only those of this client.")
 }
 
-/// An operator's words.
 pub(super) fn reason(description: &'static str) -> Parameter {
     query("reason", description, schema::name(schema::REASON_MAX).to_value())
 }
@@ -99,7 +98,6 @@ pub(super) fn idempotency_key() -> Parameter {
     Parameter::new(Where::Header, "Idempotency-Key", description, schema)
 }
 
-/// Of every route.
 pub(super) fn timeout() -> Parameter {
     let description =
         "For how long the caller is still prepared to wait; work whose time is over is not begun.";

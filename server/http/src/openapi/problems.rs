@@ -4,20 +4,19 @@ use super::entry::Entry;
 use crate::routes::{Effect, Route};
 use leasehold_wire::Code;
 
-/// A status, with a code that can stand in its body.
 pub(super) type Pair = (u16, Code);
 
-/// Decided from the head of any request.
+/// From the head of any request.
 const HEAD: &[Pair] =
     &[(400, Code::InvalidRequest), (431, Code::HeadersTooLarge), (500, Code::Internal)];
 
-/// Decided from the head of a request that is not for health.
+/// From the head of an API request.
 const GATE: &[Pair] = &[(403, Code::Forbidden), (406, Code::NotAcceptable)];
 
 const BODY: &[Pair] =
     &[(408, Code::RequestTimeout), (413, Code::TooLarge), (415, Code::UnsupportedMediaType)];
 
-/// What a node that is asked anything may say.
+/// From any call of the node.
 const NODE: &[Pair] = &[
     (408, Code::RequestTimeout),
     (503, Code::NoLeader),
@@ -26,7 +25,7 @@ const NODE: &[Pair] = &[
     (503, Code::ShuttingDown),
 ];
 
-/// What it may say in addition when something is to be changed.
+/// From writes.
 const CHANGE: &[Pair] = &[(503, Code::StorageFull), (503, Code::OutcomeUnknown)];
 
 /// All problems of a route, in the order of status and code, each once.

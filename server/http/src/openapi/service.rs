@@ -1,4 +1,4 @@
-//! The service about itself: health, metrics, and this document.
+//! OpenAPI entries for health, metrics, statistics and this document.
 
 use super::entry::{Entry, Tag};
 use leasehold_wire::{self as wire, Code};

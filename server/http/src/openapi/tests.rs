@@ -1,4 +1,4 @@
-//! The document against the table of routes, both ways, and against what the node can answer.
+//! Checks the document against the route table and the node's failures.
 
 use super::document::operation_id;
 use super::entry::{Entry, Where};
@@ -75,7 +75,7 @@ fn names(entry: &Entry, place: Where) -> BTreeSet<&str> {
     there.map(|parameter| parameter.name).collect()
 }
 
-/// What a route reads is what its entry describes.
+/// Asserts that an entry describes exactly the input of its route.
 fn fits(route: &Route, entry: &Entry) {
     let name = route.name;
     let read: BTreeSet<&str> = route.query.iter().copied().collect();
@@ -196,8 +196,7 @@ fn lists(route: &Route, document: &Value, failures: Vec<Failure>) {
     }
 }
 
-/// Which refusals of the rules reach which routes on their own. In a batch, and for many leases
-/// at once, each operation has its own outcome instead.
+/// The routes that can return each refusal. Bulk routes report refusals per operation instead.
 fn refusals() -> Vec<(Failure, &'static [&'static str])> {
     let blockers = Blockers { holders: vec![], holders_total: 0, queue_length: 1 };
     let full = Refusal::Full { bound: Bound::Leases, max: 1, queue_length: 0 };

@@ -1,16 +1,15 @@
-//! Whether a caller accepts JSON.
+//! Checks the `Accept` header.
 
 use crate::failure::Fault;
 use actix_web::http::header::{self, HeaderMap};
 use leasehold_wire::{Code, Problem};
 
-/// What a route answers with.
+/// The media type of a route's answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Gives {
     Json,
     /// Server-sent events.
     Events,
-    /// A file.
     File,
 }
 
@@ -18,7 +17,7 @@ impl Gives {
     fn ranges(self) -> &'static [&'static str] {
         match self {
             Self::Json => &["*/*", "application/*", "application/json", "application/problem+json"],
-            // Whoever asks for JSON only has its problems in mind, and a stream is text all the same.
+            // JSON is allowed too: a client may list only the type of the problems.
             Self::Events => {
                 &["*/*", "text/*", "text/event-stream", "application/*", "application/json"]
             }

@@ -12,8 +12,7 @@ use std::time::Duration;
 
 const READ_TYPES: &str = "application/json; charset=utf-8";
 
-/// Whether the body's type is one that is read as JSON: none, JSON, or the one that `curl -d`
-/// sends by default.
+/// Accepts no content type, JSON, or the default of `curl -d`.
 pub(crate) fn check_type(headers: &HeaderMap) -> Result<(), Fault> {
     if headers.contains_key(header::CONTENT_ENCODING) {
         return Err(unsupported("a body in a content encoding is not read"));
@@ -54,7 +53,7 @@ pub(crate) async fn read(
     timeout: Duration,
 ) -> Result<Bytes, Fault> {
     let announced = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
-    // Refused before it is read: what follows on the connection is dropped with it.
+    // The body stays unread, so the connection is closed after the refusal.
     if announced.and_then(|text| text.parse::<u64>().ok()).is_some_and(|n| n > size_max as u64) {
         return Err(too_large(size_max));
     }
@@ -108,8 +107,7 @@ fn broken(cause: &PayloadError) -> Fault {
 
 /// Reads a refused request's small body and drops it.
 ///
-/// A request that is answered before its body was read costs its connection, and a client that
-/// is refused in overload would come back with a new one.
+/// An unread body closes the connection, and under overload the reconnects would add load.
 pub(crate) async fn discard(payload: &mut Payload, headers: &HeaderMap, size_max: usize) {
     let small = headers
         .get(header::CONTENT_LENGTH)
@@ -118,7 +116,7 @@ pub(crate) async fn discard(payload: &mut Payload, headers: &HeaderMap, size_max
     if !small {
         return;
     }
-    // One look hands over to the connection, which then delivers what it has already received.
+    // Yield once, so that the connection delivers what it has already received.
     let mut looked = false;
     std::future::poll_fn(|cx| {
         loop {
@@ -190,7 +188,7 @@ mod tests {
         let mut never = Payload::from(Box::pin(stream::pending()) as BoxedPayloadStream);
         let headers = HeaderMap::new();
         let mut reading = Box::pin(read(&headers, &mut never, 9, Duration::from_millis(5)));
-        // The second look is what sets the timer; a connection gives it when something arrives.
+        // The second poll starts the timer.
         assert!((&mut reading).now_or_never().is_none());
         assert_eq!(reading.await.expect_err("late").problem.code, Code::RequestTimeout);
     }

@@ -1,8 +1,8 @@
-//! Keeps web pages of others from using the API through the browser of somebody inside.
+//! Protects against cross-site requests and DNS rebinding.
 //!
-//! A browser says where a request comes from. Programs do not, and are not affected. Reads by
-//! foreign pages need no check of their own, since nothing here permits them to see the answer;
-//! unless a name of theirs points to this node, which the check of the host prevents.
+//! Browsers name a request's origin; other programs do not and are unaffected. Cross-site reads
+//! need no check, because no CORS header exposes the answer. The host check covers a foreign name
+//! that resolves to this node.
 
 use crate::failure::Fault;
 use actix_web::http::Method;
@@ -30,7 +30,7 @@ pub(crate) fn check_origin(method: &Method, headers: &HeaderMap) -> Result<(), F
     }
 }
 
-/// An origin is a scheme and an authority; ours is the authority that the request names as host.
+/// Whether the origin's authority equals the `Host` header.
 fn is_own(origin: &[u8], headers: &HeaderMap) -> bool {
     let authority = origin.strip_prefix(b"http://").or_else(|| origin.strip_prefix(b"https://"));
     match (authority, headers.get(header::HOST)) {
@@ -68,9 +68,9 @@ fn may_be_browser(method: &Method, headers: &HeaderMap) -> bool {
     })
 }
 
-/// What to tell a client that uses a host name which is not known to be this node's.
+/// The error text for a host name that is not configured for this node.
 ///
-/// An IP address is always ours: the attack needs a name that its owner can point elsewhere.
+/// Any IP address is accepted: DNS rebinding needs a name.
 pub(crate) fn unknown_host(headers: &HeaderMap, own: &[String]) -> Option<String> {
     let host = String::from_utf8_lossy(headers.get(header::HOST)?.as_bytes());
     let name = without_port(&host);

@@ -1,4 +1,4 @@
-//! Who asks.
+//! The caller's identity, role and permissions.
 
 use leasehold_core::command;
 use leasehold_core::{ClientId, Owner, Principal};
@@ -6,31 +6,25 @@ use leasehold_node::Operator;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-/// What a caller may do. Each role may do what the ones before it may.
+/// Each role includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Role {
-    /// Looks.
     Viewer,
-    /// Takes and gives back locks.
     Client,
-    /// Sees and ends what others hold.
     Operator,
-    /// Everything.
     Admin,
 }
 
-/// What a route asks of its caller.
+/// What a route requires of its caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Permission {
-    /// Nothing: health.
     None,
-    /// To look at locks.
     Read,
-    /// To take and give back locks.
+    /// Acquire, renew and release.
     Lock,
-    /// To look at everybody's leases, and to end what others hold.
+    /// See all leases, and end the grants of others.
     Operate,
-    /// To change settings.
+    /// Change settings and membership.
     Administer,
 }
 
@@ -42,7 +36,7 @@ impl Role {
         (Self::Admin, "admin"),
     ];
 
-    /// The role as one word, as nodes tell it to each other.
+    /// The role's name in forwarded requests.
     pub(crate) fn as_str(self) -> &'static str {
         Self::WORDS[self as usize].1
     }
@@ -62,35 +56,29 @@ impl Role {
     }
 }
 
-/// The caller of one request.
 #[derive(Debug, Clone)]
 pub(crate) struct Caller {
-    /// Who the service knows it to be.
     pub(crate) principal: Principal,
-    /// What it may do.
     pub(crate) role: Role,
-    /// Where it connects from.
     pub(crate) source: Option<SocketAddr>,
 }
 
 impl Caller {
-    /// Development mode: nobody is asked for a name, and everybody may do everything.
+    /// The caller without authentication. It may do everything.
     pub(crate) fn anonymous() -> Self {
         let principal = Principal::parse("anonymous").expect("the word is a legal name");
         Self { principal, role: Role::Admin, source: None }
     }
 
-    /// The owner that this caller's client is.
     pub(crate) fn owner(&self, client: ClientId) -> Owner {
         Owner { principal: self.principal.clone(), client }
     }
 
-    /// The machine that it calls from.
     pub(crate) fn address(&self) -> Option<IpAddr> {
         self.source.map(|source| source.ip().to_canonical())
     }
 
-    /// The caller as the audit names it.
+    /// The caller for an audit record.
     pub(crate) fn operator(&self, reason: Arc<str>) -> Operator {
         let source = match self.source {
             // A proxy names no port.
@@ -101,7 +89,7 @@ impl Caller {
         Operator { by: self.principal.clone(), source: Arc::from(source), reason }
     }
 
-    /// The caller as the lock rules compare it.
+    /// The caller for the core's ownership checks.
     pub(crate) fn acting_for(&self, client: Option<ClientId>) -> command::Caller {
         command::Caller { principal: self.principal.clone(), client }
     }

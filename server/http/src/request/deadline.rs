@@ -1,4 +1,4 @@
-//! Keeps `Leasehold-Timeout-Ms` for every route. For a stream it covers the time until the head.
+//! Enforces `Leasehold-Timeout-Ms` on every route. For a stream it covers the time until the head.
 
 use crate::failure::Fault;
 use crate::forward;

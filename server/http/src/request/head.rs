@@ -1,23 +1,20 @@
-//! The head of a request, as far as handlers read it.
+//! The part of a request's head that handlers read.
 //!
-//! Its parts are shared with what was received and not copied, but it owns them: a handler knows
-//! neither the connection nor the thread that its request came by, so that a request which
-//! another node passed on is the same thing to it.
+//! It is independent of the connection and its thread, so handlers treat direct and forwarded
+//! requests alike.
 
 use actix_web::HttpRequest;
 use actix_web::http::header::{self, HeaderName, HeaderValue};
 use actix_web::http::{Method, Uri, Version};
 
-/// What a request says before its body.
 #[derive(Debug, Clone)]
 pub(crate) struct Head {
     pub(crate) method: Method,
     pub(crate) uri: Uri,
-    /// What stands in the place of `{id}` in the route's path.
+    /// The `{id}` segment of the path.
     pub(crate) id: Option<String>,
     /// Those of [`KEPT`] that the client sent, and `Via` if the request came through a proxy.
     pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
-    /// Whether the client names its program.
     pub(crate) has_user_agent: bool,
 }
 
@@ -26,7 +23,7 @@ pub(crate) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event
 pub(crate) const TIMEOUT_MS: HeaderName = HeaderName::from_static("leasehold-timeout-ms");
 pub(crate) const TRACE_PARENT: HeaderName = HeaderName::from_static("traceparent");
 
-/// The headers that handlers, or whoever answers for them, read.
+/// The headers that are kept for handlers and forwarded to the leader.
 const KEPT: [&str; 5] =
     ["idempotency-key", "last-event-id", "traceparent", "if-match", "if-none-match"];
 

@@ -1,4 +1,4 @@
-//! One request on its way through a handler.
+//! A request as handlers see it. The submodules read and check its parts.
 
 pub(crate) mod accept;
 pub(crate) mod body;
@@ -24,7 +24,6 @@ use leasehold_wire::Invalid;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// What a handler is given.
 #[derive(Clone)]
 pub(crate) struct Request {
     pub(crate) app: Arc<App>,
@@ -41,27 +40,27 @@ impl Request {
         &self.app.node
     }
 
-    /// What this request's values are checked against.
+    /// The context for validating this request.
     pub(crate) fn rules(&self) -> Rules<'_> {
         Rules { caller: &self.caller, limits: self.node().limits(), ids: self.node() }
     }
 
-    /// The query, in which only `known` parameters may stand.
+    /// Parses the query against the route's parameters.
     pub(crate) fn query(&self) -> Result<Query, Invalid> {
         Query::parse(self.head.query_string(), self.route.query)
     }
 
-    /// What stands in the place of `{id}` in the path.
+    /// The `{id}` segment of the path.
     pub(crate) fn id(&self) -> &str {
         self.head.id.as_deref().unwrap_or_default()
     }
 }
 
 pub(crate) const TIMEOUT: &str = "Leasehold-Timeout-Ms";
-/// Nobody waits longer for anything: the longest wait of a request is a minute.
+/// Far above the longest wait, which is a minute.
 pub(crate) const TIMEOUT_MS_MAX: u64 = 86_400_000;
 
-/// When the request came, and until when its sender still wants an answer.
+/// Reads the client's deadline, counted from `received`.
 pub(crate) fn call(headers: &HeaderMap, received: Instant) -> Result<Call, Invalid> {
     let Some(value) = headers.get(head::TIMEOUT_MS) else {
         return Ok(Call { received, deadline: None });

@@ -16,7 +16,7 @@ pub(crate) struct Query {
 }
 
 impl Query {
-    /// Reads a query in which each of `known` may stand once.
+    /// Parses a query that may have each of `known` once.
     pub(crate) fn parse(text: &str, known: &'static [&'static str]) -> Result<Self, Invalid> {
         let mut pairs: Vec<(&'static str, String)> = Vec::new();
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
@@ -33,12 +33,10 @@ impl Query {
         Ok(Self { pairs })
     }
 
-    /// The value of a parameter, if it is there.
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
         self.pairs.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_str())
     }
 
-    /// The value of a parameter that must be there.
     pub(crate) fn required(&self, name: &'static str) -> Result<&str, Invalid> {
         self.text(name).ok_or_else(|| Invalid::field(name, "is missing", "a query parameter"))
     }
@@ -85,7 +83,7 @@ impl Query {
         Err(Invalid::field(name, format!("must be one of {allowed}"), allowed))
     }
 
-    /// Whether the caller is content with what this node knows.
+    /// Whether the query asks for a stale read.
     pub(crate) fn stale(&self) -> Result<bool, Invalid> {
         let words = [("linearizable", false), ("stale", true)];
         Ok(self.choice("consistency", &words)?.unwrap_or(false))

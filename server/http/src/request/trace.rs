@@ -13,7 +13,7 @@ impl fmt::Display for TraceId {
 }
 
 impl TraceId {
-    /// Takes part in the caller's trace (W3C `traceparent`), or begins one.
+    /// Continues the caller's trace (W3C `traceparent`), or starts one.
     pub(crate) fn of(traceparent: Option<&[u8]>) -> Self {
         traceparent.and_then(parent).unwrap_or_else(Self::random)
     }

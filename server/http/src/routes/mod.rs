@@ -130,7 +130,7 @@ impl Serves {
     }
 }
 
-/// The places of a listener, with their counters looked up.
+/// The endpoints of a listener.
 pub(crate) fn endpoints(serves: Serves, metrics: &Metrics) -> Vec<Arc<Endpoint>> {
     TABLE
         .chunk_by(|a, b| a.path == b.path)
@@ -139,7 +139,7 @@ pub(crate) fn endpoints(serves: Serves, metrics: &Metrics) -> Vec<Arc<Endpoint>>
         .collect()
 }
 
-/// Puts the places into an application.
+/// Mounts the endpoints, and a 404 for all other paths.
 pub(crate) fn configure(app: &Arc<App>, endpoints: &[Arc<Endpoint>], config: &mut ServiceConfig) {
     for endpoint in endpoints {
         let (shared, app) = (Arc::clone(endpoint), Arc::clone(app));

@@ -1,4 +1,4 @@
-//! Starts the listeners, and stops them without losing anybody's answer.
+//! Starts the listeners and their workers, and stops them gracefully.
 
 #[cfg(test)]
 mod tests;
@@ -34,12 +34,12 @@ use tokio::time::{Instant, timeout_at};
 /// Why the listeners did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// An address cannot be listened at.
+    /// Binding or listening failed.
     #[error("cannot listen at {address}")]
     Listen {
         /// The address.
         address: SocketAddr,
-        /// What the system says.
+        /// The system's error.
         #[source]
         cause: io::Error,
     },
@@ -57,7 +57,7 @@ pub enum StartError {
 /// How long a stop waits, beyond the time to drain, for workers that do not end.
 const FORCED_MAX: Duration = Duration::from_secs(2);
 
-/// Listeners that serve.
+/// The running listeners.
 #[derive(Debug)]
 pub struct Server {
     addresses: Vec<SocketAddr>,
@@ -83,22 +83,20 @@ impl Server {
         self.ops_address
     }
 
-    /// From now on the node says that it is not ready, and refuses to grant.
-    ///
-    /// The first step of [`Server::stop`], for a caller that has more to do in between.
+    /// Fails readiness and refuses new acquires. This is the first step of [`Server::stop`].
     pub fn drain(&self) {
         self.app.begin_stopping();
     }
 
-    /// Stops: not ready, nothing new, every request answered, then the workers end.
+    /// Drains, then ends the workers. Requests that take longer than `drain` are cut.
     ///
-    /// Requests that wait for a lock end when the node is shut down, so that belongs beside this
-    /// (`join!`) or between [`Server::drain`] and this. What is not answered within `drain` is cut.
+    /// Waiting acquires end only when the node shuts down. Do that concurrently, or between
+    /// [`Server::drain`] and this call.
     pub async fn stop(mut self, drain: Duration) {
         self.drain();
         let deadline = Instant::now() + drain;
         tokio::time::sleep(self.app.settings.linger.min(drain)).await;
-        // Only the request is awaited here, not its effect: `ended` tells of that.
+        // This only sends the command; `ended` reports completion.
         self.handles.iter().for_each(|handle| drop(handle.stop(true)));
         if timeout_at(deadline, &mut self.ended).await.is_err() {
             tracing::warn!("requests were cut because they did not end in time");
@@ -110,7 +108,7 @@ impl Server {
     }
 }
 
-/// Addresses that are this process's own, before it serves anybody.
+/// Sockets that are bound but not yet served.
 #[derive(Debug)]
 pub struct Sockets {
     api: Vec<Bound>,
@@ -118,11 +116,8 @@ pub struct Sockets {
 }
 
 impl Sockets {
-    /// Takes the addresses of the settings. They refuse connections until
-    /// [`Sockets::answer_probes`] or [`start`].
-    ///
-    /// # Errors
-    /// [`StartError`] if there is none, or one is taken.
+    /// Binds the configured addresses. They refuse connections until [`Sockets::answer_probes`] or
+    /// [`start`].
     pub fn bind(settings: &Settings) -> Result<Self, StartError> {
         if settings.listen.is_empty() {
             return Err(StartError::NoAddress);
@@ -133,9 +128,6 @@ impl Sockets {
     }
 
     /// Answers liveness probes, and `not_ready` to everything else, on the current runtime.
-    ///
-    /// # Errors
-    /// [`StartError`] if an address is taken after all.
     pub fn answer_probes(&self) -> Result<Starting, StartError> {
         let mut starting = Starting::default();
         let api = self.api.iter().map(|bound| (bound, self.ops.is_none()));
@@ -161,14 +153,9 @@ fn listen(bound: &Bound) -> Result<TcpListener, StartError> {
     bound.listen().map_err(|cause| StartError::Listen { address, cause })
 }
 
-/// Starts to serve.
+/// Starts serving. Until the node has joined a cluster, the API answers `not_ready`.
 ///
-/// Until the node has its place in a cluster, health alone is told of; everything else is refused
-/// with what it waits for. `shown` answers `GET /v1/config`.
 /// Call it on the node's runtime, which `/livez` then watches. The workers have their own runtimes.
-///
-/// # Errors
-/// [`StartError`] if an address is taken after all, or threads or metrics cannot be had.
 pub fn start(sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
     let app = Arc::new(App::new(parts).map_err(StartError::Metrics)?);
     app.watchdog.watch_current("a thread of the node's runtime");
@@ -201,7 +188,7 @@ pub(crate) fn serve(app: Arc<App>, sockets: Sockets) -> Result<Server, StartErro
     Ok(Server { addresses, ops_address, app, handles, thread, force, ended })
 }
 
-/// The body of the thread that the workers hang on.
+/// The thread that owns the workers and runs the watchdog.
 fn run(
     app: &Arc<App>,
     listeners: Vec<(TcpListener, Serves)>,
@@ -293,7 +280,7 @@ fn pool(
 
 fn connect(socket: TcpStream, slot: Slot, app: &App, unreadable: &Arc<RouteMetrics>) -> Accepted {
     let peer = socket.peer_addr().ok();
-    // A socket that cannot be tuned is one that its client has already closed.
+    // This fails only if the client has already closed the socket.
     if let Err(cause) = listen::tune(&socket) {
         tracing::debug!(%cause, "connection not tuned");
     }
@@ -308,7 +295,7 @@ fn connect(socket: TcpStream, slot: Slot, app: &App, unreadable: &Arc<RouteMetri
 /// How long a connection that is being closed may take to read its last answer.
 const CLOSE_MAX: Duration = Duration::from_secs(1);
 
-/// What speaks HTTP/1.1 on one connection.
+/// The HTTP/1.1 service for one connection.
 fn http<F, Fut>(
     app: &Arc<App>,
     endpoints: &[Arc<Endpoint>],
@@ -326,11 +313,11 @@ where
         .map_err(|fault: actix_web::Error| fault.error_response());
     HttpService::build()
         .keep_alive(settings.idle_timeout)
-        // Heads are timed at the rim: this timer would see only the first one.
+        // `Connection` times the heads: this timer would cover only the first.
         .client_request_timeout(Duration::ZERO)
         .client_disconnect_timeout(CLOSE_MAX)
-        // A client that closes its side has hung up: its handler, and with it whatever it waits
-        // for, is dropped. The read side is polled all the while, so this is seen at once.
+        // A half-close counts as a hang-up and drops the handler. It is seen at once, because the
+        // read side is always polled.
         .h1_allow_half_closed(false)
         .on_connect_ext(|connection: &Connection, shared| {
             drop(shared.insert(connection.progress()))
@@ -339,5 +326,5 @@ where
         .h1(map_config(service, |()| AppConfig::default()))
 }
 
-/// A connection, and where it comes from.
+/// A connection with its peer address.
 type Accepted = (Connection, Option<SocketAddr>);

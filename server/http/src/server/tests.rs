@@ -1,5 +1,5 @@
-//! The rim against real sockets: what it must keep of the HTTP layer below it, and what that
-//! layer does not do by itself. A new version of that layer has to pass this first.
+//! Tests over real sockets: the behaviour that we need from actix, and what we add. An upgrade of
+//! actix has to pass them.
 
 use crate::testing::parts;
 use crate::{Parts, Server, Settings, Sockets, start};
@@ -131,7 +131,7 @@ impl Client {
         Response { status, head, body, closed }
     }
 
-    /// The server closes the connection without another word.
+    /// Asserts that the server closes the connection without sending more.
     async fn is_closed(&mut self) {
         let read = tokio::time::timeout(PATIENCE, self.0.read_u8()).await.expect("closed in time");
         assert!(read.is_err(), "closed, and nothing said");

@@ -1,4 +1,4 @@
-//! The nodes of a cluster, as readers get them.
+//! Wire shapes of the cluster status.
 
 use leasehold_node::{ClusterView, NodeRole, NodeView};
 use leasehold_wire as wire;

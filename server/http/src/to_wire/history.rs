@@ -1,4 +1,4 @@
-//! What happened: changes, grants as they were, deeds of operators.
+//! Wire shapes of events, grant records and audit records.
 
 use super::{ended_how, left_how, mode, owned};
 use leasehold_core::command::{self, Action, ClusterChange};
@@ -6,7 +6,6 @@ use leasehold_core::outcome::AuditResult;
 use leasehold_node::{Change, ChangeKind, Deed, GrantSeen, Named, action_name};
 use leasehold_wire::{self as wire, EventKind, Time};
 
-/// A change as its event.
 pub(crate) fn event(change: &Change) -> wire::Event<'_> {
     let blank = wire::Event::new(change.revision, EventKind::LeaseEnding, Time(change.at_ms));
     match &change.kind {
@@ -96,12 +95,12 @@ fn ended(how: command::EndedHow) -> EventKind {
         command::EndedHow::Revoked => EventKind::Revoked,
         command::EndedHow::PassedOn => EventKind::PassedOn,
         command::EndedHow::Restored => EventKind::Restored,
-        // Only requests are cancelled; a grant is given back.
+        // Only tickets are cancelled; a grant is released.
         command::EndedHow::Released | command::EndedHow::Cancelled => EventKind::Released,
     }
 }
 
-/// A grant as it was; `at_ms` asks whether it was valid then.
+/// With `at_ms`, the record says whether the grant was valid then.
 pub(crate) fn grant_record(seen: &GrantSeen, at_ms: Option<u64>) -> wire::GrantRecord<'_> {
     let grant = &*seen.grant;
     let (how, ended_at_ms) = seen.ended.unzip();
@@ -143,7 +142,6 @@ fn ended_word(how: command::EndedHow) -> wire::EndedHow {
     }
 }
 
-/// What an operator did.
 pub(crate) fn audit_record(deed: &Deed) -> wire::AuditRecord<'_> {
     let order = &deed.record.order;
     let (target, token) = match &order.action {
@@ -176,7 +174,6 @@ fn changed_node(change: ClusterChange) -> String {
     }
 }
 
-/// `done`, or why nothing was.
 fn result(result: AuditResult) -> &'static str {
     match result {
         AuditResult::Done => "done",

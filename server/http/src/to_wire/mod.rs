@@ -1,4 +1,4 @@
-//! Meaning to shapes.
+//! Converts the node's results to wire shapes.
 
 pub(crate) mod cluster;
 pub(crate) mod history;
@@ -42,7 +42,7 @@ pub(crate) fn policies(verdicts: Option<&[PolicyVerdict]>) -> Vec<wire::PolicyVe
     shapes.collect()
 }
 
-/// What the holder sends on to storage. A shared grant is for reading and fences nothing.
+/// The token for storage. A shared grant does not fence.
 pub(crate) fn fencing_token(grant: &Grant) -> Option<u64> {
     (grant.mode == Mode::Exclusive).then_some(grant.token.0)
 }
@@ -159,7 +159,7 @@ fn metadata(pairs: &Metadata) -> wire::Metadata<'static> {
     wire::Metadata(pairs.iter().map(|(name, value)| (owned(name), owned(value))).collect())
 }
 
-/// A lease with what stands on it.
+/// A lease with its grants and tickets.
 pub(crate) fn lease(status: &LeaseStatus) -> wire::Lease<'_> {
     let grant = |grant: &Arc<Grant>| wire::LeaseGrant {
         resource: owned(grant.resource.as_str()),
@@ -239,7 +239,6 @@ fn mode(mode: Mode) -> wire::Mode {
     }
 }
 
-/// How something ended, in one word.
 pub(crate) fn ended_how(how: EndedHow) -> &'static str {
     match how {
         EndedHow::Released => "released",
@@ -252,7 +251,6 @@ pub(crate) fn ended_how(how: EndedHow) -> &'static str {
     }
 }
 
-/// Why a line was left, in one word.
 fn left_how(how: LeftHow) -> &'static str {
     match how {
         LeftHow::TimedOut => "timed_out",

@@ -16,7 +16,7 @@ use std::path::Path;
 const AT: Time = Time(1_700_000_000_123);
 const LEASE: HexId = HexId(0x0123_4567_89ab_cdef_0123_4567_89ab_cdef);
 
-/// Writes as the file says, and reads what the file says.
+/// Compares a shape with its golden file, in both directions.
 fn check<T: Serialize + Deserialize<'static> + PartialEq + Debug>(name: &str, shape: &T) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/{name}.json"));
     let written = serde_json::to_string_pretty(shape).expect("shapes can be written") + "\n";

@@ -1,4 +1,4 @@
-//! The schemas say what the parser takes, and of answers what is always there.
+//! The schemas agree with the parser and with the answers.
 
 use leasehold_wire::parse::{Field, Kind};
 use leasehold_wire::schema::Schemas;

@@ -186,8 +186,7 @@ fn a_field_of_another_verb_is_named_with_its_operation() {
     assert_eq!(unknown.expect_err("no waits").field.as_deref(), Some("operations[0].wait_ms"));
 }
 
-/// Both readings of a body must agree: what the typed one refuses, the table must explain.
-/// The body is refused as a `T`, the error names `field`, and says `says`.
+/// Asserts that the body is refused as a `T`, with `field` and a text that contains `says`.
 fn refused_as<'a, T: Shape<'a>>(body: &'a str, field: &str, says: &str) {
     let Err(invalid) = parse::<T>(body.as_bytes()) else { panic!("refused: {body}") };
     assert_eq!(invalid.field.as_deref(), Some(field), "{invalid:?}");
@@ -340,7 +339,7 @@ fn a_list_is_no_object_wherever_it_stands() {
         assert!(parse::<KeepAlive<'_>>(body.as_bytes()).is_err(), "{body}");
         assert!(parse::<Release<'_>>(body.as_bytes()).is_err(), "{body}");
     }
-    // Brackets in texts are texts.
+    // Brackets inside strings do not count.
     parse::<Release<'_>>(br#"{"resource":"[[\"[","token":1}"#).expect("valid");
     let lists = br#"{"lease_ids":["[[","a"]}"#;
     parse::<KeepAliveMany<'_>>(lists).expect("valid");

@@ -1,4 +1,4 @@
-//! What another node passes on is answered as if its client had come here.
+//! A forwarded request gets the same answer as a direct one.
 
 use super::*;
 use crate::testing::{Alone, Leader, PATIENCE, alone, from_peer, starting};
@@ -24,7 +24,7 @@ fn is_problem(reply: &(u16, Value), status: u16, code: &str) {
     assert_eq!((reply.0, reply.1["code"].as_str()), (status, Some(code)), "{reply:?}");
 }
 
-/// Paths of the table, and what becomes of them by mistake or on purpose.
+/// The paths of the table, with mangled variants.
 fn targets() -> BTreeSet<String> {
     let mut targets: BTreeSet<String> =
         ["/", "//", "/v1", "/v1/", "/v1/leases//keep-alive", "/v1/leases/a/b", "/v1/leases/%2F"]
@@ -174,7 +174,6 @@ async fn nothing_is_passed_on_a_second_time() {
     alone.app.node.shutdown().await;
 }
 
-/// Its peer may have been ready for long, and has another client to answer.
 #[actix_web::test]
 async fn a_node_that_is_not_ready_is_one_that_does_not_lead() {
     let alone = starting([Leader::Here]).await;
