@@ -2,7 +2,7 @@
 //! people.
 
 use crate::answer::{Answer, Answered};
-use crate::request_id::Request;
+use crate::request::Request;
 use crate::{from_wire, to_wire};
 use leasehold_core::outcome::{Bound, Refusal};
 use leasehold_core::standing::{Usage, Whom};

@@ -2,7 +2,7 @@
 
 use crate::failure::Fault;
 use crate::forward;
-use crate::request::Request;
+use crate::request::{Request, TIMEOUT};
 use crate::routes::Effect;
 use leasehold_node::Failure;
 use leasehold_wire::{Code, Problem};

@@ -444,11 +444,11 @@ async fn unread_answers_refuse_large_reads_and_nothing_else() {
     let (large, mut hog) = (get("/v1/openapi.json"), running.connect().await);
     hog.send(large.repeat(1_000)).await;
     let unread = async || running.count("leasehold_http_unread_bytes").await;
-    let request = async |request: &str| running.connect().await.exchange(request).await;
+    let send = async |request: &str| running.connect().await.exchange(request).await;
     until("a large read is refused", async || {
         // The hog itself is refused while another large answer is sent.
         hog.send(large.repeat(20)).await;
-        request(&large).await.body.contains(r#""reason":"answers""#)
+        send(&large).await.body.contains(r#""reason":"answers""#)
     })
     .await;
     running.hold("r").await;
@@ -460,12 +460,12 @@ async fn unread_answers_refuse_large_reads_and_nothing_else() {
         get("/readyz"),
         get("/metrics"),
     ] {
-        assert_eq!(request(&request).await.status, 200, "{request}");
+        assert_eq!(send(&request).await.status, 200, "{request}");
     }
-    assert!(request(&get("/v1/attention")).await.body.contains("answers_refused"));
+    assert!(send(&get("/v1/attention")).await.body.contains("answers_refused"));
     drop(hog);
     until("the memory is free", async || unread().await == 0).await;
-    assert_eq!(request(&large).await.status, 200);
+    assert_eq!(send(&large).await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
