@@ -28,6 +28,7 @@ const OURS: &[(&str, &[&str])] = &[
             "leasehold-node",
             "leasehold-policy-host",
             "leasehold-util",
+            "leasehold-web",
             "leasehold-wire",
         ],
     ),
@@ -57,8 +58,8 @@ const OURS: &[(&str, &[&str])] = &[
 const KEPT: &[(&str, &[&str])] = &[
     ("openraft", &["server/node"]),
     ("redb", &["server/node", "server/client", "plugins/fences"]),
-    ("actix-web", &["server/http", "web", "tests/load"]),
-    ("actix-http", &["server/http", "web"]),
+    ("actix-web", &["server/http", "tests/load"]),
+    ("actix-http", &["server/http"]),
     ("wasmtime", &["plugins/host"]),
     ("askama", &["web"]),
 ];

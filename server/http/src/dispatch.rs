@@ -47,6 +47,10 @@ impl Endpoint {
         self.routes.first().map_or("", |route| route.path)
     }
 
+    pub(crate) fn gives_html(&self) -> bool {
+        self.routes.iter().any(|route| route.gives == accept::Gives::Html)
+    }
+
     /// The route for a method; `HEAD` is answered like `GET`.
     fn route(&self, method: &Method) -> Result<usize, Fault> {
         let wanted = if *method == Method::HEAD { &Method::GET } else { method };

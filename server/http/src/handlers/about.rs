@@ -4,16 +4,19 @@
 use crate::answer::{Answer, Answered};
 use crate::handlers::attention::{self, Seen};
 use crate::request::Request;
-use leasehold_node::Usage;
+use leasehold_node::{Stats, Usage};
 use leasehold_wire as wire;
 
 /// `GET /v1/stats`
 pub(crate) async fn stats(request: Request) -> Answered {
     request.query()?;
+    Ok(Answer::json(&to_stats(&request, &request.node().stats().await?)).no_store())
+}
+
+pub(super) fn to_stats(request: &Request, stats: &Stats) -> wire::Stats<'static> {
     let (app, node) = (&request.app, request.node());
-    let stats = node.stats().await?;
     let counts = &stats.counts;
-    let shape = wire::Stats {
+    wire::Stats {
         node_id: node.id(),
         cluster_id: node.cluster().map(|id| id.to_string().into()),
         leader: node.leader(),
@@ -28,17 +31,19 @@ pub(crate) async fn stats(request: Request) -> Answered {
         clients: stats.clients as u64,
         oldest_event: stats.oldest_change.map(|revision| revision.to_string().into()),
         watch_streams: app.metrics.streams.get() as u64,
-        usage: stats.usage.iter().chain(&own_usage(&request)).map(usage).collect(),
+        usage: stats.usage.iter().chain(&own_usage(request)).map(usage).collect(),
         latency: app.metrics.latencies(),
-    };
-    Ok(Answer::json(&shape).no_store())
+    }
 }
 
 /// `GET /v1/attention`
 pub(crate) async fn attention(request: Request) -> Answered {
     request.query()?;
-    let stats = request.node().stats().await?;
-    let own = own_usage(&request);
+    Ok(Answer::json(&to_attention(&request, &request.node().stats().await?)).no_store())
+}
+
+pub(super) fn to_attention(request: &Request, stats: &Stats) -> wire::Attention<'static> {
+    let own = own_usage(request);
     let usage: Vec<Usage> = stats.usage.iter().chain(&own).copied().collect();
     let seen = Seen {
         leader: request.node().leader().is_some(),
@@ -53,7 +58,7 @@ pub(crate) async fn attention(request: Request) -> Answered {
         usage: &usage,
     };
     let items = attention::concerns(&seen, crate::overload::concerns(&request.app));
-    Ok(Answer::json(&wire::Attention { items }).no_store())
+    wire::Attention { items }
 }
 
 /// `GET /v1/config`

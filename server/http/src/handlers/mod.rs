@@ -16,6 +16,7 @@ pub(crate) mod grants;
 pub(crate) mod health;
 pub(crate) mod leases;
 pub(crate) mod locks;
+pub(crate) mod pages;
 pub(crate) mod release;
 pub(crate) mod renew;
 pub(crate) mod watch;

@@ -11,6 +11,8 @@ pub(crate) enum Gives {
     /// Server-sent events.
     Events,
     File,
+    Html,
+    Css,
 }
 
 impl Gives {
@@ -21,6 +23,8 @@ impl Gives {
             Self::Events => {
                 &["*/*", "text/*", "text/event-stream", "application/*", "application/json"]
             }
+            Self::Html => &["text/html"],
+            Self::Css => &["*/*", "text/*", "text/css"],
             Self::File => &["*/*", "application/*", "application/octet-stream", "application/json"],
         }
     }
@@ -29,6 +33,8 @@ impl Gives {
         match self {
             Self::Json => ("the answer is JSON", "application/json, application/problem+json"),
             Self::Events => ("the answer is a stream of events", "text/event-stream"),
+            Self::Html => ("the answer is a web page", "text/html"),
+            Self::Css => ("the answer is a style sheet", "text/css"),
             Self::File => ("the answer is a file", "application/octet-stream"),
         }
     }
@@ -46,6 +52,12 @@ pub(crate) fn check(headers: &HeaderMap, gives: Gives) -> Result<(), Fault> {
     let mut problem = Problem::new(406, Code::NotAcceptable, detail);
     problem.expected = Some(expected.into());
     Err(problem.into())
+}
+
+/// Whether the caller asks for HTML by name, as a browser does. A wildcard does not count.
+pub(crate) fn names_html(headers: &HeaderMap) -> bool {
+    let values = headers.get_all(header::ACCEPT).filter_map(|value| value.to_str().ok());
+    values.flat_map(|value| value.split(',')).any(|range| fits(range, Gives::Html))
 }
 
 fn takes(accept: &str, gives: Gives) -> bool {

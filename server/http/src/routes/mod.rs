@@ -9,9 +9,10 @@ use crate::app::App;
 use crate::dispatch::{self, Endpoint};
 use crate::metrics::Metrics;
 use crate::request::Request;
-use crate::request::accept::Gives;
+use crate::request::accept::{self, Gives};
 use crate::request::caller::Permission;
 use actix_web::HttpRequest;
+use actix_web::guard::fn_guard;
 use actix_web::http::Method;
 use actix_web::web::{self, ServiceConfig};
 use futures_util::future::BoxFuture;
@@ -132,8 +133,9 @@ impl Serves {
 
 /// The endpoints of a listener.
 pub(crate) fn endpoints(serves: Serves, metrics: &Metrics) -> Vec<Arc<Endpoint>> {
-    TABLE
-        .chunk_by(|a, b| a.path == b.path)
+    [TABLE, table::PAGES]
+        .into_iter()
+        .flat_map(|table| table.chunk_by(|a, b| a.path == b.path))
         .filter(|rows| rows.iter().all(|row| serves.takes(row)))
         .map(|rows| Arc::new(Endpoint::new(rows, metrics)))
         .collect()
@@ -146,7 +148,12 @@ pub(crate) fn configure(app: &Arc<App>, endpoints: &[Arc<Endpoint>], config: &mu
         let serve = move |http, payload: web::Payload| {
             dispatch::dispatch(Arc::clone(&app), Arc::clone(&shared), http, payload.into_inner())
         };
-        config.service(web::resource(endpoint.path()).to(serve));
+        let mut resource = web::resource(endpoint.path());
+        if endpoint.gives_html() {
+            // For a client that does not ask for HTML, the path does not exist.
+            resource = resource.guard(fn_guard(|it| accept::names_html(it.head().headers())));
+        }
+        config.service(resource.to(serve));
     }
     let (app, nowhere) = (Arc::clone(app), Arc::new(Endpoint::new(&[], &app.metrics)));
     config.default_service(web::to(move |http, payload: web::Payload| {

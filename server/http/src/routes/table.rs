@@ -4,7 +4,7 @@ use super::Body::{self, Bulk, Single};
 use super::{Answers, Class, Draining, Effect, Repeat, Route};
 use crate::handlers::{
     about, acquire, audit, backup, batch, cancel_wait, clients, cluster, domains, fence,
-    force_release, grants, health, leases, locks, release, renew, watch, why,
+    force_release, grants, health, leases, locks, pages, release, renew, watch, why,
 };
 use crate::openapi;
 use crate::request::accept::Gives;
@@ -139,4 +139,12 @@ pub(crate) static TABLE: &[Route] = table! {
     DELETE "/v1/leases/{id}"            Lock       Release Write  Serve    Never  Leader
         "end-lease" => leases::end, warning: ignored::client_beside_reason,
         query: &["client_id", "reason"];
+};
+
+/// The web pages. They pass the same checks as the API, but are not in its OpenAPI document.
+pub(super) static PAGES: &[Route] = table! {
+    GET    "/"                          Read       Read    Read   Serve    Always Here
+        "status-page" => pages::status, gives: Gives::Html;
+    GET    "/ui/style.css"              None       Read    Read   Serve    Always Here
+        "style" => pages::style, gives: Gives::Css;
 };

@@ -83,7 +83,7 @@ async fn paths_are_matched_as_the_workers_match_them() {
         assert_eq!(ours, theirs, "{target}");
     }
     let api = routes::TABLE.iter().filter(|route| !route.is_ops());
-    assert_eq!(found, api.map(|route| route.path).collect(), "every path was found");
+    assert_eq!(found, api.map(|route| route.path).chain(["/"]).collect(), "every path was found");
     alone.app.node.shutdown().await;
 }
 
