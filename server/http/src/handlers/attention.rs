@@ -59,25 +59,25 @@ fn concern(
 
 fn no_leader(seen: &Seen<'_>) -> Option<Concern<'static>> {
     (!seen.leader).then(|| {
-let message = "Nobody leads: nothing is granted, renewed or released. Look whether most nodes \
-                  of the cluster run and reach each other.";
-concern(Severity::Critical, "no_leader", message, 0, 1)
-})
+        let message = "Nobody leads: nothing is granted, renewed or released. Look whether most \
+             nodes of the cluster run and reach each other.";
+        concern(Severity::Critical, "no_leader", message, 0, 1)
+    })
 }
 
 fn storage_full(seen: &Seen<'_>) -> Option<Concern<'static>> {
     seen.storage_full.then(|| {
-let message = "The disk of this node, or of so many that no quorum would be left, has only its \
-                  reserve left: acquires are refused, releases still work. Free some space: \
-                  `leasehold cluster status` says where.";
-concern(Severity::Critical, "storage_full", message, 1, 0)
-})
+        let message = "The disk of this node, or of so many that no quorum would be left, has \
+             only its reserve left: acquires are refused, releases still work. Free some space: \
+             `leasehold cluster status` says where.";
+        concern(Severity::Critical, "storage_full", message, 1, 0)
+    })
 }
 
 fn on_hold(seen: &Seen<'_>) -> Option<Concern<'static>> {
     (seen.hold_ms > 0).then(|| {
         let message = "The service was restored, and nothing is granted while somebody may still \
-                  believe in a lock from before. It ends by itself.";
+             believe in a lock from before. It ends by itself.";
         concern(Severity::Warning, "on_hold", message, seen.hold_ms, 0)
     })
 }
@@ -98,22 +98,22 @@ fn tokens_behind(seen: &Seen<'_>) -> Option<Concern<'static>> {
 fn unreachable(seen: &Seen<'_>) -> Option<Concern<'static>> {
     let one = seen.unreachable == 1;
     (seen.unreachable > 0).then(|| {
-let message = format!(
-            "{} other member{} not answer this node: `leasehold cluster status` says which, and how \
-             many more may fail.",
+        let message = format!(
+            "{} other member{} not answer this node: `leasehold cluster status` says \
+             which, and how many more may fail.",
             seen.unreachable,
             if one { " does" } else { "s do" }
         );
-concern(Severity::Warning, "members_unreachable", message, seen.unreachable, 0)
-})
+        concern(Severity::Warning, "members_unreachable", message, seen.unreachable, 0)
+    })
 }
 
 fn panicked(seen: &Seen<'_>) -> Option<Concern<'static>> {
     (seen.panics > 0).then(|| {
-let message = "A request was answered with 500 because of a fault of the service. Its log has \
-                  the trace; please report it.";
-concern(Severity::Warning, "handler_panicked", message, seen.panics, 0)
-})
+        let message = "A request was answered with 500 because of a fault of the service. Its log \
+             has the trace; please report it.";
+        concern(Severity::Warning, "handler_panicked", message, seen.panics, 0)
+    })
 }
 
 fn clock_jumped(ClockJump { by_ms, effect }: ClockJump) -> Concern<'static> {
