@@ -169,13 +169,8 @@ fn near(usage: &Usage) -> Option<Concern<'static>> {
         (Severity::Warning, "is nearly reached: what goes beyond it will be refused")
     };
     let Usage { name, used, max } = usage;
-    Some(concern(
-        severity,
-        name,
-        format!("{used} of {max}: the bound {name} {state}."),
-        *used,
-        *max,
-    ))
+    let message = format!("{used} of {max}: the bound {name} {state}.");
+    Some(concern(severity, name, message, *used, *max))
 }
 
 #[cfg(test)]

@@ -7,32 +7,29 @@ use actix_web::http::header::HeaderValue;
 use leasehold_wire::Health;
 use leasehold_wire::health::HealthStatus;
 use prometheus::{Encoder as _, TextEncoder};
-use std::future::{Ready, ready};
 
 /// Whether the process can serve. It cannot while one of its threads is stuck.
-pub(crate) fn live(request: Request) -> Ready<Answered> {
-    ready(
-        request.app.watchdog.stuck().map_or_else(|| Ok(healthy()), |name| Err(Fault::stuck(name))),
-    )
+pub(crate) async fn live(request: Request) -> Answered {
+    request.app.watchdog.stuck().map_or_else(|| Ok(healthy()), |name| Err(Fault::stuck(name)))
 }
 
 /// Whether a load balancer should send requests here.
-pub(crate) fn ready_to_serve(request: Request) -> Ready<Answered> {
+pub(crate) async fn ready_to_serve(request: Request) -> Answered {
     if let Some(name) = request.app.watchdog.stuck() {
-        return ready(Err(Fault::stuck(name)));
+        return Err(Fault::stuck(name));
     }
     let stopping = request.app.stopping().then(|| "its end: it is stopping".to_owned());
     let unready = stopping.or_else(|| request.node().unready());
-    ready(unready.map_or_else(|| Ok(healthy()), |what| Err(Fault::not_ready(&what))))
+    unready.map_or_else(|| Ok(healthy()), |what| Err(Fault::not_ready(&what)))
 }
 
 /// Renders the registry in the Prometheus text format.
-pub(crate) fn metrics(request: Request) -> Ready<Answered> {
+pub(crate) async fn metrics(request: Request) -> Answered {
     let mut body = Vec::with_capacity(64 << 10);
     let written = TextEncoder::new().encode(&request.app.registry.gather(), &mut body);
     let answer =
         Answer::bytes(body, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
-    ready(written.map(|()| answer.no_store()).map_err(|cause| Fault::internal(cause.to_string())))
+    written.map(|()| answer.no_store()).map_err(|cause| Fault::internal(cause.to_string()))
 }
 
 fn healthy() -> Answer {

@@ -100,8 +100,8 @@ pub(crate) async fn list(request: Request) -> Answered {
     }
     let reading = request.reading(stale);
     let page = request.node().leases(request.call, filter, stale).await?;
-    Ok(reading
-        .stamp(Answer::json(&to_wire::page(&page.value, to_wire::lease_summary)), page.revision))
+    let shape = to_wire::page(&page.value, to_wire::lease_summary);
+    Ok(reading.stamp(Answer::json(&shape), page.revision))
 }
 
 /// `DELETE /v1/leases/{id}`: by its owner, or with a reason by an operator.

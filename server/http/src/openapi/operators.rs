@@ -7,7 +7,87 @@ use leasehold_wire::{self as wire, Code};
 use serde_json::{Value, json};
 
 pub(super) fn entries() -> Vec<Entry> {
-    vec![list_clients(), settings(), set_domain(), reset_domain(), force_release(), backup()]
+    let if_none_match = Parameter::new(
+        Where::Header,
+        "If-None-Match",
+        "`*`: only if the domain has no settings yet.",
+        // Not a constant: generators do not take those in headers.
+        json!({ "type": "string", "pattern": r"^\*$" }),
+    );
+    let file: Shape = |_| json!({ "type": "string", "format": "binary" });
+    vec![
+        Entry::new("clients", Tag::Operators, "List clients", "Those that hold or want anything.")
+            .query([client_filter(), limit(), cursor(), consistency()])
+            .gives::<wire::Page<'static, wire::ClientSummary<'static>>>()
+            .revised(Revision::UnlessStale),
+        Entry::new(
+            "domains",
+            Tag::Operators,
+            "Settings of domains",
+            "Of one domain if it is named; otherwise a page of all that have any.",
+        )
+        .query([domain_name(), limit(), cursor()])
+        .gives_as("application/json", one_or_all)
+        .revised(Revision::Always)
+        .header("ETag", false, "The version of the one domain.")
+        .fails([(404, Code::NotFound)]),
+        Entry::new(
+            "set-domain",
+            Tag::Operators,
+            "Replace the settings of a domain",
+            "What is left out is as the service has it. Goes into the audit.",
+        )
+        .query([domain_name().required(), reason("Why, for the audit.")])
+        .with(if_match())
+        .with(if_none_match)
+        .takes::<wire::SetDomain>()
+        .gives::<wire::Domain<'static>>()
+        .revised(Revision::Always)
+        .header("ETag", true, "The new version.")
+        .fails([
+            (404, Code::NotFound),
+            (412, Code::PreconditionFailed),
+            (428, Code::PreconditionRequired),
+            (429, Code::Shed),
+        ]),
+        Entry::new(
+            "reset-domain",
+            Tag::Operators,
+            "Drop the settings of a domain",
+            "From then on it is as the service has it. Goes into the audit.",
+        )
+        .query([domain_name().required(), reason("Why, for the audit.")])
+        .with(if_match())
+        .gives::<wire::DomainReset<'static>>()
+        .revised(Revision::Always)
+        .fails([
+            (404, Code::NotFound),
+            (412, Code::PreconditionFailed),
+            (428, Code::PreconditionRequired),
+        ]),
+        Entry::new(
+            "force-release",
+            Tag::Operators,
+            "End a grant against its holder's will",
+            "`drain` lets it run to its deadline, so that nobody overlaps; `now` lets the next \
+             client in at once, and then only fencing stops the old holder. Goes into the audit.",
+        )
+        .takes::<wire::ForceRelease<'static>>()
+        .gives::<wire::ForceReleased>()
+        .revised(Revision::Always)
+        .fails([(409, Code::NotHolder), (409, Code::Conflict), (410, Code::GrantEnded)]),
+        Entry::new(
+            "backup",
+            Tag::Operators,
+            "A backup of everything",
+            "All that was answered before this was asked for, by any node. The file has \
+             checksums and an end of its own, so one that was cut off is seen as such; `leasehold \
+             restore` takes it.",
+        )
+        .gives_as("application/octet-stream", file)
+        .revised(Revision::Always)
+        .fails([(503, Code::Overloaded)]),
+    ]
 }
 
 fn domain_name() -> Parameter {
@@ -20,21 +100,6 @@ fn one_or_all(schemas: &mut Schemas) -> Value {
     json!({ "anyOf": [one, all] })
 }
 
-fn settings() -> Entry {
-    let shape: Shape = one_or_all;
-    Entry::new(
-        "domains",
-        Tag::Operators,
-        "Settings of domains",
-        "Of one domain if it is named; otherwise a page of all that have any.",
-    )
-    .query([domain_name(), limit(), cursor()])
-    .gives_as("application/json", shape)
-    .revised(Revision::Always)
-    .header("ETag", false, "The version of the one domain.")
-    .fails([(404, Code::NotFound)])
-}
-
 fn if_match() -> Parameter {
     Parameter::new(
         Where::Header,
@@ -43,86 +108,4 @@ fn if_match() -> Parameter {
          the current one, nothing is changed.",
         json!({ "type": "string" }),
     )
-}
-
-fn set_domain() -> Entry {
-    let if_none_match = Parameter::new(
-        Where::Header,
-        "If-None-Match",
-        "`*`: only if the domain has no settings yet.",
-        // Not a constant: generators do not take those in headers.
-        json!({ "type": "string", "pattern": r"^\*$" }),
-    );
-    Entry::new(
-        "set-domain",
-        Tag::Operators,
-        "Replace the settings of a domain",
-        "What is left out is as the service has it. Goes into the audit.",
-    )
-    .query([domain_name().required(), reason("Why, for the audit.")])
-    .with(if_match())
-    .with(if_none_match)
-    .takes::<wire::SetDomain>()
-    .gives::<wire::Domain<'static>>()
-    .revised(Revision::Always)
-    .header("ETag", true, "The new version.")
-    .fails([
-        (404, Code::NotFound),
-        (412, Code::PreconditionFailed),
-        (428, Code::PreconditionRequired),
-        (429, Code::Shed),
-    ])
-}
-
-fn reset_domain() -> Entry {
-    Entry::new(
-        "reset-domain",
-        Tag::Operators,
-        "Drop the settings of a domain",
-        "From then on it is as the service has it. Goes into the audit.",
-    )
-    .query([domain_name().required(), reason("Why, for the audit.")])
-    .with(if_match())
-    .gives::<wire::DomainReset<'static>>()
-    .revised(Revision::Always)
-    .fails([
-        (404, Code::NotFound),
-        (412, Code::PreconditionFailed),
-        (428, Code::PreconditionRequired),
-    ])
-}
-
-fn force_release() -> Entry {
-    Entry::new(
-        "force-release",
-        Tag::Operators,
-        "End a grant against its holder's will",
-        "`drain` lets it run to its deadline, so that nobody overlaps; `now` lets the next client \
-         in at once, and then only fencing stops the old holder. Goes into the audit.",
-    )
-    .takes::<wire::ForceRelease<'static>>()
-    .gives::<wire::ForceReleased>()
-    .revised(Revision::Always)
-    .fails([(409, Code::NotHolder), (409, Code::Conflict), (410, Code::GrantEnded)])
-}
-
-fn list_clients() -> Entry {
-    Entry::new("clients", Tag::Operators, "List clients", "Those that hold or want anything.")
-        .query([client_filter(), limit(), cursor(), consistency()])
-        .gives::<wire::Page<'static, wire::ClientSummary<'static>>>()
-        .revised(Revision::UnlessStale)
-}
-
-fn backup() -> Entry {
-    let file: Shape = |_| json!({ "type": "string", "format": "binary" });
-    Entry::new(
-        "backup",
-        Tag::Operators,
-        "A backup of everything",
-        "All that was answered before this was asked for, by any node. The file has checksums and an \
-         end of its own, so one that was cut off is seen as such; `leasehold restore` takes it.",
-    )
-    .gives_as("application/octet-stream", file)
-    .revised(Revision::Always)
-    .fails([(503, Code::Overloaded)])
 }

@@ -13,7 +13,7 @@ use crate::request::ignored;
 use actix_web::http::Method;
 use leasehold_wire::{self as wire, Shape as _};
 
-/// A row has the fixed columns, its name and handler, then the columns that differ from the default.
+/// A row has the fixed columns, its name and handler, then those that differ from the default.
 macro_rules! table {
     ($(
         $method:ident $path:literal $permission:ident $class:ident $effect:ident $draining:ident
