@@ -204,7 +204,11 @@ impl Worker<'_> {
     }
 
     /// Nothing, if the work is over before there is an answer.
-    fn post(&mut self, path: &str, body: &serde_json::Value) -> Option<leasehold_harness::Answer> {
+    fn post(
+        &mut self,
+        path: &str,
+        body: &serde_json::Value,
+    ) -> Option<leasehold_harness::Response> {
         loop {
             let answer = self.roaming.post(path, body, Duration::from_secs(1));
             if answer.is_some() || self.over.load(Ordering::Relaxed) {

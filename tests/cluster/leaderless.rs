@@ -13,7 +13,7 @@ fn a_follower_without_a_quorum_says_so_in_its_log_and_to_probes() {
     let short = client.acquire(&ask("s", "a", 500)).problem(400, "invalid_request");
     assert!(short["detail"].to_string().contains("from 1600 (two elections"), "{short}");
 
-    let before = cluster.node(follower).said().len();
+    let before = cluster.node(follower).read_log().len();
     let third = 6 - leader - follower;
     cluster.kill9(third);
     cluster.kill9(leader);
@@ -22,11 +22,11 @@ fn a_follower_without_a_quorum_says_so_in_its_log_and_to_probes() {
     });
     let why = unready.json()["detail"].to_string();
     assert!(why.contains("a leader") && why.contains("cannot reach 2 of"), "{why}");
-    assert_eq!(cluster.node(follower).said()[before..].matches("leader lost").count(), 1);
+    assert_eq!(cluster.node(follower).read_log()[before..].matches("leader lost").count(), 1);
 
     cluster.restart(third);
     eventually("it logs the next leader", || {
-        cluster.node(follower).said()[before..].contains("the cluster has a leader")
+        cluster.node(follower).read_log()[before..].contains("the cluster has a leader")
     });
     cluster.leader();
     assert_eq!(client.lock("r")["holders"][0]["address"], "127.0.0.1");

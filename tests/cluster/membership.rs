@@ -27,7 +27,7 @@ fn joining(id: u64, at: &Server) -> Server {
     builder.flag("--join", format!("http://{}", at.addr())).start()
 }
 
-fn change(client: &mut Client, what: &str, body: &Value) -> leasehold_harness::Answer {
+fn change(client: &mut Client, what: &str, body: &Value) -> leasehold_harness::Response {
     client.post(&format!("/v1/cluster/{what}"), body)
 }
 
@@ -58,7 +58,7 @@ fn role(client: &mut Client, id: u64) -> Option<String> {
 /// Waits for the exit of a node that was removed.
 fn assert_says_removed(mut node: Server) {
     let said = within(PATIENCE, "it says so", || {
-        let said = node.said();
+        let said = node.read_log();
         said.contains("was removed from its cluster").then_some(said)
     });
     let status = node.finish_stop(PATIENCE);
@@ -203,7 +203,9 @@ fn what_must_not_happen_to_members_is_refused_with_a_reason() {
         .flag("--peer-listen", &address)
         .flag("--join", url)
         .begin();
-    within(PATIENCE, "it is told why", || wiped.said().contains("has other data").then_some(()));
+    within(PATIENCE, "it is told why", || {
+        wiped.read_log().contains("has other data").then_some(())
+    });
     // With it gone, the other follower is needed.
     let refused = change(&mut client, "remove", &json!({ "id": others[1] }));
     let refused = refused.problem_of_any_kind();

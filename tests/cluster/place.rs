@@ -69,7 +69,7 @@ fn a_node_that_waits_for_others_answers_probes_and_says_what_it_waits_for() {
     assert!(refused["detail"].as_str().is_some_and(|text| text.contains("founders")), "{refused}");
     client.get("/v1/lock?resource=r&consistency=stale").problem(503, "not_ready");
     client.get("/v1/stats").problem(503, "not_ready");
-    assert!(first.said().contains("waiting for the other founders"), "{}", first.said());
+    assert!(first.read_log().contains("waiting for the other founders"), "{}", first.read_log());
     let mut second = second.start();
     first.ready();
     let token = second.client().acquire(&ask("r", "a", 600_000)).token();

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Answer, Client, Cluster, ask, eventually, json, with, within};
+use leasehold_harness::{Client, Cluster, Response, ask, eventually, json, with, within};
 
 use crate::faults::wires;
 use crate::nodes;
@@ -166,7 +166,7 @@ fn silent_for(client: &mut Client) -> Duration {
     age(&client.get("/v1/locks?consistency=stale"))
 }
 
-fn age(answer: &Answer) -> Duration {
+fn age(answer: &Response) -> Duration {
     let age = answer.header("leasehold-age-ms").and_then(|age| age.parse().ok());
     Duration::from_millis(age.unwrap_or_else(|| panic!("an age: {answer}")))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Client, Cluster, Told, Value, Watcher, ask, eventually};
+use leasehold_harness::{Client, Cluster, Value, WatchItem, Watcher, ask, eventually};
 
 use crate::nodes;
 
@@ -96,7 +96,7 @@ impl Moving<'_> {
             let cut_at = Instant::now() + CUT_EVERY;
             while told.len() < count && Instant::now() < cut_at {
                 let left = cut_at.saturating_duration_since(Instant::now());
-                told.extend(self.watcher.next_within(left).map(Told::event));
+                told.extend(self.watcher.next_within(left).map(WatchItem::event));
             }
             self.move_on();
         }
@@ -144,7 +144,9 @@ fn a_watch_that_was_away_for_too_long_is_told_of_the_gap_by_whichever_node_it_co
         assert!(node.finish_stop(PATIENCE).success());
         node.restart();
         watcher.moved_to(node.addr());
-        let Told::Gap(from, to) = watcher.wait() else { panic!("node {id}: no word of a gap") };
+        let WatchItem::Gap(from, to) = watcher.wait() else {
+            panic!("node {id}: no word of a gap")
+        };
         assert_eq!(from, at, "node {id}: it begins where the watch was");
         assert!((FEW..2 * FEW).contains(&(newest - to)), "node {id}: {to} of {newest}");
         let mut told = Vec::new();

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use leasehold_harness::postgres::Postgres;
 use leasehold_harness::process::client_of;
 use leasehold_harness::redis::Redis;
-use leasehold_harness::{Server, Told, Value, WallClock, Watcher, ask, eventually, json};
+use leasehold_harness::{Server, Value, WallClock, WatchItem, Watcher, ask, eventually, json};
 
 use crate::server;
 
@@ -142,7 +142,10 @@ fn a_service_made_of_a_backup_taken_under_load_issues_no_token_twice() {
     // A watcher from before hears of what it cannot be told, from wherever it was.
     for from in [position, revision_of(&taken)] {
         let told = Watcher::new(server.addr(), "", Some(from)).wait();
-        assert!(matches!(told, Told::Gap(at, to) if at == from && to > JUMP), "{from}: {told:?}");
+        assert!(
+            matches!(told, WatchItem::Gap(at, to) if at == from && to > JUMP),
+            "{from}: {told:?}"
+        );
     }
 }
 

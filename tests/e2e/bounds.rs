@@ -1,11 +1,11 @@
 //! Every bound, reached: refused at once and by name, and the service goes on.
 
-use leasehold_harness::{Answer, Client, Server, ask, ask_on, eventually, json, with};
+use leasehold_harness::{Client, Response, Server, ask, ask_on, eventually, json, with};
 
 use crate::{configured, server};
 
 #[track_caller]
-fn assert_shed(answer: &Answer, reason: &str) {
+fn assert_shed(answer: &Response, reason: &str) {
     let problem = answer.problem(429, "shed");
     assert_eq!(problem["reason"], reason, "{problem}");
     assert!(problem["retry_after_ms"].is_u64(), "{problem}");

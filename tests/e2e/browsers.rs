@@ -1,6 +1,6 @@
 //! A web page of somebody else must not reach the service through the browser of somebody inside.
 
-use leasehold_harness::{Answer, Server, ask, eventually};
+use leasehold_harness::{Response, Server, ask, eventually};
 
 use crate::{configured, server};
 
@@ -35,7 +35,7 @@ fn a_write_that_a_foreign_page_made_is_forbidden_and_changes_nothing() {
 const READ: &str = "GET /v1/locks";
 const WRITE: &str = "POST /v1/leases";
 
-fn by_name(server: &Server, request: &str, host: &str, headers: &str) -> Answer {
+fn by_name(server: &Server, request: &str, host: &str, headers: &str) -> Response {
     let body = if request == WRITE { r#"{"client_id":"a","ttl_ms":9000}"# } else { "" };
     let rest = format!("{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     let mut client = server.client();
@@ -70,7 +70,7 @@ fn the_refusal_the_log_and_readyz_name_the_cure() {
     let browse = |request, host| by_name(&server, request, host, "User-Agent: Mozilla/5.0");
     let detail = |host| browse(READ, host).problem(403, "forbidden")["detail"].to_string();
     assert!(detail("vm:7070").contains(CURE));
-    eventually("it is logged", || server.said().contains(CURE));
+    eventually("it is logged", || server.read_log().contains(CURE));
     assert!(!detail("a;b").contains("a;b"), "advice is pasted into shells");
     let ready = browse("GET /readyz", "vm:7070");
     ready.ok();

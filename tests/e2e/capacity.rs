@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use leasehold_harness::{Answer, Client, Value, ask, ask_on, eventually, json, with};
+use leasehold_harness::{Client, Response, Value, ask, ask_on, eventually, json, with};
 
 use crate::configured;
 
 #[track_caller]
-fn assert_no_room(answer: &Answer) {
+fn assert_no_room(answer: &Response) {
     let problem = answer.problem(429, "shed");
     assert_eq!(problem["reason"], "capacity", "{problem}");
     assert!(problem["retry_after_ms"].is_u64(), "{problem}");
@@ -74,7 +74,7 @@ fn a_full_queue_in_front_of_the_log_refuses_acquires_at_once_and_no_answer_hangs
             client.begin_acquire(&ask(&format!("r{round}/{i}"), "a", 60_000));
         }
         // Reading every answer is the test that none hangs.
-        let answers: Vec<Answer> = clients.iter_mut().map(Client::finish).collect();
+        let answers: Vec<Response> = clients.iter_mut().map(Client::finish).collect();
         let mut granted = Vec::new();
         for (i, answer) in answers.iter().enumerate() {
             let took = answer.received - answer.sent;

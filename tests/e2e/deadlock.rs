@@ -1,6 +1,6 @@
 //! Waits that could never end are refused, with the circle that they would close.
 
-use leasehold_harness::{Answer, Client, Server, Value, ask, ask_on, eventually, json, with};
+use leasehold_harness::{Client, Response, Server, Value, ask, ask_on, eventually, json, with};
 
 use crate::server;
 
@@ -87,7 +87,7 @@ fn waiting(server: &Server, body: &Value, place: u64) -> Client {
 }
 
 #[track_caller]
-fn assert_cycle(answer: &Answer, resources: &[&str]) {
+fn assert_cycle(answer: &Response, resources: &[&str]) {
     let problem = answer.problem(409, "would_deadlock");
     let cycle = problem["cycle"].as_array().unwrap_or_else(|| panic!("no cycle in {problem}"));
     assert_eq!(cycle.len(), resources.len(), "{problem}");

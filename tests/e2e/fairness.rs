@@ -1,11 +1,11 @@
 //! One client cannot take all grants or leases of the service.
 
-use leasehold_harness::{Answer, Client, Value, ask, ask_on, eventually, json, with};
+use leasehold_harness::{Client, Response, Value, ask, ask_on, eventually, json, with};
 
 use crate::configured;
 
 #[track_caller]
-fn assert_at_bound(answer: &Answer, max: u64) {
+fn assert_at_bound(answer: &Response, max: u64) {
     let problem = answer.problem(429, "shed");
     assert_eq!((&problem["reason"], &problem["max"]), (&json!("client"), &json!(max)));
 }

@@ -1,7 +1,7 @@
 //! What a node remembers of what is over: the oldest is forgotten first, and a late question about
 //! it is answered as well as it can be.
 
-use leasehold_harness::{Answer, Client, Value, ask, eventually, json, with};
+use leasehold_harness::{Client, Response, Value, ask, eventually, json, with};
 
 use crate::configured;
 
@@ -53,7 +53,7 @@ fn of_all_clients_the_oldest_ended_request_is_forgotten() {
 
 /// The release of a grant that is over, once the record of it is gone.
 #[track_caller]
-fn assert_known_to_have_ended(answer: &Answer) {
+fn assert_known_to_have_ended(answer: &Response) {
     let problem = answer.problem(410, "grant_ended");
     assert!(problem["how"].is_null(), "nobody can know how any more: {problem}");
     assert!(problem["ended_at"].is_null(), "nobody can know when any more: {problem}");

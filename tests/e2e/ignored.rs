@@ -1,11 +1,11 @@
 //! Input that has no effect is refused or named, never dropped in silence.
 
-use leasehold_harness::{Answer, ask, eventually, json, with};
+use leasehold_harness::{Response, ask, eventually, json, with};
 
 use crate::server;
 
 #[track_caller]
-fn warns(answer: &Answer, status: u16, text: &str) {
+fn warns(answer: &Response, status: u16, text: &str) {
     assert_eq!(answer.status, status, "{answer}");
     let warning = answer.header("leasehold-warning").unwrap_or_default();
     assert!(warning.contains(text), "no {text:?} in {answer}");
@@ -84,7 +84,7 @@ fn a_credential_is_answered_with_a_warning_and_logged_once_without_its_value() {
     for status in [200, 409, 409] {
         warns(&client.call("POST", "/acquire-lock", &headers, body.as_bytes()), status, TEXT);
     }
-    eventually("it is logged", || server.said().contains(TEXT));
-    assert_eq!(server.said().matches(TEXT).count(), 1);
-    assert!(!server.said().contains("s3cret"));
+    eventually("it is logged", || server.read_log().contains(TEXT));
+    assert_eq!(server.read_log().matches(TEXT).count(), 1);
+    assert!(!server.read_log().contains("s3cret"));
 }

@@ -1,10 +1,10 @@
 //! Leases that clients open themselves: many grants, one heartbeat, one end.
 
-use leasehold_harness::{Answer, Client, ask, ask_on, eventually, json, with};
+use leasehold_harness::{Client, Response, ask, ask_on, eventually, json, with};
 
 use crate::server;
 
-fn end(client: &mut Client, lease: &str) -> Answer {
+fn end(client: &mut Client, lease: &str) -> Response {
     client.call("DELETE", &format!("/v1/leases/{lease}"), &[], b"")
 }
 

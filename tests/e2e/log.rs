@@ -73,7 +73,7 @@ fn without_fallocate_free_space_is_measured_and_the_log_says_so_once() {
     client.acquire(&ask("r", "a", 1_000)).token();
     within(Duration::from_secs(60), "it expires", || client.holders("r").is_empty().then_some(()));
     assert!(client.metric("leasehold_storage_free_bytes ") > 0);
-    assert_eq!(server.said().matches("no disk space is reserved").count(), 1);
+    assert_eq!(server.read_log().matches("no disk space is reserved").count(), 1);
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn the_data_directory_is_named_by_its_whole_path_or_as_the_file_that_it_is() {
     let (server, whole) =
         (serve("./here").start(), dir.path().canonicalize().expect("it is there"));
     eventually("the path is told", || {
-        server.said().contains(&format!("data in {}/here\n", whole.display()))
+        server.read_log().contains(&format!("data in {}/here\n", whole.display()))
     });
     std::fs::write(dir.path().join("afile"), "").expect("a file");
     let refused = serve("./afile").try_start().expect_err("a file");
@@ -104,7 +104,7 @@ fn an_empty_or_misspelt_filter_silences_nothing() {
         ("leasehold=loud", true),
     ] {
         let server = configured().env("LEASEHOLD_LOG", Path::new(filter)).start();
-        eventually(filter, || server.said().contains("the state is complete"));
-        assert_eq!(server.said().contains("LEASEHOLD_LOG is ignored"), is_told, "{filter}");
+        eventually(filter, || server.read_log().contains("the state is complete"));
+        assert_eq!(server.read_log().contains("LEASEHOLD_LOG is ignored"), is_told, "{filter}");
     }
 }

@@ -4,7 +4,12 @@ use leasehold_harness::{Client, Value, ask, ask_on, eventually, json, with};
 
 use crate::{configured, server};
 
-fn force(client: &mut Client, resource: &str, token: u64, when: &str) -> leasehold_harness::Answer {
+fn force(
+    client: &mut Client,
+    resource: &str,
+    token: u64,
+    when: &str,
+) -> leasehold_harness::Response {
     let order = json!({"resource": resource, "token": token, "reason": "stuck", "when": when});
     client.post("/v1/lock/force-release", &order)
 }
@@ -196,7 +201,7 @@ fn put(
     domain: &str,
     header: (&str, &str),
     body: &str,
-) -> leasehold_harness::Answer {
+) -> leasehold_harness::Response {
     client.call("PUT", &format!("/v1/domains?domain={domain}"), &[header], body.as_bytes())
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Answer, Client, History, Server, ask, eventually, json, with, within};
+use leasehold_harness::{Client, History, Response, Server, ask, eventually, json, with, within};
 
 use crate::server;
 
@@ -103,7 +103,7 @@ fn race(server: &Server, history: &History, resource: &str, offset: Duration) {
 }
 
 /// Whether the lock went to somebody else while the renewal said that it would not.
-fn ended_before(holder: &mut Client, resource: &str, token: u64, renewal: &Answer) -> bool {
+fn ended_before(holder: &mut Client, resource: &str, token: u64, renewal: &Response) -> bool {
     let holds = holder.holders(resource) == [token];
     // A slow machine may ask so late that the end is no surprise.
     !holds && Instant::now() < renewal.sent + renewal.valid_for()

@@ -5,7 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Client, Told, Value, Watcher, ask, eventually, json, with};
+use leasehold_harness::{Client, Value, WatchItem, Watcher, ask, eventually, json, with};
 
 use crate::{configured, server};
 
@@ -186,12 +186,12 @@ fn changes_are_kept_over_a_crash_and_what_is_not_kept_is_a_gap() {
     assert!(server.finish_stop(PATIENCE).success());
     server.restart();
     let mut late = Watcher::new(server.addr(), "", Some(5));
-    let Told::Gap(5, to) = late.wait() else { panic!("what is gone is said to be gone") };
+    let WatchItem::Gap(5, to) = late.wait() else { panic!("what is gone is said to be gone") };
     assert!(newest - to >= 1_000 && newest - to < 2_000, "{to} of {newest}");
     assert_eq!(revision(&late.wait().event()), to + 1);
     assert_eq!(server.client().metric("leasehold_watch_gaps_total"), 1);
     watcher.moved_to(server.addr());
-    let Told::Gap(from, _) = watcher.wait() else { panic!("it was away for too long") };
+    let WatchItem::Gap(from, _) = watcher.wait() else { panic!("it was away for too long") };
     assert_eq!(from, last);
 }
 
@@ -202,7 +202,9 @@ fn a_revision_of_the_future_is_a_gap_and_garbage_an_error() {
     watcher.connect();
     // Before it is told of the gap nothing moves it: cut here, it would ask for the same again.
     watcher.cut();
-    let Told::Gap(1_000_000, to) = watcher.wait() else { panic!("nobody knows that revision") };
+    let WatchItem::Gap(1_000_000, to) = watcher.wait() else {
+        panic!("nobody knows that revision")
+    };
     let token = server.client().acquire(&ask("r", "a", 60_000)).token();
     let event = watcher.wait().event();
     assert_eq!((revision(&event), event["token"].as_u64()), (to + 1, Some(token)));
@@ -248,7 +250,7 @@ fn each_filter_lets_its_own_through() {
         let mut told = Vec::new();
         while watcher.position().is_none_or(|at| at < last) {
             // Silence moves the position as well, though nothing is told.
-            let Some(Told::Event(event)) = watcher.next_within(Duration::from_secs(15)) else {
+            let Some(WatchItem::Event(event)) = watcher.next_within(Duration::from_secs(15)) else {
                 continue;
             };
             let resource = event["resource"].as_str().unwrap_or("-");

@@ -102,7 +102,7 @@ impl Exec {
         within(PATIENCE, "exec ends", || self.ended()).code()
     }
 
-    fn said(&self) -> String {
+    fn read_log(&self) -> String {
         fs::read_to_string(&self.said).unwrap_or_default()
     }
 }
@@ -153,7 +153,7 @@ impl<'a> Round<'a> {
         // Whole milliseconds may have been rounded up.
         let not_before = asked + (left.expect("the first holds") - 1) * 1_000_000;
         let job = records[0].pid;
-        assert!(lives(job), "it runs until something happens: {}", first.said());
+        assert!(lives(job), "it runs until something happens: {}", first.read_log());
         Self { server, dir, fault, first, second, guardian, job, not_before }
     }
 
@@ -200,15 +200,15 @@ impl<'a> Round<'a> {
         self.freeze(&thaw);
         if thaw.is_empty() {
             let code = self.first.code();
-            assert_eq!(code, self.expected(), "{}", self.first.said());
+            assert_eq!(code, self.expected(), "{}", self.first.read_log());
         }
-        assert_eq!(self.second.code(), Some(0), "{}", self.second.said());
+        assert_eq!(self.second.code(), Some(0), "{}", self.second.read_log());
         if random.chance(50) {
             thaw.reverse();
         }
         self.thaw(&thaw);
         if !thaw.is_empty() {
-            assert_eq!(self.first.code(), Some(76), "{}", self.first.said());
+            assert_eq!(self.first.code(), Some(76), "{}", self.first.read_log());
         }
         within(PATIENCE, "the first job is gone", || (!lives(job)).then_some(()));
         self.thaw(&[guardian]);
@@ -231,14 +231,14 @@ impl<'a> Round<'a> {
         self.server.thaw();
         // Longer than the validity that was left.
         std::thread::sleep(TTL);
-        assert!(lives(self.job), "the job does not notice: {}", self.first.said());
+        assert!(lives(self.job), "the job does not notice: {}", self.first.read_log());
         signal(self.first.pid(), Signal::TERM);
     }
 
     fn server_long(&mut self) {
         self.server.freeze();
         let frozen = now();
-        assert_eq!(self.first.code(), Some(76), "{}", self.first.said());
+        assert_eq!(self.first.code(), Some(76), "{}", self.first.read_log());
         assert!(!lives(self.job));
         let last = self.records().last().expect("it ran").at;
         assert!(last < frozen + TTL.as_nanos() as u64, "it ran on after its validity");
@@ -266,7 +266,7 @@ impl<'a> Round<'a> {
         if !matches!(fault, KillJob | ServerShort) {
             assert!(next.at >= self.not_before, "{fault:?}: the second started too early");
         }
-        let said = self.first.said();
+        let said = self.first.read_log();
         let tells = match fault {
             KillJob | ServerShort | KillAll => true,
             _ => said.contains("lost: "),

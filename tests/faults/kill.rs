@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold_harness::{
-    Answer, Client, History, Random, Server, Value, ask, ask_on, json, with, within,
+    Client, History, Random, Response, Server, Value, ask, ask_on, json, with, within,
 };
 
 use crate::server;
@@ -147,7 +147,7 @@ fn settle(server: &Server, history: &History, open: Vec<Open>) {
     });
 }
 
-fn let_go(history: &History, who: &str, answer: Answer, client: &mut Client) {
+fn let_go(history: &History, who: &str, answer: Response, client: &mut Client) {
     let token = history.granted(who, &answer);
     let resource = answer.ok()["resource"].as_str().expect("a name").to_owned();
     history.releasing(&resource, token);

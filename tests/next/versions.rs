@@ -45,7 +45,7 @@ fn depose(cluster: &mut Cluster, id: u64) -> u64 {
 
 #[track_caller]
 fn says(cluster: &Cluster, id: u64, what: &str) {
-    within(PATIENCE, what, || cluster.node(id).said().contains(what).then_some(()));
+    within(PATIENCE, what, || cluster.node(id).read_log().contains(what).then_some(()));
 }
 
 /// The metric is up to a second old.
@@ -112,7 +112,7 @@ fn a_cluster_is_upgraded_node_by_node_and_nothing_older_comes_back() {
     // One that is away may come back as old as it was.
     cluster.kill9(last);
     says(&cluster, cluster.leader(), &format!("not_answering=[{last}]"));
-    assert!(!cluster.node(leader).said().contains("a newer command was applied"));
+    assert!(!cluster.node(leader).read_log().contains("a newer command was applied"));
     let old_files = files(cluster.node(last).data_dir());
 
     cluster.node_mut(last).run_from(NEXT);

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Random, Roaming, Told, Value, Watcher, ask, json, with};
+use leasehold_harness::{Random, Roaming, Value, WatchItem, Watcher, ask, json, with};
 
 use super::trial::Scene;
 
@@ -173,7 +173,7 @@ impl<'a> Worker<'a> {
         path: &str,
         body: &Value,
         each: Duration,
-    ) -> Option<(leasehold_harness::Answer, usize)> {
+    ) -> Option<(leasehold_harness::Response, usize)> {
         self.roaming.try_for(each);
         let mut tries = 0;
         while !self.scene.is_given_up() {
@@ -199,14 +199,14 @@ pub(super) fn watch(scene: &Scene) -> Vec<Value> {
     let (mut told, mut at) = (Vec::new(), 0);
     loop {
         match watcher.next_within(SILENCE) {
-            Some(Told::Event(event)) => {
+            Some(WatchItem::Event(event)) => {
                 let is_last = event["resource"] == END && event["event"] == "released";
                 told.push(event);
                 if is_last {
                     return told;
                 }
             }
-            Some(Told::Gap(from, to)) => {
+            Some(WatchItem::Gap(from, to)) => {
                 scene.history.broken(format!("a watcher missed what is from {from} to {to}"));
             }
             None if scene.is_given_up() => {

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Book, Cluster, History, Nodes, Random, within};
+use leasehold_harness::{AddressBook, Cluster, History, Nodes, Random, within};
 
 use super::load::{Worker, watch};
 use super::verdict;
@@ -17,7 +17,7 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(90);
 
 /// What those who work share with those who do harm.
 pub(super) struct Scene {
-    pub(super) book: Book,
+    pub(super) book: AddressBook,
     pub(super) history: History,
     acknowledged: AtomicU64,
     over: OnceLock<Instant>,

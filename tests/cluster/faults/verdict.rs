@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use leasehold_harness::{
-    Book, Client, Cluster, History, Roaming, Value, ask, encode, json, with, within,
+    AddressBook, Client, Cluster, History, Roaming, Value, ask, encode, json, with, within,
 };
 
 use super::load::{END, PREFIX};
@@ -28,7 +28,7 @@ pub(super) fn everything_ends(cluster: &Cluster) {
 
 /// Leaves a mark that a watcher recognizes.
 #[track_caller]
-pub(super) fn mark_the_end(book: &Book) {
+pub(super) fn mark_the_end(book: &AddressBook) {
     let mut client = Roaming::by(book.clone());
     let asked = with(ask(END, "last", 60_000), json!({"request_id": "last"}));
     let token = client.post("/v1/acquire-lock", &asked, PATIENCE).expect("an answer").token();

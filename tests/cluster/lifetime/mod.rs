@@ -11,7 +11,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use leasehold_harness::{Answer, Client, Cluster, Random, Roaming, Value, ask, json, with, within};
+use leasehold_harness::{
+    Client, Cluster, Random, Response, Roaming, Value, ask, json, with, within,
+};
 
 use crate::nodes;
 use judge::{Ends, Life, Look, Reigns, TTL, breaches};
@@ -96,7 +98,7 @@ impl Scene {
     }
 
     /// Posts until there is an answer that settles it. The request must be one that may be repeated.
-    fn post(&self, path: &str, body: &Value) -> Option<Answer> {
+    fn post(&self, path: &str, body: &Value) -> Option<Response> {
         while !self.is_over() {
             let addresses = self.addresses.lock().expect("nobody panics with it").clone();
             let mut roaming = Roaming::new(addresses.into_values().collect::<Vec<_>>());
@@ -198,7 +200,7 @@ impl Scene {
         self.of(lease, |life| life.looks.push(look));
     }
 
-    fn see_who_leads(&self, node: u64, at: SocketAddr, answer: &Answer) {
+    fn see_who_leads(&self, node: u64, at: SocketAddr, answer: &Response) {
         let text = String::from_utf8_lossy(&answer.body);
         let value = |name: &str| -> f64 {
             let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
@@ -240,11 +242,11 @@ impl Scene {
     }
 }
 
-fn get(client: &mut Client, path: &str) -> io::Result<Answer> {
+fn get(client: &mut Client, path: &str) -> io::Result<Response> {
     client.try_call("GET", path, &[("Leasehold-Timeout-Ms", "2000")], b"")
 }
 
-fn look(node: u64, answer: &Answer, ends: Option<Ends>) -> Look {
+fn look(node: u64, answer: &Response, ends: Option<Ends>) -> Look {
     Look { node, sent: answer.sent, received: answer.received, stale: false, ends }
 }
 

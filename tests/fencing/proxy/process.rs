@@ -110,7 +110,7 @@ impl Proxy {
 
     /// Asks one of the operator's addresses.
     #[track_caller]
-    pub(super) fn ops(&self, path: &str) -> leasehold_harness::Answer {
+    pub(super) fn ops(&self, path: &str) -> leasehold_harness::Response {
         Client::new(self.running().ops).get(path)
     }
 

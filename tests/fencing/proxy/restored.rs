@@ -8,7 +8,7 @@ use super::tokens::{grant, release};
 use super::{BINARY, put, service};
 use leasehold_harness::nginx::Nginx;
 use leasehold_harness::process::client_of;
-use leasehold_harness::{Answer, Server, eventually};
+use leasehold_harness::{Response, Server, eventually};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -50,7 +50,7 @@ fn quick(service: &Server, nginx: &Nginx) -> Builder {
         .flag("--lock-ttl", "1s")
 }
 
-fn write(proxy: &Proxy, token: u64, body: &str) -> Answer {
+fn write(proxy: &Proxy, token: u64, body: &str) -> Response {
     let mut client = proxy.client();
     client.send(&put("/a", "r", token, body)).expect("the proxy reads");
     client.finish()

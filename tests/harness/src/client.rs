@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::Answer;
+use crate::Response;
 
 /// Above the longest wait that a request may ask for, so that only a hang exhausts it.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -47,19 +47,19 @@ impl Client {
 
     /// Posts JSON and reads the answer.
     #[track_caller]
-    pub fn post(&mut self, path: &str, body: &Value) -> Answer {
+    pub fn post(&mut self, path: &str, body: &Value) -> Response {
         self.post_bytes(path, body.to_string().as_bytes())
     }
 
     /// Posts bytes that need not be JSON, or JSON that `Value` cannot hold.
     #[track_caller]
-    pub fn post_bytes(&mut self, path: &str, body: &[u8]) -> Answer {
+    pub fn post_bytes(&mut self, path: &str, body: &[u8]) -> Response {
         self.call("POST", path, &[("Content-Type", "application/json")], body)
     }
 
     /// Gets `path`, which must be encoded already.
     #[track_caller]
-    pub fn get(&mut self, path: &str) -> Answer {
+    pub fn get(&mut self, path: &str) -> Response {
         self.call("GET", path, &[], b"")
     }
 
@@ -71,13 +71,13 @@ impl Client {
         path: &str,
         headers: &[(&str, &str)],
         body: &[u8],
-    ) -> Answer {
+    ) -> Response {
         let answer = self.try_call(method, path, headers, body);
         answer.unwrap_or_else(|error| panic!("{method} {path}: {error}"))
     }
 
     /// `post` for tests in which the server may die on the way.
-    pub fn try_post(&mut self, path: &str, body: &Value) -> io::Result<Answer> {
+    pub fn try_post(&mut self, path: &str, body: &Value) -> io::Result<Response> {
         self.try_call(
             "POST",
             path,
@@ -93,7 +93,7 @@ impl Client {
         path: &str,
         headers: &[(&str, &str)],
         body: &[u8],
-    ) -> io::Result<Answer> {
+    ) -> io::Result<Response> {
         self.send(&request(method, path, headers, body))?;
         self.read()
     }
@@ -109,7 +109,7 @@ impl Client {
 
     /// Reads the answer to `begin`.
     #[track_caller]
-    pub fn finish(&mut self) -> Answer {
+    pub fn finish(&mut self) -> Response {
         self.read().unwrap_or_else(|error| panic!("no answer: {error}"))
     }
 
@@ -133,7 +133,7 @@ impl Client {
     }
 
     /// Reads one answer, whatever was sent.
-    pub fn read(&mut self) -> io::Result<Answer> {
+    pub fn read(&mut self) -> io::Result<Response> {
         loop {
             if let Some(answer) = self.parse()? {
                 return Ok(answer);
@@ -153,7 +153,7 @@ impl Client {
         }
     }
 
-    fn parse(&mut self) -> io::Result<Option<Answer>> {
+    fn parse(&mut self) -> io::Result<Option<Response>> {
         let mut slots = [httparse::EMPTY_HEADER; 64];
         let mut head = httparse::Response::new(&mut slots);
         let parsed = head.parse(&self.unread).map_err(io::Error::other)?;
@@ -178,7 +178,7 @@ impl Client {
             (rest[..len].to_vec(), len)
         };
         self.unread.drain(..head_len + body_len);
-        Ok(Some(Answer { status, headers, body, sent: self.sent, received: Instant::now() }))
+        Ok(Some(Response { status, headers, body, sent: self.sent, received: Instant::now() }))
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use crate::{Book, Client, Network, Server, free_ports, json, within};
+use crate::{AddressBook, Client, Network, Server, free_ports, json, within};
 
 /// An election takes two seconds at most on an idle machine.
 const LEADER_PATIENCE: Duration = Duration::from_secs(60);
@@ -20,7 +20,7 @@ pub struct Cluster {
     down: BTreeMap<u64, bool>,
     binary: PathBuf,
     peers: String,
-    book: Book,
+    book: AddressBook,
 }
 
 /// How to start a cluster.
@@ -30,13 +30,13 @@ pub struct Nodes {
     flags: Vec<(String, String)>,
     environment: Vec<(u64, String, PathBuf)>,
     roots: BTreeMap<u64, PathBuf>,
-    places: BTreeMap<u64, Place>,
+    places: BTreeMap<u64, Namespace>,
     root: Option<PathBuf>,
 }
 
 /// Where a node is, if not beside the test.
 #[derive(Debug, Clone)]
-struct Place {
+struct Namespace {
     listen: String,
     peer: String,
     through: Vec<String>,
@@ -89,7 +89,7 @@ impl Nodes {
     pub fn on(mut self, network: &Network) -> Self {
         for id in network.ids() {
             let (listen, peer) = (network.listen(id), network.peer(id));
-            self.places.insert(id, Place { listen, peer, through: network.inside(id) });
+            self.places.insert(id, Namespace { listen, peer, through: network.inside(id) });
         }
         self
     }
@@ -113,7 +113,7 @@ impl Nodes {
             let joined = starting.into_iter().map(|(id, node)| (id, node.join()));
             joined.map(|(id, node)| (id, node.expect("every founder starts"))).collect()
         });
-        let book = Book::default();
+        let book = AddressBook::default();
         let cluster = Cluster { nodes, down: BTreeMap::new(), binary: self.binary, peers, book };
         cluster.note_addresses();
         cluster.leader();
@@ -166,7 +166,7 @@ impl Cluster {
     }
 
     /// The same, in a book that follows them: a node that is started again has another address.
-    pub fn book(&self) -> Book {
+    pub fn book(&self) -> AddressBook {
         self.book.clone()
     }
 

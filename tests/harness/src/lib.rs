@@ -4,7 +4,6 @@
 //! Nothing here links the server. A test sees what an operator and a client see, so it keeps its
 //! meaning when the inside is rewritten.
 
-mod answer;
 pub mod certificate;
 mod client;
 mod clock;
@@ -20,6 +19,7 @@ pub mod postgres;
 pub mod process;
 mod random;
 pub mod redis;
+mod response;
 mod roaming;
 mod server;
 pub mod storm;
@@ -27,7 +27,6 @@ mod verbs;
 mod wait;
 mod watcher;
 
-pub use answer::Answer;
 pub use client::{Client, encode};
 pub use clock::{Clocks, WallClock, ahead};
 pub use cluster::{Cluster, Nodes, slow_sync};
@@ -36,9 +35,10 @@ pub use history::{Breach, History};
 pub use network::Network;
 pub use ports::free_ports;
 pub use random::Random;
-pub use roaming::{Book, Roaming};
+pub use response::Response;
+pub use roaming::{AddressBook, Roaming};
 pub use serde_json::{Value, json};
 pub use server::{Builder, Refused, Server};
 pub use verbs::{ask, ask_on, with};
 pub use wait::{eventually, within};
-pub use watcher::{Told, Watcher};
+pub use watcher::{WatchItem, Watcher};

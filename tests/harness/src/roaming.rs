@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::{Answer, Client};
+use crate::{Client, Response};
 
 /// Where the nodes of a cluster are reached just now. Whoever reads it has a share of it, so that a
 /// node that was started again is found at its new address.
 #[derive(Debug, Clone, Default)]
-pub struct Book(Arc<RwLock<Vec<SocketAddr>>>);
+pub struct AddressBook(Arc<RwLock<Vec<SocketAddr>>>);
 
-impl Book {
+impl AddressBook {
     /// The addresses. There are none while no node runs.
     pub fn read(&self) -> Vec<SocketAddr> {
         self.0.read().expect("no test thread panicked").clone()
@@ -30,7 +30,7 @@ impl Book {
     }
 }
 
-impl From<Vec<SocketAddr>> for Book {
+impl From<Vec<SocketAddr>> for AddressBook {
     fn from(addresses: Vec<SocketAddr>) -> Self {
         Self(Arc::new(RwLock::new(addresses)))
     }
@@ -39,7 +39,7 @@ impl From<Vec<SocketAddr>> for Book {
 /// One client.
 #[derive(Debug)]
 pub struct Roaming {
-    book: Book,
+    book: AddressBook,
     at: usize,
     client: Option<Client>,
     each: Duration,
@@ -53,7 +53,7 @@ impl Roaming {
     }
 
     /// Knows the nodes that are in a book, whenever it looks.
-    pub fn by(book: Book) -> Self {
+    pub fn by(book: AddressBook) -> Self {
         // As long as a client alone has patience: above the longest wait.
         let each = Duration::from_secs(90);
         Self { book, at: 0, client: None, each, tries: 0 }
@@ -85,7 +85,7 @@ impl Roaming {
 
     /// Posts until a node answers with something else than that it cannot, or `patience` is over.
     /// The request must be one that may be repeated.
-    pub fn post(&mut self, path: &str, body: &Value, patience: Duration) -> Option<Answer> {
+    pub fn post(&mut self, path: &str, body: &Value, patience: Duration) -> Option<Response> {
         let give_up_at = Instant::now() + patience;
         self.tries = 0;
         while Instant::now() < give_up_at {
@@ -100,7 +100,7 @@ impl Roaming {
         None
     }
 
-    fn try_post(&mut self, path: &str, body: &Value) -> std::io::Result<Answer> {
+    fn try_post(&mut self, path: &str, body: &Value) -> std::io::Result<Response> {
         let mut client = match self.client.take() {
             Some(client) => client,
             None => {

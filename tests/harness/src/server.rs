@@ -197,7 +197,7 @@ impl Server {
     }
 
     /// All that it has said, on either stream, since it was first started.
-    pub fn said(&self) -> String {
+    pub fn read_log(&self) -> String {
         String::from_utf8_lossy(&fs::read(self.output()).unwrap_or_default()).into_owned()
     }
 
@@ -320,11 +320,11 @@ impl Process {
     /// There, refused, or neither yet.
     fn settled(&mut self, said_before: usize, until: Until) -> Option<Result<(), Refused>> {
         if let Some(status) = self.exited() {
-            let output = self.said().get(said_before..).unwrap_or_default().to_owned();
+            let output = self.read_log().get(said_before..).unwrap_or_default().to_owned();
             return Some(Err(Refused { status, output }));
         }
         if self.addr.port() == 0 {
-            self.addr = announced(self.said().get(said_before..)?)?;
+            self.addr = announced(self.read_log().get(said_before..)?)?;
         }
         if until == Until::Listening {
             return Some(Ok(()));
@@ -337,14 +337,14 @@ impl Process {
         self.child.try_wait().expect("the process is ours")
     }
 
-    fn said(&self) -> String {
+    fn read_log(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.output).unwrap_or_default()).into_owned()
     }
 
     /// Nothing that a client sends may make a thread panic, even if the answer looked fine.
     #[track_caller]
     fn assert_no_panic(&self) {
-        let said = self.said();
+        let said = self.read_log();
         assert!(!said.contains("panicked at"), "the server panicked:\n{said}");
     }
 }
@@ -356,7 +356,7 @@ impl Drop for Process {
         let _ = self.child.kill();
         let _ = self.child.wait();
         if std::thread::panicking() {
-            eprintln!("--- what the server said ---\n{}", self.said());
+            eprintln!("--- what the server said ---\n{}", self.read_log());
         } else {
             self.assert_no_panic();
         }

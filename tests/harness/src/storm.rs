@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Condvar, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::{Answer, Client, Value, ask, ask_on, json, with, within};
+use crate::{Client, Response, Value, ask, ask_on, json, with, within};
 
 /// Connections that acquire what nobody will renew.
 const FILLERS: usize = 4;
@@ -40,7 +40,7 @@ pub struct Storm {
 
 /// How it went.
 #[derive(Debug, Clone)]
-pub struct Course {
+pub struct Timings {
     left: usize,
     /// How long it took to acquire what was left alone.
     pub filled: Duration,
@@ -70,7 +70,7 @@ struct Taken {
 impl Storm {
     /// Makes the storm; whoever takes part is spread over `addresses`.
     #[track_caller]
-    pub fn run(&self, addresses: &[SocketAddr]) -> Course {
+    pub fn run(&self, addresses: &[SocketAddr]) -> Timings {
         let kept = self.open(addresses);
         let ends_at = Instant::now() + self.ends_in;
         let over = &Over::default();
@@ -100,7 +100,7 @@ impl Storm {
             let took = |wanted: &dyn Fn(&Taken) -> bool| -> Vec<Duration> {
                 taken.iter().filter(|one| wanted(one)).map(|one| one.received - one.sent).collect()
             };
-            Course {
+            Timings {
                 left: self.left,
                 filled,
                 ended: ended_at - ends_at,
@@ -230,7 +230,7 @@ fn live(addr: SocketAddr, worker: usize, over: &Over) -> Vec<Taken> {
         let resource = format!("live/{worker}/{}", taken.len());
         let answer = client.acquire(&ask(&resource, "live", 60_000));
         client.let_go(&resource, answer.token());
-        let Answer { sent, received, .. } = answer;
+        let Response { sent, received, .. } = answer;
         taken.push(Taken { sent, received });
     }
     taken
@@ -262,14 +262,14 @@ impl Drop for Ending<'_> {
     }
 }
 
-impl Course {
+impl Timings {
     /// How many times the P99 of acquires before the storm is that during it.
     pub fn p99_ratio(&self) -> f64 {
         share(&self.during, 0.99).as_secs_f64() / share(&self.before, 0.99).as_secs_f64()
     }
 }
 
-impl fmt::Display for Course {
+impl fmt::Display for Timings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{} leases acquired in {:.1?}", self.left, self.filled)?;
         writeln!(f, "all of them ended within {:.1?} of one instant", self.ended)?;
@@ -302,7 +302,7 @@ mod tests {
     fn the_ratio_is_that_of_the_slow_ones() {
         let ms = |range: std::ops::RangeInclusive<u64>| range.map(Duration::from_millis).collect();
         let zero = Duration::ZERO;
-        let course = Course {
+        let course = Timings {
             left: 1,
             filled: zero,
             ended: zero,

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::{Answer, Client, encode};
+use crate::{Client, Response, encode};
 
 /// The smallest acquire: try once, with a lease of its own.
 pub fn ask(resource: &str, client: &str, ttl_ms: u64) -> Value {
@@ -26,7 +26,7 @@ pub fn with(mut body: Value, more: Value) -> Value {
 impl Client {
     /// Sends an acquire.
     #[track_caller]
-    pub fn acquire(&mut self, body: &Value) -> Answer {
+    pub fn acquire(&mut self, body: &Value) -> Response {
         self.post("/v1/acquire-lock", body)
     }
 
@@ -38,13 +38,13 @@ impl Client {
 
     /// Renews by resource and token.
     #[track_caller]
-    pub fn renew(&mut self, resource: &str, token: u64) -> Answer {
+    pub fn renew(&mut self, resource: &str, token: u64) -> Response {
         self.post("/v1/renew-lock", &json!({"resource": resource, "token": token}))
     }
 
     /// Releases by resource and token.
     #[track_caller]
-    pub fn release(&mut self, resource: &str, token: u64) -> Answer {
+    pub fn release(&mut self, resource: &str, token: u64) -> Response {
         self.post("/v1/release-lock", &json!({"resource": resource, "token": token}))
     }
 
@@ -86,7 +86,7 @@ impl Client {
 
     /// Keeps one lease alive.
     #[track_caller]
-    pub fn keep_alive(&mut self, lease: &str) -> Answer {
+    pub fn keep_alive(&mut self, lease: &str) -> Response {
         self.call("POST", &format!("/v1/leases/{lease}/keep-alive"), &[], b"")
     }
 

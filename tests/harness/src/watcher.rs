@@ -24,14 +24,14 @@ pub struct Watcher {
 
 /// What it was told.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Told {
+pub enum WatchItem {
     /// A change.
     Event(Value),
     /// Changes after the first revision, up to and with the second, are not known any more.
     Gap(u64, u64),
 }
 
-impl Told {
+impl WatchItem {
     /// The change that this must be.
     #[track_caller]
     pub fn event(self) -> Value {
@@ -133,13 +133,13 @@ impl Watcher {
 
     /// Waits for what is told next, connecting again as often as it takes.
     #[track_caller]
-    pub fn wait(&mut self) -> Told {
+    pub fn wait(&mut self) -> WatchItem {
         self.next_within(PATIENCE).expect("something is told in time")
     }
 
     /// What is told next, if it is within this time.
     #[track_caller]
-    pub fn next_within(&mut self, time: Duration) -> Option<Told> {
+    pub fn next_within(&mut self, time: Duration) -> Option<WatchItem> {
         let deadline = Instant::now() + time;
         loop {
             if self.stream.is_none() && self.try_connect().is_err() {
@@ -158,7 +158,7 @@ impl Watcher {
     }
 
     /// Reads one block of the stream; `None` if it tells of nothing.
-    fn read(&mut self, deadline: Instant) -> io::Result<Option<Told>> {
+    fn read(&mut self, deadline: Instant) -> io::Result<Option<WatchItem>> {
         let stream = self.stream.as_mut().ok_or(io::ErrorKind::NotConnected)?;
         let block = stream.block(deadline)?;
         let field = |name: &str| {
@@ -172,8 +172,8 @@ impl Watcher {
         let data: Value = serde_json::from_str(data).map_err(io::Error::other)?;
         let number = |name: &str| data[name].as_str().and_then(|text| text.parse().ok());
         Ok(Some(match (field("event"), number("from"), number("to")) {
-            (Some("gap"), Some(from), Some(to)) => Told::Gap(from, to),
-            _ => Told::Event(data),
+            (Some("gap"), Some(from), Some(to)) => WatchItem::Gap(from, to),
+            _ => WatchItem::Event(data),
         }))
     }
 }

@@ -25,11 +25,11 @@ const QUESTION: [u8; 1024] = [b'x'; 1024];
 /// Questions that wait for the connection.
 const WAITING_MAX: usize = 1_024;
 
-type Asked = (Bytes, oneshot::Sender<BytesMut>);
+type Pending = (Bytes, oneshot::Sender<BytesMut>);
 
 /// A connection of each kind.
 struct Transports {
-    frames: mpsc::Sender<Asked>,
+    frames: mpsc::Sender<Pending>,
     http2: SendRequest<Bytes>,
 }
 
@@ -41,7 +41,7 @@ enum Way {
 
 /// One who asks, and waits for the answer.
 enum Asker {
-    Frames(mpsc::Sender<Asked>),
+    Frames(mpsc::Sender<Pending>),
     Http2(SendRequest<Bytes>),
 }
 
@@ -114,7 +114,10 @@ impl Writer for Asker {
 }
 
 /// The questions of all in one stream; whatever waits goes in one write.
-async fn ask_in_frames(stream: TcpStream, mut asked: mpsc::Receiver<Asked>) -> anyhow::Result<()> {
+async fn ask_in_frames(
+    stream: TcpStream,
+    mut asked: mpsc::Receiver<Pending>,
+) -> anyhow::Result<()> {
     let (mut sink, mut answers) = Framed::new(stream, LengthDelimitedCodec::new()).split();
     let (waits, mut waiting) = mpsc::unbounded_channel();
     let ask = async {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::ensure;
-use leasehold_harness::{Server, Told, Watcher, ask, eventually};
+use leasehold_harness::{Server, WatchItem, Watcher, ask, eventually};
 
 use crate::drive;
 use crate::figures::{Figures, ratio};
@@ -75,7 +75,10 @@ fn check_and_close(server: &Server, watchers: Vec<Watcher>) -> anyhow::Result<()
         let name = format!("any{i}/lock");
         let token = client.acquire(&ask(&name, "watched", 60_000)).token();
         let told = watcher.wait();
-        ensure!(matches!(&told, Told::Event(event) if event["token"] == token), "{name}: {told:?}");
+        ensure!(
+            matches!(&told, WatchItem::Event(event) if event["token"] == token),
+            "{name}: {told:?}"
+        );
         client.let_go(&name, token);
     }
     eventually("the streams are closed", || client.metric("leasehold_watch_streams") == 0);

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::Answer;
+use crate::Response;
 
 /// A promise that a history breaks, as a sentence.
 #[derive(Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl History {
 
     /// A client read the answer that ends its acquire. Gives the token of a grant.
     #[track_caller]
-    pub fn answered(&self, client: &str, request: &str, answer: &Answer) -> Option<u64> {
+    pub fn answered(&self, client: &str, request: &str, answer: &Response) -> Option<u64> {
         let asked = lock(&self.open).remove(&(client.to_owned(), request.to_owned()));
         let Some(asked) = asked else {
             self.report(format!("{client}/{request} was answered without being open: {answer}"));
@@ -83,12 +83,12 @@ impl History {
 
     /// A client read this grant. A repeat of it may only confirm what is known.
     #[track_caller]
-    pub fn granted(&self, client: &str, answer: &Answer) -> u64 {
+    pub fn granted(&self, client: &str, answer: &Response) -> u64 {
         self.granted_since(answer.sent, client, answer)
     }
 
     #[track_caller]
-    fn granted_since(&self, asked: Instant, client: &str, answer: &Answer) -> u64 {
+    fn granted_since(&self, asked: Instant, client: &str, answer: &Response) -> u64 {
         let grant = answer.ok();
         let token = answer.token();
         let resource = grant["resource"].as_str().unwrap_or_default().to_owned();
@@ -122,7 +122,7 @@ impl History {
 
     /// A client read that its renewal took effect.
     #[track_caller]
-    pub fn renewed(&self, resource: &str, token: u64, answer: &Answer) {
+    pub fn renewed(&self, resource: &str, token: u64, answer: &Response) {
         let until = answer.sent + answer.valid_for();
         self.change(resource, token, |window| {
             window.until = window.until.max(until);
@@ -145,7 +145,7 @@ impl History {
     }
 
     /// A client read that its grant had ended without its doing.
-    pub fn ended(&self, resource: &str, token: u64, answer: &Answer) {
+    pub fn ended(&self, resource: &str, token: u64, answer: &Response) {
         let mut early = None;
         self.change(resource, token, |window| {
             early = window.promised.checked_duration_since(answer.received);
@@ -249,7 +249,7 @@ mod tests {
     use serde_json::json;
 
     /// A grant that was asked for at `at` and read a millisecond later.
-    pub(super) fn grant(resource: &str, token: u64, at: Instant, valid_ms: u64) -> Answer {
+    pub(super) fn grant(resource: &str, token: u64, at: Instant, valid_ms: u64) -> Response {
         let body = json!({
             "resource": resource, "token": token, "mode": "exclusive", "valid_for_ms": valid_ms,
         });
@@ -258,8 +258,8 @@ mod tests {
         answer
     }
 
-    fn told(status: u16, at: Instant, body: &Value) -> Answer {
-        Answer {
+    fn told(status: u16, at: Instant, body: &Value) -> Response {
+        Response {
             status,
             headers: Vec::new(),
             body: body.to_string().into_bytes(),

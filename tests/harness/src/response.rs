@@ -6,7 +6,7 @@ use serde_json::Value;
 
 /// An answer as it came off the wire, with the instants that a careful client would count from.
 #[derive(Debug, Clone)]
-pub struct Answer {
+pub struct Response {
     /// The status code.
     pub status: u16,
     /// Header names in lower case, with their values, in the order received.
@@ -19,7 +19,7 @@ pub struct Answer {
     pub received: Instant,
 }
 
-impl Answer {
+impl Response {
     /// The value of a header, by its lower-case name.
     pub fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|(key, _)| key == name);
@@ -98,7 +98,7 @@ impl Answer {
     }
 }
 
-impl std::fmt::Display for Answer {
+impl std::fmt::Display for Response {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let body = String::from_utf8_lossy(&self.body);
         write!(f, "{} {:?} {}", self.status, self.headers, body)
