@@ -1,4 +1,4 @@
-//! Any node answers: requests go to the leader, and clients need not know who that is.
+//! Followers forward requests, so clients need not know the leader.
 
 use std::time::Duration;
 

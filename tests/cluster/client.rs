@@ -1,5 +1,4 @@
-//! The client and the commands know several nodes: what they do goes on when one of these dies or
-//! freezes.
+//! Client commands with several servers survive the death or freeze of one.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -14,7 +13,7 @@ use crate::nodes;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A command that knows these nodes, in this order.
+/// A command with these nodes as its servers, in this order.
 fn leasehold(cluster: &Cluster, ids: &[u64], args: &[&str]) -> Command {
     let urls: Vec<String> =
         ids.iter().map(|id| format!("http://{}", cluster.node(*id).addr())).collect();
@@ -26,7 +25,7 @@ fn leasehold(cluster: &Cluster, ids: &[u64], args: &[&str]) -> Command {
 
 fn all(cluster: &Cluster) -> Vec<u64> {
     let mut ids = cluster.up();
-    // The leader first: it is the one that every command would ask.
+    // The leader comes first, so commands connect to it.
     let leader = cluster.leader();
     ids.sort_by_key(|id| *id != leader);
     ids
@@ -61,7 +60,7 @@ fn a_job_is_not_disturbed_when_the_leader_dies() {
     let leader = cluster.leader();
     cluster.kill9(leader);
     cluster.leader();
-    // Taken later and for as long, and never renewed: when it is over, the job's would be.
+    // The marker has the job's TTL and starts later. A job that outlives it must have renewed.
     let mut roaming = Roaming::new(cluster.addresses());
     let marker = roaming.post("/v1/acquire-lock", &ask("marker", "m", 8_000), PATIENCE);
     marker.expect("a node answers").ok();
@@ -77,7 +76,7 @@ fn a_job_is_not_disturbed_when_the_leader_dies() {
     eventually("the lock is given back", || client.holders("job").is_empty());
 }
 
-/// Whether the first in line is this client, and whether it is there at the moment.
+/// If `client` has the first ticket, returns whether the ticket is attached.
 fn first_in_line(lock: &Value, client: &str) -> Option<bool> {
     let first = &lock["queue"][0];
     (first["client_id"] == client).then(|| first["attached"] == json!(true))
@@ -85,7 +84,7 @@ fn first_in_line(lock: &Value, client: &str) -> Option<bool> {
 
 #[test]
 fn who_waits_through_a_node_that_freezes_keeps_the_place_through_another_one() {
-    // Longer than a loaded machine takes to notice.
+    // Longer than failure detection takes on a loaded machine.
     let cluster = nodes().flag("--claim-window-ms", 50_000).start(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let mut client = cluster.client(leader);

@@ -1,4 +1,4 @@
-//! Leadership changes hands in good order when a node is stopped.
+//! A stopping leader transfers leadership first.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use leasehold_harness::{ask, eventually, json, with};
 
 use crate::nodes;
 
-/// What the drain may take, and a little for a loaded machine.
+/// The drain time, with slack for a loaded machine.
 const DRAIN: Duration = Duration::from_secs(30);
 
 #[test]
@@ -25,7 +25,7 @@ fn a_leader_that_is_stopped_has_an_heir_before_it_is_gone() {
     waiter.finish().problem(503, "shutting_down");
     let status = cluster.node_mut(leader).finish_stop(DRAIN);
     assert!(status.success(), "{status}");
-    // Asked once, at once: nobody has to be elected first.
+    // No retry: there is no election to wait for.
     let mut client = cluster.client(follower);
     assert!(client.acquire(&ask("s", "a", 60_000)).token() > held);
     assert_eq!(client.queue_length("r"), 1, "its place is kept");

@@ -1,5 +1,4 @@
-//! Nodes die under load, one after the other and all at once: no promise is broken, and what was
-//! acknowledged is still there.
+//! Nodes are killed under load, singly and all at once. Nothing acknowledged is lost.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -12,7 +11,7 @@ use crate::nodes;
 
 const WORKERS: u64 = 16;
 const LEASE_MS: u64 = 600_000;
-/// Longer than a round of the other two takes, so that they commit ahead of the leader's disk.
+/// Longer than a replication round, so followers commit ahead of the leader's disk.
 const SLOW_MS: &str = "30";
 /// Above any election, so that only a hang exhausts it.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -34,8 +33,8 @@ fn the_leader_is_killed_again_and_again_and_no_promise_is_broken() {
     });
 }
 
-/// Followers may commit what the leader has not flushed: a leader that resumed its term after such a
-/// crash would give out tokens a second time.
+/// Followers may commit entries that the leader has not flushed. If it resumed its term after a
+/// crash, it would issue tokens twice.
 #[test]
 fn all_nodes_are_killed_at_once_with_a_slow_disk_under_the_leader() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -48,7 +47,7 @@ fn all_nodes_are_killed_at_once_with_a_slow_disk_under_the_leader() {
     cluster.hand_over(Some(1));
     set(SLOW_MS);
     kill_rounds(cluster, rounds(3), |cluster, _| {
-        // The leader first: what it has not flushed is on the others.
+        // Node 1 leads and dies first, with unflushed entries.
         for id in cluster.up() {
             cluster.kill9(id);
         }
@@ -59,7 +58,7 @@ fn all_nodes_are_killed_at_once_with_a_slow_disk_under_the_leader() {
     });
 }
 
-/// Those who stand in line when leaders die, one after the other.
+/// The number of waiters.
 const IN_LINE: u64 = 8;
 
 #[test]
@@ -72,7 +71,7 @@ fn who_stands_in_line_keeps_its_place_when_leaders_die() {
     std::thread::scope(|scope| {
         let waiting: Vec<_> = (0..IN_LINE)
             .map(|nth| {
-                // Through each of the nodes, and each goes on with another when its own is gone.
+                // The waiters start on different nodes and fail over.
                 let mut waiter = Roaming::by(book.clone()).from_node(nth as usize);
                 let waits = scope.spawn(move || {
                     let more = json!({"request_id": "once", "wait_ms": 60_000});
@@ -104,7 +103,7 @@ fn who_stands_in_line_keeps_its_place_when_leaders_die() {
     });
 }
 
-/// Work goes on while `harm` is done, round after round; then everything is looked at.
+/// In each round, runs `harm` under load and checks the history.
 fn kill_rounds(mut cluster: Cluster, rounds: u64, harm: impl Fn(&mut Cluster, u64)) {
     let history = History::default();
     let seed = Random::seed_from_environment();
@@ -118,8 +117,6 @@ fn kill_rounds(mut cluster: Cluster, rounds: u64, harm: impl Fn(&mut Cluster, u6
     for round in 0..rounds {
         let (over, acknowledged) = (AtomicBool::new(false), AtomicU64::new(0));
         let addresses = cluster.addresses();
-        // Ports change with every start, so whoever works through it is told of new addresses by
-        // the next round only; two of three nodes are enough to go on.
         std::thread::scope(|scope| {
             for id in 0..WORKERS {
                 let worker = Worker {
@@ -171,8 +168,7 @@ struct Worker<'a> {
 }
 
 impl Worker<'_> {
-    /// Works until it is over. A request without an answer is repeated under its id elsewhere, so
-    /// none is left open while a majority runs.
+    /// Works until stopped. Failed requests are retried on other nodes with the same id.
     fn run(mut self) {
         let mut request = 0;
         while !self.over.load(Ordering::Relaxed) {
@@ -203,7 +199,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Nothing, if the work is over before there is an answer.
+    /// Returns `None` if the round ends before a response arrives.
     fn post(
         &mut self,
         path: &str,

@@ -1,4 +1,4 @@
-//! What a follower says when it loses its leader, and what the next leader still knows.
+//! A follower reports the loss of its leader, and the next leader keeps the state.
 
 use leasehold_harness::{Nodes, ask, eventually, within};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Several nodes, each a real process: what clients see when nodes die, freeze and come back.
+//! Clusters of real processes: what clients see when nodes die, freeze and return.
 
 mod answers;
 mod client;

@@ -1,4 +1,4 @@
-//! Members come and go while the cluster works.
+//! Membership changes in a running cluster.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,17 +11,17 @@ use crate::nodes;
 
 /// Generous: a loaded machine takes seconds for what takes a tenth of one.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// A node that was removed from its cluster.
+/// The exit code of a removed node.
 const REMOVED: i32 = 77;
 
-/// An empty node, and where peers reach it.
+/// An empty node and its peer address.
 fn empty(id: u64) -> (Builder, String) {
     let address = free_ports(1)[0].to_string();
     let builder = Server::builder(env!("CARGO_BIN_EXE_leasehold"));
     (builder.flag("--node-id", id).flag("--peer-listen", &address), address)
 }
 
-/// One that asks a running node to take it in.
+/// Starts an empty node with `--join`.
 fn joining(id: u64, at: &Server) -> Server {
     let (builder, _) = empty(id);
     builder.flag("--join", format!("http://{}", at.addr())).start()
@@ -31,7 +31,7 @@ fn change(client: &mut Client, what: &str, body: &Value) -> leasehold_harness::R
     client.post(&format!("/v1/cluster/{what}"), body)
 }
 
-/// Gives a learner a vote, once it has caught up.
+/// Promotes a learner once it has caught up.
 fn promote(client: &mut Client, id: u64) {
     within(PATIENCE, "the learner is promoted", || {
         let answer = change(client, "promote", &json!({ "id": id }));
@@ -44,7 +44,7 @@ fn remove(client: &mut Client, id: u64) {
     change(client, "remove", &json!({ "id": id })).ok();
 }
 
-/// What a node sees of another one.
+/// A member's entry in the cluster status.
 fn seen(client: &mut Client, id: u64) -> Option<Value> {
     let view = client.get("/v1/cluster").ok();
     let nodes = view["nodes"].as_array().expect("a list").clone();
@@ -75,7 +75,7 @@ fn one_node_grows_into_three_by_the_wish_of_the_new_ones() {
     for id in [2, 3] {
         let node = joining(id, &first);
         assert_eq!(role(&mut client, id).as_deref(), Some("learner"));
-        // A learner serves clients: it passes on what only the leader can answer.
+        // A learner forwards requests to the leader.
         assert_eq!(node.client().holders("r"), [held]);
         promote(&mut client, id);
         assert_eq!(role(&mut client, id).as_deref(), Some("follower"));
@@ -83,7 +83,7 @@ fn one_node_grows_into_three_by_the_wish_of_the_new_ones() {
     }
     let refused = client.post("/v1/acquire-lock", &ask("s", "a", 1_000));
     refused.problem(400, "invalid_request");
-    // The one that was alone is not needed any more.
+    // The cluster survives without its founder.
     let mut first = first;
     first.kill9();
     let mut others = Roaming::new(grown.iter().map(Server::addr).collect::<Vec<_>>());
@@ -115,14 +115,14 @@ fn a_dead_node_is_replaced_under_load() {
         assert!(tokens.windows(2).all(|pair| pair[0] < pair[1]), "{tokens:?}");
         assert!(tokens.len() > 10, "there was load: {tokens:?}");
 
-        // The dead one does not come back to where it was.
+        // The removed node cannot rejoin.
         let refused = cluster.node_mut(dead).try_restart().expect_err("it is no member");
         assert_eq!(refused.status.code(), Some(REMOVED), "{}", refused.output);
         assert!(refused.output.contains("was removed"), "{}", refused.output);
     });
 }
 
-/// Takes and gives back one lock again and again; answers its tokens.
+/// Acquires and releases one lock until stopped. Returns the tokens.
 fn work(addresses: Vec<std::net::SocketAddr>) -> impl FnOnce(&AtomicBool) -> Vec<u64> {
     move |done| {
         let mut client = Roaming::new(addresses);
@@ -166,7 +166,7 @@ fn a_removed_follower_says_so_and_stops() {
     assert_says_removed(new);
     assert_eq!(cluster.leader(), leader, "nobody was disturbed");
 
-    // An id is used once. What was refused is no removal.
+    // A removal retires the id. A refused removal does not.
     change(&mut client, "remove", &json!({ "id": 5 })).problem(404, "not_found");
     let (again, address) = empty(4);
     let again = again.begin();
@@ -194,7 +194,7 @@ fn what_must_not_happen_to_members_is_refused_with_a_reason() {
     let refused = change(&mut client, "add", &json!({ "id": 4, "peer_addr": nowhere }));
     assert!(refused.status >= 400, "{refused:?}");
 
-    // A wiped node is not let in under its old id, whatever it asks.
+    // A wiped node cannot join under its old id.
     wipe(&mut cluster, others[0]);
     let (_, address) = empty(9);
     let url = format!("http://{}", cluster.node(leader).addr());
@@ -206,13 +206,13 @@ fn what_must_not_happen_to_members_is_refused_with_a_reason() {
     within(PATIENCE, "it is told why", || {
         wiped.read_log().contains("has other data").then_some(())
     });
-    // With it gone, the other follower is needed.
+    // The quorum now needs the other follower.
     let refused = change(&mut client, "remove", &json!({ "id": others[1] }));
     let refused = refused.problem_of_any_kind();
     assert!(refused["detail"].as_str().is_some_and(|text| text.contains("voters")), "{refused}");
 }
 
-/// As when every container of a cluster is made anew.
+/// As when all containers of a cluster are recreated.
 #[test]
 fn members_that_all_got_new_addresses_find_each_other() {
     let mut cluster = nodes().start(3);
@@ -231,7 +231,7 @@ fn members_that_all_got_new_addresses_find_each_other() {
             seen(&mut client, id).filter(|node| node["peer_addr"] == **at)
         });
     }
-    // From here on each of them finds the others by what the members say.
+    // The membership now has the new addresses.
     let follower = cluster.follower();
     cluster.kill9(follower);
     cluster.restart(follower);

@@ -1,4 +1,4 @@
-//! Who belongs to a cluster, and who does not any more.
+//! Founding a cluster, and refusing nodes that are not members.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ fn two_founders() -> [Builder; 2] {
     })
 }
 
-/// What a node that is not ready says that it waits for.
+/// The reason that `/readyz` gives.
 fn waits_for(client: &mut Client) -> String {
     let problem = client.get("/readyz").problem(503, "not_ready");
     problem["detail"].as_str().expect("a text").to_owned()
@@ -74,7 +74,7 @@ fn a_node_that_waits_for_others_answers_probes_and_says_what_it_waits_for() {
     first.ready();
     let token = second.client().acquire(&ask("r", "a", 600_000)).token();
 
-    // The same for a quorum.
+    // A node that waits for a quorum reports that too.
     first.kill9();
     second.kill9();
     first.begin_restart();

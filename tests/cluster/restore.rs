@@ -1,4 +1,4 @@
-//! Nodes that are lost for good: a service from a backup, and from the one node that is left.
+//! Disaster recovery from a backup and from one surviving node.
 
 use std::process::Command;
 
@@ -35,7 +35,7 @@ fn the_one_node_that_is_left_goes_on_without_issuing_a_token_twice() {
     let tokens: Vec<u64> =
         (0..20).map(|n| client.acquire(&ask(&format!("r/{n}"), "a", 600_000)).token()).collect();
     let newest = *tokens.last().expect("some");
-    // Not the leader: it may not know of everything as committed.
+    // A follower, because its commit index may lag.
     let left = cluster.follower();
     for id in cluster.up() {
         cluster.kill9(id);
@@ -53,7 +53,7 @@ fn the_one_node_that_is_left_goes_on_without_issuing_a_token_twice() {
     let kept = made["files_before"].as_str().expect("they are kept");
     assert!(std::path::Path::new(kept).join("log.redb").exists());
 
-    // The founders that its command line still names change nothing.
+    // The old `--peers` flag has no effect.
     cluster.restart(left);
     let mut client = cluster.client(left);
     let floor = made["token_floor"].as_u64().expect("a number");
@@ -90,7 +90,7 @@ fn nodes_join_what_was_restored() {
     let second = node(2).flag("--peer-listen", free_ports(1)[0]);
     let second = second.flag("--join", format!("http://{}", first.addr())).start();
     let mut client = second.client();
-    // It finds the leader, and knows what was before.
+    // The new node finds the leader and has the history.
     eventually("it passes on what only the leader can answer", || {
         client.acquire(&ask("probe", "a", 600_000)).status == 200
     });

@@ -1,4 +1,4 @@
-//! Nodes that are silent for a while, and for less than an election.
+//! Short silences of nodes, and the staleness that reads report.
 
 use std::time::{Duration, Instant};
 
@@ -7,27 +7,27 @@ use leasehold_harness::{Client, Cluster, Response, ask, eventually, json, with, 
 use crate::faults::wires;
 use crate::nodes;
 
-/// Of the profile that the nodes have, whose times a busy machine does not reach by itself.
+/// The leader lease of the `wan` profile, which is longer than scheduling delays.
 const LEASE: Duration = Duration::from_secs(3);
-/// A refusal would have come in less.
+/// An immediate refusal would arrive within this time.
 const REFUSED_WITHIN: Duration = Duration::from_millis(300);
 /// Above any election, so that only a hang exhausts it.
 const PATIENCE: Duration = Duration::from_secs(90);
-/// The machine may be too slow for some of them.
+/// A slow machine may miss the window in some attempts.
 const ATTEMPTS: usize = 10;
 
-/// Longer than nodes wait for a word about what they have passed on, by the age of what a follower
-/// holds: that is up to three heartbeats more than its leader has been silent for.
+/// The staleness at which a forwarding session has timed out. Staleness can exceed the leader's
+/// silence by three heartbeats.
 const LOST: Duration = Duration::from_millis(3_000);
 
-/// How long a node stands still whose answers are read then, and how many of them.
+/// How long the follower is frozen.
 const STOOD_STILL: Duration = Duration::from_secs(1);
 const STALE_READS: usize = 64;
 const PAGE: usize = 500;
 const ASK_STALE: &str = "GET /v1/locks?prefix=late&limit=1000&consistency=stale HTTP/1.1\r\n\
     Host: localhost\r\n\r\n";
 
-/// It is sent to the same leader again, which knows it by its id.
+/// The follower forwards the request again, and the leader recognises its id.
 #[test]
 fn a_wait_through_another_node_outlives_a_moment_without_its_leader() {
     let cluster = nodes().flag("--raft-profile", "wan").start(3);
@@ -47,7 +47,7 @@ fn a_wait_through_another_node_outlives_a_moment_without_its_leader() {
     assert!(waiter.finish().token() > held);
 }
 
-/// The words of the leader that lay in its sockets meanwhile are not news.
+/// Heartbeats buffered during a freeze must not reset the staleness.
 #[test]
 fn a_node_that_stood_still_is_not_younger_than_what_it_lacks() {
     let cluster = nodes().start(3);
@@ -55,7 +55,7 @@ fn a_node_that_stood_still_is_not_younger_than_what_it_lacks() {
     let mut client = cluster.client(leader);
     let mut stale = cluster.client(follower);
     stale.get("/v1/locks?consistency=stale").ok();
-    // A page that takes a while to write: meanwhile the node hears of more.
+    // A large page is slow to render, so the node receives heartbeats meanwhile.
     for nth in 0..PAGE {
         client.acquire(&ask(&format!("late/page/{nth}"), "a", 600_000)).token();
     }
@@ -90,7 +90,7 @@ fn a_node_that_stood_still_is_not_younger_than_what_it_lacks() {
     assert!(lacked > 0, "none of the answers was old");
 }
 
-/// It speaks until it notices that nobody follows it any more, and knows nothing new.
+/// A deposed leader sends heartbeats until it notices that it has no quorum.
 #[test]
 fn who_hears_a_leader_of_the_past_is_not_younger_than_what_it_lacks() {
     let Some(network) = wires(5) else { return };
@@ -138,7 +138,7 @@ fn a_lease_that_has_run_out_is_waited_for_while_the_term_lasts() {
     );
 }
 
-/// Whether the leader outlived the silence, and if so, has granted what was asked meanwhile.
+/// Returns whether the leader kept its term. If so, asserts that it granted the pending acquire.
 fn was_waited_for(cluster: &Cluster, resource: &str) -> bool {
     let leader = cluster.leader();
     let mut client = cluster.client(leader);
@@ -161,7 +161,7 @@ fn was_waited_for(cluster: &Cluster, resource: &str) -> bool {
     true
 }
 
-/// For how long no quorum has answered this node, or it may lack what its leader has done.
+/// A node's staleness. On a leader, this is the time since the last quorum.
 fn silent_for(client: &mut Client) -> Duration {
     age(&client.get("/v1/locks?consistency=stale"))
 }

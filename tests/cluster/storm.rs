@@ -1,4 +1,4 @@
-//! Very many deadlines at once in a cluster, among which the few that are kept must not drown.
+//! An expiry storm in a cluster must not cost a renewed lease.
 
 use std::time::Duration;
 
@@ -17,6 +17,6 @@ fn a_hundred_thousand_leases_end_at_once_while_others_are_kept_and_taken_through
         ends_in: Duration::from_secs(14),
     };
     let course = storm.run(&cluster.addresses());
-    // For whoever reads on: how long things take is the machine's.
+    // Timings depend on the machine, so they are only printed.
     eprintln!("{course}");
 }

@@ -1,5 +1,4 @@
-//! Watchers that are cut and moved between nodes, over and over: every change once and in order, or
-//! an explicit gap.
+//! A watcher that moves between nodes gets every change once and in order, or an explicit gap.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,16 +10,16 @@ use crate::nodes;
 
 const TRANSITIONS: usize = 10_000;
 const CUT_EVERY: Duration = Duration::from_millis(50);
-/// Each works on a resource of its own.
+/// Each worker has its own resource.
 const WORKERS: usize = 4;
 
 /// Longer than a stop takes on a loaded machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What happened to each resource, in the order in which it happened.
+/// The events and tokens of each resource, in order.
 type Stories = BTreeMap<String, Vec<(String, u64)>>;
 
-/// Takes and gives back one resource again and again. Two changes a round.
+/// Acquires and releases one resource, which makes two changes per round.
 fn work(addr: SocketAddr, resource: &str, rounds: usize) -> Vec<(String, u64)> {
     let mut client = Client::new(addr);
     let mut story = Vec::new();
@@ -32,7 +31,7 @@ fn work(addr: SocketAddr, resource: &str, rounds: usize) -> Vec<(String, u64)> {
     story
 }
 
-/// `transitions` in all, by workers who are spread over the nodes.
+/// Makes `transitions` changes with workers spread over the nodes.
 fn traffic(addresses: &[SocketAddr], transitions: usize) -> Stories {
     std::thread::scope(|scope| {
         let work = |worker: usize| {
@@ -68,17 +67,17 @@ fn assert_in_order(events: &[Value]) {
     }
 }
 
-/// One who follows, and how often it was cut.
+/// A watcher that counts its disconnects.
 struct Moving<'a> {
     watcher: Watcher,
     addresses: &'a [SocketAddr],
     cuts: usize,
-    /// In the middle of an event.
+    /// Disconnects in the middle of an event.
     amid: usize,
 }
 
 impl Moving<'_> {
-    /// Cuts the stream, every second time when a part of an event has come, and goes on elsewhere.
+    /// Moves to the next node. Every second cut falls inside an event.
     fn move_on(&mut self) {
         if self.cuts.is_multiple_of(2) && self.watcher.cut_amid(CUT_EVERY) {
             self.amid += 1;
@@ -87,8 +86,8 @@ impl Moving<'_> {
         self.watcher.moved_to(self.addresses[self.cuts % self.addresses.len()]);
     }
 
-    /// Follows until so many events were told. A stream is cut after its time, but not before it
-    /// has told of something: on a busy machine nobody would get anywhere.
+    /// Collects `count` events. Each connection delivers at least one, so a busy machine makes
+    /// progress.
     fn follow(&mut self, count: usize) -> Vec<Value> {
         let mut told = Vec::new();
         while told.len() < count {
@@ -124,8 +123,7 @@ fn a_watch_that_is_cut_and_moved_every_50_ms_tells_ten_thousand_transitions_once
     assert!(cuts >= 20 && amid > 0, "{cuts} cuts, {amid} in the middle of an event");
 }
 
-/// What each node keeps in its file, in blocks. A stop writes what waits, and after the start the
-/// file is all that a node knows.
+/// The events that a node retains on disk. After a restart it has no others.
 const FEW: u64 = 1_000;
 
 #[test]
@@ -153,7 +151,7 @@ fn a_watch_that_was_away_for_too_long_is_told_of_the_gap_by_whichever_node_it_co
         while told.last().is_none_or(|event| revision(event) < newest) {
             told.push(watcher.wait().event());
         }
-        // Nothing else happened, so that every revision after the gap is one of these.
+        // There was no other traffic, so the revisions are consecutive.
         let revisions: Vec<u64> = told.iter().map(revision).collect();
         assert_eq!(revisions, (to + 1..=newest).collect::<Vec<_>>(), "node {id}");
         for (resource, story) in stories(&told) {
@@ -163,7 +161,7 @@ fn a_watch_that_was_away_for_too_long_is_told_of_the_gap_by_whichever_node_it_co
     }
 }
 
-/// A node that has just lost its leader says so instead of serving.
+/// Waits until every node knows the leader.
 fn all_serve(cluster: &Cluster) {
     eventually("every node serves", || {
         let serves = |id| cluster.client(id).get("/v1/lock?resource=any").status == 200;

@@ -1,4 +1,4 @@
-//! The service about itself.
+//! Health probes, metrics, statistics and settings.
 
 use leasehold_harness::{Value, ask, eventually, json, with};
 

@@ -16,7 +16,7 @@ fn an_ended_request_is_remembered_for_its_time_and_then_forgotten() {
     let ended = Instant::now();
     client.let_go("r", token);
     let mut again = 0;
-    // The repeat is the question: it is refused until it is a new request.
+    // A retry is refused until the request id is forgotten.
     eventually("the request is forgotten", || {
         let answer = client.acquire(&body);
         if answer.status != 200 {

@@ -1,4 +1,4 @@
-//! A backup of a service at work, and the service that is made of it.
+//! Backup under load, and restore.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use leasehold_harness::{Server, Value, WallClock, WatchItem, Watcher, ask, event
 use crate::server;
 
 const LEASEHOLD: &str = env!("CARGO_BIN_EXE_leasehold");
-/// How far tokens and revisions jump at least.
+/// The minimum jump of tokens and revisions.
 const JUMP: u64 = 1 << 40;
 
 fn text(bytes: &[u8]) -> String {
@@ -24,7 +24,7 @@ fn run(args: &[&str]) -> Output {
     Command::new(LEASEHOLD).args(args).output().expect("the binary is there")
 }
 
-/// What it complained of.
+/// Asserts the exit code and returns standard error.
 #[track_caller]
 fn refused(output: &Output, code: i32) -> String {
     let said = text(&output.stderr);
@@ -33,7 +33,7 @@ fn refused(output: &Output, code: i32) -> String {
     said
 }
 
-/// What it did, as a document.
+/// Asserts success and parses standard output.
 #[track_caller]
 fn document(output: &Output) -> Value {
     assert!(output.status.success(), "{}", text(&output.stderr));
@@ -53,7 +53,7 @@ fn restore(file: &Path, dir: &Path, flags: &[&str]) -> Output {
     command.args(["--output", "json"]).output().expect("the binary is there")
 }
 
-/// A server whose data is gone, and the place for other data.
+/// Kills the server and deletes its data directory.
 fn emptied(mut server: Server) -> (Server, PathBuf) {
     server.kill9();
     let dir = server.data_dir().to_owned();
@@ -61,7 +61,7 @@ fn emptied(mut server: Server) -> (Server, PathBuf) {
     (server, dir)
 }
 
-/// A backup of a small service, and the service.
+/// Starts a server with three locks and backs it up.
 fn small(home: &Path) -> (Server, PathBuf) {
     let server = server();
     let mut client = server.client();
@@ -79,7 +79,7 @@ fn a_service_made_of_a_backup_taken_under_load_issues_no_token_twice() {
     let file = home.path().join("backup");
     let server = server();
     let mut client = server.client();
-    // It lives on when the backup is taken, and is the longest.
+    // The longest lease in the backup.
     let held = client.acquire(&ask("held", "holder", 2_500)).token();
     let (highest, stop) = (AtomicU64::new(0), AtomicBool::new(false));
     let taken = std::thread::scope(|scope| {
@@ -102,7 +102,7 @@ fn a_service_made_of_a_backup_taken_under_load_issues_no_token_twice() {
         eventually("there is work", || highest.load(Ordering::Relaxed) > before + 200);
         let acknowledged = highest.load(Ordering::Relaxed);
         let taken = back_up(&server, &file);
-        // Everything that was answered before is in it.
+        // The backup has every acknowledged grant.
         assert!(taken["last_token"].as_u64() >= Some(acknowledged), "{taken}");
         let then = highest.load(Ordering::Relaxed);
         eventually("the work goes on", || highest.load(Ordering::Relaxed) > then + 200);
@@ -125,7 +125,7 @@ fn a_service_made_of_a_backup_taken_under_load_issues_no_token_twice() {
     server.restart();
 
     let mut client = server.client();
-    // Whoever held a lock may still believe in it.
+    // Earlier holders may still be within their validity.
     let answer = client.acquire(&ask("held", "other", 60_000));
     let problem = answer.problem(503, "not_ready");
     assert!(problem["retry_after_ms"].as_u64() <= Some(hold_ms), "{problem}");
@@ -134,12 +134,12 @@ fn a_service_made_of_a_backup_taken_under_load_issues_no_token_twice() {
         let token = client.acquire(&ask(resource, "other", 60_000)).token();
         assert!(token > late.max(highest) && token > JUMP, "{resource}: {token}");
     }
-    // How it ended is on record, and that a token of before is none of now.
+    // The old grant is recorded as ended by the restore.
     let grants = client.get(&format!("/v1/grants?token={held}&resource=held")).ok();
     assert_eq!(grants["items"][0]["how"], "restored", "{grants}");
     client.release("held", held).problem(410, "grant_ended");
 
-    // A watcher from before hears of what it cannot be told, from wherever it was.
+    // A watcher that resumes from any old revision gets a gap.
     for from in [position, revision_of(&taken)] {
         let told = Watcher::new(server.addr(), "", Some(from)).wait();
         assert!(
@@ -169,7 +169,7 @@ fn a_second_restore_starts_higher_on_a_clock_that_is_behind() {
     assert_eq!(floor(&second), floor(&first) + (1 << 36));
     assert_eq!(revision_of(&second), revision_of(&first) + (1 << 36));
 
-    // A typed floor counts, and does not lower the note.
+    // An explicit floor applies but does not lower the saved one.
     assert!(text(&at(3, "9").stderr).contains("was used before"));
     assert_eq!(floor(&document(&at(2, "auto"))), floor(&second) + (1 << 36));
 
@@ -194,7 +194,7 @@ fn a_service_that_is_told_not_to_wait_grants_at_once() {
     assert_eq!((&made["grants_ended"], &made["leases_ended"]), (&json!(3), &json!(3)));
     server.restart();
     assert_eq!(server.client().acquire(&ask("kept/0", "other", 60_000)).token(), 7_001);
-    // It is a service like any other.
+    // The restored service supports backup and restart.
     let again = home.path().join("again");
     assert_eq!(back_up(&server, &again)["last_token"], 7_001);
     server.kill9();
@@ -244,7 +244,7 @@ fn nothing_is_restored_that_could_issue_a_token_twice_or_is_not_whole() {
     }
     assert!(!dir.exists(), "nothing is left of all that");
 
-    // A backup does not replace another by accident, and is not made of what nobody answers.
+    // A backup overwrites no file by accident and leaves none after a failure.
     let backup = |flags: &[&str]| {
         let mut command = client_of(LEASEHOLD, &server);
         command.arg("backup").arg(&file).args(flags).output().expect("the binary is there")
@@ -297,7 +297,7 @@ fn the_floor_is_above_what_storage_has_seen() {
     let made = document(&restore(&file, &other, &[&fence[..], &["auto"]].concat()));
     assert!(made["token_floor"].as_u64() >= Some(seen + JUMP), "{made}");
 
-    // Of several the highest counts.
+    // The highest token of all stores counts.
     let postgres = Postgres::start();
     let database = postgres.url();
     assert!(run(&["fence", "install", "--postgres", &database]).status.success());
@@ -307,13 +307,13 @@ fn the_floor_is_above_what_storage_has_seen() {
     assert!(made["token_floor"].as_u64() >= Some(2 * seen + JUMP), "{made}");
     server.restart();
     assert!(server.client().acquire(&ask("kept/0", "other", 60_000)).token() > 2 * seen);
-    // Whoever may not see all of it is told so, and nothing is made.
+    // A role without access restores nothing.
     let stranger = database.replace("postgres@", "nobody@");
     let third = home.path().join("third");
     let asked = ["--token-floor", "auto", "--fence-url", &stranger];
     let output = restore(&file, &third, &asked);
     assert!(!output.status.success() && !third.exists(), "{}", text(&output.stderr));
-    // Nor is anything read of a fence with something on it that is not of the kit's making.
+    // A fence table with a foreign object is not read.
     told(
         &database,
         "CREATE FUNCTION public.bait(text) RETURNS boolean IMMUTABLE LANGUAGE plpgsql
@@ -326,7 +326,7 @@ fn the_floor_is_above_what_storage_has_seen() {
     let said = text(&output.stderr);
     assert!(!output.status.success() && !third.exists(), "{said}");
     assert!(said.contains("fence_token_idx is not of the kit's making"), "{said}");
-    // Nor of a kit that has lost a part.
+    // An incomplete kit is not read either.
     told(&database, "DROP INDEX leasehold.fence_token_idx; DROP TABLE leasehold.kit");
     let output = restore(&file, &third, &asked);
     let said = text(&output.stderr);

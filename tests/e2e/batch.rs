@@ -1,4 +1,4 @@
-//! Many operations in one call, each with an outcome of its own.
+//! Batches: each operation has its own outcome.
 
 use leasehold_harness::{Value, ask, json, with};
 

@@ -1,4 +1,4 @@
-//! Every bound, reached: refused at once and by name, and the service goes on.
+//! At each bound the service refuses at once, names the bound and keeps serving.
 
 use leasehold_harness::{Client, Response, Server, ask, ask_on, eventually, json, with};
 
@@ -30,7 +30,7 @@ fn a_full_line_refuses_the_next_waiter_and_has_room_again_when_one_leaves() {
     let answer = client.acquire(&one_more);
     assert_shed(&answer, "queue_full");
     assert_eq!(answer.json()["queue_length"], 256);
-    // Who does not wait is told what it asked for; other locks do not notice.
+    // Acquires without a wait and other locks are not affected.
     client.acquire(&ask("r", "late", 30_000)).problem(409, "held");
     client.acquire(&ask("other", "late", 30_000)).token();
 

@@ -1,4 +1,4 @@
-//! A web page of somebody else must not reach the service through the browser of somebody inside.
+//! Protection against cross-site requests and DNS rebinding.
 
 use leasehold_harness::{Response, Server, ask, eventually};
 
@@ -53,7 +53,7 @@ fn an_unknown_name_is_forbidden_to_browsers_only() {
         (READ, "Accept-Encoding: identity", 200),
         (WRITE, "Accept-Encoding: gzip, deflate", 200),
         (READ, "User-Agent: Mozilla/5.0", 403),
-        // A page that hides all that it can.
+        // A page that overrides every header it can.
         (READ, "User-Agent: curl/8\r\nAccept-Encoding: gzip, deflate", 403),
         (READ, "User-Agent: curl/8\r\nAccept-Encoding: identity\r\nRange: bytes=0-", 403),
         (READ, "User-Agent: curl/8\r\nAccept-Language:", 403),

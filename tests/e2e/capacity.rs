@@ -23,11 +23,11 @@ fn the_leases_in_all_are_bounded_whether_opened_by_acquire_or_on_purpose() {
     let open = json!({"client_id": "b", "ttl_ms": 60_000});
     assert_no_room(&client.acquire(&ask("r3", "b", 60_000)));
     assert_no_room(&client.post("/v1/leases", &open));
-    // A waiter opens a lease as well, so it must not get into line without one.
+    // A ticket needs a lease too.
     let wait = with(ask("r0", "b", 60_000), json!({"wait_ms": 10_000}));
     assert_no_room(&client.acquire(&wait));
     assert_eq!(client.queue_length("r0"), 0);
-    // What needs no new lease is not concerned.
+    // Requests that need no new lease still succeed.
     client.acquire(&ask_on("r3", "a", &lease)).token();
     client.renew("r0", tokens[0]).ok();
     client.keep_alive(&lease).ok();
@@ -68,12 +68,12 @@ fn a_full_queue_in_front_of_the_log_refuses_acquires_at_once_and_no_answer_hangs
         .start();
     let mut clients: Vec<Client> = (0..40).map(|_| server.client()).collect();
     let mut refused = 0;
-    // How many arrive at the same moment is up to the machine.
+    // Retry, because concurrency depends on scheduling.
     for round in 0..50 {
         for (i, client) in clients.iter_mut().enumerate() {
             client.begin_acquire(&ask(&format!("r{round}/{i}"), "a", 60_000));
         }
-        // Reading every answer is the test that none hangs.
+        // A hanging request would fail here.
         let answers: Vec<Response> = clients.iter_mut().map(Client::finish).collect();
         let mut granted = Vec::new();
         for (i, answer) in answers.iter().enumerate() {
@@ -90,7 +90,7 @@ fn a_full_queue_in_front_of_the_log_refuses_acquires_at_once_and_no_answer_hangs
             }
         }
         assert!(!granted.is_empty(), "somebody is always served");
-        // One after the other: what frees locks has a queue of its own, and that is small as well.
+        // Sequentially, because the queue for releases is small too.
         for (resource, token) in &granted {
             clients[0].let_go(resource, *token);
         }

@@ -1,5 +1,4 @@
-//! Grants that must be claimed: who does not show that it got its lock loses it after a window of
-//! its own choice, long before its TTL.
+//! `claim_ms`: an unclaimed grant passes on after its window, long before its TTL.
 
 use std::time::Duration;
 
@@ -23,8 +22,7 @@ fn queue(server: &Server, body: &Value, place: u64) -> Client {
     waiter
 }
 
-/// Returns when a grant with this window that nobody claims, made now, has run out. So whatever
-/// was made before has outlived the same window, on the server's own clock.
+/// Waits one claim window on the server's clock, by letting a control grant run out.
 #[track_caller]
 fn outlive(client: &mut Client, claim_ms: u64) {
     client.acquire(&claiming("control", "nobody", claim_ms)).token();
@@ -49,11 +47,9 @@ fn a_grant_that_nobody_claims_passes_to_the_next_waiter_after_its_window_and_not
     let passed = grant.received - release.sent;
     assert!(passed >= CLAIM, "it was passed on after {passed:?}");
     assert!(passed < CLAIM + Duration::from_secs(5), "it was passed on after {passed:?}");
-    // The wait counts into what is valid, as it is counted from the request. Whoever trusts it
-    // stops before somebody else begins.
+    // Validity counts from the request, includes the wait, and ends before the next grant.
     assert!(lost.sent + lost.valid_for() <= grant.received, "{lost}\n{grant}");
     assert_eq!(holder.renew("r", lost.token()).problem(410, "grant_ended")["how"], "passed_on");
-    // The end of the careless one's TTL, had it had it, is nothing to the next.
     assert_eq!(holder.holders("r"), [grant.token()]);
 }
 
@@ -69,7 +65,7 @@ fn what_is_valid_without_a_claim_ends_with_the_window_and_not_with_the_ttl() {
     eventually("it runs out", || client.lock("r")["state"] == "free");
     let ended = client.renew("r", answer.token()).problem(410, "grant_ended");
     assert_eq!(ended["how"], "passed_on", "{ended}");
-    // A release that comes too late is told so, as after an expiry.
+    // A late release is refused, as after an expiry.
     let late = client.release("r", answer.token()).problem(410, "grant_ended");
     assert_eq!(late["how"], "passed_on", "{late}");
 
@@ -105,7 +101,7 @@ fn a_repeat_of_the_request_after_the_claim_starts_no_window_again() {
     client.renew("r", token).ok();
     let repeat = client.acquire(&body);
     assert_eq!(repeat.token(), token);
-    // A repeat is a renewal, so it promises what a renewal promises.
+    // A retry counts as a renewal.
     assert!(repeat.valid_for() > Duration::from_millis(1_500), "{repeat}");
     outlive(&mut client, 1_500);
     assert_eq!(client.holders("r"), [token]);

@@ -11,7 +11,7 @@ use crate::server;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Every command that talks to the service, as far as its help needs it.
+/// The commands that call the service.
 const COMMANDS: [&str; 19] = [
     "exec",
     "acquire",
@@ -43,7 +43,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// What it printed, after it did what it was asked to.
+/// Runs a command that must succeed, and returns standard output.
 #[track_caller]
 pub(crate) fn printed(server: &Server, args: &[&str]) -> String {
     let output = leasehold(server, args);
@@ -60,7 +60,7 @@ pub(crate) fn document(server: &Server, args: &[&str]) -> Value {
     serde_json::from_str(&printed).expect("it is JSON")
 }
 
-/// What it complained of, with nothing on standard output.
+/// Runs a command that must exit with `code`, and returns standard error.
 #[track_caller]
 pub(crate) fn refused(server: &Server, args: &[&str], code: i32) -> String {
     let output = leasehold(server, args);
@@ -103,7 +103,7 @@ fn json_is_that_of_the_service_itself() {
     let mut own = client.get("/v1/locks?limit=1").ok();
     let mut told = document(&server, &["locks", "--limit", "1"]);
     for page in [&mut own, &mut told] {
-        // Time goes on between the two.
+        // This field changes between the calls.
         page["items"][0]["holders"][0]["expires_in_ms"].take();
     }
     assert_eq!(own, told);
@@ -349,7 +349,7 @@ fn history_and_clients_and_reasons_are_told() {
     );
     let table = printed(&server, &["grants", "--token", &first.to_string()]);
     assert!(table.contains("released after") && table.lines().count() == 2, "{table}");
-    // One that was given back at once may never have been valid, by the millisecond.
+    // Use the live grant: the released one may have lasted less than a millisecond.
     let then = grants["items"][0]["granted_at"].as_str().expect("a time");
     let valid = printed(&server, &["grants", "--token", &second.to_string(), "--at", then]);
     assert!(valid.contains("VALID THEN") && valid.trim_end().ends_with("yes"), "{valid}");

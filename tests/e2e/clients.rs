@@ -1,4 +1,4 @@
-//! Who has anything.
+//! The list of clients, and list cursors.
 
 use leasehold_harness::{Client, Value, ask, ask_on, encode, eventually, json, with};
 
@@ -38,7 +38,7 @@ fn clients_are_listed_by_label_with_what_they_have() {
     let mut waiter = server.client();
     waiter.begin_acquire(&with(ask("c", "two", 60_000), json!({"wait_ms": 30_000})));
     eventually("it is in line", || client.queue_length("c") == 1);
-    // What is only remembered is nothing that anybody has.
+    // A remembered request does not list its client.
     let gone = client.acquire(&with(ask("d", "gone", 60_000), json!({"request_id": "r"}))).token();
     client.let_go("d", gone);
 
@@ -75,7 +75,7 @@ fn a_cursor_that_no_page_of_the_list_gave_out_is_refused() {
             "{list}: {page}"
         );
         let foreign = cursors.iter().enumerate().filter(|(other, _)| *other != at);
-        // Both lists of one client's things go on after a thing, so each takes the other's cursor.
+        // A client's locks and leases share one cursor format.
         let alike = |list: usize| list == 1 || list == 2;
         let foreign = foreign.filter(|(other, _)| !(alike(at) && alike(*other)));
         for cursor in foreign.map(|(_, cursor)| cursor.as_str()).chain(["", "r0", "%C3%A9", "n"]) {

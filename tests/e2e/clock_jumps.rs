@@ -1,4 +1,4 @@
-//! The record of a node whose wall clock is wrong for a while.
+//! History retention while the server's wall clock is wrong.
 
 use leasehold_harness::{Server, WallClock, ask, eventually, json, with};
 

@@ -1,4 +1,4 @@
-//! Waits that could never end are refused, with the circle that they would close.
+//! A wait that would deadlock is refused, and the response shows the cycle.
 
 use leasehold_harness::{Client, Response, Server, Value, ask, ask_on, eventually, json, with};
 
@@ -16,7 +16,7 @@ fn two_leases_that_would_wait_for_each_other_are_told_so() {
     let answer = client.acquire(&with(ask_on("a", "two", &two), json!({"wait_ms": 30_000})));
     assert_cycle(&answer, &["a", "b"]);
     assert_eq!(client.queue_length("a"), 0, "the refused one does not stand in line");
-    // Trying once is no wait, so there is nothing to refuse but the lock itself.
+    // An acquire without a wait cannot deadlock.
     client.acquire(&ask_on("a", "two", &two)).problem(409, "held");
 
     client.let_go("b", b);

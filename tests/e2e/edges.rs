@@ -1,6 +1,6 @@
-//! Every edge value in one table: the named error, or the exact echo.
+//! Edge values: each gets a named error or an exact echo.
 //!
-//! The bodies are written as text, since half of them are things that no JSON library would write.
+//! The bodies are text, because a JSON library cannot write many of them.
 
 use leasehold_harness::{Value, encode, json};
 
@@ -9,7 +9,7 @@ use Expected::{Granted, Malformed, Refused};
 
 #[derive(Debug, Clone, Copy)]
 enum Expected {
-    /// 200, and the grant repeats what was asked for.
+    /// 200, and the grant echoes the request.
     Granted,
     /// 400 `invalid_request` that names this field.
     Refused(&'static str),
@@ -22,7 +22,7 @@ struct Case {
     expected: Expected,
 }
 
-/// Numbers that are none, or none that fits, whatever the field.
+/// Literals that no numeric field accepts.
 const NEVER: [&str; 12] = [
     "-1",
     "9007199254740992",
@@ -164,7 +164,7 @@ fn name_cases() -> Vec<Case> {
         br#""a\u0085b""#.to_vec(),
         br#""a\u001bb""#.to_vec(),
     ];
-    // These are no JSON strings; the error still says where it stopped reading.
+    // Invalid JSON strings. The error still names the field.
     let broken = [
         &b"\"a\nb\""[..],
         b"\"a\0b\"",
@@ -236,7 +236,7 @@ fn every_edge_value_gives_the_named_error_or_the_exact_echo() {
     assert!(wrong.is_empty(), "{} wrong answers:\n{}", wrong.len(), wrong.join("\n"));
 }
 
-/// Whether each field of the question that a grant has as well came back as it was.
+/// Whether the grant echoes the fields of the request.
 fn echoes(grant: &Value, asked: &Value) -> bool {
     ["resource", "client_id", "ttl_ms", "mode"]
         .iter()

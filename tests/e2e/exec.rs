@@ -1,4 +1,4 @@
-//! `leasehold exec`: a command under a lock, as whoever types it sees it.
+//! `leasehold exec`: a command under a lock.
 
 use std::fs::{self, Permissions};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
@@ -35,7 +35,7 @@ pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Starts `exec` with a script that leaves a mark, and waits for the mark.
+/// Starts `exec` and waits until the job has written its process id.
 pub(crate) fn started(server: &Server, flags: &[&str], script: &str) -> (Child, TempDir) {
     let dir = TempDir::new().expect("a directory");
     let mark = dir.path().join("mark");
@@ -228,8 +228,8 @@ fn the_credential_of_exec_is_not_the_commands() {
     assert_eq!(text(&output.stdout), "none\n", "{}", text(&output.stderr));
 }
 
-/// Passes connections on to `server`, except that the first one is told after its request was done
-/// that nobody knows what came of it, and not to come back.
+/// A proxy that forwards the first request but replies `outcome_unknown` with a long retry delay.
+/// Later connections pass through.
 fn forgetful_proxy(server: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let addr = listener.local_addr().expect("a port");
@@ -256,7 +256,7 @@ fn forget(mut client: TcpStream, mut server: TcpStream) -> io::Result<()> {
     write!(client, "{head}: {}\r\n\r\n{problem}", problem.len())
 }
 
-/// One request or answer, with its body.
+/// Reads one HTTP message with its body.
 fn message(from: &mut TcpStream) -> io::Result<Vec<u8>> {
     let mut from = BufReader::new(from);
     let (mut all, mut length) = (Vec::new(), 0);
@@ -297,8 +297,8 @@ fn a_lock_whose_grant_was_not_heard_of_is_given_back() {
     assert!(lock["last_token"].as_u64() > Some(0), "it had been granted: {lock}");
 }
 
-/// `exec` of somebody whose job's group a process of root has joined. Nothing, and a word about it,
-/// where that cannot be had: the tests do not run as root, or their files are hidden from others.
+/// Starts `exec` as `nobody` and adds a root process to the job's group. Prints a notice and
+/// returns `None` if the binary cannot run as another user.
 fn joined_by_root(server: &Server, ttl: &str, script: &str) -> Option<(Child, u32, Child)> {
     let program = env!("CARGO_BIN_EXE_leasehold");
     let probe = Command::new(program).arg("--version").uid(NOBODY).gid(NOBODY).output();
@@ -395,7 +395,7 @@ fn a_stopped_job_does_not_keep_the_lock_unless_it_goes_on_in_time() {
     assert!(!lives(job(&dir)));
 }
 
-/// Until the lock expires, as its server sees it.
+/// The time until `r` expires on the server.
 fn left(client: &mut Client) -> Duration {
     let lock = client.lock("r");
     let left = lock["holders"][0]["expires_in_ms"].as_u64();
@@ -414,7 +414,7 @@ fn a_server_that_is_away_for_long_costs_the_job_and_a_short_while_does_not() {
     let line = said.next().expect("a renewal is missed").expect("it is text");
     assert!(line.starts_with(uncertain), "{line}");
     server.thaw();
-    // The first may be what the service itself adds after it was away.
+    // The first increase may be the server's outage extension.
     for what in ["it is renewed in the last moment", "it is renewed again"] {
         let mut before = Duration::MAX;
         eventually(what, || {

@@ -66,7 +66,7 @@ impl Screen {
         eventually("the job stops or goes on", || (state(job) == Some('T')) == stopped);
     }
 
-    /// The lock is given back, and the shell has the terminal and this exit code.
+    /// Waits until the lock is free and the shell reports this exit code.
     fn ends_with(&mut self, code: u8) {
         eventually("the lock is free", || self.server.client().holders("r").is_empty());
         self.enter("echo code-$?\n", &format!("code-{code}"));

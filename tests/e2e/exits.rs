@@ -1,4 +1,4 @@
-//! What a supervisor sees of a process that does not serve: its exit code, and why.
+//! Exit codes and messages of a server that cannot start.
 
 use std::ffi::{OsStr, OsString};
 use std::net::TcpListener;
@@ -27,7 +27,7 @@ fn plain(args: &[&str]) -> Output {
     run(&args.iter().map(OsStr::new).collect::<Vec<_>>(), &[])
 }
 
-/// The standard error of a run that must have ended like this, and without a panic.
+/// Asserts the exit code and the absence of a panic. Returns standard error.
 #[track_caller]
 fn complaint(output: &Output, code: i32) -> String {
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -87,15 +87,15 @@ fn wrong_values_are_64_and_all_of_them_are_told_at_once() {
 #[test]
 fn an_environment_that_is_not_utf8_panics_nowhere() {
     let check = ["serve", "--check-config"].map(OsStr::new);
-    // Variables of others may hold anything.
+    // Unrelated variables may hold any bytes.
     complaint(&run(&check, &[(b"OTHER", BROKEN), (BROKEN, b"x")]), 0);
-    // In one of ours it is a mistake like another.
+    // In a `LEASEHOLD_` variable they are a usage error.
     let said = complaint(&run(&check, &[(b"LEASEHOLD_LISTEN", BROKEN)]), 64);
     assert!(said.contains("LEASEHOLD_LISTEN"), "{said}");
     let broken = os(BROKEN);
     let args = [OsStr::new("serve"), OsStr::new("--listen"), &broken];
     complaint(&run(&args, &[]), 64);
-    // The filter of the log is read late, so it takes a start to get there.
+    // Only a real start reads the log filter.
     let args = ["serve", "--listen", "127.0.0.1:0", "--data-dir", "/dev/null/x"].map(OsStr::new);
     complaint(&run(&args, &[(b"LEASEHOLD_LOG", BROKEN)]), 70);
 }
@@ -126,7 +126,7 @@ fn a_log_that_cannot_be_written_stops_nobody() {
     let mut server = Command::new(env!("CARGO_BIN_EXE_leasehold"))
         .args(["serve", "--listen", "127.0.0.1:0", "--data-dir"])
         .arg(dir.join("data"))
-        // Refusals are logged, so that each of them meets the full disk.
+        // Log refusals, so that each one causes a failed write.
         .env("LEASEHOLD_LOG", "info,leasehold_http::refused=info")
         .stdout(std::process::Stdio::piped())
         .stderr(full)

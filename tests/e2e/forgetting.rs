@@ -1,5 +1,4 @@
-//! What a node remembers of what is over: the oldest is forgotten first, and a late question about
-//! it is answered as well as it can be.
+//! Retention of ended requests and grants, by count and by age.
 
 use leasehold_harness::{Client, Response, Value, ask, eventually, json, with};
 
@@ -10,7 +9,7 @@ fn named(client: &str, request_id: &str) -> Value {
     with(ask(&resource, client, 60_000), json!({"request_id": request_id}))
 }
 
-/// A request that got its grant and gave it back.
+/// Acquires, releases and returns the token.
 #[track_caller]
 fn over(client: &mut Client, body: &Value) -> u64 {
     let token = client.acquire(body).token();
@@ -34,7 +33,7 @@ fn of_one_client_the_oldest_ended_request_is_forgotten_and_others_keep_theirs() 
         assert_remembered(&mut client, &named("a", &i.to_string()), tokens[i]);
     }
     assert_remembered(&mut client, &named("other", "0"), other);
-    // A forgotten request is a new one. It is live now, so it takes no place among the ended.
+    // A forgotten id is a new request. While live, it evicts no ended request.
     assert!(client.acquire(&named("a", "0")).token() > tokens[4]);
     assert_remembered(&mut client, &named("a", "2"), tokens[2]);
 }
@@ -51,7 +50,7 @@ fn of_all_clients_the_oldest_ended_request_is_forgotten() {
     eventually("the metric says so", || client.metric("leasehold_remembered_requests") <= 5);
 }
 
-/// The release of a grant that is over, once the record of it is gone.
+/// Asserts the response for an ended grant whose record is gone.
 #[track_caller]
 fn assert_known_to_have_ended(answer: &Response) {
     let problem = answer.problem(410, "grant_ended");
@@ -75,7 +74,7 @@ fn a_release_repeated_after_the_record_was_pushed_out_by_newer_ones_says_that_th
     });
     assert_known_to_have_ended(&client.release("first", first));
     assert_known_to_have_ended(&client.renew("first", first));
-    // Forgotten is not unheard of: a token from the future was never anybody's.
+    // A token that was never issued gets a different error.
     client.release("first", first + 1_000_000).problem(409, "not_holder");
     let newest = over(&mut client, &ask("first", "a", 60_000));
     assert_eq!(client.release("first", newest).ok()["reason"], "already_released");
@@ -87,7 +86,7 @@ fn a_release_repeated_after_the_record_grew_too_old_says_that_the_grant_ended() 
     let server = configured().flag("--history-ms", 1_500).start();
     let mut client = server.client();
     let token = over(&mut client, &ask("r", "a", 60_000));
-    // A live grant has no record that could grow old.
+    // Retention does not apply to a live grant.
     let live = client.acquire(&ask("live", "a", 60_000)).token();
     assert_eq!(client.release("r", token).ok()["reason"], "already_released");
     eventually("the record is gone", || client.release("r", token).status != 200);

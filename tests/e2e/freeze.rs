@@ -1,4 +1,4 @@
-//! Time that one side did not live through: a frozen server and a suspended client.
+//! Pauses longer than a TTL: a frozen server and a suspended client.
 
 use std::time::Duration;
 
@@ -20,17 +20,16 @@ fn a_server_that_was_frozen_for_longer_than_the_ttl_expires_nothing_early() {
     std::thread::sleep(Duration::from_millis(5_000));
     server.thaw();
 
-    // Nobody could renew in that time, so everybody gets the chance to do so now.
+    // The outage extends every lease.
     for (i, token) in tokens.iter().enumerate() {
         let renewal = client.renew(&format!("r{i}"), *token);
         assert_eq!(renewal.status, 200, "{renewal}");
     }
     assert!(!waiter.has_answer(), "the lock was given away");
-    // And what nobody renews still comes free.
+    // Unrenewed leases still expire.
     assert_eq!(waiter.finish().ok()["client_id"], "b");
 }
 
-/// A pause is nobody's business but the server's: whoever asked during it is served, not refused.
 #[test]
 fn what_was_asked_during_a_freeze_is_done_after_it() {
     let server = server();

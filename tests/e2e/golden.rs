@@ -1,5 +1,5 @@
-//! Data directories as releases left them, in `tests/golden`: this binary reads them, and goes on
-//! where they stopped.
+//! The binary opens the data directories of earlier releases in `tests/golden` and continues on
+//! them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,15 +11,15 @@ use leasehold_harness::{
 
 use crate::configured;
 
-/// Set, the present format's directory is written anew before it is read.
+/// If set, the test first rewrites the directory of the current format.
 const REWRITE: &str = "LEASEHOLD_REWRITE_GOLDEN";
-/// The directory that this binary writes: the format, and what is in it.
+/// The directory of the current format.
 const WRITTEN: &str = "1-single";
-/// What it says of itself, beside the data.
+/// The expected API responses.
 const EXPECTED: &str = "expected.json";
-/// What a node keeps. Its lock and its reserve of space are nothing that anybody reads.
+/// The data files, without the lock file and the reserve.
 const FILES: [&str; 4] = ["format", "log.redb", "state.redb", "history.redb"];
-/// What passes while one looks.
+/// Fields that change with time.
 const FLEETING: [&str; 5] =
     ["earliest_end_in_ms", "expires_in_ms", "latest_end_in_ms", "valid_for_ms", "waiting_ms"];
 const LONG: u64 = 3_600_000;
@@ -30,7 +30,7 @@ fn golden() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
 }
 
-/// All that are kept of a node alone, those of earlier releases too.
+/// The single-node directories of all releases.
 fn kept() -> Vec<PathBuf> {
     let all = fs::read_dir(golden()).expect("the directories are part of the repository");
     let all = all.map(|one| one.expect("readable").path());
@@ -47,7 +47,7 @@ fn read(dir: &Path) -> Files {
     FILES.into_iter().map(file).collect()
 }
 
-/// A server that ran on these files before it was killed.
+/// A stopped server whose data directory holds these files.
 fn stopped_on(files: &Files) -> Server {
     let mut server = node().start();
     server.kill9();
@@ -60,7 +60,7 @@ fn stopped_on(files: &Files) -> Server {
     server
 }
 
-/// A node that forgets nothing, whenever it is looked at again.
+/// A node whose retention never removes the golden data.
 fn node() -> Builder {
     const CENTURIES_MS: u64 = 10_000_000_000_000;
     configured()
@@ -86,7 +86,7 @@ fn without_fleeting(value: &mut Value) {
     }
 }
 
-/// All that can be read, by path.
+/// The responses of all read routes, by path.
 fn readable(server: &Server) -> Value {
     const PATHS: [&str; 10] = [
         "/v1/lock?resource=held",
@@ -120,7 +120,7 @@ fn changes(server: &Server) -> Value {
     Value::Array(changes)
 }
 
-/// Something of everything that a node keeps.
+/// Creates every kind of stored state.
 fn live(server: &Server) {
     let mut client = server.client();
     for round in 0..20 {
@@ -153,7 +153,7 @@ fn rewrite() {
     waiter.begin_acquire(&waiting());
     let mut client = server.client();
     eventually("it waits", || client.queue_length("line") == 1);
-    // Started again, so that what is expected is what a start finds.
+    // Restart, so that the expectation matches a fresh start.
     server.kill9();
     server.restart();
     eventually("its connection is known to be gone", || !is_attached(&server));
@@ -173,7 +173,7 @@ fn is_attached(server: &Server) -> bool {
     server.client().lock("line")["queue"][0]["attached"] == json!(true)
 }
 
-/// Where something expected is missing. What a later release says in addition is no mistake.
+/// Describes the first mismatch. Additional fields in `found` are allowed.
 fn missing(expected: &Value, found: &Value, place: &str) -> Option<String> {
     match (expected, found) {
         (Value::Object(expected), Value::Object(found)) => {
@@ -208,7 +208,7 @@ fn golden_directories_are_read_and_gone_on_with() {
         let found = readable(&server);
         assert_eq!(missing(&expected, &found, ""), None, "{}", dir.display());
 
-        // The holder repeats its request, the waiter comes back to its place, and both go on.
+        // The holder retries its request and the waiter reattaches to its ticket.
         let mut client = server.client();
         let held = client.lock("held")["holders"][0]["token"].as_u64().expect("a token");
         let again = with(ask("held", "a", LONG), json!({"request_id": "the holder"}));

@@ -1,4 +1,4 @@
-//! How it was: every grant on record, and "was token N valid at time T".
+//! The grant history, and whether token N was valid at time T.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use leasehold_harness::{Client, Random, Server, Value, Watcher, ask, encode, eve
 
 use crate::{configured, server};
 
-/// What a test knows of a grant from the stream of changes: when it was granted and ended.
+/// A grant as the watch stream shows it.
 #[derive(Debug, Clone)]
 struct Known {
     resource: String,
@@ -16,7 +16,7 @@ struct Known {
     until: Option<String>,
 }
 
-/// A random life of some locks: taken, given back, run out, ended by force, handed on.
+/// Makes a random history of acquires, releases, expiries and forced releases.
 fn live(server: &Server, random: &mut Random) {
     let mut client = server.client();
     let mut held: Vec<(String, u64)> = Vec::new();
@@ -34,7 +34,7 @@ fn live(server: &Server, random: &mut Random) {
             6..9 if !held.is_empty() => {
                 let at = random.below(held.len() as u64) as usize;
                 let (resource, token) = held.swap_remove(at);
-                // Some have run out by now, which is part of the life.
+                // The grant may have expired.
                 client.release(&resource, token);
             }
             _ if !held.is_empty() => {
@@ -48,7 +48,7 @@ fn live(server: &Server, random: &mut Random) {
             _ => {}
         }
     }
-    // All that runs out has done so before anybody is asked.
+    // The history must not change during the checks.
     eventually("the short leases have run out", || {
         let page = client.get("/v1/leases?limit=1000").ok();
         let leases = page["items"].as_array().cloned().unwrap_or_default();
@@ -56,7 +56,7 @@ fn live(server: &Server, random: &mut Random) {
     });
 }
 
-/// The truth, from the stream of changes.
+/// Builds the reference from the watch stream.
 fn known(server: &Server) -> BTreeMap<u64, Known> {
     let newest = server.client().get("/v1/lock?resource=nothing");
     let newest: u64 = newest.header("leasehold-revision").expect("told").parse().expect("a number");
@@ -85,7 +85,7 @@ fn known(server: &Server) -> BTreeMap<u64, Known> {
     known
 }
 
-/// Instants worth asking about, of a history: every one at which anything changed, and between.
+/// A sample of the instants at which a grant began or ended, and one before all of them.
 fn instants(known: &BTreeMap<u64, Known>) -> Vec<String> {
     let all = known.values().flat_map(|grant| [Some(grant.from.clone()), grant.until.clone()]);
     let mut all: Vec<String> = all.flatten().collect();
@@ -121,7 +121,7 @@ fn sorted(mut tokens: Vec<u64>) -> Vec<u64> {
     tokens
 }
 
-/// Asks for everything that is known, every way there is.
+/// Compares every kind of query with the reference.
 fn check(server: &Server, known: &BTreeMap<u64, Known>) {
     let mut client = server.client();
     let expected = |wanted: &dyn Fn(&Known) -> bool| -> Vec<u64> {

@@ -29,7 +29,7 @@ fn metrics_are_there_from_the_start_and_count_what_happens() {
     for line in text.lines().filter(|line| !line.starts_with('#')) {
         let known = ["leasehold_", "process_"].iter().any(|prefix| line.starts_with(prefix));
         assert!(known, "a metric under a foreign name: {line}");
-        // One label value per resource or client would make the scraper pay for every name.
+        // Resource or client labels would make cardinality unbounded.
         assert!(!line.contains("r/1"), "a resource became a label: {line}");
     }
 }

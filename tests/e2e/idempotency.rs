@@ -1,4 +1,4 @@
-//! An answer that got lost: the same request again must have the effect of once.
+//! A retried request takes effect once.
 
 use leasehold_harness::{Value, ask, eventually, json, with};
 
@@ -13,7 +13,7 @@ fn a_repeated_request_gets_the_same_grant_and_not_a_second_one() {
     let server = server();
     let mut client = server.client();
     let first = client.acquire(&named("r", "1", 10_000));
-    // The answer is lost with its connection; the client comes back on another one.
+    // The client retries on a new connection.
     let repeat = server.client().acquire(&named("r", "1", 10_000));
     assert_eq!(repeat.token(), first.token());
     assert_eq!(repeat.ok()["lease_id"], first.ok()["lease_id"]);
@@ -68,7 +68,7 @@ fn the_same_request_id_with_other_content_is_refused() {
     client.let_go("r", token);
     // Also after the end, while the id is remembered.
     client.acquire(&others[0]).problem(422, "request_id_reused");
-    // The id belongs to one client: another one may use it for what it likes.
+    // Request ids are scoped to a client.
     let body = json!({"resource": "r", "client_id": "b", "ttl_ms": 10_000, "request_id": "1"});
     assert!(client.acquire(&body).token() > token);
 }
@@ -83,7 +83,7 @@ fn the_header_and_the_field_are_the_same_thing() {
     let by_field = client.acquire(&named("r", "k", 10_000));
     assert_eq!(by_field.token(), by_header.token());
 
-    // A request that says two different things is a mistake that must not go unnoticed.
+    // Header and field must agree.
     let body = named("r2", "k2", 10_000).to_string();
     let both =
         client.call("POST", "/v1/acquire-lock", &[("Idempotency-Key", "k3")], body.as_bytes());

@@ -1,4 +1,4 @@
-//! Leases that clients open themselves: many grants, one heartbeat, one end.
+//! Explicit leases, which hold many grants under one heartbeat.
 
 use leasehold_harness::{Client, Response, ask, ask_on, eventually, json, with};
 
@@ -52,7 +52,7 @@ fn a_lease_shows_what_is_on_it_and_when_it_ends() {
     let ends = ["earliest_end_in_ms", "latest_end_in_ms"].map(|end| shown[end].as_u64());
     assert!(ends[0].is_some() && ends[0] <= ends[1], "{shown}");
 
-    // A release ends the grant; a lease opened on purpose lives on.
+    // An explicit lease outlives its grants.
     client.let_go("r", token);
     assert_eq!(client.keep_alive(lease).status, 200);
 }
@@ -83,7 +83,7 @@ fn a_lease_belongs_to_its_client_and_an_unknown_one_is_not_found() {
     let unknown = "0".repeat(lease.len());
     client.get(&format!("/v1/leases/{unknown}")).problem(404, "not_found");
     client.get("/v1/leases/not-an-id").problem_of_any_kind();
-    // Whoever acts on an id that is not known any more cannot know whether it ever was.
+    // The service cannot distinguish a forgotten id from an invented one.
     let acted = client.keep_alive(&unknown).problem_of_any_kind();
     assert!(acted["code"] == "lease_ended" || acted["code"] == "not_found", "{acted}");
 }

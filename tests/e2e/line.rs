@@ -1,4 +1,4 @@
-//! The line as a whole: its order, its ghosts, and that nobody in it is forgotten.
+//! Queue order, lost wake-ups, and ghosts (waiters that have disconnected).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ fn two_thousand_waiters_are_served_in_the_order_of_their_arrival_one_at_a_time()
             let mut waiter = server.client();
             let body = with(ask("r", &format!("w{i}"), 60_000), json!({"wait_ms": 60_000}));
             waiter.begin_acquire(&body);
-            // Arrival is when the service has it in line, not when the bytes were sent.
+            // The order of arrival is the order of queueing, not of sending.
             eventually("it is in line", || holder.queue_length("r") == i + 1);
             waiter
         })
@@ -31,7 +31,7 @@ fn two_thousand_waiters_are_served_in_the_order_of_their_arrival_one_at_a_time()
         assert!(grant.token() > token, "tokens rise in the order of the line");
         token = grant.token();
         let left = WAITERS - i as u64 - 1;
-        // The whole line is looked at rarely, as the look costs more than the handover.
+        // Checking every waiter is expensive, so do it rarely.
         let looked_at = if i % 100 == 0 { waiters.len() } else { 4 };
         let mut behind = waiters[i + 1..].iter_mut().take(looked_at);
         let woken = behind.any(|waiter| waiter.has_answer());
@@ -67,7 +67,7 @@ fn a_hundred_ghosts_whose_hang_up_was_seen_delay_a_live_waiter_by_nothing() {
     let token = holder.acquire(&ask("r", "holder", 60_000)).token();
     let (ghosts, mut live) = ghosts(&server, &mut holder);
     drop(ghosts);
-    // Their places are kept for the window; after it they are certainly known to be gone.
+    // Their tickets last for one claim window.
     eventually("they are gone", || holder.queue_length("r") == 1);
     let released = Instant::now();
     holder.let_go("r", token);
@@ -89,8 +89,8 @@ fn a_hundred_ghosts_that_vanish_with_the_release_delay_a_live_waiter_by_one_wind
     assert!(released.elapsed() < Duration::from_secs(8), "it took {:?}", released.elapsed());
 }
 
-/// Handovers that race with arrivals, short waits and hang-ups. Nobody whose wait is long may time
-/// out: the lock always comes free within moments, so a time-out is a wake-up that got lost.
+/// Handovers race with arrivals, short waits and disconnects. The lock is held only briefly, so a
+/// long wait that times out is a lost wake-up.
 #[test]
 fn ten_thousand_random_rounds_lose_no_wake_up() {
     const ROUNDS: u64 = 10_000;
@@ -151,7 +151,7 @@ impl Contender<'_> {
         let release = self.client.release(&resource, token);
         match release.status {
             200 => history.released(&resource, token),
-            // A thread that got no processor for longer than its lease lost it, and is told so.
+            // A starved thread may lose its lease.
             _ => drop(release.problem(410, "grant_ended")),
         }
     }

@@ -1,4 +1,4 @@
-//! The log: nothing waits for its reader, and it says a thing once.
+//! Logging never blocks and does not repeat itself.
 
 use crate::exec::{finish, started};
 use std::fs::File;

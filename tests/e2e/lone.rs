@@ -11,12 +11,13 @@ fn a_lone_waiter_is_told_that_its_wait_is_over_two_hundred_times_in_a_row() {
     let server = server();
     let mut client = server.client();
     client.acquire(&ask("r", "holder", 600_000)).token();
-    // The shortest waits are over before their commands have an outcome.
+    // The node is idle, so no other command flushes the batch. The shortest waits end before their
+    // commands commit.
     for round in 0..200u64 {
         let wait_ms = [1, 2, 5, 20, 100][round as usize % 5];
         let wait = with(ask("r", "waiter", 10_000), json!({"wait_ms": wait_ms}));
         let answer = client.acquire(&wait);
-        // Leaving the line is a log entry of its own, and its outcome must be known.
+        // Leaving the queue is a separate log entry, which must commit too.
         assert_eq!(answer.status, 409, "round {round}: {answer}");
         let problem = answer.problem(409, "wait_timeout");
         assert!(problem["waited_ms"].as_u64() >= Some(wait_ms), "round {round}: {problem}");

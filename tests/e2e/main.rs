@@ -1,4 +1,4 @@
-//! The service as its clients see it: the real binary, real HTTP, one file per story.
+//! End-to-end tests of one node: the real binary over real HTTP.
 
 mod about;
 mod ages;
@@ -56,12 +56,12 @@ mod why;
 
 use leasehold_harness::{Builder, Server};
 
-/// A server with the settings that an operator gets without asking.
+/// Starts a server with default settings.
 fn server() -> Server {
     configured().start()
 }
 
-/// A server that a test wants to configure first.
+/// A server to configure before it starts.
 fn configured() -> Builder {
     Server::builder(env!("CARGO_BIN_EXE_leasehold"))
 }

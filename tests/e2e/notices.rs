@@ -1,4 +1,4 @@
-//! What commands say while they wait, and how they ask through a proxy.
+//! The notices of waiting commands, and their retries through a proxy.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};

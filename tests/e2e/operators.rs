@@ -1,4 +1,4 @@
-//! What operators do to what is not their own, and the record of it.
+//! Operator actions and their audit records.
 
 use leasehold_harness::{Client, Value, ask, ask_on, eventually, json, with};
 
@@ -14,7 +14,7 @@ fn force(
     client.post("/v1/lock/force-release", &order)
 }
 
-/// Deeds, newest first, as words.
+/// The audit records as text, newest first.
 fn audit(client: &mut Client) -> Vec<String> {
     let page = client.get("/v1/audit").ok();
     let items = page["items"].as_array().cloned().expect("a page has items");
@@ -60,7 +60,7 @@ fn a_drained_grant_on_a_lease_for_many_ends_in_time_although_the_lease_is_kept()
     let order = force(&mut client, "r", drained, "drain").ok();
     let left = order["expires_in_ms"].as_u64().expect("a number");
     assert!(left <= 2_000, "{order}");
-    // Kept alive as its owner should, and told each time which grant that does not keep.
+    // Each keep-alive names the draining grant and does not extend it.
     let mut valid = u64::MAX;
     let mut named = 0;
     eventually("the grant ends", || {
@@ -94,7 +94,7 @@ fn what_ended_by_force_is_named_until_nobody_can_believe_in_it_any_more() {
     let token = client.acquire(&ask_on("r", "a", &lease)).token();
     force(&mut client, "r", token, "now").ok();
     let first = std::time::Instant::now();
-    // Any of these answers might have been lost.
+    // Any response might be lost, so each repeats the ended grant.
     let mut last_named = first;
     eventually("it is named no more", || {
         let kept = client.keep_alive(&lease).ok();
@@ -113,7 +113,7 @@ fn a_grant_ended_now_says_that_its_holder_may_not_know() {
     let server = server();
     let mut client = server.client();
     let token = client.acquire(&ask("r", "a", 60_000)).token();
-    // Compare-and-set: whoever looks at an old page ends nothing.
+    // Compare-and-set: an outdated token ends nothing.
     force(&mut client, "r", token + 1, "now").problem(409, "not_holder");
     force(&mut client, "s", token, "now").problem(409, "not_holder");
     assert_eq!(client.holders("r"), [token]);
@@ -219,7 +219,7 @@ fn a_domain_is_changed_only_as_it_was_seen() {
     let again = put(&mut client, "pay", ("If-None-Match", "*"), r#"{"queue_max":2}"#);
     assert_eq!(again.problem(412, "precondition_failed")["current"], version);
 
-    // It counts at once, for this domain alone, and after a restart.
+    // The setting survives a restart and applies only to this domain.
     server.kill9();
     server.restart();
     let mut client = server.client();
@@ -311,6 +311,6 @@ fn a_lone_node_is_a_cluster_of_one_that_nobody_can_join() {
         let problem = client.post("/v1/cluster/add", &body).problem(400, "invalid_request");
         assert_eq!(problem["field"], field, "{body}: {problem}");
     }
-    // What was refused before it was begun left no mark.
+    // Invalid requests leave no audit record.
     assert_eq!(audit(&mut client), ["add_node node 2 more refused", "add_node node 2 more begun"]);
 }

@@ -18,7 +18,7 @@ fn a_worker_that_pauses_past_its_lease_learns_that_its_token_is_not_current() {
     let old = a.acquire(&ask("invoice/42", "a", 500)).token();
     assert_eq!(current(old)["current"], true);
 
-    // A does nothing now. B is let in as soon as A's lease has run out, and no sooner.
+    // A pauses. B gets the lock only after A's lease expires.
     b.acquire(&ask("invoice/42", "b", 10_000)).problem(409, "held");
     let new = within(Duration::from_secs(10), "b gets the lock", || {
         let answer = b.acquire(&ask("invoice/42", "b", 10_000));

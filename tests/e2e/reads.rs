@@ -1,4 +1,4 @@
-//! What can be asked without changing anything.
+//! Lookups and lists of locks.
 
 use leasehold_harness::{Client, Value, ask, encode, eventually, json, with};
 
@@ -160,7 +160,7 @@ fn every_linearizable_answer_carries_the_revision_that_it_saw() {
         assert_eq!(answer.status, 200, "{answer}");
         assert!(answer.header("leasehold-revision").is_some_and(|r| !r.is_empty()), "{answer}");
     }
-    // What only reads changes no revision; a release does.
+    // Reads do not change the revision; a release does.
     let seen = |i: usize| answers[i].header("leasehold-revision");
     assert_eq!(seen(1), seen(3));
     assert_ne!(seen(3), seen(4));

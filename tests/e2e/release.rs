@@ -1,4 +1,4 @@
-//! Releases: by the right hand, by the wrong one, late, twice, and after a restart.
+//! Releases: by the holder, by others, late, twice, and after a restart.
 
 use leasehold_harness::{Client, ask, eventually, json};
 
@@ -88,7 +88,7 @@ fn releasing_twice_is_fine_and_the_second_says_so() {
     let token = client.acquire(&ask("r", "a", 10_000)).token();
     client.let_go("r", token);
     assert_released_before(&mut client, "r", token);
-    // Nor does it matter who holds the lock by then.
+    // A new holder does not change that.
     let next = client.acquire(&ask("r", "b", 10_000)).token();
     assert_released_before(&mut client, "r", token);
     assert_eq!(client.holders("r"), [next]);

@@ -1,4 +1,4 @@
-//! Renewals: in time, late, and in the moment in which the lease runs out.
+//! Renewals: in time, late, and racing with expiry.
 
 use std::time::{Duration, Instant};
 
@@ -61,8 +61,7 @@ fn a_renewal_may_change_the_ttl_of_a_lock_with_a_lease_of_its_own() {
     }
 }
 
-/// A renewal that arrives about when the lease ends is either in time, and then nobody else was let
-/// in, or late, and then says so. Others wait all the while, so that an end is seen at once.
+/// A renewal at the deadline either keeps the lock or reports its end. A waiter exposes any expiry.
 #[test]
 fn a_renewal_that_races_with_expiry_never_leaves_two_holders() {
     let server = server();
@@ -71,7 +70,7 @@ fn a_renewal_that_races_with_expiry_never_leaves_two_holders() {
     std::thread::scope(|scope| {
         for round in 0..rounds {
             let (server, history) = (&server, &history);
-            // Spread over 60 ms around the deadline, as no single instant is the critical one.
+            // Spread the renewals over 60 ms around the deadline.
             let offset = Duration::from_millis(470 + round * 60 / rounds);
             scope.spawn(move || race(server, history, &format!("race/{round}"), offset));
         }
@@ -86,7 +85,7 @@ fn race(server: &Server, history: &History, resource: &str, offset: Duration) {
     let token = history.granted("holder", &grant);
     waiter.begin_acquire(&with(ask(resource, "waiter", 10_000), json!({"wait_ms": 30_000})));
 
-    // The instant is what is tested here: there is no event to wait for.
+    // The instant is the test's input.
     let wait = offset.saturating_sub(grant.sent.elapsed());
     std::thread::sleep(wait);
     let renewal = holder.renew(resource, token);
@@ -102,10 +101,10 @@ fn race(server: &Server, history: &History, resource: &str, offset: Duration) {
     history.granted("waiter", &waiter.finish());
 }
 
-/// Whether the lock went to somebody else while the renewal said that it would not.
+/// Whether the lock was lost within the renewal's validity.
 fn ended_before(holder: &mut Client, resource: &str, token: u64, renewal: &Response) -> bool {
     let holds = holder.holders(resource) == [token];
-    // A slow machine may ask so late that the end is no surprise.
+    // On a slow machine the validity may have ended by now.
     !holds && Instant::now() < renewal.sent + renewal.valid_for()
 }
 

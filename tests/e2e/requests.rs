@@ -1,4 +1,4 @@
-//! Requests that are wrong as HTTP: each gets the one error shape, and none harms the next.
+//! Malformed HTTP gets the standard error shape and does not affect later requests.
 
 use leasehold_harness::{Client, Server, ask};
 
@@ -89,13 +89,13 @@ fn a_body_over_the_limit_is_refused_without_being_read_to_its_end() {
     declared.send(&[b' '; 1_000]).expect("some of the body is sent");
     declared.finish().problem(413, "too_large");
 
-    // With an unknown length only counting helps.
+    // Without a declared length the server must count bytes.
     let mut chunked = server.client();
     let head =
         format!("POST {ACQUIRE} HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n");
     chunked.send(head.as_bytes()).expect("the head is sent");
     let chunk = [b"10000\r\n".to_vec(), vec![b' '; 0x10000], b"\r\n".to_vec()].concat();
-    // The server may stop reading at any time, so a failed write says nothing.
+    // The server may close early, so writes may fail.
     let _unread = (0..64).try_for_each(|_| chunked.send(&chunk));
     chunked.finish().problem(413, "too_large");
 
@@ -130,7 +130,7 @@ fn bytes_that_are_no_http_harm_nobody() {
     for bytes in noise {
         let mut client = server.client();
         client.send(bytes).expect("the noise is sent");
-        // Hanging up in the middle is part of the noise.
+        // The disconnect is part of the input.
         drop(client);
     }
     assert_still_serves(&server);

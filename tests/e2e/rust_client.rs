@@ -1,4 +1,4 @@
-//! The Rust client and the real service: what each promises the other.
+//! The Rust client against the real service.
 
 use std::future::IntoFuture as _;
 use std::time::Duration;
@@ -43,7 +43,7 @@ async fn belief_ends_before_a_silent_service_could_grant_to_somebody_else() {
     guard.lost().await;
     assert_eq!((guard.state(), guard.remaining()), (State::Lost, Duration::ZERO));
     server.thaw();
-    // Lost is final, whatever the service says now.
+    // A loss is final, even after the server returns.
     tokio::time::sleep(TTL / 2).await;
     assert_eq!(guard.state(), State::Lost);
 }
@@ -56,7 +56,7 @@ async fn a_call_survives_a_crash_of_the_service() {
     let address = server.addr();
     server.kill9();
     server.set_flag("--listen", address);
-    // It asks again and again while nobody listens there.
+    // The client retries while the server is down.
     let status = tokio::spawn(async move { id.lock("r").await });
     server.restart();
     let lock = status.await.expect("the task ends").expect("an answer");

@@ -29,7 +29,7 @@ fn a_drain_answers_waiters_and_exits_with_success() {
     for waiter in &mut waiters {
         waiter.finish().problem(503, "shutting_down");
     }
-    // The clients keep their connections: an idle one must not hold the exit up.
+    // Idle connections must not delay the exit.
     let status = server.finish_stop(DRAIN);
     assert!(status.success(), "{status}");
     assert!(asked.elapsed() < DRAIN);

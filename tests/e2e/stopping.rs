@@ -1,4 +1,4 @@
-//! What a stop leaves behind in the lines, and that a restart serves only who is there.
+//! Draining, and the queues after a restart.
 
 use std::time::{Duration, Instant};
 
@@ -47,12 +47,12 @@ fn after_a_stop_a_named_waiter_finds_its_place_again_and_a_nameless_one_has_left
     let mut client = server.client();
     let mut back = server.client();
     back.begin_acquire(&named);
-    // Nobody can come back for a request without a name, so its place serves nobody.
+    // A ticket without a request id cannot be reattached, so it is removed.
     eventually("only the named one is in line", || line(&mut client) == ["named"]);
     client.let_go("r", token);
     let grant = back.finish();
     assert_eq!(grant.ok()["client_id"], "named");
-    // Two seconds are the window for which a lost place is kept; nobody else may turn up.
+    // No other ticket may get the lock.
     client.let_go("r", grant.token());
     assert_eq!(client.lock("r")["state"], "free");
     assert_eq!(client.lock("r")["last_token"], grant.token());
@@ -77,7 +77,7 @@ fn a_release_right_after_a_restart_grants_to_nobody_who_is_gone() {
     client.let_go("r", token);
     let lock = client.lock("r");
     assert_eq!((&lock["state"], &lock["last_token"]), (&json!("free"), &json!(token)), "{lock}");
-    // Who is there does not wait for who is not.
+    // Detached tickets do not delay a live waiter.
     let asked = Instant::now();
     let grant = client.acquire(&patient("live", json!({})));
     assert_eq!(grant.ok()["client_id"], "live");
@@ -93,7 +93,7 @@ fn a_release_during_the_stop_is_done_or_refused_and_grants_to_nobody_either_way(
         .map(|i| queue(&server, &patient(&format!("w{i}"), json!({"request_id": "1"})), i))
         .collect();
     server.begin_stop();
-    // The answer of one shows that the stop has begun, so the release comes after that.
+    // This response proves that the drain began before the release.
     waiters[0].finish().problem(503, "shutting_down");
     let release = holder.try_post("/v1/release-lock", &json!({"resource": "r", "token": token}));
     let mut granted = Vec::new();
@@ -117,22 +117,22 @@ fn a_release_during_the_stop_is_done_or_refused_and_grants_to_nobody_either_way(
             assert_eq!(client.holders("r"), [token]);
             client.let_go("r", token);
         }
-        // No answer: either is right, but nothing else.
+        // The outcome is unknown, so a retry must succeed either way.
         Err(_) => drop(client.release("r", token).ok()),
     }
     let lock = client.lock("r");
     assert_eq!((&lock["state"], &lock["last_token"]), (&json!("free"), &json!(token)), "{lock}");
 }
 
-/// Nobody saw them hang up, so each may be granted once and costs a window; but their places end
-/// with the TTL that a takeover gives them, however many they are.
+/// The node never saw these waiters disconnect, so each may get a grant and cost a claim window.
+/// All their tickets expire one TTL after the takeover.
 #[test]
 fn ghosts_of_a_killed_node_delay_a_live_waiter_by_their_ttl_at_most() {
     let mut server = server();
     let token = server.client().acquire(&ask("r", "a", 60_000)).token();
     let ghosts: Vec<Client> = (1..=20)
         .map(|i| {
-            // A name is what keeps a place; without one there is nothing to come back to.
+            // Only a ticket with a request id can be reattached.
             let more = if i % 2 == 0 { json!({"request_id": "1"}) } else { json!({}) };
             let body = with(patient(&format!("g{i}"), more), json!({"ttl_ms": 5_000}));
             queue(&server, &body, i)
@@ -149,7 +149,7 @@ fn ghosts_of_a_killed_node_delay_a_live_waiter_by_their_ttl_at_most() {
     let released = Instant::now();
     client.let_go("r", token);
     assert_eq!(live.finish().ok()["client_id"], "live");
-    // The last one to be granted adds its window, and the machine may be loaded.
+    // One TTL, the last ghost's claim window, and slack.
     let delay = released.elapsed();
     assert!(delay < Duration::from_secs(11), "the live one waited {delay:?}");
 }

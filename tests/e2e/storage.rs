@@ -1,4 +1,4 @@
-//! A disk that fills: first what takes locks stops, then, if nothing helps, the process.
+//! A filling disk first stops acquires, and finally the process.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -25,7 +25,7 @@ fn below_the_reserve_nothing_is_granted_and_everything_that_ends_something_goes_
     waiter.begin_acquire(&with(ask("held", "b", 60_000), json!({"wait_ms": 60_000})));
     eventually("somebody waits", || client.queue_length("held") == 1);
 
-    // Below the reserve, but not below its half, where the node itself gives it up.
+    // Below the reserve but above half of it, where the node frees the reserve.
     disk.fill(6 * MIB);
     let mut refused = None;
     eventually("acquires are refused", || {
@@ -57,8 +57,7 @@ fn below_the_reserve_nothing_is_granted_and_everything_that_ends_something_goes_
     client.acquire(&ask("later", "a", 60_000)).token();
 }
 
-/// A repeat takes no lock that is not taken already, and it is how a client finds out whether an
-/// answer that got lost was a grant.
+/// A retry takes no new lock, and the client needs it to learn an unknown outcome.
 #[test]
 fn below_the_reserve_a_repeated_request_still_finds_its_grant() {
     let disk = Disk::mount(64 * MIB);
@@ -74,7 +73,7 @@ fn below_the_reserve_a_repeated_request_still_finds_its_grant() {
     client.let_go("named", token);
 }
 
-/// What the clients of the full disk know for certain.
+/// The acknowledged grants and releases.
 #[derive(Default)]
 struct Known {
     held: BTreeMap<String, u64>,
@@ -82,7 +81,7 @@ struct Known {
 }
 
 impl Known {
-    /// One round of everything that writes. The error is the connection's: the process is gone.
+    /// Sends each kind of write once. An error means that the server has exited.
     fn round(&mut self, client: &mut Client, i: u64) -> std::io::Result<()> {
         let name = format!("more/{i}");
         let answer = client.try_post("/v1/acquire-lock", &ask(&name, "a", 600_000))?;
@@ -90,14 +89,14 @@ impl Known {
             200 => drop(self.held.insert(name, answer.token())),
             _ => drop(answer.problem_of_any_kind()),
         }
-        // A new TTL each time is a log entry each time, however few grants are left.
+        // Alternating TTLs force a log entry even when acquires are refused.
         let (name, token) = self.held.first_key_value().expect("more than are released");
         let ttl_ms = 600_000 + i % 2;
         let longer = json!({"resource": name, "token": token, "ttl_ms": ttl_ms});
         client.try_post("/v1/renew-lock", &longer)?;
         if i.is_multiple_of(10) && self.held.len() > 100 {
             let (name, token) = self.held.pop_last().expect("a hundred");
-            // From here on it is not known to be held, and only an answer makes it released.
+            // The grant's state is unknown until the response arrives.
             let body = json!({"resource": name, "token": token});
             let answer = client.try_post("/v1/release-lock", &body)?;
             if answer.status == 200 {
@@ -123,7 +122,7 @@ fn a_disk_that_is_really_full_ends_the_process_and_takes_back_nothing_that_was_a
     let started = Instant::now();
     let mut rounds = 0;
     let gone = loop {
-        // Again and again, for the reserve that the node gives up is taken as well.
+        // Refill, to take the reserve that the node frees.
         disk.fill(0);
         match known.round(&mut client, rounds) {
             Ok(()) => rounds += 1,

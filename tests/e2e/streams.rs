@@ -1,4 +1,4 @@
-//! Large answers on their way: readers that pause, HTTP/1.0, and transfers that break off.
+//! Streamed responses: paused readers, HTTP/1.0, and broken transfers.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -11,7 +11,7 @@ use crate::{configured, server};
 
 const LAST_CHUNK: &[u8] = b"\r\n0\r\n\r\n";
 
-/// Makes its backup larger than the buffers of a connection.
+/// Makes the backup larger than the socket buffers.
 fn fill(server: &Server) {
     let mut client = server.client();
     for batch in 0..15 {
@@ -21,7 +21,7 @@ fn fill(server: &Server) {
     }
 }
 
-/// Sends a GET and reads the head of its answer.
+/// Sends a GET and reads the response head.
 fn begin(addr: SocketAddr, target: &str, connection: &str) -> TcpStream {
     let mut socket = TcpStream::connect(addr).expect("it listens");
     socket.set_read_timeout(Some(Duration::from_secs(30))).expect("the socket is open");

@@ -1,4 +1,4 @@
-//! A new service in front of storage that has seen an earlier one.
+//! A new service in front of storage that holds tokens of an earlier service.
 
 use leasehold_harness::redis::Redis;
 use leasehold_harness::{Server, Value, ask, json};

@@ -6,7 +6,7 @@ use leasehold_harness::{Client, Server, Value, ask, eventually, json, with};
 
 use crate::server;
 
-/// How long the place of a waiter that went away is kept.
+/// How long a disconnected waiter keeps its ticket.
 const WINDOW: Duration = Duration::from_secs(2);
 
 fn patient(resource: &str, client: &str, more: Value) -> Value {
@@ -36,7 +36,7 @@ fn a_waiter_gets_the_lock_with_the_release_and_learns_how_long_it_waited() {
     assert!(grant.token() > token);
     let waited = grant.ok()["waited_ms"].as_u64().expect("a number");
     assert!(u128::from(waited) <= asked.elapsed().as_millis(), "{grant}");
-    // What the client may still do is counted from its request, so the wait is part of it.
+    // Validity counts from the request, so it includes the wait.
     assert!(grant.ok()["valid_for_ms"].as_u64() > Some(9_000), "{grant}");
 }
 
@@ -83,7 +83,7 @@ fn a_waiter_that_hangs_up_with_a_request_id_finds_its_place_again() {
     let line = holder.lock("r");
     assert_eq!(line["queue"][0]["client_id"], "b", "{line}");
     assert_eq!(line["queue_length"], 2, "{line}");
-    // The loss of the older connection, noticed late, must not undo the newer one.
+    // A late report of the old connection's loss must not detach the new one.
     std::thread::sleep(WINDOW + Duration::from_millis(500));
     holder.let_go("r", token);
     let grant = back.finish();
@@ -125,7 +125,7 @@ fn a_waiter_that_is_away_is_passed_over_but_not_forgotten() {
     holder.let_go("r", grant.token());
     let first = match away.finish() {
         answer if answer.status == 200 => answer,
-        // On a slow machine its second wait is over as well, and the one behind it was served.
+        // On a slow machine the second wait times out too.
         answer => return drop(answer.problem(409, "wait_timeout")),
     };
     holder.let_go("r", first.token());
@@ -177,7 +177,7 @@ fn a_cancelled_wait_ends_at_once_and_leaves_the_line() {
     assert_eq!(holder.queue_length("r"), 0);
     let problem = waiter.finish().problem_of_any_kind();
     assert!(cancelled.elapsed() < Duration::from_secs(10), "{problem}");
-    // Nothing is left to cancel, and that is no error: the caller wanted it gone.
+    // Cancelling is idempotent.
     assert_eq!(holder.post("/v1/cancel-wait", &cancel).ok()["cancelled"], false);
     holder.let_go("r", token);
     assert_eq!(holder.lock("r")["state"], "free");

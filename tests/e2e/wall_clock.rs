@@ -87,7 +87,7 @@ async fn the_holder() {
     let guard = client.acquire("r").ttl(Duration::from_secs(3_600)).await.expect("it is free");
     writeln!(std::io::stderr(), "held").expect("the test reads");
     tokio::select! {
-        // First, so that the wake-up of this timer cannot stand in for that of the jump.
+        // Poll the timer first, so that its wake-up cannot hide a missing one for the jump.
         biased;
         () = tokio::time::sleep(Duration::from_secs(20)) => panic!("it is still held"),
         lost = guard.lost() => assert_eq!(lost, Lost::ValidityOver),

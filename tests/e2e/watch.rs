@@ -1,4 +1,4 @@
-//! Watching: every change once and in order, or an explicit gap, whatever happens to the stream.
+//! A watch delivers every change once and in order, or an explicit gap.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -12,8 +12,7 @@ use crate::{configured, server};
 /// Longer than a stop takes on a loaded machine.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Takes and gives back locks, `rounds` times on each of four connections. Two changes a round.
-/// Answers every token with its resource.
+/// Acquires and releases `rounds` times on each of four connections. Returns resources by token.
 fn traffic(addr: SocketAddr, rounds: u64, name: &str) -> BTreeMap<u64, String> {
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..4)
@@ -38,7 +37,7 @@ fn revision(event: &Value) -> u64 {
     text.parse().expect("revisions are numbers to the server")
 }
 
-/// Checks that exactly these grants were granted and given back, and in which order.
+/// Asserts that the events grant and release exactly these tokens, in revision order.
 fn tells_of(events: &[Value], tokens: &BTreeMap<u64, String>) {
     let of = |kind: &str| -> BTreeMap<u64, String> {
         let events = events.iter().filter(|event| event["event"] == kind);
@@ -52,7 +51,7 @@ fn tells_of(events: &[Value], tokens: &BTreeMap<u64, String>) {
     }
 }
 
-/// Follows until it has been told of everything up to `last`.
+/// Collects events up to the revision `last`.
 fn follow(watcher: &mut Watcher, last: u64) -> Vec<Value> {
     let mut events: Vec<Value> = Vec::new();
     while events.last().is_none_or(|event| revision(event) < last) {
@@ -108,11 +107,11 @@ fn a_watcher_that_stalls_is_cut_off_and_misses_nothing() {
     let mut watcher = Watcher::new(addr, "", None).narrow();
     watcher.connect();
     let start = watcher.position().expect("it says where it is");
-    // Names as long as they may be, so that no buffer on the way takes everything.
+    // Long names overflow the socket buffers.
     let tokens = traffic(addr, 1_250, &"n".repeat(500));
     let mut client = server.client();
     eventually("the stream is cut off", || client.metric("leasehold_watch_streams") == 0);
-    // It read a little of what it was sent, and goes on from there.
+    // The watcher reads one buffered event and resumes from there.
     let mut events = vec![watcher.wait().event()];
     let mut watcher = watcher.widened();
     events.extend(follow(&mut watcher, start + 10_000));
@@ -146,7 +145,7 @@ fn a_list_and_a_watch_from_its_revision_have_no_hole_between_them() {
         traffic.join().expect("the traffic ends");
         client.acquire(&ask("r/last", "a", 60_000)).token();
         let (expected, last) = held(&mut client);
-        // All of them would take long; these are from all over the run.
+        // Check a sample from the whole run.
         let step = views.len().div_ceil(20);
         for (mut state, mut watcher) in views.into_iter().step_by(step) {
             let from = watcher.position();
@@ -179,7 +178,7 @@ fn changes_are_kept_over_a_crash_and_what_is_not_kept_is_a_gap() {
     let mut again = Watcher::new(server.addr(), "", Some(0));
     assert_eq!(follow(&mut again, last), first, "the same after a crash");
 
-    // An orderly stop writes what waits; after it the file is all that a node knows.
+    // A clean stop flushes the events. After it the node has only those on disk.
     traffic(server.addr(), 400, "after");
     let newest = present(&mut server.client());
     server.begin_stop();
@@ -200,7 +199,7 @@ fn a_revision_of_the_future_is_a_gap_and_garbage_an_error() {
     let server = server();
     let mut watcher = Watcher::new(server.addr(), "", Some(1_000_000));
     watcher.connect();
-    // Before it is told of the gap nothing moves it: cut here, it would ask for the same again.
+    // The position stays until the gap is delivered, so a reconnect sees the gap too.
     watcher.cut();
     let WatchItem::Gap(1_000_000, to) = watcher.wait() else {
         panic!("nobody knows that revision")
@@ -328,7 +327,7 @@ fn streams_are_bounded_and_end_when_the_server_stops() {
     watchers.pop();
     eventually("a place is free", || server.client().metric("leasehold_watch_streams") == 1);
     Watcher::new(server.addr(), "", None).connect();
-    // Streams hold up nobody's stop.
+    // Open streams do not delay a stop.
     server.begin_stop();
     assert!(server.finish_stop(PATIENCE).success());
 }

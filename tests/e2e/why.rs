@@ -1,4 +1,4 @@
-//! Why somebody waits, or would.
+//! `/v1/lock/why`: why a client waits or would wait.
 
 use leasehold_harness::{Client, Server, Value, ask, ask_on, encode, eventually, json, with};
 
@@ -90,7 +90,7 @@ fn a_request_is_found_by_its_id_with_and_without_its_client() {
             "{query}: {found}"
         );
     }
-    // The same id at another resource is not meant.
+    // The id does not match on another resource.
     assert_eq!(why(&mut client, "s", "client_id=a&request_id=one")["state"], "free");
 }
 
@@ -132,7 +132,7 @@ fn a_circle_is_shown_even_if_no_request_said_what_it_holds() {
     client.acquire(&ask("a", "one", 60_000)).token();
     let lease = client.open_lease("two", 60_000);
     client.acquire(&ask_on("b", "two", &lease)).token();
-    // On an explicit lease, so that what it waits for is known to be its owner's.
+    // The explicit lease links the wait to the held lock.
     let _waits = waiting(&server, &ask_on("a", "two", &lease), 1);
     let would = why(&mut client, "b", "client_id=one");
     assert_eq!(would["state"], "would_wait", "{would}");

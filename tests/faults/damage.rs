@@ -1,4 +1,4 @@
-//! Data that cannot be trusted is refused and left as it is, for somebody who can repair it.
+//! A node refuses damaged data and leaves it untouched for repair.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -70,7 +70,7 @@ fn a_harmed_data_file_is_refused_by_name_and_left_untouched() {
         }
     }
 
-    // The harm was the reason, not the test: the same data, whole, is served.
+    // Control: the undamaged files work.
     server.restart();
     assert_eq!(server.client().lock("r199")["state"], "held");
 }

@@ -1,5 +1,5 @@
-//! `leasehold exec` under faults: whatever is killed or frozen, two jobs never run at once, and the
-//! second one never starts before the service could know that the first is over.
+//! `leasehold exec` under faults. Two jobs never overlap, and the second never starts before the
+//! first one's lock has ended.
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt as _;
@@ -23,7 +23,6 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Longer than any round takes.
 const ENDLESS: Duration = Duration::from_secs(300);
 
-/// What goes wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
     /// `exec` alone is killed.
@@ -34,17 +33,17 @@ enum Fault {
     KillJob,
     /// The guardian is killed.
     KillGuardian,
-    /// `exec` is stopped, and goes on when the second job has run.
+    /// `exec` is stopped until the second job has run.
     FreezeExec,
     /// The job is stopped.
     FreezeJob,
-    /// `exec` and the job are stopped, and go on when the second job has run.
+    /// `exec` and the job are stopped until the second job has run.
     FreezeBoth,
     /// Guardian and job are stopped: `exec` alone is left.
     FreezeGuardianAndJob,
-    /// All three are stopped, and go on when the second job has run.
+    /// All three are stopped until the second job has run.
     FreezeAll,
-    /// The server is stopped for a while that leaves time for a renewal.
+    /// The server is stopped briefly, so a renewal still succeeds.
     ServerShort,
     /// The server is stopped until the job has ended.
     ServerLong,
@@ -66,7 +65,6 @@ const FAULTS: [Fault; 11] = [
     ServerLong,
 ];
 
-/// One `exec` that a test has started.
 struct Exec {
     child: Child,
     said: PathBuf,
@@ -119,7 +117,7 @@ impl Drop for Exec {
     }
 }
 
-/// A round: one holder that meets with a fault, and one that waits for it.
+/// One holder that suffers a fault, and one waiter.
 struct Round<'a> {
     server: &'a Server,
     dir: TempDir,
@@ -128,7 +126,7 @@ struct Round<'a> {
     second: Exec,
     guardian: u32,
     job: u32,
-    /// The service itself says that it grants to nobody before.
+    /// The earliest expiry that the service reported.
     not_before: u64,
 }
 
@@ -176,14 +174,14 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// The exit code of the first `exec` is part of what is promised.
+    /// Injects the fault and checks the exit codes and the records.
     fn run(&mut self, random: &mut Random) {
         let (exec, guardian, job) = (self.first.pid(), self.guardian, self.job);
         let mut thaw: Vec<u32> = Vec::new();
         match self.fault {
             KillExec => signal(exec, Signal::KILL),
             KillAll => {
-                // In this order, as an `exec` that sees its job end gives the lock back.
+                // `exec` first: it would release the lock if it saw its job end.
                 signal_group(exec, Signal::KILL);
                 signal_group(job, Signal::KILL);
             }
@@ -224,7 +222,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// A renewal is due within a third of the TTL, and its answer before the margin begins.
+    /// A renewal is due within a third of the TTL, and must complete before the margin begins.
     fn server_short(&self) {
         self.server.freeze();
         std::thread::sleep(TTL / 5);
@@ -255,14 +253,13 @@ impl<'a> Round<'a> {
         assert!(next.token > token, "{fault:?}");
         let (before, after) = records.split_at(begun);
         let late = after.iter().filter(|one| one.token == token).count();
-        // Where nobody was left to stop it, it may live for an instant after the thaw.
+        // With both supervisors frozen, the job may run briefly after the thaw.
         if fault != FreezeAll {
             assert_eq!(late, 0, "{fault:?}: the first job ran while the second held the lock");
         }
         let last = before.iter().map(|one| one.at).max().expect("the first ran");
         assert!(last < next.at, "{fault:?}: {last} is not before {}", next.at);
-        // A job that ended is over at once; one that was stopped or killed with its exec is over
-        // when the service says so.
+        // These two faults end in a release. All others must wait for the expiry.
         if !matches!(fault, KillJob | ServerShort) {
             assert!(next.at >= self.not_before, "{fault:?}: the second started too early");
         }
@@ -307,7 +304,7 @@ fn whatever_is_killed_or_frozen_two_jobs_never_run_at_once() {
                     if number >= rounds {
                         return;
                     }
-                    // Every kind in turn, so that a short run has them all; its moment is random.
+                    // Rotate the faults, so that a short run covers all of them.
                     let kind = number as usize % FAULTS.len();
                     Round::begin(&server, number, FAULTS[kind], &mut random).run(&mut random);
                     counts.lock().expect("no lane panicked")[kind] += 1;

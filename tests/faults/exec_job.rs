@@ -1,8 +1,7 @@
-//! The job of the `exec` tests: writes down every instant at which it is alive.
+//! The job of the `exec` tests, which records a heartbeat every millisecond.
 //!
-//! It is this test binary once more, started for one ignored test that is no test. All records of
-//! a round go into one file, each with one appending write, so their order in the file is the
-//! order in which they were written, whatever the clocks of the processors think.
+//! It is this test binary, running one ignored test. All jobs of a round append to one file, so the
+//! order of records does not depend on clocks.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -21,7 +20,7 @@ const BYTES: usize = 24;
 pub(crate) struct Record {
     pub(crate) token: u64,
     pub(crate) pid: u32,
-    /// Nanoseconds on the clock that runs through a suspend, read before the write.
+    /// Nanoseconds of `CLOCK_BOOTTIME`, read before the write.
     pub(crate) at: u64,
 }
 
@@ -31,7 +30,7 @@ pub(crate) fn now() -> u64 {
     now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64
 }
 
-/// Appends to `command`, which runs a command, the job that records into `file` for this long.
+/// Appends to an `exec` command a job that records into `file` for `span`.
 pub(crate) fn record(command: &mut Command, file: &Path, span: Duration) {
     let program = std::env::current_exe().expect("a test knows itself");
     command

@@ -1,4 +1,4 @@
-//! kill -9 under load, again and again on the same data: what was acknowledged is still there.
+//! Repeated SIGKILL under load on one data directory. Nothing acknowledged is lost.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +14,7 @@ const WORKERS: u64 = 16;
 const ACKNOWLEDGED: u64 = 1_000;
 const LEASE_MS: u64 = 600_000;
 
-/// A request whose answer never came.
+/// A request with an unknown outcome.
 enum Open {
     Acquire(Value),
     Release(String, u64),
@@ -48,7 +48,7 @@ fn no_acknowledged_grant_or_release_is_lost_and_no_token_is_issued_twice() {
     }
 }
 
-/// Many clients work until enough is acknowledged; then the server is killed in the middle of it.
+/// Kills the server under load and returns the requests in flight.
 fn load(server: &mut Server, history: &History, seed: u64, round: u64) -> Vec<Open> {
     let acknowledged = AtomicU64::new(0);
     let addr = server.addr();
@@ -80,7 +80,7 @@ struct Worker<'a> {
 }
 
 impl Worker<'_> {
-    /// Works until the connection breaks, and gives back what it does not know the outcome of.
+    /// Works until the connection breaks. Returns the request in flight.
     fn run(mut self) -> Option<Open> {
         let who = format!("w{}", self.id);
         let mut request = 0;
@@ -100,7 +100,7 @@ impl Worker<'_> {
             };
             let token = self.history.granted(&who, &answer);
             self.acknowledged.fetch_add(1, Ordering::Relaxed);
-            // Some are kept, so that there is something to find after the restart.
+            // Keep some locks to check after the restart.
             if !contended && self.random.chance(30) {
                 continue;
             }
@@ -116,8 +116,8 @@ impl Worker<'_> {
     }
 }
 
-/// Repeats every request whose outcome is not known. Releases come first: the holder of a contended
-/// lock may be one of them. The acquires then queue together and each lets the next one in.
+/// Retries every open request. Acquires are collected last, because they may wait for a release or
+/// for each other.
 fn settle(server: &Server, history: &History, open: Vec<Open>) {
     let mut waiting = BTreeMap::new();
     for one in open {
@@ -163,8 +163,7 @@ fn assert_lease_lives_on(server: &Server, lease: &str, round: u64) {
     assert!(kept["valid_for_ms"].as_u64() > Some(LEASE_MS / 2), "round {round}: {kept}");
 }
 
-/// Looks at this round's effects in full, and at a sample of the older ones: all of them in every
-/// round would make the test quadratic, and what survived one restart went through the same path.
+/// Checks all effects of this round and a sample of older ones. Checking all would be quadratic.
 fn assert_kept(server: &Server, history: &History, round: u64) {
     let mut client = server.client();
     let mut random = Random::new(round);
@@ -195,7 +194,7 @@ fn a_lease_that_nobody_renews_after_a_restart_ends_within_its_ttl() {
     let on_lease = client.acquire(&ask_on("leased", "a", &lease)).token();
     let own = client.acquire(&ask("own", "a", 2_000)).token();
     server.kill9();
-    // Longer than the TTL: the time in which nobody could renew does not count.
+    // Longer than the TTL: downtime does not count.
     std::thread::sleep(Duration::from_millis(2_500));
     server.restart();
     let mut client = server.client();

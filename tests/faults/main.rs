@@ -1,4 +1,4 @@
-//! What happens to promises when the process dies or its files are harmed.
+//! Single-node faults: killed processes and damaged files.
 
 mod damage;
 mod exec;

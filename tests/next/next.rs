@@ -1,7 +1,7 @@
-//! A node that says that it knows one version of commands more than this release, and that proposes
-//! a command of that version all the time: what a binary built from the next release would do.
+//! A stand-in for the next release. It announces one more command version and keeps proposing a
+//! command of that version.
 //!
-//! It says on standard output what becomes of those commands, a line for each change.
+//! It prints a line whenever the outcome of the proposal changes.
 
 use leasehold_core::Command;
 use leasehold_node::{Failure, Node};

@@ -1,5 +1,4 @@
-//! A cluster on its way from this release to the next one, each node a real process: what the
-//! leader proposes meanwhile, and what becomes of a node that stays behind.
+//! Rolling upgrades with real processes: the command level, and the refusal of outdated nodes.
 
 use leasehold_core::Command;
 use leasehold_harness::{Cluster, Nodes, Refused, ask, within};
@@ -11,7 +10,7 @@ use std::time::Duration;
 const THIS: &str = env!("CARGO_BIN_EXE_leasehold-this");
 const NEXT: &str = env!("CARGO_BIN_EXE_leasehold-next");
 const PATIENCE: Duration = Duration::from_secs(120);
-/// As `leasehold serve --help` has it.
+/// The exit code of an outdated node.
 const OUTDATED: Option<i32> = Some(78);
 
 const LEVEL: u64 = Command::NEWEST as u64;
@@ -22,14 +21,14 @@ fn nodes(binary: &str) -> Nodes {
     Nodes::of(binary).flag("--reserve-bytes", 0)
 }
 
-/// Ends a node and starts it again from a binary.
+/// Kills a node and restarts it from `binary`.
 fn run_from(cluster: &mut Cluster, id: u64, binary: &str) {
     cluster.kill9(id);
     cluster.node_mut(id).run_from(binary);
     cluster.restart(id);
 }
 
-/// Sees to it that another node than this one leads.
+/// Makes a node other than `id` lead, and returns that node.
 fn depose(cluster: &mut Cluster, id: u64) -> u64 {
     loop {
         match cluster.leader() {
@@ -48,7 +47,7 @@ fn says(cluster: &Cluster, id: u64, what: &str) {
     within(PATIENCE, what, || cluster.node(id).read_log().contains(what).then_some(()));
 }
 
-/// The metric is up to a second old.
+/// Waits for the gauge, which lags by up to a second.
 fn at_level(cluster: &Cluster, id: u64, level: u64) {
     let found = || cluster.client(id).metric("leasehold_command_level ");
     within(PATIENCE, &format!("node {id} is at level {level}"), || {
@@ -83,7 +82,7 @@ fn put(dir: &Path, files: &Files) {
     }
 }
 
-/// Starts a node that must stop by itself because it is too old.
+/// Asserts that a start failed because the binary is outdated.
 #[track_caller]
 fn assert_too_old(started: Result<(), Refused>) {
     let refused = started.expect_err("it is too old");
@@ -100,7 +99,7 @@ fn a_cluster_is_upgraded_node_by_node_and_nothing_older_comes_back() {
         run_from(&mut cluster, id, NEXT);
     }
 
-    // The newer leader offers newer commands all the time, and one member is older.
+    // The new leader proposes new commands while one member is still old.
     let leader = depose(&mut cluster, last);
     says(&cluster, leader, "a newer command was held back");
     says(&cluster, leader, &format!("to_upgrade=[{last}]"));
@@ -109,7 +108,7 @@ fn a_cluster_is_upgraded_node_by_node_and_nothing_older_comes_back() {
     for id in 1..=3 {
         at_level(&cluster, id, LEVEL);
     }
-    // One that is away may come back as old as it was.
+    // An absent member may return with the old binary, so the level stays.
     cluster.kill9(last);
     says(&cluster, cluster.leader(), &format!("not_answering=[{last}]"));
     assert!(!cluster.node(leader).read_log().contains("a newer command was applied"));
@@ -124,14 +123,14 @@ fn a_cluster_is_upgraded_node_by_node_and_nothing_older_comes_back() {
     let after = take(&cluster, last, "after");
     assert!(after > between, "{after} > {between}");
 
-    // What a newer release wrote is left as it is.
+    // The old binary leaves newer files untouched.
     cluster.kill9(last);
     let dir = cluster.node(last).data_dir().to_owned();
     let new_files = files(&dir);
     cluster.node_mut(last).run_from(THIS);
     assert_too_old(cluster.node_mut(last).try_restart());
     assert!(files(&dir) == new_files, "a refusal changed a file");
-    // Files from before the upgrade say nothing of it, but the others do.
+    // With files from before the upgrade, the node learns the level from its peers.
     put(&dir, &old_files);
     assert_too_old(cluster.node_mut(last).try_restart());
     assert_too_old(cluster.stranger(4).try_start().map(drop));

@@ -1,4 +1,4 @@
-//! Wall clocks that jump. Nothing that is promised depends on them.
+//! Wall clock jumps. No guarantee depends on the wall clock.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use super::trial::{PATIENCE, Trial, nodes, trial};
 
 /// One step, in seconds.
 const HOUR: i64 = 3_600;
-/// Far below a step, and far above what a busy machine makes of it.
+/// The tolerance: far below a step, far above scheduling delays.
 const CLOSE: Duration = Duration::from_secs(600);
 /// Longer than any trial and shorter than a step.
 const TTL: Duration = Duration::from_secs(1_800);
@@ -45,7 +45,7 @@ fn the_wall_clock_of_each_node_jumps_by_an_hour() {
     });
 }
 
-/// The next leader goes on from what this one has said about the time.
+/// Makes a new leader continue from this leader's timestamps.
 fn fail_over(trial: &mut Trial<'_>) {
     let leader = trial.cluster.leader();
     trial.cluster.kill9(leader);
@@ -53,7 +53,7 @@ fn fail_over(trial: &mut Trial<'_>) {
     trial.cluster.restart(leader);
 }
 
-/// Another process with the same clock has the monotonic clock of everybody, to the nanosecond.
+/// Asserts that libfaketime leaves the monotonic clocks alone.
 #[track_caller]
 fn only_the_wall_clock_moved(clock: &WallClock, step: i64) {
     let [before, stepped, after] = clock.show();
@@ -65,7 +65,7 @@ fn only_the_wall_clock_moved(clock: &WallClock, step: i64) {
     assert!(moved.abs_diff(told) < CLOSE, "{moved:?} and not {told:?}");
 }
 
-/// The node itself has the stepped clock as well.
+/// Waits until the node's `Date` header shows the step.
 #[track_caller]
 fn shows(cluster: &Cluster, id: u64, step: i64) {
     within(PATIENCE, "the node has seen its clock jump", || {
@@ -74,7 +74,7 @@ fn shows(cluster: &Cluster, id: u64, step: i64) {
     });
 }
 
-/// A lease that nobody renews: what is left of it shows the clock by which the service counts.
+/// An unrenewed lease. Its remaining time shows which clock the service uses.
 struct Unrenewed {
     id: String,
 }
@@ -96,7 +96,7 @@ impl Unrenewed {
         });
     }
 
-    /// What is left of it, as it lives whatever the hour.
+    /// The remaining time. Panics if a jump ended the lease.
     #[track_caller]
     fn left(&self, cluster: &Cluster) -> Duration {
         let path = format!("/v1/leases/{}", self.id);
@@ -110,7 +110,7 @@ impl Unrenewed {
         })
     }
 
-    /// What is left gets less as fast as this process counts, or slower where there was an outage.
+    /// Asserts that the remaining time falls no faster than real time.
     #[track_caller]
     fn counts_on(&self, cluster: &Cluster) {
         let (began, before) = (Instant::now(), self.left(cluster));

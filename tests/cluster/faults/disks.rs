@@ -10,10 +10,10 @@ use super::trial::{PATIENCE, Trial, is_long, nodes, trial};
 const MIB: u64 = 1 << 20;
 const DISK: u64 = 48 * MIB;
 const RESERVE: u64 = 8 * MIB;
-/// Not below the reserve yet.
+/// Just above the reserve.
 const LITTLE: u64 = 10 * MIB;
 const WRITERS: usize = 4;
-/// Below the reserve, and not below its half, where the node itself gives it up.
+/// Below the reserve but above half of it, where a node frees the reserve.
 const SHORT: u64 = 6 * MIB;
 const SLOW_MS: &str = "200";
 
@@ -39,7 +39,7 @@ fn disk(disks: &[Disk], id: u64) -> &Disk {
     &disks[id as usize - 1]
 }
 
-/// Nothing is granted, and what is held is given back.
+/// Acquires are refused and releases succeed.
 fn the_leader_is_short(trial: &mut Trial<'_>, disks: &[Disk]) {
     let leader = trial.cluster.leader();
     let mut client = trial.cluster.client(leader);
@@ -53,7 +53,7 @@ fn the_leader_is_short(trial: &mut Trial<'_>, disks: &[Disk]) {
     trial.progress("after the leader has space again");
 }
 
-/// The same while only those are short who would have to write what the leader grants.
+/// The same holds when only the followers lack space.
 fn all_but_the_leader_are_short(trial: &mut Trial<'_>, disks: &[Disk]) {
     let leader = trial.cluster.leader();
     let mut client = trial.cluster.client(leader);
@@ -88,8 +88,7 @@ fn a_majority_is_short(trial: &mut Trial<'_>, disks: &[Disk]) {
     trial.progress("after both have space again");
 }
 
-/// The writes of clients themselves use the space up: whoever grants must know of it before those who
-/// have to write can write no more.
+/// Client writes use up the followers' space. The leader must stop granting before they run out.
 fn writes_fill_what_is_left(trial: &mut Trial<'_>, disks: &[Disk]) {
     let leader = trial.cluster.leader();
     let others: Vec<u64> = trial.cluster.up().into_iter().filter(|id| *id != leader).collect();
@@ -119,17 +118,17 @@ fn write_until_refused(client: &mut Client, writer: usize) {
     });
 }
 
-/// With no space at all a node goes on in the files that it has, or ends when it can write no more.
+/// With no space, a node continues within its files or exits with 74.
 fn a_majority_is_full(trial: &mut Trial<'_>, disks: &[Disk]) {
     let both = [trial.cluster.leader(), trial.cluster.follower()];
     let cleared_at = Instant::now() + Duration::from_secs(if is_long() { 15 } else { 3 });
     while Instant::now() < cleared_at {
-        // Again and again, for the reserve that a node gives up is taken as well.
+        // Refill, to take the reserve that a node frees.
         both.iter().for_each(|id| disk(disks, *id).fill(0));
         trial.stay(Duration::from_millis(50));
     }
     both.iter().for_each(|id| disk(disks, *id).clear());
-    // What failed before is noticed in this time.
+    // A node whose write failed needs time to exit.
     trial.stay(Duration::from_secs(1));
     for id in both {
         if trial.cluster.node_mut(id).has_ended() {
@@ -159,7 +158,7 @@ fn the_disk_of_the_leader_is_slow() {
             set(leader, SLOW_MS);
             trial.progress("while the disk of the leader is slow");
             trial.stay(Duration::from_secs(2));
-            // What it has not flushed when it dies is on the others.
+            // The followers have the entries that the leader has not flushed.
             if trial.random.chance(30) {
                 trial.cluster.kill9(leader);
                 trial.progress("without the leader that was killed");

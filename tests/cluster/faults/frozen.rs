@@ -1,4 +1,4 @@
-//! A leader that stops to run, as a suspended machine does, and goes on as if nothing had been.
+//! Nodes freeze and resume, like suspended machines.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use super::trial::{is_long, nodes, trial};
 
 #[test]
 fn the_leader_is_frozen_and_thawed() {
-    // Longer than two elections and than the leases of those who work.
+    // Longer than two elections and than the workers' TTLs.
     let frozen = Duration::from_secs(if is_long() { 30 } else { 6 });
     trial(&nodes(), |trial| {
         while trial.goes_on() {
@@ -20,7 +20,7 @@ fn the_leader_is_frozen_and_thawed() {
     });
 }
 
-/// For a moment, again and again: shorter and longer than an election.
+/// Short freezes, both below and above the election timeout.
 #[test]
 fn nodes_stumble_one_after_the_other() {
     trial(&nodes(), |trial| {

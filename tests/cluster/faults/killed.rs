@@ -25,7 +25,7 @@ fn the_leader_is_killed_every_few_seconds() {
 fn all_nodes_are_killed_at_once_and_started_again() {
     trial(&nodes(), |trial| {
         while trial.goes_on() {
-            // In any order: what the last one commits alone is none that the others know of.
+            // In random order, so that any node may have the longest log.
             let mut ids = trial.cluster.up();
             while !ids.is_empty() {
                 let next = trial.random.below(ids.len() as u64) as usize;

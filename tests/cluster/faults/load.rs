@@ -1,4 +1,4 @@
-//! What the clients of a trial do. All that they are told goes into the history.
+//! The workload of a trial. Every response goes into the history.
 
 use std::time::{Duration, Instant};
 
@@ -6,13 +6,13 @@ use leasehold_harness::{Random, Roaming, Value, WatchItem, Watcher, ask, json, w
 
 use super::trial::Scene;
 
-/// All resources of a trial begin so.
+/// The prefix of all resources in a trial.
 pub(super) const PREFIX: &str = "f/";
-/// The last one: when the watcher is told of its release, it has been told of everything.
+/// The release of this resource is the last event of a trial.
 pub(super) const END: &str = "f/end";
-/// Beyond the wait that was asked for, a node gets this long to answer before another is asked.
+/// The timeout of an attempt, on top of its `wait_ms`.
 const SLACK: Duration = Duration::from_secs(2);
-/// Nothing told for this long may mean that the node is cut off, so another one is watched.
+/// After this silence the watcher suspects a partition and switches nodes.
 const SILENCE: Duration = Duration::from_secs(1);
 
 /// One client with one request at a time.
@@ -23,7 +23,7 @@ pub(super) struct Worker<'a> {
     roaming: Roaming,
 }
 
-/// What it is about to ask for.
+/// The parameters of an acquire.
 struct Errand {
     resource: String,
     request: String,
@@ -32,11 +32,10 @@ struct Errand {
     ttl: Duration,
 }
 
-/// What it holds.
 struct Held {
     resource: String,
     token: u64,
-    /// It stops to act then.
+    /// The end of its validity.
     until: Instant,
 }
 
@@ -47,7 +46,7 @@ impl<'a> Worker<'a> {
         Self { scene, who: format!("w{id}"), random, roaming }
     }
 
-    /// Works until it is over. A request without an answer is repeated under its id elsewhere.
+    /// Works until the trial ends. Failed requests are retried on other nodes with the same id.
     pub(super) fn run(mut self) {
         for request in 0_u64.. {
             if !self.scene.goes_on() {
@@ -57,7 +56,7 @@ impl<'a> Worker<'a> {
             if let Some(held) = self.acquire(&errand) {
                 self.use_up(held, errand.ttl);
             }
-            // Any node answers, so all of them are asked.
+            // Spread the requests over all nodes.
             if self.random.chance(10) {
                 self.roaming.go_on();
             }
@@ -90,15 +89,15 @@ impl<'a> Worker<'a> {
         if token.is_some() {
             self.scene.acknowledged();
         } else {
-            // Whoever was refused comes back in a moment.
+            // Back off after a refusal.
             self.pass(Duration::from_millis(50));
         }
         let until = answer.sent + token.map(|_| answer.valid_for())?;
         Some(Held { resource: errand.resource.clone(), token: token?, until })
     }
 
-    /// Holds it for a while and gives it back. Some hold it long, some to the last moment without a
-    /// renewal, and some forget it: what a lease is worth shows only when it is needed.
+    /// Holds a lock and releases it. To exercise leases, some holders abandon it, some renew it for
+    /// a long time, and some use its whole validity without a renewal.
     fn use_up(&mut self, mut held: Held, ttl: Duration) {
         let now = Instant::now();
         let ms = |bound| Duration::from_millis(bound);
@@ -130,7 +129,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Whether it goes on holding it.
+    /// Returns whether the lock is still held.
     fn renew(&mut self, held: &mut Held) -> bool {
         let left = held.until.saturating_duration_since(Instant::now());
         if left.is_zero() {
@@ -140,7 +139,7 @@ impl<'a> Worker<'a> {
         let body = json!({"resource": held.resource, "token": held.token, "client_id": self.who});
         let Some(answer) = self.roaming.post("/v1/renew-lock", &body, left) else { return false };
         match answer.status {
-            // Too late: it has stopped to act already, and lost is final.
+            // The validity ended before the response came, and a loss is final.
             200 if answer.received > held.until => return false,
             200 => self.scene.history.renewed(&held.resource, held.token, &answer),
             410 => self.scene.history.ended(&held.resource, held.token, &answer),
@@ -167,7 +166,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// The answer, and how often it was asked for. Nothing, if all work is given up before.
+    /// Returns the response and the number of attempts, or `None` if the trial is abandoned.
     fn post(
         &mut self,
         path: &str,
@@ -192,7 +191,7 @@ impl<'a> Worker<'a> {
     }
 }
 
-/// Follows all resources of the trial from the beginning to the end, now on one node, now on another.
+/// Collects all events of the trial, switching nodes when one is silent.
 pub(super) fn watch(scene: &Scene) -> Vec<Value> {
     let first = scene.book.nth(0).expect("all nodes run in the beginning");
     let mut watcher = Watcher::new(first, &format!("prefix={PREFIX}"), Some(0));

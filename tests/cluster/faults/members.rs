@@ -1,4 +1,4 @@
-//! Members that are gone for good and replaced, while the others work.
+//! Dead members are replaced under load.
 
 use leasehold_harness::{Cluster, Server, free_ports, json, within};
 
@@ -27,7 +27,7 @@ fn one_member_after_the_other_is_replaced() {
     });
 }
 
-/// An empty node that asks the others to take it in.
+/// Starts an empty node with `--join`.
 fn newcomer(id: u64, cluster: &Cluster) -> Server {
     let leader = cluster.node(cluster.leader()).addr();
     Server::builder(env!("CARGO_BIN_EXE_leasehold"))
@@ -39,7 +39,7 @@ fn newcomer(id: u64, cluster: &Cluster) -> Server {
         .start()
 }
 
-/// Asks for a change until the others see it done: an answer may be lost on the way.
+/// Repeats a membership change until it is visible, because responses may be lost.
 #[track_caller]
 fn change(cluster: &Cluster, what: &str, id: u64, is_done: impl Fn(Option<&str>) -> bool) {
     within(PATIENCE, &format!("{what} {id} is done"), || {

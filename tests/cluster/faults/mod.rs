@@ -1,13 +1,8 @@
-//! Faults under load. Clients compete for locks, hold, renew, release and forget them; a watcher
-//! follows; meanwhile something goes wrong, again and again. Then all of it is healed and judged.
+//! Faults under load. Clients compete for locks and a watcher follows them (`load`) while a fault
+//! repeats (`trial`). Then the cluster is healed and checked (`verdict`).
 //!
-//! - `trial`: how load, fault and judgement follow each other, and for how long;
-//! - `load`: what the clients do;
-//! - `verdict`: what must be true in the end;
-//! - `killed`, `frozen`, `partitions`, `clocks`, `disks`, `members`: what goes wrong.
-//!
-//! `LEASEHOLD_FAULT_SECONDS` says how long each trial goes on doing harm, `LEASEHOLD_FAULT_SEEDS`
-//! how many trials there are of each kind, and `LEASEHOLD_SEED` where the first one begins.
+//! `LEASEHOLD_FAULT_SECONDS` sets how long a trial repeats its fault, `LEASEHOLD_FAULT_SEEDS` the
+//! number of trials per fault, and `LEASEHOLD_SEED` the first seed.
 
 mod clocks;
 mod disks;

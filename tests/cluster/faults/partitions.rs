@@ -1,4 +1,4 @@
-//! Nodes that do not hear each other, while clients reach all of them.
+//! Network partitions between nodes. Clients still reach every node.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use leasehold_harness::Network;
 
 use super::trial::{Trial, is_long, nodes, trial};
 
-/// Set where a kernel is known to have none: a test that is passed over in silence shows nothing.
+/// Allows skipping on a kernel without namespaces. Tests never skip silently.
 const WITHOUT: &str = "LEASEHOLD_WITHOUT_NAMESPACES";
 
-/// Runs a trial on a network of its own, which is healed at the end.
+/// Runs a trial on a private network and heals it after each round.
 fn on_wires(harm: impl Fn(&mut Trial<'_>, &Network)) {
     let Some(network) = wires(3) else { return };
     trial(&nodes().on(&network), |trial| {
@@ -21,7 +21,7 @@ fn on_wires(harm: impl Fn(&mut Trial<'_>, &Network)) {
     });
 }
 
-/// Wires between so many nodes; none where that is known to be impossible.
+/// A network of `size` nodes, or `None` if the test is skipped.
 #[allow(clippy::print_stderr)]
 pub(crate) fn wires(size: u64) -> Option<Network> {
     match Network::between(size) {
@@ -37,7 +37,7 @@ pub(crate) fn wires(size: u64) -> Option<Network> {
     }
 }
 
-/// Beyond two elections, and beyond the leases of those who work.
+/// Longer than two elections and than the workers' TTLs.
 fn cut_off() -> Duration {
     Duration::from_secs(if is_long() { 20 } else { 6 })
 }

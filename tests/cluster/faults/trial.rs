@@ -1,4 +1,4 @@
-//! One trial: work begins, harm is done while it goes on, all is healed, and then it is judged.
+//! One trial: start the load, inject faults, heal, check.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,12 +10,12 @@ use super::load::{Worker, watch};
 use super::verdict;
 
 const WORKERS: u64 = 16;
-/// Grants that show that the cluster works: more than were under way when something went wrong.
+/// The grants that prove progress: more than can be in flight when a fault begins.
 const PROGRESS: u64 = 20;
-/// Above any election on a busy machine, so that only a hang exhausts it.
+/// Only a hang exceeds this.
 pub(super) const PATIENCE: Duration = Duration::from_secs(90);
 
-/// What those who work share with those who do harm.
+/// Shared between the workers and the fault injector.
 pub(super) struct Scene {
     pub(super) book: AddressBook,
     pub(super) history: History,
@@ -25,24 +25,24 @@ pub(super) struct Scene {
 }
 
 impl Scene {
-    /// Whether new work is begun.
+    /// Whether workers start new requests.
     pub(super) fn goes_on(&self) -> bool {
         self.over.get().is_none()
     }
 
-    /// Whether work that was begun is given up as well: nothing that works takes so long.
+    /// Whether workers abandon open requests, after a panic or a hang.
     pub(super) fn is_given_up(&self) -> bool {
         self.abandoned.load(Ordering::Relaxed)
             || self.over.get().is_some_and(|since| since.elapsed() > PATIENCE)
     }
 
-    /// A grant was read.
+    /// Counts a grant.
     pub(super) fn acknowledged(&self) {
         self.acknowledged.fetch_add(1, Ordering::Relaxed);
     }
 }
 
-/// Ends the work also when a check fails, so that the failure is told at once.
+/// Stops the workers on drop, so that a failed assertion does not hang the scope.
 struct Ending<'a>(&'a Scene);
 
 impl Drop for Ending<'_> {
@@ -52,7 +52,7 @@ impl Drop for Ending<'_> {
     }
 }
 
-/// What a fault has to work with.
+/// The context of a fault injector.
 pub(super) struct Trial<'a> {
     pub(super) cluster: &'a mut Cluster,
     pub(super) random: Random,
@@ -61,23 +61,23 @@ pub(super) struct Trial<'a> {
 }
 
 impl Trial<'_> {
-    /// Whether there is time for more harm.
+    /// Whether to inject another round of faults.
     pub(super) fn goes_on(&self) -> bool {
         Instant::now() < self.ends_at
     }
 
-    /// Work goes on for a while in the state that things are in, whether or not it succeeds.
+    /// Lets the load run against the current fault.
     pub(super) fn stay(&self, time: Duration) {
         std::thread::sleep(time);
     }
 
-    /// The same for a time within these milliseconds.
+    /// Like `stay`, for a random number of milliseconds.
     pub(super) fn stay_within(&mut self, ms: std::ops::Range<u64>) {
         let ms = ms.start + self.random.below(ms.end - ms.start);
         self.stay(Duration::from_millis(ms));
     }
 
-    /// Waits until clients have got new locks in the state that things are in.
+    /// Waits until clients have received new grants.
     #[track_caller]
     pub(super) fn progress(&self, when: &str) {
         let before = self.scene.acknowledged.load(Ordering::Relaxed);
@@ -88,9 +88,9 @@ impl Trial<'_> {
     }
 }
 
-/// Nodes of which a trial needs no disk space.
+/// Nodes that need little disk space.
 pub(super) fn nodes() -> Nodes {
-    // Snapshots and purged logs are part of what a node that was away has to cope with.
+    // A returning node must cope with snapshots and purged logs.
     crate::nodes().flag("--reserve-bytes", 1 << 20).flag("--snapshot-log-bytes", 1 << 20)
 }
 
@@ -107,8 +107,7 @@ fn from_environment(name: &str, by_default: u64) -> u64 {
     std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(by_default)
 }
 
-/// Runs the trials of one kind of harm, each on a new cluster of three of these nodes. The harm must
-/// be undone when `harm` returns.
+/// Runs each seed on a new three-node cluster. `harm` must undo its faults before it returns.
 pub(super) fn trial(nodes: &Nodes, harm: impl Fn(&mut Trial<'_>)) {
     let first = Random::seed_from_environment();
     for nth in 0..from_environment("LEASEHOLD_FAULT_SEEDS", 1) {

@@ -1,4 +1,4 @@
-//! What must be true when all is healed and nobody works any more.
+//! The checks after a trial, on a healed and idle cluster.
 
 use std::time::{Duration, Instant};
 
@@ -9,12 +9,11 @@ use leasehold_harness::{
 use super::load::{END, PREFIX};
 use super::trial::PATIENCE;
 
-/// All of them run in the end.
 const NODES: usize = 3;
-/// Fewer grants than this would show nothing.
+/// Fewer grants would prove nothing.
 const GRANTS_MIN: usize = 50;
 
-/// No lease is immortal: what nobody renews ends.
+/// Waits until all abandoned leases have expired.
 #[track_caller]
 pub(super) fn everything_ends(cluster: &Cluster) {
     let held = format!("/v1/locks?state=held&prefix={PREFIX}");
@@ -26,7 +25,7 @@ pub(super) fn everything_ends(cluster: &Cluster) {
     });
 }
 
-/// Leaves a mark that a watcher recognizes.
+/// Emits the event at which the watcher stops.
 #[track_caller]
 pub(super) fn mark_the_end(book: &AddressBook) {
     let mut client = Roaming::by(book.clone());
@@ -36,7 +35,7 @@ pub(super) fn mark_the_end(book: &AddressBook) {
     client.post("/v1/release-lock", &body, PATIENCE).expect("an answer").ok();
 }
 
-/// Judges what the clients and the watcher saw, and what the nodes say.
+/// Checks the history, the watch stream and the nodes against each other.
 #[track_caller]
 pub(super) fn judge(cluster: &Cluster, history: &History, told: &[Value]) {
     let resources = history.resources();
@@ -58,7 +57,7 @@ pub(super) fn judge(cluster: &Cluster, history: &History, told: &[Value]) {
     assert!(history.grants() >= GRANTS_MIN, "{} grants in all", history.grants());
 }
 
-/// What each node measures is what it lists, once the lists show something to count.
+/// Takes two locks and checks that each node's gauges match its lists.
 #[track_caller]
 fn metrics_agree(cluster: &Cluster) {
     let mut client = Roaming::by(cluster.book());
@@ -83,10 +82,9 @@ fn metrics_agree(cluster: &Cluster) {
     }
 }
 
-/// Names of metrics, with what a node lists and what it measures. Nothing before it has all that
-/// was kept for this.
+/// Returns each gauge's name, listed count and value. `None` until the node has both locks.
 fn counted(client: &mut Client) -> Option<Vec<(&'static str, u64, u64)>> {
-    // Before the lists, and as old as the last look of the node: so they agree once nothing changes.
+    // Gauges lag, so they match only after the state has settled.
     let measured = client.try_call("GET", "/metrics", &[], b"").ok()?;
     let locks = get(client, "/v1/locks?limit=1000&consistency=stale")?;
     let locks = locks["items"].as_array()?;
@@ -106,7 +104,7 @@ fn counted(client: &mut Client) -> Option<Vec<(&'static str, u64, u64)>> {
     })
 }
 
-/// What all nodes say alike.
+/// Polls until all nodes return the same values.
 #[track_caller]
 fn agreed(
     cluster: &Cluster,
@@ -129,13 +127,13 @@ fn agreed(
     }
 }
 
-/// Some of what one says and another does not.
+/// A sample of the values that some node lacks.
 fn differences(said: &[Vec<Value>]) -> Vec<&Value> {
     let everywhere = |one: &&Value| said.iter().all(|all| all.contains(one));
     said.iter().flatten().filter(|one| !everywhere(one)).take(20).collect()
 }
 
-/// What a node itself has, beginning with the locks one by one.
+/// A node's local view of each lock, followed by its lists.
 fn state(client: &mut Client, resources: &[String]) -> Option<Vec<Value>> {
     let mut state = Vec::new();
     for resource in resources {
@@ -143,7 +141,7 @@ fn state(client: &mut Client, resources: &[String]) -> Option<Vec<Value>> {
         state.push(get(client, &path)?);
     }
     state.push(get(client, "/v1/locks?limit=1000&consistency=stale")?);
-    // What the leader knows of, asked through this node.
+    // These reads are forwarded to the leader.
     for path in ["/v1/locks?limit=1000", "/v1/leases", "/v1/clients"] {
         state.push(get(client, path)?);
     }

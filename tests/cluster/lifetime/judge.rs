@@ -1,9 +1,8 @@
-//! What was seen of leases that nobody renewed, and whether what was promised of their ends was
-//! kept.
+//! Checks the observed lifetimes of unrenewed leases.
 //!
-//! All instants are those of one process on the machine of all nodes. What a look tells was true at
-//! some instant between its sending and its arrival, so every comparison takes the end that is
-//! generous to the service. Only the upper bounds know a slack, for what a busy machine adds.
+//! All instants come from the test process. A sample was true at some instant between request and
+//! response, so each comparison uses the end that favours the service. Only upper bounds have
+//! slack.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -11,60 +10,58 @@ use std::time::{Duration, Instant};
 
 /// The TTL that every lease begins with.
 pub(crate) const TTL: Duration = Duration::from_secs(10);
-/// The longest that an election takes, as clusters have it by default: nobody votes before the last
-/// leader has been silent for the upper bound of an election time-out, and nobody stands for it
-/// before a time-out of its own.
+/// The longest default election: voters wait one maximum timeout after the last heartbeat, and a
+/// candidate waits another.
 pub(crate) const ELECTION: Duration = Duration::from_millis(2 * 800);
-/// What it may take to do, and to show, what is due; beside the longest time in which nobody was
-/// told anything, which is how a busy machine shows.
+/// The time to commit and show an expiry. The longest gap between samples is added for machine
+/// load.
 const SLACK: Duration = Duration::from_millis(1_200);
-/// From this length on an outage leaves clients a third of a TTL to renew.
+/// An outage of at least this length gives clients a third of a TTL to renew.
 const FAIR_CHANCE_AFTER: Duration = Duration::from_secs(1);
 
-/// One look at a lease.
+/// One sample of a lease's status.
 #[derive(Debug, Clone)]
 pub(crate) struct Look {
     pub(crate) node: u64,
     pub(crate) sent: Instant,
     pub(crate) received: Instant,
-    /// The node told what it knew by itself, which may be old: that the lease lives, for one.
+    /// A stale read, which may show an ended lease as alive.
     pub(crate) stale: bool,
-    /// Nothing, once it has ended.
+    /// `None` after the lease has ended.
     pub(crate) ends: Option<Ends>,
 }
 
-/// When it ends, from the look on.
+/// The reported bounds on the remaining time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Ends {
     pub(crate) earliest: Duration,
     pub(crate) latest: Duration,
 }
 
-/// One lease.
+/// The observations of one lease.
 #[derive(Debug, Clone)]
 pub(crate) struct Life {
-    /// When it was asked for, or for a shorter TTL, and when the answer was there.
+    /// The instants of the acquire, or of the renewal that shortened the TTL.
     pub(crate) sent: Instant,
     pub(crate) received: Instant,
-    /// What it was given then. Another leader gives it the longest that it ever had.
+    /// The current TTL. A new leader restores the longest TTL that the lease ever had.
     pub(crate) ttl: Duration,
     pub(crate) looks: Vec<Look>,
-    /// When the next in line had read its grant.
+    /// When the next waiter received its grant.
     pub(crate) succeeded: Option<Instant>,
 }
 
-/// Who led from when on, and the time that each node has added to every deadline.
+/// The observed leaders, and the outage time that each added to deadlines.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Reigns {
-    /// When each was first seen to lead, which is after it took over.
+    /// When each leader was first seen, which is after its takeover.
     pub(crate) seen: Vec<(Instant, u64)>,
-    /// The sum that a node told of, again and again; it begins anew when the node does.
+    /// Samples of each node's outage counter. A restart resets it.
     pub(crate) outages: BTreeMap<u64, Vec<(Instant, Duration)>>,
     known: BTreeSet<Reign>,
 }
 
-/// What tells one reign from another: the node, where it is since its start, and how often it has
-/// taken over since then.
+/// Identifies a leadership: the node, its address in this run, and its takeover count.
 pub(crate) type Reign = (u64, SocketAddr, u64);
 
 impl Life {
@@ -72,7 +69,7 @@ impl Life {
         Self { sent, received, ttl: TTL, looks: Vec::new(), succeeded: None }
     }
 
-    /// It was given a shorter TTL: all begins anew.
+    /// Restarts the observation with a shorter TTL.
     pub(crate) fn shortened(&mut self, sent: Instant, received: Instant, ttl: Duration) {
         *self = Self { ttl, ..Self::new(sent, received) };
     }
@@ -83,13 +80,13 @@ impl Life {
         looks.map(|look| look.received).chain(self.succeeded).min()
     }
 
-    /// An instant at which, or after which, it still lived.
+    /// The last instant at which the lease was certainly alive.
     fn lived_at(&self) -> Instant {
         let fresh = self.alive().filter(|(look, _)| !look.stale);
         fresh.map(|(look, _)| look.sent).fold(self.sent, Instant::max)
     }
 
-    /// For how long nobody was told anything of it, at its longest from an instant on.
+    /// The longest gap between linearizable samples after `from`.
     fn stutter(&self, from: Instant) -> Duration {
         let fresh = self.looks.iter().filter(|look| !look.stale && look.sent >= from);
         let mut told: Vec<Instant> = fresh.map(|look| look.received).chain([from]).collect();
@@ -103,7 +100,7 @@ impl Life {
 }
 
 impl Reigns {
-    /// A node told of itself.
+    /// Records a sample of a node's metrics.
     pub(crate) fn told(&mut self, node: u64, at: Instant, leads: Option<Reign>, outages: Duration) {
         self.outages.entry(node).or_default().push((at, outages));
         if leads.is_some_and(|reign| self.known.insert(reign)) {
@@ -111,13 +108,12 @@ impl Reigns {
         }
     }
 
-    /// Since when the node has led that led at this instant, if a change of leader was seen before.
+    /// The last leader seen by `at`, and when it was first seen.
     fn current(&self, at: Instant) -> Option<(Instant, u64)> {
         self.seen.iter().copied().filter(|(seen, _)| *seen <= at).max()
     }
 
-    /// How much later than usual the leases of a leader may end because it could not serve. Its sum
-    /// may grow a little before or after it is told.
+    /// The time by which a leader's outages may have extended leases. The counter may lag a little.
     fn added(&self, node: u64, from: Instant, to: Instant) -> Duration {
         let told = self.outages.get(&node).map_or(&[][..], Vec::as_slice);
         let sum = |at: Instant| {
@@ -129,7 +125,7 @@ impl Reigns {
     }
 }
 
-/// Every promise that is broken, as a sentence.
+/// Describes every violated guarantee.
 pub(crate) fn breaches(name: &str, life: &Life, reigns: &Reigns) -> Vec<String> {
     let Some(ended_by) = life.ended_by() else { return vec![format!("{name}: never ended")] };
     let (mut found, lived_at) = (Vec::new(), life.lived_at());
@@ -168,12 +164,12 @@ pub(crate) fn breaches(name: &str, life: &Life, reigns: &Reigns) -> Vec<String> 
             earliest <= TTL && earliest <= latest && latest <= TTL + ELECTION,
             format!("node {node} says that it ends in {earliest:?} to {latest:?}"),
         );
-        // What was said before the last change says nothing of how long it may take after it.
+        // A leader change voids earlier upper bounds.
         if look.sent < settled {
             continue;
         }
         let left = lived_at.saturating_duration_since(look.received);
-        // Only the leader knows how much is over.
+        // Only the leader knows the elapsed time.
         let counted = (!look.stale).then_some(("as the leader counts", earliest));
         for (what, end) in counted.into_iter().chain([("at the latest", latest)]) {
             let most = end + added(look.sent) + slack;
@@ -194,7 +190,7 @@ mod tests {
         Look { node: 1, sent: at, received: at + S / 100, stale: false, ends }
     }
 
-    /// A lease that was looked at every second, and ended after so many.
+    /// A lease sampled every second that ends after `seconds`.
     fn life(start: Instant, seconds: u32) -> Life {
         let mut life = Life::new(start, start + S / 100);
         for at in 0..seconds {

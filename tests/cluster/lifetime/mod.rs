@@ -1,6 +1,5 @@
-//! How long a lease lives that nobody renews, while leaders come and go: never shorter than its
-//! TTL, never longer than that and an election after the last change; and at every moment its
-//! status says so, whichever node is asked.
+//! The lifetime of unrenewed leases across leader changes: at least the TTL, and at most the TTL
+//! plus an election after the last change. Every node reports correct bounds throughout.
 
 mod judge;
 
@@ -20,11 +19,11 @@ use judge::{Ends, Life, Look, Reigns, TTL, breaches};
 
 /// Above any election, so that only a hang exhausts it.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Between two looks of one who looks all the time.
+/// The sampling interval.
 const PACE: Duration = Duration::from_millis(20);
-/// The TTL that some of the leases are given soon after they were opened.
+/// Some leases are shortened to this TTL.
 const SHORTER: Duration = Duration::from_secs(3);
-/// The longest that a leader leads before it is killed, unless it may see leases end.
+/// The longest time between leader changes, except in the long rounds.
 const REIGN_MS: u64 = 4_000;
 
 fn rounds() -> u64 {
@@ -32,10 +31,10 @@ fn rounds() -> u64 {
     rounds.and_then(|text| text.parse().ok()).unwrap_or(3)
 }
 
-/// What those who look and those who wait share.
+/// Shared between observers and waiters.
 #[derive(Default)]
 struct Scene {
-    /// Of the nodes that run. Each start has a new one.
+    /// The running nodes. A restart changes the address.
     addresses: Mutex<BTreeMap<u64, SocketAddr>>,
     /// By lease.
     lives: Mutex<BTreeMap<String, Life>>,
@@ -59,7 +58,7 @@ fn a_lease_that_nobody_renews_lives_its_ttl_and_ends_soon_after_it_whoever_leads
         for round in 0..rounds() {
             open(format!("life/{round}"), false);
             open(format!("short/{round}"), true);
-            // Now and then a reign is long enough for leases to end in it.
+            // Every fifth leader stays long enough to expire leases.
             let long = if round % 5 == 4 { TTL } else { Duration::ZERO };
             std::thread::sleep(long + Duration::from_millis(random.below(REIGN_MS)));
             if round % 2 == 0 {
@@ -68,8 +67,7 @@ fn a_lease_that_nobody_renews_lives_its_ttl_and_ends_soon_after_it_whoever_leads
                 cluster.hand_over(None);
             }
         }
-        // Whoever takes over without an election knows its leases for no longer than they live: a
-        // deadline of its own that came too early would not be hidden by the time of an election.
+        // End with a transfer: the delay of an election could hide a deadline that is too early.
         open(format!("life/{}", rounds()), false);
         open(format!("short/{}", rounds()), true);
         cluster.hand_over(None);
@@ -79,7 +77,7 @@ fn a_lease_that_nobody_renews_lives_its_ttl_and_ends_soon_after_it_whoever_leads
     scene.assert_right();
 }
 
-/// Kills whoever leads, and starts it again.
+/// Kills and restarts the leader.
 fn depose(cluster: &mut Cluster, scene: &Scene) {
     let leader = cluster.leader();
     scene.addresses.lock().expect("nobody panics with it").remove(&leader);
@@ -97,7 +95,7 @@ impl Scene {
         self.over.load(Ordering::Relaxed)
     }
 
-    /// Posts until there is an answer that settles it. The request must be one that may be repeated.
+    /// Retries an idempotent request until it completes or the test ends.
     fn post(&self, path: &str, body: &Value) -> Option<Response> {
         while !self.is_over() {
             let addresses = self.addresses.lock().expect("nobody panics with it").clone();
@@ -111,7 +109,7 @@ impl Scene {
         None
     }
 
-    /// Opens a lease that holds one lock, and never renews it but for a shorter TTL.
+    /// Acquires a lock, optionally shortens its TTL, and returns the lease id.
     fn open(&self, resource: &str, shorter: bool) -> String {
         let body =
             with(ask(resource, "first", TTL.as_millis() as u64), json!({"request_id": resource}));
@@ -130,7 +128,7 @@ impl Scene {
         lease
     }
 
-    /// Stands in line behind it, and says when the lock was got.
+    /// Waits for the lock and records when the grant arrives.
     fn succeed(&self, resource: &str, lease: &str) {
         let more = json!({"request_id": resource, "wait_ms": 60_000});
         let body = with(ask(resource, "next", 60_000), more);
@@ -145,7 +143,7 @@ impl Scene {
         }
     }
 
-    /// Looks at everything through one node, whenever that runs, until it is over.
+    /// Samples all leases through one node until the test ends.
     fn observe(&self, node: u64) {
         let mut client = None;
         while !self.is_over() {
@@ -179,8 +177,7 @@ impl Scene {
             };
             self.note(&lease, look(node, &answer, ends));
         }
-        // What the node itself knows, whether it leads or not. A lease that is not in it says
-        // nothing: the node may be behind.
+        // The node's local view. It may lag, so a missing lease proves nothing.
         let answer = get(client, "/v1/leases?client_id=first&consistency=stale")?;
         for item in answer.ok()["items"].as_array().into_iter().flatten() {
             let lease = item["lease_id"].as_str().expect("a lease has an id");
@@ -189,7 +186,7 @@ impl Scene {
         Ok(())
     }
 
-    /// Leases that this node has not said to have ended.
+    /// The leases that this node has not reported as ended.
     fn living(&self, node: u64) -> Vec<String> {
         let lives = self.lives.lock().expect("nobody panics with it");
         let ended = |life: &Life| life.looks.iter().any(|l| l.node == node && l.ends.is_none());
@@ -234,7 +231,7 @@ impl Scene {
         assert!(found.is_empty(), "{}", found.join("\n"));
         assert!(changes as u64 > rounds(), "only {changes} leaders were seen");
         for node in 1..=3 {
-            // That nothing is promised would hold whatever happens.
+            // A node that always reported zero would pass the other checks.
             let told = |look: &&&Look| look.node == node && !look.stale;
             let promised = looks.iter().filter(told).filter_map(|look| Some(look.ends?.earliest));
             assert!(promised.max() > Some(TTL / 2), "node {node} promised nothing");

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::process::Command;
 
-/// What [`make`] calls the certificate.
+/// The file name of the certificate.
 pub const CERTIFICATE: &str = "certificate.pem";
-/// What [`make`] calls its key.
+/// The file name of its key.
 pub const KEY: &str = "key.pem";
 
-/// Writes a certificate that signs for itself, and its key, into `dir`. `names` is what it is for, as
-/// `openssl` has it: `IP:127.0.0.1`.
+/// Writes a self-signed certificate and its key into `dir`. `names` is the `subjectAltName`, such
+/// as `IP:127.0.0.1`.
 #[track_caller]
 pub fn make(dir: &Path, names: &str) {
     let openssl = Command::new("openssl")

@@ -1,7 +1,6 @@
-//! A blocking HTTP/1.1 client over one kept-alive connection.
+//! A blocking HTTP/1.1 client over one keep-alive connection.
 //!
-//! It is written by hand so that tests can do what a library forbids: send broken bytes, hang up in
-//! the middle of a wait, never read an answer.
+//! Unlike a library, it can send malformed bytes, disconnect during a wait, or never read.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -11,7 +10,7 @@ use serde_json::Value;
 
 use crate::Response;
 
-/// Above the longest wait that a request may ask for, so that only a hang exhausts it.
+/// Longer than the longest `wait_ms`, so only a hang exceeds it.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// One connection to one server.
@@ -23,7 +22,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects. Panics when nobody listens: a test has nothing to do then.
+    /// Connects, or panics.
     #[track_caller]
     pub fn new(addr: SocketAddr) -> Self {
         Self::try_new(addr).unwrap_or_else(|error| panic!("connect to {addr}: {error}"))
@@ -38,14 +37,14 @@ impl Client {
         Ok(Self { stream, unread: Vec::new(), sent: Instant::now() })
     }
 
-    /// Waits this long for an answer, or for a server to take a request, and not longer.
+    /// Sets the read and write timeouts.
     pub fn patient_for(self, time: Duration) -> io::Result<Self> {
         self.stream.set_read_timeout(Some(time))?;
         self.stream.set_write_timeout(Some(time))?;
         Ok(self)
     }
 
-    /// Posts JSON and reads the answer.
+    /// Posts JSON and reads the response.
     #[track_caller]
     pub fn post(&mut self, path: &str, body: &Value) -> Response {
         self.post_bytes(path, body.to_string().as_bytes())
@@ -63,7 +62,7 @@ impl Client {
         self.call("GET", path, &[], b"")
     }
 
-    /// Any method with any headers.
+    /// Sends any method with any headers.
     #[track_caller]
     pub fn call(
         &mut self,
@@ -76,7 +75,7 @@ impl Client {
         answer.unwrap_or_else(|error| panic!("{method} {path}: {error}"))
     }
 
-    /// `post` for tests in which the server may die on the way.
+    /// Like `post`, but returns I/O errors.
     pub fn try_post(&mut self, path: &str, body: &Value) -> io::Result<Response> {
         self.try_call(
             "POST",
@@ -86,7 +85,7 @@ impl Client {
         )
     }
 
-    /// `call` for tests in which the server may die on the way.
+    /// Like `call`, but returns I/O errors.
     pub fn try_call(
         &mut self,
         method: &str,
@@ -98,8 +97,7 @@ impl Client {
         self.read()
     }
 
-    /// Sends a POST and returns at once; `finish` reads the answer. This is how a test waits in many
-    /// queues without as many threads.
+    /// Sends a POST and returns at once, so one thread can wait in many queues.
     #[track_caller]
     pub fn begin(&mut self, path: &str, body: &Value) {
         let headers = [("Content-Type", "application/json")];
@@ -107,13 +105,13 @@ impl Client {
         self.send(&bytes).unwrap_or_else(|error| panic!("POST {path}: {error}"));
     }
 
-    /// Reads the answer to `begin`.
+    /// Reads the response to `begin`.
     #[track_caller]
     pub fn finish(&mut self) -> Response {
         self.read().unwrap_or_else(|error| panic!("no answer: {error}"))
     }
 
-    /// Whether any byte of an answer has arrived, without waiting for one.
+    /// Whether a response has begun to arrive. Does not block.
     pub fn has_answer(&mut self) -> bool {
         if !self.unread.is_empty() {
             return true;
@@ -122,7 +120,7 @@ impl Client {
         self.stream.set_nonblocking(true).expect("a socket can be made non-blocking");
         let seen = self.stream.peek(&mut one);
         self.stream.set_nonblocking(false).expect("a socket can be made blocking");
-        // An end of stream counts: it ends the wait as well, and reading will tell how.
+        // EOF counts too: the next read reports it.
         seen.is_ok()
     }
 
@@ -132,7 +130,7 @@ impl Client {
         self.stream.write_all(bytes)
     }
 
-    /// Reads one answer, whatever was sent.
+    /// Reads one response.
     pub fn read(&mut self) -> io::Result<Response> {
         loop {
             if let Some(answer) = self.parse()? {
@@ -182,7 +180,7 @@ impl Client {
     }
 }
 
-/// The body of a chunked answer and the bytes it took, once all of it is there.
+/// Returns a chunked body and its encoded length, or `None` while it is incomplete.
 fn dechunk(mut rest: &[u8]) -> io::Result<Option<(Vec<u8>, usize)>> {
     let whole = rest.len();
     let mut body = Vec::new();
@@ -215,7 +213,7 @@ fn request(method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> V
     bytes
 }
 
-/// A text as one value in a query: everything but the unreserved characters is encoded.
+/// Percent-encodes a query value.
 pub fn encode(text: &str) -> String {
     let mut encoded = String::new();
     for byte in text.bytes() {

@@ -1,4 +1,4 @@
-//! Wall clocks that a test sets, one a process, with libfaketime. Monotonic clocks stay as they are.
+//! Fake wall clocks per process, through libfaketime. Monotonic clocks are not affected.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -6,17 +6,17 @@ use std::time::{Duration, SystemTime};
 
 use tempfile::TempDir;
 
-/// Where Debian's `libfaketime` has it, below the directory of the machine's architecture.
+/// Debian's path of the library, below `/usr/lib/<architecture>`.
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 const SHOW: &str = include_str!("clocks.c");
 
-/// The wall clock of a process that a test starts, as far as it differs from the true one.
+/// An adjustable offset to the wall clock of child processes.
 #[derive(Debug)]
 pub struct WallClock {
     dir: TempDir,
 }
 
-/// What the clocks of a process show, each since its own beginning.
+/// One reading of a process's clocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Clocks {
     /// Wall time since 1970.
@@ -36,7 +36,7 @@ impl Default for WallClock {
 }
 
 impl WallClock {
-    /// What a process is started with to have this clock.
+    /// The variables that give a process this clock.
     #[track_caller]
     pub fn environment(&self) -> Vec<(&'static str, PathBuf)> {
         let places = std::fs::read_dir("/usr/lib").into_iter().flatten().flatten();
@@ -46,21 +46,20 @@ impl WallClock {
             ("LD_PRELOAD", library),
             ("DONT_FAKE_MONOTONIC", "1".into()),
             ("FAKETIME_TIMESTAMP_FILE", self.file()),
-            // In seconds: how old what was read of the file may be.
+            // In seconds.
             ("FAKETIME_CACHE_DURATION", "1".into()),
         ]
     }
 
-    /// Sets it, to so many seconds before or after the true time.
+    /// Sets the offset from the true time.
     pub fn step(&self, seconds: i64) {
         let next = self.dir.path().join("next");
         std::fs::write(&next, format!("{seconds:+}\n")).expect("the file can be written");
-        // It is read at any time, so there is always a whole one.
+        // The rename keeps readers from seeing a partial file.
         std::fs::rename(next, self.file()).expect("it can be renamed");
     }
 
-    /// The clocks of a process that has this one, and of a process that has the true one, shown
-    /// one after the other: true, stepped, true.
+    /// Reads the clocks in three successive processes: true, fake, true.
     #[track_caller]
     pub fn show(&self) -> [Clocks; 3] {
         let program = build(self.dir.path());
@@ -77,8 +76,7 @@ impl WallClock {
     }
 }
 
-/// How many seconds the `Date` of an answer is ahead of the true time, or behind it: the wall clock
-/// of its server. Whole days are not told apart.
+/// The offset of a `Date` header from the true time in seconds, modulo one day.
 pub fn ahead(date: &str) -> Option<i64> {
     const DAY: i64 = 86_400;
     let time = date.split(' ').find(|word| word.contains(':'))?;

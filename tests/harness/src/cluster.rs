@@ -1,4 +1,4 @@
-//! Several real nodes that form one cluster, each a process of its own.
+//! A cluster of real server processes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,10 +10,10 @@ use crate::{AddressBook, Client, Network, Server, free_ports, json, within};
 
 /// An election takes two seconds at most on an idle machine.
 const LEADER_PATIENCE: Duration = Duration::from_secs(60);
-/// A node that says nothing for this long is not asked again before the others.
+/// The timeout of one leadership probe.
 const WORD_PATIENCE: Duration = Duration::from_secs(2);
 
-/// Nodes with the ids from 1 on, running or not.
+/// Nodes with ids from 1, running or down.
 #[derive(Debug)]
 pub struct Cluster {
     nodes: BTreeMap<u64, Server>,
@@ -34,7 +34,7 @@ pub struct Nodes {
     root: Option<PathBuf>,
 }
 
-/// Where a node is, if not beside the test.
+/// A node's addresses in a network namespace, and the command that enters it.
 #[derive(Debug, Clone)]
 struct Namespace {
     listen: String,
@@ -55,14 +55,14 @@ impl Nodes {
         }
     }
 
-    /// Makes the directories of all of them inside `root`, when the disk under it matters.
+    /// Puts all data directories inside `root`.
     #[must_use]
     pub fn all_inside(mut self, root: &Path) -> Self {
         self.root = Some(root.to_owned());
         self
     }
 
-    /// Adds a flag with its value to each of them, or gives it another value.
+    /// Sets a flag on every node.
     #[must_use]
     pub fn flag(mut self, name: &str, value: impl ToString) -> Self {
         self.flags.retain(|(known, _)| known != name);
@@ -70,21 +70,21 @@ impl Nodes {
         self
     }
 
-    /// Starts one of them with a variable in its environment.
+    /// Sets an environment variable on one node.
     #[must_use]
     pub fn with(mut self, id: u64, variable: &str, value: &Path) -> Self {
         self.environment.push((id, variable.to_owned(), value.to_owned()));
         self
     }
 
-    /// Keeps the data of one of them inside `root`, when the disk under it matters.
+    /// Puts one node's data directory inside `root`.
     #[must_use]
     pub fn inside(mut self, id: u64, root: &Path) -> Self {
         self.roots.insert(id, root.to_owned());
         self
     }
 
-    /// Puts as many of them as it has places for into a network of their own.
+    /// Runs the nodes in the namespaces of `network`.
     #[must_use]
     pub fn on(mut self, network: &Network) -> Self {
         for id in network.ids() {
@@ -103,7 +103,7 @@ impl Nodes {
         };
         let peers: Vec<String> = (1..=size).zip(free_ports(size)).map(peer).collect();
         let peers = peers.join(",");
-        // Each waits for the others before it is ready.
+        // In parallel, because each founder waits for the others.
         let nodes: BTreeMap<u64, Server> = std::thread::scope(|scope| {
             let start = |id| {
                 let builder = self.builder(id, &peers);
@@ -137,56 +137,56 @@ impl Nodes {
 }
 
 impl Cluster {
-    /// One of the nodes.
+    /// The node with this id.
     #[track_caller]
     pub fn node(&self, id: u64) -> &Server {
         &self.nodes[&id]
     }
 
-    /// The same, to start or stop it.
+    /// The node with this id, to start or stop it.
     #[track_caller]
     pub fn node_mut(&mut self, id: u64) -> &mut Server {
         self.nodes.get_mut(&id).expect("the node is one of the cluster")
     }
 
-    /// A new connection to one of them.
+    /// A new connection to a node.
     #[track_caller]
     pub fn client(&self, id: u64) -> Client {
         self.node(id).client()
     }
 
-    /// The ids of those that run.
+    /// The ids of the running nodes.
     pub fn up(&self) -> Vec<u64> {
         self.nodes.keys().copied().filter(|id| !self.is_down(*id)).collect()
     }
 
-    /// Where those that run are reached.
+    /// The HTTP addresses of the running nodes.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.up().into_iter().map(|id| self.node(id).addr()).collect()
     }
 
-    /// The same, in a book that follows them: a node that is started again has another address.
+    /// A live view of `addresses`. A restarted node has a new port.
     pub fn book(&self) -> AddressBook {
         self.book.clone()
     }
 
-    /// Kills one of them without a chance to write or say anything.
+    /// Kills a node with SIGKILL.
     #[track_caller]
     pub fn kill9(&mut self, id: u64) {
         self.down.insert(id, true);
-        // First, as another process may take its port.
+        // Before the kill, because another process may take the port.
         self.note_addresses();
         self.node_mut(id).kill9();
     }
 
-    /// Asks one of them to stop, and waits until it has.
+    /// Stops a node with SIGTERM and waits for its exit.
     #[track_caller]
     pub fn stop(&mut self, id: u64, patience: Duration) -> ExitStatus {
         self.node(id).begin_stop();
         self.ended(id, patience)
     }
 
-    /// Waits until one of them has ended by itself.
+    /// Waits for a node to exit.
     #[track_caller]
     pub fn ended(&mut self, id: u64, patience: Duration) -> ExitStatus {
         let status = self.node_mut(id).finish_stop(patience);
@@ -195,7 +195,7 @@ impl Cluster {
         status
     }
 
-    /// Starts one again on its data, and waits until it is ready.
+    /// Restarts a node on its data and waits until it is ready.
     #[track_caller]
     pub fn restart(&mut self, id: u64) {
         self.node_mut(id).restart();
@@ -203,7 +203,7 @@ impl Cluster {
         self.note_addresses();
     }
 
-    /// Starts all that are down at once: alone none of them may become ready.
+    /// Restarts all stopped nodes in parallel, because readiness needs a quorum.
     #[track_caller]
     pub fn restart_all(&mut self) {
         let down = &self.down;
@@ -218,7 +218,7 @@ impl Cluster {
         self.note_addresses();
     }
 
-    /// Puts a node that runs in the place of one that is gone for good.
+    /// Replaces a dead node with a running one.
     #[track_caller]
     pub fn exchange(&mut self, gone: u64, id: u64, new: Server) {
         self.nodes.remove(&gone).expect("the node is one of the cluster");
@@ -227,19 +227,19 @@ impl Cluster {
         self.note_addresses();
     }
 
-    /// The node that leads, once one of those that run says so of itself.
+    /// Waits until a running node reports that it leads, and returns its id.
     #[track_caller]
     pub fn leader(&self) -> u64 {
         self.leader_among(&self.up())
     }
 
-    /// The same among some of them.
+    /// Like `leader`, but probes only these nodes.
     #[track_caller]
     pub fn leader_among(&self, ids: &[u64]) -> u64 {
         within(LEADER_PATIENCE, "a node leads", || ids.iter().copied().find(|id| self.leads(*id)))
     }
 
-    /// Lets another node lead, this one if it is named, while the one that led goes on.
+    /// Transfers leadership to `to`, or to any other node.
     #[track_caller]
     pub fn hand_over(&self, to: Option<u64>) {
         let before = self.leader();
@@ -250,21 +250,21 @@ impl Cluster {
             if is_done(leader) {
                 return Some(());
             }
-            // Whether it came about shows; the answer may say that nobody knows.
+            // The outcome may be unknown; the next probe decides.
             let client = Client::try_new(self.node(leader).addr());
             let _ = client.and_then(|mut to| to.try_post("/v1/cluster/transfer", &body));
             None
         });
     }
 
-    /// An empty node that was told of the same founders, and of itself as one more.
+    /// An empty node whose `--peers` lists the founders and itself.
     pub fn stranger(&self, id: u64) -> crate::Builder {
         let at = free_ports(1)[0];
         let peers = format!("{},{id}={at}", self.peers);
         Server::builder(&self.binary).flag("--node-id", id).flag("--peers", peers)
     }
 
-    /// One that runs and does not lead.
+    /// A running node that does not lead.
     #[track_caller]
     pub fn follower(&self) -> u64 {
         let leader = self.leader();
@@ -289,8 +289,7 @@ impl Cluster {
     }
 }
 
-/// A library that makes every sync of whoever is started with it take longer, built with the C
-/// compiler that the Rust toolchain needs as well. The delay is read from a file at each sync.
+/// Builds an `LD_PRELOAD` library that delays every sync by the milliseconds in `$SLOW_SYNC_FILE`.
 pub fn slow_sync(dir: &Path) -> PathBuf {
     const SOURCE: &str = include_str!("slow_sync.c");
     let (source, library) = (dir.join("slow_sync.c"), dir.join("slow_sync.so"));

@@ -1,4 +1,4 @@
-//! A small disk of a test's own, that it can fill without harming anybody else.
+//! A small private tmpfs that a test can fill.
 
 use std::fs::{File, OpenOptions};
 use std::path::Path;
@@ -7,15 +7,14 @@ use std::process::{Command, Output};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use tempfile::TempDir;
 
-/// A mounted disk. It goes when this is dropped, so what lives on it must be dropped before.
+/// A mount that ends on drop. Drop the servers that use it first.
 #[derive(Debug)]
 pub struct Disk {
     mount_point: TempDir,
 }
 
 impl Disk {
-    /// Mounts one of this size. Panics when the machine does not allow that: a test that passed
-    /// without its disk would prove nothing.
+    /// Mounts a disk of this size. Panics without permission: a skipped test would prove nothing.
     #[track_caller]
     pub fn mount(bytes: u64) -> Self {
         let mount_point = TempDir::new().expect("a temporary directory can be made");
@@ -41,8 +40,7 @@ impl Disk {
         stat.f_bavail * stat.f_frsize
     }
 
-    /// Takes space until this much is left, or everything that can be had. Others may take and
-    /// give back space meanwhile, so the outcome is near the goal and no promise.
+    /// Allocates space until about `leave` bytes are free. Other writers make this inexact.
     pub fn fill(&self, leave: u64) {
         let take = self.free().saturating_sub(leave);
         if take == 0 {
@@ -56,20 +54,20 @@ impl Disk {
             .open(path)
             .expect("the disk can be written");
         let held = file.metadata().expect("an open file has metadata").len();
-        // It fails only when another writer was faster, and then the disk is just as full.
+        // Fails only if another writer filled the disk first.
         let _ = fallocate(&file, FallocateFlags::empty(), held, take);
     }
 
-    /// Gives back all that `fill` took.
+    /// Frees the space that `fill` allocated.
     pub fn clear(&self) {
-        // There is nothing to give back when nothing was taken.
+        // The file is missing if nothing was allocated.
         let _ = std::fs::remove_file(self.path().join("filler"));
     }
 }
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // A process that is still dying keeps it busy: then it goes with that process.
+        // A dying process may keep the mount busy.
         if !as_root("umount", &[], self.path()).status.success() {
             as_root("umount", &["--lazy"], self.path());
         }

@@ -1,4 +1,4 @@
-//! An HAProxy of its own for a test, with the defaults of the installed package.
+//! A private HAProxy with the defaults of the installed package.
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
@@ -11,7 +11,7 @@ use crate::{free_ports, within};
 
 const PACKAGED: &str = "/etc/haproxy/haproxy.cfg";
 
-/// One process, which ends when this is dropped.
+/// An HAProxy process, killed on drop.
 #[derive(Debug)]
 pub struct Haproxy {
     child: Child,

@@ -1,8 +1,6 @@
-//! What every black-box test needs: the real binary in a process of its own, a client that speaks
-//! plain HTTP/1.1 to it, and a checker that judges a recorded history.
+//! Support for black-box tests: server processes, a plain HTTP/1.1 client and a history checker.
 //!
-//! Nothing here links the server. A test sees what an operator and a client see, so it keeps its
-//! meaning when the inside is rewritten.
+//! This crate does not link the server, so tests see only what operators and clients see.
 
 pub mod certificate;
 mod client;

@@ -1,8 +1,7 @@
-//! A network of a test's own: every node in a namespace, every two of them joined by a wire, and
-//! each joined to the test as well. A wire can be cut in either direction while the nodes run.
+//! A private network: one namespace per node, with a veth pair to every other node and to the test.
 //!
-//! What is cut is lost in silence, as in a switch that has failed: frames go to a station that does
-//! not exist. Nobody is told, so that nodes find out by their own clocks alone.
+//! A link can be cut in either direction. Its frames then go to an unused MAC address, so nodes
+//! notice the cut only through timeouts.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -12,26 +11,25 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
-/// The test's own end of the wires is numbered like a node, beyond all of them.
+/// The id of the test process, above all node ids.
 const TEST: u64 = 254;
-/// No station of any network has it.
+/// An unused MAC address.
 const NOBODY: &str = "02:ff:ff:ff:ff:ff";
-/// The port of the HTTP API, and the one for other nodes: each node has an address of its own.
+/// The HTTP port and the peer port. Each node has its own IP address.
 const PORTS: (u16, u16) = (7070, 7071);
 
-/// Wires between some nodes. They go when this is dropped, so the nodes must be dropped before.
+/// Namespaces and links, removed on drop. Drop the nodes first.
 #[derive(Debug)]
 pub struct Network {
     name: String,
-    /// Two tests at once have different ones, and so different networks.
+    /// Selects the subnet. Concurrent tests have different numbers.
     number: u32,
     size: u64,
     cut: Mutex<BTreeSet<(u64, u64)>>,
 }
 
 impl Network {
-    /// Lays the wires between nodes with the ids from 1 on. Fails, with the reason, only where the
-    /// kernel has no namespaces for us.
+    /// Links the nodes `1..=size`. Returns an error only if the kernel refuses namespaces.
     #[track_caller]
     pub fn between(size: u64) -> Result<Self, String> {
         assert!(
@@ -51,7 +49,7 @@ impl Network {
         }
     }
 
-    /// The nodes that it has places for.
+    /// The node ids.
     pub fn ids(&self) -> std::ops::RangeInclusive<u64> {
         1..=self.size
     }
@@ -62,29 +60,29 @@ impl Network {
         Ipv4Addr::new(10, 64 + high % 128, low, u8::try_from(id).expect("few nodes"))
     }
 
-    /// Where its HTTP API is, for `--listen`.
+    /// A node's value for `--listen`.
     pub fn listen(&self, id: u64) -> String {
         format!("{}:{}", self.address(id), PORTS.0)
     }
 
-    /// Where other nodes reach it, for `--peers`.
+    /// A node's entry in `--peers`.
     pub fn peer(&self, id: u64) -> String {
         format!("{}:{}", self.address(id), PORTS.1)
     }
 
-    /// The command that starts another one inside the namespace of a node.
+    /// The command prefix that enters a node's namespace.
     pub fn inside(&self, id: u64) -> Vec<String> {
         ["ip", "netns", "exec", &self.namespace(id)].map(str::to_owned).to_vec()
     }
 
-    /// From now on nothing that one sends reaches the other.
+    /// Drops all packets in one direction.
     #[track_caller]
     pub fn cut(&self, from: u64, to: u64) {
         self.neighbour(from, to, NOBODY);
         self.cuts().insert((from, to));
     }
 
-    /// From now on it does again.
+    /// Undoes `cut`.
     #[track_caller]
     pub fn mend(&self, from: u64, to: u64) {
         self.neighbour(from, to, &station(to, from));
@@ -100,7 +98,7 @@ impl Network {
         }
     }
 
-    /// Mends all that is cut.
+    /// Undoes all cuts.
     #[track_caller]
     pub fn heal(&self) {
         let cut: Vec<_> = self.cuts().iter().copied().collect();
@@ -124,7 +122,7 @@ impl Network {
         format!("{}n{id}", self.name)
     }
 
-    /// The test's end of its wire to a node.
+    /// The test's device on its link to a node.
     fn own_end(&self, id: u64) -> String {
         format!("{}w{id}", self.name)
     }
@@ -136,7 +134,7 @@ impl Network {
                 let there = format!("{} netns {}", wire(id), self.namespace(other));
                 pair(&mut lines, (id, other), &wire(other), &there);
             }
-            // The test's own namespace is the one of this process.
+            // A process id names that process's namespace.
             let there = format!("{} netns {}", self.own_end(id), std::process::id());
             pair(&mut lines, (id, TEST), &wire(TEST), &there);
             run(&["-n", &self.namespace(id), "-batch", "-"], &lines)?;
@@ -155,7 +153,7 @@ impl Network {
         Ok(())
     }
 
-    /// Makes one find the other at the end of a wire.
+    /// Appends the commands that route from one end of a link to the other.
     fn reach(&self, lines: &mut String, (from, to): (u64, u64), device: &str) {
         let (ours, theirs) = (self.address(from), self.address(to).to_string());
         let _ = writeln!(lines, "link set {device} up");
@@ -166,7 +164,7 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // Wires go with either of their ends. What was never made cannot be removed.
+        // Deleting one end deletes a veth pair. Errors mean that setup stopped early.
         for id in self.ids() {
             let _ = run(&["netns", "del", &self.namespace(id)], "");
             let _ = run(&["link", "del", &self.own_end(id)], "");
@@ -174,12 +172,12 @@ impl Drop for Network {
     }
 }
 
-/// The end of a wire, in the namespace of a node, that leads to another one.
+/// The device in a node's namespace that leads to `to`.
 fn wire(to: u64) -> String {
     format!("to{to}")
 }
 
-/// The hardware address of the end at `id` of the wire to `other`.
+/// The MAC address of `id` on its link to `other`.
 fn station(id: u64, other: u64) -> String {
     format!("02:4c:48:00:{id:02x}:{other:02x}")
 }
@@ -206,7 +204,7 @@ fn run(args: &[&str], lines: &str) -> Result<(), String> {
         .spawn();
     let mut child = child.unwrap_or_else(|error| panic!("`ip` of iproute2 cannot run: {error}"));
     let mut input = child.stdin.take().expect("it has an input");
-    // When it does not read them, it says why.
+    // If `ip` exits early, its standard error has the reason.
     let _ = input.write_all(lines.as_bytes());
     drop(input);
     let output = child.wait_with_output().expect("the process is ours");
@@ -214,7 +212,7 @@ fn run(args: &[&str], lines: &str) -> Result<(), String> {
     if output.status.success() { Ok(()) } else { Err(format!("ip {args:?}: {said}\n{lines}")) }
 }
 
-/// Whether it is the kernel, or who runs it for us, that has no such thing as a namespace.
+/// Whether the error means that the kernel or sandbox offers no namespaces.
 fn is_refusal(said: &str) -> bool {
     ["Operation not permitted", "Unknown device type", "not supported"]
         .iter()

@@ -1,10 +1,10 @@
-//! Places to listen at.
+//! Free loopback ports.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::{SocketAddr, TcpListener};
 
-/// Addresses that were free a moment ago, and are not among those that the system gives to whoever
-/// connects: until a server listens there, another test may have made many connections.
+/// Addresses that were free a moment ago. They are below the ephemeral range, so no outgoing
+/// connection takes one before the server binds it.
 pub fn free_ports(count: u64) -> Vec<SocketAddr> {
     let free = || {
         let tried = (0..1_000).map(|_| u16::try_from(random_below(12_000)).unwrap_or(0) + 20_000);
@@ -15,7 +15,6 @@ pub fn free_ports(count: u64) -> Vec<SocketAddr> {
     held.iter().map(|port| port.local_addr().expect("it is bound")).collect()
 }
 
-/// One of them.
 pub(crate) fn free_port() -> u16 {
     free_ports(1)[0].port()
 }

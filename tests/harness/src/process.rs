@@ -1,4 +1,4 @@
-//! Processes as the kernel shows them, and signals to them.
+//! Starts, inspects and signals processes.
 
 use std::fs;
 use std::process::Command;
@@ -10,7 +10,7 @@ use crate::{Server, eventually};
 /// A command of `binary` as a client of `server`.
 pub fn client_of(binary: &str, server: &Server) -> Command {
     let mut command = Command::new(binary);
-    // Settings of the person who runs the tests must not leak into them.
+    // The caller's settings must not leak into tests.
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("LEASEHOLD_") {
             command.env_remove(name);
@@ -20,12 +20,12 @@ pub fn client_of(binary: &str, server: &Server) -> Command {
     command
 }
 
-/// One letter: R runs, S sleeps, T is stopped, Z has ended; nothing if it is gone.
+/// The state letter: R running, S sleeping, T stopped, Z zombie. `None` if the process is gone.
 pub fn state(pid: u32) -> Option<char> {
     stat(pid)?.0
 }
 
-/// Whether it can still run, now or when it is let go on.
+/// Whether the process has not exited. A stopped process lives.
 pub fn lives(pid: u32) -> bool {
     !matches!(state(pid), None | Some('Z' | 'X'))
 }
@@ -49,12 +49,11 @@ fn stat(pid: u32) -> Option<(Option<char>, Option<u32>)> {
 /// Signals a process that the test has started, directly or not.
 pub fn signal(pid: u32, signal: Signal) {
     let pid = Pid::from_raw(pid as i32).expect("a process id is not 0");
-    // It may have ended on its own; whoever cares looks.
+    // The process may have exited already.
     let _ = kill_process(pid, signal);
 }
 
-/// Stops a process, and returns once none of its threads runs any more: until each has seen the
-/// signal, those that sleep may still wake up and work.
+/// Sends SIGSTOP and waits until every thread has stopped. Until then a thread may still work.
 #[track_caller]
 pub fn freeze(pid: u32) {
     signal(pid, Signal::STOP);

@@ -5,13 +5,12 @@
 pub struct Random(u64);
 
 impl Random {
-    /// The generator that `seed` stands for.
+    /// Seeds a generator.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The seed in `LEASEHOLD_SEED`, or one taken from the time. It is printed, because the runner
-    /// shows a test's output only when the test fails, and that is when somebody needs it.
+    /// Returns `LEASEHOLD_SEED` or a new seed, and prints it for the failure report.
     #[allow(clippy::print_stderr)]
     pub fn seed_from_environment() -> u64 {
         let seed = std::env::var("LEASEHOLD_SEED")

@@ -1,10 +1,10 @@
-//! One HTTP answer, with the questions that tests ask of it.
+//! An HTTP response and the assertions on it.
 
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-/// An answer as it came off the wire, with the instants that a careful client would count from.
+/// A raw response, with the instants from which a client counts validity.
 #[derive(Debug, Clone)]
 pub struct Response {
     /// The status code.
@@ -13,9 +13,9 @@ pub struct Response {
     pub headers: Vec<(String, String)>,
     /// The body, undecoded.
     pub body: Vec<u8>,
-    /// When the first byte of the request was about to be sent.
+    /// The instant before the first byte of the request was sent.
     pub sent: Instant,
-    /// When the last byte of the answer had arrived.
+    /// The instant after the last byte of the response arrived.
     pub received: Instant,
 }
 
@@ -35,21 +35,21 @@ impl Response {
         }
     }
 
-    /// The body of an answer that must be a 200.
+    /// Asserts status 200 and returns the body.
     #[track_caller]
     pub fn ok(&self) -> Value {
         assert_eq!(self.status, 200, "{self}");
         self.json()
     }
 
-    /// The token of an answer that must be a grant.
+    /// Asserts a grant and returns its token.
     #[track_caller]
     pub fn token(&self) -> u64 {
         let grant = self.ok();
         let token = grant["token"].as_u64();
         let token = token.unwrap_or_else(|| panic!("no token in {self}"));
         let header = self.header("fencing-token").map(str::to_owned);
-        // A shared grant does not fence, so nothing invites its holder to send the token on.
+        // A shared grant does not fence, so it has no header.
         let expected = (grant["mode"] != "shared").then(|| token.to_string());
         assert_eq!(header, expected, "Fencing-Token of {self}");
         token
@@ -63,14 +63,14 @@ impl Response {
         value.unwrap_or_else(|| panic!("no metric {name} in {self}"))
     }
 
-    /// For how long the receiver of this grant or renewal may act, counted from `sent`.
+    /// The validity of this grant or renewal, counted from `sent`.
     #[track_caller]
     pub fn valid_for(&self) -> Duration {
         let ms = self.ok()["valid_for_ms"].as_u64();
         Duration::from_millis(ms.unwrap_or_else(|| panic!("no valid_for_ms in {self}")))
     }
 
-    /// The details of an answer that must be this problem, in the one shape that all errors share.
+    /// Asserts a problem with this status and code, and returns its body.
     #[track_caller]
     pub fn problem(&self, status: u16, code: &str) -> Value {
         let body = self.problem_of_any_kind();
@@ -78,7 +78,7 @@ impl Response {
         body
     }
 
-    /// The details of an answer that must be some problem; what is checked here holds for all.
+    /// Asserts the shape that all problems share, and returns the body.
     #[track_caller]
     pub fn problem_of_any_kind(&self) -> Value {
         let kind = self.header("content-type").unwrap_or_default();
@@ -90,8 +90,7 @@ impl Response {
         for field in ["code", "title", "detail", "trace_id"] {
             assert!(!text(field).is_empty(), "no {field} in {self}");
         }
-        // Whoever can wait a number of milliseconds and whoever can only read the header must be
-        // told the same.
+        // Body and header must agree on whether to retry.
         let promised = body["retry_after_ms"].as_u64();
         assert_eq!(promised.is_some(), self.header("retry-after").is_some(), "{self}");
         body

@@ -1,4 +1,4 @@
-//! A client of a whole cluster: when a node does not answer, or cannot, it asks the next one.
+//! A cluster client that retries on the next node after an error or a 503.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, RwLock};
@@ -8,8 +8,7 @@ use serde_json::Value;
 
 use crate::{Client, Response};
 
-/// Where the nodes of a cluster are reached just now. Whoever reads it has a share of it, so that a
-/// node that was started again is found at its new address.
+/// The current addresses of the running nodes. Clones share updates.
 #[derive(Debug, Clone, Default)]
 pub struct AddressBook(Arc<RwLock<Vec<SocketAddr>>>);
 
@@ -19,7 +18,7 @@ impl AddressBook {
         self.0.read().expect("no test thread panicked").clone()
     }
 
-    /// The `n`th address, counted round and round.
+    /// The `n`th address, wrapping around. `None` while no node runs.
     pub fn nth(&self, n: usize) -> Option<SocketAddr> {
         let addresses = self.0.read().expect("no test thread panicked");
         addresses.get(n % addresses.len().max(1)).copied()
@@ -36,7 +35,7 @@ impl From<Vec<SocketAddr>> for AddressBook {
     }
 }
 
-/// One client.
+/// A client with one connection at a time.
 #[derive(Debug)]
 pub struct Roaming {
     book: AddressBook,
@@ -47,14 +46,14 @@ pub struct Roaming {
 }
 
 impl Roaming {
-    /// Knows these nodes.
+    /// A client of fixed addresses.
     pub fn new(addresses: Vec<SocketAddr>) -> Self {
         Self::by(addresses.into())
     }
 
-    /// Knows the nodes that are in a book, whenever it looks.
+    /// A client that follows the updates of `book`.
     pub fn by(book: AddressBook) -> Self {
-        // As long as a client alone has patience: above the longest wait.
+        // Longer than the longest `wait_ms`.
         let each = Duration::from_secs(90);
         Self { book, at: 0, client: None, each, tries: 0 }
     }
@@ -66,25 +65,24 @@ impl Roaming {
         self
     }
 
-    /// From now on waits this long for the answer of one node before it asks the next.
+    /// Sets the timeout of each attempt.
     pub fn try_for(&mut self, each: Duration) {
         self.each = each;
         self.client = self.client.take().and_then(|client| client.patient_for(each).ok());
     }
 
-    /// How often the last request was sent until it was answered.
+    /// The number of attempts that the last request took.
     pub fn tries(&self) -> usize {
         self.tries
     }
 
-    /// Goes to the next node, which the next request is sent to.
+    /// Switches to the next node.
     pub fn go_on(&mut self) {
         self.client = None;
         self.at = self.at.wrapping_add(1);
     }
 
-    /// Posts until a node answers with something else than that it cannot, or `patience` is over.
-    /// The request must be one that may be repeated.
+    /// Posts an idempotent request until the status is not 503 or `patience` runs out.
     pub fn post(&mut self, path: &str, body: &Value, patience: Duration) -> Option<Response> {
         let give_up_at = Instant::now() + patience;
         self.tries = 0;
@@ -94,7 +92,7 @@ impl Roaming {
                 Ok(answer) if answer.status != 503 => return Some(answer),
                 _ => self.go_on(),
             }
-            // Nothing tells when a node can answer again; this only keeps the loop from spinning.
+            // No event announces recovery, so poll.
             std::thread::sleep(Duration::from_millis(20));
         }
         None

@@ -1,4 +1,4 @@
-//! The real binary in a process of its own, on a data directory that survives its death.
+//! A real server process, with a data directory that survives restarts.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::{Client, process, within};
 
-/// A loaded machine may take seconds for a start that takes a tenth of one when it is idle.
+/// Generous, for a loaded machine.
 const START_PATIENCE: Duration = Duration::from_secs(60);
 
 /// How to start a server.
@@ -21,7 +21,7 @@ pub struct Builder {
     args: Vec<String>,
     environment: Vec<(String, PathBuf)>,
     root: Option<PathBuf>,
-    /// The command that starts it, if it is not started directly.
+    /// A wrapper command, or empty.
     through: Vec<String>,
 }
 
@@ -33,39 +33,39 @@ impl Builder {
         self
     }
 
-    /// Starts it with a variable in its environment.
+    /// Sets an environment variable.
     #[must_use]
     pub fn env(mut self, name: &str, value: &Path) -> Self {
         self.environment.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// Makes the directory for data and output inside `root`, when the disk under it matters.
+    /// Puts the data directory and the log inside `root`.
     #[must_use]
     pub fn inside(mut self, root: &Path) -> Self {
         self.root = Some(root.to_owned());
         self
     }
 
-    /// Starts it with this command, which must become the server in the same process.
+    /// Sets a wrapper command, which must `exec` the server.
     #[must_use]
     pub fn through(mut self, command: Vec<String>) -> Self {
         self.through = command;
         self
     }
 
-    /// Starts it and waits until it is ready.
+    /// Starts the server and waits until it is ready.
     #[track_caller]
     pub fn start(self) -> Server {
         self.try_start().unwrap_or_else(|refused| panic!("it did not start: {refused:?}"))
     }
 
-    /// Starts it and waits until it is ready or has given up.
+    /// Starts the server and waits until it is ready or exits.
     pub fn try_start(self) -> Result<Server, Refused> {
         self.launch(Until::Ready)
     }
 
-    /// Starts it and waits until it listens, which it does before it serves.
+    /// Starts the server and waits only until it listens.
     #[track_caller]
     pub fn begin(self) -> Server {
         let begun = self.launch(Until::Listening);
@@ -96,14 +96,14 @@ enum Until {
 pub struct Refused {
     /// How it exited.
     pub status: ExitStatus,
-    /// What it said, on either stream.
+    /// Its standard output and standard error.
     pub output: String,
 }
 
 /// A server, running or dead, together with its data.
 #[derive(Debug)]
 pub struct Server {
-    /// Before `home`: what it said is read when it is dropped, and lies in there.
+    /// Declared before `home`: its `Drop` reads the log in that directory.
     process: Option<Process>,
     builder: Builder,
     home: TempDir,
@@ -122,7 +122,7 @@ impl Server {
         }
     }
 
-    /// Where it listens. Every start has a port of its own.
+    /// The HTTP address. Each start gets a new port.
     #[track_caller]
     pub fn addr(&self) -> SocketAddr {
         self.running().addr
@@ -134,18 +134,18 @@ impl Server {
         Client::new(self.addr())
     }
 
-    /// Its process, for those who measure it.
+    /// The process id.
     #[track_caller]
     pub fn pid(&self) -> u32 {
         self.running().child.id()
     }
 
-    /// Where its data is.
+    /// The data directory.
     pub fn data_dir(&self) -> &Path {
         &self.data_dir
     }
 
-    /// Kills it without a chance to write or say anything.
+    /// Kills the server with SIGKILL.
     #[track_caller]
     pub fn kill9(&mut self) {
         let mut process = self.process.take().expect("the server runs");
@@ -154,13 +154,13 @@ impl Server {
         process.assert_no_panic();
     }
 
-    /// Asks it to stop, and returns at once.
+    /// Sends SIGTERM and returns at once.
     #[track_caller]
     pub fn begin_stop(&self) {
         self.signal(Signal::TERM);
     }
 
-    /// Waits for the exit that was asked for.
+    /// Waits for the server to exit.
     #[track_caller]
     pub fn finish_stop(&mut self, patience: Duration) -> ExitStatus {
         let process = self.process.as_mut().expect("the server runs");
@@ -170,13 +170,13 @@ impl Server {
         status
     }
 
-    /// Whether it runs, or has ended by itself and waits for `finish_stop`.
+    /// Whether the process has exited. Call `finish_stop` afterwards.
     #[track_caller]
     pub fn has_ended(&mut self) -> bool {
         self.process.as_mut().expect("the server runs").exited().is_some()
     }
 
-    /// Starts it again on the same data and waits until it is ready.
+    /// Restarts the server on its data and waits until it is ready.
     #[track_caller]
     pub fn restart(&mut self) {
         self.try_restart().unwrap_or_else(|refused| panic!("it did not restart: {refused:?}"));
@@ -196,12 +196,12 @@ impl Server {
         self.builder.binary = binary.into();
     }
 
-    /// All that it has said, on either stream, since it was first started.
+    /// Reads the standard output and standard error of all runs.
     pub fn read_log(&self) -> String {
         String::from_utf8_lossy(&fs::read(self.output()).unwrap_or_default()).into_owned()
     }
 
-    /// `try_restart` with another value of a flag, this once.
+    /// Like `try_restart`, with one flag changed for this start only.
     pub fn try_restart_as(&mut self, name: &str, value: impl ToString) -> Result<(), Refused> {
         let before = self.builder.clone();
         self.set_flag(name, value);
@@ -210,12 +210,12 @@ impl Server {
         started
     }
 
-    /// `restart` for data that it may refuse.
+    /// Like `restart`, but returns a failed start.
     pub fn try_restart(&mut self) -> Result<(), Refused> {
         self.launch(Until::Ready)
     }
 
-    /// `restart` that waits no longer than until it listens.
+    /// Like `restart`, but waits only until the server listens.
     #[track_caller]
     pub fn begin_restart(&mut self) {
         let begun = self.launch(Until::Listening);
@@ -229,7 +229,7 @@ impl Server {
         Ok(())
     }
 
-    /// Waits until one that was begun is ready.
+    /// Waits for readiness after `begin` or `begin_restart`.
     #[track_caller]
     pub fn ready(&mut self) {
         let process = self.process.as_mut().expect("the server runs");
@@ -238,7 +238,7 @@ impl Server {
         settled.unwrap_or_else(|refused| panic!("it ended instead: {refused:?}"));
     }
 
-    /// Starts another process on the data of this one.
+    /// Starts a second process on the same data directory.
     pub fn second(&self) -> Result<(), Refused> {
         let output = self.home.path().join("second.log");
         Process::start(&self.builder, &self.data_dir, &output, Until::Ready).map(drop)
@@ -250,7 +250,7 @@ impl Server {
         process::freeze(self.pid());
     }
 
-    /// Lets it go on.
+    /// Undoes `freeze`.
     #[track_caller]
     pub fn thaw(&self) {
         self.signal(Signal::CONT);
@@ -317,7 +317,7 @@ impl Process {
         Ok(process)
     }
 
-    /// There, refused, or neither yet.
+    /// The result of the start, or `None` while it is pending.
     fn settled(&mut self, said_before: usize, until: Until) -> Option<Result<(), Refused>> {
         if let Some(status) = self.exited() {
             let output = self.read_log().get(said_before..).unwrap_or_default().to_owned();
@@ -341,7 +341,7 @@ impl Process {
         String::from_utf8_lossy(&fs::read(&self.output).unwrap_or_default()).into_owned()
     }
 
-    /// Nothing that a client sends may make a thread panic, even if the answer looked fine.
+    /// No request may panic a thread, even if its response looked right.
     #[track_caller]
     fn assert_no_panic(&self) {
         let said = self.read_log();
@@ -352,7 +352,7 @@ impl Process {
 impl Drop for Process {
     #[allow(clippy::print_stderr)]
     fn drop(&mut self) {
-        // Both fail only when it is gone already.
+        // Both fail only if the process has exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
         if std::thread::panicking() {
@@ -363,10 +363,10 @@ impl Drop for Process {
     }
 }
 
-/// The address in the first line that names one.
+/// Parses the listen address from the log.
 fn announced(said: &str) -> Option<SocketAddr> {
     let rest = said.split_once("http://")?.1;
-    // Without the end of the line the port may be cut short.
+    // An unfinished line may hold a partial port.
     let (line, _) = rest.split_once('\n')?;
     let end = line.find(|c: char| !(c.is_ascii_digit() || ".:".contains(c))).unwrap_or(line.len());
     line[..end].parse().ok()

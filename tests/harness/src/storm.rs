@@ -1,7 +1,6 @@
-//! Very many leases that end at one instant, beside some that are kept alive and beside new locks
-//! that are taken and given back all the while.
+//! An expiry storm: many leases expire at once while other clients renew, acquire and release.
 //!
-//! [`Storm::run`] panics when a promise is broken. What it answers is only how long things took.
+//! [`Storm::run`] panics on a violated guarantee and returns only timings.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -11,46 +10,45 @@ use std::time::{Duration, Instant};
 
 use crate::{Client, Response, Value, ask, ask_on, json, with, within};
 
-/// Connections that acquire what nobody will renew.
+/// Connections that acquire the expiring leases.
 const FILLERS: usize = 4;
 /// Operations in one request.
 const BATCH: usize = 256;
-/// Connections that renew what is kept.
+/// Connections that renew the kept leases.
 const KEEPERS: usize = 4;
-/// Connections that take locks and give them back.
+/// Connections that acquire and release.
 const LIVE: usize = 4;
-/// Beyond any limit on TTLs, so that what is acquired last can still have its own.
+/// Above the minimum TTL of a cluster.
 const TTL_LEAST: Duration = Duration::from_secs(2);
-/// Only a service that ends nothing any more exhausts it.
+/// Exceeded only if expiry hangs.
 const PATIENCE: Duration = Duration::from_secs(180);
 
-/// What is to happen.
+/// The parameters of a storm.
 #[derive(Debug, Clone)]
 pub struct Storm {
     /// How many leases end at once.
     pub left: usize,
-    /// How many others are renewed, three times a TTL, each by a call of its own.
+    /// How many leases are kept. Each is renewed by its own call, three times per TTL.
     pub kept: usize,
-    /// The TTL of those.
+    /// The TTL of the kept leases.
     pub kept_ttl: Duration,
-    /// The instant at which the others end, from the first acquire on. All of them have to be
-    /// acquired a while before.
+    /// The time from the first acquire to the common deadline. It must cover all acquires.
     pub ends_in: Duration,
 }
 
-/// How it went.
+/// The timings of a storm.
 #[derive(Debug, Clone)]
 pub struct Timings {
     left: usize,
-    /// How long it took to acquire what was left alone.
+    /// The time to acquire the expiring leases.
     pub filled: Duration,
-    /// From the instant at which it was due until the last of it had ended.
+    /// The time from the deadline to the last expiry.
     pub ended: Duration,
     /// The longest that one keeper took to renew all of its leases.
     pub longest_round: Duration,
-    /// What each acquire took that was answered before the storm.
+    /// Acquire latencies before the deadline.
     pub before: Vec<Duration>,
-    /// What each acquire took that was under way during it.
+    /// Acquire latencies during the storm.
     pub during: Vec<Duration>,
 }
 
@@ -61,14 +59,14 @@ struct Kept {
     token: u64,
 }
 
-/// One acquire that was answered.
+/// A completed acquire.
 struct Taken {
     sent: Instant,
     received: Instant,
 }
 
 impl Storm {
-    /// Makes the storm; whoever takes part is spread over `addresses`.
+    /// Runs the storm with clients spread over `addresses`.
     #[track_caller]
     pub fn run(&self, addresses: &[SocketAddr]) -> Timings {
         let kept = self.open(addresses);
@@ -135,8 +133,7 @@ impl Storm {
         })
     }
 
-    /// Acquires all that nobody will renew. Each lease gets the time that is left until the one
-    /// instant at which all of them end.
+    /// Acquires the expiring leases, with TTLs that all end at `ends_at`.
     fn fill(&self, addresses: &[SocketAddr], ends_at: Instant) -> Duration {
         let begun = Instant::now();
         let next = AtomicUsize::new(0);
@@ -161,7 +158,7 @@ impl Storm {
         begun.elapsed()
     }
 
-    /// Renews all of its share until the storm is over; answers the longest that a round took.
+    /// Renews `share` until the storm ends. Returns the longest round.
     fn keep(&self, addr: SocketAddr, share: &[Kept], over: &Over) -> Duration {
         let mut client = Client::new(addr);
         let mut longest = Duration::ZERO;
@@ -178,7 +175,7 @@ impl Storm {
         }
     }
 
-    /// Returns at the instant at which all ends, after a look at whether all is still there.
+    /// Sleeps until the deadline. Checks shortly before it that nothing expired early.
     fn wait_for_it(&self, addr: SocketAddr, ends_at: Instant) {
         let left = || ends_at.saturating_duration_since(Instant::now());
         std::thread::sleep(left().saturating_sub(Duration::from_millis(500)));
@@ -191,7 +188,7 @@ impl Storm {
         std::thread::sleep(left());
     }
 
-    /// What was kept is held as before, and the rest ended because its time was over.
+    /// Asserts that the kept locks are still held and that the others expired.
     fn assert_right(&self, addr: SocketAddr, kept: &[Kept]) {
         let mut client = Client::new(addr);
         for one in kept {
@@ -222,7 +219,7 @@ fn none_left(client: &mut Client) -> bool {
     page["items"].as_array().is_some_and(Vec::is_empty)
 }
 
-/// Takes locks and gives them back until the storm is over.
+/// Acquires and releases until the storm ends.
 fn live(addr: SocketAddr, worker: usize, over: &Over) -> Vec<Taken> {
     let mut client = Client::new(addr);
     let mut taken = Vec::new();
@@ -263,7 +260,7 @@ impl Drop for Ending<'_> {
 }
 
 impl Timings {
-    /// How many times the P99 of acquires before the storm is that during it.
+    /// The acquire P99 during the storm divided by the P99 before it.
     pub fn p99_ratio(&self) -> f64 {
         share(&self.during, 0.99).as_secs_f64() / share(&self.before, 0.99).as_secs_f64()
     }
@@ -286,7 +283,7 @@ impl fmt::Display for Timings {
     }
 }
 
-/// What this share of the times does not exceed; nothing of none.
+/// The given quantile, or zero without samples.
 fn share(times: &[Duration], share: f64) -> Duration {
     let mut sorted = times.to_vec();
     sorted.sort_unstable();

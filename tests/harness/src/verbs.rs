@@ -1,4 +1,4 @@
-//! The calls that nearly every test makes, so that a test reads as its story.
+//! Shorthands for common API calls.
 
 use serde_json::{Value, json};
 
@@ -30,7 +30,7 @@ impl Client {
         self.post("/v1/acquire-lock", body)
     }
 
-    /// Sends an acquire that waits, and returns before its answer; `finish` reads that.
+    /// Sends an acquire and returns at once. `finish` reads the response.
     #[track_caller]
     pub fn begin_acquire(&mut self, body: &Value) {
         self.begin("/v1/acquire-lock", body);
@@ -48,7 +48,7 @@ impl Client {
         self.post("/v1/release-lock", &json!({"resource": resource, "token": token}))
     }
 
-    /// Releases what this test holds for certain.
+    /// Releases a lock and asserts that it was held.
     #[track_caller]
     pub fn let_go(&mut self, resource: &str, token: u64) {
         let answer = self.release(resource, token);
@@ -69,14 +69,14 @@ impl Client {
         holders.iter().filter_map(|holder| holder["token"].as_u64()).collect()
     }
 
-    /// How many stand in line for a resource.
+    /// The number of tickets in a resource's queue.
     #[track_caller]
     pub fn queue_length(&mut self, resource: &str) -> u64 {
         let lock = self.lock(resource);
         lock["queue_length"].as_u64().unwrap_or_else(|| panic!("no queue_length in {lock}"))
     }
 
-    /// Opens a lease and gives its id.
+    /// Opens a lease and returns its id.
     #[track_caller]
     pub fn open_lease(&mut self, client: &str, ttl_ms: u64) -> String {
         let answer = self.post("/v1/leases", &json!({"client_id": client, "ttl_ms": ttl_ms}));
@@ -90,7 +90,7 @@ impl Client {
         self.call("POST", &format!("/v1/leases/{lease}/keep-alive"), &[], b"")
     }
 
-    /// The value of a metric without labels. It may be as old as the node's last look.
+    /// The value of a metric without labels. Sampled gauges may lag.
     #[track_caller]
     pub fn metric(&mut self, name: &str) -> u64 {
         self.get("/metrics").metric(name)

@@ -1,9 +1,8 @@
-//! Waiting for something that announces itself by no event a test could block on.
+//! Polling, for conditions that have no event to block on.
 
 use std::time::{Duration, Instant};
 
-/// Asks until the answer is there. Panics with `what` when it is not there in time, so that a hang
-/// shows up as a sentence and not as a killed runner.
+/// Polls until `ask` returns a value. Panics with `what` after `patience`.
 pub fn within<T>(patience: Duration, what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + patience;
     loop {
@@ -15,7 +14,7 @@ pub fn within<T>(patience: Duration, what: &str, mut ask: impl FnMut() -> Option
     }
 }
 
-/// `within` for a condition and with a patience that no healthy machine exhausts.
+/// Polls until a condition holds, with a generous timeout.
 pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     within(Duration::from_secs(20), what, || holds().then_some(()));
 }

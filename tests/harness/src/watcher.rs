@@ -1,7 +1,6 @@
-//! One who watches: reads a stream of server-sent events, and resumes when it is cut.
+//! A watch client that reads server-sent events and resumes after a disconnect.
 //!
-//! Written by hand like the client beside it, so that a test can cut the stream anywhere, or stop
-//! reading from it.
+//! Unlike a library, it can cut the stream at any byte or stop reading.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -9,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-/// Far above the time between two signs of life of a silent stream.
+/// Far above the heartbeat interval of an idle stream.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// One who watches.
+/// A watch and its position.
 #[derive(Debug)]
 pub struct Watcher {
     addr: SocketAddr,
@@ -22,17 +21,17 @@ pub struct Watcher {
     stream: Option<Stream>,
 }
 
-/// What it was told.
+/// An item of a watch stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WatchItem {
     /// A change.
     Event(Value),
-    /// Changes after the first revision, up to and with the second, are not known any more.
+    /// The changes in the revisions `(from, to]` are no longer available.
     Gap(u64, u64),
 }
 
 impl WatchItem {
-    /// The change that this must be.
+    /// Returns the event. Panics on a gap.
     #[track_caller]
     pub fn event(self) -> Value {
         match self {
@@ -51,22 +50,20 @@ struct Stream {
 }
 
 impl Watcher {
-    /// One who watches what `query` selects, from `from` on or from now on.
+    /// Watches `query` after the revision `from`, or from the time of connecting.
     pub fn new(addr: SocketAddr, query: &str, from: Option<u64>) -> Self {
         let seen = from.map(|from| from.to_string());
         Self { addr, query: query.to_owned(), seen, narrow: false, stream: None }
     }
 
-    /// With next to no room on the way: when it stops reading, that is noticed after kilobytes and
-    /// not megabytes. Reading is slow as well.
+    /// Uses a tiny receive buffer, so the server notices a stalled reader after a few kilobytes.
     #[must_use]
     pub fn narrow(mut self) -> Self {
         self.narrow = true;
         self
     }
 
-    /// On a new connection, with all the room that there is. What was still on the old one is lost
-    /// on the way.
+    /// Reconnects with the default receive buffer and discards unread data.
     #[must_use]
     pub fn widened(mut self) -> Self {
         self.narrow = false;
@@ -74,7 +71,7 @@ impl Watcher {
         self
     }
 
-    /// The same watcher, of a server that was started again elsewhere.
+    /// Resumes at another address.
     pub fn moved_to(&mut self, addr: SocketAddr) {
         self.addr = addr;
         self.stream = None;
@@ -85,17 +82,17 @@ impl Watcher {
         self.addr
     }
 
-    /// Where it is: the last revision that it knows of.
+    /// The last revision seen.
     pub fn position(&self) -> Option<u64> {
         self.seen.as_ref().map(|seen| seen.parse().expect("revisions are numbers to the server"))
     }
 
-    /// Connects now, so that everything from now on is told.
+    /// Connects now instead of at the first read.
     #[track_caller]
     pub fn connect(&mut self) {
         let told = self.try_connect();
         told.unwrap_or_else(|error| panic!("watch at {}: {error}", self.addr));
-        // The stream begins by saying where it is.
+        // A stream begins with its revision.
         while self.seen.is_none() {
             self.read(Instant::now() + PATIENCE).expect("the stream says where it is");
         }
@@ -115,13 +112,13 @@ impl Watcher {
         Ok(())
     }
 
-    /// Cuts the stream: what was not read is lost on the way.
+    /// Disconnects and discards unread data.
     pub fn cut(&mut self) {
         self.stream = None;
     }
 
-    /// Cuts the stream in the middle of an event, after a part of one was read. False, and nothing
-    /// was cut, if no event began within this time.
+    /// Disconnects in the middle of an event. Returns false and stays connected if no event begins
+    /// within `time`.
     pub fn cut_amid(&mut self, time: Duration) -> bool {
         let deadline = Instant::now() + time;
         let begun = self.stream.as_mut().is_some_and(|stream| stream.read_a_part(deadline).is_ok());
@@ -131,13 +128,13 @@ impl Watcher {
         begun
     }
 
-    /// Waits for what is told next, connecting again as often as it takes.
+    /// Waits for the next item, reconnecting as needed.
     #[track_caller]
     pub fn wait(&mut self) -> WatchItem {
         self.next_within(PATIENCE).expect("something is told in time")
     }
 
-    /// What is told next, if it is within this time.
+    /// Like `wait`, but returns `None` after `time`.
     #[track_caller]
     pub fn next_within(&mut self, time: Duration) -> Option<WatchItem> {
         let deadline = Instant::now() + time;
@@ -157,7 +154,7 @@ impl Watcher {
         }
     }
 
-    /// Reads one block of the stream; `None` if it tells of nothing.
+    /// Reads one block of the stream. Returns `None` for a block without data.
     fn read(&mut self, deadline: Instant) -> io::Result<Option<WatchItem>> {
         let stream = self.stream.as_mut().ok_or(io::ErrorKind::NotConnected)?;
         let block = stream.block(deadline)?;
@@ -192,7 +189,7 @@ impl Stream {
         }
     }
 
-    /// Reads until there is a beginning of a chunk whose end is not there.
+    /// Reads until the buffer holds a partial chunk.
     fn read_a_part(&mut self, deadline: Instant) -> io::Result<()> {
         loop {
             while self.unpack()? {}
@@ -203,7 +200,7 @@ impl Stream {
         }
     }
 
-    /// Moves whole chunks of the body into the text; false if there was none.
+    /// Moves one complete chunk into `text`. Returns false if there is none.
     fn unpack(&mut self) -> io::Result<bool> {
         if !self.in_body {
             let Some(end) = self.raw.windows(4).position(|four| four == b"\r\n\r\n") else {

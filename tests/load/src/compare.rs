@@ -1,4 +1,4 @@
-//! Leasehold beside its peers on one machine in one run.
+//! Compares one node with etcd and the constant server in one run.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use crate::{Compare, drive, requirement};
 
 type Measured = BTreeMap<Target, Vec<Figures>>;
 
-/// How many stand in line for the one hot lock.
+/// The number of waiters on the hot lock.
 const WAITERS: usize = 64;
 
 pub(crate) async fn run(args: &Compare) -> anyhow::Result<()> {
@@ -68,7 +68,7 @@ pub(crate) async fn run(args: &Compare) -> anyhow::Result<()> {
     requirement::judge(&args.require, &ratios)
 }
 
-/// Everybody goes first, second and last equally often, as the machine is not the same all along.
+/// Rotates the order each round to cancel drift in the machine's speed.
 fn rotated(targets: &[(Target, SocketAddr)], round: usize) -> Vec<(Target, SocketAddr)> {
     let mut order = targets.to_vec();
     order.rotate_left(round % targets.len());
@@ -85,7 +85,7 @@ fn against(measured: &Measured, target: Target) -> f64 {
     ratio(&measured[&Target::Leasehold], &measured[&target])
 }
 
-/// The stricter of the two ways to ask etcd.
+/// The ratio to the faster of etcd's two protocols.
 fn against_etcd(measured: &Measured) -> f64 {
     against(measured, Target::Etcd).min(against(measured, Target::EtcdGrpc))
 }

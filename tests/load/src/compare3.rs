@@ -1,6 +1,5 @@
-//! Three nodes beside three of etcd, on one machine and one disk in one run: once with the clients
-//! spread over all nodes, once with all of them at the leader. Beside that, what it costs to ask a
-//! node that does not lead.
+//! Compares three nodes with three etcd members on one disk, with clients on all nodes and on the
+//! leader only. Also measures the cost of forwarding.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -31,7 +30,7 @@ pub(crate) struct Args {
     dir: PathBuf,
     #[arg(long, value_delimiter = ',', default_values_t = [64])]
     connections: Vec<usize>,
-    /// How often each is measured.
+    /// Runs per contender.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
     #[arg(long, default_value_t = 3.0)]
@@ -41,7 +40,7 @@ pub(crate) struct Args {
     require: Vec<Requirement>,
 }
 
-/// Whom the clients of a run ask.
+/// The nodes to which clients connect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Way {
     Spread,
@@ -51,7 +50,7 @@ enum Way {
 
 type Contender = (Target, Way);
 
-/// In pairs that stand beside each other.
+/// Compared contenders are adjacent, so they run close in time.
 const CONTENDERS: [Contender; 7] = [
     (Target::Leasehold, Way::Spread),
     (Target::Etcd, Way::Spread),
@@ -62,11 +61,11 @@ const CONTENDERS: [Contender; 7] = [
     (Target::Leasehold, Way::Followers),
 ];
 
-/// What a contender showed, a run each.
+/// A contender's results.
 #[derive(Debug, Default)]
 struct Runs {
     figures: Vec<Figures>,
-    /// Syncs of logs in all runs, on all nodes together. Those of the warm-ups are among them.
+    /// Log syncs of all nodes in all runs, including warm-ups.
     syncs: u64,
     cycles: f64,
 }
@@ -128,8 +127,7 @@ impl Field {
         Ok(())
     }
 
-    /// Everybody goes first, second and last equally often, as the machine is not the same all
-    /// along.
+    /// Rotates the order each round to cancel drift in the machine's speed.
     async fn measure(&self, args: &Args, connections: usize) -> anyhow::Result<Measured> {
         let mut measured = Measured::new();
         let time = Duration::from_secs_f64(args.seconds);
@@ -149,7 +147,7 @@ impl Field {
         Ok(measured)
     }
 
-    /// Whom the clients ask. Who leads is looked up every time, as an election may have been.
+    /// Looks the leader up for each run, because it may have changed.
     async fn addresses(&self, (target, way): Contender) -> anyhow::Result<Vec<SocketAddr>> {
         let all = self.all(target);
         let leader = match (way, target) {
@@ -168,7 +166,7 @@ impl Field {
         }
     }
 
-    /// How often the logs of all nodes were synced so far.
+    /// The total number of log syncs on all nodes.
     fn syncs(&self, target: Target) -> anyhow::Result<u64> {
         let name = match target {
             Target::Leasehold => "leasehold_log_sync_seconds_count",
@@ -196,7 +194,7 @@ fn show(measured: &Measured) {
     }
 }
 
-/// The stricter of the two ways to speak to etcd.
+/// The ratio to the faster of etcd's two protocols.
 fn against_etcd(measured: &Measured, way: Way) -> f64 {
     let against = |target: Target| {
         ratio(&measured[&(Target::Leasehold, way)].figures, &measured[&(target, way)].figures)

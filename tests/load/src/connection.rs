@@ -1,5 +1,5 @@
-//! One kept-alive HTTP/1.1 connection that costs as little as it can: what the client spends is
-//! taken from the measured server, which shares the machine with it.
+//! A minimal HTTP/1.1 keep-alive client. It shares the CPU with the measured server, so it must be
+//! cheap.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -8,7 +8,7 @@ use anyhow::{Context as _, bail, ensure};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// In the head of the last answer.
+/// Marks the last response on a connection.
 const CLOSE: &[u8] = b"\r\nconnection: close\r\n";
 
 /// A connection with a buffer that is reused from call to call.
@@ -27,14 +27,13 @@ impl Connection {
         Ok(Self { stream, buffer: Vec::with_capacity(8192), request: Vec::with_capacity(1024) })
     }
 
-    /// Posts a body and gives the body of a 200. Anything else is an error: a benchmark whose calls
-    /// fail measures nothing.
+    /// Posts and returns the response body. Any status but 200 is an error.
     pub(crate) async fn post(&mut self, path: &str, body: &[u8]) -> anyhow::Result<&[u8]> {
         self.begin(path, body).await?;
         self.answer().await
     }
 
-    /// Posts a body and leaves its answer to come when it will: one request that waits.
+    /// Posts without reading the response.
     pub(crate) async fn begin(&mut self, path: &str, body: &[u8]) -> anyhow::Result<()> {
         let length = body.len().to_string();
         let head = [
@@ -54,8 +53,7 @@ impl Connection {
         self.answer().await
     }
 
-    /// Puts a body where it may replace another one, under some lines of headers. Answers whether
-    /// the connection goes on: servers end one after so many requests.
+    /// Sends a PUT. Returns whether the connection stays open: servers limit its requests.
     pub(crate) async fn put(
         &mut self,
         path: &str,
@@ -103,7 +101,7 @@ impl Connection {
     }
 }
 
-/// The status and where in the buffer the body is, once all of it is there.
+/// Returns the status and the body's range, or `None` while the response is incomplete.
 fn parse(buffer: &mut Vec<u8>) -> anyhow::Result<Option<(u16, Range<usize>)>> {
     let mut slots = [httparse::EMPTY_HEADER; 32];
     let mut head = httparse::Response::new(&mut slots);
@@ -125,7 +123,7 @@ fn parse(buffer: &mut Vec<u8>) -> anyhow::Result<Option<(u16, Range<usize>)>> {
     bail!("an answer without a length")
 }
 
-/// Joins the chunks in place and gives their common end.
+/// Joins the chunks in place and returns the end of the body.
 fn dechunk(buffer: &mut Vec<u8>, start: usize) -> anyhow::Result<Option<usize>> {
     let mut body = Vec::new();
     let mut at = start;
@@ -147,8 +145,8 @@ fn dechunk(buffer: &mut Vec<u8>, start: usize) -> anyhow::Result<Option<usize>> 
     }
 }
 
-/// What stands between `before` and the next `end` in an answer. Reading all of the JSON would cost
-/// more than the rest of the client.
+/// Returns the bytes between `before` and the next `end`. Parsing the JSON would dominate the
+/// client's cost.
 pub(crate) fn cut<'a>(body: &'a [u8], before: &str, end: &[u8]) -> anyhow::Result<&'a [u8]> {
     let before = before.as_bytes();
     let found = body.windows(before.len()).position(|window| window == before);

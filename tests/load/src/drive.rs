@@ -1,5 +1,4 @@
-//! The closed loops: every connection locks, unlocks and starts over. Connections are spread evenly
-//! over the addresses.
+//! Closed loops of lock and unlock, with connections spread evenly over the addresses.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,10 +15,10 @@ use crate::session::{Session, Target};
 /// Caches fill and connections settle before anything counts.
 const WARM_UP: Duration = Duration::from_millis(300);
 
-/// What the last waiters may take after the time is over.
+/// The time for the queue to drain after a run.
 const DRAIN: Duration = Duration::from_secs(30);
 
-/// Each connection on a name of its own.
+/// Measures with one resource per connection.
 pub(crate) async fn cycles(
     target: Target,
     addrs: &[SocketAddr],
@@ -30,8 +29,7 @@ pub(crate) async fn cycles(
     run_loops(target, addrs, connections, time, |i| format!("bench/{run}/{i}")).await
 }
 
-/// All connections on one name. A cycle then lasts as long as the whole line, and their number is
-/// the number of handovers.
+/// Measures with all connections on one resource. Each cycle is one handover and includes the wait.
 pub(crate) async fn hot(
     target: Target,
     addrs: &[SocketAddr],
@@ -42,7 +40,7 @@ pub(crate) async fn hot(
     run_loops(target, addrs, connections, time, |_| format!("hot/{run}")).await
 }
 
-/// Names are never used twice, so that what one run leaves behind cannot stop the next.
+/// A unique name, so that leftovers of one run cannot block the next.
 fn fresh() -> String {
     static RUN: AtomicU64 = AtomicU64::new(0);
     format!("{}-{}", std::process::id(), RUN.fetch_add(1, Ordering::Relaxed))
@@ -75,8 +73,8 @@ async fn run_loops(
     Ok(Figures::new(all, time))
 }
 
-/// Ends with its last cycle unlocked. Nobody is cut off while it waits: the line empties by itself,
-/// and etcd, for one, grants nothing any more after waiters of its gateway were cut off.
+/// Returns the latency of each cycle that ends between `from` and `until`. The last cycle always
+/// completes, because etcd stops granting after its gateway's waiters disconnect.
 async fn cycle(
     mut session: Session,
     from: Instant,
@@ -91,8 +89,6 @@ async fn cycle(
         if end > until {
             return Ok(cycles);
         }
-        // With one hot name a cycle may have begun in the warm-up; its handover still falls into
-        // the time that is measured.
         if end >= from {
             cycles.push(end - start);
         }

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 
 use crate::connection::{Connection, cut};
 
-/// Longer than a whole comparison: keeping leases alive is not what is measured.
+/// Longer than a whole comparison, so no keep-alive is needed.
 pub(crate) const TTL_S: i64 = 3_600;
 
 #[derive(Debug)]
@@ -48,7 +48,7 @@ impl Gateway {
     }
 }
 
-/// Ends leases of finished clients, and with them whatever their keys still lock.
+/// Revokes leases and the locks on them.
 pub(crate) async fn revoke(addr: SocketAddr, leases: &[i64]) -> anyhow::Result<()> {
     let mut connection = Connection::open(addr).await?;
     for lease in leases {
@@ -58,7 +58,7 @@ pub(crate) async fn revoke(addr: SocketAddr, leases: &[i64]) -> anyhow::Result<(
     Ok(())
 }
 
-/// Which of the members leads, as they say themselves.
+/// Finds the member that reports itself as leader.
 pub(crate) async fn leader(members: &[SocketAddr]) -> anyhow::Result<SocketAddr> {
     for &addr in members {
         let mut connection = Connection::open(addr).await?;

@@ -1,6 +1,5 @@
-//! How long a client goes without a lock when the leader dies: from its kill -9 to the next acquire
-//! that is granted, through the Rust client, which was told of all nodes. Beside it one that asks
-//! the other nodes again and again, which shows how much of that is the election.
+//! Measures the time from a SIGKILL of the leader to the Rust client's next grant. A polling client
+//! shows how much of that is the election.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -11,8 +10,7 @@ use leasehold_harness::{Cluster, Nodes, Roaming, Watcher, ask};
 
 use crate::figures::median;
 
-/// Without word of a leader for this long at most, a node stands for election: the upper bound that
-/// nodes have by default.
+/// The default maximum election timeout.
 const ELECTION_MAX: Duration = Duration::from_millis(800);
 const NODES: u64 = 3;
 /// Far above what is measured, so that a hang ends as an error.
@@ -46,7 +44,7 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
         println!("kill {kill:>2}, of node {leader}: {client:>5} ms, the service {service:>5} ms");
         gaps.push(gap);
         cluster.restart(leader);
-        // Its stream begins only once the node has applied what the new leader has committed.
+        // A watch opens only after the node has caught up.
         Watcher::new(cluster.node(leader).addr(), "", None).connect();
     }
     report(&gaps, args.at_most)
@@ -54,9 +52,9 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
 
 /// From the kill until a lock was granted.
 struct Gap {
-    /// Through the client.
+    /// For the Rust client.
     client: Duration,
-    /// To whoever asks all the time.
+    /// For the polling client.
     service: Duration,
 }
 
@@ -64,7 +62,7 @@ struct Gap {
 async fn fail_over(cluster: &mut Cluster, leader: u64, kill: usize) -> anyhow::Result<Gap> {
     let others = cluster.up().into_iter().filter(|id| *id != leader);
     let others: Vec<_> = others.map(|id| cluster.node(id).addr()).collect();
-    // It has been talking to the node that is about to die: nobody has it worse.
+    // The worst case: the client is connected to the node that dies.
     let all = std::iter::once(cluster.node(leader).addr()).chain(others.iter().copied());
     let urls = all.map(|addr| format!("http://{addr}"));
     let client = Client::builder().servers(urls).client_id("failover").budget(BUDGET).build()?;

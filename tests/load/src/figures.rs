@@ -1,9 +1,9 @@
-//! Counting and summing up.
+//! Throughput, percentiles, medians and ratios.
 
 use std::fmt;
 use std::time::Duration;
 
-/// What one run showed.
+/// The result of one run.
 #[derive(Debug, Clone)]
 pub(crate) struct Figures {
     pub(crate) per_second: f64,
@@ -12,7 +12,7 @@ pub(crate) struct Figures {
 }
 
 impl Figures {
-    /// From the time that each cycle took, of all that fell into `time`.
+    /// Summarises the latencies of the cycles that completed in `time`.
     pub(crate) fn new(mut cycles: Vec<Duration>, time: Duration) -> Self {
         cycles.sort_unstable();
         let at = |share: f64| {
@@ -22,7 +22,7 @@ impl Figures {
         Self { per_second: cycles.len() as f64 / time.as_secs_f64(), p50: at(0.5), p99: at(0.99) }
     }
 
-    /// The middle of several runs, each figure by itself.
+    /// The median of each figure over several runs.
     pub(crate) fn middle(runs: &[Self]) -> Self {
         let duration = |pick: fn(&Self) -> Duration| {
             Duration::from_secs_f64(median(runs.iter().map(|run| pick(run).as_secs_f64())))
@@ -43,7 +43,7 @@ impl fmt::Display for Figures {
     }
 }
 
-/// The middle of the values; 0 of none.
+/// The median, or 0 without values.
 pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.collect();
     values.sort_unstable_by(f64::total_cmp);
@@ -55,8 +55,7 @@ pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
     }
 }
 
-/// The middle of the ratios of runs that stood side by side: what slowed the machine down for a
-/// while slowed both of a pair.
+/// The median throughput ratio of paired runs. Pairing cancels drift in the machine's speed.
 pub(crate) fn ratio(ours: &[Figures], theirs: &[Figures]) -> f64 {
     median(ours.iter().zip(theirs).map(|(our, their)| our.per_second / their.per_second))
 }

@@ -1,4 +1,4 @@
-//! etcd's lock service through gRPC, spoken by hand: two calls need no generated client.
+//! A minimal gRPC client for etcd's lock service.
 
 use std::net::SocketAddr;
 
@@ -98,7 +98,7 @@ impl Drop for Grpc {
     }
 }
 
-/// Every message follows a flag and its length.
+/// A message starts with a compression flag and a length.
 const PREFIX: usize = 5;
 
 fn message(fill: impl FnOnce(&mut BytesMut)) -> Bytes {
@@ -146,7 +146,7 @@ enum Found {
     Bytes(Bytes),
 }
 
-/// The first value of a field at the top of a message. Only numbers and bytes occur in these.
+/// The first value of a top-level field. Supports only varints and bytes.
 fn find(message: &Bytes, wanted: u64) -> Option<Found> {
     let mut at = 0;
     while at < message.len() {

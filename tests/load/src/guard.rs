@@ -1,5 +1,4 @@
-//! What a fence costs: the same write with it and without it, in alternated rounds against one
-//! server, so that what slows the machine down slows both of a pair.
+//! Measures the cost of a fence: the same write with and without it, in alternated rounds.
 
 mod postgres;
 mod redis;
@@ -17,18 +16,18 @@ use crate::requirement;
 /// Caches fill and connections settle before anything counts.
 const WARM_UP: Duration = Duration::from_millis(300);
 
-/// One connection that writes to a row or key of its own, under a fence of its own.
+/// One connection with its own row or key and its own fence.
 pub(crate) trait Writer: Send + 'static {
     /// One write, acknowledged.
     fn write(&mut self) -> impl Future<Output = anyhow::Result<()>> + Send;
 }
 
-/// A store, and the ways to write to it. The first one is what the others are compared with.
+/// A store and the ways to write to it. The first way is the baseline.
 pub(crate) trait Store {
     type Way: Copy + 'static;
     type Writer: Writer;
 
-    /// What the ways are called; the name of a ratio is that of its way.
+    /// The ways with their names, which also name the ratios.
     const WAYS: &[(&str, Self::Way)];
 
     async fn open(&self, way: Self::Way, connection: usize) -> anyhow::Result<Self::Writer>;
@@ -52,7 +51,7 @@ pub(crate) async fn run(args: &Guard) -> anyhow::Result<()> {
     requirement::judge(&args.require, &ratios)
 }
 
-/// Every way at every number of connections: its ratio to the first way.
+/// Returns each way's ratio to the baseline at each connection count.
 async fn beside<S: Store>(
     store: &S,
     title: &str,
@@ -68,7 +67,7 @@ async fn beside<S: Store>(
     Ok(ratios)
 }
 
-/// Measures every way in alternated rounds, and shows it. The runs of each way, in their order.
+/// Measures all ways in alternated rounds, prints the medians and returns each way's runs.
 pub(crate) async fn alternate<S: Store>(
     store: &S,
     title: &str,
@@ -78,7 +77,7 @@ pub(crate) async fn alternate<S: Store>(
     let time = Duration::from_secs_f64(args.seconds);
     let mut measured = vec![Vec::new(); S::WAYS.len()];
     for round in 0..args.rounds {
-        // Everybody goes first, second and last equally often.
+        // Rotate the order to cancel drift in the machine's speed.
         for place in 0..S::WAYS.len() {
             let at = (place + round) % S::WAYS.len();
             let (name, way) = S::WAYS[at];

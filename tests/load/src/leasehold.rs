@@ -1,4 +1,4 @@
-//! Leasehold's own protocol, and so that of the constant server.
+//! A client for Leasehold and the constant server.
 
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ pub(crate) struct Leasehold {
 
 impl Leasehold {
     pub(crate) async fn open(addr: SocketAddr, name: &str, client: usize) -> anyhow::Result<Self> {
-        // A lock that is free is granted at once whatever the wait, so both loops ask alike.
+        // A free lock is granted at once, so both workloads send the same request.
         let acquire = format!(
             r#"{{"resource":"{name}","client_id":"w{client}","ttl_ms":{TTL_MS},"wait_ms":60000}}"#
         );

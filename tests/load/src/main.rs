@@ -1,9 +1,5 @@
-//! The load generator: closed loops of lock and unlock against Leasehold, against etcd, and against
-//! the bare HTTP stack that answers a constant, so that only ratios taken on one machine in one run
-//! are reported. Beside them what clients of a cluster see of a dead leader, and of very many leases
-//! that end at once.
+//! The load generator. It compares by ratios measured on one machine in one run.
 
-// Its output is its purpose.
 #![allow(clippy::print_stdout)]
 
 mod compare;
@@ -55,24 +51,23 @@ enum Command {
         #[arg(long, default_value = "127.0.0.1:0")]
         listen: SocketAddr,
     },
-    /// Leasehold beside etcd and the constant server, in alternated rounds.
+    /// Compare one node with etcd and the constant server.
     Compare(Compare),
-    /// Three nodes of Leasehold beside three of etcd, and what it costs to ask one that does not
-    /// lead.
+    /// Compare three nodes with three etcd members, and measure forwarding.
     Compare3(compare3::Args),
-    /// How long the next lock takes after a kill -9 of the leader, through the Rust client.
+    /// Measure the time from a kill -9 of the leader to the next grant.
     Failover(failover::Args),
-    /// Very many leases that end at once: what is lost, and how much slower others are meanwhile.
+    /// Measure acquires and renewals while many leases expire at once.
     Storm(storm::Args),
-    /// A node that holds very many locks: restart, memory, and cycles beside an empty node.
+    /// Measure restart time, memory and speed of a node with a million locks.
     Million(Million),
-    /// A write with a fence beside the same write without it, against PostgreSQL and Redis.
+    /// Compare fenced and unfenced writes to PostgreSQL and Redis.
     Guard(Guard),
-    /// A write to nginx through the fence proxy beside the same write without it.
+    /// Compare writes to nginx with and without the fence proxy.
     Proxy(Proxy),
-    /// What nodes speak to each other beside HTTP/2, over one connection.
+    /// Compare the peer framing with HTTP/2 on one connection.
     Transport(Guard),
-    /// Cycles with watchers of other names beside cycles without them.
+    /// Compare cycles with and without watchers of other resources.
     Watchers(watchers::Args),
 }
 
@@ -101,7 +96,7 @@ struct Compare {
     dir: PathBuf,
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 64, 256])]
     connections: Vec<usize>,
-    /// How often each is measured.
+    /// Runs per contender.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
     #[arg(long, default_value_t = 3.0)]
@@ -142,7 +137,7 @@ struct Million {
 struct Guard {
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16])]
     connections: Vec<usize>,
-    /// How often each is measured: short and often, as a pair is compared with itself.
+    /// Runs per contender. Many short pairs cancel noise best.
     #[arg(long, default_value_t = 9)]
     rounds: usize,
     #[arg(long, default_value_t = 1.0)]
@@ -167,7 +162,7 @@ fn main() -> anyhow::Result<()> {
     match Args::parse().command {
         Command::Constant { listen } => constant::serve(listen),
         Command::Storm(args) => storm::run(&args),
-        // One thread: the machine's other processors belong to the measured server.
+        // One thread leaves the other cores to the server.
         command => tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?

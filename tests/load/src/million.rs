@@ -1,5 +1,4 @@
-//! A node that holds very many locks: how soon it is back after a kill, what it weighs, whether a
-//! cycle costs more than on an empty node, and whether a read costs more than among a thousand.
+//! Measures a node with many locks: restart time, memory, and the slowdown of cycles and reads.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -52,7 +51,7 @@ pub(crate) async fn run(args: &Million) -> anyhow::Result<()> {
     println!("a cycle takes {slower:.2} times that of an empty node");
     println!("resident memory after the runs: {memory} MiB");
 
-    // The empty node becomes the one with few: what the reads add to both makes it 1,000.
+    // With the probes that `reads` adds, this node holds 1,000 locks.
     let few = empty;
     fill(few.addr(), FEW).await?;
     let reads = reads::compare(full.addr(), few.addr()).await?;

@@ -1,4 +1,4 @@
-//! The processes beside which Leasehold is measured. Each dies with its handle.
+//! The other processes of a comparison. Each is killed on drop.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
@@ -60,7 +60,7 @@ impl Peer {
         Ok(Self { child, addr, _data: Some(data) })
     }
 
-    /// The constant server: this program again, in a process of its own like the others.
+    /// Runs this program's `constant` command in a separate process.
     pub(crate) fn constant() -> anyhow::Result<Self> {
         let addr = free_addr()?;
         let child = Command::new(std::env::current_exe()?)
@@ -73,8 +73,8 @@ impl Peer {
         Ok(peer)
     }
 
-    /// The fence proxy before an upstream that has something under `/ready`. It takes tokens on
-    /// trust, as those here were made up.
+    /// Starts a fence proxy whose upstream serves `/ready`. The tokens are invented, so it does not
+    /// check them.
     pub(crate) fn fence_proxy(
         binary: &Path,
         upstream: &str,
@@ -106,7 +106,7 @@ impl Peer {
 
 impl Drop for Peer {
     fn drop(&mut self) {
-        // Both fail only when it is gone already.
+        // Both fail only if the process has exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

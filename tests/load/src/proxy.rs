@@ -1,5 +1,4 @@
-//! What the way through the fence proxy costs: the same write to nginx directly and through the
-//! proxy, in alternated rounds, so that what slows the machine down slows both of a pair.
+//! Measures the cost of the fence proxy: the same write to nginx with and without it.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -15,10 +14,10 @@ use crate::guard::{Store, Writer, alternate};
 use crate::peers::Peer;
 use crate::{Proxy, requirement};
 
-/// Small, so that what is measured is the way and not the disk of nginx.
+/// Small, so that the disk does not dominate.
 const BODY: [u8; 1024] = [b'x'; 1024];
 
-/// nginx, the proxy before it, and the service that the proxy has its lock from.
+/// nginx, the proxy, and the lock service that the proxy needs.
 struct Storage {
     direct: SocketAddr,
     through: SocketAddr,
@@ -103,7 +102,7 @@ pub(crate) async fn run(args: &Proxy) -> anyhow::Result<()> {
     requirement::judge(&args.measure.require, &ratios)
 }
 
-/// How many times as long it takes, pair by pair, in the middle.
+/// The median latency ratio of paired runs.
 fn times(ours: &[Figures], theirs: &[Figures], pick: fn(&Figures) -> Duration) -> f64 {
     let pairs = ours.iter().zip(theirs);
     median(pairs.map(|(our, their)| pick(our).as_secs_f64() / pick(their).as_secs_f64()))

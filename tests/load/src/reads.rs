@@ -1,5 +1,5 @@
-//! Every list, lookup and page on a node with very many locks beside one with few: the answers are
-//! equally long, so their times should be alike.
+//! Times every read on a full node and on a small one. The responses have equal sizes, so the times
+//! should match.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -11,19 +11,19 @@ use serde_json::{Value, json};
 use crate::connection::Connection;
 use crate::figures::median;
 
-/// Locks of one client in a domain of its own; as many again in the domain that has no name.
+/// The number of locks in the domain `probe`, and also in the default domain.
 const PROBES: usize = 100;
-/// Those of them that somebody waits for.
+/// The number of probes with a waiter.
 const CONTENDED: usize = 20;
-/// How often all reads are gone through: what the machine does meanwhile falls on all of them.
+/// Passes over all reads. Interleaving spreads machine noise evenly.
 const BLOCKS: usize = 15;
-/// How often each read is timed on each node every time.
+/// Samples per read, node and pass.
 const ROUNDS: usize = 40;
-/// Long enough for all reads; the waits must not be over before.
+/// Must outlast all reads.
 const WAIT_MS: u64 = 60_000;
 const TTL_MS: u64 = 86_400_000;
 
-/// A node with what the reads look for.
+/// A node that holds the probes.
 struct Node {
     connection: Connection,
     asks: Vec<(&'static str, Ask)>,
@@ -37,7 +37,7 @@ enum Ask {
     Post(&'static str, String),
 }
 
-/// What the asks name that only the node knows.
+/// Node-specific cursors and ids.
 struct Known {
     locks_cursor: String,
     leases_cursor: String,
@@ -46,7 +46,7 @@ struct Known {
     granted_at: String,
 }
 
-/// Times all reads on both nodes, prints the ratios, and gives the largest.
+/// Times all reads on both nodes, prints the ratios and returns the largest.
 pub(crate) async fn compare(full: SocketAddr, few: SocketAddr) -> anyhow::Result<f64> {
     let (mut full, mut few) = (Node::prepare(full).await?, Node::prepare(few).await?);
     let mut blocks: Vec<Vec<Block>> = full.asks.iter().map(|_| Vec::new()).collect();
@@ -70,7 +70,7 @@ pub(crate) async fn compare(full: SocketAddr, few: SocketAddr) -> anyhow::Result
     Ok(largest)
 }
 
-/// The middle times of one read on both nodes, in seconds, taken at the same time.
+/// The median seconds of one read on both nodes in one pass.
 struct Block {
     full: f64,
     few: f64,
@@ -94,7 +94,7 @@ fn probe(i: usize) -> String {
     format!("probe/lock-{i:03}")
 }
 
-/// The reads, each with its name: whatever may be asked belongs here.
+/// The reads by name. Every read route belongs here.
 fn asks(known: &Known) -> Vec<(&'static str, Ask)> {
     let get = |path: &str| Ask::Get(format!("/v1/{path}"));
     let (locks_cursor, leases_cursor) = (encode(&known.locks_cursor), encode(&known.leases_cursor));
@@ -170,14 +170,14 @@ impl Node {
                 let granted_at = grant["granted_at"].as_str().context("a grant has a time")?;
                 let granted_at = granted_at.to_owned();
                 let of_probe = Known { locks_cursor, leases_cursor, lease, token, granted_at };
-                // The one that the check and the lookup of a lease ask about.
+                // The fence check and the lease lookup use this probe.
                 known = if resource == probe(50) { Some(of_probe) } else { known };
             }
         }
         known.context("there is at least one probe")
     }
 
-    /// A cursor in the middle of a list, found by turning its pages.
+    /// Pages to the middle of a list and returns the cursor.
     async fn middle(&mut self, list: &str) -> anyhow::Result<String> {
         let first = self.page(&format!("{list}?limit=1")).await?;
         let total = first["total"].as_u64().context("a whole list has a total")?;

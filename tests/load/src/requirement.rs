@@ -7,7 +7,7 @@ use anyhow::Context as _;
 /// `etcd@64=3`: at 64 connections at least 3 times etcd. `hot=3`: at least 3 times etcd's handovers.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Requirement {
-    /// What stands before the `=`, and what the comparison calls the ratio.
+    /// The name of the ratio.
     pub(crate) what: String,
     pub(crate) at_least: f64,
 }
@@ -22,7 +22,7 @@ impl FromStr for Requirement {
     }
 }
 
-/// Says for each requirement whether it is met; an error if one is not, or if nothing measured it.
+/// Prints each verdict. Fails if a requirement is missed or was not measured.
 pub(crate) fn judge(required: &[Requirement], measured: &[(String, f64)]) -> anyhow::Result<()> {
     let mut missed = 0;
     for one in required {

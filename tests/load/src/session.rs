@@ -46,7 +46,7 @@ impl Session {
         client: usize,
     ) -> anyhow::Result<Self> {
         Ok(match target {
-            // The constant server is asked in exactly the same words.
+            // The constant server gets the same requests.
             Target::Leasehold | Target::Constant => {
                 Self::Leasehold(Leasehold::open(addr, name, client).await?)
             }
@@ -72,7 +72,7 @@ impl Session {
         }
     }
 
-    /// Tidies up what would slow the next run down. Best effort: names are never used twice.
+    /// The etcd lease to revoke after the run, so that it does not slow the next one.
     pub(crate) fn leftover(&self) -> Option<i64> {
         match self {
             Self::Leasehold(_) => None,

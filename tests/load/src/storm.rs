@@ -1,5 +1,4 @@
-//! Very many leases that end at one instant in a cluster: what that does to those who acquire and
-//! renew meanwhile.
+//! Measures acquires and renewals in a cluster while many leases expire at once.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,14 +19,14 @@ pub(crate) struct Args {
     /// Leases that end at once, because nobody renews them.
     #[arg(long, default_value_t = 100_000)]
     leases: usize,
-    /// Leases beside them that are renewed, three times a TTL. None may be lost.
+    /// Leases that are renewed three times per TTL. None may be lost.
     #[arg(long, default_value_t = 1_000)]
     kept: usize,
-    /// The TTL of those.
+    /// The TTL of the renewed leases, in seconds.
     #[arg(long, default_value_t = 10.0)]
     kept_ttl: f64,
-    /// Seconds from the first acquire to the instant at which the others end. What is left of them
-    /// when all are acquired is the time before the storm that it is compared with.
+    /// Seconds from the first acquire to the common deadline. The time left after filling is the
+    /// baseline.
     #[arg(long, default_value_t = 30.0)]
     ends_in: f64,
 }

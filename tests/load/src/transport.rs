@@ -1,9 +1,7 @@
-//! What nodes could speak to each other: length-delimited frames, whose answers come in the order of
-//! the questions, beside HTTP/2. Both over one TCP connection to an echo in another thread, many
-//! questions on their way at once, in alternated rounds.
+//! Compares peer transports: ordered length-delimited frames and HTTP/2. Each sends concurrent
+//! requests over one TCP connection to an echo thread.
 //!
-//! The frames are those of `tokio-util`, which peers use; HTTP/2 is the `h2` crate, on which tonic
-//! and hyper stand, without what these add.
+//! The frames are `tokio-util`'s, as peers use them. HTTP/2 is bare `h2`, without tonic or hyper.
 
 use std::net::SocketAddr;
 
@@ -22,7 +20,7 @@ use crate::{Guard, requirement};
 
 /// As large as an entry with a dozen commands.
 const QUESTION: [u8; 1024] = [b'x'; 1024];
-/// Questions that wait for the connection.
+/// The bound on queued requests.
 const WAITING_MAX: usize = 1_024;
 
 type Pending = (Bytes, oneshot::Sender<BytesMut>);
@@ -39,7 +37,7 @@ enum Way {
     Http2,
 }
 
-/// One who asks, and waits for the answer.
+/// A client with one request at a time.
 enum Asker {
     Frames(mpsc::Sender<Pending>),
     Http2(SendRequest<Bytes>),
@@ -65,7 +63,7 @@ impl Transports {
         let (asks, asked) = mpsc::channel(WAITING_MAX);
         tokio::spawn(ask_in_frames(connect(frames).await?, asked));
         let (http2, connection) = h2::client::handshake(connect(http2).await?).await?;
-        // The loop that asks over it reports its loss.
+        // Requests report a lost connection.
         tokio::spawn(async move { drop(connection.await) });
         Ok(Self { frames: asks, http2 })
     }
@@ -113,7 +111,7 @@ impl Writer for Asker {
     }
 }
 
-/// The questions of all in one stream; whatever waits goes in one write.
+/// Multiplexes all requests on one stream and batches the writes.
 async fn ask_in_frames(
     stream: TcpStream,
     mut asked: mpsc::Receiver<Pending>,
@@ -135,7 +133,7 @@ async fn ask_in_frames(
     let hear = async {
         while let Some(answer) = answers.next().await {
             let reply: oneshot::Sender<BytesMut> = waiting.recv().await.context("not asked")?;
-            // Nobody waits for the last ones of a round.
+            // The receiver may be gone at the end of a round.
             let _ = reply.send(answer?);
         }
         anyhow::Ok(())
@@ -143,7 +141,7 @@ async fn ask_in_frames(
     tokio::try_join!(ask, hear).map(drop)
 }
 
-/// Where either is answered, by a thread of its own.
+/// Starts both echo servers on one thread and returns their addresses.
 fn echoes() -> anyhow::Result<(SocketAddr, SocketAddr)> {
     let bind = || {
         let listener = std::net::TcpListener::bind(("127.0.0.1", 0))?;
@@ -159,7 +157,7 @@ fn echoes() -> anyhow::Result<(SocketAddr, SocketAddr)> {
                     (TcpListener::from_std(frames)?, TcpListener::from_std(http2)?);
                 tokio::try_join!(echo_frames(frames), echo_http2(http2)).map(drop)
             };
-            // It ends with the process; what broke before shows at the other end.
+            // The clients report any failure.
             drop::<anyhow::Result<()>>(echoes.await);
         });
     });

@@ -1,4 +1,4 @@
-//! What watchers of locks that never change cost the clients of other locks.
+//! Measures how much idle watchers slow the clients of other locks.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -1,5 +1,4 @@
-//! What a watcher was told of some resources from the beginning on, against what clients saw,
-//! against the record, and against itself.
+//! Checks a complete watch stream against itself, the clients' history and the grant records.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +7,7 @@ use serde_json::Value;
 use super::Windows;
 use super::record::by_token;
 
-/// Kinds that end a grant; each is called as the record calls it.
+/// The events that end a grant. A record's `how` uses the same names.
 const ENDS: [&str; 6] = ["released", "expired", "forced", "revoked", "passed_on", "restored"];
 
 pub(super) fn judge(windows: &Windows, events: &[Value], records: &[Value]) -> Vec<String> {
@@ -29,13 +28,13 @@ pub(super) fn judge(windows: &Windows, events: &[Value], records: &[Value]) -> V
     found
 }
 
-/// What follows from the events so far.
+/// The lock state rebuilt from the events so far.
 #[derive(Default)]
 struct Story {
     found: Vec<String>,
     revision: u64,
     resources: BTreeMap<String, Resource>,
-    /// Requests that stand in line, by resource and client.
+    /// The number of tickets by resource and client.
     waiting: BTreeMap<(String, String), u64>,
     /// How each grant ended.
     ends: BTreeMap<u64, String>,
@@ -44,7 +43,7 @@ struct Story {
 #[derive(Default)]
 struct Resource {
     newest: u64,
-    /// Tokens that hold it, and whether each lets nobody in beside it.
+    /// The holders' tokens, and whether each is exclusive.
     holders: BTreeMap<u64, bool>,
 }
 
@@ -93,7 +92,7 @@ impl Story {
         self.ends.insert(token, how.to_owned());
     }
 
-    /// Of those who never stood in line there is nothing to take back.
+    /// Removes a ticket. An immediate grant never had one.
     fn leave(&mut self, place: &(String, String)) {
         if let Some(standing) = self.waiting.get_mut(place) {
             *standing = standing.saturating_sub(1);
@@ -131,7 +130,7 @@ mod tests {
         })
     }
 
-    /// How many breaches there are when grant 2 was read and released, and these were told.
+    /// Counts the breaches in these events, given that a client acquired and released grant 2.
     fn breaches(events: &[Value]) -> usize {
         let history = History::default();
         history.granted("a", &grant("r", 2, Instant::now(), 100));

@@ -1,13 +1,10 @@
-//! What clients saw, written down while they saw it, and judged afterwards.
+//! Records what clients observe and checks it afterwards.
 //!
-//! The judge knows only the promises made to clients. It uses each client's own instants: a client
-//! may act from the moment it read its grant until its validity, counted from the moment it *sent*
-//! the request, is over, or until it sends the release.
+//! The checker uses the clients' own instants. A client may act from reading its grant until it
+//! sends the release or its validity ends. Validity counts from *sending* the request.
 //!
-//! - here: what is written down, and which answers are a defined end of a request;
-//! - `windows`: the rules between the holders of one resource;
-//! - `record`: the same against the grants that the service has on record;
-//! - `events`: the same against what a watcher was told.
+//! `windows` checks mutual exclusion, `record` the service's grant records, `events` a watch
+//! stream.
 
 mod events;
 mod record;
@@ -21,7 +18,7 @@ use serde_json::Value;
 
 use crate::Response;
 
-/// A promise that a history breaks, as a sentence.
+/// The description of a violated guarantee.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Breach(pub String);
 
@@ -31,14 +28,14 @@ struct Window {
     client: String,
     asked: Instant,
     from: Instant,
-    /// The client acts until then.
+    /// The client acts until this instant.
     until: Instant,
-    /// The service promised not to end it before, whatever the client does.
+    /// The service must not expire the grant before this instant.
     promised: Instant,
     exclusive: bool,
     /// Its client sent a release.
     gave_back: bool,
-    /// Its client read that the release took effect.
+    /// The service acknowledged the release.
     released: bool,
 }
 
@@ -48,18 +45,18 @@ type Windows = BTreeMap<String, BTreeMap<u64, Window>>;
 #[derive(Debug, Default)]
 pub struct History {
     windows: Mutex<Windows>,
-    /// Requests without an answer that ends them: client and request id, and when it first asked.
+    /// The first send time of each unfinished acquire, by client and request id.
     open: Mutex<BTreeMap<(String, String), Instant>>,
     breaches: Mutex<Vec<Breach>>,
 }
 
 impl History {
-    /// A client is about to send this acquire for the first time.
+    /// Records an acquire before its first attempt.
     pub fn asking(&self, client: &str, request: &str) {
         lock(&self.open).insert((client.to_owned(), request.to_owned()), Instant::now());
     }
 
-    /// A client read the answer that ends its acquire. Gives the token of a grant.
+    /// Records the final response to an acquire. Returns the token if it is a grant.
     #[track_caller]
     pub fn answered(&self, client: &str, request: &str, answer: &Response) -> Option<u64> {
         let asked = lock(&self.open).remove(&(client.to_owned(), request.to_owned()));
@@ -81,7 +78,7 @@ impl History {
         None
     }
 
-    /// A client read this grant. A repeat of it may only confirm what is known.
+    /// Records a grant. A repeated token must go to the same client.
     #[track_caller]
     pub fn granted(&self, client: &str, answer: &Response) -> u64 {
         self.granted_since(answer.sent, client, answer)
@@ -120,7 +117,7 @@ impl History {
         token
     }
 
-    /// A client read that its renewal took effect.
+    /// Records an acknowledged renewal.
     #[track_caller]
     pub fn renewed(&self, resource: &str, token: u64, answer: &Response) {
         let until = answer.sent + answer.valid_for();
@@ -130,7 +127,7 @@ impl History {
         });
     }
 
-    /// A client is about to send a release: from now on it does not act.
+    /// Records that a client stops acting and is about to release.
     pub fn releasing(&self, resource: &str, token: u64) {
         let now = Instant::now();
         self.change(resource, token, |window| {
@@ -139,12 +136,12 @@ impl History {
         });
     }
 
-    /// A client read that its release took effect.
+    /// Records an acknowledged release.
     pub fn released(&self, resource: &str, token: u64) {
         self.change(resource, token, |window| window.released = true);
     }
 
-    /// A client read that its grant had ended without its doing.
+    /// Records that a client learned that it lost its grant.
     pub fn ended(&self, resource: &str, token: u64, answer: &Response) {
         let mut early = None;
         self.change(resource, token, |window| {
@@ -155,13 +152,12 @@ impl History {
         }
     }
 
-    /// Something else than an answer broke a promise.
+    /// Records a breach that the caller found.
     pub fn broken(&self, text: impl Into<String>) {
         self.report(text.into());
     }
 
-    /// Every token and whether it must still be held at `now`: acknowledged, no release sent, and
-    /// valid for at least `margin` longer.
+    /// The resource, token and client of each unreleased grant that is valid for `margin` longer.
     pub fn must_hold(&self, margin: Duration) -> Vec<(String, u64, String)> {
         self.select(|window, now| !window.released && window.until > now + margin)
     }
@@ -171,14 +167,13 @@ impl History {
         self.select(|window, _| window.released)
     }
 
-    /// Looks for what these records of the service, in any order, say against this history and
-    /// against themselves. The breaches are told with the others.
+    /// Checks the service's grant records, in any order. `breaches` returns the findings.
     pub fn judge_record(&self, records: &[Value]) {
         let found = record::judge(&lock(&self.windows), records);
         found.into_iter().for_each(|text| self.report(text));
     }
 
-    /// The same for what a watcher was told from the beginning on, until everything had ended.
+    /// Checks a watch stream that runs from revision 0 until every grant has ended.
     pub fn judge_events(&self, events: &[Value], records: &[Value]) {
         let found = events::judge(&lock(&self.windows), events, records);
         found.into_iter().for_each(|text| self.report(text));
@@ -189,12 +184,12 @@ impl History {
         lock(&self.windows).values().map(BTreeMap::len).sum()
     }
 
-    /// All resources of which something was granted.
+    /// All resources that were granted.
     pub fn resources(&self) -> Vec<String> {
         lock(&self.windows).keys().cloned().collect()
     }
 
-    /// All breaches of the promises, none in a sound history.
+    /// Runs the remaining checks and returns all breaches.
     pub fn breaches(&self) -> Vec<Breach> {
         let windows = lock(&self.windows);
         let mut owners: BTreeMap<u64, &str> = BTreeMap::new();
@@ -248,7 +243,7 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    /// A grant that was asked for at `at` and read a millisecond later.
+    /// A grant requested at `at` and received a millisecond later.
     pub(super) fn grant(resource: &str, token: u64, at: Instant, valid_ms: u64) -> Response {
         let body = json!({
             "resource": resource, "token": token, "mode": "exclusive", "valid_for_ms": valid_ms,
@@ -299,7 +294,7 @@ mod tests {
         history.ended("r", 1, &ended(100));
         assert_eq!(history.breaches(), []);
         history.renewed("r", 1, &grant("r", 1, start + Duration::from_millis(50), 100));
-        // That the client itself stopped earlier changes nothing about what was promised to it.
+        // Sending a release does not shorten the promised validity.
         history.releasing("r", 1);
         history.ended("r", 1, &ended(100));
         assert_eq!(history.breaches().len(), 1);

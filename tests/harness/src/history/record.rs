@@ -1,7 +1,7 @@
-//! What the service has on record of all grants, against what clients saw and against itself.
+//! Checks the service's grant records against each other and against the clients' history.
 //!
-//! Times of the record are wall-clock times of leaders, which the service keeps from going back: so
-//! they are compared with each other, and never with the instants of a client.
+//! Record times come from leaders' wall clocks and never go back. They are compared only with each
+//! other, never with a client's instants.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{Window, Windows};
 
-/// The records by their tokens, and every token that has two.
+/// Indexes the records by token, and lists duplicate tokens.
 pub(super) fn by_token(records: &[Value]) -> (BTreeMap<u64, &Value>, Vec<u64>) {
     let (mut known, mut twice) = (BTreeMap::new(), Vec::new());
     for record in records {
@@ -39,7 +39,7 @@ pub(super) fn judge(windows: &Windows, records: &[Value]) -> Vec<String> {
     found
 }
 
-/// What the record of an acknowledged grant must not say.
+/// Describes how a record contradicts an acknowledged grant.
 fn differs(resource: &str, window: &Window, record: &Value) -> Option<String> {
     let mode = if window.exclusive { "exclusive" } else { "shared" };
     let same = record["resource"] == resource
@@ -49,13 +49,13 @@ fn differs(resource: &str, window: &Window, record: &Value) -> Option<String> {
     let sound = match how {
         "released" => window.gave_back,
         "expired" | "live" => !window.released,
-        // Only an operator or nobody's claim ends it otherwise, and its client had read it.
+        // Other ends need an operator or an unclaimed grant, and the client received this one.
         _ => false,
     };
     (!same || !sound).then(|| format!("is on record as {record}"))
 }
 
-/// Grants of one resource that the record itself shows out of order, or together.
+/// Finds grants of one resource that overlap or are out of order.
 fn overlaps(records: &BTreeMap<u64, &Value>) -> Vec<String> {
     let mut found = Vec::new();
     let mut earlier: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
@@ -63,14 +63,14 @@ fn overlaps(records: &BTreeMap<u64, &Value>) -> Vec<String> {
         let before = earlier.entry(text(record, "resource")).or_default();
         for other in before.iter() {
             let both_shared = other["mode"] == "shared" && record["mode"] == "shared";
-            // All are written alike, in UTC, so their order as texts is their order in time.
+            // All times are UTC in one format, so they sort as text.
             let bound = if both_shared { "granted_at" } else { "ended_at" };
             let until = text(other, bound);
             if until.is_empty() || until > text(record, "granted_at") {
                 found.push(format!("{record} follows {other}"));
             }
         }
-        // Whatever ended before one that lets nobody in beside it has been compared with that.
+        // An exclusive grant has been compared with all earlier ones and now stands for them.
         if record["mode"] != "shared" {
             before.clear();
         }
@@ -101,7 +101,7 @@ mod tests {
         })
     }
 
-    /// How many breaches there are when `a` read grant 2, released it, and these are on record.
+    /// Counts the breaches in these records, given that `a` acquired and released grant 2.
     fn breaches(records: &[Value]) -> usize {
         let history = History::default();
         history.granted("a", &grant("r", 2, Instant::now(), 100));

@@ -1,12 +1,12 @@
-//! The rules between those who held one resource, by the instants of the clients themselves.
+//! Checks mutual exclusion and token order on one resource, by the clients' instants.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
 
 use super::Window;
 
-/// In token order, each window must be over before a later conflicting one begins. That says two
-/// things at once: no two hold together, and tokens rise in the order in which clients held.
+/// In token order, each window must end before a later conflicting one begins. So no two holders
+/// overlap, and tokens rise in holding order.
 pub(super) fn judge(resource: &str, tokens: &BTreeMap<u64, Window>) -> Vec<String> {
     let mut found = Vec::new();
     let mut exclusive_end: Option<(u64, Instant)> = None;
@@ -21,7 +21,7 @@ pub(super) fn judge(resource: &str, tokens: &BTreeMap<u64, Window>) -> Vec<Strin
             let overlap = end.min(window.until) - window.from;
             found.push(format!("{resource}: {earlier} and {token} overlap by {overlap:?}"));
         }
-        // A grant asked for after another one was read is the later one, so its token is higher.
+        // A grant requested after another was received must have the higher token.
         if let Some((earlier, asked)) = asked_after
             && asked > window.from
         {
@@ -103,11 +103,11 @@ mod tests {
         let history = History::default();
         history.granted("a", &grant("r", 2, start, 10));
         history.granted("b", &grant("r", 1, start + Duration::from_millis(50), 10));
-        // Out of order in tokens, and for the same reason overlapping in token order.
+        // The inverted tokens also count as an overlap.
         assert!(!history.breaches().is_empty());
     }
 
-    /// The answer that was lost counts: a repeat asks again for what was asked for long ago.
+    /// A retry may return an old grant whose first response was lost.
     #[test]
     fn a_repeat_counts_from_the_first_time_it_was_asked() {
         let history = History::default();

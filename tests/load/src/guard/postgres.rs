@@ -1,7 +1,5 @@
-//! A read and a write of one row, as a holder makes them, beside the same with a guard: as a
-//! condition of the write, as a statement of its own that goes with `BEGIN` or is waited for, and on
-//! a table in trigger mode. And the write alone, all in one flight, of which a guard is the largest
-//! part that it can be of anything.
+//! A read-modify-write of one row: unfenced, with `passes`, with `guard`, and in trigger mode. A
+//! pipelined write without the read shows the highest relative cost.
 
 use anyhow::Context as _;
 use leasehold_harness::postgres::Postgres;
@@ -13,7 +11,7 @@ use crate::Guard;
 
 const KIT: &str = include_str!("../../../../plugins/fences/postgres/install.sql");
 
-/// That of every writer: each has a fence of its own.
+/// All writers share the token, because each has its own fence.
 const TOKEN: i64 = 34;
 
 /// A PostgreSQL with the kit, which syncs every commit as it does by default.
@@ -32,7 +30,7 @@ pub(super) enum Way {
 }
 
 impl Way {
-    /// A table of its own, so that no way leaves its dead rows to the next one.
+    /// Each way has its own table, so dead rows do not affect the others.
     fn table(self) -> &'static str {
         match self {
             Self::Plain => "plain",
@@ -67,7 +65,7 @@ impl Transactions {
 
     async fn connect(&self) -> anyhow::Result<Client> {
         let (client, connection) = tokio_postgres::connect(&self.server.url(), NoTls).await?;
-        // It ends with its client, and what went wrong reaches the client's call.
+        // The task ends with the client, whose calls report its errors.
         tokio::spawn(connection);
         Ok(client)
     }
@@ -114,12 +112,10 @@ impl Store for Transactions {
     }
 }
 
-/// Statement after statement, as most applications do, but for a guard, which goes with `BEGIN` unless
-/// it is waited for.
+/// Sends statements one by one. The guard is pipelined with `BEGIN` unless `waits` is set.
 pub(super) struct Transaction {
     client: Client,
     fence: Option<Statement>,
-    /// Whether `BEGIN` is answered before the fence is asked.
     waits: bool,
     read: Statement,
     update: Statement,
@@ -157,8 +153,7 @@ impl Writer for Transaction {
     }
 }
 
-/// The same without the read, sent together: a guard that refuses makes the update after it fail as
-/// well, so nothing has to wait for its answer.
+/// Pipelines the whole transaction without the read. A refusing guard aborts the update.
 pub(super) struct Pipelined(pub(super) Transactions);
 
 impl Store for Pipelined {

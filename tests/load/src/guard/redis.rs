@@ -1,4 +1,4 @@
-//! `SET` beside the function that fences it.
+//! Compares `SET` with the fenced function.
 
 use ::redis::aio::MultiplexedConnection;
 use ::redis::{Client, cmd};
@@ -8,7 +8,7 @@ use super::{Store, Writer};
 
 const LIBRARY: &str = include_str!("../../../../plugins/fences/redis/leasehold.lua");
 
-/// A Redis with the library, which syncs every write before it answers.
+/// A Redis with the library that syncs every write.
 pub(super) struct Library {
     server: Redis,
 }
@@ -16,9 +16,9 @@ pub(super) struct Library {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Way {
     Set,
-    /// A holder that writes often: its token is known.
+    /// Repeated writes with one token.
     SameToken,
-    /// A holder for each write: every write raises the fence.
+    /// Every write raises the fence.
     NewToken,
 }
 
