@@ -2,22 +2,18 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Output, Stdio};
-use std::time::Duration;
+use std::process::{Command, Output, Stdio};
 
-use leasehold_harness::process::client_of;
-use leasehold_harness::{Cluster, Roaming, Value, ask, eventually, json, within};
+use leasehold_harness::process::{client_of, finish, text};
+use leasehold_harness::{Cluster, Roaming, Value, ask, eventually, json, with, within};
 use tempfile::TempDir;
 
-use crate::nodes;
-
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::{LEASEHOLD, PATIENCE, nodes};
 
 /// A command with these nodes as its servers, in this order.
 fn leasehold(cluster: &Cluster, ids: &[u64], args: &[&str]) -> Command {
-    let urls: Vec<String> =
-        ids.iter().map(|id| format!("http://{}", cluster.node(*id).addr())).collect();
-    let mut command = client_of(env!("CARGO_BIN_EXE_leasehold"), cluster.node(ids[0]));
+    let urls: Vec<String> = ids.iter().map(|id| cluster.node(*id).url()).collect();
+    let mut command = client_of(LEASEHOLD, cluster.node(ids[0]));
     command.env("LEASEHOLD_SERVER", urls.join(",")).args(args);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
@@ -29,16 +25,6 @@ fn all(cluster: &Cluster) -> Vec<u64> {
     let leader = cluster.leader();
     ids.sort_by_key(|id| *id != leader);
     ids
-}
-
-#[track_caller]
-fn finish(mut child: Child) -> Output {
-    within(PATIENCE, "the command ends", || child.try_wait().expect("the process is ours"));
-    child.wait_with_output().expect("the process is ours")
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
 }
 
 #[test]
@@ -134,7 +120,7 @@ fn a_watch_goes_on_when_its_node_dies_and_tells_everything_once() {
     let mut roaming = Roaming::new(cluster.addresses());
     for round in 0..CHANGES {
         let body = ask(&format!("w/{round}"), "a", 60_000);
-        let body = leasehold_harness::with(body, json!({"request_id": round.to_string()}));
+        let body = with(body, json!({"request_id": round.to_string()}));
         let answer = roaming.post("/v1/acquire-lock", &body, PATIENCE).expect("a node answers");
         let token = answer.token();
         assert_eq!(next(), ("granted".to_owned(), token));
@@ -159,8 +145,8 @@ fn an_operator_sees_which_nodes_are_there() {
     let leader = cluster.leader();
     assert_eq!(before["leader"], leader, "{before}");
     assert_eq!(before["cluster_id"].as_str().map(str::len), Some(32), "{before}");
-    let roles = |told: &Value| -> Vec<String> {
-        let nodes = told["nodes"].as_array().expect("nodes");
+    let roles = |result: &Value| -> Vec<String> {
+        let nodes = result["nodes"].as_array().expect("nodes");
         nodes.iter().map(|node| node["role"].as_str().expect("a role").to_owned()).collect()
     };
     assert_eq!(roles(&before).iter().filter(|role| *role == "follower").count(), 2, "{before}");
@@ -177,8 +163,8 @@ fn an_operator_sees_which_nodes_are_there() {
     within(PATIENCE, "the new leader is seen", || {
         (status(&cluster)["leader"] == after).then_some(())
     });
-    let told = status(&cluster);
-    assert_eq!(roles(&told)[leader as usize - 1], "unreachable", "{told}");
+    let result = status(&cluster);
+    assert_eq!(roles(&result)[leader as usize - 1], "unreachable", "{result}");
     let args = ["cluster", "status"];
     let output = leasehold(&cluster, &cluster.up(), &args).output().expect("the binary runs");
     let shown = text(&output.stdout);
@@ -193,32 +179,34 @@ fn an_operator_changes_who_belongs_to_the_cluster_and_who_leads() {
         let args: Vec<&str> = ["cluster"].iter().chain(args).copied().collect();
         leasehold(cluster, &cluster.up(), &args).output().expect("the binary runs")
     };
-    let said = |output: &Output| (output.status.code(), text(&output.stdout), text(&output.stderr));
+    let outcome =
+        |output: &Output| (output.status.code(), text(&output.stdout), text(&output.stderr));
     let heir = cluster.follower();
-    let told = said(&run(&cluster, &["transfer", &heir.to_string(), "--reason", "patching"]));
-    assert_eq!(told, (Some(0), format!("node {heir} leads\n"), String::new()));
+    let result = outcome(&run(&cluster, &["transfer", &heir.to_string(), "--reason", "patching"]));
+    assert_eq!(result, (Some(0), format!("node {heir} leads\n"), String::new()));
     assert_eq!(cluster.leader(), heir);
 
     within(PATIENCE, "the new leader records the transfer", || {
         (cluster.client(heir).get("/v1/audit").ok()["items"][0]["result"] == "done").then_some(())
     });
-    let told = said(&run(&cluster, &["promote", &leader.to_string()]));
-    assert_eq!(told, (Some(0), format!("node {leader} has a vote\n"), String::new()));
-    let (code, _, error) = said(&run(&cluster, &["promote", "9"]));
+    let result = outcome(&run(&cluster, &["promote", &leader.to_string()]));
+    assert_eq!(result, (Some(0), format!("node {leader} has a vote\n"), String::new()));
+    let (code, _, error) = outcome(&run(&cluster, &["promote", "9"]));
     assert_eq!(code, Some(1), "{error}");
     assert!(error.contains("not_found: node 9 is not a member"), "{error}");
     let nobody = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = nobody.local_addr().expect("it is bound").to_string();
     drop(nobody);
-    let (code, _, error) = said(&run(&cluster, &["add", "4", &address]));
+    let (code, _, error) = outcome(&run(&cluster, &["add", "4", &address]));
     assert_eq!(code, Some(1), "{error}");
     assert!(error.contains("conflict: no node answers at"), "{error}");
 
     cluster.kill9(leader);
-    let told = said(&run(&cluster, &["remove", &leader.to_string(), "--reason", "it is gone"]));
-    assert_eq!(told, (Some(0), format!("node {leader} is no member any more\n"), String::new()));
+    let result =
+        outcome(&run(&cluster, &["remove", &leader.to_string(), "--reason", "it is gone"]));
+    assert_eq!(result, (Some(0), format!("node {leader} is no member any more\n"), String::new()));
     let audit = cluster.client(cluster.leader()).get("/v1/audit").ok();
-    let deeds: Vec<String> = audit["items"]
+    let records: Vec<String> = audit["items"]
         .as_array()
         .expect("records")
         .iter()
@@ -228,7 +216,7 @@ fn an_operator_changes_who_belongs_to_the_cluster_and_who_leads() {
         })
         .collect();
     assert_eq!(
-        deeds,
+        records,
         [
             format!("remove_node node {leader} it is gone done"),
             format!("remove_node node {leader} it is gone begun"),
@@ -242,7 +230,8 @@ fn an_operator_changes_who_belongs_to_the_cluster_and_who_leads() {
             format!("transfer_leadership node {heir} patching begun"),
         ]
     );
-    let (code, _, error) = said(&run(&cluster, &["promote", &leader.to_string(), "--wait", "1h"]));
+    let (code, _, error) =
+        outcome(&run(&cluster, &["promote", &leader.to_string(), "--wait", "1h"]));
     assert_eq!(code, Some(1), "{error}");
     assert!(error.contains("was removed from this cluster; an id is used once"), "{error}");
 }

@@ -1,30 +1,24 @@
 //! Nodes are killed under load, singly and all at once. Nothing acknowledged is lost.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold_harness::{
-    Cluster, History, Random, Roaming, ask, ask_on, eventually, json, slow_sync, with, within,
+    Cluster, History, Random, Response, Roaming, Stop, ask, ask_on, eventually, json, rounds,
+    slow_sync, with, within,
 };
 
-use crate::nodes;
+use crate::{PATIENCE, nodes};
 
 const WORKERS: u64 = 16;
 const LEASE_MS: u64 = 600_000;
 /// Longer than a replication round, so followers commit ahead of the leader's disk.
 const SLOW_MS: &str = "30";
-/// Above any election, so that only a hang exhausts it.
-const PATIENCE: Duration = Duration::from_secs(90);
-
-fn rounds(by_default: u64) -> u64 {
-    let rounds = std::env::var("LEASEHOLD_CLUSTER_ROUNDS").ok();
-    rounds.and_then(|text| text.parse().ok()).unwrap_or(by_default)
-}
 
 #[test]
 fn the_leader_is_killed_again_and_again_and_no_promise_is_broken() {
     let cluster = nodes().flag("--snapshot-log-bytes", 1 << 20).start(3);
-    kill_rounds(cluster, rounds(4), |cluster, _| {
+    kill_rounds(cluster, rounds("LEASEHOLD_CLUSTER_ROUNDS", 2, 4), |cluster| {
         let leader = cluster.leader();
         cluster.kill9(leader);
         let after = cluster.leader();
@@ -46,7 +40,7 @@ fn all_nodes_are_killed_at_once_with_a_slow_disk_under_the_leader() {
     let cluster = nodes.with(1, "LD_PRELOAD", &library).with(1, "SLOW_SYNC_FILE", &delay).start(3);
     cluster.hand_over(Some(1));
     set(SLOW_MS);
-    kill_rounds(cluster, rounds(3), |cluster, _| {
+    kill_rounds(cluster, rounds("LEASEHOLD_CLUSTER_ROUNDS", 2, 3), |cluster| {
         // Node 1 leads and dies first, with unflushed entries.
         for id in cluster.up() {
             cluster.kill9(id);
@@ -104,7 +98,7 @@ fn who_stands_in_line_keeps_its_place_when_leaders_die() {
 }
 
 /// In each round, runs `harm` under load and checks the history.
-fn kill_rounds(mut cluster: Cluster, rounds: u64, harm: impl Fn(&mut Cluster, u64)) {
+fn kill_rounds(mut cluster: Cluster, rounds: u64, harm: impl Fn(&mut Cluster)) {
     let history = History::default();
     let seed = Random::seed_from_environment();
     let lease = Roaming::new(cluster.addresses())
@@ -115,26 +109,25 @@ fn kill_rounds(mut cluster: Cluster, rounds: u64, harm: impl Fn(&mut Cluster, u6
         .expect("an id")
         .to_owned();
     for round in 0..rounds {
-        let (over, acknowledged) = (AtomicBool::new(false), AtomicU64::new(0));
-        let addresses = cluster.addresses();
+        let (stop, acknowledged) = (Stop::default(), AtomicU64::new(0));
         std::thread::scope(|scope| {
             for id in 0..WORKERS {
                 let worker = Worker {
                     who: format!("w{id}"),
                     round,
                     random: Random::new(seed.wrapping_add(round * WORKERS + id)),
-                    roaming: Roaming::new(addresses.clone()),
+                    roaming: Roaming::by(cluster.book()),
                     history: &history,
                     acknowledged: &acknowledged,
-                    over: &over,
+                    stop: &stop,
                 };
                 scope.spawn(move || worker.run());
             }
-            let ending = Ending(&over);
+            let ending = stop.on_drop();
             within(PATIENCE, "work is under way", || {
                 (acknowledged.load(Ordering::Relaxed) > 200).then_some(())
             });
-            harm(&mut cluster, round);
+            harm(&mut cluster);
             drop(ending);
         });
         let mut roaming = Roaming::new(cluster.addresses());
@@ -148,15 +141,6 @@ fn kill_rounds(mut cluster: Cluster, rounds: u64, harm: impl Fn(&mut Cluster, u6
     assert!(history.grants() > 100, "{} grants", history.grants());
 }
 
-/// Ends the work also when a check fails, so that the failure is told at once.
-struct Ending<'a>(&'a AtomicBool);
-
-impl Drop for Ending<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
 struct Worker<'a> {
     who: String,
     round: u64,
@@ -164,14 +148,14 @@ struct Worker<'a> {
     roaming: Roaming,
     history: &'a History,
     acknowledged: &'a AtomicU64,
-    over: &'a AtomicBool,
+    stop: &'a Stop,
 }
 
 impl Worker<'_> {
     /// Works until stopped. Failed requests are retried on other nodes with the same id.
     fn run(mut self) {
         let mut request = 0;
-        while !self.over.load(Ordering::Relaxed) {
+        while !self.stop.is_set() {
             request += 1;
             let contended = self.random.chance(20);
             let resource = match contended {
@@ -200,14 +184,10 @@ impl Worker<'_> {
     }
 
     /// Returns `None` if the round ends before a response arrives.
-    fn post(
-        &mut self,
-        path: &str,
-        body: &serde_json::Value,
-    ) -> Option<leasehold_harness::Response> {
+    fn post(&mut self, path: &str, body: &serde_json::Value) -> Option<Response> {
         loop {
             let answer = self.roaming.post(path, body, Duration::from_secs(1));
-            if answer.is_some() || self.over.load(Ordering::Relaxed) {
+            if answer.is_some() || self.stop.is_set() {
                 return answer;
             }
         }

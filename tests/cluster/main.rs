@@ -1,21 +1,27 @@
 //! Clusters of real processes: what clients see when nodes die, freeze and return.
 
-mod answers;
 mod client;
 mod faults;
-mod hand_over;
+mod forwarding;
+mod founding;
 mod kill;
-mod leaderless;
+mod leadership;
 mod lifetime;
 mod membership;
-mod place;
 mod restore;
 mod silence;
 mod storm;
 mod watch_moves;
 
+use std::time::Duration;
+
 use leasehold_harness::Nodes;
 
+const LEASEHOLD: &str = env!("CARGO_BIN_EXE_leasehold");
+
 fn nodes() -> Nodes {
-    Nodes::of(env!("CARGO_BIN_EXE_leasehold"))
+    Nodes::of(LEASEHOLD)
 }
+
+/// Far above any election on a busy machine, so only a hang exceeds it.
+const PATIENCE: Duration = Duration::from_secs(90);

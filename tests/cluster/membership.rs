@@ -1,33 +1,29 @@
 //! Membership changes in a running cluster.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
-
 use leasehold_harness::{
-    Builder, Client, Cluster, Roaming, Server, Value, ask, eventually, free_ports, json, within,
+    Builder, Client, Cluster, Response, Roaming, Server, Stop, Value, ask, eventually, free_ports,
+    json, within,
 };
 
-use crate::nodes;
+use crate::{LEASEHOLD, PATIENCE, nodes};
 
-/// Generous: a loaded machine takes seconds for what takes a tenth of one.
-const PATIENCE: Duration = Duration::from_secs(60);
 /// The exit code of a removed node.
 const REMOVED: i32 = 77;
 
 /// An empty node and its peer address.
-fn empty(id: u64) -> (Builder, String) {
+pub(crate) fn empty(id: u64) -> (Builder, String) {
     let address = free_ports(1)[0].to_string();
-    let builder = Server::builder(env!("CARGO_BIN_EXE_leasehold"));
+    let builder = Server::builder(LEASEHOLD);
     (builder.flag("--node-id", id).flag("--peer-listen", &address), address)
 }
 
 /// Starts an empty node with `--join`.
-fn joining(id: u64, at: &Server) -> Server {
+fn join(id: u64, at: &Server) -> Server {
     let (builder, _) = empty(id);
-    builder.flag("--join", format!("http://{}", at.addr())).start()
+    builder.flag("--join", at.url()).start()
 }
 
-fn change(client: &mut Client, what: &str, body: &Value) -> leasehold_harness::Response {
+fn change(client: &mut Client, what: &str, body: &Value) -> Response {
     client.post(&format!("/v1/cluster/{what}"), body)
 }
 
@@ -45,14 +41,14 @@ fn remove(client: &mut Client, id: u64) {
 }
 
 /// A member's entry in the cluster status.
-fn seen(client: &mut Client, id: u64) -> Option<Value> {
+fn find_member(client: &mut Client, id: u64) -> Option<Value> {
     let view = client.get("/v1/cluster").ok();
     let nodes = view["nodes"].as_array().expect("a list").clone();
     nodes.into_iter().find(|node| node["id"] == id)
 }
 
 fn role(client: &mut Client, id: u64) -> Option<String> {
-    seen(client, id).and_then(|node| node["role"].as_str().map(str::to_owned))
+    find_member(client, id).and_then(|node| node["role"].as_str().map(str::to_owned))
 }
 
 /// Waits for the exit of a node that was removed.
@@ -73,7 +69,7 @@ fn one_node_grows_into_three_by_the_wish_of_the_new_ones() {
     let held = client.acquire(&ask("r", "a", 600_000)).token();
     let mut grown = Vec::new();
     for id in [2, 3] {
-        let node = joining(id, &first);
+        let node = join(id, &first);
         assert_eq!(role(&mut client, id).as_deref(), Some("learner"));
         // A learner forwards requests to the leader.
         assert_eq!(node.client().holders("r"), [held]);
@@ -95,22 +91,22 @@ fn one_node_grows_into_three_by_the_wish_of_the_new_ones() {
 fn a_dead_node_is_replaced_under_load() {
     let mut cluster = nodes().start(3);
     let dead = cluster.follower();
-    let done = AtomicBool::new(false);
+    let done = Stop::default();
     std::thread::scope(|scope| {
         let addresses = cluster.addresses();
-        let (done, load) = (&done, move || work(addresses));
-        let working = scope.spawn(move || load()(done));
+        let working = scope.spawn(|| work(addresses, &done));
+        let stopping = done.on_drop();
         cluster.kill9(dead);
         let leader = cluster.leader();
-        let new = joining(4, cluster.node(leader));
+        let new = join(4, cluster.node(leader));
         let mut client = cluster.client(leader);
         remove(&mut client, dead);
         promote(&mut client, 4);
         let before = new.client().get("/v1/stats").ok()["last_token"].as_u64();
         eventually("the new node has what is granted now", || {
-            new.client().get("/v1/stats").ok()["last_token"].as_u64() > before
+            new.client().get("/v1/stats").ok()["last_token"].as_u64() > before.map(|n| n + 10)
         });
-        done.store(true, Ordering::Release);
+        drop(stopping);
         let tokens = working.join().expect("the load is fine");
         assert!(tokens.windows(2).all(|pair| pair[0] < pair[1]), "{tokens:?}");
         assert!(tokens.len() > 10, "there was load: {tokens:?}");
@@ -123,21 +119,19 @@ fn a_dead_node_is_replaced_under_load() {
 }
 
 /// Acquires and releases one lock until stopped. Returns the tokens.
-fn work(addresses: Vec<std::net::SocketAddr>) -> impl FnOnce(&AtomicBool) -> Vec<u64> {
-    move |done| {
-        let mut client = Roaming::new(addresses);
-        let mut tokens = Vec::new();
-        while !done.load(Ordering::Acquire) {
-            let mut wanted = ask("hot", "a", 60_000);
-            wanted["request_id"] = json!(format!("r{}", tokens.len()));
-            let answer = client.post("/v1/acquire-lock", &wanted, PATIENCE);
-            let token = answer.expect("a quorum is there all the time").token();
-            let release = json!({ "resource": "hot", "token": token });
-            client.post("/v1/release-lock", &release, PATIENCE).expect("likewise").ok();
-            tokens.push(token);
-        }
-        tokens
+fn work(addresses: Vec<std::net::SocketAddr>, done: &Stop) -> Vec<u64> {
+    let mut client = Roaming::new(addresses);
+    let mut tokens = Vec::new();
+    while !done.is_set() {
+        let mut wanted = ask("hot", "a", 60_000);
+        wanted["request_id"] = json!(format!("r{}", tokens.len()));
+        let answer = client.post("/v1/acquire-lock", &wanted, PATIENCE);
+        let token = answer.expect("a quorum is there all the time").token();
+        let release = json!({ "resource": "hot", "token": token });
+        client.post("/v1/release-lock", &release, PATIENCE).expect("likewise").ok();
+        tokens.push(token);
     }
+    tokens
 }
 
 #[test]
@@ -145,7 +139,7 @@ fn a_removed_leader_hands_over_says_so_and_stops() {
     let mut cluster = nodes().start(3);
     let leader = cluster.leader();
     let held = cluster.client(leader).acquire(&ask("r", "a", 600_000)).token();
-    let others: Vec<u64> = cluster.up().into_iter().filter(|id| *id != leader).collect();
+    let others = cluster.others(leader);
     remove(&mut cluster.client(others[0]), leader);
     let next = cluster.leader_among(&others);
     assert_eq!(cluster.client(next).holders("r"), [held]);
@@ -158,7 +152,7 @@ fn a_removed_leader_hands_over_says_so_and_stops() {
 fn a_removed_follower_says_so_and_stops() {
     let cluster = nodes().start(3);
     let leader = cluster.leader();
-    let new = joining(4, cluster.node(leader));
+    let new = join(4, cluster.node(leader));
     let mut client = cluster.client(leader);
     promote(&mut client, 4);
     remove(&mut client, 4);
@@ -174,12 +168,12 @@ fn a_removed_follower_says_so_and_stops() {
     let refused = change(&mut client, "add", &asked).problem(409, "conflict");
     assert_eq!(refused["reason"], "id_retired", "{refused}");
     drop(again);
-    let url = format!("http://{}", cluster.node(leader).addr());
+    let url = cluster.node(leader).url();
     let (again, _) = empty(4);
     let refused = again.flag("--join", url).try_start().expect_err("its id is used up");
     assert_eq!(refused.status.code(), Some(70), "{refused:?}");
     assert!(refused.output.contains("used once"), "{refused:?}");
-    joining(5, cluster.node(leader));
+    join(5, cluster.node(leader));
 }
 
 #[test]
@@ -187,7 +181,7 @@ fn what_must_not_happen_to_members_is_refused_with_a_reason() {
     let mut cluster = nodes().start(3);
     let leader = cluster.leader();
     let mut client = cluster.client(leader);
-    let others: Vec<u64> = cluster.up().into_iter().filter(|id| *id != leader).collect();
+    let others = cluster.others(leader);
     let refused = change(&mut client, "promote", &json!({ "id": 9 }));
     assert!((400..500).contains(&refused.status), "{refused:?}");
     let nowhere = free_ports(1)[0].to_string();
@@ -196,13 +190,8 @@ fn what_must_not_happen_to_members_is_refused_with_a_reason() {
 
     // A wiped node cannot join under its old id.
     wipe(&mut cluster, others[0]);
-    let (_, address) = empty(9);
-    let url = format!("http://{}", cluster.node(leader).addr());
-    let wiped = Server::builder(env!("CARGO_BIN_EXE_leasehold"))
-        .flag("--node-id", others[0])
-        .flag("--peer-listen", &address)
-        .flag("--join", url)
-        .begin();
+    let url = cluster.node(leader).url();
+    let wiped = empty(others[0]).0.flag("--join", url).begin();
     within(PATIENCE, "it is told why", || {
         wiped.read_log().contains("has other data").then_some(())
     });
@@ -228,7 +217,7 @@ fn members_that_all_got_new_addresses_find_each_other() {
     assert_eq!(client.holders("r"), [held]);
     for (id, at) in (1..).zip(&at) {
         within(PATIENCE, "the members say where it is", || {
-            seen(&mut client, id).filter(|node| node["peer_addr"] == **at)
+            find_member(&mut client, id).filter(|node| node["peer_addr"] == **at)
         });
     }
     // The membership now has the new addresses.

@@ -1,13 +1,10 @@
 //! Disaster recovery from a backup and from one surviving node.
 
-use std::process::Command;
-
-use leasehold_harness::process::client_of;
+use leasehold_harness::process::{clean_command, client_of};
 use leasehold_harness::{Server, Value, ask, eventually, free_ports};
 
-use crate::nodes;
+use crate::{LEASEHOLD, nodes};
 
-const LEASEHOLD: &str = env!("CARGO_BIN_EXE_leasehold");
 const JUMP: u64 = 1 << 40;
 
 #[test]
@@ -41,7 +38,7 @@ fn the_one_node_that_is_left_goes_on_without_issuing_a_token_twice() {
         cluster.kill9(id);
     }
     let dir = cluster.node(left).data_dir().to_owned();
-    let mut recover = Command::new(LEASEHOLD);
+    let mut recover = clean_command(LEASEHOLD);
     recover.args(["recover", "--unsafe-from-one", "--no-wait", "--token-floor", "auto"]);
     recover.arg("--data-dir").arg(&dir).args(["--output", "json"]);
     let output = recover.output().expect("the binary is there");
@@ -81,14 +78,14 @@ fn nodes_join_what_was_restored() {
     );
     first.kill9();
     std::fs::remove_dir_all(first.data_dir()).expect("the data can be removed");
-    let mut restore = Command::new(LEASEHOLD);
+    let mut restore = clean_command(LEASEHOLD);
     restore.arg("restore").arg(&file).arg("--data-dir").arg(first.data_dir());
     restore.args(["--token-floor", "auto", "--no-wait"]);
     assert!(restore.output().expect("the binary is there").status.success());
     first.restart();
 
     let second = node(2).flag("--peer-listen", free_ports(1)[0]);
-    let second = second.flag("--join", format!("http://{}", first.addr())).start();
+    let second = second.flag("--join", first.url()).start();
     let mut client = second.client();
     // The new node finds the leader and has the history.
     eventually("it passes on what only the leader can answer", || {

@@ -5,14 +5,12 @@ use std::time::{Duration, Instant};
 use leasehold_harness::{Client, Cluster, Response, ask, eventually, json, with, within};
 
 use crate::faults::wires;
-use crate::nodes;
+use crate::{PATIENCE, nodes};
 
 /// The leader lease of the `wan` profile, which is longer than scheduling delays.
 const LEASE: Duration = Duration::from_secs(3);
 /// An immediate refusal would arrive within this time.
 const REFUSED_WITHIN: Duration = Duration::from_millis(300);
-/// Above any election, so that only a hang exhausts it.
-const PATIENCE: Duration = Duration::from_secs(90);
 /// A slow machine may miss the window in some attempts.
 const ATTEMPTS: usize = 10;
 
@@ -35,9 +33,7 @@ fn a_wait_through_another_node_outlives_a_moment_without_its_leader() {
     let mut client = cluster.client(leader);
     let held = client.acquire(&ask("q", "a", 60_000)).token();
     let waits = with(ask("q", "b", 60_000), json!({"wait_ms": 60_000, "request_id": "b"}));
-    let mut waiter = cluster.client(follower);
-    waiter.begin_acquire(&waits);
-    eventually("it stands in line", || client.queue_length("q") == 1);
+    let mut waiter = cluster.node(follower).enqueue(&waits, 1);
 
     cluster.node(leader).freeze();
     let mut beside = cluster.client(follower);
@@ -143,7 +139,7 @@ fn was_waited_for(cluster: &Cluster, resource: &str) -> bool {
     let leader = cluster.leader();
     let mut client = cluster.client(leader);
     let led = term(&mut client);
-    let followers: Vec<u64> = cluster.up().into_iter().filter(|id| *id != leader).collect();
+    let followers = cluster.others(leader);
     followers.iter().for_each(|id| cluster.node(*id).freeze());
     eventually("the lease has run out", || silent_for(&mut client) > LEASE);
     let mut asking = cluster.client(leader);

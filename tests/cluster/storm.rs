@@ -2,21 +2,23 @@
 
 use std::time::Duration;
 
+use leasehold_harness::by_tier;
 use leasehold_harness::storm::Storm;
 
 use crate::nodes;
 
 #[test]
 #[allow(clippy::print_stderr)]
-fn a_hundred_thousand_leases_end_at_once_while_others_are_kept_and_taken_through_every_node() {
+fn thousands_of_leases_end_at_once_while_others_are_kept_and_taken_through_every_node() {
     let cluster = nodes().start(3);
     let storm = Storm {
-        left: 100_000,
-        kept: 1_000,
+        left: by_tier(10_000, 100_000),
+        kept: by_tier(100, 1_000),
         kept_ttl: Duration::from_secs(10),
-        ends_in: Duration::from_secs(14),
+        ends_in: Duration::from_secs(by_tier(9, 30)),
+        pause: Duration::from_millis(20),
     };
-    let course = storm.run(&cluster.addresses());
+    let timings = storm.run(&cluster.addresses());
     // Timings depend on the machine, so they are only printed.
-    eprintln!("{course}");
+    eprintln!("{timings}");
 }

@@ -2,31 +2,28 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::process::Output;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use leasehold_harness::postgres::Postgres;
-use leasehold_harness::process::client_of;
+use leasehold_harness::process::{clean_command, client_of, text};
 use leasehold_harness::redis::Redis;
-use leasehold_harness::{Server, Value, WallClock, WatchItem, Watcher, ask, eventually, json};
+use leasehold_harness::{
+    Server, Stop, Value, WallClock, WatchItem, Watcher, ask, churn, eventually, json,
+};
 
-use crate::server;
+use crate::{LEASEHOLD, server};
 
-const LEASEHOLD: &str = env!("CARGO_BIN_EXE_leasehold");
 /// The minimum jump of tokens and revisions.
 const JUMP: u64 = 1 << 40;
 
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
-
 fn run(args: &[&str]) -> Output {
-    Command::new(LEASEHOLD).args(args).output().expect("the binary is there")
+    clean_command(LEASEHOLD).args(args).output().expect("the binary is there")
 }
 
 /// Asserts the exit code and returns standard error.
 #[track_caller]
-fn refused(output: &Output, code: i32) -> String {
+fn expect_exit(output: &Output, code: i32) -> String {
     let said = text(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "{said}");
     assert_eq!(text(&output.stdout), "");
@@ -48,13 +45,13 @@ fn back_up(server: &Server, file: &Path) -> Value {
 }
 
 fn restore(file: &Path, dir: &Path, flags: &[&str]) -> Output {
-    let mut command = Command::new(LEASEHOLD);
+    let mut command = clean_command(LEASEHOLD);
     command.arg("restore").arg(file).arg("--data-dir").arg(dir).args(flags);
     command.args(["--output", "json"]).output().expect("the binary is there")
 }
 
 /// Kills the server and deletes its data directory.
-fn emptied(mut server: Server) -> (Server, PathBuf) {
+fn wipe(mut server: Server) -> (Server, PathBuf) {
     server.kill9();
     let dir = server.data_dir().to_owned();
     fs::remove_dir_all(&dir).expect("the data can be removed");
@@ -81,16 +78,14 @@ fn a_service_made_of_a_backup_taken_under_load_issues_no_token_twice() {
     let mut client = server.client();
     // The longest lease in the backup.
     let held = client.acquire(&ask("held", "holder", 2_500)).token();
-    let (highest, stop) = (AtomicU64::new(0), AtomicBool::new(false));
+    let (highest, stop) = (AtomicU64::new(0), Stop::default());
     let taken = std::thread::scope(|scope| {
+        let _stopping = stop.on_drop();
         for worker in 0..4 {
             let (server, highest, stop) = (&server, &highest, &stop);
             scope.spawn(move || {
                 let mut client = server.client();
-                for n in 0.. {
-                    if stop.load(Ordering::Relaxed) {
-                        break;
-                    }
+                for n in (0..).take_while(|_| !stop.is_set()) {
                     let resource = format!("busy/{worker}/{}", n % 7);
                     let token = client.acquire(&ask(&resource, "worker", 2_000)).token();
                     highest.fetch_max(token, Ordering::Relaxed);
@@ -106,17 +101,14 @@ fn a_service_made_of_a_backup_taken_under_load_issues_no_token_twice() {
         assert!(taken["last_token"].as_u64() >= Some(acknowledged), "{taken}");
         let then = highest.load(Ordering::Relaxed);
         eventually("the work goes on", || highest.load(Ordering::Relaxed) > then + 200);
-        stop.store(true, Ordering::Relaxed);
         taken
     });
     let highest = highest.load(Ordering::Relaxed);
     assert!(taken["last_token"].as_u64() < Some(highest), "{taken}");
     let late = client.acquire(&ask("late", "holder", 60_000)).token();
-    let seen = client.get("/v1/lock?resource=late");
-    let position = seen.header("leasehold-revision").and_then(|text| text.parse().ok());
-    let position = position.expect("a revision");
+    let position = client.revision();
 
-    let (mut server, dir) = emptied(server);
+    let (mut server, dir) = wipe(server);
     let made = document(&restore(&file, &dir, &["--token-floor", "auto"]));
     assert!(made["token_floor"].as_u64() >= taken["last_token"].as_u64().map(|t| t + JUMP));
     assert_ne!(made["cluster_id"], taken["cluster_id"]);
@@ -140,7 +132,7 @@ fn a_service_made_of_a_backup_taken_under_load_issues_no_token_twice() {
     client.release("held", held).problem(410, "grant_ended");
 
     // A watcher that resumes from any old revision gets a gap.
-    for from in [position, revision_of(&taken)] {
+    for from in [position, churn::revision(&taken)] {
         let told = Watcher::new(server.addr(), "", Some(from)).wait();
         assert!(
             matches!(told, WatchItem::Gap(at, to) if at == from && to > JUMP),
@@ -156,7 +148,7 @@ fn a_second_restore_starts_higher_on_a_clock_that_is_behind() {
     let clock = WallClock::default();
     let at = |seconds: i64, floor| {
         clock.step(seconds);
-        let mut command = Command::new(LEASEHOLD);
+        let mut command = clean_command(LEASEHOLD);
         command.envs(clock.environment()).arg("restore").arg(&file);
         command.arg("--data-dir").arg(home.path().join(seconds.to_string()));
         command.args(["--token-floor", floor, "--output", "json"]).output().expect("it runs")
@@ -167,28 +159,23 @@ fn a_second_restore_starts_higher_on_a_clock_that_is_behind() {
     let (first, second) = (document(&first), document(&second));
     let floor = |made: &Value| made["token_floor"].as_u64().expect("a number");
     assert_eq!(floor(&second), floor(&first) + (1 << 36));
-    assert_eq!(revision_of(&second), revision_of(&first) + (1 << 36));
+    assert_eq!(churn::revision(&second), churn::revision(&first) + (1 << 36));
 
     // An explicit floor applies but does not lower the saved one.
     assert!(text(&at(3, "9").stderr).contains("was used before"));
     assert_eq!(floor(&document(&at(2, "auto"))), floor(&second) + (1 << 36));
 
     fs::write(home.path().join(".leasehold-token-floor"), "token_floor 1").expect("writable");
-    let said = refused(&at(1, "auto"), 1);
+    let said = expect_exit(&at(1, "auto"), 1);
     assert!(said.contains("damaged") && said.contains("--token-floor N"), "{said}");
     assert_eq!(floor(&document(&at(1, "9"))), 9);
-}
-
-fn revision_of(taken: &Value) -> u64 {
-    let revision = taken["revision"].as_str().and_then(|text| text.parse().ok());
-    revision.unwrap_or_else(|| panic!("no revision in {taken}"))
 }
 
 #[test]
 fn a_service_that_is_told_not_to_wait_grants_at_once() {
     let home = tempfile::tempdir().expect("a directory");
     let (server, file) = small(home.path());
-    let (mut server, dir) = emptied(server);
+    let (mut server, dir) = wipe(server);
     let made = document(&restore(&file, &dir, &["--token-floor", "7000", "--no-wait"]));
     assert_eq!(made["hold_ms"], 0);
     assert_eq!((&made["grants_ended"], &made["leases_ended"]), (&json!(3), &json!(3)));
@@ -197,8 +184,7 @@ fn a_service_that_is_told_not_to_wait_grants_at_once() {
     // The restored service supports backup and restart.
     let again = home.path().join("again");
     assert_eq!(back_up(&server, &again)["last_token"], 7_001);
-    server.kill9();
-    server.restart();
+    server.crash_and_restart();
     assert_eq!(server.client().holders("kept/0"), [7_001]);
 }
 
@@ -209,19 +195,19 @@ fn nothing_is_restored_that_could_issue_a_token_twice_or_is_not_whole() {
     let dir = home.path().join("new");
     let auto = ["--token-floor", "auto"];
 
-    let said = refused(&restore(&file, &dir, &[]), 64);
+    let said = expect_exit(&restore(&file, &dir, &[]), 64);
     assert!(said.contains("--token-floor"), "{said}");
-    let said = refused(&restore(&file, &dir, &["--token-floor", "2"]), 1);
+    let said = expect_exit(&restore(&file, &dir, &["--token-floor", "2"]), 1);
     assert!(said.contains("below 3") && said.contains("issued twice"), "{said}");
-    let said = refused(&restore(&file, &dir, &["--token-floor", "9007199254740992"]), 1);
+    let said = expect_exit(&restore(&file, &dir, &["--token-floor", "9007199254740992"]), 1);
     assert!(said.contains("2^53"), "{said}");
-    let said = refused(&restore(&file, &dir, &["--token-floor", "-1"]), 64);
+    let said = expect_exit(&restore(&file, &dir, &["--token-floor", "-1"]), 64);
     assert!(!said.is_empty());
-    let said = refused(&restore(&file, server.data_dir(), &auto), 1);
+    let said = expect_exit(&restore(&file, server.data_dir(), &auto), 1);
     assert!(said.contains("not empty"), "{said}");
     assert_eq!(server.client().holders("kept/1"), [2], "the data is as it was");
     let storage = [&auto[..], &["--fence-url", "http://127.0.0.1:1"]].concat();
-    let said = refused(&restore(&file, &dir, &storage), 64);
+    let said = expect_exit(&restore(&file, &dir, &storage), 64);
     assert!(said.contains("postgres:// and redis://"), "{said}");
 
     let bytes = fs::read(&file).expect("readable");
@@ -239,7 +225,7 @@ fn nothing_is_restored_that_could_issue_a_token_twice_or_is_not_whole() {
         (b"", "not a backup"),
     ] {
         fs::write(&other, content).expect("writable");
-        let said = refused(&restore(&other, &dir, &auto), 1);
+        let said = expect_exit(&restore(&other, &dir, &auto), 1);
         assert!(said.contains(why), "{why}: {said}");
     }
     assert!(!dir.exists(), "nothing is left of all that");
@@ -249,22 +235,23 @@ fn nothing_is_restored_that_could_issue_a_token_twice_or_is_not_whole() {
         let mut command = client_of(LEASEHOLD, &server);
         command.arg("backup").arg(&file).args(flags).output().expect("the binary is there")
     };
-    let said = refused(&backup(&[]), 64);
+    let said = expect_exit(&backup(&[]), 64);
     assert!(said.contains("--force"), "{said}");
     assert!(backup(&["--force"]).status.success());
     let nobody = home.path().join("nobody");
     let nobody = nobody.to_str().expect("a plain path");
-    refused(&run(&["backup", nobody, "--server", "http://127.0.0.1:1"]), 69);
+    expect_exit(&run(&["backup", nobody, "--server", "http://127.0.0.1:1"]), 69);
     assert!(!Path::new(nobody).exists());
 
-    let said = refused(&run(&["recover", "--data-dir", nobody, "--token-floor", "auto"]), 64);
+    let said = expect_exit(&run(&["recover", "--data-dir", nobody, "--token-floor", "auto"]), 64);
     assert!(said.contains("--unsafe-from-one"), "{said}");
     let unsafe_from_one = ["recover", "--unsafe-from-one", "--data-dir"];
     let said =
-        refused(&run(&[&unsafe_from_one[..], &[nobody, "--token-floor", "auto"]].concat()), 1);
+        expect_exit(&run(&[&unsafe_from_one[..], &[nobody, "--token-floor", "auto"]].concat()), 1);
     assert!(said.contains("nothing to recover"), "{said}");
     let used = server.data_dir().to_str().expect("a plain path");
-    let said = refused(&run(&[&unsafe_from_one[..], &[used, "--token-floor", "auto"]].concat()), 1);
+    let said =
+        expect_exit(&run(&[&unsafe_from_one[..], &[used, "--token-floor", "auto"]].concat()), 1);
     assert!(said.contains("another process uses"), "{said}");
 }
 
@@ -272,7 +259,7 @@ fn nothing_is_restored_that_could_issue_a_token_twice_or_is_not_whole() {
 fn the_floor_is_above_what_storage_has_seen() {
     let home = tempfile::tempdir().expect("a directory");
     let (server, file) = small(home.path());
-    let (mut server, dir) = emptied(server);
+    let (mut server, dir) = wipe(server);
     let redis = Redis::start();
     let url = redis.url();
     assert!(run(&["fence", "install", "--redis", &url]).status.success());
@@ -291,7 +278,7 @@ fn the_floor_is_above_what_storage_has_seen() {
     }
     let below = (seen - 1).to_string();
     let fence = ["--fence-url", &url, "--no-wait", "--token-floor"];
-    let said = refused(&restore(&file, &dir, &[&fence[..], &[&below]].concat()), 64);
+    let said = expect_exit(&restore(&file, &dir, &[&fence[..], &[&below]].concat()), 64);
     assert!(said.contains(&format!("below {seen}")), "{said}");
     let other = home.path().join("other");
     let made = document(&restore(&file, &other, &[&fence[..], &["auto"]].concat()));
@@ -301,7 +288,7 @@ fn the_floor_is_above_what_storage_has_seen() {
     let postgres = Postgres::start();
     let database = postgres.url();
     assert!(run(&["fence", "install", "--postgres", &database]).status.success());
-    sealed(&database, "b", 2 * seen);
+    execute(&database, &format!("SELECT leasehold.seal('b', {})", 2 * seen));
     let both = [&fence[..], &["auto", "--fence-url", &database]].concat();
     let made = document(&restore(&file, &dir, &both));
     assert!(made["token_floor"].as_u64() >= Some(2 * seen + JUMP), "{made}");
@@ -314,7 +301,7 @@ fn the_floor_is_above_what_storage_has_seen() {
     let output = restore(&file, &third, &asked);
     assert!(!output.status.success() && !third.exists(), "{}", text(&output.stderr));
     // A fence table with a foreign object is not read.
-    told(
+    execute(
         &database,
         "CREATE FUNCTION public.bait(text) RETURNS boolean IMMUTABLE LANGUAGE plpgsql
             AS 'BEGIN IF current_setting(''application_name'') = ''leasehold'' THEN RAISE ''trapped''; END IF;
@@ -327,19 +314,14 @@ fn the_floor_is_above_what_storage_has_seen() {
     assert!(!output.status.success() && !third.exists(), "{said}");
     assert!(said.contains("fence_token_idx is not of the kit's making"), "{said}");
     // An incomplete kit is not read either.
-    told(&database, "DROP INDEX leasehold.fence_token_idx; DROP TABLE leasehold.kit");
+    execute(&database, "DROP INDEX leasehold.fence_token_idx; DROP TABLE leasehold.kit");
     let output = restore(&file, &third, &asked);
     let said = text(&output.stderr);
     assert!(!output.status.success() && !third.exists(), "{said}");
     assert!(said.contains("table leasehold.kit is gone"), "{said}");
 }
 
-/// Seals in a database with the kit.
-fn sealed(database: &str, resource: &str, token: u64) {
-    told(database, &format!("SELECT leasehold.seal('{resource}', {token})"));
-}
-
-fn told(database: &str, sql: &str) {
+fn execute(database: &str, sql: &str) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
         let connected = tokio_postgres::connect(database, tokio_postgres::NoTls).await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_harness::{Client, Server, Value, ask, ask_on, eventually, json, with};
+use leasehold_harness::{Client, Value, ask, ask_on, eventually, json, with};
 
 use crate::server;
 
@@ -10,16 +10,6 @@ const TTL_MS: u64 = 20_000;
 
 fn claiming(resource: &str, client: &str, claim_ms: u64) -> Value {
     with(ask(resource, client, TTL_MS), json!({"claim_ms": claim_ms}))
-}
-
-#[track_caller]
-fn queue(server: &Server, body: &Value, place: u64) -> Client {
-    let mut waiter = server.client();
-    waiter.begin_acquire(&with(body.clone(), json!({"wait_ms": 30_000})));
-    let resource = body["resource"].as_str().expect("a name");
-    let mut watcher = server.client();
-    eventually("the waiter is in line", || watcher.queue_length(resource) == place);
-    waiter
 }
 
 /// Waits one claim window on the server's clock, by letting a control grant run out.
@@ -35,8 +25,8 @@ fn a_grant_that_nobody_claims_passes_to_the_next_waiter_after_its_window_and_not
     let server = server();
     let mut holder = server.client();
     let token = holder.acquire(&ask("r", "a", TTL_MS)).token();
-    let mut careless = queue(&server, &claiming("r", "b", 1_500), 1);
-    let mut next = queue(&server, &ask("r", "c", TTL_MS), 2);
+    let mut careless = server.enqueue(&claiming("r", "b", 1_500), 1);
+    let mut next = server.enqueue(&ask("r", "c", TTL_MS), 2);
     let release = holder.release("r", token);
     assert_eq!(release.ok()["released"], true);
 
@@ -82,7 +72,7 @@ fn a_renewal_within_the_window_claims_the_grant_for_good() {
     let server = server();
     let mut client = server.client();
     let token = client.acquire(&claiming("r", "a", 1_500)).token();
-    let mut next = queue(&server, &ask("r", "b", TTL_MS), 1);
+    let mut next = server.enqueue(&ask("r", "b", TTL_MS), 1);
     let renewal = client.renew("r", token);
     assert!(renewal.valid_for() > Duration::from_millis(1_500), "the TTL counts now: {renewal}");
     outlive(&mut client, 1_500);

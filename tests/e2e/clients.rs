@@ -1,23 +1,8 @@
 //! The list of clients, and list cursors.
 
-use leasehold_harness::{Client, Value, ask, ask_on, encode, eventually, json, with};
+use leasehold_harness::{Value, ask, ask_on, encode, json, with};
 
 use crate::server;
-
-/// All clients that a query lists, page by page.
-fn walk(client: &mut Client, query: &str) -> Vec<Value> {
-    let (mut all, mut cursor) = (Vec::new(), String::new());
-    loop {
-        let page = client.get(&format!("/v1/clients?limit=2{query}{cursor}")).ok();
-        let items = page["items"].as_array().expect("a page").clone();
-        assert!(items.len() <= 2, "{page}");
-        all.extend(items);
-        match page["next_cursor"].as_str() {
-            Some(next) => cursor = format!("&cursor={}", encode(next)),
-            None => return all,
-        }
-    }
-}
 
 fn row(label: &str, leases: u64, grants: u64, waiting: u64) -> Value {
     json!({
@@ -35,23 +20,21 @@ fn clients_are_listed_by_label_with_what_they_have() {
     client.acquire(&ask_on("b", "é 1", &lease)).token();
     let c = client.acquire(&ask("c", "one", 60_000)).token();
     client.open_lease("idle", 60_000);
-    let mut waiter = server.client();
-    waiter.begin_acquire(&with(ask("c", "two", 60_000), json!({"wait_ms": 30_000})));
-    eventually("it is in line", || client.queue_length("c") == 1);
+    let mut waiter = server.enqueue(&ask("c", "two", 60_000), 1);
     // A remembered request does not list its client.
     let gone = client.acquire(&with(ask("d", "gone", 60_000), json!({"request_id": "r"}))).token();
     client.let_go("d", gone);
 
     let rows =
         [row("idle", 1, 0, 0), row("one", 1, 1, 0), row("two", 1, 0, 1), row("é 1", 1, 2, 0)];
-    assert_eq!(walk(&mut client, ""), rows);
-    assert_eq!(walk(&mut client, "&client_id=two"), rows[2..3]);
-    assert_eq!(walk(&mut client, "&client_id=gone"), Vec::<Value>::new());
+    assert_eq!(client.list("clients", 2, ""), rows);
+    assert_eq!(client.list("clients", 2, "&client_id=two"), rows[2..3]);
+    assert_eq!(client.list("clients", 2, "&client_id=gone"), Vec::<Value>::new());
     assert_eq!(client.get("/v1/clients").ok()["total"], 4);
 
     client.let_go("c", c);
     waiter.finish().token();
-    assert_eq!(walk(&mut client, "&client_id=two"), [row("two", 1, 1, 0)]);
+    assert_eq!(client.list("clients", 2, "&client_id=two"), [row("two", 1, 1, 0)]);
 }
 
 #[test]

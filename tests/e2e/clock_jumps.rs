@@ -47,8 +47,7 @@ fn a_jump_that_is_reverted_is_reported_and_leaves_the_record_alone() {
     cycle(&server, "during");
     clock.step(0);
     eventually("its end is reported", || attention(&server).contains("came back"));
-    server.kill9();
-    server.restart();
+    server.crash_and_restart();
     assert_on_record(&server, "old");
     assert!(!attention(&server).contains("stamps_ahead"));
 }

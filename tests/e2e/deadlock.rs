@@ -1,6 +1,6 @@
 //! A wait that would deadlock is refused, and the response shows the cycle.
 
-use leasehold_harness::{Client, Response, Server, Value, ask, ask_on, eventually, json, with};
+use leasehold_harness::{Response, ask, ask_on, json, with};
 
 use crate::server;
 
@@ -11,7 +11,7 @@ fn two_leases_that_would_wait_for_each_other_are_told_so() {
     let (one, two) = (client.open_lease("one", 30_000), client.open_lease("two", 30_000));
     client.acquire(&ask_on("a", "one", &one)).token();
     let b = client.acquire(&ask_on("b", "two", &two)).token();
-    let mut first = waiting(&server, &ask_on("b", "one", &one), 1);
+    let mut first = server.enqueue(&ask_on("b", "one", &one), 1);
 
     let answer = client.acquire(&with(ask_on("a", "two", &two), json!({"wait_ms": 30_000})));
     assert_cycle(&answer, &["a", "b"]);
@@ -32,8 +32,8 @@ fn a_circle_of_three_is_seen_as_well() {
     for (name, lease) in names.iter().zip(&leases) {
         client.acquire(&ask_on(name, name, lease)).token();
     }
-    let _first = waiting(&server, &ask_on("b", "a", &leases[0]), 1);
-    let _second = waiting(&server, &ask_on("c", "b", &leases[1]), 1);
+    let _first = server.enqueue(&ask_on("b", "a", &leases[0]), 1);
+    let _second = server.enqueue(&ask_on("c", "b", &leases[1]), 1);
     let third = with(ask_on("a", "c", &leases[2]), json!({"wait_ms": 30_000}));
     assert_cycle(&client.acquire(&third), &names);
 }
@@ -46,7 +46,7 @@ fn locks_with_leases_of_their_own_are_known_by_what_the_request_says_it_holds() 
     let b = client.acquire(&ask("b", "two", 30_000)).token();
     let holding =
         |resource: &str, token: u64| json!({"holding": [{"resource": resource, "token": token}]});
-    let mut first = waiting(&server, &with(ask("b", "one", 30_000), holding("a", a)), 1);
+    let mut first = server.enqueue(&with(ask("b", "one", 30_000), holding("a", a)), 1);
     let second = with(ask("a", "two", 30_000), holding("b", b));
     assert_cycle(&client.acquire(&with(second, json!({"wait_ms": 30_000}))), &["a", "b"]);
     client.let_go("b", b);
@@ -70,20 +70,10 @@ fn waiting_in_one_direction_is_no_circle() {
     let (one, two) = (client.open_lease("one", 30_000), client.open_lease("two", 30_000));
     client.acquire(&ask_on("a", "one", &one)).token();
     let b = client.acquire(&ask_on("b", "one", &one)).token();
-    let _on_a = waiting(&server, &ask_on("a", "two", &two), 1);
-    let mut on_b = waiting(&server, &ask_on("b", "two", &two), 1);
+    let _on_a = server.enqueue(&ask_on("a", "two", &two), 1);
+    let mut on_b = server.enqueue(&ask_on("b", "two", &two), 1);
     client.let_go("b", b);
     assert_eq!(on_b.finish().ok()["lease_id"], two);
-}
-
-#[track_caller]
-fn waiting(server: &Server, body: &Value, place: u64) -> Client {
-    let mut waiter = server.client();
-    waiter.begin_acquire(&with(body.clone(), json!({"wait_ms": 30_000})));
-    let resource = body["resource"].as_str().expect("a name");
-    let mut watcher = server.client();
-    eventually("the waiter is in line", || watcher.queue_length(resource) == place);
-    waiter
 }
 
 #[track_caller]

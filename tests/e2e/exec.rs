@@ -8,19 +8,20 @@ use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-use leasehold_harness::process::{children, client_of, lives, signal, state};
-use leasehold_harness::{Client, Server, ask, eventually, json, with, within};
+use leasehold_harness::process::{
+    children, clean_command, client_of, finish, first_line, lives, signal, state, text,
+};
+use leasehold_harness::{Client, Server, ask, eventually, json, with};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::{configured, server};
+use crate::{LEASEHOLD, configured, server};
 
-const PATIENCE: Duration = Duration::from_secs(30);
 /// A user who may not signal the processes of root.
 const NOBODY: u32 = 65_534;
 
 pub(crate) fn exec(server: &Server, flags: &[&str], script: &str) -> Command {
-    let mut command = client_of(env!("CARGO_BIN_EXE_leasehold"), server);
+    let mut command = client_of(LEASEHOLD, server);
     command.arg("exec").args(flags).args(["--", "sh", "-c", script]);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
@@ -31,12 +32,8 @@ pub(crate) fn run(mut command: Command) -> Output {
     command.output().expect("the binary is there")
 }
 
-pub(crate) fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
-
 /// Starts `exec` and waits until the job has written its process id.
-pub(crate) fn started(server: &Server, flags: &[&str], script: &str) -> (Child, TempDir) {
+pub(crate) fn start_job(server: &Server, flags: &[&str], script: &str) -> (Child, TempDir) {
     let dir = TempDir::new().expect("a directory");
     let mark = dir.path().join("mark");
     let script = format!("echo $$ > {}; {script}", mark.display());
@@ -48,11 +45,6 @@ pub(crate) fn started(server: &Server, flags: &[&str], script: &str) -> (Child, 
 pub(crate) fn job(dir: &TempDir) -> u32 {
     let pid = fs::read_to_string(dir.path().join("mark")).expect("the job left a mark");
     pid.trim().parse().expect("a process id")
-}
-
-pub(crate) fn finish(mut child: Child) -> Output {
-    within(PATIENCE, "exec ends", || child.try_wait().expect("the process is ours"));
-    child.wait_with_output().expect("the process is ours")
 }
 
 #[test]
@@ -80,10 +72,10 @@ fn standard_input_and_other_descriptors_reach_the_command() {
     let command = exec(&server, &["--resource", "r"], "cat; cat <&3");
     let program = command.get_program().to_owned();
     let arguments: Vec<_> = command.get_args().map(ToOwned::to_owned).collect();
-    let mut shell = Command::new("sh");
+    let mut shell = clean_command("sh");
     shell.args(["-c", "echo third > $0; exec 3<$0; exec \"$@\""]).arg(dir.path().join("3"));
     shell.arg(program).args(arguments);
-    shell.env("LEASEHOLD_SERVER", format!("http://{}", server.addr()));
+    shell.env("LEASEHOLD_SERVER", server.url());
     shell.stdin(fs::File::open(dir.path().join("in")).expect("a file"));
     assert_eq!(text(&run(shell).stdout), "from a file\nthird\n");
 }
@@ -91,7 +83,7 @@ fn standard_input_and_other_descriptors_reach_the_command() {
 #[test]
 fn a_lock_that_is_not_got_is_75_and_wrong_use_is_64() {
     let server = server();
-    let (child, _dir) = started(&server, &["--resource", "r"], "sleep 600");
+    let (child, _dir) = start_job(&server, &["--resource", "r"], "sleep 600");
     for wait in ["0s", "100ms"] {
         let output = run(exec(&server, &["--resource", "r", "--wait", wait], "echo ran"));
         let said = text(&output.stderr);
@@ -127,7 +119,7 @@ fn run_with(command: &mut Command, server: &str) -> Output {
 fn a_command_that_is_not_there_or_no_program_is_told_like_a_shell_does() {
     let server = server();
     for (program, code) in [("/no/such/program", 127), ("/etc/passwd", 126)] {
-        let mut command = client_of(env!("CARGO_BIN_EXE_leasehold"), &server);
+        let mut command = client_of(LEASEHOLD, &server);
         command.args(["exec", "--resource", "r", "--", program]);
         let output = run(command);
         assert_eq!(output.status.code(), Some(code));
@@ -155,7 +147,7 @@ fn of_two_at_once_one_runs_after_the_other() {
 fn signals_are_passed_on_and_what_ends_the_command_ends_exec() {
     let server = server();
     let script = "trap 'echo usr1' USR1; trap 'echo hup; exit 3' HUP; while :; do sleep 0.05; done";
-    let (mut child, _dir) = started(&server, &["--resource", "r"], script);
+    let (mut child, _dir) = start_job(&server, &["--resource", "r"], script);
     let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
     for (number, said) in [(Signal::USR1, "usr1"), (Signal::HUP, "hup")] {
         signal(child.id(), number);
@@ -164,7 +156,7 @@ fn signals_are_passed_on_and_what_ends_the_command_ends_exec() {
     assert_eq!(finish(child).status.code(), Some(3));
 
     for (number, code) in [(Signal::TERM, 143), (Signal::INT, 130), (Signal::QUIT, 131)] {
-        let (child, _dir) = started(&server, &["--resource", "r"], "exec sleep 600");
+        let (child, _dir) = start_job(&server, &["--resource", "r"], "exec sleep 600");
         signal(child.id(), number);
         assert_eq!(finish(child).status.code(), Some(code));
         assert_eq!(server.client().lock("r")["state"], "free", "it is given back");
@@ -190,7 +182,7 @@ fn what_the_command_leaves_running_ends_before_the_lock_is_given_back() {
 #[test]
 fn an_interrupted_wait_leaves_the_line() {
     let server = server();
-    let (holder, _dir) = started(&server, &["--resource", "r"], "exec sleep 600");
+    let (holder, _dir) = start_job(&server, &["--resource", "r"], "exec sleep 600");
     let waiter = exec(&server, &["--resource", "r"], "echo ran").spawn().expect("it starts");
     let mut client = server.client();
     eventually("it waits", || client.queue_length("r") == 1);
@@ -205,7 +197,7 @@ fn an_interrupted_wait_leaves_the_line() {
 #[test]
 fn ctrl_z_stops_an_exec_that_waits_and_it_keeps_its_place() {
     let server = server();
-    let (holder, _dir) = started(&server, &["--resource", "r"], "exec sleep 600");
+    let (holder, _dir) = start_job(&server, &["--resource", "r"], "exec sleep 600");
     let waiter = exec(&server, &["--resource", "r"], "echo ran").spawn().expect("it starts");
     let mut client = server.client();
     eventually("it waits", || client.queue_length("r") == 1);
@@ -300,7 +292,7 @@ fn a_lock_whose_grant_was_not_heard_of_is_given_back() {
 /// Starts `exec` as `nobody` and adds a root process to the job's group. Prints a notice and
 /// returns `None` if the binary cannot run as another user.
 fn joined_by_root(server: &Server, ttl: &str, script: &str) -> Option<(Child, u32, Child)> {
-    let program = env!("CARGO_BIN_EXE_leasehold");
+    let program = LEASEHOLD;
     let probe = Command::new(program).arg("--version").uid(NOBODY).gid(NOBODY).output();
     if !probe.is_ok_and(|probe| probe.status.success()) {
         let _ = writeln!(io::stderr(), "skipped: {program} cannot be run as another user");
@@ -358,7 +350,7 @@ fn a_lost_lock_is_told_in_time_although_a_process_may_not_be_signalled() {
 fn a_killed_exec_takes_its_job_with_it_and_the_lock_lasts_its_ttl() {
     let server = server();
     let flags = ["--resource", "r", "--ttl", "2s"];
-    let (mut child, dir) = started(&server, &flags, "sleep 600 & wait");
+    let (mut child, dir) = start_job(&server, &flags, "sleep 600 & wait");
     let job = job(&dir);
     child.kill().expect("the process is ours");
     eventually("the job is gone", || !lives(job));
@@ -372,7 +364,7 @@ fn a_stopped_job_does_not_keep_the_lock_unless_it_goes_on_in_time() {
     let server = server();
     let mut client = server.client();
     let script = "trap 'exit 9' USR1; while :; do sleep 0.05; done";
-    let (child, dir) = started(&server, &["--resource", "r", "--ttl", "6s"], script);
+    let (child, dir) = start_job(&server, &["--resource", "r", "--ttl", "6s"], script);
     signal(job(&dir), Signal::STOP);
     eventually("it is stopped", || state(job(&dir)) == Some('T'));
     // A renewal would have come with four seconds left.
@@ -383,7 +375,7 @@ fn a_stopped_job_does_not_keep_the_lock_unless_it_goes_on_in_time() {
     let output = finish(child);
     assert_eq!(output.status.code(), Some(9), "{}", text(&output.stderr));
 
-    let (child, dir) = started(&server, &["--resource", "r", "--ttl", "2s"], "exec sleep 600");
+    let (child, dir) = start_job(&server, &["--resource", "r", "--ttl", "2s"], "exec sleep 600");
     signal(job(&dir), Signal::STOP);
     let output = finish(child);
     let said = text(&output.stderr);
@@ -406,7 +398,7 @@ fn left(client: &mut Client) -> Duration {
 fn a_server_that_is_away_for_long_costs_the_job_and_a_short_while_does_not() {
     let server = server();
     let flags = ["--resource", "r", "--ttl", "6s"];
-    let (mut child, dir) = started(&server, &flags, "exec sleep 600");
+    let (mut child, dir) = start_job(&server, &flags, "exec sleep 600");
     let mut said = BufReader::new(child.stderr.take().expect("a pipe")).lines();
     let mut client = server.client();
     let uncertain = "leasehold: uncertain: r: ";
@@ -438,7 +430,7 @@ fn a_server_that_is_away_for_long_costs_the_job_and_a_short_while_does_not() {
 fn a_job_that_ignores_the_request_to_end_is_killed_in_time() {
     let server = server();
     let script = "trap '' TERM; while :; do sleep 0.05; done";
-    let (child, dir) = started(&server, &["--resource", "r", "--ttl", "1s"], script);
+    let (child, dir) = start_job(&server, &["--resource", "r", "--ttl", "1s"], script);
     server.freeze();
     assert_eq!(finish(child).status.code(), Some(76));
     assert!(!lives(job(&dir)));
@@ -448,7 +440,7 @@ fn a_job_that_ignores_the_request_to_end_is_killed_in_time() {
 #[test]
 fn a_guardian_that_dies_takes_the_job_with_it() {
     let server = server();
-    let (child, dir) = started(&server, &["--resource", "r"], "sleep 600 & wait");
+    let (child, dir) = start_job(&server, &["--resource", "r"], "sleep 600 & wait");
     let guardian = *children(child.id()).first().expect("there is a guardian");
     signal(guardian, Signal::KILL);
     let output = finish(child);
@@ -476,7 +468,7 @@ fn a_conflict_exit_code_makes_a_held_lock_quiet_and_changes_nothing_else() {
 fn metadata_and_a_ttl_in_two_units_reach_the_service() {
     let server = server();
     let flags = ["-r", "r", "--ttl", "1m30s", "--metadata", "run=a=b", "--metadata", "by=cron"];
-    let (child, _dir) = started(&server, &flags, "exec sleep 600");
+    let (child, _dir) = start_job(&server, &flags, "exec sleep 600");
     let mut client = server.client();
     assert_eq!(client.lock("r")["holders"][0]["metadata"], json!({"run": "a=b", "by": "cron"}));
     assert_eq!(client.get("/v1/leases").ok()["items"][0]["ttl_ms"], 90_000);
@@ -492,7 +484,7 @@ fn a_full_line_is_tried_again_until_the_wait_is_over() {
     first.begin_acquire(&with(ask("r", "first", 60_000), json!({"wait_ms": 20_000})));
     eventually("the line is full", || holder.queue_length("r") == 1);
     let mut child = exec(&server, &["-r", "r"], "echo ran").spawn().expect("it starts");
-    let line = crate::notices::first_line(&mut child);
+    let line = first_line(&mut child);
     assert!(line.starts_with("leasehold: waiting "), "{line}");
     let quiet = run(exec(&server, &["-r", "r", "--wait", "50ms", "-E", "9"], ":"));
     assert_eq!((quiet.status.code(), &*text(&quiet.stderr)), (Some(9), ""));

@@ -3,15 +3,16 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
+use leasehold_harness::process::{finish, first_line, text};
 use leasehold_harness::{Server, ask, eventually};
 
-use crate::exec::{exec, finish, run, text};
-use crate::server;
+use crate::exec::{exec, run};
+use crate::{LEASEHOLD, server};
 
 /// `exec` of a script in which `$L` is the binary.
 fn outer(server: &Server, flags: &[&str], script: &str) -> Command {
     let mut command = exec(server, flags, script);
-    command.env("L", env!("CARGO_BIN_EXE_leasehold"));
+    command.env("L", LEASEHOLD);
     command
 }
 
@@ -81,7 +82,7 @@ fn a_process_that_outlives_the_job_may_wait_for_its_lock() {
     let script = "echo \"$FENCING_HELD\" >&2; exec sleep 60";
     let mut killed =
         outer(&server, &["-r", "r", "--ttl", "1s"], script).spawn().expect("it starts");
-    let inherited = crate::notices::first_line(&mut killed);
+    let inherited = first_line(&mut killed);
     killed.kill().expect("the process is ours");
     finish(killed);
     let mut later = exec(&server, &["-r", "r"], "echo later");

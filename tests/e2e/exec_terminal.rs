@@ -8,7 +8,7 @@ use leasehold_harness::process::{client_of, state};
 use leasehold_harness::{Server, eventually};
 use tempfile::TempDir;
 
-use crate::server;
+use crate::{LEASEHOLD, server};
 
 const CTRL_C: &str = "\x03";
 const CTRL_Z: &str = "\x1a";
@@ -39,7 +39,7 @@ impl Screen {
         let script = client_of("env", &server)
             .args(["--default-signal", "script", "-qfc", command, "/dev/null"])
             .envs([("SHELL", "/bin/sh"), ("LC_ALL", "C"), ("HISTFILE", "")])
-            .env("L", env!("CARGO_BIN_EXE_leasehold"))
+            .env("L", LEASEHOLD)
             .current_dir(dir.path())
             .stdin(Stdio::piped())
             .stdout(File::create(dir.path().join("screen")).expect("a file"))

@@ -3,17 +3,17 @@
 use std::ffi::{OsStr, OsString};
 use std::net::TcpListener;
 use std::os::unix::ffi::OsStrExt as _;
-use std::process::{Command, Output};
+use std::process::Output;
+
+use leasehold_harness::process::clean_command;
+use leasehold_harness::{Client, ask};
+
+use crate::LEASEHOLD;
 
 const BROKEN: &[u8] = b"not \xff utf-8";
 
 fn run(args: &[&OsStr], environment: &[(&[u8], &[u8])]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold"));
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("LEASEHOLD_") {
-            command.env_remove(name);
-        }
-    }
+    let mut command = clean_command(LEASEHOLD);
     let environment = environment.iter();
     command.envs(environment.map(|(name, value)| (OsStr::from_bytes(name), os(value))));
     command.args(args).output().expect("the binary is there")
@@ -61,8 +61,8 @@ fn wrong_use_is_64_and_help_and_version_are_success() {
 
 #[test]
 fn wrong_values_are_64_and_all_of_them_are_told_at_once() {
-    let dir = tempfile_dir();
-    let config = dir.join("leasehold.toml");
+    let dir = tempfile::tempdir().expect("a directory");
+    let config = dir.path().join("leasehold.toml");
     std::fs::write(&config, "no_such_key = 1\ngrants_max = 0\n").expect("a file");
     let args = ["serve", "--queue-max", "many", "--listen", "here", "--config"].map(OsStr::new);
     let args: Vec<&OsStr> = args.into_iter().chain([config.as_os_str()]).collect();
@@ -81,7 +81,6 @@ fn wrong_values_are_64_and_all_of_them_are_told_at_once() {
     }
     assert_eq!(said.lines().count(), 6, "one line each:\n{said}");
     assert!(said.contains(&*config.to_string_lossy()), "it names the file:\n{said}");
-    std::fs::remove_dir_all(dir).expect("the directory is ours");
 }
 
 #[test]
@@ -102,30 +101,29 @@ fn an_environment_that_is_not_utf8_panics_nowhere() {
 
 #[test]
 fn a_start_that_cannot_be_is_70_and_names_what_is_in_the_way() {
-    let dir = tempfile_dir();
-    let data = dir.join("data");
+    let dir = tempfile::tempdir().expect("a directory");
+    let data = dir.path().join("data");
     let data = data.to_str().expect("a plain path");
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = taken.local_addr().expect("a bound socket").to_string();
     let said = complaint(&plain(&["serve", "--listen", &address, "--data-dir", data]), 70);
     assert!(said.contains(&address), "{said}");
 
-    let file = dir.join("file");
+    let file = dir.path().join("file");
     std::fs::write(&file, "").expect("a file");
     let file = file.to_str().expect("a plain path");
     let said = complaint(&plain(&["serve", "--listen", "127.0.0.1:0", "--data-dir", file]), 70);
     assert!(said.contains(file), "{said}");
-    std::fs::remove_dir_all(dir).expect("the directory is ours");
 }
 
 #[test]
 fn a_log_that_cannot_be_written_stops_nobody() {
     use std::io::{BufRead as _, BufReader};
-    let dir = tempfile_dir();
+    let dir = tempfile::tempdir().expect("a directory");
     let full = std::fs::File::options().write(true).open("/dev/full").expect("Linux has it");
-    let mut server = Command::new(env!("CARGO_BIN_EXE_leasehold"))
+    let mut server = clean_command(LEASEHOLD)
         .args(["serve", "--listen", "127.0.0.1:0", "--data-dir"])
-        .arg(dir.join("data"))
+        .arg(dir.path().join("data"))
         // Log refusals, so that each one causes a failed write.
         .env("LEASEHOLD_LOG", "info,leasehold_http::refused=info")
         .stdout(std::process::Stdio::piped())
@@ -137,20 +135,10 @@ fn a_log_that_cannot_be_written_stops_nobody() {
     let said: Vec<String> = lines.take_while(|line| !line.ends_with("is ready")).collect();
     let address = said[0].rsplit_once("http://").expect("an address").1;
     let address = address.parse().expect("an address");
-    let mut client = leasehold_harness::Client::new(address);
-    client.acquire(&leasehold_harness::ask("r", "a", 60_000)).token();
-    client.acquire(&leasehold_harness::ask("r", "b", 60_000)).problem(409, "held");
+    let mut client = Client::new(address);
+    client.acquire(&ask("r", "a", 60_000)).token();
+    client.acquire(&ask("r", "b", 60_000)).problem(409, "held");
     let pid = rustix::process::Pid::from_child(&server);
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("it is ours");
     assert!(server.wait().expect("it is ours").success());
-    std::fs::remove_dir_all(dir).expect("the directory is ours");
-}
-
-fn tempfile_dir() -> std::path::PathBuf {
-    use std::sync::atomic::{AtomicU64, Ordering};
-    static NEXT: AtomicU64 = AtomicU64::new(0);
-    let next = NEXT.fetch_add(1, Ordering::Relaxed);
-    let dir = std::env::temp_dir().join(format!("leasehold-exits-{}-{next}", std::process::id()));
-    std::fs::create_dir_all(&dir).expect("a directory");
-    dir
 }

@@ -15,9 +15,7 @@ fn acquire(resource: &str) -> Value {
 }
 
 fn statuses(client: &mut Client, operations: &[Value]) -> Vec<u64> {
-    let answer = client.post("/v1/batch", &json!({"operations": operations})).ok();
-    let results = answer["results"].as_array().expect("a list of results");
-    results.iter().filter_map(|result| result["status"].as_u64()).collect()
+    client.batch(operations).iter().filter_map(|result| result["status"].as_u64()).collect()
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_harness::{ask, ask_on, eventually, json, with};
+use leasehold_harness::{ask, ask_on, eventually, json, within};
 
 use crate::server;
 
@@ -12,9 +12,7 @@ fn a_server_that_was_frozen_for_longer_than_the_ttl_expires_nothing_early() {
     let mut client = server.client();
     let tokens: Vec<u64> =
         (0..20).map(|i| client.acquire(&ask(&format!("r{i}"), "a", 2_000)).token()).collect();
-    let mut waiter = server.client();
-    waiter.begin_acquire(&with(ask("r0", "b", 2_000), json!({"wait_ms": 60_000})));
-    eventually("somebody waits for it", || client.queue_length("r0") == 1);
+    let mut waiter = server.enqueue(&ask("r0", "b", 2_000), 1);
 
     server.freeze();
     std::thread::sleep(Duration::from_millis(5_000));
@@ -64,4 +62,31 @@ fn a_client_that_was_suspended_for_longer_than_its_ttl_is_told_that_its_grant_en
     assert_eq!(client.renew("s", held).problem(410, "grant_ended")["how"], "expired");
     let problem = client.renew("r", token).problem(410, "grant_ended");
     assert_eq!(problem["how"], "expired");
+}
+
+#[test]
+fn a_worker_that_pauses_past_its_lease_learns_that_its_token_is_not_current() {
+    let server = server();
+    let (mut a, mut b) = (server.client(), server.client());
+    let current = |token: u64| {
+        let check = json!({"resource": "invoice/42", "token": token});
+        server.client().post("/v1/fence/check", &check).ok()
+    };
+
+    let old = a.acquire(&ask("invoice/42", "a", 500)).token();
+    assert_eq!(current(old)["current"], true);
+
+    // A pauses. B gets the lock only after A's lease expires.
+    b.acquire(&ask("invoice/42", "b", 10_000)).problem(409, "held");
+    let new = within(Duration::from_secs(10), "b gets the lock", || {
+        let answer = b.acquire(&ask("invoice/42", "b", 10_000));
+        (answer.status == 200).then(|| answer.token())
+    });
+
+    assert!(new > old, "{new} must be higher than {old}");
+    let check = current(old);
+    assert_eq!((&check["current"], &check["highest_token"]), (&json!(false), &json!(new)));
+    assert_eq!(current(new)["current"], true);
+    let late = a.release("invoice/42", old).problem(410, "grant_ended");
+    assert_eq!((&late["how"], &late["token"]), (&json!("expired"), &json!(old)));
 }

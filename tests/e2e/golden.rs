@@ -31,7 +31,7 @@ fn golden() -> PathBuf {
 }
 
 /// The single-node directories of all releases.
-fn kept() -> Vec<PathBuf> {
+fn list_directories() -> Vec<PathBuf> {
     let all = fs::read_dir(golden()).expect("the directories are part of the repository");
     let all = all.map(|one| one.expect("readable").path());
     let of_one = |path: &PathBuf| {
@@ -70,24 +70,24 @@ fn node() -> Builder {
 }
 
 fn get(client: &mut Client, path: &str) -> Value {
-    let mut told = client.get(path).ok();
-    without_fleeting(&mut told);
-    told
+    let mut body = client.get(path).ok();
+    strip_fleeting(&mut body);
+    body
 }
 
-fn without_fleeting(value: &mut Value) {
+fn strip_fleeting(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             fields.retain(|name, _| !FLEETING.contains(&name.as_str()));
-            fields.values_mut().for_each(without_fleeting);
+            fields.values_mut().for_each(strip_fleeting);
         }
-        Value::Array(items) => items.iter_mut().for_each(without_fleeting),
+        Value::Array(items) => items.iter_mut().for_each(strip_fleeting),
         _ => {}
     }
 }
 
 /// The responses of all read routes, by path.
-fn readable(server: &Server) -> Value {
+fn read_all(server: &Server) -> Value {
     const PATHS: [&str; 10] = [
         "/v1/lock?resource=held",
         "/v1/lock?resource=line",
@@ -103,25 +103,14 @@ fn readable(server: &Server) -> Value {
     let mut client = server.client();
     let mut read: serde_json::Map<String, Value> =
         PATHS.iter().map(|path| ((*path).to_owned(), get(&mut client, path))).collect();
-    read.insert("watch".to_owned(), changes(server));
+    let mut changes = Watcher::new(server.addr(), "", Some(0)).follow(client.revision()).into();
+    strip_fleeting(&mut changes);
+    read.insert("watch".to_owned(), changes);
     Value::Object(read)
 }
 
-fn changes(server: &Server) -> Value {
-    let newest = server.client().get("/v1/lock?resource=nothing");
-    let newest: u64 = newest.header("leasehold-revision").expect("told").parse().expect("a number");
-    let mut watcher = Watcher::new(server.addr(), "", Some(0));
-    let mut changes = Vec::new();
-    while watcher.position().is_some_and(|at| at < newest) {
-        let mut change = watcher.wait().event();
-        without_fleeting(&mut change);
-        changes.push(change);
-    }
-    Value::Array(changes)
-}
-
 /// Creates every kind of stored state.
-fn live(server: &Server) {
+fn populate(server: &Server) {
     let mut client = server.client();
     for round in 0..20 {
         let resource = format!("past/{}", round % 4);
@@ -148,16 +137,12 @@ fn waiting() -> Value {
 
 fn rewrite() {
     let mut server = node().start();
-    live(&server);
-    let mut waiter = server.client();
-    waiter.begin_acquire(&waiting());
-    let mut client = server.client();
-    eventually("it waits", || client.queue_length("line") == 1);
+    populate(&server);
+    let _waiter = server.enqueue(&waiting(), 1);
     // Restart, so that the expectation matches a fresh start.
-    server.kill9();
-    server.restart();
+    server.crash_and_restart();
     eventually("its connection is known to be gone", || !is_attached(&server));
-    let expected = readable(&server);
+    let expected = read_all(&server);
     server.begin_stop();
     server.finish_stop(std::time::Duration::from_secs(60));
     let dir = golden().join(WRITTEN);
@@ -199,13 +184,13 @@ fn golden_directories_are_read_and_gone_on_with() {
     if std::env::var_os(REWRITE).is_some() {
         rewrite();
     }
-    for dir in kept() {
+    for dir in list_directories() {
         let expected = fs::read_to_string(dir.join(EXPECTED)).expect("it is kept");
         let expected: Value = serde_json::from_str(&expected).expect("JSON");
         let mut server = stopped_on(&read(&dir));
         server.restart();
         eventually("its connection is known to be gone", || !is_attached(&server));
-        let found = readable(&server);
+        let found = read_all(&server);
         assert_eq!(missing(&expected, &found, ""), None, "{}", dir.display());
 
         // The holder retries its request and the waiter reattaches to its ticket.

@@ -1,7 +1,6 @@
 //! The grant history, and whether token N was valid at time T.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use leasehold_harness::{Client, Random, Server, Value, Watcher, ask, encode, eventually, json};
 
@@ -17,7 +16,7 @@ struct Known {
 }
 
 /// Makes a random history of acquires, releases, expiries and forced releases.
-fn live(server: &Server, random: &mut Random) {
+fn make_history(server: &Server, random: &mut Random) {
     let mut client = server.client();
     let mut held: Vec<(String, u64)> = Vec::new();
     for _ in 0..160 {
@@ -57,13 +56,10 @@ fn live(server: &Server, random: &mut Random) {
 }
 
 /// Builds the reference from the watch stream.
-fn known(server: &Server) -> BTreeMap<u64, Known> {
-    let newest = server.client().get("/v1/lock?resource=nothing");
-    let newest: u64 = newest.header("leasehold-revision").expect("told").parse().expect("a number");
+fn replay_events(server: &Server) -> BTreeMap<u64, Known> {
     let mut watcher = Watcher::new(server.addr(), "", Some(0));
     let mut known: BTreeMap<u64, Known> = BTreeMap::new();
-    while watcher.position().is_some_and(|at| at < newest) {
-        let event = watcher.wait().event();
+    for event in watcher.follow(server.client().revision()) {
         let text = |name: &str| event[name].as_str().unwrap_or_default().to_owned();
         let Some(token) = event["token"].as_u64() else { continue };
         match event["event"].as_str() {
@@ -103,17 +99,8 @@ fn was_valid(grant: &Known, at: &str) -> bool {
 
 /// All tokens of a list, page by page.
 fn tokens(client: &mut Client, query: &str, limit: usize) -> Vec<u64> {
-    let (mut tokens, mut cursor) = (Vec::new(), String::new());
-    loop {
-        let page = client.get(&format!("/v1/grants?limit={limit}{query}{cursor}")).ok();
-        let items = page["items"].as_array().cloned().expect("a page has items");
-        assert!(items.len() <= limit, "{page}");
-        tokens.extend(items.iter().map(|item| item["token"].as_u64().expect("a token")));
-        match page["next_cursor"].as_str() {
-            Some(next) => cursor = format!("&cursor={}", encode(next)),
-            None => return tokens,
-        }
-    }
+    let items = client.list("grants", limit, query);
+    items.iter().map(|item| item["token"].as_u64().expect("a token")).collect()
 }
 
 fn sorted(mut tokens: Vec<u64>) -> Vec<u64> {
@@ -161,16 +148,13 @@ fn check(server: &Server, known: &BTreeMap<u64, Known>) {
 fn every_token_of_a_random_history_is_answered_right_also_after_crash_and_stop() {
     let mut random = Random::new(Random::seed_from_environment());
     let mut server = server();
-    live(&server, &mut random);
-    let truth = known(&server);
+    make_history(&server, &mut random);
+    let truth = replay_events(&server);
     assert!(truth.len() > 30, "{} grants", truth.len());
     check(&server, &truth);
-    server.kill9();
-    server.restart();
+    server.crash_and_restart();
     check(&server, &truth);
-    server.begin_stop();
-    assert!(server.finish_stop(Duration::from_secs(30)).success());
-    server.restart();
+    server.stop_and_restart();
     check(&server, &truth);
 }
 

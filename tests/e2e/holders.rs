@@ -2,7 +2,7 @@
 
 use leasehold_harness::{Value, ask, ask_on, eventually, json, with};
 
-use crate::cli::{printed, refused};
+use crate::cli::{expect_exit, expect_ok};
 use crate::{configured, server};
 
 #[test]
@@ -41,30 +41,29 @@ fn every_view_of_a_holder_has_its_address_its_last_renewal_and_its_metadata() {
     check(&client.get("/v1/leases").ok()["items"][0], "metadata");
     check(&client.get("/v1/clients").ok()["items"][0], "metadata");
     for line in ["lock r", "why r --client-id b", "grants", "leases list", "clients"] {
-        let said = printed(&server, &line.split(' ').collect::<Vec<_>>());
+        let said = expect_ok(&server, &line.split(' ').collect::<Vec<_>>());
         assert!(
             ["192.0.2.7", "RENEWED", "pod=w-1"].iter().all(|fact| said.contains(fact)),
             "{said}"
         );
     }
-    let said = refused(&server, &["acquire", "r"], 75);
+    let said = expect_exit(&server, &["acquire", "r"], 75);
     assert!(
         ["a from 192.0.2.7", "renewed", "job=pay pod=w-1"].iter().all(|fact| said.contains(fact)),
         "{said}"
     );
 
-    let said = refused(&server, &["force-release", "r", "9", "--reason", "x"], 76);
+    let said = expect_exit(&server, &["force-release", "r", "9", "--reason", "x"], 76);
     assert!(said.contains("token 9 does not hold r; 1 does"), "{said}");
-    printed(&server, &["force-release", "r", "1", "--now", "--reason", "host 7 is gone"]);
-    server.kill9();
-    server.restart();
+    expect_ok(&server, &["force-release", "r", "1", "--now", "--reason", "host 7 is gone"]);
+    server.crash_and_restart();
     check(&server.client().get("/v1/grants").ok()["items"][0], "lease_metadata");
-    let said = printed(&server, &["grants"]);
+    let said = expect_ok(&server, &["grants"]);
     assert!(
         said.contains("forced by anonymous from 127.0.0.1:") && said.contains(": host 7 is gone"),
         "{said}"
     );
-    let said = refused(&server, &["grants", "--at", "2020-12-24 20:03:50"], 64);
+    let said = expect_exit(&server, &["grants", "--at", "2020-12-24 20:03:50"], 64);
     assert!(said.contains("write 2020-12-24T20:03:50Z"), "{said}");
 }
 
@@ -129,7 +128,7 @@ fn a_grant_that_its_own_batch_releases_is_not_called_expired() {
 #[test]
 fn a_job_may_name_the_lock_of_its_exec_as_held() {
     let script = concat!(env!("CARGO_BIN_EXE_leasehold"), " acquire z --holding n=$FENCING_TOKEN");
-    let said = printed(&server(), &["exec", "--resource", "n", "--", "sh", "-c", script]);
+    let said = expect_ok(&server(), &["exec", "--resource", "n", "--", "sh", "-c", script]);
     assert!(said.starts_with("z: token 2"), "{said}");
 }
 
@@ -141,7 +140,7 @@ fn a_backup_has_addresses_unless_the_first_release_asks_for_it() {
     client.let_go("ended", token);
     client.acquire(&ask("live", "a", 60_000)).token();
     let [whole, first] = ["whole", "first"].map(|name| dir.path().join(name).display().to_string());
-    printed(&server, &["backup", &whole]);
+    expect_ok(&server, &["backup", &whole]);
     let url = format!("http://{}/v1/backup", server.addr());
     let curl = std::process::Command::new("curl")
         .args(["-fsSH", "User-Agent:", "-o", &first, &url])
@@ -151,7 +150,7 @@ fn a_backup_has_addresses_unless_the_first_release_asks_for_it() {
     let mut restored = server;
     for (file, address, floor) in [(whole, json!("127.0.0.1"), "9"), (first, Value::Null, "99")] {
         let data = format!("{file}.data");
-        printed(&restored, &["restore", &file, "--data-dir", &data, "--token-floor", floor]);
+        expect_ok(&restored, &["restore", &file, "--data-dir", &data, "--token-floor", floor]);
         restored.kill9();
         std::fs::remove_dir_all(restored.data_dir()).expect("it is there");
         std::fs::rename(data, restored.data_dir()).expect("one file system");

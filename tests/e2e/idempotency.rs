@@ -108,8 +108,7 @@ fn request_ids_are_remembered_across_a_restart() {
     let ended = client.acquire(&named("ended", "2", 60_000)).token();
     client.let_go("ended", ended);
 
-    server.kill9();
-    server.restart();
+    server.crash_and_restart();
 
     let mut client = server.client();
     assert_eq!(client.acquire(&named("live", "1", 60_000)).token(), live);

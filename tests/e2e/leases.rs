@@ -1,6 +1,9 @@
 //! Explicit leases, which hold many grants under one heartbeat.
 
-use leasehold_harness::{Client, Response, ask, ask_on, eventually, json, with};
+use std::time::Duration;
+
+use leasehold_harness::storm::Storm;
+use leasehold_harness::{Client, Response, ask, ask_on, by_tier, eventually, json};
 
 use crate::server;
 
@@ -17,12 +20,8 @@ fn ending_a_lease_ends_all_its_grants_and_tickets_and_serves_who_waits() {
         client.acquire(&ask_on(&format!("r{i}"), "a", &lease)).token();
     }
     let other = client.acquire(&ask("other", "b", 60_000)).token();
-    let mut own_ticket = server.client();
-    own_ticket.begin_acquire(&with(ask_on("other", "a", &lease), json!({"wait_ms": 30_000})));
-    eventually("its ticket is in line", || client.queue_length("other") == 1);
-    let mut next = server.client();
-    next.begin_acquire(&with(ask("r7", "b", 60_000), json!({"wait_ms": 30_000})));
-    eventually("somebody waits for it", || client.queue_length("r7") == 1);
+    let mut own_ticket = server.enqueue(&ask_on("other", "a", &lease), 1);
+    let mut next = server.enqueue(&ask("r7", "b", 60_000), 1);
 
     assert_eq!(end(&mut client, &lease).ok()["ended"], true);
 
@@ -95,11 +94,28 @@ fn a_lease_survives_a_restart_with_its_full_ttl_and_its_grants() {
     let lease = client.open_lease("a", 10_000);
     let token = client.acquire(&ask_on("r", "a", &lease)).token();
 
-    server.kill9();
-    server.restart();
+    server.crash_and_restart();
 
     let mut client = server.client();
     assert_eq!(client.holders("r"), [token]);
     let kept = client.keep_alive(&lease).ok();
     assert!(kept["expires_in_ms"].as_u64().is_some_and(|ms| ms > 8_000), "{kept}");
+}
+
+#[test]
+fn thousands_of_leases_expire_while_fifty_that_are_kept_alive_live_on() {
+    let server = server();
+    let storm = Storm {
+        left: by_tier(5_000, 20_000),
+        kept: 50,
+        kept_ttl: Duration::from_secs(3),
+        ends_in: Duration::from_secs(by_tier(7, 14)),
+        pause: Duration::from_millis(5),
+    };
+    let timings = storm.run(&[server.addr()]);
+    assert!(timings.longest_round < storm.kept_ttl, "{timings}");
+    let mut client = server.client();
+    eventually("exactly those are counted", || {
+        client.metric("leasehold_leases_expired_total") == storm.left as u64
+    });
 }

@@ -1,15 +1,16 @@
 //! Logging never blocks and does not repeat itself.
 
-use crate::exec::{finish, started};
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::time::Duration;
 
+use leasehold_harness::process::finish;
 use leasehold_harness::{Server, ask, eventually, within};
 use rustix::fs::{CWD, Mode, mkfifoat};
 
 use crate::configured;
+use crate::exec::start_job;
 
 const DROPPED: &str = "leasehold_log_lines_dropped_total ";
 
@@ -53,7 +54,7 @@ fn a_reader_that_comes_back_is_told_how_many_lines_it_missed() {
 fn exec_goes_on_when_its_job_has_filled_standard_error() {
     let mut server = configured().start();
     let (child, _dir) =
-        started(&server, &["--resource", "r", "--ttl", "3s"], "exec cat /dev/zero >&2");
+        start_job(&server, &["--resource", "r", "--ttl", "3s"], "exec cat /dev/zero >&2");
     server.kill9();
     assert_eq!(finish(child).status.code(), Some(76));
 }

@@ -1,12 +1,9 @@
 //! End-to-end tests of one node: the real binary over real HTTP.
 
-mod about;
-mod ages;
 mod backup;
 mod batch;
 mod bounds;
 mod browsers;
-mod capacity;
 mod claims;
 mod cli;
 mod clients;
@@ -18,34 +15,30 @@ mod exec_nested;
 mod exec_terminal;
 mod exits;
 mod fairness;
-mod forgetting;
 mod freeze;
 mod golden;
 mod grants;
-mod health;
 mod holders;
 mod idempotency;
 mod ignored;
 mod leases;
-mod line;
 mod log;
-mod lone;
 mod notices;
 mod operators;
 mod overload;
-mod paused;
 mod process_one;
 mod proxies;
 mod python_worker;
+mod queue;
 mod reads;
 mod release;
 mod renew;
 mod requests;
+mod retention;
 mod rust_client;
-mod shutdown;
+mod status;
 mod stopping;
 mod storage;
-mod storm;
 mod streams;
 mod token_floor;
 mod waiting;
@@ -56,6 +49,8 @@ mod why;
 
 use leasehold_harness::{Builder, Server};
 
+const LEASEHOLD: &str = env!("CARGO_BIN_EXE_leasehold");
+
 /// Starts a server with default settings.
 fn server() -> Server {
     configured().start()
@@ -63,5 +58,5 @@ fn server() -> Server {
 
 /// A server to configure before it starts.
 fn configured() -> Builder {
-    Server::builder(env!("CARGO_BIN_EXE_leasehold"))
+    Server::builder(LEASEHOLD)
 }

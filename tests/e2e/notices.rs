@@ -1,19 +1,19 @@
 //! The notices of waiting commands, and their retries through a proxy.
 
-use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use leasehold_client_fake::{Closed, Fake, Received, Reply};
+use leasehold_harness::process::{clean_command, finish, first_line, text};
 use leasehold_harness::{Value, ask, json};
 use leasehold_wire::Code;
 use tokio::runtime::Runtime;
 
-use crate::exec::{exec, finish, run, text};
-use crate::server;
+use crate::exec::{exec, run};
+use crate::{LEASEHOLD, server};
 
 fn start(url: &str, args: &str) -> Child {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold"));
+    let mut command = clean_command(LEASEHOLD);
     command.env_clear().env("LEASEHOLD_SERVER", url).args(args.split(' '));
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command.spawn().expect("the binary is there")
@@ -29,18 +29,10 @@ fn page(status: u16) -> Reply {
     Reply::Answer { status, headers: Vec::new(), body: b"<html>sorry</html>".into() }
 }
 
-/// The first line of standard error; the rest stays unread.
-pub(crate) fn first_line(child: &mut Child) -> String {
-    let mut line = String::new();
-    let mut said = BufReader::with_capacity(1, child.stderr.as_mut().expect("a pipe"));
-    said.read_line(&mut line).expect("it is text");
-    line
-}
-
 #[test]
 fn a_wait_names_the_holder_once_and_the_grant_shows_what_is_left() {
     let server = server();
-    let url = format!("http://{}", server.addr());
+    let url = server.url();
     let token = server.client().acquire(&ask("r", "web\u{202e}1", 60_000)).token();
     let mut waiters = [
         start(&url, "exec -r r --wait 20s --mode shared -- /bin/true"),
@@ -155,7 +147,7 @@ fn a_warning_of_the_service_is_printed_once() {
 #[test]
 fn input_without_an_effect_is_named() {
     let server = server();
-    let url = format!("http://{}", server.addr());
+    let url = server.url();
     let mut with_variable = exec(&server, &["-r", "s"], ":");
     with_variable.env("LEASEHOLD_CREDENTIAL_FILE", "secret.txt");
     for (output, named) in [
@@ -171,7 +163,7 @@ fn input_without_an_effect_is_named() {
 #[test]
 fn exec_says_everything_as_json_if_asked_to() {
     let server = server();
-    let url = format!("http://{}", server.addr());
+    let url = server.url();
     for (output, code) in [
         (finish(start(&url, "exec -r r --output json -- /no/such/program")), "not_started"),
         (run(exec(&server, &["-r", "r", "--output", "json"], "sleep 60 &")), "stopped"),

@@ -1,15 +1,10 @@
 //! Operator actions and their audit records.
 
-use leasehold_harness::{Client, Value, ask, ask_on, eventually, json, with};
+use leasehold_harness::{Client, Response, Value, ask, ask_on, eventually, json, with};
 
 use crate::{configured, server};
 
-fn force(
-    client: &mut Client,
-    resource: &str,
-    token: u64,
-    when: &str,
-) -> leasehold_harness::Response {
+fn force(client: &mut Client, resource: &str, token: u64, when: &str) -> Response {
     let order = json!({"resource": resource, "token": token, "reason": "stuck", "when": when});
     client.post("/v1/lock/force-release", &order)
 }
@@ -19,12 +14,12 @@ fn audit(client: &mut Client) -> Vec<String> {
     let page = client.get("/v1/audit").ok();
     let items = page["items"].as_array().cloned().expect("a page has items");
     let word = |item: &Value, name: &str| item[name].as_str().unwrap_or_default().to_owned();
-    let deed = |item: &Value| {
+    let record = |item: &Value| {
         assert!(word(item, "source").starts_with("127.0.0.1:"), "{item}");
         assert_eq!(item["principal"], "anonymous");
         ["action", "target", "reason", "result"].map(|name| word(item, name)).join(" ")
     };
-    items.iter().map(deed).collect()
+    items.iter().map(record).collect()
 }
 
 #[test]
@@ -33,9 +28,7 @@ fn a_drained_grant_is_not_renewed_and_lets_nobody_in_before_its_deadline() {
     let mut client = server.client();
     let granted = client.acquire(&ask("r", "a", 1_500));
     let token = granted.token();
-    let mut waiter = server.client();
-    waiter.begin_acquire(&with(ask("r", "b", 60_000), json!({"wait_ms": 60_000})));
-    eventually("it waits", || client.queue_length("r") == 1);
+    let mut waiter = server.enqueue(&ask("r", "b", 60_000), 1);
 
     let drained = force(&mut client, "r", token, "drain").ok();
     assert_eq!((&drained["ended"], &drained["overlap"]), (&json!(false), &json!(false)));
@@ -158,7 +151,7 @@ fn a_revoked_lease_ends_with_all_that_is_on_it() {
 }
 
 #[test]
-fn deeds_are_on_record_after_crash_and_stop_and_paged() {
+fn audit_records_survive_crash_and_stop_and_are_paged() {
     let mut server = configured().flag("--audit-max", 30).start();
     let mut client = server.client();
     for i in 0..25 {
@@ -166,42 +159,23 @@ fn deeds_are_on_record_after_crash_and_stop_and_paged() {
     }
     let before = audit(&mut client);
     assert_eq!(before.len(), 25);
-    server.kill9();
-    server.restart();
+    server.crash_and_restart();
     let mut client = server.client();
     assert_eq!(audit(&mut client), before);
-    server.begin_stop();
-    assert!(server.finish_stop(std::time::Duration::from_secs(30)).success());
-    server.restart();
+    server.stop_and_restart();
     let mut client = server.client();
     assert_eq!(audit(&mut client), before);
 
-    let (mut paged, mut cursor) = (0, String::new());
-    loop {
-        let page = client.get(&format!("/v1/audit?limit=4{cursor}")).ok();
-        paged += page["items"].as_array().expect("a page has items").len();
-        let Some(next) = page["next_cursor"].as_str() else { break };
-        cursor = format!("&cursor={next}");
-    }
-    assert_eq!(paged, 25);
+    assert_eq!(client.list("audit", 4, "").len(), 25);
     for i in 0..25 {
         force(&mut client, &format!("s{i}"), 1_000, "now").problem(409, "not_holder");
     }
-    let mut kept = audit(&mut client);
-    kept.retain(|deed| !deed.contains(" s"));
     drop(client);
-    server.begin_stop();
-    assert!(server.finish_stop(std::time::Duration::from_secs(30)).success());
-    server.restart();
+    server.stop_and_restart();
     assert_eq!(audit(&mut server.client()).len(), 30, "the newest are kept");
 }
 
-fn put(
-    client: &mut Client,
-    domain: &str,
-    header: (&str, &str),
-    body: &str,
-) -> leasehold_harness::Response {
+fn put(client: &mut Client, domain: &str, header: (&str, &str), body: &str) -> Response {
     client.call("PUT", &format!("/v1/domains?domain={domain}"), &[header], body.as_bytes())
 }
 
@@ -220,14 +194,11 @@ fn a_domain_is_changed_only_as_it_was_seen() {
     assert_eq!(again.problem(412, "precondition_failed")["current"], version);
 
     // The setting survives a restart and applies only to this domain.
-    server.kill9();
-    server.restart();
+    server.crash_and_restart();
     let mut client = server.client();
     for resource in ["pay/1", "other/1"] {
         client.acquire(&ask(resource, "a", 60_000)).token();
-        let mut first = server.client();
-        first.begin_acquire(&with(ask(resource, "b", 60_000), json!({"wait_ms": 60_000})));
-        eventually("it waits", || client.queue_length(resource) == 1);
+        let _first = server.enqueue(&ask(resource, "b", 60_000), 1);
         let mut second = server.client();
         second.begin_acquire(&with(ask(resource, "c", 60_000), json!({"wait_ms": 60_000})));
         if resource == "pay/1" {

@@ -3,19 +3,17 @@
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use leasehold_harness::process::{children, client_of, signal, state};
+use leasehold_harness::process::{children, client_of, finish, first_line, signal, state};
 use leasehold_harness::{Server, ask, eventually};
 use rustix::process::Signal;
 
-use crate::exec::finish;
-use crate::notices::first_line;
-use crate::{configured, server};
+use crate::{LEASEHOLD, configured, server};
 
 const UNSHARE: [&str; 5] = ["unshare", "--map-root-user", "--pid", "--kill-child", "--mount-proc"];
 
 fn contained(server: &Server, args: &[&str]) -> Child {
     let mut command = client_of("env", server);
-    command.arg("--default-signal").args(UNSHARE).arg(env!("CARGO_BIN_EXE_leasehold")).args(args);
+    command.arg("--default-signal").args(UNSHARE).arg(LEASEHOLD).args(args);
     command.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().expect("env is there")
 }
 

@@ -7,7 +7,7 @@ use leasehold_harness::nginx::Nginx;
 use leasehold_harness::process::client_of;
 use leasehold_harness::{Client, Server, Watcher, ask, eventually, json, with};
 
-use crate::server;
+use crate::{LEASEHOLD, server};
 
 pub(crate) fn nginx(server: &Server, more: &str) -> Nginx {
     let node = server.addr();
@@ -50,7 +50,7 @@ fn everything_works(server: &Server, proxy: SocketAddr, recognised: bool) {
     assert_eq!(client.finish().ok()["lease_id"], lease);
 
     let dir = tempfile::tempdir().expect("a directory");
-    let mut backup = client_of(env!("CARGO_BIN_EXE_leasehold"), server);
+    let mut backup = client_of(LEASEHOLD, server);
     backup.env("LEASEHOLD_SERVER", format!("http://{proxy}"));
     let done = backup.arg("backup").arg(dir.path().join("backup")).output().expect("it runs");
     assert!(done.status.success(), "{done:?}");

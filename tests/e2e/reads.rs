@@ -1,6 +1,6 @@
 //! Lookups and lists of locks.
 
-use leasehold_harness::{Client, Value, ask, encode, eventually, json, with};
+use leasehold_harness::{Client, Value, ask, encode, json, with};
 
 use crate::server;
 
@@ -9,20 +9,9 @@ fn names(page: &Value) -> Vec<String> {
     items.iter().filter_map(|item| item["resource"].as_str()).map(str::to_owned).collect()
 }
 
-/// All names that a query lists, page by page.
+/// The names of all locks that match `query`.
 fn walk(client: &mut Client, query: &str) -> Vec<String> {
-    let mut all = Vec::new();
-    let mut cursor = String::new();
-    loop {
-        let page = client.get(&format!("/v1/locks?limit=7&{query}{cursor}")).ok();
-        let found = names(&page);
-        assert!(found.len() <= 7, "{page}");
-        all.extend(found);
-        match page["next_cursor"].as_str() {
-            Some(next) => cursor = format!("&cursor={}", encode(next)),
-            None => return all,
-        }
-    }
+    names(&json!({"items": client.list("locks", 7, &format!("&{query}"))}))
 }
 
 #[test]
@@ -106,15 +95,8 @@ fn a_lock_shows_its_holder_and_its_line_in_order() {
     let free = client.lock("r");
     assert_eq!((&free["state"], &free["queue_length"]), (&json!("free"), &json!(0)), "{free}");
     let token = client.acquire(&ask("r", "a", 60_000)).token();
-    let waiters: Vec<Client> = (0..5)
-        .map(|i| {
-            let mut waiter = server.client();
-            let wait = json!({"wait_ms": 30_000});
-            waiter.begin_acquire(&with(ask("r", &format!("w{i}"), 60_000), wait));
-            eventually("it is in line", || client.queue_length("r") == i + 1);
-            waiter
-        })
-        .collect();
+    let waiters: Vec<Client> =
+        (0..5).map(|i| server.enqueue(&ask("r", &format!("w{i}"), 60_000), i + 1)).collect();
     let lock = client.lock("r");
     assert_eq!((&lock["resource"], &lock["state"]), (&json!("r"), &json!("held")));
     assert_eq!(lock["last_token"], token);

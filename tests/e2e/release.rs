@@ -102,8 +102,7 @@ fn a_restart_forgets_neither_holders_nor_releases() {
     let gone = client.acquire(&ask("gone", "a", 60_000)).token();
     client.let_go("gone", gone);
 
-    server.kill9();
-    server.restart();
+    server.crash_and_restart();
 
     let mut client = server.client();
     assert_released_before(&mut client, "gone", gone);

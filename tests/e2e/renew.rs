@@ -49,8 +49,7 @@ fn a_renewal_may_change_the_ttl_of_a_lock_with_a_lease_of_its_own() {
 
     // The new TTL holds for plain renewals as well, and beyond a restart.
     let mut server = server;
-    server.kill9();
-    server.restart();
+    server.crash_and_restart();
     let renewed = server.client().renew("r", token).ok();
     assert!(renewed["expires_in_ms"].as_u64().is_some_and(|ms| ms > 20_000), "{renewed}");
 

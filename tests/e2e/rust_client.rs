@@ -9,7 +9,7 @@ use leasehold_harness::{Server, eventually};
 use crate::server;
 
 fn client(server: &Server, id: &str) -> Client {
-    let url = format!("http://{}", server.addr());
+    let url = server.url();
     Client::builder().server(url).client_id(id).build().expect("the address is right")
 }
 

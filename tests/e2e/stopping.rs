@@ -2,23 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Client, Server, Value, ask, eventually, json, with};
+use leasehold_harness::{Client, Value, ask, eventually, json, with};
 
 use crate::server;
 
+/// The drain time, with slack for a loaded machine.
 const DRAIN: Duration = Duration::from_secs(12);
 
 fn patient(client: &str, more: Value) -> Value {
     with(with(ask("r", client, 60_000), json!({"wait_ms": 60_000})), more)
-}
-
-#[track_caller]
-fn queue(server: &Server, body: &Value, place: u64) -> Client {
-    let mut waiter = server.client();
-    waiter.begin_acquire(body);
-    let mut watcher = server.client();
-    eventually("the waiter is in line", || watcher.queue_length("r") == place);
-    waiter
 }
 
 #[track_caller]
@@ -33,9 +25,9 @@ fn after_a_stop_a_named_waiter_finds_its_place_again_and_a_nameless_one_has_left
     let mut server = server();
     let token = server.client().acquire(&ask("r", "a", 60_000)).token();
     let named = patient("named", json!({"request_id": "1"}));
-    let mut first = queue(&server, &patient("nameless", json!({})), 1);
-    let mut second = queue(&server, &named, 2);
-    let mut third = queue(&server, &patient("nameless too", json!({})), 3);
+    let mut first = server.enqueue(&patient("nameless", json!({})), 1);
+    let mut second = server.enqueue(&named, 2);
+    let mut third = server.enqueue(&patient("nameless too", json!({})), 3);
     server.begin_stop();
     for waiter in [&mut first, &mut second, &mut third] {
         waiter.finish().problem(503, "shutting_down");
@@ -63,8 +55,8 @@ fn a_release_right_after_a_restart_grants_to_nobody_who_is_gone() {
     let mut server = server();
     let token = server.client().acquire(&ask("r", "a", 60_000)).token();
     let mut waiters = [
-        queue(&server, &patient("nameless", json!({})), 1),
-        queue(&server, &patient("named", json!({"request_id": "1"})), 2),
+        server.enqueue(&patient("nameless", json!({})), 1),
+        server.enqueue(&patient("named", json!({"request_id": "1"})), 2),
     ];
     server.begin_stop();
     for waiter in &mut waiters {
@@ -90,7 +82,7 @@ fn a_release_during_the_stop_is_done_or_refused_and_grants_to_nobody_either_way(
     let mut holder = server.client();
     let token = holder.acquire(&ask("r", "a", 60_000)).token();
     let mut waiters: Vec<Client> = (1..=5)
-        .map(|i| queue(&server, &patient(&format!("w{i}"), json!({"request_id": "1"})), i))
+        .map(|i| server.enqueue(&patient(&format!("w{i}"), json!({"request_id": "1"})), i))
         .collect();
     server.begin_stop();
     // This response proves that the drain began before the release.
@@ -135,7 +127,7 @@ fn ghosts_of_a_killed_node_delay_a_live_waiter_by_their_ttl_at_most() {
             // Only a ticket with a request id can be reattached.
             let more = if i % 2 == 0 { json!({"request_id": "1"}) } else { json!({}) };
             let body = with(patient(&format!("g{i}"), more), json!({"ttl_ms": 5_000}));
-            queue(&server, &body, i)
+            server.enqueue(&body, i)
         })
         .collect();
     server.kill9();
@@ -152,4 +144,58 @@ fn ghosts_of_a_killed_node_delay_a_live_waiter_by_their_ttl_at_most() {
     // One TTL, the last ghost's claim window, and slack.
     let delay = released.elapsed();
     assert!(delay < Duration::from_secs(11), "the live one waited {delay:?}");
+}
+
+#[test]
+fn a_drain_answers_waiters_and_exits_with_success() {
+    let mut server = server();
+    let mut client = server.client();
+    let token = client.acquire(&ask("r", "a", 60_000)).token();
+    let mut waiters: Vec<Client> = (0..20)
+        .map(|i| {
+            let mut waiter = server.client();
+            let more = json!({"wait_ms": 60_000, "request_id": "1"});
+            waiter.begin_acquire(&with(ask("r", &format!("w{i}"), 60_000), more));
+            waiter
+        })
+        .collect();
+    eventually("all are in line", || client.queue_length("r") == 20);
+
+    let asked = Instant::now();
+    server.begin_stop();
+    for waiter in &mut waiters {
+        waiter.finish().problem(503, "shutting_down");
+    }
+    // Idle connections must not delay the exit.
+    let status = server.finish_stop(DRAIN);
+    assert!(status.success(), "{status}");
+    assert!(asked.elapsed() < DRAIN);
+
+    server.restart();
+    assert_eq!(server.client().holders("r"), [token]);
+}
+
+#[test]
+fn an_idle_node_stops_at_once() {
+    let mut server = server();
+    let _idle = server.client();
+    server.begin_stop();
+    let status = server.finish_stop(Duration::from_secs(5));
+    assert!(status.success(), "{status}");
+}
+
+#[test]
+fn a_second_process_on_the_same_data_is_refused_and_harms_nothing() {
+    let server = server();
+    let mut client = server.client();
+    let token = client.acquire(&ask("r", "a", 60_000)).token();
+
+    let refused = server.second().expect_err("two processes on one data directory");
+    assert!(!refused.status.success(), "{refused:?}");
+    let dir = server.data_dir().to_string_lossy();
+    assert!(refused.output.contains(&*dir), "it names the directory: {refused:?}");
+    assert!(refused.output.contains("process"), "it names the reason: {refused:?}");
+    assert!(!refused.output.contains("panicked"), "{refused:?}");
+
+    client.let_go("r", token);
 }

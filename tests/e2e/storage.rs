@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Child;
 use std::time::{Duration, Instant};
 
+use leasehold_harness::process::clean_command;
 use leasehold_harness::{Client, Disk, ask, eventually, json, with};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::configured;
+use crate::{LEASEHOLD, configured};
 
 const MIB: u64 = 1 << 20;
 
@@ -21,9 +22,7 @@ fn below_the_reserve_nothing_is_granted_and_everything_that_ends_something_goes_
     let kept = client.acquire(&ask("kept", "a", 60_000)).token();
     let short = client.acquire(&ask("short", "a", 3_000)).token();
     let lease = client.open_lease("a", 60_000);
-    let mut waiter = server.client();
-    waiter.begin_acquire(&with(ask("held", "b", 60_000), json!({"wait_ms": 60_000})));
-    eventually("somebody waits", || client.queue_length("held") == 1);
+    let mut waiter = server.enqueue(&ask("held", "b", 60_000), 1);
 
     // Below the reserve but above half of it, where the node frees the reserve.
     disk.fill(6 * MIB);
@@ -197,7 +196,7 @@ impl WaitingForSpace {
     fn start(dir: &Path) -> Self {
         let log = tempfile::NamedTempFile::new().expect("a file");
         let output = || log.as_file().try_clone().expect("a descriptor");
-        let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold"));
+        let mut command = clean_command(LEASEHOLD);
         command.args(["serve", "--listen", "127.0.0.1:0", "--data-dir"]).arg(dir);
         let child = command.stdout(output()).stderr(output()).spawn().expect("it starts");
         let waiting = Self { child, log };

@@ -3,7 +3,7 @@
 use leasehold_harness::redis::Redis;
 use leasehold_harness::{Server, Value, ask, json};
 
-use crate::cli::printed;
+use crate::cli::expect_ok;
 use crate::{configured, server};
 
 fn take(server: &Server, resource: &str) -> u64 {
@@ -31,7 +31,7 @@ fn a_floor_counts_from_the_first_grant_and_never_lowers_anything() {
 fn auto_goes_above_the_storage_once_and_a_restart_does_not_need_the_storage() {
     let (mut redis, mut server) = (Redis::start(), server());
     let url = redis.url();
-    printed(&server, &["fence", "install", "--redis", &url]);
+    expect_ok(&server, &["fence", "install", "--redis", &url]);
     let mut store = redis::Client::open(&*url).expect("an address");
     redis::cmd("FCALL")
         .arg(&["leasehold_seal", "1", "fence:{r}", "700"])

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Client, Server, Value, ask, eventually, json, with};
+use leasehold_harness::{Value, ask, eventually, json, with};
 
 use crate::server;
 
@@ -13,24 +13,13 @@ fn patient(resource: &str, client: &str, more: Value) -> Value {
     with(with(ask(resource, client, 10_000), json!({"wait_ms": 30_000})), more)
 }
 
-/// A new connection that stands in line as the `place`-th.
-#[track_caller]
-fn queue(server: &Server, body: &Value, place: u64) -> Client {
-    let mut waiter = server.client();
-    waiter.begin_acquire(body);
-    let resource = body["resource"].as_str().expect("a name");
-    let mut watcher = server.client();
-    eventually("the waiter is in line", || watcher.queue_length(resource) == place);
-    waiter
-}
-
 #[test]
 fn a_waiter_gets_the_lock_with_the_release_and_learns_how_long_it_waited() {
     let server = server();
     let mut holder = server.client();
     let token = holder.acquire(&ask("r", "a", 10_000)).token();
     let asked = Instant::now();
-    let mut waiter = queue(&server, &patient("r", "b", json!({})), 1);
+    let mut waiter = server.enqueue(&patient("r", "b", json!({})), 1);
     holder.let_go("r", token);
     let grant = waiter.finish();
     assert!(grant.token() > token);
@@ -59,8 +48,8 @@ fn a_waiter_that_hangs_up_without_a_request_id_leaves_the_line_at_once() {
     let server = server();
     let mut holder = server.client();
     let token = holder.acquire(&ask("r", "a", 30_000)).token();
-    let gone = queue(&server, &patient("r", "b", json!({})), 1);
-    let mut next = queue(&server, &patient("r", "c", json!({})), 2);
+    let gone = server.enqueue(&patient("r", "b", json!({})), 1);
+    let mut next = server.enqueue(&patient("r", "c", json!({})), 2);
     let hung_up = Instant::now();
     drop(gone);
     eventually("the line shortens", || holder.queue_length("r") == 1);
@@ -75,8 +64,8 @@ fn a_waiter_that_hangs_up_with_a_request_id_finds_its_place_again() {
     let mut holder = server.client();
     let token = holder.acquire(&ask("r", "a", 30_000)).token();
     let body = patient("r", "b", json!({"request_id": "1"}));
-    let gone = queue(&server, &body, 1);
-    let mut behind = queue(&server, &patient("r", "c", json!({})), 2);
+    let gone = server.enqueue(&body, 1);
+    let mut behind = server.enqueue(&patient("r", "c", json!({})), 2);
     drop(gone);
     let mut back = server.client();
     back.begin_acquire(&body);
@@ -97,7 +86,7 @@ fn the_place_of_a_waiter_that_does_not_come_back_is_kept_for_one_window_only() {
     let server = server();
     let mut holder = server.client();
     holder.acquire(&ask("r", "a", 30_000)).token();
-    let gone = queue(&server, &patient("r", "b", json!({"request_id": "1"})), 1);
+    let gone = server.enqueue(&patient("r", "b", json!({"request_id": "1"})), 1);
     let hung_up = Instant::now();
     drop(gone);
     eventually("the place is given up", || holder.queue_length("r") == 0);
@@ -114,12 +103,12 @@ fn a_waiter_that_is_away_is_passed_over_but_not_forgotten() {
     let mut away = server.client();
     away.acquire(&body).problem(409, "wait_timeout");
     assert_eq!(holder.queue_length("r"), 1, "its place is kept");
-    let mut here = queue(&server, &patient("r", "c", json!({})), 2);
+    let mut here = server.enqueue(&patient("r", "c", json!({})), 2);
     holder.let_go("r", token);
     let grant = here.finish();
     assert_eq!(grant.ok()["client_id"], "c", "only who is there is served");
 
-    let mut last = queue(&server, &patient("r", "d", json!({})), 2);
+    let mut last = server.enqueue(&patient("r", "d", json!({})), 2);
     away.begin_acquire(&with(body, json!({"wait_ms": 100})));
     eventually("it is there again", || holder.lock("r")["queue"][0]["client_id"] == "b");
     holder.let_go("r", grant.token());
@@ -137,8 +126,8 @@ fn a_waiter_that_never_reads_its_grant_delays_the_next_by_its_ttl() {
     let server = server();
     let mut holder = server.client();
     let token = holder.acquire(&ask("r", "a", 30_000)).token();
-    let silent = queue(&server, &patient("r", "b", json!({"ttl_ms": 1_500})), 1);
-    let mut next = queue(&server, &patient("r", "c", json!({})), 2);
+    let silent = server.enqueue(&patient("r", "b", json!({"ttl_ms": 1_500})), 1);
+    let mut next = server.enqueue(&patient("r", "c", json!({})), 2);
     let released = Instant::now();
     holder.let_go("r", token);
     assert_eq!(next.finish().ok()["client_id"], "c");
@@ -154,8 +143,8 @@ fn a_grant_that_must_be_claimed_passes_on_when_nobody_claims_it() {
     let mut holder = server.client();
     let token = holder.acquire(&ask("r", "a", 30_000)).token();
     let claim = json!({"claim_ms": 700});
-    let mut careless = queue(&server, &patient("r", "b", claim.clone()), 1);
-    let mut careful = queue(&server, &patient("r", "c", claim), 2);
+    let mut careless = server.enqueue(&patient("r", "b", claim.clone()), 1);
+    let mut careful = server.enqueue(&patient("r", "c", claim), 2);
     holder.let_go("r", token);
     let lost = careless.finish().token();
     let kept = careful.finish().token();
@@ -170,7 +159,7 @@ fn a_cancelled_wait_ends_at_once_and_leaves_the_line() {
     let server = server();
     let mut holder = server.client();
     let token = holder.acquire(&ask("r", "a", 30_000)).token();
-    let mut waiter = queue(&server, &patient("r", "b", json!({"request_id": "1"})), 1);
+    let mut waiter = server.enqueue(&patient("r", "b", json!({"request_id": "1"})), 1);
     let cancelled = Instant::now();
     let cancel = json!({"client_id": "b", "request_id": "1"});
     assert_eq!(holder.post("/v1/cancel-wait", &cancel).ok()["cancelled"], true);
@@ -191,9 +180,9 @@ fn shared_holders_go_together_and_an_exclusive_waiter_stops_later_ones() {
     let one = client.acquire(&with(ask("r", "s1", 30_000), shared.clone())).token();
     let two = client.acquire(&with(ask("r", "s2", 30_000), shared.clone())).token();
     assert_eq!(client.holders("r").len(), 2);
-    let mut writer = queue(&server, &patient("r", "x", json!({})), 1);
-    let mut third = queue(&server, &patient("r", "s3", shared.clone()), 2);
-    let mut fourth = queue(&server, &patient("r", "s4", shared), 3);
+    let mut writer = server.enqueue(&patient("r", "x", json!({})), 1);
+    let mut third = server.enqueue(&patient("r", "s3", shared.clone()), 2);
+    let mut fourth = server.enqueue(&patient("r", "s4", shared), 3);
     client.let_go("r", one);
     assert!(!writer.has_answer(), "one shared holder is left");
     client.let_go("r", two);
@@ -204,4 +193,26 @@ fn shared_holders_go_together_and_an_exclusive_waiter_stops_later_ones() {
     let mut holders = client.holders("r");
     holders.sort_unstable();
     assert_eq!(holders, tokens);
+}
+
+#[test]
+fn a_lone_waiter_is_told_that_its_wait_is_over_two_hundred_times_in_a_row() {
+    let server = server();
+    let mut client = server.client();
+    client.acquire(&ask("r", "holder", 600_000)).token();
+    // The node is idle, so no other command flushes the batch. The shortest waits end before their
+    // commands commit.
+    for round in 0..200u64 {
+        let wait_ms = [1, 2, 5, 20, 100][round as usize % 5];
+        let wait = with(ask("r", "waiter", 10_000), json!({"wait_ms": wait_ms}));
+        let answer = client.acquire(&wait);
+        // Leaving the queue is a separate log entry, which must commit too.
+        assert_eq!(answer.status, 409, "round {round}: {answer}");
+        let problem = answer.problem(409, "wait_timeout");
+        assert!(problem["waited_ms"].as_u64() >= Some(wait_ms), "round {round}: {problem}");
+        let took = answer.received - answer.sent;
+        assert!(took >= Duration::from_millis(wait_ms), "round {round}: {took:?}");
+        assert!(took < Duration::from_secs(5), "round {round}: {took:?}");
+    }
+    assert_eq!(client.queue_length("r"), 0);
 }

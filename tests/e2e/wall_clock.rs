@@ -7,12 +7,13 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use leasehold_client::{Client, Lost};
-use leasehold_harness::process::{children, client_of, freeze, lives, signal};
+use leasehold_harness::process::{
+    children, client_of, finish, first_line, freeze, lives, signal, text,
+};
 use leasehold_harness::{Server, WallClock, eventually};
 use rustix::process::Signal;
 
-use crate::exec::{exec, finish, text};
-use crate::notices::first_line;
+use crate::exec::exec;
 use crate::server;
 
 const HOLDER: &str = "WALL_CLOCK_HOLDER";
@@ -68,7 +69,7 @@ fn a_guard_is_lost_after_a_jump_past_its_validity() {
     let mut child = client_of(&program.to_string_lossy(), &server)
         .args(["wall_clock::the_holder", "--exact", "--ignored", "--nocapture"])
         .envs(clock.environment())
-        .env(HOLDER, format!("http://{}", server.addr()))
+        .env(HOLDER, server.url())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()

@@ -2,69 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Client, Value, WatchItem, Watcher, ask, eventually, json, with};
+use leasehold_harness::churn::{changes_in, revision};
+use leasehold_harness::{Client, Value, WatchItem, Watcher, ask, by_tier, churn, eventually, json};
 
 use crate::{configured, server};
 
 /// Longer than a stop takes on a loaded machine.
 const PATIENCE: Duration = Duration::from_secs(30);
-
-/// Acquires and releases `rounds` times on each of four connections. Returns resources by token.
-fn traffic(addr: SocketAddr, rounds: u64, name: &str) -> BTreeMap<u64, String> {
-    std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..4)
-            .map(|worker| scope.spawn(move || work(addr, rounds, &format!("{name}/{worker}"))))
-            .collect();
-        workers.into_iter().flat_map(|worker| worker.join().expect("a worker ends")).collect()
-    })
-}
-
-fn work(addr: SocketAddr, rounds: u64, resource: &str) -> Vec<(u64, String)> {
-    let mut client = Client::new(addr);
-    let round = |_| {
-        let token = client.acquire(&ask(resource, "worker", 60_000)).token();
-        client.let_go(resource, token);
-        (token, resource.to_owned())
-    };
-    (0..rounds).map(round).collect()
-}
-
-fn revision(event: &Value) -> u64 {
-    let text = event["revision"].as_str().expect("an event has its revision");
-    text.parse().expect("revisions are numbers to the server")
-}
-
-/// Asserts that the events grant and release exactly these tokens, in revision order.
-fn tells_of(events: &[Value], tokens: &BTreeMap<u64, String>) {
-    let of = |kind: &str| -> BTreeMap<u64, String> {
-        let events = events.iter().filter(|event| event["event"] == kind);
-        let token = |event: &Value| event["token"].as_u64().expect("a grant has its token");
-        events.map(|e| (token(e), e["resource"].as_str().unwrap_or_default().to_owned())).collect()
-    };
-    assert_eq!(of("granted"), *tokens);
-    assert_eq!(of("released"), *tokens);
-    for pair in events.windows(2) {
-        assert!(revision(&pair[0]) < revision(&pair[1]), "{pair:?}");
-    }
-}
-
-/// Collects events up to the revision `last`.
-fn follow(watcher: &mut Watcher, last: u64) -> Vec<Value> {
-    let mut events: Vec<Value> = Vec::new();
-    while events.last().is_none_or(|event| revision(event) < last) {
-        events.push(watcher.wait().event());
-    }
-    events
-}
-
-fn present(client: &mut Client) -> u64 {
-    let answer = client.get("/v1/lock?resource=nothing");
-    let revision = answer.header("leasehold-revision").expect("it says what it saw");
-    revision.parse().expect("revisions are numbers to the server")
-}
 
 #[test]
 fn a_watcher_that_is_cut_again_and_again_is_told_of_everything_once_and_in_order() {
@@ -73,31 +20,31 @@ fn a_watcher_that_is_cut_again_and_again_is_told_of_everything_once_and_in_order
     let mut watcher = Watcher::new(addr, "", None);
     watcher.connect();
     let start = watcher.position().expect("it says where it is");
-    let (tokens, events) = std::thread::scope(|scope| {
-        let traffic = scope.spawn(|| traffic(addr, 1_250, "r"));
+    let count = by_tier(1_000, 10_000);
+    let (expected, events) = std::thread::scope(|scope| {
+        let traffic = scope.spawn(|| churn::paced(&[addr], "r", count));
         let mut events: Vec<Value> = Vec::new();
         let mut last = None;
         let (mut cuts, mut cut_at) = (0, Instant::now() + Duration::from_millis(50));
         while last.is_none_or(|last| events.last().map_or(start, revision) < last) {
             if last.is_none() && traffic.is_finished() {
-                last = Some(present(&mut Client::new(addr)));
+                last = Some(Client::new(addr).revision());
             }
             if Instant::now() >= cut_at {
                 watcher.cut();
                 cuts += 1;
                 cut_at = Instant::now() + Duration::from_millis(50);
             }
-            if let Some(told) = watcher.next_within(Duration::from_millis(20)) {
-                events.push(told.event());
+            if let Some(seen) = watcher.next_within(Duration::from_millis(20)) {
+                events.push(seen.event());
             }
         }
         assert!(cuts > 3, "it was cut {cuts} times");
         (traffic.join().expect("the traffic ends"), events)
     });
-    assert_eq!(events.len(), 10_000);
-    let told: Vec<u64> = events.iter().map(revision).collect();
-    assert_eq!(told, (start + 1..=start + 10_000).collect::<Vec<_>>(), "each once, in order");
-    tells_of(&events, &tokens);
+    let seen: Vec<u64> = events.iter().map(revision).collect();
+    assert_eq!(seen, (start + 1..).take(count).collect::<Vec<_>>(), "each once, in order");
+    assert_eq!(changes_in(&events), expected);
 }
 
 #[test]
@@ -108,15 +55,15 @@ fn a_watcher_that_stalls_is_cut_off_and_misses_nothing() {
     watcher.connect();
     let start = watcher.position().expect("it says where it is");
     // Long names overflow the socket buffers.
-    let tokens = traffic(addr, 1_250, &"n".repeat(500));
+    let expected = churn::bulk(&[addr], &"n".repeat(500), 10_000);
     let mut client = server.client();
     eventually("the stream is cut off", || client.metric("leasehold_watch_streams") == 0);
     // The watcher reads one buffered event and resumes from there.
     let mut events = vec![watcher.wait().event()];
     let mut watcher = watcher.widened();
-    events.extend(follow(&mut watcher, start + 10_000));
+    events.extend(watcher.follow(start + 10_000));
     assert_eq!(events.len(), 10_000);
-    tells_of(&events, &tokens);
+    assert_eq!(changes_in(&events), expected);
 }
 
 #[test]
@@ -125,16 +72,15 @@ fn a_list_and_a_watch_from_its_revision_have_no_hole_between_them() {
     let addr = server.addr();
     let held = |client: &mut Client| -> (BTreeMap<u64, String>, u64) {
         let answer = client.get("/v1/locks?prefix=r/&limit=1000");
-        let at = answer.header("leasehold-revision").expect("it says what it saw").to_owned();
         let items = answer.ok()["items"].as_array().cloned().expect("a page has items");
         let holder = |item: &Value| {
             let token = item["holders"][0]["token"].as_u64()?;
             Some((token, item["resource"].as_str()?.to_owned()))
         };
-        (items.iter().filter_map(holder).collect(), at.parse().expect("a number to the server"))
+        (items.iter().filter_map(holder).collect(), answer.revision())
     };
     std::thread::scope(|scope| {
-        let traffic = scope.spawn(|| traffic(addr, 400, "r"));
+        let traffic = scope.spawn(|| churn::paced(&[addr], "r", by_tier(400, 3_200)));
         let mut client = server.client();
         let mut views = Vec::new();
         while !traffic.is_finished() {
@@ -145,11 +91,12 @@ fn a_list_and_a_watch_from_its_revision_have_no_hole_between_them() {
         traffic.join().expect("the traffic ends");
         client.acquire(&ask("r/last", "a", 60_000)).token();
         let (expected, last) = held(&mut client);
-        // Check a sample from the whole run.
+        // Check a sample of the distinct revisions.
+        views.dedup_by_key(|(_, watcher)| watcher.position());
         let step = views.len().div_ceil(20);
         for (mut state, mut watcher) in views.into_iter().step_by(step) {
             let from = watcher.position();
-            for event in follow(&mut watcher, last) {
+            for event in watcher.follow(last) {
                 let token = event["token"].as_u64().expect("a grant has its token");
                 let resource = event["resource"].as_str().unwrap_or_default().to_owned();
                 match event["event"].as_str() {
@@ -166,24 +113,21 @@ fn a_list_and_a_watch_from_its_revision_have_no_hole_between_them() {
 #[test]
 fn changes_are_kept_over_a_crash_and_what_is_not_kept_is_a_gap() {
     let mut server = configured().flag("--events-max", 1_000).start();
-    let founded = present(&mut server.client());
-    let tokens = traffic(server.addr(), 50, "before");
+    let founded = server.client().revision();
+    let expected = churn::bulk(&[server.addr()], "before", 400);
     let last = founded + 400;
     let mut watcher = Watcher::new(server.addr(), "", Some(0));
-    let first = follow(&mut watcher, last);
-    tells_of(&first, &tokens);
+    let first = watcher.follow(last);
+    assert_eq!(changes_in(&first), expected);
 
-    server.kill9();
-    server.restart();
+    server.crash_and_restart();
     let mut again = Watcher::new(server.addr(), "", Some(0));
-    assert_eq!(follow(&mut again, last), first, "the same after a crash");
+    assert_eq!(again.follow(last), first, "the same after a crash");
 
     // A clean stop flushes the events. After it the node has only those on disk.
-    traffic(server.addr(), 400, "after");
-    let newest = present(&mut server.client());
-    server.begin_stop();
-    assert!(server.finish_stop(PATIENCE).success());
-    server.restart();
+    churn::bulk(&[server.addr()], "after", 3_200);
+    let newest = server.client().revision();
+    server.stop_and_restart();
     let mut late = Watcher::new(server.addr(), "", Some(5));
     let WatchItem::Gap(5, to) = late.wait() else { panic!("what is gone is said to be gone") };
     assert!(newest - to >= 1_000 && newest - to < 2_000, "{to} of {newest}");
@@ -242,34 +186,31 @@ fn each_filter_lets_its_own_through() {
     client
         .call("PUT", "/v1/domains?domain=a", &[("If-None-Match", "*")], b"{\"queue_max\":1}")
         .ok();
-    let last = present(&mut client);
+    let last = client.revision();
 
-    let kinds = |query: &str| -> Vec<String> {
-        let mut watcher = Watcher::new(server.addr(), query, Some(0));
-        let mut told = Vec::new();
+    // Connected together, the streams wait for their first heartbeat at the same time.
+    let queries = ["resource=a/1", "prefix=a/1", "domain=default", "domain=a", ""];
+    let mut watchers = queries.map(|query| Watcher::new(server.addr(), query, Some(0)));
+    watchers.iter_mut().for_each(Watcher::connect);
+    let [resource, prefix, default, domain, all] = watchers.map(|mut watcher| {
+        let mut seen = Vec::new();
         while watcher.position().is_none_or(|at| at < last) {
-            // Silence moves the position as well, though nothing is told.
-            let Some(WatchItem::Event(event)) = watcher.next_within(Duration::from_secs(15)) else {
+            // A heartbeat moves the position past the filtered events.
+            let Some(WatchItem::Event(event)) = watcher.next_within(Duration::from_secs(1)) else {
                 continue;
             };
             let resource = event["resource"].as_str().unwrap_or("-");
-            told.push(format!("{} {resource}", event["event"].as_str().unwrap_or_default()));
+            seen.push(format!("{} {resource}", event["event"].as_str().unwrap_or_default()));
         }
-        told
-    };
-    assert_eq!(kinds("resource=a/1"), ["granted a/1", "released a/1"]);
-    assert_eq!(
-        kinds("prefix=a/1"),
-        ["granted a/1", "released a/1", "granted a/12", "released a/12"]
-    );
-    assert_eq!(kinds("domain=default"), ["granted b", "released b"]);
+        seen
+    });
+    assert_eq!(resource, ["granted a/1", "released a/1"]);
+    assert_eq!(prefix, ["granted a/1", "released a/1", "granted a/12", "released a/12"]);
+    assert_eq!(default, ["granted b", "released b"]);
     let of_a = ["granted a/1", "released a/1", "granted a/12", "released a/12"];
-    assert_eq!(kinds("domain=a")[..4], of_a);
-    assert_eq!(kinds("domain=a")[4..], ["domain_changed -", "audited -"]);
-    assert_eq!(
-        kinds("")[7..],
-        ["lease_opened -", "lease_ended -", "domain_changed -", "audited -"]
-    );
+    assert_eq!(domain[..4], of_a);
+    assert_eq!(domain[4..], ["domain_changed -", "audited -"]);
+    assert_eq!(all[7..], ["lease_opened -", "lease_ended -", "domain_changed -", "audited -"]);
 }
 
 #[test]
@@ -278,26 +219,22 @@ fn waiting_is_told_too_and_no_lease_id_is() {
     let mut watcher = Watcher::new(server.addr(), "resource=r", Some(0));
     let mut holder = server.client();
     let token = holder.acquire(&ask("r", "a", 60_000)).token();
-    let mut waiter = server.client();
-    waiter.begin_acquire(&with(ask("r", "b", 60_000), json!({"wait_ms": 60_000})));
-    eventually("it waits", || holder.queue_length("r") == 1);
-    let mut gone = server.client();
-    gone.begin_acquire(&with(ask("r", "c", 60_000), json!({"wait_ms": 60_000})));
-    eventually("so does another", || holder.queue_length("r") == 2);
+    let mut waiter = server.enqueue(&ask("r", "b", 60_000), 1);
+    let gone = server.enqueue(&ask("r", "c", 60_000), 2);
     drop(gone);
     eventually("which leaves", || holder.queue_length("r") == 1);
     holder.let_go("r", token);
     waiter.finish().ok();
 
-    let mut told = Vec::new();
+    let mut seen = Vec::new();
     for _ in 0..6 {
         let event = watcher.wait().event();
         assert!(!event.to_string().contains("lease_id"), "{event}");
         let word = |name: &str| event[name].as_str().unwrap_or("-").to_owned();
-        told.push([word("event"), word("client_id"), word("how")].join(" "));
+        seen.push([word("event"), word("client_id"), word("how")].join(" "));
     }
     assert_eq!(
-        told,
+        seen,
         [
             "granted a -",
             "queued b -",

@@ -2,17 +2,13 @@
 
 use leasehold_harness::{Client, Value, ask, eventually, json, with};
 
-use crate::cli::{document, leasehold, printed};
+use crate::cli::{document, expect_ok, leasehold};
 use crate::server;
 
 /// The client `a` takes this many locks. Returns their names in order.
 fn hold(client: &mut Client, count: usize) -> Vec<String> {
     let names: Vec<_> = (0..count).map(|n| format!("r/{n:05}")).collect();
-    for names in names.chunks(256) {
-        let take = |name: &String| with(ask(name, "a", 600_000), json!({"op": "acquire"}));
-        let operations: Vec<_> = names.iter().map(take).collect();
-        client.post("/v1/batch", &json!({"operations": operations})).ok();
-    }
+    client.acquire_all(names.clone(), "a", 600_000);
     names
 }
 
@@ -28,7 +24,7 @@ fn a_pipe_gets_every_row() {
     let server = server();
     let names = hold(&mut server.client(), 1_100);
     for list in [&["locks"][..], &["locks", "--all"], &["grants"], &["leases", "list"]] {
-        assert_eq!(printed(&server, list).lines().count(), 1_101, "one head: {list:?}");
+        assert_eq!(expect_ok(&server, list).lines().count(), 1_101, "one head: {list:?}");
     }
     let all = document(&server, &["locks"]);
     assert_eq!(resources(&all), names);

@@ -1,6 +1,6 @@
 //! `/v1/lock/why`: why a client waits or would wait.
 
-use leasehold_harness::{Client, Server, Value, ask, ask_on, encode, eventually, json, with};
+use leasehold_harness::{Client, Value, ask, ask_on, encode, eventually, json, with};
 
 use crate::server;
 
@@ -9,16 +9,6 @@ fn why(client: &mut Client, resource: &str, query: &str) -> Value {
     let answer = client.get(&format!("/v1/lock/why?resource={}&{query}", encode(resource)));
     assert!(answer.header("leasehold-revision").is_some(), "{answer}");
     answer.ok()
-}
-
-#[track_caller]
-fn waiting(server: &Server, body: &Value, place: u64) -> Client {
-    let mut waiter = server.client();
-    waiter.begin_acquire(&with(body.clone(), json!({"wait_ms": 30_000})));
-    let resource = body["resource"].as_str().expect("a name");
-    let mut watcher = server.client();
-    eventually("it is in line", || watcher.queue_length(resource) == place);
-    waiter
 }
 
 #[test]
@@ -50,8 +40,8 @@ fn a_client_learns_whether_it_holds_or_waits_and_for_whom() {
         "{text}"
     );
 
-    let _first = waiting(&server, &ask("r", "b", 60_000), 1);
-    let _second = waiting(&server, &with(ask("r", "c", 60_000), json!({"request_id": "two"})), 2);
+    let _first = server.enqueue(&ask("r", "b", 60_000), 1);
+    let _second = server.enqueue(&with(ask("r", "c", 60_000), json!({"request_id": "two"})), 2);
     let waits = why(&mut client, "r", "client_id=c");
     assert_eq!(
         (&waits["state"], &waits["waiter"]["position"]),
@@ -75,7 +65,7 @@ fn a_request_is_found_by_its_id_with_and_without_its_client() {
     let server = server();
     let mut client = server.client();
     client.acquire(&with(ask("r", "a", 60_000), json!({"request_id": "one"}))).token();
-    let _waiter = waiting(&server, &with(ask("r", "b", 60_000), json!({"request_id": "two"})), 1);
+    let _waiter = server.enqueue(&with(ask("r", "b", 60_000), json!({"request_id": "two"})), 1);
     for (query, state, who) in [
         ("request_id=one", "holds", json!("a")),
         ("request_id=two", "waits", json!("b")),
@@ -100,7 +90,7 @@ fn the_nearest_eight_are_named_and_all_are_counted() {
     let mut client = server.client();
     client.acquire(&ask("r", "a", 60_000)).token();
     let _line: Vec<Client> =
-        (0..10).map(|i| waiting(&server, &ask("r", &format!("w{i}"), 60_000), i + 1)).collect();
+        (0..10).map(|i| server.enqueue(&ask("r", &format!("w{i}"), 60_000), i + 1)).collect();
     let last = why(&mut client, "r", "client_id=w9");
     let ahead: Vec<&str> = last["ahead"]
         .as_array()
@@ -118,7 +108,7 @@ fn a_place_that_is_kept_without_a_request_is_said_to_be_one() {
     let mut client = server.client();
     client.acquire(&ask("r", "a", 60_000)).token();
     let body = with(ask("r", "b", 60_000), json!({"request_id": "one", "claim_ms": 60_000}));
-    let waiter = waiting(&server, &body, 1);
+    let waiter = server.enqueue(&body, 1);
     drop(waiter);
     eventually("nobody waits any more", || {
         why(&mut client, "r", "client_id=b")["state"] == "detached"
@@ -133,7 +123,7 @@ fn a_circle_is_shown_even_if_no_request_said_what_it_holds() {
     let lease = client.open_lease("two", 60_000);
     client.acquire(&ask_on("b", "two", &lease)).token();
     // The explicit lease links the wait to the held lock.
-    let _waits = waiting(&server, &ask_on("a", "two", &lease), 1);
+    let _waits = server.enqueue(&ask_on("a", "two", &lease), 1);
     let would = why(&mut client, "b", "client_id=one");
     assert_eq!(would["state"], "would_wait", "{would}");
     let steps: Vec<_> = would["cycle"]

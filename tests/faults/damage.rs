@@ -59,13 +59,13 @@ fn a_harmed_data_file_is_refused_by_name_and_left_untouched() {
             fs::write(path, &bytes).expect("the file can be harmed");
             let harmed = read(server.data_dir());
 
-            let told = format!("{} {harm}", path.display());
-            let refused = server.try_restart().expect_err(&told);
-            assert!(refused.status.code().is_some_and(|code| code != 0), "{told}: {refused:?}");
-            assert!(!refused.output.contains("panicked"), "{told}: {refused:?}");
+            let case = format!("{} {harm}", path.display());
+            let refused = server.try_restart().expect_err(&case);
+            assert!(refused.status.code().is_some_and(|code| code != 0), "{case}: {refused:?}");
+            assert!(!refused.output.contains("panicked"), "{case}: {refused:?}");
             let name = path.file_name().expect("a file has a name").to_string_lossy();
-            assert!(refused.output.contains(&*name), "{told}: {refused:?}");
-            assert!(read(server.data_dir()) == harmed, "{told}: something was changed");
+            assert!(refused.output.contains(&*name), "{case}: {refused:?}");
+            assert!(read(server.data_dir()) == harmed, "{case}: something was changed");
             fs::write(path, &whole[path]).expect("the file can be restored");
         }
     }

@@ -5,17 +5,17 @@ use std::fs::{self, File};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus, Stdio};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold_harness::process::{children, client_of, lives, signal, signal_group, state};
-use leasehold_harness::{Random, Server, within};
+use leasehold_harness::{Random, Server, rounds, within};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::exec_job::{Record, now, read, record};
-use crate::server;
+use crate::{LEASEHOLD, server};
+use Fault::*;
 
 const TTL: Duration = Duration::from_millis(1_200);
 const LANES: u64 = 4;
@@ -49,8 +49,6 @@ enum Fault {
     ServerLong,
 }
 
-use Fault::*;
-
 const FAULTS: [Fault; 11] = [
     KillExec,
     KillAll,
@@ -67,24 +65,24 @@ const FAULTS: [Fault; 11] = [
 
 struct Exec {
     child: Child,
-    said: PathBuf,
+    log: PathBuf,
 }
 
 impl Exec {
     fn start(server: &Server, resource: &str, dir: &Path, name: &str, span: Duration) -> Self {
-        let said = dir.join(name);
-        let mut command = client_of(env!("CARGO_BIN_EXE_leasehold"), server);
+        let log = dir.join(name);
+        let mut command = client_of(LEASEHOLD, server);
         command.args(["exec", "--resource", resource, "--wait", "60s", "--client-id", name]);
         command.args(["--ttl", &format!("{}ms", TTL.as_millis())]);
         record(&mut command, &dir.join("record"), span);
         let child = command
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(File::create(&said).expect("a file"))
+            .stderr(File::create(&log).expect("a file"))
             .process_group(0)
             .spawn()
             .expect("the binary is there");
-        Self { child, said }
+        Self { child, log }
     }
 
     fn pid(&self) -> u32 {
@@ -101,7 +99,7 @@ impl Exec {
     }
 
     fn read_log(&self) -> String {
-        fs::read_to_string(&self.said).unwrap_or_default()
+        fs::read_to_string(&self.log).unwrap_or_default()
     }
 }
 
@@ -263,12 +261,12 @@ impl<'a> Round<'a> {
         if !matches!(fault, KillJob | ServerShort) {
             assert!(next.at >= self.not_before, "{fault:?}: the second started too early");
         }
-        let said = self.first.read_log();
+        let log = self.first.read_log();
         let tells = match fault {
             KillJob | ServerShort | KillAll => true,
-            _ => said.contains("lost: "),
+            _ => log.contains("lost: "),
         };
-        assert!(tells, "{fault:?}: it says why:\n{said}");
+        assert!(tells, "{fault:?}: it says why:\n{log}");
     }
 }
 
@@ -288,14 +286,12 @@ fn some<T>(list: Vec<T>) -> Option<Vec<T>> {
 
 #[test]
 fn whatever_is_killed_or_frozen_two_jobs_never_run_at_once() {
-    let rounds = std::env::var("LEASEHOLD_EXEC_ROUNDS").ok().and_then(|text| text.parse().ok());
-    let rounds: u64 = rounds.unwrap_or(100);
+    let rounds = rounds("LEASEHOLD_EXEC_ROUNDS", 2 * FAULTS.len() as u64, 100);
     let seed = Random::seed_from_environment();
     let next = AtomicU64::new(0);
-    let counts = Mutex::new([0_u32; FAULTS.len()]);
     std::thread::scope(|scope| {
         for lane in 0..LANES {
-            let (next, counts) = (&next, &counts);
+            let next = &next;
             scope.spawn(move || {
                 let server = server();
                 let mut random = Random::new(seed ^ lane);
@@ -307,11 +303,8 @@ fn whatever_is_killed_or_frozen_two_jobs_never_run_at_once() {
                     // Rotate the faults, so that a short run covers all of them.
                     let kind = number as usize % FAULTS.len();
                     Round::begin(&server, number, FAULTS[kind], &mut random).run(&mut random);
-                    counts.lock().expect("no lane panicked")[kind] += 1;
                 }
             });
         }
     });
-    let counts = counts.into_inner().expect("no lane panicked");
-    assert_eq!(counts.iter().sum::<u32>() as u64, rounds);
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold_harness::{
-    Client, History, Random, Response, Server, Value, ask, ask_on, json, with, within,
+    Client, History, Random, Response, Server, Value, ask, ask_on, json, rounds, with, within,
 };
 
 use crate::server;
@@ -22,8 +22,7 @@ enum Open {
 
 #[test]
 fn no_acknowledged_grant_or_release_is_lost_and_no_token_is_issued_twice() {
-    let rounds = std::env::var("LEASEHOLD_KILL_ROUNDS").ok();
-    let rounds: u64 = rounds.and_then(|text| text.parse().ok()).unwrap_or(20);
+    let rounds = rounds("LEASEHOLD_KILL_ROUNDS", 4, 20);
     let seed = Random::seed_from_environment();
     let mut server = server();
     let history = History::default();

@@ -7,6 +7,8 @@ mod kill;
 
 use leasehold_harness::Server;
 
+const LEASEHOLD: &str = env!("CARGO_BIN_EXE_leasehold");
+
 fn server() -> Server {
-    Server::builder(env!("CARGO_BIN_EXE_leasehold")).start()
+    Server::builder(LEASEHOLD).start()
 }

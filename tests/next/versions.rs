@@ -43,7 +43,7 @@ fn depose(cluster: &mut Cluster, id: u64) -> u64 {
 }
 
 #[track_caller]
-fn says(cluster: &Cluster, id: u64, what: &str) {
+fn await_log(cluster: &Cluster, id: u64, what: &str) {
     within(PATIENCE, what, || cluster.node(id).read_log().contains(what).then_some(()));
 }
 
@@ -101,8 +101,8 @@ fn a_cluster_is_upgraded_node_by_node_and_nothing_older_comes_back() {
 
     // The new leader proposes new commands while one member is still old.
     let leader = depose(&mut cluster, last);
-    says(&cluster, leader, "a newer command was held back");
-    says(&cluster, leader, &format!("to_upgrade=[{last}]"));
+    await_log(&cluster, leader, "a newer command was held back");
+    await_log(&cluster, leader, &format!("to_upgrade=[{last}]"));
     let between = take(&cluster, last, "between");
     assert!(between > first, "{between} > {first}");
     for id in 1..=3 {
@@ -110,13 +110,13 @@ fn a_cluster_is_upgraded_node_by_node_and_nothing_older_comes_back() {
     }
     // An absent member may return with the old binary, so the level stays.
     cluster.kill9(last);
-    says(&cluster, cluster.leader(), &format!("not_answering=[{last}]"));
+    await_log(&cluster, cluster.leader(), &format!("not_answering=[{last}]"));
     assert!(!cluster.node(leader).read_log().contains("a newer command was applied"));
     let old_files = files(cluster.node(last).data_dir());
 
     cluster.node_mut(last).run_from(NEXT);
     cluster.restart(last);
-    says(&cluster, cluster.leader(), "a newer command was applied");
+    await_log(&cluster, cluster.leader(), "a newer command was applied");
     for id in 1..=3 {
         at_level(&cluster, id, LEVEL + 1);
     }
@@ -149,7 +149,7 @@ fn a_node_alone_goes_to_the_next_release_and_not_back() {
     let token = take(&cluster, 1, "r");
     at_level(&cluster, 1, LEVEL);
     run_from(&mut cluster, 1, NEXT);
-    says(&cluster, 1, "a newer command was applied");
+    await_log(&cluster, 1, "a newer command was applied");
     assert_eq!(cluster.client(1).holders("r"), [token]);
     cluster.kill9(1);
     cluster.node_mut(1).run_from(THIS);

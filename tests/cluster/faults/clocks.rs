@@ -1,10 +1,11 @@
 //! Wall clock jumps. No guarantee depends on the wall clock.
 
+use crate::PATIENCE;
 use std::time::{Duration, Instant};
 
 use leasehold_harness::{Cluster, WallClock, ahead, json, within};
 
-use super::trial::{PATIENCE, Trial, nodes, trial};
+use super::trial::{Trial, nodes, trial};
 
 /// One step, in seconds.
 const HOUR: i64 = 3_600;

@@ -1,11 +1,12 @@
 //! Disks that are full or slow.
 
+use crate::PATIENCE;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use leasehold_harness::{Client, Disk, ask, json, slow_sync, with, within};
 
-use super::trial::{PATIENCE, Trial, is_long, nodes, trial};
+use super::trial::{Trial, is_long, nodes, trial};
 
 const MIB: u64 = 1 << 20;
 const DISK: u64 = 48 * MIB;
@@ -59,7 +60,7 @@ fn all_but_the_leader_are_short(trial: &mut Trial<'_>, disks: &[Disk]) {
     let mut client = trial.cluster.client(leader);
     let token =
         within(PATIENCE, "there is something to give back", || granted(&mut client, "kept"));
-    let others: Vec<u64> = trial.cluster.up().into_iter().filter(|id| *id != leader).collect();
+    let others = trial.cluster.others(leader);
     others.iter().for_each(|id| disk(disks, *id).fill(SHORT));
     refused_for_want_of_space(&mut client);
     client.let_go("kept", token);
@@ -91,7 +92,7 @@ fn a_majority_is_short(trial: &mut Trial<'_>, disks: &[Disk]) {
 /// Client writes use up the followers' space. The leader must stop granting before they run out.
 fn writes_fill_what_is_left(trial: &mut Trial<'_>, disks: &[Disk]) {
     let leader = trial.cluster.leader();
-    let others: Vec<u64> = trial.cluster.up().into_iter().filter(|id| *id != leader).collect();
+    let others = trial.cluster.others(leader);
     others.iter().for_each(|id| disk(disks, *id).fill(LITTLE));
     std::thread::scope(|scope| {
         for writer in 0..WRITERS {

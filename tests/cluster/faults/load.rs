@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Random, Roaming, Value, WatchItem, Watcher, ask, json, with};
+use leasehold_harness::{Random, Response, Roaming, Value, WatchItem, Watcher, ask, json, with};
 
 use super::trial::Scene;
 
@@ -24,7 +24,7 @@ pub(super) struct Worker<'a> {
 }
 
 /// The parameters of an acquire.
-struct Errand {
+struct Request {
     resource: String,
     request: String,
     shared: bool,
@@ -52,18 +52,18 @@ impl<'a> Worker<'a> {
             if !self.scene.goes_on() {
                 return;
             }
-            let errand = self.draw(request);
-            if let Some(held) = self.acquire(&errand) {
-                self.use_up(held, errand.ttl);
+            let plan = self.draw(request);
+            if let Some(held) = self.acquire(&plan) {
+                self.use_up(held, plan.ttl);
             }
             // Spread the requests over all nodes.
             if self.random.chance(10) {
-                self.roaming.go_on();
+                self.roaming.next_node();
             }
         }
     }
 
-    fn draw(&mut self, request: u64) -> Errand {
+    fn draw(&mut self, request: u64) -> Request {
         let random = &mut self.random;
         let (resource, shared) = match random.below(10) {
             0..6 => (format!("{PREFIX}x/{}", random.below(5)), false),
@@ -72,20 +72,20 @@ impl<'a> Worker<'a> {
         };
         let wait = Duration::from_millis([0, 300, 1_000, 2_000][random.below(4) as usize]);
         let ttl = Duration::from_millis(1_600 + random.below(1_400));
-        Errand { resource, request: request.to_string(), shared, wait, ttl }
+        Request { resource, request: request.to_string(), shared, wait, ttl }
     }
 
-    fn acquire(&mut self, errand: &Errand) -> Option<Held> {
+    fn acquire(&mut self, plan: &Request) -> Option<Held> {
         let more = json!({
-            "request_id": errand.request,
-            "wait_ms": errand.wait.as_millis() as u64,
-            "mode": if errand.shared { "shared" } else { "exclusive" },
+            "request_id": plan.request,
+            "wait_ms": plan.wait.as_millis() as u64,
+            "mode": if plan.shared { "shared" } else { "exclusive" },
         });
-        let body = with(ask(&errand.resource, &self.who, errand.ttl.as_millis() as u64), more);
+        let body = with(ask(&plan.resource, &self.who, plan.ttl.as_millis() as u64), more);
         let history = &self.scene.history;
-        history.asking(&self.who, &errand.request);
-        let (answer, _) = self.post("/v1/acquire-lock", &body, errand.wait + SLACK)?;
-        let token = history.answered(&self.who, &errand.request, &answer);
+        history.asking(&self.who, &plan.request);
+        let (answer, _) = self.post("/v1/acquire-lock", &body, plan.wait + SLACK)?;
+        let token = history.answered(&self.who, &plan.request, &answer);
         if token.is_some() {
             self.scene.acknowledged();
         } else {
@@ -93,7 +93,7 @@ impl<'a> Worker<'a> {
             self.pass(Duration::from_millis(50));
         }
         let until = answer.sent + token.map(|_| answer.valid_for())?;
-        Some(Held { resource: errand.resource.clone(), token: token?, until })
+        Some(Held { resource: plan.resource.clone(), token: token?, until })
     }
 
     /// Holds a lock and releases it. To exercise leases, some holders abandon it, some renew it for
@@ -167,12 +167,7 @@ impl<'a> Worker<'a> {
     }
 
     /// Returns the response and the number of attempts, or `None` if the trial is abandoned.
-    fn post(
-        &mut self,
-        path: &str,
-        body: &Value,
-        each: Duration,
-    ) -> Option<(leasehold_harness::Response, usize)> {
+    fn post(&mut self, path: &str, body: &Value, each: Duration) -> Option<(Response, usize)> {
         self.roaming.try_for(each);
         let mut tries = 0;
         while !self.scene.is_given_up() {
@@ -195,14 +190,14 @@ impl<'a> Worker<'a> {
 pub(super) fn watch(scene: &Scene) -> Vec<Value> {
     let first = scene.book.nth(0).expect("all nodes run in the beginning");
     let mut watcher = Watcher::new(first, &format!("prefix={PREFIX}"), Some(0));
-    let (mut told, mut at) = (Vec::new(), 0);
+    let (mut events, mut at) = (Vec::new(), 0);
     loop {
         match watcher.next_within(SILENCE) {
             Some(WatchItem::Event(event)) => {
                 let is_last = event["resource"] == END && event["event"] == "released";
-                told.push(event);
+                events.push(event);
                 if is_last {
-                    return told;
+                    return events;
                 }
             }
             Some(WatchItem::Gap(from, to)) => {
@@ -210,7 +205,7 @@ pub(super) fn watch(scene: &Scene) -> Vec<Value> {
             }
             None if scene.is_given_up() => {
                 scene.history.broken("a watcher was not told of the end");
-                return told;
+                return events;
             }
             None => {
                 at += 1;

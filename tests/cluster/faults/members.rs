@@ -1,8 +1,9 @@
 //! Dead members are replaced under load.
 
-use leasehold_harness::{Cluster, Server, free_ports, json, within};
+use leasehold_harness::{Cluster, Server, json, within};
 
-use super::trial::{PATIENCE, nodes, trial};
+use super::trial::{nodes, trial};
+use crate::PATIENCE;
 
 #[test]
 fn one_member_after_the_other_is_replaced() {
@@ -29,11 +30,9 @@ fn one_member_after_the_other_is_replaced() {
 
 /// Starts an empty node with `--join`.
 fn newcomer(id: u64, cluster: &Cluster) -> Server {
-    let leader = cluster.node(cluster.leader()).addr();
-    Server::builder(env!("CARGO_BIN_EXE_leasehold"))
-        .flag("--node-id", id)
-        .flag("--peer-listen", free_ports(1)[0])
-        .flag("--join", format!("http://{leader}"))
+    let (builder, _) = crate::membership::empty(id);
+    builder
+        .flag("--join", cluster.node(cluster.leader()).url())
         .flag("--reserve-bytes", 1 << 20)
         .flag("--snapshot-log-bytes", 1 << 20)
         .start()

@@ -1,5 +1,6 @@
 //! One trial: start the load, inject faults, heal, check.
 
+use crate::PATIENCE;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -12,8 +13,6 @@ use super::verdict;
 const WORKERS: u64 = 16;
 /// The grants that prove progress: more than can be in flight when a fault begins.
 const PROGRESS: u64 = 20;
-/// Only a hang exceeds this.
-pub(super) const PATIENCE: Duration = Duration::from_secs(90);
 
 /// Shared between the workers and the fault injector.
 pub(super) struct Scene {

@@ -1,5 +1,6 @@
 //! The checks after a trial, on a healed and idle cluster.
 
+use crate::PATIENCE;
 use std::time::{Duration, Instant};
 
 use leasehold_harness::{
@@ -7,7 +8,6 @@ use leasehold_harness::{
 };
 
 use super::load::{END, PREFIX};
-use super::trial::PATIENCE;
 
 const NODES: usize = 3;
 /// Fewer grants would prove nothing.
@@ -19,7 +19,7 @@ pub(super) fn everything_ends(cluster: &Cluster) {
     let held = format!("/v1/locks?state=held&prefix={PREFIX}");
     let waited = format!("/v1/locks?state=contended&prefix={PREFIX}");
     within(PATIENCE, "all that was held or waited for has ended", || {
-        let mut client = patient(cluster, cluster.leader())?;
+        let mut client = connect(cluster, cluster.leader())?;
         let none = |page: Value| page["items"].as_array().is_some_and(Vec::is_empty);
         (none(get(&mut client, &held)?) && none(get(&mut client, &waited)?)).then_some(())
     });
@@ -37,10 +37,10 @@ pub(super) fn mark_the_end(book: &AddressBook) {
 
 /// Checks the history, the watch stream and the nodes against each other.
 #[track_caller]
-pub(super) fn judge(cluster: &Cluster, history: &History, told: &[Value]) {
+pub(super) fn judge(cluster: &Cluster, history: &History, events: &[Value]) {
     let resources = history.resources();
-    let states = agreed(cluster, "states", |client| state(client, &resources));
-    let records = agreed(cluster, "records", records);
+    let states = await_agreement(cluster, "states", |client| state(client, &resources));
+    let records = await_agreement(cluster, "records", records);
     let newest = |resource: &str| {
         let lock = states.iter().find(|state| state["resource"] == resource);
         lock.and_then(|lock| lock["last_token"].as_u64()).unwrap_or(u64::MAX)
@@ -51,7 +51,7 @@ pub(super) fn judge(cluster: &Cluster, history: &History, told: &[Value]) {
         }
     }
     history.judge_record(&records);
-    history.judge_events(told, &records);
+    history.judge_events(events, &records);
     metrics_agree(cluster);
     assert_eq!(history.breaches(), []);
     assert!(history.grants() >= GRANTS_MIN, "{} grants in all", history.grants());
@@ -68,7 +68,7 @@ fn metrics_agree(cluster: &Cluster) {
     for id in cluster.up() {
         let deadline = Instant::now() + PATIENCE;
         loop {
-            let counted = patient(cluster, id).and_then(|mut client| counted(&mut client));
+            let counted = connect(cluster, id).and_then(|mut client| read_counts(&mut client));
             let differs = |counts: &Vec<(_, u64, u64)>| counts.iter().any(|(_, a, b)| a != b);
             if counted.as_ref().is_some_and(|counts| !differs(counts)) {
                 break;
@@ -83,7 +83,7 @@ fn metrics_agree(cluster: &Cluster) {
 }
 
 /// Returns each gauge's name, listed count and value. `None` until the node has both locks.
-fn counted(client: &mut Client) -> Option<Vec<(&'static str, u64, u64)>> {
+fn read_counts(client: &mut Client) -> Option<Vec<(&'static str, u64, u64)>> {
     // Gauges lag, so they match only after the state has settled.
     let measured = client.try_call("GET", "/metrics", &[], b"").ok()?;
     let locks = get(client, "/v1/locks?limit=1000&consistency=stale")?;
@@ -106,7 +106,7 @@ fn counted(client: &mut Client) -> Option<Vec<(&'static str, u64, u64)>> {
 
 /// Polls until all nodes return the same values.
 #[track_caller]
-fn agreed(
+fn await_agreement(
     cluster: &Cluster,
     what: &str,
     ask: impl Fn(&mut Client) -> Option<Vec<Value>>,
@@ -114,12 +114,12 @@ fn agreed(
     let deadline = Instant::now() + PATIENCE;
     loop {
         let ids = cluster.up().into_iter();
-        let mut said: Vec<_> = ids.filter_map(|id| ask(&mut patient(cluster, id)?)).collect();
-        let differ = differences(&said);
-        if said.len() == NODES && differ.is_empty() {
-            return said.swap_remove(0);
+        let mut views: Vec<_> = ids.filter_map(|id| ask(&mut connect(cluster, id)?)).collect();
+        let differ = differences(&views);
+        if views.len() == NODES && differ.is_empty() {
+            return views.swap_remove(0);
         }
-        let answered = said.len();
+        let answered = views.len();
         assert!(
             Instant::now() < deadline,
             "{answered} nodes tell {what}, and differ in {differ:#?}"
@@ -128,9 +128,9 @@ fn agreed(
 }
 
 /// A sample of the values that some node lacks.
-fn differences(said: &[Vec<Value>]) -> Vec<&Value> {
-    let everywhere = |one: &&Value| said.iter().all(|all| all.contains(one));
-    said.iter().flatten().filter(|one| !everywhere(one)).take(20).collect()
+fn differences(views: &[Vec<Value>]) -> Vec<&Value> {
+    let everywhere = |one: &&Value| views.iter().all(|all| all.contains(one));
+    views.iter().flatten().filter(|one| !everywhere(one)).take(20).collect()
 }
 
 /// A node's local view of each lock, followed by its lists.
@@ -162,7 +162,7 @@ fn records(client: &mut Client) -> Option<Vec<Value>> {
     }
 }
 
-fn patient(cluster: &Cluster, id: u64) -> Option<Client> {
+fn connect(cluster: &Cluster, id: u64) -> Option<Client> {
     let client = Client::try_new(cluster.node(id).addr()).ok()?;
     client.patient_for(Duration::from_secs(20)).ok()
 }

@@ -21,7 +21,7 @@ const FAIR_CHANCE_AFTER: Duration = Duration::from_secs(1);
 
 /// One sample of a lease's status.
 #[derive(Debug, Clone)]
-pub(crate) struct Look {
+pub(crate) struct Sample {
     pub(crate) node: u64,
     pub(crate) sent: Instant,
     pub(crate) received: Instant,
@@ -40,33 +40,33 @@ pub(crate) struct Ends {
 
 /// The observations of one lease.
 #[derive(Debug, Clone)]
-pub(crate) struct Life {
+pub(crate) struct Lifetime {
     /// The instants of the acquire, or of the renewal that shortened the TTL.
     pub(crate) sent: Instant,
     pub(crate) received: Instant,
     /// The current TTL. A new leader restores the longest TTL that the lease ever had.
     pub(crate) ttl: Duration,
-    pub(crate) looks: Vec<Look>,
+    pub(crate) samples: Vec<Sample>,
     /// When the next waiter received its grant.
     pub(crate) succeeded: Option<Instant>,
 }
 
 /// The observed leaders, and the outage time that each added to deadlines.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Reigns {
+pub(crate) struct Leaderships {
     /// When each leader was first seen, which is after its takeover.
     pub(crate) seen: Vec<(Instant, u64)>,
     /// Samples of each node's outage counter. A restart resets it.
     pub(crate) outages: BTreeMap<u64, Vec<(Instant, Duration)>>,
-    known: BTreeSet<Reign>,
+    known: BTreeSet<Leadership>,
 }
 
 /// Identifies a leadership: the node, its address in this run, and its takeover count.
-pub(crate) type Reign = (u64, SocketAddr, u64);
+pub(crate) type Leadership = (u64, SocketAddr, u64);
 
-impl Life {
+impl Lifetime {
     pub(crate) fn new(sent: Instant, received: Instant) -> Self {
-        Self { sent, received, ttl: TTL, looks: Vec::new(), succeeded: None }
+        Self { sent, received, ttl: TTL, samples: Vec::new(), succeeded: None }
     }
 
     /// Restarts the observation with a shorter TTL.
@@ -76,32 +76,38 @@ impl Life {
 
     /// The first instant at which it was known to have ended.
     pub(crate) fn ended_by(&self) -> Option<Instant> {
-        let looks = self.looks.iter().filter(|look| look.ends.is_none());
-        looks.map(|look| look.received).chain(self.succeeded).min()
+        let samples = self.samples.iter().filter(|sample| sample.ends.is_none());
+        samples.map(|sample| sample.received).chain(self.succeeded).min()
     }
 
     /// The last instant at which the lease was certainly alive.
     fn lived_at(&self) -> Instant {
-        let fresh = self.alive().filter(|(look, _)| !look.stale);
-        fresh.map(|(look, _)| look.sent).fold(self.sent, Instant::max)
+        let fresh = self.alive().filter(|(sample, _)| !sample.stale);
+        fresh.map(|(sample, _)| sample.sent).fold(self.sent, Instant::max)
     }
 
     /// The longest gap between linearizable samples after `from`.
     fn stutter(&self, from: Instant) -> Duration {
-        let fresh = self.looks.iter().filter(|look| !look.stale && look.sent >= from);
-        let mut told: Vec<Instant> = fresh.map(|look| look.received).chain([from]).collect();
-        told.sort_unstable();
-        told.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
+        let fresh = self.samples.iter().filter(|sample| !sample.stale && sample.sent >= from);
+        let mut samples: Vec<Instant> = fresh.map(|sample| sample.received).chain([from]).collect();
+        samples.sort_unstable();
+        samples.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
     }
 
-    pub(crate) fn alive(&self) -> impl Iterator<Item = (&Look, Ends)> {
-        self.looks.iter().filter_map(|look| Some((look, look.ends?)))
+    pub(crate) fn alive(&self) -> impl Iterator<Item = (&Sample, Ends)> {
+        self.samples.iter().filter_map(|sample| Some((sample, sample.ends?)))
     }
 }
 
-impl Reigns {
+impl Leaderships {
     /// Records a sample of a node's metrics.
-    pub(crate) fn told(&mut self, node: u64, at: Instant, leads: Option<Reign>, outages: Duration) {
+    pub(crate) fn record(
+        &mut self,
+        node: u64,
+        at: Instant,
+        leads: Option<Leadership>,
+        outages: Duration,
+    ) {
         self.outages.entry(node).or_default().push((at, outages));
         if leads.is_some_and(|reign| self.known.insert(reign)) {
             self.seen.push((at, node));
@@ -115,9 +121,9 @@ impl Reigns {
 
     /// The time by which a leader's outages may have extended leases. The counter may lag a little.
     fn added(&self, node: u64, from: Instant, to: Instant) -> Duration {
-        let told = self.outages.get(&node).map_or(&[][..], Vec::as_slice);
+        let samples = self.outages.get(&node).map_or(&[][..], Vec::as_slice);
         let sum = |at: Instant| {
-            let before = told.iter().filter(|(when, _)| *when <= at);
+            let before = samples.iter().filter(|(when, _)| *when <= at);
             before.map(|(_, sum)| *sum).next_back().unwrap_or_default()
         };
         let added = sum(to).saturating_sub(sum(from));
@@ -126,7 +132,7 @@ impl Reigns {
 }
 
 /// Describes every violated guarantee.
-pub(crate) fn breaches(name: &str, life: &Life, reigns: &Reigns) -> Vec<String> {
+pub(crate) fn breaches(name: &str, life: &Lifetime, leaders: &Leaderships) -> Vec<String> {
     let Some(ended_by) = life.ended_by() else { return vec![format!("{name}: never ended")] };
     let (mut found, lived_at) = (Vec::new(), life.lived_at());
     let mut judge = |kept: bool, what: String| {
@@ -138,10 +144,10 @@ pub(crate) fn breaches(name: &str, life: &Life, reigns: &Reigns) -> Vec<String> 
     judge(lived >= life.ttl, format!("freed {lived:?} after it was asked for"));
     judge(lived_at <= ended_by, "seen alive after it was seen to have ended".to_owned());
 
-    let change = reigns.current(ended_by).filter(|(seen, _)| *seen > life.received);
+    let change = leaders.current(ended_by).filter(|(seen, _)| *seen > life.received);
     let settled = change.map_or(life.received, |(seen, _)| seen);
-    let leader = reigns.current(ended_by).map_or(0, |(_, node)| node);
-    let added = |from| reigns.added(leader, from, ended_by);
+    let leader = leaders.current(ended_by).map_or(0, |(_, node)| node);
+    let added = |from| leaders.added(leader, from, ended_by);
     let after = lived_at.saturating_duration_since(settled);
     let slack = SLACK + life.stutter(settled);
     let (ttl, election) = match change {
@@ -151,13 +157,13 @@ pub(crate) fn breaches(name: &str, life: &Life, reigns: &Reigns) -> Vec<String> 
     let most = ttl + election + added(settled) + slack;
     judge(after <= most, format!("alive {after:?} after the last change of leader, not {most:?}"));
 
-    for (look, Ends { earliest, latest }) in life.alive() {
-        let node = look.node;
+    for (sample, Ends { earliest, latest }) in life.alive() {
+        let node = sample.node;
         judge(
-            earliest.is_zero() || look.sent + earliest <= ended_by,
+            earliest.is_zero() || sample.sent + earliest <= ended_by,
             format!(
                 "node {node} promised {earliest:?}, and it ended {:?} later",
-                ended_by.saturating_duration_since(look.sent)
+                ended_by.saturating_duration_since(sample.sent)
             ),
         );
         judge(
@@ -165,14 +171,14 @@ pub(crate) fn breaches(name: &str, life: &Life, reigns: &Reigns) -> Vec<String> 
             format!("node {node} says that it ends in {earliest:?} to {latest:?}"),
         );
         // A leader change voids earlier upper bounds.
-        if look.sent < settled {
+        if sample.sent < settled {
             continue;
         }
-        let left = lived_at.saturating_duration_since(look.received);
+        let left = lived_at.saturating_duration_since(sample.received);
         // Only the leader knows the elapsed time.
-        let counted = (!look.stale).then_some(("as the leader counts", earliest));
+        let counted = (!sample.stale).then_some(("as the leader counts", earliest));
         for (what, end) in counted.into_iter().chain([("at the latest", latest)]) {
-            let most = end + added(look.sent) + slack;
+            let most = end + added(sample.sent) + slack;
             judge(left <= most, format!("node {node} said {end:?} {what}, and it lived {left:?}"));
         }
     }
@@ -185,33 +191,33 @@ mod tests {
 
     const S: Duration = Duration::from_secs(1);
 
-    fn look(at: Instant, ends: Option<(Duration, Duration)>) -> Look {
+    fn sample(at: Instant, ends: Option<(Duration, Duration)>) -> Sample {
         let ends = ends.map(|(earliest, latest)| Ends { earliest, latest });
-        Look { node: 1, sent: at, received: at + S / 100, stale: false, ends }
+        Sample { node: 1, sent: at, received: at + S / 100, stale: false, ends }
     }
 
     /// A lease sampled every second that ends after `seconds`.
-    fn life(start: Instant, seconds: u32) -> Life {
-        let mut life = Life::new(start, start + S / 100);
+    fn life(start: Instant, seconds: u32) -> Lifetime {
+        let mut life = Lifetime::new(start, start + S / 100);
         for at in 0..seconds {
             let left = TTL.saturating_sub(at * S);
-            life.looks.push(look(start + at * S, Some((left, TTL + ELECTION))));
+            life.samples.push(sample(start + at * S, Some((left, TTL + ELECTION))));
         }
-        life.looks.push(look(start + seconds * S, None));
+        life.samples.push(sample(start + seconds * S, None));
         life
     }
 
     #[track_caller]
-    fn assert_found(life: &Life, reigns: &Reigns, words: &str) {
-        let found = breaches("r", life, reigns);
+    fn assert_found(life: &Lifetime, leaders: &Leaderships, words: &str) {
+        let found = breaches("r", life, leaders);
         assert!(found.iter().any(|breach| breach.contains(words)), "{found:?}");
     }
 
     #[test]
     fn a_lease_that_ends_after_its_ttl_breaks_nothing() {
         let start = Instant::now();
-        assert_eq!(breaches("r", &life(start, 10), &Reigns::default()), [""; 0]);
-        assert_eq!(breaches("r", &life(start, 12), &Reigns::default()), [""; 0]);
+        assert_eq!(breaches("r", &life(start, 10), &Leaderships::default()), [""; 0]);
+        assert_eq!(breaches("r", &life(start, 12), &Leaderships::default()), [""; 0]);
     }
 
     #[test]
@@ -219,60 +225,60 @@ mod tests {
         let start = Instant::now();
         let mut short = life(start, 12);
         short.ttl = 3 * S;
-        assert_found(&short, &Reigns::default(), "after the last change of leader");
-        let changed = Reigns { seen: vec![(start + S, 2)], ..Reigns::default() };
+        assert_found(&short, &Leaderships::default(), "after the last change of leader");
+        let changed = Leaderships { seen: vec![(start + S, 2)], ..Leaderships::default() };
         assert_eq!(breaches("r", &short, &changed), [""; 0]);
         let mut early = life(start, 2);
         early.ttl = 3 * S;
-        assert_found(&early, &Reigns::default(), "freed 2.01s after");
+        assert_found(&early, &Leaderships::default(), "freed 2.01s after");
     }
 
     #[test]
     fn one_that_ends_early_or_never_is_found() {
         let start = Instant::now();
-        assert_found(&life(start, 9), &Reigns::default(), "freed 9.01s after");
+        assert_found(&life(start, 9), &Leaderships::default(), "freed 9.01s after");
         let mut forever = life(start, 10);
-        forever.looks.pop();
-        assert_found(&forever, &Reigns::default(), "never ended");
+        forever.samples.pop();
+        assert_found(&forever, &Leaderships::default(), "never ended");
         let mut passed_on = life(start, 10);
         passed_on.succeeded = Some(start + 5 * S);
-        assert_found(&passed_on, &Reigns::default(), "freed 5s after");
-        assert_found(&passed_on, &Reigns::default(), "alive after");
+        assert_found(&passed_on, &Leaderships::default(), "freed 5s after");
+        assert_found(&passed_on, &Leaderships::default(), "alive after");
     }
 
     #[test]
     fn one_that_lives_too_long_is_found_unless_a_leader_changed_or_could_not_serve() {
         let start = Instant::now();
         let mut long = life(start, 19);
-        for look in &mut long.looks {
-            look.ends = look.ends.map(|ends| Ends { earliest: Duration::ZERO, ..ends });
+        for sample in &mut long.samples {
+            sample.ends = sample.ends.map(|ends| Ends { earliest: Duration::ZERO, ..ends });
         }
-        assert_found(&long, &Reigns::default(), "after the last change of leader");
-        assert_found(&long, &Reigns::default(), "at the latest");
-        assert_found(&long, &Reigns::default(), "as the leader counts");
+        assert_found(&long, &Leaderships::default(), "after the last change of leader");
+        assert_found(&long, &Leaderships::default(), "at the latest");
+        assert_found(&long, &Leaderships::default(), "as the leader counts");
         let outages = BTreeMap::from([(1, vec![(start, S), (start + 2 * S, 9 * S)])]);
         let seen = vec![(start - S, 1)];
-        let out = Reigns { seen, outages, ..Reigns::default() };
+        let out = Leaderships { seen, outages, ..Leaderships::default() };
         assert!(!breaches("r", &long, &out).iter().any(|breach| breach.contains("last change")));
-        let changed = Reigns { seen: vec![(start + 6 * S, 2)], ..Reigns::default() };
+        let changed = Leaderships { seen: vec![(start + 6 * S, 2)], ..Leaderships::default() };
         let found = breaches("r", &long, &changed);
         assert!(!found.iter().any(|breach| breach.contains("last change")), "{found:?}");
     }
 
     #[test]
     fn a_reign_is_seen_once_and_another_one_of_the_same_node_as_another() {
-        let (start, mut reigns) = (Instant::now(), Reigns::default());
+        let (start, mut leaders) = (Instant::now(), Leaderships::default());
         let at = |port| SocketAddr::from(([127, 0, 0, 1], port));
         for (seconds, leads) in
             [(0, None), (1, Some(at(1))), (2, Some(at(1))), (3, None), (4, Some(at(2)))]
         {
-            reigns.told(7, start + seconds * S, leads.map(|at| (7, at, 1)), seconds * S);
+            leaders.record(7, start + seconds * S, leads.map(|at| (7, at, 1)), seconds * S);
         }
-        assert_eq!(reigns.seen, [(start + S, 7), (start + 4 * S, 7)]);
-        assert_eq!(reigns.current(start + 3 * S), Some((start + S, 7)));
-        assert_eq!(reigns.current(start), None);
-        assert_eq!(reigns.added(7, start, start + S / 2), Duration::ZERO);
-        assert_eq!(reigns.added(7, start, start + 2 * S), 2 * S + TTL / 3);
+        assert_eq!(leaders.seen, [(start + S, 7), (start + 4 * S, 7)]);
+        assert_eq!(leaders.current(start + 3 * S), Some((start + S, 7)));
+        assert_eq!(leaders.current(start), None);
+        assert_eq!(leaders.added(7, start, start + S / 2), Duration::ZERO);
+        assert_eq!(leaders.added(7, start, start + 2 * S), 2 * S + TTL / 3);
     }
 
     #[test]
@@ -280,22 +286,22 @@ mod tests {
         let start = Instant::now();
         let mut behind = life(start, 10);
         let ends = Some((Duration::ZERO, TTL + ELECTION));
-        behind.looks.push(Look { stale: true, ..look(start + 11 * S, ends) });
-        assert_eq!(breaches("r", &behind, &Reigns::default()), [""; 0]);
-        behind.looks.push(Look { stale: true, ..look(start + 9 * S, Some((5 * S, 5 * S))) });
-        assert_found(&behind, &Reigns::default(), "promised 5s");
+        behind.samples.push(Sample { stale: true, ..sample(start + 11 * S, ends) });
+        assert_eq!(breaches("r", &behind, &Leaderships::default()), [""; 0]);
+        behind.samples.push(Sample { stale: true, ..sample(start + 9 * S, Some((5 * S, 5 * S))) });
+        assert_found(&behind, &Leaderships::default(), "promised 5s");
     }
 
     #[test]
     fn promises_that_are_not_kept_are_found() {
         let start = Instant::now();
         let mut vain = life(start, 11);
-        vain.looks[5].ends = Some(Ends { earliest: 8 * S, latest: 8 * S });
-        assert_found(&vain, &Reigns::default(), "promised 8s");
-        vain.looks[5].ends = Some(Ends { earliest: S, latest: 20 * S });
-        assert_found(&vain, &Reigns::default(), "ends in 1s to 20s");
+        vain.samples[5].ends = Some(Ends { earliest: 8 * S, latest: 8 * S });
+        assert_found(&vain, &Leaderships::default(), "promised 8s");
+        vain.samples[5].ends = Some(Ends { earliest: S, latest: 20 * S });
+        assert_found(&vain, &Leaderships::default(), "ends in 1s to 20s");
         let mut late = life(start, 14);
-        late.looks[5].ends = Some(Ends { earliest: S, latest: S });
-        assert_found(&late, &Reigns::default(), "said 1s at the latest");
+        late.samples[5].ends = Some(Ends { earliest: S, latest: S });
+        assert_found(&late, &Leaderships::default(), "said 1s at the latest");
     }
 }

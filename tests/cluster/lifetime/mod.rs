@@ -7,18 +7,15 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use leasehold_harness::{
-    Client, Cluster, Random, Response, Roaming, Value, ask, json, with, within,
+    Client, Cluster, Random, Response, Roaming, Stop, Value, ask, json, rounds, with, within,
 };
 
-use crate::nodes;
-use judge::{Ends, Life, Look, Reigns, TTL, breaches};
+use crate::{PATIENCE, nodes};
+use judge::{Ends, Leaderships, Lifetime, Sample, TTL, breaches};
 
-/// Above any election, so that only a hang exhausts it.
-const PATIENCE: Duration = Duration::from_secs(120);
 /// The sampling interval.
 const PACE: Duration = Duration::from_millis(20);
 /// Some leases are shortened to this TTL.
@@ -26,36 +23,32 @@ const SHORTER: Duration = Duration::from_secs(3);
 /// The longest time between leader changes, except in the long rounds.
 const REIGN_MS: u64 = 4_000;
 
-fn rounds() -> u64 {
-    let rounds = std::env::var("LEASEHOLD_LIFETIME_ROUNDS").ok();
-    rounds.and_then(|text| text.parse().ok()).unwrap_or(3)
-}
-
 /// Shared between observers and waiters.
 #[derive(Default)]
 struct Scene {
     /// The running nodes. A restart changes the address.
     addresses: Mutex<BTreeMap<u64, SocketAddr>>,
     /// By lease.
-    lives: Mutex<BTreeMap<String, Life>>,
-    reigns: Mutex<Reigns>,
-    over: AtomicBool,
+    lives: Mutex<BTreeMap<String, Lifetime>>,
+    leaders: Mutex<Leaderships>,
+    stop: Stop,
 }
 
 #[test]
 fn a_lease_that_nobody_renews_lives_its_ttl_and_ends_soon_after_it_whoever_leads() {
     let mut cluster = nodes().start(3);
+    let count = rounds("LEASEHOLD_LIFETIME_ROUNDS", 3, 5);
     let scene = &Scene::default();
-    cluster.up().into_iter().for_each(|id| scene.is_at(id, cluster.node(id).addr()));
+    cluster.up().into_iter().for_each(|id| scene.set_address(id, cluster.node(id).addr()));
     let mut random = Random::new(Random::seed_from_environment());
     std::thread::scope(|scope| {
-        let ending = Ending(&scene.over);
+        let ending = scene.stop.on_drop();
         cluster.up().into_iter().for_each(|id| drop(scope.spawn(move || scene.observe(id))));
         let open = |resource: String, shorter: bool| {
             let lease = scene.open(&resource, shorter);
             scope.spawn(move || scene.succeed(&resource, &lease));
         };
-        for round in 0..rounds() {
+        for round in 0..count {
             open(format!("life/{round}"), false);
             open(format!("short/{round}"), true);
             // Every fifth leader stays long enough to expire leases.
@@ -68,39 +61,35 @@ fn a_lease_that_nobody_renews_lives_its_ttl_and_ends_soon_after_it_whoever_leads
             }
         }
         // End with a transfer: the delay of an election could hide a deadline that is too early.
-        open(format!("life/{}", rounds()), false);
-        open(format!("short/{}", rounds()), true);
+        open(format!("life/{count}"), false);
+        open(format!("short/{count}"), true);
         cluster.hand_over(None);
         within(PATIENCE, "every lease ends", || scene.all_ended().then_some(()));
         drop(ending);
     });
-    scene.assert_right();
+    scene.assert_right(count);
 }
 
 /// Kills and restarts the leader.
 fn depose(cluster: &mut Cluster, scene: &Scene) {
     let leader = cluster.leader();
-    scene.addresses.lock().expect("nobody panics with it").remove(&leader);
+    scene.addresses.lock().expect("not poisoned").remove(&leader);
     cluster.kill9(leader);
     cluster.restart(leader);
-    scene.is_at(leader, cluster.node(leader).addr());
+    scene.set_address(leader, cluster.node(leader).addr());
 }
 
 impl Scene {
-    fn is_at(&self, node: u64, addr: SocketAddr) {
-        self.addresses.lock().expect("nobody panics with it").insert(node, addr);
-    }
-
-    fn is_over(&self) -> bool {
-        self.over.load(Ordering::Relaxed)
+    fn set_address(&self, node: u64, addr: SocketAddr) {
+        self.addresses.lock().expect("not poisoned").insert(node, addr);
     }
 
     /// Retries an idempotent request until it completes or the test ends.
     fn post(&self, path: &str, body: &Value) -> Option<Response> {
-        while !self.is_over() {
-            let addresses = self.addresses.lock().expect("nobody panics with it").clone();
+        while !self.stop.is_set() {
+            let addresses = self.addresses.lock().expect("not poisoned").clone();
             let mut roaming = Roaming::new(addresses.into_values().collect::<Vec<_>>());
-            // After a moment those who run are at other addresses.
+            // Give up soon and reread the addresses, which restarts change.
             let answer = roaming.post(path, body, Duration::from_secs(1));
             if let Some(answer) = answer {
                 return Some(answer);
@@ -116,7 +105,7 @@ impl Scene {
         let answer = self.post("/v1/acquire-lock", &body).expect("a grant");
         let (lease, token) = (answer.ok()["lease_id"].clone(), answer.token());
         let lease = lease.as_str().expect("a grant has a lease").to_owned();
-        let mut life = Life::new(answer.sent, answer.received);
+        let mut life = Lifetime::new(answer.sent, answer.received);
         if shorter {
             let ttl_ms = SHORTER.as_millis() as u64;
             let body = json!({"resource": resource, "token": token, "ttl_ms": ttl_ms});
@@ -124,7 +113,7 @@ impl Scene {
             renewed.ok();
             life.shortened(renewed.sent, renewed.received, SHORTER);
         }
-        self.lives.lock().expect("nobody panics with it").insert(lease.clone(), life);
+        self.lives.lock().expect("not poisoned").insert(lease.clone(), life);
         lease
     }
 
@@ -146,8 +135,8 @@ impl Scene {
     /// Samples all leases through one node until the test ends.
     fn observe(&self, node: u64) {
         let mut client = None;
-        while !self.is_over() {
-            let at = self.addresses.lock().expect("nobody panics with it").get(&node).copied();
+        while !self.stop.is_set() {
+            let at = self.addresses.lock().expect("not poisoned").get(&node).copied();
             let looked = at.map(|at| self.look_around(node, at, &mut client));
             if looked.is_none_or(|looked| looked.is_err()) {
                 client = None;
@@ -175,26 +164,27 @@ impl Scene {
                 503 => continue,
                 _ => panic!("node {node}: {answer}"),
             };
-            self.note(&lease, look(node, &answer, ends));
+            self.note(&lease, sample(node, &answer, ends));
         }
         // The node's local view. It may lag, so a missing lease proves nothing.
         let answer = get(client, "/v1/leases?client_id=first&consistency=stale")?;
         for item in answer.ok()["items"].as_array().into_iter().flatten() {
             let lease = item["lease_id"].as_str().expect("a lease has an id");
-            self.note(lease, Look { stale: true, ..look(node, &answer, Some(ends(item))) });
+            self.note(lease, Sample { stale: true, ..sample(node, &answer, Some(ends(item))) });
         }
         Ok(())
     }
 
     /// The leases that this node has not reported as ended.
     fn living(&self, node: u64) -> Vec<String> {
-        let lives = self.lives.lock().expect("nobody panics with it");
-        let ended = |life: &Life| life.looks.iter().any(|l| l.node == node && l.ends.is_none());
+        let lives = self.lives.lock().expect("not poisoned");
+        let ended =
+            |life: &Lifetime| life.samples.iter().any(|l| l.node == node && l.ends.is_none());
         lives.iter().filter(|(_, life)| !ended(life)).map(|(lease, _)| lease.clone()).collect()
     }
 
-    fn note(&self, lease: &str, look: Look) {
-        self.of(lease, |life| life.looks.push(look));
+    fn note(&self, lease: &str, sample: Sample) {
+        self.of(lease, |life| life.samples.push(sample));
     }
 
     fn see_who_leads(&self, node: u64, at: SocketAddr, answer: &Response) {
@@ -206,34 +196,35 @@ impl Scene {
         let outages = Duration::from_secs_f64(value("leasehold_outage_seconds_total"));
         let reign = (node, at, value("leasehold_leader_changes_total") as u64);
         let leads = (value("leasehold_leading") > 0.0).then_some(reign);
-        let mut reigns = self.reigns.lock().expect("nobody panics with it");
-        reigns.told(node, answer.received, leads, outages);
+        let mut leaders = self.leaders.lock().expect("not poisoned");
+        leaders.record(node, answer.received, leads, outages);
     }
 
-    fn of(&self, lease: &str, change: impl FnOnce(&mut Life)) {
-        self.lives.lock().expect("nobody panics with it").get_mut(lease).map(change);
+    fn of(&self, lease: &str, change: impl FnOnce(&mut Lifetime)) {
+        self.lives.lock().expect("not poisoned").get_mut(lease).map(change);
     }
 
     fn all_ended(&self) -> bool {
-        let lives = self.lives.lock().expect("nobody panics with it");
+        let lives = self.lives.lock().expect("not poisoned");
         lives.values().all(|life| life.ended_by().is_some() && life.succeeded.is_some())
     }
 
     #[allow(clippy::print_stderr)]
-    fn assert_right(&self) {
-        let lives = self.lives.lock().expect("nobody panics with it");
-        let reigns = self.reigns.lock().expect("nobody panics with it");
-        let found = lives.iter().flat_map(|(lease, life)| breaches(lease, life, &reigns));
+    fn assert_right(&self, count: u64) {
+        let lives = self.lives.lock().expect("not poisoned");
+        let leaders = self.leaders.lock().expect("not poisoned");
+        let found = lives.iter().flat_map(|(lease, life)| breaches(lease, life, &leaders));
         let found: Vec<String> = found.take(20).collect();
-        let looks: Vec<&Look> = lives.values().flat_map(|life| &life.looks).collect();
-        let (leases, changes) = (lives.len(), reigns.seen.len());
-        eprintln!("{} looks at {leases} leases under {changes} leaders", looks.len());
+        let samples: Vec<&Sample> = lives.values().flat_map(|life| &life.samples).collect();
+        let (leases, changes) = (lives.len(), leaders.seen.len());
+        eprintln!("{} samples at {leases} leases under {changes} leaders", samples.len());
         assert!(found.is_empty(), "{}", found.join("\n"));
-        assert!(changes as u64 > rounds(), "only {changes} leaders were seen");
+        assert!(changes as u64 > count, "only {changes} leaders were seen");
         for node in 1..=3 {
             // A node that always reported zero would pass the other checks.
-            let told = |look: &&&Look| look.node == node && !look.stale;
-            let promised = looks.iter().filter(told).filter_map(|look| Some(look.ends?.earliest));
+            let fresh = |sample: &&&Sample| sample.node == node && !sample.stale;
+            let promised =
+                samples.iter().filter(fresh).filter_map(|sample| Some(sample.ends?.earliest));
             assert!(promised.max() > Some(TTL / 2), "node {node} promised nothing");
         }
     }
@@ -243,8 +234,8 @@ fn get(client: &mut Client, path: &str) -> io::Result<Response> {
     client.try_call("GET", path, &[("Leasehold-Timeout-Ms", "2000")], b"")
 }
 
-fn look(node: u64, answer: &Response, ends: Option<Ends>) -> Look {
-    Look { node, sent: answer.sent, received: answer.received, stale: false, ends }
+fn sample(node: u64, answer: &Response, ends: Option<Ends>) -> Sample {
+    Sample { node, sent: answer.sent, received: answer.received, stale: false, ends }
 }
 
 fn ends(status: &Value) -> Ends {
@@ -253,13 +244,4 @@ fn ends(status: &Value) -> Ends {
         Duration::from_millis(ms)
     };
     Ends { earliest: ms("earliest_end_in_ms"), latest: ms("latest_end_in_ms") }
-}
-
-/// Ends it also when a check fails, so that the failure is told at once.
-struct Ending<'a>(&'a AtomicBool);
-
-impl Drop for Ending<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }

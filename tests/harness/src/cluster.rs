@@ -1,6 +1,6 @@
 //! A cluster of real server processes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
@@ -11,26 +11,26 @@ use crate::{AddressBook, Client, Network, Server, free_ports, json, within};
 /// An election takes two seconds at most on an idle machine.
 const LEADER_PATIENCE: Duration = Duration::from_secs(60);
 /// The timeout of one leadership probe.
-const WORD_PATIENCE: Duration = Duration::from_secs(2);
+const PROBE_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Nodes with ids from 1, running or down.
 #[derive(Debug)]
 pub struct Cluster {
     nodes: BTreeMap<u64, Server>,
-    down: BTreeMap<u64, bool>,
+    down: BTreeSet<u64>,
     binary: PathBuf,
     peers: String,
     book: AddressBook,
 }
 
 /// How to start a cluster.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Nodes {
     binary: PathBuf,
     flags: Vec<(String, String)>,
     environment: Vec<(u64, String, PathBuf)>,
     roots: BTreeMap<u64, PathBuf>,
-    places: BTreeMap<u64, Namespace>,
+    namespaces: BTreeMap<u64, Namespace>,
     root: Option<PathBuf>,
 }
 
@@ -45,14 +45,7 @@ struct Namespace {
 impl Nodes {
     /// Nodes run from `binary`.
     pub fn of(binary: impl Into<PathBuf>) -> Self {
-        Self {
-            binary: binary.into(),
-            flags: Vec::new(),
-            environment: Vec::new(),
-            roots: BTreeMap::new(),
-            places: BTreeMap::new(),
-            root: None,
-        }
+        Self { binary: binary.into(), ..Self::default() }
     }
 
     /// Puts all data directories inside `root`.
@@ -89,7 +82,7 @@ impl Nodes {
     pub fn on(mut self, network: &Network) -> Self {
         for id in network.ids() {
             let (listen, peer) = (network.listen(id), network.peer(id));
-            self.places.insert(id, Namespace { listen, peer, through: network.inside(id) });
+            self.namespaces.insert(id, Namespace { listen, peer, through: network.inside(id) });
         }
         self
     }
@@ -97,8 +90,8 @@ impl Nodes {
     /// Starts `size` founders and waits until one of them leads.
     #[track_caller]
     pub fn start(self, size: u64) -> Cluster {
-        let peer = |(id, free): (u64, SocketAddr)| match self.places.get(&id) {
-            Some(place) => format!("{id}={}", place.peer),
+        let peer = |(id, free): (u64, SocketAddr)| match self.namespaces.get(&id) {
+            Some(namespace) => format!("{id}={}", namespace.peer),
             None => format!("{id}={free}"),
         };
         let peers: Vec<String> = (1..=size).zip(free_ports(size)).map(peer).collect();
@@ -114,7 +107,7 @@ impl Nodes {
             joined.map(|(id, node)| (id, node.expect("every founder starts"))).collect()
         });
         let book = AddressBook::default();
-        let cluster = Cluster { nodes, down: BTreeMap::new(), binary: self.binary, peers, book };
+        let cluster = Cluster { nodes, down: BTreeSet::new(), binary: self.binary, peers, book };
         cluster.note_addresses();
         cluster.leader();
         cluster
@@ -129,8 +122,10 @@ impl Nodes {
         if let Some(root) = self.roots.get(&id).or(self.root.as_ref()) {
             builder = builder.inside(root);
         }
-        match self.places.get(&id) {
-            Some(place) => builder.flag("--listen", &place.listen).through(place.through.clone()),
+        match self.namespaces.get(&id) {
+            Some(namespace) => {
+                builder.flag("--listen", &namespace.listen).through(namespace.through.clone())
+            }
             None => builder,
         }
     }
@@ -157,7 +152,12 @@ impl Cluster {
 
     /// The ids of the running nodes.
     pub fn up(&self) -> Vec<u64> {
-        self.nodes.keys().copied().filter(|id| !self.is_down(*id)).collect()
+        self.nodes.keys().copied().filter(|id| !self.down.contains(id)).collect()
+    }
+
+    /// The ids of the running nodes except `id`.
+    pub fn others(&self, id: u64) -> Vec<u64> {
+        self.up().into_iter().filter(|other| *other != id).collect()
     }
 
     /// The HTTP addresses of the running nodes.
@@ -173,7 +173,7 @@ impl Cluster {
     /// Kills a node with SIGKILL.
     #[track_caller]
     pub fn kill9(&mut self, id: u64) {
-        self.down.insert(id, true);
+        self.down.insert(id);
         // Before the kill, because another process may take the port.
         self.note_addresses();
         self.node_mut(id).kill9();
@@ -190,7 +190,7 @@ impl Cluster {
     #[track_caller]
     pub fn ended(&mut self, id: u64, patience: Duration) -> ExitStatus {
         let status = self.node_mut(id).finish_stop(patience);
-        self.down.insert(id, true);
+        self.down.insert(id);
         self.note_addresses();
         status
     }
@@ -209,7 +209,7 @@ impl Cluster {
         let down = &self.down;
         std::thread::scope(|scope| {
             for (id, node) in &mut self.nodes {
-                if down.contains_key(id) {
+                if down.contains(id) {
                     scope.spawn(move || node.restart());
                 }
             }
@@ -275,13 +275,9 @@ impl Cluster {
         self.book.write(self.addresses());
     }
 
-    fn is_down(&self, id: u64) -> bool {
-        self.down.contains_key(&id)
-    }
-
     fn leads(&self, id: u64) -> bool {
         let client = Client::try_new(self.node(id).addr());
-        let client = client.and_then(|client| client.patient_for(WORD_PATIENCE));
+        let client = client.and_then(|client| client.patient_for(PROBE_PATIENCE));
         let answer = client.and_then(|mut client| client.try_call("GET", "/metrics", &[], b""));
         answer.is_ok_and(|answer| {
             String::from_utf8_lossy(&answer.body).contains("\nleasehold_leading 1\n")

@@ -3,6 +3,7 @@
 //! This crate does not link the server, so tests see only what operators and clients see.
 
 pub mod certificate;
+pub mod churn;
 mod client;
 mod clock;
 mod cluster;
@@ -20,7 +21,9 @@ pub mod redis;
 mod response;
 mod roaming;
 mod server;
+mod stop;
 pub mod storm;
+mod tier;
 mod verbs;
 mod wait;
 mod watcher;
@@ -37,6 +40,8 @@ pub use response::Response;
 pub use roaming::{AddressBook, Roaming};
 pub use serde_json::{Value, json};
 pub use server::{Builder, Refused, Server};
+pub use stop::Stop;
+pub use tier::{by_tier, rounds};
 pub use verbs::{ask, ask_on, with};
 pub use wait::{eventually, within};
 pub use watcher::{WatchItem, Watcher};

@@ -14,7 +14,7 @@ use std::sync::{Mutex, MutexGuard};
 /// The id of the test process, above all node ids.
 const TEST: u64 = 254;
 /// An unused MAC address.
-const NOBODY: &str = "02:ff:ff:ff:ff:ff";
+const UNUSED_MAC: &str = "02:ff:ff:ff:ff:ff";
 /// The HTTP port and the peer port. Each node has its own IP address.
 const PORTS: (u16, u16) = (7070, 7071);
 
@@ -44,8 +44,8 @@ impl Network {
         let named = |id| run(&["netns", "add", &network.namespace(id)], "");
         match network.ids().try_for_each(named).and_then(|()| network.wire()) {
             Ok(()) => Ok(network),
-            Err(said) if is_refusal(&said) => Err(said),
-            Err(said) => panic!("the wires cannot be laid: {said}"),
+            Err(stderr) if is_refusal(&stderr) => Err(stderr),
+            Err(stderr) => panic!("the wires cannot be laid: {stderr}"),
         }
     }
 
@@ -78,14 +78,14 @@ impl Network {
     /// Drops all packets in one direction.
     #[track_caller]
     pub fn cut(&self, from: u64, to: u64) {
-        self.neighbour(from, to, NOBODY);
+        self.neighbour(from, to, UNUSED_MAC);
         self.cuts().insert((from, to));
     }
 
     /// Undoes `cut`.
     #[track_caller]
     pub fn mend(&self, from: u64, to: u64) {
-        self.neighbour(from, to, &station(to, from));
+        self.neighbour(from, to, &mac(to, from));
         self.cuts().remove(&(from, to));
     }
 
@@ -112,10 +112,10 @@ impl Network {
     }
 
     #[track_caller]
-    fn neighbour(&self, from: u64, to: u64, station: &str) {
-        let line = neighbour(&self.address(to).to_string(), &wire(to), station);
-        let told = run(&["-n", &self.namespace(from), "-batch", "-"], &line);
-        told.unwrap_or_else(|said| panic!("the wire from {from} to {to}: {said}"));
+    fn neighbour(&self, from: u64, to: u64, mac: &str) {
+        let line = neighbour(&self.address(to).to_string(), &wire(to), mac);
+        let result = run(&["-n", &self.namespace(from), "-batch", "-"], &line);
+        result.unwrap_or_else(|stderr| panic!("the wire from {from} to {to}: {stderr}"));
     }
 
     fn namespace(&self, id: u64) -> String {
@@ -158,7 +158,7 @@ impl Network {
         let (ours, theirs) = (self.address(from), self.address(to).to_string());
         let _ = writeln!(lines, "link set {device} up");
         let _ = writeln!(lines, "route add {theirs}/32 dev {device} src {ours}");
-        lines.push_str(&neighbour(&theirs, device, &station(to, from)));
+        lines.push_str(&neighbour(&theirs, device, &mac(to, from)));
     }
 }
 
@@ -178,20 +178,20 @@ fn wire(to: u64) -> String {
 }
 
 /// The MAC address of `id` on its link to `other`.
-fn station(id: u64, other: u64) -> String {
+fn mac(id: u64, other: u64) -> String {
     format!("02:4c:48:00:{id:02x}:{other:02x}")
 }
 
 fn pair(lines: &mut String, (here, there): (u64, u64), device: &str, far_end: &str) {
-    let (near, far) = (station(here, there), station(there, here));
+    let (near, far) = (mac(here, there), mac(there, here));
     let _ = writeln!(
         lines,
         "link add {device} address {near} type veth peer name {far_end} address {far}"
     );
 }
 
-fn neighbour(address: &str, device: &str, station: &str) -> String {
-    format!("neigh replace {address} lladdr {station} dev {device} nud permanent\n")
+fn neighbour(address: &str, device: &str, mac: &str) -> String {
+    format!("neigh replace {address} lladdr {mac} dev {device} nud permanent\n")
 }
 
 /// Runs `ip` with these lines as its input.
@@ -208,13 +208,13 @@ fn run(args: &[&str], lines: &str) -> Result<(), String> {
     let _ = input.write_all(lines.as_bytes());
     drop(input);
     let output = child.wait_with_output().expect("the process is ours");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    if output.status.success() { Ok(()) } else { Err(format!("ip {args:?}: {said}\n{lines}")) }
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    if output.status.success() { Ok(()) } else { Err(format!("ip {args:?}: {stderr}\n{lines}")) }
 }
 
 /// Whether the error means that the kernel or sandbox offers no namespaces.
-fn is_refusal(said: &str) -> bool {
+fn is_refusal(stderr: &str) -> bool {
     ["Operation not permitted", "Unknown device type", "not supported"]
         .iter()
-        .any(|reason| said.contains(reason))
+        .any(|reason| stderr.contains(reason))
 }

@@ -1,13 +1,12 @@
 //! Free loopback ports.
 
-use std::hash::{BuildHasher as _, RandomState};
 use std::net::{SocketAddr, TcpListener};
 
 /// Addresses that were free a moment ago. They are below the ephemeral range, so no outgoing
 /// connection takes one before the server binds it.
 pub fn free_ports(count: u64) -> Vec<SocketAddr> {
     let free = || {
-        let tried = (0..1_000).map(|_| u16::try_from(random_below(12_000)).unwrap_or(0) + 20_000);
+        let tried = (0..1_000).map(|_| fastrand::u16(20_000..32_000));
         let mut bound = tried.filter_map(|port| TcpListener::bind(("127.0.0.1", port)).ok());
         bound.next().expect("a free port")
     };
@@ -17,8 +16,4 @@ pub fn free_ports(count: u64) -> Vec<SocketAddr> {
 
 pub(crate) fn free_port() -> u16 {
     free_ports(1)[0].port()
-}
-
-fn random_below(bound: u64) -> u64 {
-    RandomState::new().hash_one(std::process::id()) % bound
 }

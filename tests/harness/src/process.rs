@@ -1,23 +1,50 @@
 //! Starts, inspects and signals processes.
 
+use std::ffi::OsStr;
 use std::fs;
-use std::process::Command;
+use std::io::{BufRead as _, BufReader};
+use std::process::{Child, Command, Output};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
-use crate::{Server, eventually};
+use crate::{Server, eventually, within};
 
-/// A command of `binary` as a client of `server`.
-pub fn client_of(binary: &str, server: &Server) -> Command {
-    let mut command = Command::new(binary);
-    // The caller's settings must not leak into tests.
+/// A command without the caller's `LEASEHOLD_` variables. `serve` refuses those of the tests.
+pub fn clean_command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("LEASEHOLD_") {
             command.env_remove(name);
         }
     }
-    command.env("LEASEHOLD_SERVER", format!("http://{}", server.addr()));
     command
+}
+
+/// A command of `binary` as a client of `server`.
+pub fn client_of(binary: &str, server: &Server) -> Command {
+    let mut command = clean_command(binary);
+    command.env("LEASEHOLD_SERVER", server.url());
+    command
+}
+
+/// Waits for a child to exit and collects its output.
+pub fn finish(mut child: Child) -> Output {
+    within(Duration::from_secs(30), "the command ends", || child.try_wait().expect("it is ours"));
+    child.wait_with_output().expect("it is ours")
+}
+
+/// Reads the first line of a child's standard error and leaves the rest unread.
+pub fn first_line(child: &mut Child) -> String {
+    let mut line = String::new();
+    let mut stderr = BufReader::with_capacity(1, child.stderr.as_mut().expect("a pipe"));
+    stderr.read_line(&mut line).expect("it is text");
+    line
+}
+
+/// Decodes output as UTF-8, lossily.
+pub fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
 }
 
 /// The state letter: R running, S sleeping, T stopped, Z zombie. `None` if the process is gone.

@@ -63,6 +63,13 @@ impl Response {
         value.unwrap_or_else(|| panic!("no metric {name} in {self}"))
     }
 
+    /// The `Leasehold-Revision` header.
+    #[track_caller]
+    pub fn revision(&self) -> u64 {
+        let revision = self.header("leasehold-revision").and_then(|text| text.parse().ok());
+        revision.unwrap_or_else(|| panic!("no revision in {self}"))
+    }
+
     /// The validity of this grant or renewal, counted from `sent`.
     #[track_caller]
     pub fn valid_for(&self) -> Duration {

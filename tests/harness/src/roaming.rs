@@ -77,7 +77,7 @@ impl Roaming {
     }
 
     /// Switches to the next node.
-    pub fn go_on(&mut self) {
+    pub fn next_node(&mut self) {
         self.client = None;
         self.at = self.at.wrapping_add(1);
     }
@@ -90,7 +90,7 @@ impl Roaming {
             self.tries += 1;
             match self.try_post(path, body) {
                 Ok(answer) if answer.status != 503 => return Some(answer),
-                _ => self.go_on(),
+                _ => self.next_node(),
             }
             // No event announces recovery, so poll.
             std::thread::sleep(Duration::from_millis(20));

@@ -3,19 +3,19 @@
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::{Client, process, within};
+use crate::{Client, Value, eventually, json, process, with, within};
 
 /// Generous, for a loaded machine.
 const START_PATIENCE: Duration = Duration::from_secs(60);
 
 /// How to start a server.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Builder {
     binary: PathBuf,
     args: Vec<String>,
@@ -113,13 +113,7 @@ pub struct Server {
 impl Server {
     /// Describes a server run from `binary`.
     pub fn builder(binary: impl Into<PathBuf>) -> Builder {
-        Builder {
-            binary: binary.into(),
-            args: Vec::new(),
-            environment: Vec::new(),
-            root: None,
-            through: Vec::new(),
-        }
+        Builder { binary: binary.into(), ..Builder::default() }
     }
 
     /// The HTTP address. Each start gets a new port.
@@ -132,6 +126,23 @@ impl Server {
     #[track_caller]
     pub fn client(&self) -> Client {
         Client::new(self.addr())
+    }
+
+    /// The base URL.
+    #[track_caller]
+    pub fn url(&self) -> String {
+        format!("http://{}", self.addr())
+    }
+
+    /// Sends an acquire on a new connection and waits until the queue has `length` tickets.
+    /// `wait_ms` defaults to a minute.
+    #[track_caller]
+    pub fn enqueue(&self, body: &Value, length: u64) -> Client {
+        let (mut waiter, mut observer) = (self.client(), self.client());
+        waiter.begin_acquire(&with(json!({"wait_ms": 60_000}), body.clone()));
+        let resource = body["resource"].as_str().expect("a resource");
+        eventually("the waiter is queued", || observer.queue_length(resource) == length);
+        waiter
     }
 
     /// The process id.
@@ -154,10 +165,26 @@ impl Server {
         process.assert_no_panic();
     }
 
+    /// Stops the server with SIGTERM, asserts a clean exit and restarts it.
+    #[track_caller]
+    pub fn stop_and_restart(&mut self) {
+        self.begin_stop();
+        let status = self.finish_stop(Duration::from_secs(30));
+        assert!(status.success(), "{status}");
+        self.restart();
+    }
+
+    /// Kills the server and restarts it.
+    #[track_caller]
+    pub fn crash_and_restart(&mut self) {
+        self.kill9();
+        self.restart();
+    }
+
     /// Sends SIGTERM and returns at once.
     #[track_caller]
     pub fn begin_stop(&self) {
-        self.signal(Signal::TERM);
+        process::signal(self.pid(), Signal::TERM);
     }
 
     /// Waits for the server to exit.
@@ -234,7 +261,7 @@ impl Server {
     pub fn ready(&mut self) {
         let process = self.process.as_mut().expect("the server runs");
         let settled =
-            within(START_PATIENCE, "the server is ready", || process.settled(0, Until::Ready));
+            within(START_PATIENCE, "the server is ready", || process.poll_start(0, Until::Ready));
         settled.unwrap_or_else(|refused| panic!("it ended instead: {refused:?}"));
     }
 
@@ -253,7 +280,7 @@ impl Server {
     /// Undoes `freeze`.
     #[track_caller]
     pub fn thaw(&self) {
-        self.signal(Signal::CONT);
+        process::signal(self.pid(), Signal::CONT);
     }
 
     fn output(&self) -> PathBuf {
@@ -263,12 +290,6 @@ impl Server {
     #[track_caller]
     fn running(&self) -> &Process {
         self.process.as_ref().expect("the server runs")
-    }
-
-    #[track_caller]
-    fn signal(&self, signal: Signal) {
-        let pid = Pid::from_raw(self.pid() as i32).expect("a process id is not 0");
-        kill_process(pid, signal).expect("the process is ours");
     }
 }
 
@@ -286,18 +307,13 @@ impl Process {
         output: &Path,
         until: Until,
     ) -> Result<Self, Refused> {
-        let said_before = fs::metadata(output).map_or(0, |meta| meta.len()) as usize;
+        let log_offset = fs::metadata(output).map_or(0, |meta| meta.len()) as usize;
         let file = File::options().create(true).append(true).open(output);
         let file = file.expect("the output file can be written");
         let mut words = builder.through.iter().map(PathBuf::from).chain([builder.binary.clone()]);
-        let mut command = Command::new(words.next().expect("the binary at least"));
+        let mut command = process::clean_command(words.next().expect("the binary at least"));
         command.args(words);
-        // Settings of the person who runs the tests must not leak into them.
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("LEASEHOLD_") {
-                command.env_remove(name);
-            }
-        }
+
         command.args(["serve", "--data-dir"]).arg(data_dir);
         if !builder.args.iter().any(|arg| arg == "--listen") {
             command.args(["--listen", "127.0.0.1:0"]);
@@ -312,19 +328,19 @@ impl Process {
         let addr = SocketAddr::from(([127, 0, 0, 1], 0));
         let mut process = Self { child, addr, output: output.to_owned() };
         within(START_PATIENCE, "the server is there or exits", || {
-            process.settled(said_before, until)
+            process.poll_start(log_offset, until)
         })?;
         Ok(process)
     }
 
     /// The result of the start, or `None` while it is pending.
-    fn settled(&mut self, said_before: usize, until: Until) -> Option<Result<(), Refused>> {
+    fn poll_start(&mut self, log_offset: usize, until: Until) -> Option<Result<(), Refused>> {
         if let Some(status) = self.exited() {
-            let output = self.read_log().get(said_before..).unwrap_or_default().to_owned();
+            let output = self.read_log().get(log_offset..).unwrap_or_default().to_owned();
             return Some(Err(Refused { status, output }));
         }
         if self.addr.port() == 0 {
-            self.addr = announced(self.read_log().get(said_before..)?)?;
+            self.addr = parse_address(self.read_log().get(log_offset..)?)?;
         }
         if until == Until::Listening {
             return Some(Ok(()));
@@ -344,8 +360,8 @@ impl Process {
     /// No request may panic a thread, even if its response looked right.
     #[track_caller]
     fn assert_no_panic(&self) {
-        let said = self.read_log();
-        assert!(!said.contains("panicked at"), "the server panicked:\n{said}");
+        let log = self.read_log();
+        assert!(!log.contains("panicked at"), "the server panicked:\n{log}");
     }
 }
 
@@ -364,8 +380,8 @@ impl Drop for Process {
 }
 
 /// Parses the listen address from the log.
-fn announced(said: &str) -> Option<SocketAddr> {
-    let rest = said.split_once("http://")?.1;
+fn parse_address(log: &str) -> Option<SocketAddr> {
+    let rest = log.split_once("http://")?.1;
     // An unfinished line may hold a partial port.
     let (line, _) = rest.split_once('\n')?;
     let end = line.find(|c: char| !(c.is_ascii_digit() || ".:".contains(c))).unwrap_or(line.len());

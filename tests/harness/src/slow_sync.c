@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <time.h>
 
-static void wait_as_told(void) {
+static void delay_sync(void) {
     const char *path = getenv("SLOW_SYNC_FILE");
     FILE *file = path ? fopen(path, "r") : NULL;
     long milliseconds = 0;
@@ -21,12 +21,12 @@ static void wait_as_told(void) {
 
 int fsync(int fd) {
     int (*next)(int) = (int (*)(int))dlsym(RTLD_NEXT, "fsync");
-    wait_as_told();
+    delay_sync();
     return next(fd);
 }
 
 int fdatasync(int fd) {
     int (*next)(int) = (int (*)(int))dlsym(RTLD_NEXT, "fdatasync");
-    wait_as_told();
+    delay_sync();
     return next(fd);
 }

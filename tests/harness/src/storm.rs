@@ -5,10 +5,9 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Condvar, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::{Client, Response, Value, ask, ask_on, json, with, within};
+use crate::{Client, Response, Stop, ask, ask_on, within};
 
 /// Connections that acquire the expiring leases.
 const FILLERS: usize = 4;
@@ -34,6 +33,8 @@ pub struct Storm {
     pub kept_ttl: Duration,
     /// The time from the first acquire to the common deadline. It must cover all acquires.
     pub ends_in: Duration,
+    /// The pause between two cycles of a client that acquires and releases.
+    pub pause: Duration,
 }
 
 /// The timings of a storm.
@@ -66,23 +67,23 @@ struct Taken {
 }
 
 impl Storm {
-    /// Runs the storm with clients spread over `addresses`.
+    /// Runs the storm with clients spread stop `addresses`.
     #[track_caller]
     pub fn run(&self, addresses: &[SocketAddr]) -> Timings {
         let kept = self.open(addresses);
         let ends_at = Instant::now() + self.ends_in;
-        let over = &Over::default();
+        let stop = &Stop::default();
         let at = |worker: usize| addresses[worker % addresses.len()];
-        let course = std::thread::scope(|scope| {
-            let ending = Ending(over);
-            let keep = |(worker, share)| scope.spawn(move || self.keep(at(worker), share, over));
+        let timings = std::thread::scope(|scope| {
+            let ending = stop.on_drop();
+            let keep = |(worker, share)| scope.spawn(move || self.keep(at(worker), share, stop));
             let shares = kept.chunks(kept.len().div_ceil(KEEPERS).max(1));
             let keepers: Vec<_> = shares.enumerate().map(keep).collect();
             let filled = self.fill(addresses, ends_at);
             let calm_from = Instant::now();
-            let live = |worker| scope.spawn(move || live(at(worker), worker, over));
+            let live = |worker| scope.spawn(move || live(at(worker), worker, self.pause, stop));
             let live: Vec<_> = (0..LIVE).map(live).collect();
-            self.wait_for_it(addresses[0], ends_at);
+            self.await_deadline(addresses[0], ends_at);
             let mut client = Client::new(addresses[0]);
             within(PATIENCE, "all that is left alone ends", || {
                 let all_work = keepers.iter().all(|one| !one.is_finished());
@@ -107,10 +108,10 @@ impl Storm {
                 during: took(&|one| one.received > ends_at && one.sent < ended_at),
             }
         });
-        assert!(!course.before.is_empty(), "the storm came before all was there: {course}");
-        assert!(!course.during.is_empty(), "nothing was acquired during the storm: {course}");
+        assert!(!timings.before.is_empty(), "the storm came before all was there: {timings}");
+        assert!(!timings.during.is_empty(), "nothing was acquired during the storm: {timings}");
         self.assert_right(addresses[0], &kept);
-        course
+        timings
     }
 
     /// Opens the leases that are kept, each with a lock.
@@ -147,7 +148,8 @@ impl Storm {
                 let ttl = ends_at.saturating_duration_since(Instant::now());
                 assert!(ttl > TTL_LEAST, "{from} of {} in {:?}", self.left, begun.elapsed());
                 let to = (from + BATCH).min(self.left);
-                acquire_all(&mut client, from..to, ttl.as_millis() as u64);
+                let names = (from..to).map(|i| format!("left/{i}"));
+                client.acquire_all(names, "left", ttl.as_millis() as u64);
             }
         };
         std::thread::scope(|scope| {
@@ -159,7 +161,7 @@ impl Storm {
     }
 
     /// Renews `share` until the storm ends. Returns the longest round.
-    fn keep(&self, addr: SocketAddr, share: &[Kept], over: &Over) -> Duration {
+    fn keep(&self, addr: SocketAddr, share: &[Kept], stop: &Stop) -> Duration {
         let mut client = Client::new(addr);
         let mut longest = Duration::ZERO;
         loop {
@@ -169,14 +171,14 @@ impl Storm {
                 assert_eq!(answer.status, 200, "a kept lease was lost: {answer}");
             }
             longest = longest.max(begun.elapsed());
-            if over.within((self.kept_ttl / 3).saturating_sub(begun.elapsed())) {
+            if stop.wait((self.kept_ttl / 3).saturating_sub(begun.elapsed())) {
                 return longest;
             }
         }
     }
 
     /// Sleeps until the deadline. Checks shortly before it that nothing expired early.
-    fn wait_for_it(&self, addr: SocketAddr, ends_at: Instant) {
+    fn await_deadline(&self, addr: SocketAddr, ends_at: Instant) {
         let left = || ends_at.saturating_duration_since(Instant::now());
         std::thread::sleep(left().saturating_sub(Duration::from_millis(500)));
         let answer = Client::new(addr).get("/v1/locks?limit=1");
@@ -204,26 +206,16 @@ impl Storm {
     }
 }
 
-fn acquire_all(client: &mut Client, some: std::ops::Range<usize>, ttl_ms: u64) {
-    let acquire =
-        |i: usize| with(ask(&format!("left/{i}"), "left", ttl_ms), json!({"op": "acquire"}));
-    let operations: Vec<Value> = some.map(acquire).collect();
-    let answer = client.post("/v1/batch", &json!({"operations": operations})).ok();
-    for result in answer["results"].as_array().expect("a list of results") {
-        assert_eq!(result["status"], 200, "{result}");
-    }
-}
-
 fn none_left(client: &mut Client) -> bool {
     let page = client.get("/v1/locks?limit=1&prefix=left/").ok();
     page["items"].as_array().is_some_and(Vec::is_empty)
 }
 
 /// Acquires and releases until the storm ends.
-fn live(addr: SocketAddr, worker: usize, over: &Over) -> Vec<Taken> {
+fn live(addr: SocketAddr, worker: usize, pause: Duration, stop: &Stop) -> Vec<Taken> {
     let mut client = Client::new(addr);
     let mut taken = Vec::new();
-    while !over.within(Duration::ZERO) {
+    while !stop.wait(pause) {
         let resource = format!("live/{worker}/{}", taken.len());
         let answer = client.acquire(&ask(&resource, "live", 60_000));
         client.let_go(&resource, answer.token());
@@ -233,36 +225,10 @@ fn live(addr: SocketAddr, worker: usize, over: &Over) -> Vec<Taken> {
     taken
 }
 
-/// Told once, to all who take part.
-#[derive(Debug, Default)]
-struct Over {
-    is_over: Mutex<bool>,
-    told: Condvar,
-}
-
-impl Over {
-    /// Whether it is over within this time. Returns as soon as it is.
-    fn within(&self, time: Duration) -> bool {
-        let is_over = self.is_over.lock().expect("nobody panics with it");
-        let waited = self.told.wait_timeout_while(is_over, time, |is_over| !*is_over);
-        *waited.expect("nobody panics with it").0
-    }
-}
-
-/// Ends it also when a check fails, so that the failure is told at once.
-struct Ending<'a>(&'a Over);
-
-impl Drop for Ending<'_> {
-    fn drop(&mut self) {
-        *self.0.is_over.lock().expect("nobody panics with it") = true;
-        self.0.told.notify_all();
-    }
-}
-
 impl Timings {
     /// The acquire P99 during the storm divided by the P99 before it.
     pub fn p99_ratio(&self) -> f64 {
-        share(&self.during, 0.99).as_secs_f64() / share(&self.before, 0.99).as_secs_f64()
+        quantile(&self.during, 0.99).as_secs_f64() / quantile(&self.before, 0.99).as_secs_f64()
     }
 }
 
@@ -272,7 +238,8 @@ impl fmt::Display for Timings {
         writeln!(f, "all of them ended within {:.1?} of one instant", self.ended)?;
         writeln!(f, "longest round of a keeper {:.1?}", self.longest_round)?;
         for (when, took) in [("before", &self.before), ("during", &self.during)] {
-            let (p50, p99, longest) = (share(took, 0.5), share(took, 0.99), share(took, 1.0));
+            let (p50, p99, longest) =
+                (quantile(took, 0.5), quantile(took, 0.99), quantile(took, 1.0));
             let count = took.len();
             writeln!(
                 f,
@@ -284,7 +251,7 @@ impl fmt::Display for Timings {
 }
 
 /// The given quantile, or zero without samples.
-fn share(times: &[Duration], share: f64) -> Duration {
+fn quantile(times: &[Duration], share: f64) -> Duration {
     let mut sorted = times.to_vec();
     sorted.sort_unstable();
     let at = (sorted.len() as f64 * share) as usize;
@@ -299,7 +266,7 @@ mod tests {
     fn the_ratio_is_that_of_the_slow_ones() {
         let ms = |range: std::ops::RangeInclusive<u64>| range.map(Duration::from_millis).collect();
         let zero = Duration::ZERO;
-        let course = Timings {
+        let timings = Timings {
             left: 1,
             filled: zero,
             ended: zero,
@@ -307,18 +274,7 @@ mod tests {
             before: ms(1..=100),
             during: ms(201..=300),
         };
-        assert!((course.p99_ratio() - 3.0).abs() < 1e-9);
-        assert_eq!(share(&[], 0.99), zero);
-    }
-
-    #[test]
-    fn whoever_waits_for_the_end_is_told_at_once() {
-        let over = Over::default();
-        assert!(!over.within(Duration::ZERO));
-        std::thread::scope(|scope| {
-            let waiting = scope.spawn(|| over.within(Duration::from_secs(600)));
-            drop(Ending(&over));
-            assert!(waiting.join().expect("it ends"));
-        });
+        assert!((timings.p99_ratio() - 3.0).abs() < 1e-9);
+        assert_eq!(quantile(&[], 0.99), zero);
     }
 }

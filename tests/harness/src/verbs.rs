@@ -55,6 +55,46 @@ impl Client {
         assert_eq!(answer.ok()["released"], true, "{answer}");
     }
 
+    /// Sends a batch and returns its results.
+    #[track_caller]
+    pub fn batch(&mut self, operations: &[Value]) -> Vec<Value> {
+        let mut body = self.post("/v1/batch", &json!({"operations": operations})).ok();
+        std::mem::take(body["results"].as_array_mut().expect("a list of results"))
+    }
+
+    /// Acquires free resources in batches and returns their tokens.
+    pub fn acquire_all(
+        &mut self,
+        resources: impl IntoIterator<Item = String>,
+        client: &str,
+        ttl_ms: u64,
+    ) -> Vec<u64> {
+        let acquire = |name: String| with(ask(&name, client, ttl_ms), json!({"op": "acquire"}));
+        let operations: Vec<_> = resources.into_iter().map(acquire).collect();
+        let token = |one: Value| one["grant"]["token"].as_u64().unwrap_or_else(|| panic!("{one}"));
+        operations.chunks(256).flat_map(|chunk| self.batch(chunk)).map(token).collect()
+    }
+
+    /// Reads all items of `/v1/<list>` in pages of `limit`. Each filter begins with `&`.
+    #[track_caller]
+    pub fn list(&mut self, list: &str, limit: usize, filters: &str) -> Vec<Value> {
+        let (mut all, mut cursor) = (Vec::new(), String::new());
+        loop {
+            let page = self.get(&format!("/v1/{list}?limit={limit}{filters}{cursor}")).ok();
+            let items = page["items"].as_array().expect("a page has items");
+            assert!(items.len() <= limit, "{page}");
+            all.extend_from_slice(items);
+            let Some(next) = page["next_cursor"].as_str() else { return all };
+            cursor = format!("&cursor={}", encode(next));
+        }
+    }
+
+    /// The current revision.
+    #[track_caller]
+    pub fn revision(&mut self) -> u64 {
+        self.get("/v1/lock?resource=nothing").revision()
+    }
+
     /// The state of one lock.
     #[track_caller]
     pub fn lock(&mut self, resource: &str) -> Value {

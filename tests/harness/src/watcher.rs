@@ -77,11 +77,6 @@ impl Watcher {
         self.stream = None;
     }
 
-    /// Where it watches.
-    pub fn addr(&self) -> SocketAddr {
-        self.addr
-    }
-
     /// The last revision seen.
     pub fn position(&self) -> Option<u64> {
         self.seen.as_ref().map(|seen| seen.parse().expect("revisions are numbers to the server"))
@@ -90,8 +85,7 @@ impl Watcher {
     /// Connects now instead of at the first read.
     #[track_caller]
     pub fn connect(&mut self) {
-        let told = self.try_connect();
-        told.unwrap_or_else(|error| panic!("watch at {}: {error}", self.addr));
+        self.try_connect().unwrap_or_else(|error| panic!("watch at {}: {error}", self.addr));
         // A stream begins with its revision.
         while self.seen.is_none() {
             self.read(Instant::now() + PATIENCE).expect("the stream says where it is");
@@ -134,6 +128,16 @@ impl Watcher {
         self.next_within(PATIENCE).expect("something is told in time")
     }
 
+    /// Collects the events up to the revision `last`. Panics on a gap.
+    #[track_caller]
+    pub fn follow(&mut self, last: u64) -> Vec<Value> {
+        let mut events = Vec::new();
+        while self.position() < Some(last) {
+            events.push(self.wait().event());
+        }
+        events
+    }
+
     /// Like `wait`, but returns `None` after `time`.
     #[track_caller]
     pub fn next_within(&mut self, time: Duration) -> Option<WatchItem> {
@@ -143,7 +147,7 @@ impl Watcher {
                 std::thread::sleep(Duration::from_millis(10));
             }
             match self.read(deadline) {
-                Ok(Some(told)) => return Some(told),
+                Ok(Some(item)) => return Some(item),
                 Ok(None) => {}
                 Err(error) if is_timeout(&error) => return None,
                 Err(_) => self.stream = None,

@@ -39,6 +39,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
         kept: args.kept,
         kept_ttl: Duration::from_secs_f64(args.kept_ttl),
         ends_in: Duration::from_secs_f64(args.ends_in),
+        pause: Duration::ZERO,
     };
     println!("{}", storm.run(&cluster.addresses()));
     println!("all {} that were renewed are held as before", args.kept);

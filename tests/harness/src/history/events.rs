@@ -11,10 +11,10 @@ use super::record::by_token;
 const ENDS: [&str; 6] = ["released", "expired", "forced", "revoked", "passed_on", "restored"];
 
 pub(super) fn judge(windows: &Windows, events: &[Value], records: &[Value]) -> Vec<String> {
-    let mut told = Story::default();
-    events.iter().for_each(|event| told.go_on(event));
-    told.end();
-    let Story { mut found, ends, .. } = told;
+    let mut replay = Replay::default();
+    events.iter().for_each(|event| replay.apply(event));
+    replay.end();
+    let Replay { mut found, ends, .. } = replay;
     let acknowledged = windows.values().flat_map(BTreeMap::keys);
     let missing = acknowledged.filter(|token| !ends.contains_key(token));
     found.extend(missing.map(|token| format!("nobody told of the grant {token}")));
@@ -30,7 +30,7 @@ pub(super) fn judge(windows: &Windows, events: &[Value], records: &[Value]) -> V
 
 /// The lock state rebuilt from the events so far.
 #[derive(Default)]
-struct Story {
+struct Replay {
     found: Vec<String>,
     revision: u64,
     resources: BTreeMap<String, Resource>,
@@ -47,23 +47,23 @@ struct Resource {
     holders: BTreeMap<u64, bool>,
 }
 
-impl Story {
-    fn go_on(&mut self, event: &Value) {
+impl Replay {
+    fn apply(&mut self, event: &Value) {
         let text = |field: &str| event[field].as_str().unwrap_or_default().to_owned();
         let revision = text("revision").parse().unwrap_or_default();
         if revision <= self.revision {
             self.found.push(format!("after revision {} came {event}", self.revision));
         }
         self.revision = revision;
-        let place = (text("resource"), text("client_id"));
+        let ticket = (text("resource"), text("client_id"));
         match &*text("event") {
-            "queued" => *self.waiting.entry(place).or_default() += 1,
-            "left" => self.leave(&place),
+            "queued" => *self.waiting.entry(ticket).or_default() += 1,
+            "left" => self.leave(&ticket),
             "granted" => {
-                self.grant(event, &place.0);
-                self.leave(&place);
+                self.grant(event, &ticket.0);
+                self.leave(&ticket);
             }
-            end if ENDS.contains(&end) => self.finish(event, &place.0, end),
+            end if ENDS.contains(&end) => self.finish(event, &ticket.0, end),
             _ => {}
         }
     }
@@ -93,8 +93,8 @@ impl Story {
     }
 
     /// Removes a ticket. An immediate grant never had one.
-    fn leave(&mut self, place: &(String, String)) {
-        if let Some(standing) = self.waiting.get_mut(place) {
+    fn leave(&mut self, ticket: &(String, String)) {
+        if let Some(standing) = self.waiting.get_mut(ticket) {
             *standing = standing.saturating_sub(1);
         }
     }

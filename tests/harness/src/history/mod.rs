@@ -248,12 +248,12 @@ mod tests {
         let body = json!({
             "resource": resource, "token": token, "mode": "exclusive", "valid_for_ms": valid_ms,
         });
-        let mut answer = told(200, at, &body);
+        let mut answer = response(200, at, &body);
         answer.headers.push(("fencing-token".to_owned(), token.to_string()));
         answer
     }
 
-    fn told(status: u16, at: Instant, body: &Value) -> Response {
+    fn response(status: u16, at: Instant, body: &Value) -> Response {
         Response {
             status,
             headers: Vec::new(),
@@ -268,7 +268,7 @@ mod tests {
         let history = History::default();
         history.asking("a", "1");
         history.asking("a", "2");
-        let refused = told(409, Instant::now(), &json!({"code": "wait_timeout"}));
+        let refused = response(409, Instant::now(), &json!({"code": "wait_timeout"}));
         assert_eq!(history.answered("a", "1", &refused), None);
         assert_eq!(history.breaches(), [Breach("a/2 never ended".to_owned())]);
     }
@@ -277,8 +277,8 @@ mod tests {
     fn an_end_that_is_not_defined_is_a_breach() {
         let history = History::default();
         history.asking("a", "1");
-        history.answered("a", "1", &told(500, Instant::now(), &json!({"code": "internal"})));
-        history.answered("a", "1", &told(409, Instant::now(), &json!({"code": "held"})));
+        history.answered("a", "1", &response(500, Instant::now(), &json!({"code": "internal"})));
+        history.answered("a", "1", &response(409, Instant::now(), &json!({"code": "held"})));
         assert_eq!(history.breaches().len(), 2, "an error, and an answer to nothing");
     }
 
@@ -288,7 +288,7 @@ mod tests {
         let history = History::default();
         let ended = |at_ms| {
             let at = start + Duration::from_millis(at_ms);
-            told(410, at, &json!({"code": "grant_ended", "how": "expired"}))
+            response(410, at, &json!({"code": "grant_ended", "how": "expired"}))
         };
         history.granted("a", &grant("r", 1, start, 100));
         history.ended("r", 1, &ended(100));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leasehold_harness::{Builder, Client, Server, ask, eventually, free_ports};
 
-use crate::nodes;
+use crate::{LEASEHOLD, nodes};
 
 #[test]
 fn a_node_that_lost_its_data_never_comes_back_under_its_id() {
@@ -18,8 +18,7 @@ fn a_node_that_lost_its_data_never_comes_back_under_its_id() {
     assert!(refused.output.contains("has lost its data"), "{}", refused.output);
     assert_eq!(refused.status.code(), Some(70), "{}", refused.output);
     // The others go on without it.
-    let leader = cluster
-        .leader_among(&[1, 2, 3].into_iter().filter(|id| *id != follower).collect::<Vec<_>>());
+    let leader = cluster.leader();
     assert_eq!(cluster.client(leader).holders("r"), [token]);
 }
 
@@ -43,7 +42,7 @@ fn two_founders() -> [Builder; 2] {
     let ports = free_ports(2);
     let peers = format!("1={},2={}", ports[0], ports[1]);
     [1, 2].map(|id| {
-        let builder = Server::builder(env!("CARGO_BIN_EXE_leasehold"));
+        let builder = Server::builder(LEASEHOLD);
         builder.flag("--node-id", id).flag("--peers", &peers)
     })
 }

@@ -13,16 +13,8 @@ fn two_thousand_waiters_are_served_in_the_order_of_their_arrival_one_at_a_time()
     let server = configured().flag("--queue-max", 4096).start();
     let mut holder = server.client();
     let mut token = holder.acquire(&ask("r", "holder", 60_000)).token();
-    let mut waiters: Vec<Client> = (0..WAITERS)
-        .map(|i| {
-            let mut waiter = server.client();
-            let body = with(ask("r", &format!("w{i}"), 60_000), json!({"wait_ms": 60_000}));
-            waiter.begin_acquire(&body);
-            // The order of arrival is the order of queueing, not of sending.
-            eventually("it is in line", || holder.queue_length("r") == i + 1);
-            waiter
-        })
-        .collect();
+    let mut waiters: Vec<Client> =
+        (0..WAITERS).map(|i| server.enqueue(&ask("r", &format!("w{i}"), 60_000), i + 1)).collect();
 
     for i in 0..waiters.len() {
         holder.let_go("r", token);
@@ -54,9 +46,7 @@ fn ghosts(server: &Server, holder: &mut Client) -> (Vec<Client>, Client) {
         })
         .collect();
     eventually("the ghosts are in line", || holder.queue_length("r") == 100);
-    let mut live = server.client();
-    live.begin_acquire(&with(ask("r", "live", 60_000), json!({"wait_ms": 60_000})));
-    eventually("the live one is behind them", || holder.queue_length("r") == 101);
+    let live = server.enqueue(&ask("r", "live", 60_000), 101);
     (ghosts, live)
 }
 

@@ -1,5 +1,7 @@
 //! Retention of ended requests and grants, by count and by age.
 
+use std::time::{Duration, Instant};
+
 use leasehold_harness::{Client, Response, Value, ask, eventually, json, with};
 
 use crate::configured;
@@ -11,7 +13,7 @@ fn named(client: &str, request_id: &str) -> Value {
 
 /// Acquires, releases and returns the token.
 #[track_caller]
-fn over(client: &mut Client, body: &Value) -> u64 {
+fn cycle(client: &mut Client, body: &Value) -> u64 {
     let token = client.acquire(body).token();
     client.let_go(body["resource"].as_str().expect("a name"), token);
     token
@@ -27,8 +29,9 @@ fn assert_remembered(client: &mut Client, body: &Value, token: u64) {
 fn of_one_client_the_oldest_ended_request_is_forgotten_and_others_keep_theirs() {
     let server = configured().flag("--client-remembered-max", 3).start();
     let mut client = server.client();
-    let other = over(&mut client, &named("other", "0"));
-    let tokens: Vec<u64> = (0..5).map(|i| over(&mut client, &named("a", &i.to_string()))).collect();
+    let other = cycle(&mut client, &named("other", "0"));
+    let tokens: Vec<u64> =
+        (0..5).map(|i| cycle(&mut client, &named("a", &i.to_string()))).collect();
     for i in [2, 3, 4] {
         assert_remembered(&mut client, &named("a", &i.to_string()), tokens[i]);
     }
@@ -43,7 +46,7 @@ fn of_all_clients_the_oldest_ended_request_is_forgotten() {
     let server = configured().flag("--remembered-max", 5).start();
     let mut client = server.client();
     let bodies: Vec<Value> = (0..20).map(|i| named(&format!("c{i}"), "1")).collect();
-    let tokens: Vec<u64> = bodies.iter().map(|body| over(&mut client, body)).collect();
+    let tokens: Vec<u64> = bodies.iter().map(|body| cycle(&mut client, body)).collect();
     assert_remembered(&mut client, &bodies[19], tokens[19]);
     assert!(client.acquire(&bodies[0]).token() > tokens[19]);
     assert_remembered(&mut client, &bodies[19], tokens[19]);
@@ -62,21 +65,21 @@ fn assert_known_to_have_ended(answer: &Response) {
 fn a_release_repeated_after_the_record_was_pushed_out_by_newer_ones_says_that_the_grant_ended() {
     let server = configured().flag("--history-max", 50).start();
     let mut client = server.client();
-    let first = over(&mut client, &ask("first", "a", 60_000));
+    let first = cycle(&mut client, &ask("first", "a", 60_000));
     let repeat = client.release("first", first);
     assert_eq!(repeat.ok()["reason"], "already_released", "{repeat}");
     for i in 0..200 {
-        over(&mut client, &ask(&format!("r{i}"), "a", 60_000));
+        cycle(&mut client, &ask(&format!("r{i}"), "a", 60_000));
     }
     eventually("the oldest record is gone", || {
-        over(&mut client, &ask("more", "a", 60_000));
+        cycle(&mut client, &ask("more", "a", 60_000));
         client.release("first", first).status != 200
     });
     assert_known_to_have_ended(&client.release("first", first));
     assert_known_to_have_ended(&client.renew("first", first));
     // A token that was never issued gets a different error.
     client.release("first", first + 1_000_000).problem(409, "not_holder");
-    let newest = over(&mut client, &ask("first", "a", 60_000));
+    let newest = cycle(&mut client, &ask("first", "a", 60_000));
     assert_eq!(client.release("first", newest).ok()["reason"], "already_released");
     assert!(newest > first);
 }
@@ -85,7 +88,7 @@ fn a_release_repeated_after_the_record_was_pushed_out_by_newer_ones_says_that_th
 fn a_release_repeated_after_the_record_grew_too_old_says_that_the_grant_ended() {
     let server = configured().flag("--history-ms", 1_500).start();
     let mut client = server.client();
-    let token = over(&mut client, &ask("r", "a", 60_000));
+    let token = cycle(&mut client, &ask("r", "a", 60_000));
     // Retention does not apply to a live grant.
     let live = client.acquire(&ask("live", "a", 60_000)).token();
     assert_eq!(client.release("r", token).ok()["reason"], "already_released");
@@ -93,4 +96,43 @@ fn a_release_repeated_after_the_record_grew_too_old_says_that_the_grant_ended() 
     assert_known_to_have_ended(&client.release("r", token));
     eventually("the metric says so", || client.metric("leasehold_history_records") == 0);
     client.let_go("live", live);
+}
+
+#[test]
+fn an_ended_request_is_remembered_for_its_time_and_then_forgotten() {
+    const KEPT: Duration = Duration::from_secs(3);
+    let server = configured().flag("--remember-ms", KEPT.as_millis()).start();
+    let mut client = server.client();
+    let body = with(ask("r", "a", 60_000), json!({"request_id": "1"}));
+    let token = client.acquire(&body).token();
+    let ended = Instant::now();
+    client.let_go("r", token);
+    let mut again = 0;
+    // A retry is refused until the request id is forgotten.
+    eventually("the request is forgotten", || {
+        let answer = client.acquire(&body);
+        if answer.status != 200 {
+            assert_eq!(answer.problem(410, "grant_ended")["token"], token);
+            return false;
+        }
+        again = answer.token();
+        true
+    });
+    let kept = ended.elapsed();
+    assert!(again > token, "{again} is not above {token}");
+    assert!(kept >= KEPT, "it was forgotten after {kept:?}");
+}
+
+#[test]
+fn what_is_remembered_goes_by_itself_on_a_node_that_nobody_asks_anything() {
+    let server = configured().flag("--remember-ms", 1_000).start();
+    let mut client = server.client();
+    for i in 0..10 {
+        let more = json!({"request_id": i.to_string()});
+        let token = client.acquire(&with(ask("r", "a", 60_000), more)).token();
+        client.let_go("r", token);
+    }
+    eventually("they are counted", || client.metric("leasehold_remembered_requests") > 0);
+    eventually("all are forgotten", || client.metric("leasehold_remembered_requests") == 0);
+    eventually("the client is", || client.metric("leasehold_clients") == 0);
 }

@@ -1,8 +1,8 @@
 //! Health probes, metrics, statistics and settings.
 
-use leasehold_harness::{Value, ask, eventually, json, with};
+use leasehold_harness::{Client, Value, ask, json};
 
-use crate::configured;
+use crate::{configured, server};
 
 fn usage(stats: &Value, name: &str) -> (u64, u64) {
     let all = stats["usage"].as_array().expect("usage is a list");
@@ -15,9 +15,7 @@ fn stats_count_what_there_is() {
     let server = configured().start();
     let mut client = server.client();
     client.acquire(&ask("r", "a", 60_000)).token();
-    let mut waiter = server.client();
-    waiter.begin_acquire(&with(ask("r", "b", 60_000), json!({"wait_ms": 60_000})));
-    eventually("it waits", || client.queue_length("r") == 1);
+    let _waiter = server.enqueue(&ask("r", "b", 60_000), 1);
     client.open_lease("c", 60_000);
     let stats = client.get("/v1/stats").ok();
     let counts = ["locks", "grants", "waiters", "leases", "last_token", "node_id", "leader"];
@@ -33,7 +31,7 @@ fn stats_count_what_there_is() {
 fn attention_is_asked_for_when_a_bound_comes_near() {
     let server = configured().flag("--grants-max", 10).start();
     let mut client = server.client();
-    let concerns = |client: &mut leasehold_harness::Client| -> Vec<(String, String)> {
+    let concerns = |client: &mut Client| -> Vec<(String, String)> {
         let items = client.get("/v1/attention").ok()["items"].as_array().cloned();
         let word = |one: &Value, name: &str| one[name].as_str().unwrap_or_default().to_owned();
         let items = items.expect("items");
@@ -55,7 +53,7 @@ fn attention_is_asked_for_when_a_bound_comes_near() {
 #[test]
 fn settings_are_told_with_their_origin_and_what_the_cluster_has_counts() {
     let mut server = configured().flag("--queue-max", 7).flag("--drain-ms", 5_000).start();
-    let setting = |client: &mut leasehold_harness::Client, name: &str| -> (String, String) {
+    let setting = |client: &mut Client, name: &str| -> (String, String) {
         let config = client.get("/v1/config").ok();
         let all = config["settings"].as_array().cloned().expect("a list");
         let one = all.iter().find(|one| one["name"] == name).unwrap_or_else(|| panic!("no {name}"));
@@ -71,4 +69,44 @@ fn settings_are_told_with_their_origin_and_what_the_cluster_has_counts() {
     server.set_flag("--queue-max", 8);
     server.restart();
     assert_eq!(setting(&mut server.client(), "queue_max"), pair("7", "cluster"));
+}
+
+#[test]
+fn a_running_node_is_alive_ready_and_healthy() {
+    let server = server();
+    let mut client = server.client();
+    for path in ["/livez", "/readyz", "/healthz"] {
+        let answer = client.get(path);
+        assert_eq!(answer.status, 200, "{path}: {answer}");
+    }
+}
+
+#[test]
+fn metrics_are_there_from_the_start_and_count_what_happens() {
+    let server = server();
+    let mut client = server.client();
+    let grant = client.acquire(&ask("r/1", "a", 10_000));
+    client.renew("r/1", grant.token()).ok();
+    client.let_go("r/1", grant.token());
+
+    let answer = client.get("/metrics");
+    assert!(answer.header("content-type").is_some_and(|kind| kind.starts_with("text/plain")));
+    let text = String::from_utf8(answer.body).expect("metrics are text");
+    assert!(text.contains("# TYPE leasehold_"), "{text}");
+    for line in text.lines().filter(|line| !line.starts_with('#')) {
+        let known = ["leasehold_", "process_"].iter().any(|prefix| line.starts_with(prefix));
+        assert!(known, "a metric under a foreign name: {line}");
+        // Resource or client labels would make cardinality unbounded.
+        assert!(!line.contains("r/1"), "a resource became a label: {line}");
+    }
+}
+
+#[test]
+fn the_three_verbs_stand_at_the_root_as_well() {
+    let server = server();
+    let mut client = server.client();
+    let token = client.post("/acquire-lock", &ask("invoice/42", "w1", 10_000)).token();
+    let named = json!({"resource": "invoice/42", "token": token});
+    assert!(client.post("/renew-lock", &named).ok()["valid_for_ms"].is_u64());
+    assert_eq!(client.post("/release-lock", &named).ok()["released"], true);
 }

@@ -1,0 +1,62 @@
+//! Leader changes: the transfer before a stop, and a follower that loses its leader.
+
+use std::time::Duration;
+
+use leasehold_harness::{ask, eventually, json, with, within};
+
+use crate::nodes;
+
+#[test]
+fn a_follower_without_a_quorum_says_so_in_its_log_and_to_probes() {
+    let mut cluster = nodes().flag("--token-floor", 700).start(3);
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let mut client = cluster.client(follower);
+    assert_eq!(client.acquire(&ask("r", "a", 600_000)).token(), 701);
+    let short = client.acquire(&ask("s", "a", 500)).problem(400, "invalid_request");
+    assert!(short["detail"].to_string().contains("from 1600 (two elections"), "{short}");
+
+    let before = cluster.node(follower).read_log().len();
+    let third = 6 - leader - follower;
+    cluster.kill9(third);
+    cluster.kill9(leader);
+    let unready = within(Duration::from_secs(90), "it is not ready", || {
+        Some(client.get("/readyz")).filter(|answer| answer.status == 503)
+    });
+    let why = unready.json()["detail"].to_string();
+    assert!(why.contains("a leader") && why.contains("cannot reach 2 of"), "{why}");
+    assert_eq!(cluster.node(follower).read_log()[before..].matches("leader lost").count(), 1);
+
+    cluster.restart(third);
+    eventually("it logs the next leader", || {
+        cluster.node(follower).read_log()[before..].contains("the cluster has a leader")
+    });
+    cluster.leader();
+    assert_eq!(client.lock("r")["holders"][0]["address"], "127.0.0.1");
+}
+
+/// The drain time, with slack for a loaded machine.
+const DRAIN: Duration = Duration::from_secs(30);
+
+#[test]
+fn a_leader_that_is_stopped_has_an_heir_before_it_is_gone() {
+    let mut cluster = nodes().start(3);
+    let leader = cluster.leader();
+    let follower = cluster.follower();
+    let mut client = cluster.client(leader);
+    let held = client.acquire(&ask("r", "a", 600_000)).token();
+    let waits = with(ask("r", "b", 600_000), json!({"wait_ms": 60_000, "request_id": "q"}));
+    let mut waiter = cluster.node(leader).enqueue(&waits, 1);
+
+    cluster.node(leader).begin_stop();
+    waiter.finish().problem(503, "shutting_down");
+    let status = cluster.node_mut(leader).finish_stop(DRAIN);
+    assert!(status.success(), "{status}");
+    // No retry: there is no election to wait for.
+    let mut client = cluster.client(follower);
+    assert!(client.acquire(&ask("s", "a", 60_000)).token() > held);
+    assert_eq!(client.queue_length("r"), 1, "its place is kept");
+    let mut waiter = cluster.client(follower);
+    waiter.begin_acquire(&waits);
+    client.let_go("r", held);
+    assert!(waiter.finish().token() > held);
+}
