@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use leasehold_harness::{
-    Cluster, History, Random, Response, Roaming, Stop, ask, ask_on, eventually, json, rounds,
-    slow_sync, with, within,
+    Cluster, History, Random, Response, Roaming, Stop, ask, ask_on, by_tier, eventually, json,
+    rounds, slow_sync, with, within,
 };
 
 use crate::{PATIENCE, nodes};
@@ -155,7 +155,8 @@ impl Worker<'_> {
     /// Works until stopped. Failed requests are retried on other nodes with the same id.
     fn run(mut self) {
         let mut request = 0;
-        while !self.stop.is_set() {
+        // The pause leaves CPU for other tests, and some workers are always in a request.
+        while !self.stop.wait(Duration::from_millis(self.random.below(by_tier(60, 1)))) {
             request += 1;
             let contended = self.random.chance(20);
             let resource = match contended {
@@ -203,10 +204,6 @@ fn assert_kept(cluster: &Cluster, history: &History, round: u64) {
             assert_eq!(lock["holders"][0]["token"], token, "round {round}, {who}: {lock}");
         }
     }
-    for (resource, token, _) in history.must_be_released() {
-        if resource.contains(&fresh) {
-            let again = client.release(&resource, token);
-            assert_eq!(again.ok()["reason"], "already_released", "round {round}: {again}");
-        }
-    }
+    let released = history.must_be_released().into_iter();
+    client.assert_released(released.filter(|(resource, ..)| resource.contains(&fresh)));
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Client, Cluster, Response, ask, eventually, json, with, within};
+use leasehold_harness::{Client, Cluster, Response, ask, by_tier, eventually, json, with, within};
 
 use crate::faults::wires;
 use crate::{PATIENCE, nodes};
@@ -52,9 +52,7 @@ fn a_node_that_stood_still_is_not_younger_than_what_it_lacks() {
     let mut stale = cluster.client(follower);
     stale.get("/v1/locks?consistency=stale").ok();
     // A large page is slow to render, so the node receives heartbeats meanwhile.
-    for nth in 0..PAGE {
-        client.acquire(&ask(&format!("late/page/{nth}"), "a", 600_000)).token();
-    }
+    client.acquire_all((0..PAGE).map(|nth| format!("late/page/{nth}")), "a", 600_000);
     let mut lacked = 0;
     for attempt in 0..ATTEMPTS {
         let resource = format!("late/{attempt}");
@@ -80,6 +78,9 @@ fn a_node_that_stood_still_is_not_younger_than_what_it_lacks() {
                     age(&answer)
                 );
             }
+        }
+        if lacked > 0 && attempt + 1 >= by_tier(3, ATTEMPTS) {
+            break;
         }
         eventually("it is up to date", || silent_for(&mut stale) < STOOD_STILL);
     }

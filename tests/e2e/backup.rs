@@ -94,7 +94,10 @@ fn a_service_made_of_a_backup_taken_under_load_issues_no_token_twice() {
             });
         }
         let before = highest.load(Ordering::Relaxed);
-        eventually("there is work", || highest.load(Ordering::Relaxed) > before + 200);
+        eventually("there is work", || {
+            client.renew("held", held).ok();
+            highest.load(Ordering::Relaxed) > before + 200
+        });
         let acknowledged = highest.load(Ordering::Relaxed);
         let taken = back_up(&server, &file);
         // The backup has every acknowledged grant.

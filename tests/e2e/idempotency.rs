@@ -1,5 +1,7 @@
 //! A retried request takes effect once.
 
+use std::time::Duration;
+
 use leasehold_harness::{Value, ask, eventually, json, with};
 
 use crate::server;
@@ -25,13 +27,13 @@ fn a_repeated_request_gets_the_same_grant_and_not_a_second_one() {
 fn a_repeat_renews_the_grant_that_it_finds() {
     let server = server();
     let mut client = server.client();
-    let first = client.acquire(&named("r", "1", 1_000));
-    let deadline = first.received + std::time::Duration::from_millis(2_500);
-    while std::time::Instant::now() < deadline {
-        let repeat = client.acquire(&named("r", "1", 1_000));
+    let first = client.acquire(&named("r", "1", 2_000));
+    eventually("two TTLs have passed", || {
+        let repeat = client.acquire(&named("r", "1", 2_000));
         assert_eq!(repeat.token(), first.token());
-        assert!(repeat.ok()["expires_in_ms"].as_u64().is_some_and(|ms| ms > 500), "{repeat}");
-    }
+        assert!(repeat.ok()["expires_in_ms"].as_u64().is_some_and(|ms| ms > 1_000), "{repeat}");
+        first.received.elapsed() > Duration::from_secs(4)
+    });
 }
 
 #[test]

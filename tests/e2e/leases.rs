@@ -39,10 +39,11 @@ fn a_lease_shows_what_is_on_it_and_when_it_ends() {
     let server = server();
     let mut client = server.client();
     let opened = json!({"client_id": "a", "ttl_ms": 60_000, "metadata": {"host": "h1"}});
-    let opened = client.post("/v1/leases", &opened).json();
+    let opened = client.post("/v1/leases", &opened);
+    opened.assert_validity_ends_first();
+    let opened = opened.json();
     let lease = opened["lease_id"].as_str().expect("an id");
     assert_eq!(opened["ttl_ms"], 60_000, "{opened}");
-    assert!(opened["valid_for_ms"].as_u64() <= opened["expires_in_ms"].as_u64(), "{opened}");
     let token = client.acquire(&ask_on("r", "a", lease)).token();
 
     let shown = client.get(&format!("/v1/leases/{lease}")).ok();

@@ -3,18 +3,18 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Client, History, Random, Server, ask, eventually, json, with};
+use leasehold_harness::{Client, History, Random, Server, ask, by_tier, eventually, json, with};
 
 use crate::{configured, server};
 
 #[test]
-fn two_thousand_waiters_are_served_in_the_order_of_their_arrival_one_at_a_time() {
-    const WAITERS: u64 = 2_000;
+fn many_waiters_are_served_in_the_order_of_their_arrival_one_at_a_time() {
+    let count: u64 = by_tier(300, 2_000);
     let server = configured().flag("--queue-max", 4096).start();
     let mut holder = server.client();
     let mut token = holder.acquire(&ask("r", "holder", 60_000)).token();
     let mut waiters: Vec<Client> =
-        (0..WAITERS).map(|i| server.enqueue(&ask("r", &format!("w{i}"), 60_000), i + 1)).collect();
+        (0..count).map(|i| server.enqueue(&ask("r", &format!("w{i}"), 60_000), i + 1)).collect();
 
     for i in 0..waiters.len() {
         holder.let_go("r", token);
@@ -22,7 +22,7 @@ fn two_thousand_waiters_are_served_in_the_order_of_their_arrival_one_at_a_time()
         assert_eq!(grant.ok()["client_id"], format!("w{i}"));
         assert!(grant.token() > token, "tokens rise in the order of the line");
         token = grant.token();
-        let left = WAITERS - i as u64 - 1;
+        let left = count - i as u64 - 1;
         // Checking every waiter is expensive, so do it rarely.
         let looked_at = if i % 100 == 0 { waiters.len() } else { 4 };
         let mut behind = waiters[i + 1..].iter_mut().take(looked_at);
@@ -82,8 +82,8 @@ fn a_hundred_ghosts_that_vanish_with_the_release_delay_a_live_waiter_by_one_wind
 /// Handovers race with arrivals, short waits and disconnects. The lock is held only briefly, so a
 /// long wait that times out is a lost wake-up.
 #[test]
-fn ten_thousand_random_rounds_lose_no_wake_up() {
-    const ROUNDS: u64 = 10_000;
+fn many_random_rounds_lose_no_wake_up() {
+    let count: u64 = by_tier(2_000, 10_000);
     let seed = Random::seed_from_environment();
     let server = server();
     let history = History::default();
@@ -95,16 +95,16 @@ fn ten_thousand_random_rounds_lose_no_wake_up() {
             let random = Random::new(seed + worker);
             scope.spawn(move || {
                 let mut contender = Contender { server, client: server.client(), random, worker };
-                while rounds.fetch_add(1, Ordering::Relaxed) < ROUNDS {
+                while rounds.fetch_add(1, Ordering::Relaxed) < count {
                     contender.round(history);
                 }
             });
         }
     });
     assert_eq!(history.breaches(), []);
-    assert!(history.grants() as u64 > ROUNDS / 2, "only {} grants", history.grants());
+    assert!(history.grants() as u64 > count / 2, "only {} grants", history.grants());
     let took = started.elapsed();
-    assert!(took < Duration::from_secs(300), "{ROUNDS} rounds took {took:?}");
+    assert!(took < Duration::from_secs(300), "{count} rounds took {took:?}");
     let mut watcher = server.client();
     for resource in ["hot/0", "hot/1"] {
         eventually("nothing is left behind", || watcher.lock(resource)["state"] == "free");

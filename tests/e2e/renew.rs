@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Client, History, Response, Server, ask, eventually, json, with, within};
+use leasehold_harness::{
+    Client, History, Response, Server, ask, by_tier, eventually, json, with, within,
+};
 
 use crate::server;
 
@@ -10,16 +12,15 @@ use crate::server;
 fn a_renewed_lock_outlives_its_first_lease() {
     let server = server();
     let mut client = server.client();
-    let grant = client.acquire(&ask("r", "a", 600));
+    let grant = client.acquire(&ask("r", "a", 2_000));
     let token = grant.token();
-    while grant.received.elapsed() < Duration::from_millis(1_500) {
-        let renewed = client.renew("r", token).ok();
-        let (expires, valid) = (&renewed["expires_in_ms"], &renewed["valid_for_ms"]);
-        let (expires, valid) =
-            (expires.as_u64().expect("a number"), valid.as_u64().expect("a number"));
-        assert!(valid <= expires && expires <= 600, "{renewed}");
+    eventually("two TTLs have passed", || {
+        let renewed = client.renew("r", token);
+        assert!(renewed.expires_in() <= Duration::from_secs(2), "{renewed}");
+        renewed.assert_validity_ends_first();
         client.acquire(&ask("r", "b", 600)).problem(409, "held");
-    }
+        grant.received.elapsed() > Duration::from_secs(4)
+    });
     eventually("it expires once nobody renews it", || client.lock("r")["state"] == "free");
 }
 
@@ -111,7 +112,8 @@ fn ended_before(holder: &mut Client, resource: &str, token: u64, renewal: &Respo
 fn one_keep_alive_renews_many_leases_and_says_which_had_ended() {
     let server = server();
     let mut client = server.client();
-    let leases: Vec<String> = (0..500).map(|_| client.open_lease("a", 5_000)).collect();
+    let leases: Vec<String> =
+        (0..by_tier(100, 500)).map(|_| client.open_lease("a", 5_000)).collect();
     let held = json!({"resource": "r", "client_id": "a", "lease_id": leases[7]});
     let token = client.acquire(&held).token();
     client.call("DELETE", &format!("/v1/leases/{}", leases[3]), &[], b"").ok();

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Value, ask, eventually, json, with};
+use leasehold_harness::{Value, ask, by_tier, eventually, json, with};
 
 use crate::server;
 
@@ -196,13 +196,13 @@ fn shared_holders_go_together_and_an_exclusive_waiter_stops_later_ones() {
 }
 
 #[test]
-fn a_lone_waiter_is_told_that_its_wait_is_over_two_hundred_times_in_a_row() {
+fn a_lone_waiter_is_told_that_its_wait_is_over_many_times_in_a_row() {
     let server = server();
     let mut client = server.client();
     client.acquire(&ask("r", "holder", 600_000)).token();
     // The node is idle, so no other command flushes the batch. The shortest waits end before their
     // commands commit.
-    for round in 0..200u64 {
+    for round in 0..by_tier(50u64, 200) {
         let wait_ms = [1, 2, 5, 20, 100][round as usize % 5];
         let wait = with(ask("r", "waiter", 10_000), json!({"wait_ms": wait_ms}));
         let answer = client.acquire(&wait);

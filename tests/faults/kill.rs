@@ -177,12 +177,8 @@ fn assert_kept(server: &Server, history: &History, round: u64) {
             assert_eq!(lock["holders"][0]["client_id"], who, "round {round}: {lock}");
         }
     }
-    for (resource, token, _) in history.must_be_released() {
-        if looked_at(&resource) {
-            let again = client.release(&resource, token);
-            assert_eq!(again.ok()["reason"], "already_released", "round {round}: {again}");
-        }
-    }
+    let released = history.must_be_released().into_iter();
+    client.assert_released(released.filter(|(resource, ..)| looked_at(resource)));
 }
 
 #[test]

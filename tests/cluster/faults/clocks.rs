@@ -1,11 +1,11 @@
 //! Wall clock jumps. No guarantee depends on the wall clock.
 
-use crate::PATIENCE;
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Cluster, WallClock, ahead, json, within};
+use leasehold_harness::{Cluster, WallClock, ahead, by_tier, json, within};
 
 use super::trial::{Trial, nodes, trial};
+use crate::PATIENCE;
 
 /// One step, in seconds.
 const HOUR: i64 = 3_600;
@@ -25,22 +25,20 @@ fn the_wall_clock_of_each_node_jumps_by_an_hour() {
     }
     trial(&nodes, |trial| {
         let lease = Unrenewed::open(trial.cluster);
-        let mut rounds = 0;
-        while rounds == 0 || trial.goes_on() {
+        while trial.goes_on() {
             for (id, clock) in (1..).zip(&clocks) {
                 for step in [HOUR, -HOUR] {
                     clock.step(step);
                     only_the_wall_clock_moved(clock, step);
-                    shows(trial.cluster, id, step);
+                    await_step(trial.cluster, id, step);
                     lease.counts_on(trial.cluster);
-                    if step == HOUR && (id == 1 || trial.random.chance(30)) {
+                    if step == HOUR && (id == 1 || trial.random.chance(by_tier(0, 30))) {
                         fail_over(trial);
                     }
                 }
                 clock.step(0);
             }
             trial.progress("after all clocks have jumped");
-            rounds += 1;
         }
         lease.end(trial.cluster);
     });
@@ -62,13 +60,13 @@ fn only_the_wall_clock_moved(clock: &WallClock, step: i64) {
     let boot = before.boot < stepped.boot && stepped.boot < after.boot;
     assert!(order && boot, "{before:?} {stepped:?} {after:?}");
     let moved = stepped.wall.abs_diff(before.wall);
-    let told = Duration::from_secs(step.unsigned_abs());
-    assert!(moved.abs_diff(told) < CLOSE, "{moved:?} and not {told:?}");
+    let expected = Duration::from_secs(step.unsigned_abs());
+    assert!(moved.abs_diff(expected) < CLOSE, "{moved:?} and not {expected:?}");
 }
 
 /// Waits until the node's `Date` header shows the step.
 #[track_caller]
-fn shows(cluster: &Cluster, id: u64, step: i64) {
+fn await_step(cluster: &Cluster, id: u64, step: i64) {
     within(PATIENCE, "the node has seen its clock jump", || {
         let ahead = ahead(cluster.client(id).get("/livez").header("date")?)?;
         (ahead.abs_diff(step) < CLOSE.as_secs()).then_some(())

@@ -109,7 +109,7 @@ fn writes_fill_what_is_left(trial: &mut Trial<'_>, disks: &[Disk]) {
 }
 
 fn write_until_refused(client: &mut Client, writer: usize) {
-    let note = "x".repeat(500);
+    let note = "x".repeat(2_000);
     let mut nth = 0;
     within(PATIENCE, "acquires are refused for want of space", || {
         nth += 1;

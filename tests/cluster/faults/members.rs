@@ -9,7 +9,9 @@ use crate::PATIENCE;
 fn one_member_after_the_other_is_replaced() {
     trial(&nodes(), |trial| {
         // The founders have the first three ids, and none is used again.
-        for id in 4.. {
+        let mut id = 3;
+        while trial.goes_on() {
+            id += 1;
             let leader = trial.cluster.leader();
             let gone = if trial.random.chance(50) { leader } else { trial.cluster.follower() };
             trial.cluster.kill9(gone);
@@ -21,9 +23,6 @@ fn one_member_after_the_other_is_replaced() {
             });
             trial.cluster.exchange(gone, id, new);
             trial.progress("with the member that came");
-            if !trial.goes_on() {
-                return;
-            }
         }
     });
 }

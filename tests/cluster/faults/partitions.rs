@@ -26,12 +26,12 @@ fn on_wires(harm: impl Fn(&mut Trial<'_>, &Network)) {
 pub(crate) fn wires(size: u64) -> Option<Network> {
     match Network::between(size) {
         Ok(network) => Some(network),
-        Err(said) if std::env::var_os(WITHOUT).is_some() => {
-            eprintln!("SKIPPED, as the kernel has no network namespaces for this test: {said}");
+        Err(error) if std::env::var_os(WITHOUT).is_some() => {
+            eprintln!("SKIPPED, as the kernel has no network namespaces for this test: {error}");
             None
         }
-        Err(said) => panic!(
-            "the kernel has no network namespaces for this test ({said}); with {WITHOUT}=1 it is \
+        Err(error) => panic!(
+            "the kernel has no network namespaces for this test ({error}); with {WITHOUT}=1 it is \
              passed over"
         ),
     }
@@ -63,16 +63,18 @@ fn the_leader_is_cut_off() {
 #[test]
 fn the_leader_is_heard_and_does_not_hear_or_the_other_way_round() {
     on_wires(|trial, network| {
-        let leader = trial.cluster.leader();
-        let deaf = trial.random.chance(50);
-        for other in network.ids().filter(|id| *id != leader) {
-            match deaf {
-                true => network.cut(other, leader),
-                false => network.cut(leader, other),
+        for deaf in [true, false] {
+            let leader = trial.cluster.leader();
+            for other in network.ids().filter(|id| *id != leader) {
+                match deaf {
+                    true => network.cut(other, leader),
+                    false => network.cut(leader, other),
+                }
             }
+            trial.stay(cut_off() / 2);
+            trial.progress(if deaf { "while the leader is deaf" } else { "while it is mute" });
+            network.heal();
         }
-        trial.stay(cut_off() / 2);
-        trial.progress(if deaf { "while the leader is deaf" } else { "while it is mute" });
     });
 }
 
@@ -81,9 +83,9 @@ fn the_leader_loses_one_follower_of_two() {
     on_wires(|trial, network| {
         let (leader, follower) = (trial.cluster.leader(), trial.cluster.follower());
         network.cut(leader, follower);
-        if trial.random.chance(50) {
-            network.cut(follower, leader);
-        }
+        trial.stay(cut_off() / 2);
+        trial.progress("while a follower does not hear the leader");
+        network.cut(follower, leader);
         trial.stay(cut_off() / 2);
         trial.progress("while two nodes are apart that a third one hears");
     });

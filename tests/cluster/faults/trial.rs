@@ -1,18 +1,20 @@
 //! One trial: start the load, inject faults, heal, check.
 
-use crate::PATIENCE;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{AddressBook, Cluster, History, Nodes, Random, within};
+use leasehold_harness::{AddressBook, Cluster, History, Nodes, Random, rounds, within};
 
 use super::load::{Worker, watch};
 use super::verdict;
+use crate::PATIENCE;
 
 const WORKERS: u64 = 16;
 /// The grants that prove progress: more than can be in flight when a fault begins.
 const PROGRESS: u64 = 20;
+/// Fewer grants in a trial would prove nothing.
+const GRANTS_MIN: usize = 50;
 
 /// Shared between the workers and the fault injector.
 pub(super) struct Scene {
@@ -56,13 +58,14 @@ pub(super) struct Trial<'a> {
     pub(super) cluster: &'a mut Cluster,
     pub(super) random: Random,
     scene: &'a Scene,
-    ends_at: Instant,
+    ends_at: OnceLock<Instant>,
 }
 
 impl Trial<'_> {
-    /// Whether to inject another round of faults.
+    /// Whether to inject another round of faults. The first call starts the clock and returns true.
     pub(super) fn goes_on(&self) -> bool {
-        Instant::now() < self.ends_at
+        let now = Instant::now();
+        now <= *self.ends_at.get_or_init(|| now + Duration::from_secs(seconds()))
     }
 
     /// Lets the load run against the current fault.
@@ -99,31 +102,22 @@ pub(super) fn is_long() -> bool {
 }
 
 fn seconds() -> u64 {
-    from_environment("LEASEHOLD_FAULT_SECONDS", 10)
-}
-
-fn from_environment(name: &str, by_default: u64) -> u64 {
-    std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(by_default)
+    rounds("LEASEHOLD_FAULT_SECONDS", 5, 10)
 }
 
 /// Runs each seed on a new three-node cluster. `harm` must undo its faults before it returns.
+#[allow(clippy::print_stderr)]
 pub(super) fn trial(nodes: &Nodes, harm: impl Fn(&mut Trial<'_>)) {
     let first = Random::seed_from_environment();
-    for nth in 0..from_environment("LEASEHOLD_FAULT_SEEDS", 1) {
+    for nth in 0..rounds("LEASEHOLD_FAULT_SEEDS", 1, 1) {
         let seed = first.wrapping_add(nth);
-        tell(&format!("LEASEHOLD_SEED={seed}"));
-        let grants = one(nodes.clone(), seed, &harm);
-        tell(&format!("{grants} grants, and no promise was broken"));
+        eprintln!("LEASEHOLD_SEED={seed}");
+        let grants = run_seed(nodes.clone(), seed, &harm);
+        eprintln!("{grants} grants, and no promise was broken");
     }
 }
 
-/// The runner shows it when a trial fails, or when somebody asks: the last seed is the one that failed.
-#[allow(clippy::print_stderr)]
-fn tell(what: &str) {
-    eprintln!("{what}");
-}
-
-fn one(nodes: Nodes, seed: u64, harm: &impl Fn(&mut Trial<'_>)) -> usize {
+fn run_seed(nodes: Nodes, seed: u64, harm: &impl Fn(&mut Trial<'_>)) -> usize {
     let mut cluster = nodes.start(3);
     let scene = Scene {
         book: cluster.book(),
@@ -132,27 +126,28 @@ fn one(nodes: Nodes, seed: u64, harm: &impl Fn(&mut Trial<'_>)) -> usize {
         over: OnceLock::new(),
         abandoned: AtomicBool::new(false),
     };
-    let told = std::thread::scope(|scope| {
+    let events = std::thread::scope(|scope| {
         let ending = Ending(&scene);
         let watching = scope.spawn(|| watch(&scene));
         let working: Vec<_> = (0..WORKERS)
             .map(|id| Worker::new(&scene, id, seed))
             .map(|worker| scope.spawn(move || worker.run()))
             .collect();
-        let ends_at = Instant::now() + Duration::from_secs(seconds());
+        let ends_at = OnceLock::new();
         let random = Random::new(seed);
         let mut trial = Trial { cluster: &mut cluster, random, scene: &scene, ends_at };
         trial.progress("before anything goes wrong");
         harm(&mut trial);
         trial.progress("when all is healed");
+        within(PATIENCE, "enough grants", || (scene.history.grants() >= GRANTS_MIN).then_some(()));
         scene.over.get_or_init(Instant::now);
         working.into_iter().for_each(|worker| worker.join().expect("a worker ends"));
         verdict::everything_ends(&cluster);
         verdict::mark_the_end(&scene.book);
-        let told = watching.join().expect("the watcher ends");
+        let events = watching.join().expect("the watcher ends");
         drop(ending);
-        told
+        events
     });
-    verdict::judge(&cluster, &scene.history, &told);
+    verdict::judge(&cluster, &scene.history, &events);
     scene.history.grants()
 }

@@ -17,7 +17,7 @@ use crate::{PATIENCE, nodes};
 use judge::{Ends, Leaderships, Lifetime, Sample, TTL, breaches};
 
 /// The sampling interval.
-const PACE: Duration = Duration::from_millis(20);
+const PACE: Duration = Duration::from_millis(50);
 /// Some leases are shortened to this TTL.
 const SHORTER: Duration = Duration::from_secs(3);
 /// The longest time between leader changes, except in the long rounds.

@@ -77,6 +77,18 @@ impl Response {
         Duration::from_millis(ms.unwrap_or_else(|| panic!("no valid_for_ms in {self}")))
     }
 
+    /// The time until the lease expires, counted from when the server wrote the response.
+    #[track_caller]
+    pub fn expires_in(&self) -> Duration {
+        Duration::from_millis(self.ok()["expires_in_ms"].as_u64().expect("expires_in_ms"))
+    }
+
+    /// Asserts that the validity ends before the lease expires. Each has its own starting instant.
+    #[track_caller]
+    pub fn assert_validity_ends_first(&self) {
+        assert!(self.sent + self.valid_for() <= self.received + self.expires_in(), "{self}");
+    }
+
     /// Asserts a problem with this status and code, and returns its body.
     #[track_caller]
     pub fn problem(&self, status: u16, code: &str) -> Value {

@@ -75,6 +75,19 @@ impl Client {
         operations.chunks(256).flat_map(|chunk| self.batch(chunk)).map(token).collect()
     }
 
+    /// Asserts that repeated releases of these grants report `already_released`.
+    #[track_caller]
+    pub fn assert_released(&mut self, grants: impl Iterator<Item = (String, u64, String)>) {
+        let release = |(name, token, _)| json!({"op": "release", "resource": name, "token": token});
+        for chunk in grants.map(release).collect::<Vec<_>>().chunks(256) {
+            let results = self.batch(chunk);
+            for (at, operation) in chunk.iter().enumerate() {
+                let again = &results[at];
+                assert_eq!(again["released"]["reason"], "already_released", "{operation}: {again}");
+            }
+        }
+    }
+
     /// Reads all items of `/v1/<list>` in pages of `limit`. Each filter begins with `&`.
     #[track_caller]
     pub fn list(&mut self, list: &str, limit: usize, filters: &str) -> Vec<Value> {

@@ -2,15 +2,19 @@
 
 use std::time::{Duration, Instant};
 
+const PAUSE_MIN: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_millis(25);
+
 /// Polls until `ask` returns a value. Panics with `what` after `patience`.
 pub fn within<T>(patience: Duration, what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + patience;
+    let start = Instant::now();
     loop {
         if let Some(found) = ask() {
             return found;
         }
-        assert!(Instant::now() < deadline, "not within {patience:?}: {what}");
-        std::thread::sleep(Duration::from_millis(5));
+        assert!(start.elapsed() < patience, "not within {patience:?}: {what}");
+        // Back off, so that short waits end promptly and long ones cost little CPU.
+        std::thread::sleep((start.elapsed() / 8).clamp(PAUSE_MIN, PAUSE_MAX));
     }
 }
 

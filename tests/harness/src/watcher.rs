@@ -143,14 +143,15 @@ impl Watcher {
     pub fn next_within(&mut self, time: Duration) -> Option<WatchItem> {
         let deadline = Instant::now() + time;
         loop {
-            if self.stream.is_none() && self.try_connect().is_err() {
-                std::thread::sleep(Duration::from_millis(10));
-            }
-            match self.read(deadline) {
+            let connected = if self.stream.is_none() { self.try_connect() } else { Ok(()) };
+            match connected.and_then(|()| self.read(deadline)) {
                 Ok(Some(item)) => return Some(item),
                 Ok(None) => {}
                 Err(error) if is_timeout(&error) => return None,
-                Err(_) => self.stream = None,
+                Err(_) => {
+                    self.cut();
+                    std::thread::sleep(Duration::from_millis(20));
+                }
             }
             if Instant::now() >= deadline {
                 return None;
