@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold_harness::Server;
 
-use crate::figures::{Figures, ratio};
+use crate::figures::{Figures, alternate, ratio};
 use crate::peers::Peer;
 use crate::session::Target;
 use crate::{Compare, drive, requirement};
@@ -31,13 +31,9 @@ pub(crate) async fn run(args: &Compare) -> anyhow::Result<()> {
     let mut ratios = Vec::new();
 
     for &connections in &args.connections {
-        let mut measured = Measured::new();
-        for round in 0..args.rounds {
-            for (target, addr) in rotated(&targets, round) {
-                let figures = drive::cycles(target, &[addr], connections, time).await?;
-                measured.entry(target).or_default().push(figures);
-            }
-        }
+        let cycles =
+            async |&(target, addr): &_| drive::cycles(target, &[addr], connections, time).await;
+        let measured = by_target(&targets, alternate(&targets, args.rounds, cycles).await?);
         println!(
             "\nacquire + release, {connections} connections, median of {} rounds",
             args.rounds
@@ -47,13 +43,8 @@ pub(crate) async fn run(args: &Compare) -> anyhow::Result<()> {
         ratios.push((format!("constant@{connections}"), against(&measured, Target::Constant)));
     }
 
-    let mut measured = Measured::new();
-    for round in 0..args.rounds {
-        for (target, addr) in rotated(&targets[..3], round) {
-            let figures = drive::hot(target, &[addr], WAITERS, time).await?;
-            measured.entry(target).or_default().push(figures);
-        }
-    }
+    let hot = async |&(target, addr): &_| drive::hot(target, &[addr], WAITERS, time).await;
+    let measured = by_target(&targets, alternate(&targets[..3], args.rounds, hot).await?);
     println!(
         "\none hot lock, {WAITERS} waiters, handovers as cycles, median of {} rounds",
         args.rounds
@@ -68,11 +59,8 @@ pub(crate) async fn run(args: &Compare) -> anyhow::Result<()> {
     requirement::judge(&args.require, &ratios)
 }
 
-/// Rotates the order each round to cancel drift in the machine's speed.
-fn rotated(targets: &[(Target, SocketAddr)], round: usize) -> Vec<(Target, SocketAddr)> {
-    let mut order = targets.to_vec();
-    order.rotate_left(round % targets.len());
-    order
+fn by_target(targets: &[(Target, SocketAddr)], runs: Vec<Vec<Figures>>) -> Measured {
+    targets.iter().map(|(target, _)| *target).zip(runs).collect()
 }
 
 fn show(measured: &Measured) {

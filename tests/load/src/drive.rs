@@ -58,33 +58,54 @@ async fn run_loops(
         sessions.push(Session::open(target, addrs[i % addrs.len()], &name(i), i).await?);
     }
     let leases: Vec<i64> = sessions.iter().filter_map(Session::leftover).collect();
+    let figures = closed_loops(sessions, time).await;
+    let figures = figures.with_context(|| format!("driving {}", target.name()))?;
+    etcd::revoke(addrs[0], &leases).await?;
+    Ok(figures)
+}
+
+/// One connection that repeats an operation.
+pub(crate) trait Writer: Send + 'static {
+    /// Runs the operation once and waits for its acknowledgement.
+    fn write(&mut self) -> impl Future<Output = anyhow::Result<()>> + Send;
+}
+
+impl Writer for Session {
+    async fn write(&mut self) -> anyhow::Result<()> {
+        self.lock().await?;
+        self.unlock().await
+    }
+}
+
+/// Runs all writers concurrently, for the warm-up and then for `time`.
+pub(crate) async fn closed_loops(
+    writers: Vec<impl Writer>,
+    time: Duration,
+) -> anyhow::Result<Figures> {
     let from = Instant::now() + WARM_UP;
     let until = from + time;
     let mut loops = JoinSet::new();
-    for session in sessions {
-        loops.spawn(tokio::time::timeout_at(until + DRAIN, cycle(session, from, until)));
+    for writer in writers {
+        loops.spawn(tokio::time::timeout_at(until + DRAIN, cycle(writer, from, until)));
     }
     let mut all = Vec::new();
     while let Some(done) = loops.join_next().await {
-        let done = done.context("a loop panicked")?.context("a lock was never granted");
-        all.extend(done.flatten().with_context(|| format!("driving {}", target.name()))?);
+        all.extend(done.context("a loop panicked")?.context("an operation never completed")??);
     }
-    etcd::revoke(addrs[0], &leases).await?;
     Ok(Figures::new(all, time))
 }
 
 /// Returns the latency of each cycle that ends between `from` and `until`. The last cycle always
 /// completes, because etcd stops granting after its gateway's waiters disconnect.
 async fn cycle(
-    mut session: Session,
+    mut writer: impl Writer,
     from: Instant,
     until: Instant,
 ) -> anyhow::Result<Vec<Duration>> {
     let mut cycles = Vec::new();
     loop {
         let start = Instant::now();
-        session.lock().await?;
-        session.unlock().await?;
+        writer.write().await?;
         let end = Instant::now();
         if end > until {
             return Ok(cycles);

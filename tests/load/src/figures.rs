@@ -43,6 +43,22 @@ impl fmt::Display for Figures {
     }
 }
 
+/// Measures each contender once per round and returns the runs by contender. The order rotates
+/// to cancel drift in the machine's speed.
+pub(crate) async fn alternate<C, T>(
+    contenders: &[C],
+    rounds: usize,
+    mut measure: impl AsyncFnMut(&C) -> anyhow::Result<T>,
+) -> anyhow::Result<Vec<Vec<T>>> {
+    let mut runs: Vec<_> = contenders.iter().map(|_| Vec::new()).collect();
+    for round in 0..rounds {
+        for at in (0..contenders.len()).map(|n| (n + round) % contenders.len()) {
+            runs[at].push(measure(&contenders[at]).await?);
+        }
+    }
+    Ok(runs)
+}
+
 /// The median, or 0 without values.
 pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.collect();

@@ -6,21 +6,10 @@ mod redis;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use tokio::task::JoinSet;
-use tokio::time::Instant;
 
-use crate::Guard;
-use crate::figures::{Figures, ratio};
-use crate::requirement;
-
-/// Caches fill and connections settle before anything counts.
-const WARM_UP: Duration = Duration::from_millis(300);
-
-/// One connection with its own row or key and its own fence.
-pub(crate) trait Writer: Send + 'static {
-    /// One write, acknowledged.
-    fn write(&mut self) -> impl Future<Output = anyhow::Result<()>> + Send;
-}
+use crate::drive::{Writer, closed_loops};
+use crate::figures::{self, Figures, ratio};
+use crate::{Guard, requirement};
 
 /// A store and the ways to write to it. The first way is the baseline.
 pub(crate) trait Store {
@@ -59,7 +48,7 @@ async fn beside<S: Store>(
 ) -> anyhow::Result<Vec<(String, f64)>> {
     let mut ratios = Vec::new();
     for &connections in &args.connections {
-        let measured = alternate(store, title, connections, args).await?;
+        let measured = measure_ways(store, title, connections, args).await?;
         for ((name, _), runs) in S::WAYS.iter().zip(&measured).skip(1) {
             ratios.push((format!("{name}@{connections}"), ratio(runs, &measured[0])));
         }
@@ -68,23 +57,21 @@ async fn beside<S: Store>(
 }
 
 /// Measures all ways in alternated rounds, prints the medians and returns each way's runs.
-pub(crate) async fn alternate<S: Store>(
+pub(crate) async fn measure_ways<S: Store>(
     store: &S,
     title: &str,
     connections: usize,
     args: &Guard,
 ) -> anyhow::Result<Vec<Vec<Figures>>> {
     let time = Duration::from_secs_f64(args.seconds);
-    let mut measured = vec![Vec::new(); S::WAYS.len()];
-    for round in 0..args.rounds {
-        // Rotate the order to cancel drift in the machine's speed.
-        for place in 0..S::WAYS.len() {
-            let at = (place + round) % S::WAYS.len();
-            let (name, way) = S::WAYS[at];
-            let figures = drive(store, way, connections, time).await;
-            measured[at].push(figures.with_context(|| format!("{title}: {name}"))?);
+    let measured = figures::alternate(S::WAYS, args.rounds, async |&(name, way)| {
+        let mut writers = Vec::new();
+        for connection in 0..connections {
+            writers.push(store.open(way, connection).await?);
         }
-    }
+        closed_loops(writers, time).await.with_context(|| format!("{title}: {name}"))
+    })
+    .await?;
     println!("\n{title}, {connections} at once, median of {} rounds", args.rounds);
     for ((name, _), runs) in S::WAYS.iter().zip(&measured) {
         println!("{name:<17} {}", Figures::middle(runs));
@@ -103,48 +90,6 @@ fn lowest(ratios: &[(String, f64)]) -> Vec<(String, f64)> {
         }
     }
     lowest
-}
-
-async fn drive<S: Store>(
-    store: &S,
-    way: S::Way,
-    connections: usize,
-    time: Duration,
-) -> anyhow::Result<Figures> {
-    let mut writers = Vec::new();
-    for connection in 0..connections {
-        writers.push(store.open(way, connection).await?);
-    }
-    let from = Instant::now() + WARM_UP;
-    let mut loops = JoinSet::new();
-    for writer in writers {
-        loops.spawn(write_until(writer, from, from + time));
-    }
-    let mut all = Vec::new();
-    while let Some(done) = loops.join_next().await {
-        all.extend(done.context("a loop panicked")??);
-    }
-    Ok(Figures::new(all, time))
-}
-
-/// How long each write took that ended in the time that is measured.
-async fn write_until(
-    mut writer: impl Writer,
-    from: Instant,
-    until: Instant,
-) -> anyhow::Result<Vec<Duration>> {
-    let mut writes = Vec::new();
-    loop {
-        let start = Instant::now();
-        writer.write().await?;
-        let end = Instant::now();
-        if end > until {
-            return Ok(writes);
-        }
-        if end >= from {
-            writes.push(end - start);
-        }
-    }
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ mod requirement;
 mod session;
 mod storm;
 mod transport;
+mod versus;
 mod watchers;
 
 use std::net::SocketAddr;
@@ -69,6 +70,8 @@ enum Command {
     Transport(Guard),
     /// Compare cycles with and without watchers of other resources.
     Watchers(watchers::Args),
+    /// Compare two builds of the server in alternated pairs.
+    Versus(versus::Args),
 }
 
 #[derive(Debug, clap::Args)]
@@ -186,6 +189,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Proxy(args) => proxy::run(&args).await?,
         Command::Transport(args) => transport::run(&args).await?,
         Command::Watchers(args) => watchers::run(&args).await?,
+        Command::Versus(args) => versus::run(&args).await?,
         Command::Compare3(args) => compare3::run(&args).await?,
         Command::Failover(args) => failover::run(&args).await?,
         Command::Constant { .. } | Command::Storm(_) => {

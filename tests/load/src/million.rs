@@ -1,15 +1,12 @@
 //! Measures a node with many locks: restart time, memory, and the slowdown of cycles and reads.
 
-use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use leasehold_harness::Server;
-use tokio::task::JoinSet;
+use leasehold_harness::{Client, Server, ask, json, with};
 
-use crate::connection::Connection;
-use crate::figures::{Figures, ratio};
+use crate::figures::{Figures, alternate, ratio};
 use crate::session::Target;
 use crate::{Million, drive, reads};
 
@@ -22,7 +19,7 @@ pub(crate) async fn run(args: &Million) -> anyhow::Result<()> {
     std::fs::create_dir_all(&args.dir)?;
     let mut full = Server::builder(&args.leasehold_bin).inside(&args.dir).start();
     let started = Instant::now();
-    fill(full.addr(), args.locks).await?;
+    fill(full.addr(), args.locks);
     println!("{} locks acquired in {:.1} s", args.locks, started.elapsed().as_secs_f64());
     println!("resident memory when filled: {} MiB", resident_mib(full.pid())?);
 
@@ -35,25 +32,21 @@ pub(crate) async fn run(args: &Million) -> anyhow::Result<()> {
     ensure!(sample["state"] == "held", "a lock was lost: {sample}");
 
     let empty = Server::builder(&args.leasehold_bin).inside(&args.dir).start();
-    let (mut on_full, mut on_empty) = (Vec::new(), Vec::new());
-    for round in 0..args.rounds {
-        let mut pair = [(&full, &mut on_full), (&empty, &mut on_empty)];
-        pair.rotate_left(round % 2);
-        for (server, runs) in pair {
-            let time = Duration::from_secs_f64(args.seconds);
-            runs.push(drive::cycles(Target::Leasehold, &[server.addr()], CONNECTIONS, time).await?);
-        }
-    }
+    let time = Duration::from_secs_f64(args.seconds);
+    let cycles =
+        async |&addr: &_| drive::cycles(Target::Leasehold, &[addr], CONNECTIONS, time).await;
+    let runs = alternate(&[full.addr(), empty.addr()], args.rounds, cycles).await?;
+    let (on_full, on_empty) = (&runs[0], &runs[1]);
     let memory = resident_mib(full.pid())?;
-    let slower = ratio(&on_empty, &on_full);
-    println!("full   {}", Figures::middle(&on_full));
-    println!("empty  {}", Figures::middle(&on_empty));
+    let slower = ratio(on_empty, on_full);
+    println!("full   {}", Figures::middle(on_full));
+    println!("empty  {}", Figures::middle(on_empty));
     println!("a cycle takes {slower:.2} times that of an empty node");
     println!("resident memory after the runs: {memory} MiB");
 
     // With the probes that `reads` adds, this node holds 1,000 locks.
     let few = empty;
-    fill(few.addr(), FEW).await?;
+    fill(few.addr(), FEW);
     let reads = reads::compare(full.addr(), few.addr()).await?;
     println!("the slowest read takes {reads:.2} times what it takes among 1,000 locks");
 
@@ -69,42 +62,20 @@ fn name(i: u64) -> String {
 }
 
 /// Acquires `locks` locks for a day each, in full batches over a few connections.
-async fn fill(addr: SocketAddr, locks: u64) -> anyhow::Result<()> {
-    let mut fillers = JoinSet::new();
-    for filler in 0..FILLERS {
-        fillers.spawn(async move {
-            let mut connection = Connection::open(addr).await?;
-            for start in (filler * BATCH..locks).step_by((FILLERS * BATCH) as usize) {
-                let end = (start + BATCH).min(locks);
-                let answer = connection.post("/v1/batch", batch(start..end).as_bytes()).await?;
-                let granted = answer.windows(8).filter(|window| window == b"\"grant\":").count();
-                let shown =
-                    || String::from_utf8_lossy(answer).chars().take(500).collect::<String>();
-                ensure!(granted as u64 == end - start, "not all were granted: {}", shown());
-            }
-            anyhow::Ok(())
-        });
-    }
-    while let Some(done) = fillers.join_next().await {
-        done.context("a filler panicked")??;
-    }
-    Ok(())
-}
-
-fn batch(range: std::ops::Range<u64>) -> String {
-    let mut body = String::from(r#"{"operations":["#);
-    for i in range {
-        let comma = if body.ends_with('[') { "" } else { "," };
-        let name = name(i);
-        let client = i % 1_000;
-        write!(
-            body,
-            r#"{comma}{{"op":"acquire","resource":"{name}","client_id":"m{client}","ttl_ms":86400000}}"#
-        )
-        .expect("writing to a string cannot fail");
-    }
-    body.push_str("]}");
-    body
+fn fill(addr: SocketAddr, locks: u64) {
+    let acquire =
+        |i| with(ask(&name(i), &format!("m{}", i % 1_000), 86_400_000), json!({"op": "acquire"}));
+    let work = |filler: u64| {
+        let mut client = Client::new(addr);
+        for start in (filler * BATCH..locks).step_by((FILLERS * BATCH) as usize) {
+            let operations: Vec<_> = (start..locks.min(start + BATCH)).map(acquire).collect();
+            client
+                .batch(&operations)
+                .iter()
+                .for_each(|one| assert_eq!(one["status"], 200, "{one}"));
+        }
+    };
+    std::thread::scope(|scope| (0..FILLERS).for_each(|n| drop(scope.spawn(move || work(n)))));
 }
 
 fn resident_mib(pid: u32) -> anyhow::Result<u64> {

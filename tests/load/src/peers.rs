@@ -1,12 +1,13 @@
 //! The other processes of a comparison. Each is killed on drop.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use leasehold_harness::{Client, within};
+use leasehold_harness::process::clean_command;
+use leasehold_harness::{Client, free_ports, within};
 use tempfile::TempDir;
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -22,10 +23,9 @@ pub(crate) struct Peer {
 impl Peer {
     /// Members of one etcd cluster with their data below `dir`, syncing as they do by default.
     pub(crate) fn etcd(binary: &Path, dir: &Path, size: usize) -> anyhow::Result<Vec<Self>> {
-        let mut places = Vec::new();
-        for member in 1..=size {
-            places.push((format!("m{member}"), free_addr()?, free_addr()?));
-        }
+        let ports = free_ports(2 * size as u64);
+        let places: Vec<_> =
+            (0..size).map(|n| (format!("m{n}"), ports[n], ports[size + n])).collect();
         let named = places.iter().map(|(name, _, peer)| format!("{name}=http://{peer}"));
         let cluster = named.collect::<Vec<_>>().join(",");
         let start = |(name, addr, peer): &(String, SocketAddr, SocketAddr)| {
@@ -62,7 +62,7 @@ impl Peer {
 
     /// Runs this program's `constant` command in a separate process.
     pub(crate) fn constant() -> anyhow::Result<Self> {
-        let addr = free_addr()?;
+        let addr = free_ports(1)[0];
         let child = Command::new(std::env::current_exe()?)
             .args(["constant", "--listen", &addr.to_string()])
             .stdin(Stdio::null())
@@ -80,8 +80,8 @@ impl Peer {
         upstream: &str,
         service: SocketAddr,
     ) -> anyhow::Result<Self> {
-        let (data, addr) = (TempDir::with_prefix("fence-proxy-")?, free_addr()?);
-        let child = Command::new(binary)
+        let (data, addr) = (TempDir::with_prefix("fence-proxy-")?, free_ports(1)[0]);
+        let child = clean_command(binary)
             .args(["fence-proxy", "--check-tokens", "off", "--upstream", upstream])
             .args(["--listen", &addr.to_string(), "--server", &format!("http://{service}")])
             .arg("--data-dir")
@@ -110,9 +110,4 @@ impl Drop for Peer {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
-}
-
-/// etcd must be told its port. Nothing else on the machine takes one in the moment between.
-fn free_addr() -> anyhow::Result<SocketAddr> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?)
 }

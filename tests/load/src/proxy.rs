@@ -1,5 +1,6 @@
 //! Measures the cost of the fence proxy: the same write to nginx with and without it.
 
+use crate::drive::Writer;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use leasehold_harness::nginx::Nginx;
 
 use crate::connection::Connection;
 use crate::figures::{Figures, median, ratio};
-use crate::guard::{Store, Writer, alternate};
+use crate::guard::{Store, measure_ways};
 use crate::peers::Peer;
 use crate::{Proxy, requirement};
 
@@ -88,7 +89,7 @@ pub(crate) async fn run(args: &Proxy) -> anyhow::Result<()> {
     let mut ratios = Vec::new();
     for &connections in &args.measure.connections {
         let measured =
-            alternate(&storage, "nginx, a PUT of 1 KiB", connections, &args.measure).await?;
+            measure_ways(&storage, "nginx, a PUT of 1 KiB", connections, &args.measure).await?;
         let (direct, through) = (&measured[0], &measured[1]);
         let p50 = times(through, direct, |run| run.p50);
         let p99 = times(through, direct, |run| run.p99);

@@ -3,6 +3,7 @@
 //!
 //! The frames are `tokio-util`'s, as peers use them. HTTP/2 is bare `h2`, without tonic or hyper.
 
+use crate::drive::Writer;
 use std::net::SocketAddr;
 
 use anyhow::Context as _;
@@ -15,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
 use crate::figures::ratio;
-use crate::guard::{Store, Writer, alternate};
+use crate::guard::{Store, measure_ways};
 use crate::{Guard, requirement};
 
 /// As large as an entry with a dozen commands.
@@ -49,7 +50,7 @@ pub(crate) async fn run(args: &Guard) -> anyhow::Result<()> {
     let mut ratios = Vec::new();
     for &askers in &args.connections {
         let title = "one TCP connection, 1 KiB there and back";
-        let measured = alternate(&transports, title, askers, args).await?;
+        let measured = measure_ways(&transports, title, askers, args).await?;
         let frames = ratio(&measured[0], &measured[1]);
         println!("frames reach {frames:.2} times the throughput of HTTP/2");
         ratios.push((format!("frames@{askers}"), frames));

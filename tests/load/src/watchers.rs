@@ -74,10 +74,10 @@ fn check_and_close(server: &Server, watchers: Vec<Watcher>) -> anyhow::Result<()
     for (i, mut watcher) in watchers.into_iter().enumerate() {
         let name = format!("any{i}/lock");
         let token = client.acquire(&ask(&name, "watched", 60_000)).token();
-        let told = watcher.wait();
+        let item = watcher.wait();
         ensure!(
-            matches!(&told, WatchItem::Event(event) if event["token"] == token),
-            "{name}: {told:?}"
+            matches!(&item, WatchItem::Event(event) if event["token"] == token),
+            "{name}: {item:?}"
         );
         client.let_go(&name, token);
     }
