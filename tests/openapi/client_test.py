@@ -7,7 +7,6 @@ import time
 import uuid
 
 import pytest
-
 from leasehold_client import Client, models
 from leasehold_client.api.health import livez, readyz
 from leasehold_client.api.history import grants
@@ -59,7 +58,7 @@ def state(client, resource):
 
 
 def until(holds):
-    """Looks again until it is so."""
+    """Polls until the condition holds."""
     deadline = time.monotonic() + PATIENCE_S
     while not holds():
         assert time.monotonic() < deadline, "it never came to be"
@@ -162,9 +161,7 @@ def test_a_wait_ends_by_time_or_by_wish(client, resource):
     assert late.code == models.Code.WAIT_TIMEOUT and late.position == 1
     got = []
     waiter = threading.Thread(
-        target=lambda: got.append(
-            take(client, resource, "w3", wait_ms=60_000, request_id="r-1")
-        )
+        target=lambda: got.append(take(client, resource, "w3", wait_ms=60_000, request_id="r-1"))
     )
     waiter.start()
     until(lambda: state(client, resource).queue_length == 1)
@@ -219,9 +216,7 @@ def test_pages_lead_to_every_lock_once(client):
 
 
 def test_a_lease_keeps_many_grants_and_ends_them(client, resource):
-    opened = open_lease.sync(
-        client=client, body=models.OpenLease(client_id="w1", ttl_ms=TTL_MS)
-    )
+    opened = open_lease.sync(client=client, body=models.OpenLease(client_id="w1", ttl_ms=TTL_MS))
     names = [f"{resource}/{number}" for number in range(3)]
     for name in names:
         asked = models.Acquire(resource=name, client_id="w1", lease_id=opened.lease_id)
@@ -242,9 +237,11 @@ def test_a_lease_keeps_many_grants_and_ends_them(client, resource):
     assert gone.code == models.Code.LEASE_ENDED
 
 
-def watched(client, resource, count, act=lambda: None, **more):
-    """The first events of a stream that is open while `act` acts. The generator makes functions
-    that read to the end, and a stream has none, so only the models are its."""
+def watch(client, resource, count, act=lambda: None, **more):
+    """Opens a watch, calls `act` and returns the first events.
+
+    Generated functions read to the end of a response, so this uses only the generated models.
+    """
     http, seen = client.get_httpx_client(), []
     with http.stream("GET", "/v1/watch", params={"resource": resource, **more}) as stream:
         assert stream.status_code == 200
@@ -257,13 +254,13 @@ def watched(client, resource, count, act=lambda: None, **more):
 
 
 def test_a_watcher_sees_what_happens_and_goes_on_where_it_was(client, resource):
-    granted, released = watched(
+    granted, released = watch(
         client, resource, 2, lambda: give_back(client, take(client, resource))
     )
     assert granted.event == models.EventKind.GRANTED
     assert released.event == models.EventKind.RELEASED
     assert granted.token == released.token and granted.resource == resource
-    (again,) = watched(client, resource, 1, **{"from": granted.revision})
+    (again,) = watch(client, resource, 1, **{"from": granted.revision})
     assert again == released
 
 

@@ -1,11 +1,8 @@
-"""Keeps generated cases within what JSON Schema cannot say, and keeps them short.
+"""Adjusts generated cases to the rules that JSON Schema cannot express, and shortens waits.
 
-A valid case stays valid: where a rule of the service is narrower than the schema (bytes against
-characters, settings, fields that depend on each other), the case is moved into the rule instead of
-dropped. Cases that are wrong on purpose are left as they are, apart from how long they may take.
-
-Every other valid case that needs a grant or a lease gets one that is really there, because a
-number that was made up hits nothing, and the good answers would never be looked at.
+A valid case is changed to fit byte limits, settings and dependent fields. An invalid case keeps
+its defect. Every second valid case gets a real grant or lease, because invented ids never reach
+the successful responses.
 """
 
 import itertools
@@ -17,7 +14,7 @@ from schemathesis import GenerationMode
 
 # No request waits longer, or the run never ends.
 WAIT_MS_MAX = 5
-# Too short a time ends in a timeout or an unknown outcome, which is right and says nothing.
+# A shorter timeout may expire, which is correct but checks nothing.
 TIMEOUT_MS_MIN = 20_000
 # The defaults of the settings.
 TTL_MS = (500, 86_400_000)
@@ -88,7 +85,7 @@ def lengthen_timeout(headers):
 
 
 def fit_headers(headers, body):
-    # Opaque as well.
+    # Opaque: only an id from a stream is valid.
     headers.pop("Last-Event-ID", None)
     if "If-Match" in headers:
         headers["If-Match"] = '"1"'
@@ -105,7 +102,7 @@ def fit_headers(headers, body):
 
 def fit_query(path, query):
     if path.endswith("/why") and "request_id" not in query:
-        # One of the two says who is asked about.
+        # The route needs client_id or request_id.
         query.setdefault("client_id", "somebody")
     # Opaque: only one from a page is valid.
     query.pop("cursor", None)
@@ -127,19 +124,19 @@ turns = itertools.count()
 OF_A_GRANT = ("renew-lock", "release-lock", "force-release", "fence/check")
 
 
-def made(path, body):
-    """What the service gave, or nothing if it refused."""
+def create(path, body):
+    """Posts and returns the body, or None after a refusal."""
     answer = session.post(f"{SERVICE}{path}", json=body, timeout=30)
     return answer.json() if answer.ok else None
 
 
 def make_lease(client):
-    lease = made("/v1/leases", {"client_id": client, "ttl_ms": 60_000})
+    lease = create("/v1/leases", {"client_id": client, "ttl_ms": 60_000})
     return lease and lease["lease_id"]
 
 
 def make_real(case, turn):
-    """Puts a live grant or lease, or a free lock, into the place of what was made up."""
+    """Replaces invented ids with a live grant, a live lease or a free lock."""
     body = case.body if isinstance(case.body, dict) else {}
     client = body.get("client_id") or case.query.get("client_id") or "somebody"
     if case.path.endswith(("acquire-lock", *OF_A_GRANT)):
@@ -151,7 +148,7 @@ def make_real(case, turn):
             body["lease_id"] = make_lease(client) or body["lease_id"]
     if case.path.endswith(OF_A_GRANT):
         asked = {"resource": body["resource"], "client_id": client, "ttl_ms": 60_000}
-        grant = made("/v1/acquire-lock", asked)
+        grant = create("/v1/acquire-lock", asked)
         body["token"] = grant["token"] if grant else body["token"]
     if "id" in case.path_parameters:
         case.path_parameters["id"] = make_lease(client) or case.path_parameters["id"]
@@ -169,7 +166,7 @@ def before_call(context, case, kwargs):
             make_real(case, turn)
     lengthen_timeout(case.headers)
     if case.path.endswith("/watch"):
-        # A stream that is not refused goes on until the client has enough; two filters are refused.
+        # An accepted watch never ends, so force a refusal with two filters.
         case.query.setdefault("resource", "a")
         case.query.setdefault("prefix", "a")
     if isinstance(case.body, dict):

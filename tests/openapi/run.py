@@ -1,12 +1,11 @@
-"""Holds the served OpenAPI document against the service that serves it.
+"""Checks the served OpenAPI document against the running service.
 
-    tests/openapi/run [--cases 1000] [--seed 1] [--only client|schemathesis]
+    tests/openapi/run [--binary PATH] [--cases N] [--seed 1] [--only client|schemathesis]
 
-Two things are done. A public generator makes a Python client from the document, and the client
-drives the service. Then schemathesis makes cases for each operation, valid ones and ones that are
-wrong in a known way, and compares every answer with the document. Operations are dealt out to two
-processes a core, each with a service of its own: threads would share one core, and every other
-moment is spent waiting for a disk.
+First a generated Python client drives the service. Then schemathesis sends valid and invalid
+requests to every operation and checks each response: all boundary cases, and --cases random ones
+(25, or 1000 if LEASEHOLD_FULL is set). Generating cases is CPU-bound Python, so the operations are
+split between one process per core, each with its own server.
 """
 
 import argparse
@@ -44,29 +43,43 @@ def client(options):
         source = Path(home, "openapi.json")
         source.write_text(json.dumps(document(url)))
         made = tool(
-            "openapi-python-client", "generate", "--path", source, "--output-path", f"{home}/out",
-            "--meta", "none", "--config", HERE / "generator.yml",
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+            "openapi-python-client",
+            "generate",
+            "--path",
+            source,
+            "--output-path",
+            f"{home}/out",
+            "--meta",
+            "none",
+            "--config",
+            HERE / "generator.yml",
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
         )
-        # It goes on after what it does not understand, and then the client lacks something.
+        # The generator skips what it cannot parse, and still exits with 0.
         if made.returncode != 0 or "Unable" in made.stdout or "WARNING parsing" in made.stdout:
             print(made.stdout)
             return False
         Path(home, "out").rename(Path(home, "leasehold_client"))
         done = tool(
-            "pytest", "-q", "-p", "no:cacheprovider", HERE / "client_test.py",
+            "pytest",
+            "-q",
+            "-p",
+            "no:cacheprovider",
+            HERE / "client_test.py",
             env={"PYTHONPATH": home, "LEASEHOLD_URL": url, "PYTHONDONTWRITEBYTECODE": "1"},
         )
         return done.returncode == 0
 
 
 def weight(operation):
-    """Roughly what a case costs: bodies and parameters are what takes time to make."""
+    """Estimates the cost of generating a case."""
     return 2 * len(operation.get("parameters", [])) + (12 if "requestBody" in operation else 1)
 
 
 def deal(described, hands):
-    """Operations by the first part of their path, so that what belongs together meets."""
+    """Splits the operations evenly. Those with the same first path segment share a server."""
     families = {}
     for path, methods in described["paths"].items():
         family = path.removeprefix("/v1").split("/")[1]
@@ -86,16 +99,29 @@ def fuzz(options, ids):
     with service.running(options.binary) as url:
         chosen = [part for one in ids for part in ("--include-operation-id", one)]
         done = tool(
-            "schemathesis", "--config-file", HERE / "schemathesis.toml",
-            "run", f"{url}/v1/openapi.json", "--seed", str(options.seed),
-            "--max-examples", str(options.cases), "--workers", "1", "--no-color", *chosen,
+            "schemathesis",
+            "--config-file",
+            HERE / "schemathesis.toml",
+            "run",
+            f"{url}/v1/openapi.json",
+            "--seed",
+            str(options.seed),
+            "--max-examples",
+            str(options.cases),
+            "--workers",
+            "1",
+            "--no-color",
+            *chosen,
             env={"SCHEMATHESIS_HOOKS": "hooks", "PYTHONPATH": str(HERE), "LEASEHOLD_URL": url},
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, cwd=options.scratch,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            cwd=options.scratch,
         )
-    minutes = (time.monotonic() - start) / 60
+    seconds = time.monotonic() - start
     lines = done.stdout.splitlines()
     cases = [line.strip() for line in lines if " generated, " in line]
-    print(f"{len(ids)} operations, {minutes:.1f} min: {'; '.join(cases)}", flush=True)
+    print(f"{len(ids)} operations, {seconds:.0f} s: {'; '.join(cases)}", flush=True)
     if done.returncode != 0:
         print(done.stdout, flush=True)
     return done.returncode == 0
@@ -104,7 +130,7 @@ def fuzz(options, ids):
 def schemathesis(options):
     print(f"seed {options.seed}, {options.cases} cases an operation", flush=True)
     with service.running(options.binary) as url:
-        hands = deal(document(url), 2 * (os.cpu_count() or 1))
+        hands = deal(document(url), os.cpu_count() or 1)
     with (
         tempfile.TemporaryDirectory() as options.scratch,
         concurrent.futures.ThreadPoolExecutor(len(hands)) as pool,
@@ -115,7 +141,7 @@ def schemathesis(options):
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--binary", required=True)
-    parser.add_argument("--cases", type=int, default=1000)
+    parser.add_argument("--cases", type=int, default=1000 if "LEASEHOLD_FULL" in os.environ else 25)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--only", choices=["client", "schemathesis"])
     options = parser.parse_args()

@@ -1,6 +1,7 @@
-"""A service of its own for a test: a free port, an empty directory, gone afterwards."""
+"""A temporary server on a free port."""
 
 import contextlib
+import os
 import re
 import subprocess
 import tempfile
@@ -13,7 +14,7 @@ START_PATIENCE = 60.0
 
 
 def address(process):
-    """What the service says about where it listens."""
+    """Reads the listen address from the server's output."""
     for line in process.stdout:
         found = re.search(r"listening on (http://\S+)", line)
         if found:
@@ -35,13 +36,18 @@ def wait_until_ready(url):
 
 @contextlib.contextmanager
 def running(binary):
-    """Gives the address of a service that runs for as long as the block."""
+    """Runs a server for the duration of the block and yields its URL."""
     with tempfile.TemporaryDirectory(prefix="leasehold-openapi-") as home:
         log = Path(home, "log")
         arguments = [binary, "serve", "--data-dir", f"{home}/data", "--listen", "127.0.0.1:0"]
-        with log.open("w") as errors, subprocess.Popen(
-            arguments, stdout=subprocess.PIPE, stderr=errors, text=True
-        ) as process:
+        # `serve` refuses unknown variables, such as LEASEHOLD_FULL.
+        env = {k: v for k, v in os.environ.items() if not k.startswith("LEASEHOLD_")}
+        with (
+            log.open("w") as errors,
+            subprocess.Popen(
+                arguments, stdout=subprocess.PIPE, stderr=errors, text=True, env=env
+            ) as process,
+        ):
             try:
                 url = address(process)
                 wait_until_ready(url)
