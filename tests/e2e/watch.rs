@@ -35,9 +35,7 @@ fn a_watcher_that_is_cut_again_and_again_is_told_of_everything_once_and_in_order
                 cuts += 1;
                 cut_at = Instant::now() + Duration::from_millis(50);
             }
-            if let Some(seen) = watcher.next_within(Duration::from_millis(20)) {
-                events.push(seen.event());
-            }
+            events.extend(watcher.next_within(Duration::from_millis(20)).map(WatchItem::event));
         }
         assert!(cuts > 3, "it was cut {cuts} times");
         (traffic.join().expect("the traffic ends"), events)
@@ -86,7 +84,7 @@ fn a_list_and_a_watch_from_its_revision_have_no_hole_between_them() {
         while !traffic.is_finished() {
             let (state, at) = held(&mut client);
             views.push((state, Watcher::new(addr, "prefix=r/", Some(at))));
-            std::thread::yield_now();
+            std::thread::sleep(Duration::from_millis(2));
         }
         traffic.join().expect("the traffic ends");
         client.acquire(&ask("r/last", "a", 60_000)).token();

@@ -1,11 +1,12 @@
 //! Rolling upgrades with real processes: the command level, and the refusal of outdated nodes.
 
-use leasehold_core::Command;
-use leasehold_harness::{Cluster, Nodes, Refused, ask, within};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
+
+use leasehold_core::Command;
+use leasehold_harness::{Cluster, Nodes, Refused, ask, within};
 
 const THIS: &str = env!("CARGO_BIN_EXE_leasehold-this");
 const NEXT: &str = env!("CARGO_BIN_EXE_leasehold-next");

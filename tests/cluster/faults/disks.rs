@@ -1,12 +1,12 @@
 //! Disks that are full or slow.
 
-use crate::PATIENCE;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use leasehold_harness::{Client, Disk, ask, json, slow_sync, with, within};
 
 use super::trial::{Trial, is_long, nodes, trial};
+use crate::PATIENCE;
 
 const MIB: u64 = 1 << 20;
 const DISK: u64 = 48 * MIB;
@@ -109,14 +109,17 @@ fn writes_fill_what_is_left(trial: &mut Trial<'_>, disks: &[Disk]) {
 }
 
 fn write_until_refused(client: &mut Client, writer: usize) {
-    let note = "x".repeat(2_000);
-    let mut nth = 0;
-    within(PATIENCE, "acquires are refused for want of space", || {
-        nth += 1;
-        let asked = ask(&format!("fill/{writer}/{nth}"), "writes", 2_000);
-        let answer = client.acquire(&with(asked, json!({"metadata": {"note": note}})));
-        (answer.status == 503 && answer.json()["code"] == "storage_full").then_some(())
-    });
+    let note = json!({"metadata": {"note": "x".repeat(500)}});
+    let deadline = Instant::now() + PATIENCE;
+    for nth in (0..).take_while(|_| Instant::now() < deadline) {
+        let body = ask(&format!("fill/{writer}/{nth}"), "writes", 2_000);
+        let answer = client.acquire(&with(body, note.clone()));
+        if answer.status == 503 && answer.json()["code"] == "storage_full" {
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    panic!("no acquire was refused for want of space");
 }
 
 /// With no space, a node continues within its files or exits with 74.

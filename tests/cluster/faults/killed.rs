@@ -1,9 +1,9 @@
 //! Nodes that die or are stopped, and come back.
 
-use crate::PATIENCE;
 use std::time::{Duration, Instant};
 
 use super::trial::{nodes, trial};
+use crate::PATIENCE;
 
 /// From one kill of a leader to the next.
 const EVERY: Duration = Duration::from_secs(4);

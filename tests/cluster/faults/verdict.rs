@@ -1,6 +1,5 @@
 //! The checks after a trial, on a healed and idle cluster.
 
-use crate::PATIENCE;
 use std::time::{Duration, Instant};
 
 use leasehold_harness::{
@@ -8,6 +7,7 @@ use leasehold_harness::{
 };
 
 use super::load::{END, PREFIX};
+use crate::PATIENCE;
 
 const NODES: usize = 3;
 const POLL: Duration = Duration::from_millis(200);

@@ -1,6 +1,5 @@
 //! Measures the cost of the fence proxy: the same write to nginx with and without it.
 
-use crate::drive::Writer;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -10,6 +9,7 @@ use leasehold_harness::Server;
 use leasehold_harness::nginx::Nginx;
 
 use crate::connection::Connection;
+use crate::drive::Writer;
 use crate::figures::{Figures, median, ratio};
 use crate::guard::{Store, measure_ways};
 use crate::peers::Peer;

@@ -3,7 +3,6 @@
 //!
 //! The frames are `tokio-util`'s, as peers use them. HTTP/2 is bare `h2`, without tonic or hyper.
 
-use crate::drive::Writer;
 use std::net::SocketAddr;
 
 use anyhow::Context as _;
@@ -15,6 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
+use crate::drive::Writer;
 use crate::figures::ratio;
 use crate::guard::{Store, measure_ways};
 use crate::{Guard, requirement};

@@ -8,7 +8,7 @@ use anyhow::ensure;
 use leasehold_harness::{Server, WatchItem, Watcher, ask, eventually};
 
 use crate::drive;
-use crate::figures::{Figures, ratio};
+use crate::figures::{Figures, alternate, ratio};
 use crate::session::Target;
 
 #[derive(Debug, clap::Args)]
@@ -39,19 +39,16 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     let server = Server::builder(&args.leasehold_bin).inside(&args.dir);
     let server = server.flag("--watch-streams-max", args.watchers.max(1)).start();
     let (addr, time) = (server.addr(), Duration::from_secs_f64(args.seconds));
-    let (mut with, mut without) = (Vec::new(), Vec::new());
-    for round in 0..args.rounds {
-        let mut pair = [(args.watchers, &mut with), (0, &mut without)];
-        pair.rotate_left(round % 2);
-        for (count, runs) in pair {
-            let watchers = (0..count).map(|i| connect(addr, i)).collect();
-            runs.push(drive::cycles(Target::Leasehold, &[addr], args.connections, time).await?);
-            check_and_close(&server, watchers)?;
-        }
-    }
-    let ratio = ratio(&with, &without);
-    println!("with     {}", Figures::middle(&with));
-    println!("without  {}", Figures::middle(&without));
+    let measure = async |&count: &usize| {
+        let watchers = (0..count).map(|i| connect(addr, i)).collect();
+        let figures = drive::cycles(Target::Leasehold, &[addr], args.connections, time).await?;
+        check_and_close(&server, watchers).map(|()| figures)
+    };
+    let runs = alternate(&[args.watchers, 0], args.rounds, measure).await?;
+    let (with, without) = (&runs[0], &runs[1]);
+    let ratio = ratio(with, without);
+    println!("with     {}", Figures::middle(with));
+    println!("without  {}", Figures::middle(without));
     println!("with {} watchers of other names: {ratio:.2} of the cycles without", args.watchers);
     ensure!(args.at_least.is_none_or(|least| ratio >= least), "too slow with watchers");
     Ok(())
