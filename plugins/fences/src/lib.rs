@@ -7,7 +7,7 @@
 //! | [`redis`] | the same for the function library and for commands |
 //! | `races` | stale and current holders at once, independent of the store |
 //! | `tally`, [`Report`] | what comes of the races, and what is found |
-//! | [`Wanted`], [`Own`] | what to test, and how |
+//! | [`TestPlan`], [`Own`] | what to test, and how |
 //! | [`Stop`] | asking a test to stop, so that it tidies up |
 //! | `tls`, `ca_file`, [`Error`] | whom to trust, and what goes wrong |
 //!
@@ -16,6 +16,7 @@
 
 mod ca_file;
 mod error;
+mod plan;
 pub mod postgres;
 mod races;
 pub mod redis;
@@ -23,12 +24,11 @@ mod report;
 mod stop;
 mod tally;
 mod tls;
-mod wanted;
 
 pub use ca_file::authorities;
 pub use error::Error;
+pub use plan::{Own, TestPlan};
 pub use races::Race;
 pub use report::{Finding, Report, Row, Severity, Stopped, Verdict, Weight};
 pub use stop::Stop;
 pub use tally::Tell;
-pub use wanted::{Own, Wanted};

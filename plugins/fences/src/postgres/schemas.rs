@@ -2,10 +2,10 @@
 
 use super::session::{Script, Transactions};
 use super::statement::Statement;
+use crate::plan::Own;
 use crate::races::Race;
 use crate::report::Weight;
 use crate::tally::judged;
-use crate::wanted::Own;
 
 /// Statements, and what is raced through them.
 #[derive(Debug, Clone)]

@@ -9,6 +9,7 @@ use super::session::{Connection, Isolation};
 use super::statement::Statement;
 use super::{kit, pooler, strange};
 use crate::error::Error;
+use crate::plan::TestPlan;
 use crate::races::advice::Words;
 use crate::races::lane::Lane;
 use crate::races::store::Holder;
@@ -16,7 +17,6 @@ use crate::races::widths::Walk;
 use crate::report::{Finding, Report, Severity, Stopped};
 use crate::stop::Stop;
 use crate::tally::{self, Course, Tell};
-use crate::wanted::Wanted;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_postgres::Client;
@@ -43,7 +43,7 @@ const WORDS: Words = Words {
 
 struct Test<'a> {
     database: Database,
-    wanted: &'a Wanted,
+    wanted: &'a TestPlan,
     admin: Client,
     /// Where the tables of the test are.
     place: String,
@@ -63,7 +63,7 @@ struct Test<'a> {
 /// When there is nothing to test, a resource that was named is in use, or it cannot begin. Whatever goes wrong later is in the report.
 pub async fn test(
     database: &Database,
-    wanted: &Wanted,
+    wanted: &TestPlan,
     stop: &Stop,
     tell: Tell<'_>,
 ) -> Result<Report, Error> {
@@ -144,7 +144,7 @@ async fn take_turn(admin: &Client) -> Result<(), Error> {
 }
 
 impl<'a> Test<'a> {
-    async fn new(database: &Database, wanted: &'a Wanted) -> Result<Self, Error> {
+    async fn new(database: &Database, wanted: &'a TestPlan) -> Result<Self, Error> {
         let place = format!("{PREFIX}{:08x}", fastrand::u32(..));
         let database = database.named(&place);
         pooler::require_sessions(&database).await?;

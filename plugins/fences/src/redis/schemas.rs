@@ -3,10 +3,10 @@
 use super::command::Command;
 use super::session::Script;
 use crate::error::Error;
+use crate::plan::Own;
 use crate::races::Race;
 use crate::report::Weight;
 use crate::tally::judged;
-use crate::wanted::Own;
 
 /// Commands, and what is raced through them.
 #[derive(Debug, Clone)]

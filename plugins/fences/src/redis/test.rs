@@ -6,6 +6,7 @@ use super::schemas::{Schema, of_the_library, of_the_user};
 use super::session::Connection;
 use super::{findings, library};
 use crate::error::Error;
+use crate::plan::{Own, TestPlan};
 use crate::races::advice::Words;
 use crate::races::lane::Lane;
 use crate::races::store::Holder;
@@ -13,7 +14,6 @@ use crate::races::widths::Walk;
 use crate::report::{Finding, Report, Severity, Stopped};
 use crate::stop::Stop;
 use crate::tally::{self, Course, Tell};
-use crate::wanted::{Own, Wanted};
 use ::redis::aio::MultiplexedConnection;
 use ::redis::{Value, cmd};
 use std::sync::Arc;
@@ -33,7 +33,7 @@ const WORDS: Words = Words {
 
 struct Test<'a> {
     server: &'a Server,
-    wanted: &'a Wanted,
+    wanted: &'a TestPlan,
     admin: MultiplexedConnection,
     schemas: Vec<Schema>,
     /// With the highest token that was used; those behind the lanes' are for tokens of every width,
@@ -51,7 +51,7 @@ struct Test<'a> {
 /// When there is nothing to test or it cannot begin. Whatever goes wrong later is in the report.
 pub async fn test(
     server: &Server,
-    wanted: &Wanted,
+    wanted: &TestPlan,
     stop: &Stop,
     tell: Tell<'_>,
 ) -> Result<Report, Error> {
@@ -91,7 +91,7 @@ fn width_of(run: &str, schema: &Schema) -> String {
 }
 
 impl<'a> Test<'a> {
-    async fn new(server: &'a Server, wanted: &'a Wanted) -> Result<Self, Error> {
+    async fn new(server: &'a Server, wanted: &'a TestPlan) -> Result<Self, Error> {
         let schemas = match &wanted.own {
             Some(own) => vec![of_the_user(own)?],
             None => of_the_library()?,

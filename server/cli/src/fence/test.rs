@@ -10,7 +10,7 @@ use crate::{complain, exit};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use leasehold_fences::postgres::Isolation;
-use leasehold_fences::{Own, Race, Report, Row, Stop, Verdict, Wanted, Weight, postgres, redis};
+use leasehold_fences::{Own, Race, Report, Row, Stop, TestPlan, Verdict, Weight, postgres, redis};
 use std::process::ExitCode;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
@@ -68,7 +68,7 @@ fn stop_in_time(stop: &Stop, given: &ArgMatches) {
 }
 
 /// Refuses PostgreSQL-only flags for Redis.
-fn wish(store: &Store, given: &ArgMatches) -> Result<Wanted, Failure> {
+fn wish(store: &Store, given: &ArgMatches) -> Result<TestPlan, Failure> {
     let isolated = given.value_source("isolation") == Some(ValueSource::CommandLine);
     let of_postgres = given.get_flag("autocommit") || isolated;
     if of_postgres && matches!(store, Store::Redis(_)) {
@@ -89,7 +89,7 @@ fn wish(store: &Store, given: &ArgMatches) -> Result<Wanted, Failure> {
         once: given.get_flag("once"),
         refusals: all(given, "refusal"),
     });
-    Ok(Wanted {
+    Ok(TestPlan {
         rounds: number(given, "rounds"),
         lanes: usize::try_from(number(given, "lanes")).unwrap_or(1),
         races: races(given),

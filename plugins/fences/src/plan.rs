@@ -7,7 +7,7 @@ use crate::tally::judged;
 
 /// What to test, and how.
 #[derive(Debug, Clone)]
-pub struct Wanted {
+pub struct TestPlan {
     /// Rounds of each race.
     pub rounds: u64,
     /// Resources that are raced side by side; each needs four connections.
@@ -50,7 +50,7 @@ pub struct Own {
     pub refusals: Vec<String>,
 }
 
-impl Wanted {
+impl TestPlan {
     /// The resources that are raced, with the token before the first one that is used.
     pub(crate) fn raced(&self, prefix: &str) -> Vec<(String, u64)> {
         let names: Vec<String> = if self.resources.is_empty() {
