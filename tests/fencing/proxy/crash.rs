@@ -244,18 +244,6 @@ fn a_record_that_does_not_reach_back_is_no_proof_of_order() {
 }
 
 #[test]
-fn a_service_with_long_leases_hears_of_an_orderly_stop() {
-    let service = Server::builder(BINARY).flag("--ttl-min-ms", 5_000).start();
-    let nginx = Nginx::start();
-    let mut proxy = trusting(&service, &nginx.url()).flag("--upstream-settle", "1h").start();
-    assert_eq!(begin_put(&proxy, "/a", "r", 33).finish().status, 201);
-    assert!(proxy.stop().success());
-    proxy.start_again();
-    // It would wait for an hour.
-    assert_eq!(begin_put(&proxy, "/a", "r", 34).finish().status, 204);
-}
-
-#[test]
 fn a_stop_after_the_lock_was_lost_speaks_of_no_writes() {
     let (mut service, nginx) = (service(), Nginx::start());
     let mut proxy = trusting(&service, &nginx.url()).flag("--lock-ttl", "1s").start();

@@ -46,7 +46,7 @@ pub(super) fn waits(proxy: &Proxy, upstream: &Scripted, token: u64) {
 }
 
 #[test]
-fn a_standby_that_was_refused_waits_for_nothing_after_an_orderly_stop() {
+fn another_directory_waits_even_after_an_orderly_stop() {
     let (service, upstream) = (service(), Scripted::start());
     let mut first = patient(&service, &upstream).start();
     let (mut standby, refused) = patient(&service, &upstream).standby();
@@ -55,7 +55,7 @@ fn a_standby_that_was_refused_waits_for_nothing_after_an_orderly_stop() {
     assert!(first.stop().success());
     standby.start_again();
     assert!(!standby.said().contains("did not give the lock back"), "{}", standby.said());
-    passes(&standby, &upstream, 34);
+    waits(&standby, &upstream, 34);
 }
 
 #[test]
@@ -73,15 +73,6 @@ fn a_start_while_the_service_is_away_leaves_nothing_to_be_waited_for() {
     let said = proxy.said();
     assert!(!said.contains("did not give the lock back") && !said.contains("another"), "{said}");
     passes(&proxy, &upstream, 34);
-}
-
-#[test]
-fn a_lock_that_somebody_released_is_no_orderly_stop() {
-    let (service, upstream) = (service(), Scripted::start());
-    let mut first = patient(&service, &upstream).start();
-    first.kill9();
-    release(&service, &lock_of(&upstream));
-    waits(&patient(&service, &upstream).start(), &upstream, 34);
 }
 
 #[test]
@@ -103,18 +94,15 @@ fn a_successor_with_shorter_times_waits_for_as_long_as_the_one_before_it_said() 
 
 #[test]
 fn a_stop_that_the_service_cannot_be_told_of_ends_and_the_next_start_waits() {
-    let (service, upstream) = (service(), Scripted::start());
-    let mut first = patient(&service, &upstream).start();
-    let witness = format!("fence-proxy-clean/{}", upstream.url());
-    let body = json!({
-        "resource": witness, "ttl_ms": 600_000, "client_id": "somebody", "request_id": "1"
-    });
-    let taken = service.client().post("/v1/acquire-lock", &body);
-    assert_eq!(taken.status, 200, "{taken}");
-    assert!(first.stop().success());
-    assert!(first.said().contains("the service could not be told"), "{}", first.said());
-    assert_eq!(held(&service, &lock_of(&upstream)), None);
-    waits(&patient(&service, &upstream).start(), &upstream, 34);
+    let (mut service, upstream) = (service(), Scripted::start());
+    let mut proxy = patient(&service, &upstream).start();
+    service.kill9();
+    assert!(proxy.stop().success());
+    assert!(proxy.said().contains("the service could not be told"), "{}", proxy.said());
+    service.restart();
+    proxy.turn_to(&service);
+    proxy.start_again();
+    waits(&proxy, &upstream, 34);
 }
 
 #[test]
@@ -130,21 +118,13 @@ fn one_that_waits_in_line_is_not_let_in_by_the_restart_of_one_that_was_killed() 
         .start();
     process::freeze(waiting.pid());
     eventually("its lock is over", || held(&service, &lock).is_none());
-    let mut killed = trusting(&service, &upstream.url())
-        .flag("--upstream-settle", "4s")
-        .flag("--upstream-timeout", "4s")
-        .flag("--lock-ttl", "1h")
-        .start();
+    let mut killed = patient(&service, &upstream).start();
     process::signal(waiting.pid(), Signal::CONT);
     let query = format!("/v1/lock?resource={}", encode(&lock));
     eventually("it stands in line", || {
         let seen: Value = service.client().get(&query).ok();
         seen["queue_length"].as_u64() == Some(1)
     });
-    // It passes once the time for what was before is over, and the upstream is at work on it.
-    let _older = begin_put(&killed, "/a", "r", 33);
-    let mut link = upstream.accept();
-    link.request();
     let before = held(&service, &lock);
     killed.kill9();
     let refused = killed.try_start_again().expect_err("the other one was first");

@@ -50,7 +50,11 @@ fn a_token_that_the_service_knows_to_be_overtaken_is_stale_at_first_sight() {
 #[track_caller]
 fn after_a_loss(lose: impl FnOnce(&Path, &Path)) {
     let (service, nginx) = (service(), Nginx::start());
-    let mut proxy = Proxy::builder(&service, &nginx.url()).start();
+    let mut proxy = Proxy::builder(&service, &nginx.url())
+        .flag("--lock-ttl", "2s")
+        .flag("--upstream-settle", "1ms")
+        .flag("--upstream-timeout", "2s")
+        .start();
     let older = grant(&service, "r");
     assert_eq!(begin_put(&proxy, "/a", "r", older).finish().status, 201);
     assert!(proxy.stop().success());

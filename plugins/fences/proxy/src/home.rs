@@ -30,8 +30,7 @@ const UNUSED: &str = "unused";
 pub(crate) struct LastRequest {
     pub(crate) id: String,
     pub(crate) ttl: Duration,
-    /// How long its writes may settle, if it told that.
-    pub(crate) settle: Option<Duration>,
+    pub(crate) settle: Duration,
     /// Whoever made it heard of no grant, and has ended since or made another one.
     pub(crate) unused: bool,
 }
@@ -126,23 +125,24 @@ impl Home {
         };
         let words: Vec<_> = text.split(' ').collect();
         let (id, ttl, settle, unused) = match words[..] {
-            [id, ttl] => (id, ttl, None, false),
-            [id, ttl, settle] => (id, ttl, Some(settle), false),
-            [id, ttl, settle, UNUSED] => (id, ttl, Some(settle), true),
+            [id, ttl, settle] => (id, ttl, settle, false),
+            [id, ttl, settle, UNUSED] => (id, ttl, settle, true),
             _ => return Err(no_id(&path)),
         };
-        let (id, settle) = (id.to_owned(), settle.map(millis).transpose()?);
-        Ok(Some(LastRequest { id, ttl: millis(ttl)?, settle, unused }))
+        Ok(Some(LastRequest {
+            id: id.to_owned(),
+            ttl: millis(ttl)?,
+            settle: millis(settle)?,
+            unused,
+        }))
     }
 
     /// Remembers a request before it is made.
     pub(crate) fn set_last_request(&self, request: &LastRequest) -> io::Result<()> {
-        let mut text = format!("{} {}", request.id, request.ttl.as_millis());
-        if let Some(settle) = request.settle {
-            text = format!("{text} {}", settle.as_millis());
-            if request.unused {
-                text = format!("{text} {UNUSED}");
-            }
+        let mut text =
+            format!("{} {} {}", request.id, request.ttl.as_millis(), request.settle.as_millis());
+        if request.unused {
+            text = format!("{text} {UNUSED}");
         }
         write(&self.dir.join(REQUEST_ID), &text)
     }
@@ -376,11 +376,9 @@ mod tests {
         let request = |id: &str, seconds| LastRequest {
             id: id.to_owned(),
             ttl: Duration::from_secs(seconds),
-            settle: (id != "one").then_some(Duration::from_millis(seconds)),
+            settle: Duration::from_millis(seconds),
             unused: id == "three",
         };
-        home.set_last_request(&request("one", 1)).expect("written");
-        assert_eq!(home.last_request().expect("read"), Some(request("one", 1)));
         home.set_last_request(&request("two", 2)).expect("written");
         assert_eq!(home.last_request().expect("read"), Some(request("two", 2)));
         home.set_last_request(&request("three", 3)).expect("written");

@@ -50,16 +50,15 @@ mod pattern;
 mod problem;
 mod proxy;
 mod rules;
-mod service;
 mod settings;
 mod shown;
 mod stall;
 mod start_error;
+mod takeover;
 mod target;
 mod tenure;
 mod tls;
 mod upstream;
-mod witness;
 
 pub use home::Home;
 pub use pattern::Pattern;

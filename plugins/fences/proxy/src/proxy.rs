@@ -5,12 +5,12 @@ use crate::checks::Checks;
 use crate::gate::Gate;
 use crate::home::Home;
 use crate::metrics::Metrics;
-use crate::service::Service;
 use crate::settings::{Limits, Settings};
 use crate::start_error::StartError;
-use crate::tenure::{Begun, Estate, LOCK_PREFIX, Tenure};
+use crate::takeover::Takeover;
+use crate::tenure::{LOCK_PREFIX, UpstreamLock};
 use crate::upstream::{Upstream, chain};
-use crate::{door, ops, tls, witness};
+use crate::{door, ops, tls};
 use leasehold_client::fence::redb::{CloseError, OpenError};
 use leasehold_client::fence::{Options, RedbFence, Usage};
 use leasehold_client::{Client, Guard};
@@ -22,8 +22,8 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
-/// The longest name of a resource.
-const RESOURCE_BYTES_MAX: usize = 512;
+/// Leaves room for a prefix in a resource name of 512 bytes.
+const UPSTREAM_NAME_BYTES_MAX: usize = 494;
 
 /// How much of its lock's TTL a proxy needs to cut what is under way.
 const MARGIN_SHARE: u32 = 5;
@@ -32,7 +32,7 @@ const MARGIN_SHARE: u32 = 5;
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
-    tenure: Tenure,
+    tenure: UpstreamLock,
     ops_address: Option<SocketAddr>,
     answerer: Arc<Answerer>,
     stop: watch::Sender<bool>,
@@ -67,21 +67,17 @@ impl Proxy {
         // Whoever has the file is the only process on this directory.
         let fence = open(&home, &limits)?;
         home.settle_in().map_err(StartError::Home)?;
-        let (listener, ops) = match listen_all(&settings).await {
-            Ok(listeners) => listeners,
-            Err(error) => {
-                close_unused(&fence).await;
-                return Err(error);
-            }
-        };
-        let tenure = Tenure {
+        let tenure = UpstreamLock {
             client: client.clone(),
             home: home.clone(),
             resource: lock,
             ttl: limits.lock_ttl,
             settle: limits.after_another(),
         };
-        let Begun { guard, found } = match tenure.begin().await {
+        let begun =
+            async { Ok::<_, StartError>((listen_all(&settings).await?, tenure.begin().await?)) }
+                .await;
+        let ((listener, ops), (guard, last_ttl)) = match begun {
             Ok(begun) => begun,
             Err(error) => {
                 close_unused(&fence).await;
@@ -107,15 +103,15 @@ impl Proxy {
             metrics,
             limits,
         });
-        let clean = answerer.fence.was_closed_cleanly();
-        let estate = tenure.estate(guard.token(), None).await.on(clean, found);
-        answerer.inherit(&estate, &home).await;
+        let in_order = answerer.fence.was_closed_cleanly();
+        let takeover = Takeover::assess(&tenure, guard.token(), in_order, last_ttl).await;
+        takeover.apply(&answerer, &home).await;
         Ok(Self::run(answerer, tenure, guard, listener, ops))
     }
 
     fn run(
         answerer: Arc<Answerer>,
-        tenure: Tenure,
+        tenure: UpstreamLock,
         guard: Guard,
         listener: TcpListener,
         ops: Option<TcpListener>,
@@ -139,9 +135,7 @@ impl Proxy {
             part,
         }
     }
-}
 
-impl Proxy {
     /// Where clients come in.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
@@ -177,7 +171,13 @@ impl Proxy {
         }
         let closed = self.answerer.fence.close().await;
         match (closed, guard) {
-            (Ok(()), Some(guard)) if drained => give_back(&self.tenure, guard).await,
+            (Ok(()), Some(guard)) if drained => {
+                if self.tenure.release(guard).await {
+                    Stopped::Clean
+                } else {
+                    Stopped::Untold
+                }
+            }
             (Ok(()), None) if drained => {
                 tracing::warn!("the lock on the upstream was lost before: nobody can be told");
                 Stopped::Untold
@@ -187,26 +187,6 @@ impl Proxy {
                 drop(guard.map(Guard::into_grant));
                 unclean(closed)
             }
-        }
-    }
-}
-
-/// Gives the lock back, with nothing in flight any more. It is said before: whoever waits for the
-/// lock looks at once.
-async fn give_back(tenure: &Tenure, guard: Guard) -> Stopped {
-    let vouched = tenure.vouch(guard.token()).await;
-    // The guard is taken apart, as its own release tries for longer than a stop may take.
-    let grant = guard.into_grant();
-    let client = tenure.client.with_budget(witness::WITHIN);
-    match client.release(&tenure.resource, grant.token).await {
-        Ok(_) => tenure.home.forget(),
-        Err(error) => tracing::warn!(%error, "the lock on the upstream ends by itself"),
-    }
-    match vouched {
-        Ok(()) => Stopped::Clean,
-        Err(error) => {
-            tracing::warn!(%error, "the service was not told that nothing is in flight");
-            Stopped::Untold
         }
     }
 }
@@ -238,79 +218,6 @@ pub enum Stopped {
     Unclean,
 }
 
-impl Answerer {
-    /// Takes the upstream over as it was left.
-    pub(crate) async fn inherit(&self, estate: &Estate, home: &Home) {
-        let left = &estate.left;
-        if let Some(wait) = left.hold(&self.limits) {
-            tracing::warn!(?wait, "the upstream was not left in order: newer tokens wait first");
-            self.fence.hold_newer_for(wait);
-        }
-        if left.late {
-            self.checks.distrust_for(left.believed_for(&self.limits));
-        }
-        let seen = match self.fence.highest_of_all().await {
-            Ok(seen) => seen.unwrap_or_default(),
-            Err(error) => {
-                tracing::error!(%error, "which tokens were here cannot be read: none is trusted");
-                self.checks.suspect_below(u64::MAX);
-                return;
-            }
-        };
-        self.warn_of_what_is_not_known(estate, seen, home);
-        // Without an end in order the directory may have been turned back to any moment of its
-        // last tenure, and look as it does after a crash.
-        if !(left.by_us && left.clean) {
-            let below = estate.unknown_below(seen);
-            self.checks.suspect_below(below);
-            if let Err(error) = home.suspect_also_below(below) {
-                tracing::error!(%error, "the next start will not know which tokens to ask about");
-                return;
-            }
-        }
-        if let Err(error) = estate.keep_in(home) {
-            tracing::error!(%error, "the next start will take this directory for another one");
-        }
-    }
-
-    /// `seen` is the highest token that was here.
-    fn warn_of_what_is_not_known(&self, estate: &Estate, seen: u64, home: &Home) {
-        let why = match &estate.service {
-            Service::Other { before, now } => format!(
-                "this data directory was used with {before}, and the service is {now}: it was \
-                 restored, recovered, began anew, or is another one. Nothing that is on record \
-                 here or there tells how the upstream was left"
-            ),
-            Service::Same(_) if !estate.left.by_us => {
-                "the proxy that stood before this upstream last had another data directory, and \
-                 what it refused is not known here"
-                    .to_owned()
-            }
-            Service::Same(_) => return,
-        };
-        let lower = matches!(estate.service, Service::Other { .. }) && estate.token <= seen;
-        let action = match (self.checks.are_on(), lower) {
-            (true, false) => "the service is asked about every token below: nothing is to be done",
-            (true, true) => "the service is asked about every token below",
-            (false, _) => {
-                "stale tokens below may pass here: start with --check-tokens on, or, if there is \
-                 one, with the data directory that was used last"
-            }
-        };
-        let below = estate.unknown_below(seen);
-        tracing::warn!(data_dir = %home.dir().display(), below, "{why}; {action}");
-        if lower {
-            tracing::error!(
-                token = estate.token,
-                seen,
-                "the service gives out lower tokens than were seen here, and may give out the same \
-                 ones again. Where a higher one was here they are refused: restore the service with \
-                 a --token-floor that is not below what was seen"
-            );
-        }
-    }
-}
-
 /// What an operator may have meant, and should know the price of.
 fn warn_of(settings: &Settings) {
     if !settings.check_tokens {
@@ -324,11 +231,11 @@ fn warn_of(settings: &Settings) {
     }
 }
 
-/// The lock on the upstream; the one that vouches for it has a longer name, which has to fit too.
+/// The name of the lock on the upstream.
 fn lock_of(settings: &Settings) -> Result<String, StartError> {
     let address = settings.upstream.to_string();
     let name = settings.upstream_name.as_deref().unwrap_or(&address);
-    let most = RESOURCE_BYTES_MAX - witness::lock_of("").len();
+    let most = UPSTREAM_NAME_BYTES_MAX;
     if name.len() > most {
         let detail = format!(
             "the name of the upstream has {} bytes, and at most {most} fit into that of its lock: \
