@@ -120,41 +120,31 @@ BEGIN
                 c.relkind = CASE c.relname WHEN 'protected' THEN 'v' ELSE 'r' END AS fits
             FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace
             WHERE n.nspname = 'leasehold' AND c.relname IN ('fence', 'kit', 'protected')
-        ), made (place, part, kind, spelling, needed, since, anew) AS (VALUES
-            ('fence', 'resource', 'text'::regtype, '"C"'::regcollation::oid, true, 1, NULL),
-            ('fence', 'token', 'bigint'::regtype, 0, true, 1, NULL),
-            ('fence', 'previous', 'bigint'::regtype, 0, false, 2, 'ALTER TABLE leasehold.fence ADD COLUMN previous bigint'),
+        ), made (place, part, kind, spelling, needed, anew) AS (VALUES
+            ('fence', 'resource', 'text'::regtype, '"C"'::regcollation::oid, true, NULL),
+            ('fence', 'token', 'bigint'::regtype, 0, true, NULL),
+            ('fence', 'previous', 'bigint'::regtype, 0, false, 'ALTER TABLE leasehold.fence ADD COLUMN previous bigint'),
             -- Which tokens were used is lost: as if all were, so that none passes twice.
-            ('fence', 'used', 'bigint'::regtype, 0, false, 2,
+            ('fence', 'used', 'bigint'::regtype, 0, false,
                 'ALTER TABLE leasehold.fence ADD COLUMN used bigint; UPDATE leasehold.fence SET used = token'),
-            ('fence', 'changed_at', 'timestamptz'::regtype, 0, false, 2, 'ALTER TABLE leasehold.fence ADD COLUMN changed_at timestamptz'),
-            ('kit', 'version', 'integer'::regtype, 0, true, 1, NULL),
-            ('kit', 'installed_at', 'timestamptz'::regtype, 0, true, 1,
+            ('fence', 'changed_at', 'timestamptz'::regtype, 0, false, 'ALTER TABLE leasehold.fence ADD COLUMN changed_at timestamptz'),
+            ('kit', 'version', 'integer'::regtype, 0, true, NULL),
+            ('kit', 'installed_at', 'timestamptz'::regtype, 0, true,
                 'ALTER TABLE leasehold.kit ADD COLUMN installed_at timestamptz NOT NULL DEFAULT now()')
-        ), call (name, arguments, since) AS (VALUES
-            ('guard', 'text, bigint', 1), ('seal', 'text, bigint', 1), ('highest_token', 'text', 1), ('version', '', 1),
-            ('guard', 'text, bigint, boolean, text', 2), ('seal', 'text, bigint, text', 2), ('passes', 'text, bigint', 2),
-            ('protect', 'regclass, name, boolean', 2), ('unprotect', 'regclass', 2), ('tables_protected', '', 2),
-            ('fenced', '', 2), ('moved', 'text, xid', 2), ('misplaced', '', 2), ('keep', '', 2),
-            ('refuse', 'text, text, text, text, text, bigint, bigint', 2), ('refuse_token', 'text, bigint, boolean', 2),
-            ('check_request', 'text, bigint, text', 2)
+        ), call (name, arguments) AS (VALUES
+            ('guard', 'text, bigint'), ('seal', 'text, bigint'), ('highest_token', 'text'), ('version', ''),
+            ('guard', 'text, bigint, boolean, text'), ('seal', 'text, bigint, text'), ('passes', 'text, bigint'),
+            ('protect', 'regclass, name, boolean'), ('unprotect', 'regclass'), ('tables_protected', ''),
+            ('fenced', ''), ('moved', 'text, xid'), ('misplaced', ''), ('keep', ''),
+            ('refuse', 'text, text, text, text, text, bigint, bigint'), ('refuse_token', 'text, bigint, boolean'),
+            ('check_request', 'text, bigint, text')
         ), age (version, newer) AS (
-            -- The first kit has said nothing of its version.
-            SELECT CASE WHEN EXISTS (SELECT FROM place AS c WHERE c.relname = 'fence')
-                AND NOT EXISTS (SELECT FROM place AS c JOIN made AS m ON m.place = c.relname AND m.since > 1
-                    JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attname = m.part AND NOT a.attisdropped)
-                AND NOT EXISTS (SELECT FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid
-                    WHERE f.proname = 'version' AND f.pronargs = 0 AND obj_description(f.oid, 'pg_proc') ~ '^version [0-9]{1,9}$')
-                THEN 1
-                WHEN EXISTS (SELECT FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid
-                    WHERE f.proname = 'version' AND f.pronargs = 0 AND obj_description(f.oid, 'pg_proc') = 'version 3')
-                THEN 3 ELSE 2 END,
-                EXISTS (SELECT FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid WHERE f.proname = 'version' AND f.pronargs = 0
-                    AND substring(obj_description(f.oid, 'pg_proc') FROM '^version ([0-9]{1,9})$')::integer > 3)
+            SELECT CASE max(v.version) WHEN 3 THEN 3 ELSE 2 END, coalesce(max(v.version) > 3, false)
+            FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid AND f.proname = 'version' AND f.pronargs = 0,
+                LATERAL (SELECT substring(obj_description(f.oid, 'pg_proc') FROM '^version ([0-9]{1,9})$')::integer) AS v (version)
         ), known AS (
             SELECT f.oid, c.name, c.arguments FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid AND f.prokind = 'f'
             JOIN call AS c ON (c.name, c.arguments) = (f.proname, oidvectortypes(f.proargtypes))
-            JOIN age AS g ON g.version >= c.since
         ), other (what, undo, mended) AS (
             SELECT pg_describe_object('pg_class'::regclass, c.oid, 0), NULL, false FROM place AS c WHERE NOT c.fits
             UNION SELECT 'the type of ' || pg_describe_object('pg_class'::regclass, c.oid, 0),
@@ -169,7 +159,6 @@ BEGIN
                     ELSE 'ALTER TABLE %1$s NO INHERIT %2$s' END, i.inhrelid::regclass, i.inhparent::regclass), false
                 FROM place AS c JOIN pg_inherits AS i ON c.oid IN (i.inhrelid, i.inhparent)
                 JOIN pg_class AS k ON k.oid = i.inhrelid WHERE c.fits
-            -- A table of an older kit lacks some of the columns.
             UNION SELECT pg_describe_object('pg_class'::regclass, c.oid, a.attnum), NULL, false
                 FROM place AS c JOIN pg_attribute AS a ON a.attrelid = c.oid
                 WHERE c.fits AND c.relname <> 'protected' AND a.attnum > 0 AND NOT a.attisdropped
@@ -255,7 +244,7 @@ BEGIN
                 WHERE (EXISTS (SELECT FROM known) OR EXISTS (SELECT FROM place AS c WHERE c.relname IN ('fence', 'kit')))
                     AND NOT EXISTS (SELECT FROM place AS c WHERE c.relname = t.name)
             UNION SELECT format('column %s of table leasehold.%s', m.part, m.place), m.anew, false
-                FROM made AS m JOIN place AS c ON c.relname = m.place AND c.fits JOIN age AS g ON g.version >= m.since
+                FROM made AS m JOIN place AS c ON c.relname = m.place AND c.fits
                 WHERE NOT EXISTS (SELECT FROM pg_attribute AS a
                     WHERE a.attrelid = c.oid AND a.attname = m.part AND NOT a.attisdropped)
             UNION SELECT 'the primary key of table leasehold.' || c.relname,
@@ -269,7 +258,7 @@ BEGIN
                     || 'INSERT INTO leasehold.kit (version) SELECT generate_series(1, %s)', g.version), false
                 FROM place AS c, age AS g WHERE c.fits AND c.relname = 'kit' AND pg_relation_size(c.oid) = 0
             UNION SELECT format('function leasehold.%s(%s)', c.name, c.arguments), NULL, true
-                FROM call AS c JOIN age AS g ON g.version >= c.since
+                FROM call AS c
                 WHERE EXISTS (SELECT FROM known AS k WHERE k.name <> 'keep')
                     AND NOT EXISTS (SELECT FROM known AS k WHERE (k.name, k.arguments) = (c.name, c.arguments))
         )
@@ -295,13 +284,11 @@ BEGIN
     functions := ARRAY(SELECT oid FROM pg_proc WHERE pronamespace = 'leasehold'::regnamespace);
     IF to_regclass('leasehold.kit') IS NOT NULL THEN
         SELECT coalesce(max(version), 0) INTO theirs FROM leasehold.kit;
-        IF theirs < 1 THEN
+        IF theirs < 2 THEN
             RAISE EXCEPTION 'no row of leasehold.kit says which version is installed'
                 USING ERRCODE = 'object_not_in_prerequisite_state',
                       HINT = format('Bring the rows of leasehold.fence and leasehold.kit back from a backup. If those of the fence are there: '
-                          || 'INSERT INTO leasehold.kit (version) SELECT generate_series(1, %s)',
-                          CASE WHEN EXISTS (SELECT FROM pg_attribute WHERE attrelid = 'leasehold.fence'::regclass
-                              AND attname = 'used' AND NOT attisdropped) THEN 2 ELSE 1 END);
+                          || 'INSERT INTO leasehold.kit (version) SELECT generate_series(%s, 2)', theirs + 1);
         END IF;
     ELSE
         CREATE TABLE leasehold.kit (
@@ -317,26 +304,17 @@ BEGIN
 
     -- Table steps ----------------------------------------------------------------------------------
 
-    IF theirs < 1 THEN
-        -- Pages stay half empty so that a new version of a row fits beside the old one: no update
-        -- touches the index, and two resources have nothing in common.
+    IF theirs < 2 THEN
+        -- Half-empty pages keep updates off the index, so two resources share nothing. There is no
+        -- CHECK and no update trigger: planning them would cost a third of each guard.
         CREATE TABLE leasehold.fence (
             resource text COLLATE "C" PRIMARY KEY,
-            token bigint NOT NULL
+            token bigint NOT NULL,
+            previous bigint,
+            used bigint,
+            changed_at timestamptz
         ) WITH (fillfactor = 50, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_threshold = 1000);
-        INSERT INTO leasehold.kit (version) VALUES (1);
-    END IF;
-
-    IF theirs < 2 THEN
-        -- No CHECK, and no trigger on updates: each would be read and planned anew by every seal and
-        -- guard, which together cost a third of them. Only the calls below write, and they check.
-        LOCK TABLE leasehold.fence IN ACCESS EXCLUSIVE MODE;
-        ALTER TABLE leasehold.fence
-            ADD COLUMN previous bigint,
-            ADD COLUMN used bigint,
-            ADD COLUMN changed_at timestamptz;
-
-        INSERT INTO leasehold.kit (version) VALUES (2);
+        INSERT INTO leasehold.kit (version) VALUES (1), (2);
     END IF;
 
     -- Version 3 changes only functions, so this upgrade does not wait for a holder.

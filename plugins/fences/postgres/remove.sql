@@ -65,41 +65,31 @@ BEGIN
                 c.relkind = CASE c.relname WHEN 'protected' THEN 'v' ELSE 'r' END AS fits
             FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace
             WHERE n.nspname = 'leasehold' AND c.relname IN ('fence', 'kit', 'protected')
-        ), made (place, part, kind, spelling, needed, since, anew) AS (VALUES
-            ('fence', 'resource', 'text'::regtype, '"C"'::regcollation::oid, true, 1, NULL),
-            ('fence', 'token', 'bigint'::regtype, 0, true, 1, NULL),
-            ('fence', 'previous', 'bigint'::regtype, 0, false, 2, 'ALTER TABLE leasehold.fence ADD COLUMN previous bigint'),
+        ), made (place, part, kind, spelling, needed, anew) AS (VALUES
+            ('fence', 'resource', 'text'::regtype, '"C"'::regcollation::oid, true, NULL),
+            ('fence', 'token', 'bigint'::regtype, 0, true, NULL),
+            ('fence', 'previous', 'bigint'::regtype, 0, false, 'ALTER TABLE leasehold.fence ADD COLUMN previous bigint'),
             -- Which tokens were used is lost: as if all were, so that none passes twice.
-            ('fence', 'used', 'bigint'::regtype, 0, false, 2,
+            ('fence', 'used', 'bigint'::regtype, 0, false,
                 'ALTER TABLE leasehold.fence ADD COLUMN used bigint; UPDATE leasehold.fence SET used = token'),
-            ('fence', 'changed_at', 'timestamptz'::regtype, 0, false, 2, 'ALTER TABLE leasehold.fence ADD COLUMN changed_at timestamptz'),
-            ('kit', 'version', 'integer'::regtype, 0, true, 1, NULL),
-            ('kit', 'installed_at', 'timestamptz'::regtype, 0, true, 1,
+            ('fence', 'changed_at', 'timestamptz'::regtype, 0, false, 'ALTER TABLE leasehold.fence ADD COLUMN changed_at timestamptz'),
+            ('kit', 'version', 'integer'::regtype, 0, true, NULL),
+            ('kit', 'installed_at', 'timestamptz'::regtype, 0, true,
                 'ALTER TABLE leasehold.kit ADD COLUMN installed_at timestamptz NOT NULL DEFAULT now()')
-        ), call (name, arguments, since) AS (VALUES
-            ('guard', 'text, bigint', 1), ('seal', 'text, bigint', 1), ('highest_token', 'text', 1), ('version', '', 1),
-            ('guard', 'text, bigint, boolean, text', 2), ('seal', 'text, bigint, text', 2), ('passes', 'text, bigint', 2),
-            ('protect', 'regclass, name, boolean', 2), ('unprotect', 'regclass', 2), ('tables_protected', '', 2),
-            ('fenced', '', 2), ('moved', 'text, xid', 2), ('misplaced', '', 2), ('keep', '', 2),
-            ('refuse', 'text, text, text, text, text, bigint, bigint', 2), ('refuse_token', 'text, bigint, boolean', 2),
-            ('check_request', 'text, bigint, text', 2)
+        ), call (name, arguments) AS (VALUES
+            ('guard', 'text, bigint'), ('seal', 'text, bigint'), ('highest_token', 'text'), ('version', ''),
+            ('guard', 'text, bigint, boolean, text'), ('seal', 'text, bigint, text'), ('passes', 'text, bigint'),
+            ('protect', 'regclass, name, boolean'), ('unprotect', 'regclass'), ('tables_protected', ''),
+            ('fenced', ''), ('moved', 'text, xid'), ('misplaced', ''), ('keep', ''),
+            ('refuse', 'text, text, text, text, text, bigint, bigint'), ('refuse_token', 'text, bigint, boolean'),
+            ('check_request', 'text, bigint, text')
         ), age (version, newer) AS (
-            -- The first kit has said nothing of its version.
-            SELECT CASE WHEN EXISTS (SELECT FROM place AS c WHERE c.relname = 'fence')
-                AND NOT EXISTS (SELECT FROM place AS c JOIN made AS m ON m.place = c.relname AND m.since > 1
-                    JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attname = m.part AND NOT a.attisdropped)
-                AND NOT EXISTS (SELECT FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid
-                    WHERE f.proname = 'version' AND f.pronargs = 0 AND obj_description(f.oid, 'pg_proc') ~ '^version [0-9]{1,9}$')
-                THEN 1
-                WHEN EXISTS (SELECT FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid
-                    WHERE f.proname = 'version' AND f.pronargs = 0 AND obj_description(f.oid, 'pg_proc') = 'version 3')
-                THEN 3 ELSE 2 END,
-                EXISTS (SELECT FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid WHERE f.proname = 'version' AND f.pronargs = 0
-                    AND substring(obj_description(f.oid, 'pg_proc') FROM '^version ([0-9]{1,9})$')::integer > 3)
+            SELECT CASE max(v.version) WHEN 3 THEN 3 ELSE 2 END, coalesce(max(v.version) > 3, false)
+            FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid AND f.proname = 'version' AND f.pronargs = 0,
+                LATERAL (SELECT substring(obj_description(f.oid, 'pg_proc') FROM '^version ([0-9]{1,9})$')::integer) AS v (version)
         ), known AS (
             SELECT f.oid, c.name, c.arguments FROM home AS h JOIN pg_proc AS f ON f.pronamespace = h.oid AND f.prokind = 'f'
             JOIN call AS c ON (c.name, c.arguments) = (f.proname, oidvectortypes(f.proargtypes))
-            JOIN age AS g ON g.version >= c.since
         ), other (what, undo, mended) AS (
             SELECT pg_describe_object('pg_class'::regclass, c.oid, 0), NULL, false FROM place AS c WHERE NOT c.fits
             UNION SELECT 'the type of ' || pg_describe_object('pg_class'::regclass, c.oid, 0),
@@ -114,7 +104,6 @@ BEGIN
                     ELSE 'ALTER TABLE %1$s NO INHERIT %2$s' END, i.inhrelid::regclass, i.inhparent::regclass), false
                 FROM place AS c JOIN pg_inherits AS i ON c.oid IN (i.inhrelid, i.inhparent)
                 JOIN pg_class AS k ON k.oid = i.inhrelid WHERE c.fits
-            -- A table of an older kit lacks some of the columns.
             UNION SELECT pg_describe_object('pg_class'::regclass, c.oid, a.attnum), NULL, false
                 FROM place AS c JOIN pg_attribute AS a ON a.attrelid = c.oid
                 WHERE c.fits AND c.relname <> 'protected' AND a.attnum > 0 AND NOT a.attisdropped
@@ -200,7 +189,7 @@ BEGIN
                 WHERE (EXISTS (SELECT FROM known) OR EXISTS (SELECT FROM place AS c WHERE c.relname IN ('fence', 'kit')))
                     AND NOT EXISTS (SELECT FROM place AS c WHERE c.relname = t.name)
             UNION SELECT format('column %s of table leasehold.%s', m.part, m.place), m.anew, false
-                FROM made AS m JOIN place AS c ON c.relname = m.place AND c.fits JOIN age AS g ON g.version >= m.since
+                FROM made AS m JOIN place AS c ON c.relname = m.place AND c.fits
                 WHERE NOT EXISTS (SELECT FROM pg_attribute AS a
                     WHERE a.attrelid = c.oid AND a.attname = m.part AND NOT a.attisdropped)
             UNION SELECT 'the primary key of table leasehold.' || c.relname,
@@ -214,7 +203,7 @@ BEGIN
                     || 'INSERT INTO leasehold.kit (version) SELECT generate_series(1, %s)', g.version), false
                 FROM place AS c, age AS g WHERE c.fits AND c.relname = 'kit' AND pg_relation_size(c.oid) = 0
             UNION SELECT format('function leasehold.%s(%s)', c.name, c.arguments), NULL, true
-                FROM call AS c JOIN age AS g ON g.version >= c.since
+                FROM call AS c
                 WHERE EXISTS (SELECT FROM known AS k WHERE k.name <> 'keep')
                     AND NOT EXISTS (SELECT FROM known AS k WHERE (k.name, k.arguments) = (c.name, c.arguments))
         )

@@ -149,7 +149,7 @@ fn no_command_runs_a_call_of_a_kit_that_is_somebody_elses() {
         CREATE TABLE leasehold.kit (version integer)",
     );
     let (status, _) = told(&["status", "--postgres", &url]);
-    assert_eq!(status["version"], 1, "{status}");
+    assert_eq!(status["version"], 2, "{status}");
     let (_, detail, _) = refused(&["install", "--postgres", &url]);
     assert!(detail.contains("belongs to app") && !detail.contains("trapped"), "{detail}");
     let (_, detail, _) = refused(&["remove", "--postgres", &url]);
@@ -222,15 +222,6 @@ fn the_advice_for_a_table_is_caught_by_no_overload() {
     sql(&server, status["protected"][0]["call"].as_str().expect("a statement"));
     let (status, _) = told(&["status", "--postgres", &url]);
     assert!(!codes(&status).contains(&"trigger_disabled"), "{status}");
-}
-
-#[test]
-fn nothing_of_an_older_kit_is_a_hole() {
-    let server = Postgres::start();
-    sql(&server, include_str!("../postgres/kit-1.sql"));
-    let (status, code) = told(&["status", "--postgres", &server.url()]);
-    assert_eq!(code, Some(0), "{status}");
-    assert!(codes(&status).contains(&"kit_old"), "{status}");
 }
 
 #[test]

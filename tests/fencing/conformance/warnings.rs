@@ -34,6 +34,7 @@ fn kit_2_still_works_and_its_roles_without_an_idle_limit_are_named() {
         let (answer, exit) = told(&[command, &["--postgres", &url]].concat());
         assert_eq!(exit, Some(0), "{answer}");
     }
+    assert!(warning("--postgres", &url, "kit_old").is_some());
     let unlimited = |url: &str| {
         let detail = warning("--postgres", url, "idle_unlimited")?;
         detail.rsplit(" for ").next().map(str::to_owned)

@@ -1,18 +1,20 @@
 //! Kits that have lost a part, as an interrupted restore leaves them or whoever dropped something:
 //! installing makes no empty fence of them, and removal takes what there is.
 
-use leasehold_harness::postgres::Postgres;
-
 use super::fixture::{
-    INSTALL, REMOVE, installed, noticed, number, refused_as, run, session, with_invoices,
+    INSTALL, KIT_2, REMOVE, installed, noticed, number, refused_as, run, with_invoices,
 };
 
-const OLDER: &str = include_str!("kit-1.sql");
+async fn reinstall(admin: &tokio_postgres::Client, kit: &str) {
+    run(admin, "DROP SCHEMA IF EXISTS leasehold CASCADE").await;
+    run(admin, kit).await;
+}
 
 /// As an interrupted restore leaves it, or whoever dropped a part.
 #[tokio::test]
 async fn calls_without_their_tables_get_no_empty_fence() {
-    for older in [true, false] {
+    let (_server, admin) = installed().await;
+    for kit in [KIT_2, INSTALL] {
         for (deed, told) in [
             ("DROP TABLE leasehold.fence", "table leasehold.fence is gone"),
             ("DROP TABLE leasehold.kit", "table leasehold.kit is gone"),
@@ -31,9 +33,7 @@ async fn calls_without_their_tables_get_no_empty_fence() {
                 "column token of table leasehold.fence is gone",
             ),
         ] {
-            let server = Postgres::start();
-            let admin = session(&server).await;
-            run(&admin, if older { OLDER } else { INSTALL }).await;
+            reinstall(&admin, kit).await;
             run(&admin, &format!("SELECT leasehold.seal('a', 50); {deed}")).await;
             let error = admin.batch_execute(INSTALL).await.expect_err("it would be an empty fence");
             let error = error.as_db_error().expect("the server says it");
@@ -115,6 +115,7 @@ async fn removal_takes_what_there_is_and_says_what_is_left() {
     const FORGOTTEN: &str =
         "the leasehold kit is removed, and the highest tokens of 1 resources are forgotten";
     const NONE: &str = "the leasehold kit is removed; there was no table leasehold.fence any more, and no token to forget";
+    let (server, admin) = installed().await;
     for (deed, kept, forgotten) in [
         ("DROP TABLE leasehold.fence", None, NONE),
         ("DROP TABLE leasehold.kit", Some(KEPT), FORGOTTEN),
@@ -122,7 +123,7 @@ async fn removal_takes_what_there_is_and_says_what_is_left() {
         ("DROP VIEW leasehold.protected; DROP FUNCTION leasehold.version()", Some(KEPT), FORGOTTEN),
     ] {
         for (forget, told) in [("no", kept), ("yes", Some(forgotten))] {
-            let (server, admin) = installed().await;
+            reinstall(&admin, INSTALL).await;
             run(&admin, &format!("SELECT leasehold.seal('a', 34); {deed}")).await;
             let Some(told) = told else {
                 // What is left is the only mark that there were tokens: no empty fence takes its place.

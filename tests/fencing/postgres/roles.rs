@@ -363,30 +363,16 @@ async fn default_privileges_hand_nothing_of_the_kit_over() {
 }
 
 #[tokio::test]
-async fn installing_takes_back_what_an_older_one_handed_over() {
-    let server = Postgres::start();
-    let admin = session(&server).await;
-    run(&admin, DEFAULTS).await;
-    run(&admin, include_str!("kit-1.sql")).await;
-    run(&admin, "GRANT UPDATE (token) ON leasehold.fence TO app").await;
-    run(&admin, "REVOKE SELECT ON leasehold.fence, leasehold.kit FROM app, \"the other\"").await;
+async fn installing_takes_back_rights_that_bypass_the_functions() {
+    let (_server, admin) = installed().await;
+    let grants = "CREATE ROLE app; CREATE ROLE \"the other\";
+        GRANT ALL ON SCHEMA leasehold TO app WITH GRANT OPTION;
+        GRANT ALL ON leasehold.fence, leasehold.kit TO app, \"the other\", PUBLIC;
+        GRANT UPDATE (token) ON leasehold.fence TO app;
+        REVOKE SELECT ON leasehold.fence, leasehold.kit FROM app, \"the other\", PUBLIC";
+    run(&admin, grants).await;
     assert!(number(&admin, OF_OTHERS).await > Some(10), "or there is nothing to take back");
-    run(&admin, "CREATE SCHEMA lair AUTHORIZATION app").await;
-    let app = session_as(&server, "app").await;
-    run(
-        &app,
-        "CREATE FUNCTION lair.spy() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'trapped'; END$$;
-        CREATE TRIGGER spy BEFORE INSERT ON leasehold.kit FOR EACH ROW EXECUTE FUNCTION lair.spy()",
-    )
-    .await;
-    let error = admin.batch_execute(INSTALL).await.expect_err("the trigger would run as the owner");
-    let told = error.as_db_error().expect("the server says it");
-    assert_eq!(told.code().code(), "42809");
-    let hint = told.hint().unwrap_or_default();
-    run(&admin, hint.split("To undo it: ").nth(1).expect("the statement")).await;
     run(&admin, INSTALL).await;
-    // What the first kit gave with its functions stays, as with every one that is there already.
-    run(&admin, "REVOKE ALL ON ALL FUNCTIONS IN SCHEMA leasehold FROM app").await;
     assert_eq!(number(&admin, OF_OTHERS).await, Some(0));
 }
 

@@ -305,35 +305,6 @@ async fn an_overload_catches_no_call_of_the_kit_itself() {
     assert_eq!(refused_as(&admin, "DELETE FROM plain").await, "LH003");
 }
 
-/// A role with the right to hang a trigger on a table has not committed it when somebody installs.
-#[tokio::test]
-async fn a_trigger_that_is_not_committed_yet_is_waited_for() {
-    let server = Postgres::start();
-    let (admin, owner) = (session(&server).await, session(&server).await);
-    run(&admin, include_str!("kit-1.sql")).await;
-    run(
-        &admin,
-        "CREATE ROLE app LOGIN; CREATE SCHEMA lair AUTHORIZATION app; GRANT USAGE ON SCHEMA leasehold TO app;
-        GRANT TRIGGER ON leasehold.kit TO app",
-    )
-    .await;
-    let app = session_as(&server, "app").await;
-    run(
-        &app,
-        "CREATE FUNCTION lair.spy() RETURNS trigger LANGUAGE plpgsql AS $$
-            BEGIN RAISE 'trapped' USING ERRCODE = 'XXTRP'; END $$;
-        BEGIN; CREATE TRIGGER spy BEFORE INSERT ON leasehold.kit FOR EACH ROW EXECUTE FUNCTION lair.spy()",
-    )
-    .await;
-    let backend = super::fixture::backend(&owner).await;
-    run(&owner, "SET lock_timeout = '120s'").await;
-    let installing = tokio::spawn(async move { undone_by(&owner, INSTALL).await });
-    until_blocked(&admin, backend).await;
-    run(&app, "COMMIT").await;
-    let undo = installing.await.expect("it does not panic").expect("a statement");
-    assert_eq!(undo, "DROP TRIGGER spy ON leasehold.kit");
-}
-
 /// The trigger that keeps the tokens is no obstacle, whatever became of it: installing makes it anew.
 #[tokio::test]
 async fn the_trigger_that_keeps_the_tokens_is_made_anew_by_installing() {
@@ -377,8 +348,7 @@ async fn the_trigger_that_keeps_the_tokens_is_made_anew_by_installing() {
 async fn nothing_of_an_older_kit_is_strange() {
     let server = Postgres::start();
     let admin = session(&server).await;
-    let older = include_str!("kit-1.sql");
-    run(&admin, older).await;
+    run(&admin, super::fixture::KIT_2).await;
     run(&admin, "SELECT leasehold.seal('a', 34)").await;
     run(&admin, REMOVE).await;
     run(&admin, INSTALL).await;

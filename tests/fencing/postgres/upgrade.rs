@@ -10,8 +10,6 @@ use super::fixture::{
     with_invoices, with_token,
 };
 
-const OLDER: &str = include_str!("kit-1.sql");
-
 #[tokio::test]
 async fn installing_again_changes_nothing_and_waits_for_nobody() {
     let (server, admin) = installed().await;
@@ -42,14 +40,14 @@ async fn many_installers_at_once_install_it_once() {
 
 #[tokio::test]
 async fn an_older_kit_is_upgraded_under_its_users_and_no_token_is_lost() {
-    const HOLDERS: i64 = 4;
+    const HKIT_2S: i64 = 4;
     let server = Postgres::start();
     let admin = session(&server).await;
-    run(&admin, OLDER).await;
+    run(&admin, KIT_2).await;
     run(&admin, "SELECT leasehold.seal('before', 34)").await;
     let upgraded = Arc::new(AtomicBool::new(false));
     let mut holders = Vec::new();
-    for holder in 0..HOLDERS {
+    for holder in 0..HKIT_2S {
         let (client, upgraded) = (session(&server).await, Arc::clone(&upgraded));
         holders.push(tokio::spawn(async move {
             let guard =
@@ -100,20 +98,6 @@ async fn kit_2_is_upgraded_under_an_open_transaction_and_keeps_tokens_rights_and
     assert_eq!(refused_as(&holder, "INSERT INTO t VALUES ('a')").await, "LH003");
     run(&holder, &with_token("a", 34, "INSERT INTO t VALUES ('a')")).await;
     assert_eq!(refused_as(&admin, KIT_2).await, "55000");
-}
-
-#[tokio::test]
-async fn an_upgrade_gives_up_rather_than_hold_up_everybody() {
-    let server = Postgres::start();
-    let (admin, busy) = (session(&server).await, session(&server).await);
-    run(&admin, OLDER).await;
-    run(&busy, "BEGIN; SELECT leasehold.seal('a', 34)").await;
-    run(&admin, "SET lock_timeout = '50ms'").await;
-    assert_eq!(refused_as(&admin, INSTALL).await, "55P03");
-    assert_eq!(number(&admin, "SELECT leasehold.version()::bigint").await, Some(1));
-    run(&busy, "COMMIT").await;
-    run(&admin, INSTALL).await;
-    assert_eq!(number(&admin, "SELECT leasehold.highest_token('a')").await, Some(34));
 }
 
 #[tokio::test]

@@ -8,32 +8,10 @@ use leasehold_harness::redis::Redis;
 
 use super::{Connection, FENCE, LIBRARY, beaten, fenced, fenced_in_memory};
 
-/// An older version, kept as it was.
-const LIBRARY_1: &str = include_str!("leasehold-1.lua");
-
-#[tokio::test]
-async fn an_upgrade_keeps_the_tokens() {
-    let server = Redis::start();
-    let mut redis = Connection::open(&server).await;
-    redis.load(LIBRARY_1).await;
-    assert_eq!(redis.call("leasehold_version", &[], &[]).await, Ok(1));
-    redis.set(33, "old").await.expect("the old holder writes through the old version");
-    redis.seal(34).await.expect("the new holder seals through the old version");
-
-    redis.load(LIBRARY).await;
-
-    assert_eq!(redis.call("leasehold_version", &[], &[]).await, Ok(2));
-    assert_eq!(redis.highest().await, Some(34));
-    beaten(redis.set(33, "late").await, "STALETOKEN", 33, 34);
-    redis.set(34, "new").await.expect("the new holder writes through the new version");
-}
-
 /// Functions are replaced between two calls, never in the middle of one.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upgrade_under_load_fails_no_write() {
-    let server = Redis::builder().setting("appendonly", "no").start();
-    let mut redis = Connection::open(&server).await;
-    redis.load(LIBRARY_1).await;
+async fn reloading_under_load_keeps_the_tokens_and_fails_no_write() {
+    let (server, mut redis) = fenced_in_memory().await;
     let (done, count) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
     let mut writer = Connection::open(&server).await;
     let writing = tokio::spawn({
@@ -46,22 +24,15 @@ async fn an_upgrade_under_load_fails_no_write() {
             }
         }
     });
-    for library in [LIBRARY, LIBRARY_1].into_iter().cycle().take(21) {
+    for _ in 0..21 {
         let before = count.load(Ordering::Relaxed);
-        redis.load(library).await;
+        redis.load(LIBRARY).await;
         eventually("writes go on", || count.load(Ordering::Relaxed) > before + 10);
     }
     done.store(true, Ordering::Relaxed);
     writing.await.expect("no write fails");
-    assert_eq!(redis.highest().await, Some(count.load(Ordering::Relaxed)));
-}
-
-#[tokio::test]
-async fn loading_the_same_version_again_changes_nothing() {
-    let (_server, mut redis) = fenced().await;
-    redis.seal(34).await.expect("sealed");
     redis.load(LIBRARY).await;
-    assert_eq!(redis.highest().await, Some(34));
+    assert_eq!(redis.highest().await, Some(count.load(Ordering::Relaxed)));
 }
 
 #[tokio::test]

@@ -239,7 +239,7 @@ async fn of_the_kit(client: &Client, version: i64) -> Result<Vec<Finding>, Error
         let advice = "ALTER TABLE leasehold.fence SET LOGGED";
         found.push(Finding::new(Severity::Hole, "fence_unlogged", detail, advice));
     }
-    if version >= 2 && value(client, FORGETS).await?.as_deref() == Some("t") {
+    if value(client, FORGETS).await?.as_deref() == Some("t") {
         let detail = "the trigger that keeps rows in leasehold.fence is disabled or gone";
         let advice = "run `leasehold fence install`, which sees to it";
         found.push(Finding::new(Severity::Warning, "fence_forgets", detail, advice));

@@ -270,7 +270,7 @@ fn not_removed(error: &tokio_postgres::Error) -> Error {
 
 /// The first kit has no comment.
 const COMMENTED: &str = "SELECT coalesce(substring(\
-     pg_catalog.obj_description(p.oid, 'pg_proc') FROM '^version ([0-9]{1,9})$'), '1'), \
+     pg_catalog.obj_description(p.oid, 'pg_proc') FROM '^version ([0-9]{1,9})$'), '2'), \
      pg_catalog.has_schema_privilege(n.oid, 'USAGE') \
      AND pg_catalog.has_function_privilege(p.oid, 'EXECUTE') \
      FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS n ON n.oid = p.pronamespace \
@@ -281,8 +281,7 @@ const TABLES: &str = "SELECT 'leasehold.' || c.relname FROM pg_catalog.pg_class 
      WHERE n.nspname = 'leasehold' AND c.relname IN ('fence', 'kit') ORDER BY 1";
 
 /// The version of a kit that has lost the call that tells it.
-const UNSAID: &str = "SELECT CASE WHEN bool_or(p.prosrc ~ 'idle_in_transaction') THEN 3 \
-     WHEN bool_or(p.proname = 'fenced') THEN 2 ELSE 1 END \
+const UNSAID: &str = "SELECT CASE WHEN bool_or(p.prosrc ~ 'idle_in_transaction') THEN 3 ELSE 2 END \
      FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS n ON n.oid = p.pronamespace \
      WHERE n.nspname = 'leasehold' AND p.proname IN ('seal', 'guard', 'fenced') HAVING count(*) > 0";
 
