@@ -35,17 +35,3 @@ impl Error {
         }
     }
 }
-
-/// An error with its causes, as one line: the outermost alone often says only that there was one.
-pub(crate) fn chain(error: &dyn std::error::Error) -> String {
-    let mut told = error.to_string();
-    let mut cause = error.source();
-    while let Some(inner) = cause {
-        let text = inner.to_string();
-        if !told.contains(&text) {
-            told = format!("{told}: {text}");
-        }
-        cause = inner.source();
-    }
-    told
-}

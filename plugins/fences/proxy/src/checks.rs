@@ -225,15 +225,7 @@ mod tests {
 
     #[tokio::test]
     async fn those_who_ask_the_same_at_the_same_time_share_one_answer() {
-        let service = Fake::start(|_| {
-            let checked = FenceChecked { current: true, highest_token: Some(34) };
-            Reply::json(200, &checked)
-        });
-        let service = service.await.expect("a port");
-        let client = Client::new(service.url()).expect("a client");
-        let limits = Limits::default();
-        let metrics = Metrics::new(&limits).expect("metrics");
-        let checks = Checks::new(&client, true, &limits, &metrics);
+        let (service, checks) = checks().await;
         let shown = |token| Shown { resource: "a".to_owned(), token };
         let (good, stale) = (shown(34), shown(33));
         let asked = (0..50).map(|_| checks.check(&good)).collect::<Vec<_>>();

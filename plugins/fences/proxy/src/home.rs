@@ -2,7 +2,7 @@
 
 use crate::start_error::StartError;
 use std::fs::{self, File, TryLockError};
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -264,15 +264,8 @@ fn read(path: &Path) -> io::Result<Option<String>> {
 
 /// Whole or not at all, also when the machine stops on the way.
 fn write(path: &Path, text: &str) -> io::Result<()> {
-    let new = path.with_extension("new");
-    let written = (|| {
-        let mut file = File::create(&new)?;
-        writeln!(file, "{text}")?;
-        file.sync_all()?;
-        fs::rename(&new, path)?;
-        File::open(path.parent().unwrap_or(path))?.sync_all()
-    })();
-    written.map_err(|error| named(path, &error))
+    leasehold_util::durable::write_line(path, &path.with_extension("new"), text)
+        .map_err(|error| named(path, &error))
 }
 
 fn no_id(path: &Path) -> io::Error {

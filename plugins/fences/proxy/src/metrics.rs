@@ -7,10 +7,10 @@
 use crate::problem::Code;
 use crate::settings::{Bound, Limits};
 use leasehold_client::fence::Stats;
+use leasehold_util::metrics::{GaugeGuard, Maker};
 use parking_lot::Mutex;
 use prometheus::{
-    Encoder as _, Gauge, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge,
-    Opts, Registry, TextEncoder, core::Collector,
+    Encoder as _, GaugeVec, Histogram, IntCounter, IntCounterVec, IntGauge, Registry, TextEncoder,
 };
 use std::sync::Arc;
 
@@ -56,93 +56,48 @@ struct FenceMetrics {
     folded: IntCounter,
 }
 
-/// Counts for as long as it lives.
-#[derive(Debug)]
-pub(crate) struct Counted(IntGauge);
-
-impl Drop for Counted {
-    fn drop(&mut self) {
-        self.0.dec();
-    }
-}
-
-/// Makes metrics and keeps them.
-struct Maker<'a>(&'a Registry);
-
-impl Maker<'_> {
-    fn keep<C: Collector + Clone + 'static>(
-        &self,
-        made: prometheus::Result<C>,
-    ) -> prometheus::Result<C> {
-        let made = made?;
-        self.0.register(Box::new(made.clone()))?;
-        Ok(made)
-    }
-
-    fn gauge(&self, name: &str, help: &str) -> prometheus::Result<IntGauge> {
-        self.keep(IntGauge::with_opts(opts(name, help)))
-    }
-
-    fn counter(&self, name: &str, help: &str) -> prometheus::Result<IntCounter> {
-        self.keep(IntCounter::with_opts(opts(name, help)))
-    }
-
-    /// With one label, and all of its values.
-    fn counters<'a>(
-        &self,
-        name: &str,
-        help: &str,
-        label: &str,
-        values: impl IntoIterator<Item = &'a str>,
-    ) -> prometheus::Result<IntCounterVec> {
-        let counters = self.keep(IntCounterVec::new(opts(name, help), &[label]))?;
-        for value in values {
-            let _ = counters.get_metric_with_label_values(&[value])?;
-        }
-        Ok(counters)
-    }
-}
-
-fn opts(name: &str, help: &str) -> Opts {
-    Opts::new(format!("leasehold_fence_proxy_{name}"), help)
-}
-
 impl Metrics {
     /// # Errors
     /// None is known: the names are fixed.
     pub(crate) fn new(limits: &Limits) -> Result<Arc<Self>, prometheus::Error> {
         let registry = Registry::new();
         let make = Maker(&registry);
-        bounds(&make, limits)?;
-        let seconds =
-            opts("request_seconds", "From the head of a request to the head of its answer.");
+        bounds(make, limits)?;
         let outcomes = Code::ALL.iter().map(|code| code.as_str());
         let metrics = Self {
-            requests: make.counters(
-                "requests_total",
+            requests: make.counters_by(
+                "leasehold_fence_proxy_requests_total",
                 "Requests, by what came of them: passed, or the code of the refusal.",
                 "outcome",
                 outcomes.chain([PASSED]),
             )?,
-            connections: make.gauge("connections", "Connections of clients.")?,
+            connections: make
+                .gauge("leasehold_fence_proxy_connections", "Connections of clients.")?,
             settling: make.gauge(
-                "settling",
+                "leasehold_fence_proxy_settling",
                 "Writes that ended without a complete answer and still count as in flight.",
             )?,
-            cut: make.counter("cut_total", "Writes that ended without a complete answer.")?,
-            checks: make.counters(
-                "checks_total",
+            cut: make.counter(
+                "leasehold_fence_proxy_cut_total",
+                "Writes that ended without a complete answer.",
+            )?,
+            checks: make.counters_by(
+                "leasehold_fence_proxy_checks_total",
                 "Tokens that the service was asked about: good, or the code of the refusal.",
                 "verdict",
                 VERDICTS,
             )?,
-            asking: make
-                .gauge("checks_in_flight", "Tokens that the service is being asked about.")?,
-            durations: make.keep(Histogram::with_opts(
-                HistogramOpts::from(seconds).buckets(SECONDS.to_vec()),
-            ))?,
-            ready: make.gauge("ready", "1 while writes may be begun.")?,
-            fence: FenceMetrics::new(&make)?,
+            asking: make.gauge(
+                "leasehold_fence_proxy_checks_in_flight",
+                "Tokens that the service is being asked about.",
+            )?,
+            durations: make.histogram(
+                "leasehold_fence_proxy_request_seconds",
+                "From the head of a request to the head of its answer.",
+                &SECONDS,
+            )?,
+            ready: make.gauge("leasehold_fence_proxy_ready", "1 while writes may be begun.")?,
+            fence: FenceMetrics::new(make)?,
             scrape: Mutex::default(),
             registry: registry.clone(),
         };
@@ -163,24 +118,21 @@ impl Metrics {
         self.checks.with_label_values(&[verdict]).inc();
     }
 
-    pub(crate) fn asking(&self) -> Counted {
-        self.asking.inc();
-        Counted(self.asking.clone())
+    pub(crate) fn asking(&self) -> GaugeGuard {
+        GaugeGuard::new(&self.asking)
     }
 
     pub(crate) fn took(&self, since: std::time::Instant) {
         self.durations.observe(since.elapsed().as_secs_f64());
     }
 
-    pub(crate) fn connection(&self) -> Counted {
-        self.connections.inc();
-        Counted(self.connections.clone())
+    pub(crate) fn connection(&self) -> GaugeGuard {
+        GaugeGuard::new(&self.connections)
     }
 
-    pub(crate) fn settling(&self) -> Counted {
+    pub(crate) fn settling(&self) -> GaugeGuard {
         self.cut.inc();
-        self.settling.inc();
-        Counted(self.settling.clone())
+        GaugeGuard::new(&self.settling)
     }
 
     /// Everything in the text format.
@@ -198,29 +150,47 @@ impl Metrics {
 }
 
 impl FenceMetrics {
-    fn new(make: &Maker<'_>) -> prometheus::Result<Self> {
+    fn new(make: Maker<'_>) -> prometheus::Result<Self> {
         let none = Stats::default();
         Ok(Self {
-            in_flight: make.gauge("writes_in_flight", "Writes let through that are not over.")?,
+            in_flight: make.gauge(
+                "leasehold_fence_proxy_writes_in_flight",
+                "Writes let through that are not over.",
+            )?,
             held: make.gauge(
-                "held_seconds",
+                "leasehold_fence_proxy_held_seconds",
                 "How much longer newer tokens wait, as the upstream was not left in order.",
             )?,
-            waiting: make.gauge("waiting", "Requests that wait for older writes in flight.")?,
-            recording: make
-                .gauge("recording", "Requests that wait for their token to be durable.")?,
-            resources: make.gauge("resources", "Resources with a highest token of their own.")?,
-            floor: make.gauge("floor_token", "The highest token of all other resources.")?,
-            refused: make.counters(
-                "fence_refused_total",
+            waiting: make.gauge(
+                "leasehold_fence_proxy_waiting",
+                "Requests that wait for older writes in flight.",
+            )?,
+            recording: make.gauge(
+                "leasehold_fence_proxy_recording",
+                "Requests that wait for their token to be durable.",
+            )?,
+            resources: make.gauge(
+                "leasehold_fence_proxy_resources",
+                "Resources with a highest token of their own.",
+            )?,
+            floor: make.gauge(
+                "leasehold_fence_proxy_floor_token",
+                "The highest token of all other resources.",
+            )?,
+            refused: make.counters_by(
+                "leasehold_fence_proxy_fence_refused_total",
                 "Requests that the fence itself refused, by why.",
                 "reason",
                 refusals(&none).map(|(reason, _)| reason),
             )?,
-            raises: make.counter("raises_total", "Tokens that were made durable.")?,
-            commits: make.counter("commits_total", "Syncs of the disk that this took.")?,
+            raises: make
+                .counter("leasehold_fence_proxy_raises_total", "Tokens that were made durable.")?,
+            commits: make.counter(
+                "leasehold_fence_proxy_commits_total",
+                "Syncs of the disk that this took.",
+            )?,
             folded: make.counter(
-                "folded_total",
+                "leasehold_fence_proxy_folded_total",
                 "Resources that gave up their highest token for the common one.",
             )?,
         })
@@ -260,22 +230,18 @@ fn refusals(stats: &Stats) -> [(&'static str, u64); 5] {
 }
 
 /// How much is allowed. One metric for each unit, as nobody can add up seconds and bytes.
-fn bounds(make: &Maker<'_>, limits: &Limits) -> prometheus::Result<()> {
-    let of = |name: &str, help: &str| make.keep(GaugeVec::new(opts(name, help), &["of"]));
-    let seconds = of("bound_seconds", "How long things may take.")?;
-    let bytes = of("bound_bytes", "How large things may be.")?;
-    let counts = of("bound_count", "How many things there may be.")?;
-    let set = |all: &GaugeVec, of: &str, bound: f64| -> prometheus::Result<()> {
-        let gauge: Gauge = all.get_metric_with_label_values(&[of])?;
-        gauge.set(bound);
-        Ok(())
-    };
+fn bounds(make: Maker<'_>, limits: &Limits) -> prometheus::Result<()> {
+    let of = |name: &str, help: &str| make.gauges(name, help, &["of"]);
+    let seconds: GaugeVec = of("leasehold_fence_proxy_bound_seconds", "How long things may take.")?;
+    let bytes = of("leasehold_fence_proxy_bound_bytes", "How large things may be.")?;
+    let counts = of("leasehold_fence_proxy_bound_count", "How many things there may be.")?;
     for (of, bound) in limits.bounds() {
-        match bound {
-            Bound::Time(time) => set(&seconds, of, time.as_secs_f64())?,
-            Bound::Bytes(size) => set(&bytes, of, size as f64)?,
-            Bound::Count(count) => set(&counts, of, count as f64)?,
-        }
+        let (gauges, value) = match bound {
+            Bound::Time(time) => (&seconds, time.as_secs_f64()),
+            Bound::Bytes(size) => (&bytes, size as f64),
+            Bound::Count(count) => (&counts, count as f64),
+        };
+        gauges.get_metric_with_label_values(&[of])?.set(value);
     }
     Ok(())
 }

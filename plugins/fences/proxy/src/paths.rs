@@ -29,7 +29,7 @@ fn segment(encoded: &str) -> Result<String, Ambiguous> {
     if encoded.contains(';') {
         return Err("it has a parameter behind a semicolon");
     }
-    if !encodings_are_whole(encoded) {
+    if !encodings_are_whole(encoded.as_bytes()) {
         return Err("it has a % that encodes nothing");
     }
     let Ok(decoded) = percent_decode_str(encoded).decode_utf8() else {
@@ -51,9 +51,9 @@ fn segment(encoded: &str) -> Result<String, Ambiguous> {
     Ok(decoded.into_owned())
 }
 
-fn encodings_are_whole(encoded: &str) -> bool {
-    let percents = encoded.bytes().filter(|byte| *byte == b'%').count();
-    percents == (0..encoded.len()).filter(|at| encoding_at(encoded.as_bytes(), *at)).count()
+/// Whether two hex digits follow every `%`.
+pub(crate) fn encodings_are_whole(encoded: &[u8]) -> bool {
+    (0..encoded.len()).all(|at| encoded[at] != b'%' || encoding_at(encoded, at))
 }
 
 fn has_encoding(text: &str) -> bool {

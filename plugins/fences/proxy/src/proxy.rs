@@ -9,11 +9,12 @@ use crate::settings::{Limits, Settings};
 use crate::start_error::StartError;
 use crate::takeover::Takeover;
 use crate::tenure::{LOCK_PREFIX, UpstreamLock};
-use crate::upstream::{Upstream, chain};
+use crate::upstream::Upstream;
 use crate::{door, ops, tls};
 use leasehold_client::fence::redb::{CloseError, OpenError};
 use leasehold_client::fence::{Options, RedbFence, Usage};
 use leasehold_client::{Client, Guard};
+use leasehold_util::error_chain;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -256,7 +257,7 @@ fn open(home: &Home, limits: &Limits) -> Result<RedbFence, StartError> {
         .resources_max(limits.resources_max);
     RedbFence::open(home.fence(), options).map_err(|error| match error {
         OpenError::InUse { .. } => StartError::in_use(Some(home.client_id()), home.dir()),
-        error => StartError::Fence(chain(&error)),
+        error => StartError::Fence(error_chain(&error)),
     })
 }
 

@@ -1,5 +1,6 @@
 //! What a request shows: `Fencing-Resource`, `Fencing-Token`, `Fencing-Mode`.
 
+use crate::paths::encodings_are_whole;
 use crate::problem::{Code, Problem};
 use hyper::HeaderMap;
 use hyper::header::HeaderValue;
@@ -99,13 +100,6 @@ fn read_resource(value: &HeaderValue) -> Result<String, Problem> {
         return refused("Fencing-Resource has a control character");
     }
     Ok(resource.into_owned())
-}
-
-fn encodings_are_whole(encoded: &[u8]) -> bool {
-    encoded.iter().enumerate().filter(|(_, byte)| **byte == b'%').all(|(at, _)| {
-        let digits = encoded.get(at + 1..at + 3);
-        digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
-    })
 }
 
 /// Digits and nothing else: `+34`, `034` and ` 34` are other spellings that storage behind us

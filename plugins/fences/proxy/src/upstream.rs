@@ -9,38 +9,25 @@ use crate::target::Target;
 use crate::tls;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::Builder;
-use hyper::rt::{Read, Write};
 use hyper::service::Service as _;
 use hyper::{Request, Response};
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::service::TowerToHyperService;
+use leasehold_util::error_chain;
 use parking_lot::Mutex;
-use std::error::Error;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 /// More are closed instead of kept.
 const KEPT_MAX: usize = 256;
 
-/// How long things may take.
-#[derive(Debug, Clone, Copy)]
-struct Times {
-    /// A connection, TLS included.
-    connect: Duration,
-    /// Without a move of the upstream.
-    silent: Duration,
-    /// A connection that nobody uses.
-    kept: Duration,
-}
-
 pub(crate) struct Upstream {
     target: Target,
     connector: TowerToHyperService<HttpsConnector<HttpConnector>>,
     http: Builder,
-    times: Times,
+    limits: Limits,
     kept: Mutex<Vec<Line>>,
     cut: watch::Receiver<()>,
 }
@@ -75,12 +62,7 @@ impl Upstream {
         // hyper panics below its own least size.
         http.max_header_size(limits.head_max).max_buf_size(limits.head_max.max(8 * 1024));
         let connector = TowerToHyperService::new(tls::connector(tls, limits.connect_timeout));
-        let times = Times {
-            connect: limits.connect_timeout,
-            silent: limits.upstream_timeout,
-            kept: limits.upstream_idle,
-        };
-        Self { target, connector, http, times, kept: Mutex::default(), cut }
+        Self { target, connector, http, limits: limits.clone(), kept: Mutex::default(), cut }
     }
 
     /// Sends a request, unless the gate has closed by then. A kept connection may have been
@@ -119,10 +101,10 @@ impl Upstream {
                             }
                             request = unsent;
                         }
-                        None => return Err(Failure::Broken(chain(error.error()))),
+                        None => return Err(Failure::Broken(error_chain(error.error()))),
                     },
                 },
-                () = exchange.upstream_silent(self.times.silent) => return Err(Failure::Silent),
+                () = exchange.upstream_silent(self.limits.upstream_timeout) => return Err(Failure::Silent),
             }
         }
     }
@@ -141,42 +123,24 @@ impl Upstream {
     /// The one that was used last, so that the others grow old.
     fn kept(&self) -> Option<Line> {
         let mut kept = self.kept.lock();
-        kept.retain(|line| !line.sender.is_closed() && line.idle_since.elapsed() < self.times.kept);
+        kept.retain(|line| {
+            !line.sender.is_closed() && line.idle_since.elapsed() < self.limits.upstream_idle
+        });
         let ready = kept.iter().rposition(|line| line.sender.is_ready())?;
         Some(kept.swap_remove(ready))
     }
 
     async fn connect(&self) -> Result<Line, Failure> {
-        let made = timeout(self.times.connect, async {
+        let made = timeout(self.limits.connect_timeout, async {
             let stream = self.connector.call(self.target.uri().clone()).await;
-            let stream = stream.map_err(|error| chain(&*error))?;
-            self.speak(stream).await
+            let stream = stream.map_err(|error| error_chain(&*error))?;
+            Line::open(stream, &self.http, self.cut.clone())
+                .await
+                .map_err(|error| error_chain(&error))
         });
         match made.await {
             Ok(made) => made.map_err(Failure::Unreachable),
             Err(_) => Err(Failure::Unreachable("no connection in time".to_owned())),
         }
     }
-
-    async fn speak<T>(&self, stream: T) -> Result<Line, String>
-    where
-        T: Read + Write + Unpin + Send + 'static,
-    {
-        let line = Line::open(stream, &self.http, self.cut.clone()).await;
-        line.map_err(|error| chain(&error))
-    }
-}
-
-/// An error with its causes, each said once.
-pub(crate) fn chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(next) = cause {
-        let said = next.to_string();
-        if !text.ends_with(&said) {
-            text = format!("{text}: {said}");
-        }
-        cause = next.source();
-    }
-    text
 }

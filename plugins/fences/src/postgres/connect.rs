@@ -1,7 +1,8 @@
 //! An address, and sessions at it.
 
-use crate::error::{Error, chain};
+use crate::error::Error;
 use crate::tls;
+use leasehold_util::error_chain;
 use std::path::Path;
 use std::time::Duration;
 use tokio_postgres::config::SslMode;
@@ -47,7 +48,7 @@ impl Database {
             text.replace(&format!("sslmode={mode}"), "sslmode=require")
         });
         let mut config: Config = address.parse().map_err(|error: tokio_postgres::Error| {
-            let why = chain(&error);
+            let why = error_chain(&error);
             let cure = if why.contains("sslrootcert") {
                 "; give that file as --ca-file"
             } else if why.contains("sslmode") {
@@ -116,7 +117,7 @@ impl Database {
             Some(_) => failure(&error),
             None => Error::Unreachable(format!(
                 "no connection to the database: {}{}",
-                chain(&error),
+                error_chain(&error),
                 hint(&error)
             )),
         })?;
@@ -129,10 +130,10 @@ impl Database {
 }
 
 fn hint(error: &tokio_postgres::Error) -> &'static str {
-    if chain(error).contains("CaUsedAsEndEntity") {
+    if error_chain(error).contains("CaUsedAsEndEntity") {
         "; the server's own certificate is marked as an authority: make one with \
          `openssl req -x509 -addext basicConstraints=CA:FALSE`, or say sslmode=prefer without --ca-file"
-    } else if chain(error).contains("certificate") {
+    } else if error_chain(error).contains("certificate") {
         "; name the authority with --ca-file, or say sslmode=disable for a server without TLS"
     } else {
         ""
@@ -141,7 +142,7 @@ fn hint(error: &tokio_postgres::Error) -> &'static str {
 
 /// An error of the database with its code, or of the way to it.
 pub(crate) fn failure(error: &tokio_postgres::Error) -> Error {
-    let Some(told) = error.as_db_error() else { return Error::Unreachable(chain(error)) };
+    let Some(told) = error.as_db_error() else { return Error::Unreachable(error_chain(error)) };
     let detail = told.detail().map(|detail| format!(" ({detail})")).unwrap_or_default();
     let hint = told.hint().map(|hint| format!(" - {hint}")).unwrap_or_default();
     let text = format!("{}: {}{detail}{hint}", told.code().code(), told.message());
@@ -190,6 +191,11 @@ async fn query(client: &Client, sql: &str) -> Result<Vec<Vec<Option<String>>>, E
         _ => None,
     });
     Ok(rows.collect())
+}
+
+/// Whether a query returns true.
+pub(crate) async fn is_true(client: &Client, sql: &str) -> Result<bool, Error> {
+    Ok(value(client, sql).await?.as_deref() == Some("t"))
 }
 
 /// The first column of the first row.

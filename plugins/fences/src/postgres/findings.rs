@@ -1,6 +1,6 @@
 //! What a database has that weakens a fence, without racing anything.
 
-use super::connect::{rows, value};
+use super::connect::{is_true, rows};
 use super::frozen;
 use super::protected::{self, Protected};
 use super::scripts::VERSION;
@@ -133,7 +133,7 @@ pub(super) async fn of(
             found.extend(of_a_setting(name, setting));
         }
     }
-    if value(client, UNAWAITED).await?.as_deref() == Some("t") {
+    if is_true(client, UNAWAITED).await? {
         found.push(Finding::new(
             Severity::Warning,
             "async_replica",
@@ -142,7 +142,7 @@ pub(super) async fn of(
              synchronous_standby_names, or seal anew before anybody writes",
         ));
     }
-    if value(client, SKIPS_STANDBYS).await?.as_deref() == Some("t") {
+    if is_true(client, SKIPS_STANDBYS).await? {
         found.push(Finding::new(
             Severity::Warning,
             "async_replica",
@@ -150,7 +150,7 @@ pub(super) async fn of(
             "set synchronous_commit = on, or a failover can lose the highest tokens",
         ));
     }
-    if value(client, POWER).await?.as_deref() == Some("t") {
+    if is_true(client, POWER).await? {
         found.push(Finding::new(
             Severity::Note,
             "superuser",
@@ -218,7 +218,7 @@ async fn of_replicas(client: &Client) -> Result<Vec<Finding>, Error> {
         let does = "begins its sessions with session_replication_role = replica";
         tell(row, does, "ALTER ROLE or ALTER DATABASE ... RESET session_replication_role");
     }
-    if value(client, HAS_PARAMETERS).await?.as_deref() == Some("t") {
+    if is_true(client, HAS_PARAMETERS).await? {
         for row in rows(client, MAY_REPLICATE).await? {
             let does = "may set session_replication_role = replica";
             tell(row, does, "REVOKE SET ON PARAMETER session_replication_role FROM it");
@@ -234,12 +234,12 @@ async fn of_the_kit(client: &Client, version: i64) -> Result<Vec<Finding>, Error
         let advice = "run `leasehold fence install`; sessions may go on while it runs";
         found.push(Finding::new(Severity::Warning, "kit_old", detail, advice));
     }
-    if value(client, UNLOGGED).await?.as_deref() == Some("t") {
+    if is_true(client, UNLOGGED).await? {
         let detail = "leasehold.fence is not logged: a crash empties it";
         let advice = "ALTER TABLE leasehold.fence SET LOGGED";
         found.push(Finding::new(Severity::Hole, "fence_unlogged", detail, advice));
     }
-    if value(client, FORGETS).await?.as_deref() == Some("t") {
+    if is_true(client, FORGETS).await? {
         let detail = "the trigger that keeps rows in leasehold.fence is disabled or gone";
         let advice = "run `leasehold fence install`, which sees to it";
         found.push(Finding::new(Severity::Warning, "fence_forgets", detail, advice));
@@ -283,7 +283,7 @@ async fn of_members(client: &Client) -> Result<Vec<Finding>, Error> {
         let advice = format!("REVOKE {through} FROM {role}, or from the role that it has it from");
         found.push(Finding::new(Severity::Warning, "fence_reachable", detail, advice));
     }
-    if value(client, OWNS).await?.as_deref() == Some("t") {
+    if is_true(client, OWNS).await? {
         let detail = "this role owns the fence, and can write around it";
         let advice = "let the application have another role, with USAGE on the schema alone";
         found.push(Finding::new(Severity::Note, "fence_owner", detail, advice));

@@ -1,6 +1,6 @@
 //! The kit: installing it, looking at it, removing it.
 
-use super::connect::{Database, failure, rows, transaction, value};
+use super::connect::{Database, failure, is_true, rows, transaction, value};
 use super::protected::{self, Protected};
 use super::scripts::{INSTALL, REMOVE, VERSION};
 use super::{findings, strange};
@@ -118,7 +118,7 @@ async fn has_tokens(client: &Client) -> Result<bool, Error> {
     let there = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class AS c \
          JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
          WHERE n.nspname = 'leasehold' AND c.relname = 'fence')";
-    Ok(value(client, there).await?.as_deref() == Some("t"))
+    is_true(client, there).await
 }
 
 /// A table and a schema that belong to exactly this role. Whoever reads a table runs what its owner
@@ -133,7 +133,7 @@ const TOKENS_ARE_OURS: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class AS
 
 /// Of how many resources there are highest tokens. Counted for whoever owns the table, and nobody else.
 async fn tokens(client: &Client) -> Result<Option<u64>, Error> {
-    let ours = value(client, TOKENS_ARE_OURS).await?.as_deref() == Some("t");
+    let ours = is_true(client, TOKENS_ARE_OURS).await?;
     if !ours || strange::refusal(client).await?.is_some() {
         return Ok(None);
     }
@@ -158,7 +158,7 @@ pub async fn highest(database: &Database) -> Result<Option<u64>, Error> {
              give the highest as --token-floor N, without this --fence-url".to_owned(),
         ));
     }
-    if value(&client, TOKENS_ARE_OURS).await?.as_deref() != Some("t") {
+    if !is_true(&client, TOKENS_ARE_OURS).await? {
         return Err(Error::Refused(
             "the highest tokens can be read by the role that owns the kit: connect as that one"
                 .to_owned(),

@@ -6,6 +6,7 @@ use super::store::{Answer, Holder, Session};
 use super::turn::{Order, finish, read, seal, turn, write};
 use super::widths::Walk;
 use crate::error::Error;
+use futures_util::future::{MaybeDone, join, join3, maybe_done};
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
@@ -89,16 +90,12 @@ impl<S: Session> Lane<S> {
         let mut newer_count = Count::default();
         let number = self.newer.number();
         let (stale, newer) = {
-            let mut newer = pin!(turn(&mut self.newer, new, Order::SealFirst, &mut newer_count));
-            let early = until_it_waits(newer.as_mut(), &mut self.watcher, number).await?;
+            let mut newer =
+                pin!(maybe_done(turn(&mut self.newer, new, Order::SealFirst, &mut newer_count)));
+            until_it_waits(newer.as_mut(), &mut self.watcher, number).await?;
             let rest = finish(&mut self.older, old, before + 1, begun, count);
-            match early {
-                Some(newer) => (rest.await?, newer?),
-                None => {
-                    let (stale, newer) = futures_util::future::join(rest, newer).await;
-                    (stale?, newer?)
-                }
-            }
+            let (stale, newer) = join(rest, complete(newer)).await;
+            (stale?, newer?)
         };
         *count += newer_count;
         let accepted = u64::from(stale) + own(newer, count);
@@ -119,17 +116,16 @@ impl<S: Session> Lane<S> {
         let mut newer_count = Count::default();
         let (stale, newer) = {
             let numbers = (self.older.number(), self.newer.number());
-            let mut stale = pin!(write(&mut self.older, old, before + 1, count));
-            let mut newer = pin!(turn(&mut self.newer, new, Order::SealFirst, &mut newer_count));
+            let mut stale = pin!(maybe_done(write(&mut self.older, old, before + 1, count)));
+            let mut newer =
+                pin!(maybe_done(turn(&mut self.newer, new, Order::SealFirst, &mut newer_count)));
             if held {
-                let first = until_it_waits(stale.as_mut(), &mut self.watcher, numbers.0).await?;
-                let second = until_it_waits(newer.as_mut(), &mut self.watcher, numbers.1).await?;
+                until_it_waits(stale.as_mut(), &mut self.watcher, numbers.0).await?;
+                until_it_waits(newer.as_mut(), &mut self.watcher, numbers.1).await?;
                 self.third.abandon().await?;
-                settle(first, stale, second, newer).await?
-            } else {
-                let (stale, newer) = futures_util::future::join(stale, newer).await;
-                (stale?, newer?)
             }
+            let (stale, newer) = join(complete(stale), complete(newer)).await;
+            (stale?, newer?)
         };
         *count += newer_count;
         let accepted = u64::from(stale) + own(newer, count);
@@ -144,7 +140,7 @@ impl<S: Session> Lane<S> {
         let before = read(&mut self.watcher, holder(&self.resource, t), count).await?;
         let (mut counts, resource) = ([(); 3].map(|()| Count::default()), &self.resource);
         let [one, two, three] = &mut counts;
-        let (one, two, three) = futures_util::future::join3(
+        let (one, two, three) = join3(
             turn(&mut self.older, holder(resource, t), order, one),
             turn(&mut self.newer, holder(resource, u), order, two),
             turn(&mut self.third, holder(resource, v), order, three),
@@ -165,11 +161,9 @@ impl<S: Session> Lane<S> {
         let (old, new) = (holder(&self.resource, t), holder(&self.resource, u));
         let before = read(&mut self.watcher, old, count).await?;
         let mut older_count = Count::default();
-        let (_, newer) = futures_util::future::join(
-            seal(&mut self.older, old, &mut older_count),
-            seal(&mut self.newer, new, count),
-        )
-        .await;
+        let (_, newer) =
+            join(seal(&mut self.older, old, &mut older_count), seal(&mut self.newer, new, count))
+                .await;
         *count += older_count;
         own(newer?, count);
         // It may be refused or do nothing: what counts is that the token does not sink.
@@ -207,7 +201,7 @@ impl<S: Session> Lane<S> {
         let before = read(&mut self.newer, new, count).await?;
         let mut counts = [(); 3].map(|()| Count::default());
         let [one, two, three] = &mut counts;
-        let (one, two, three) = futures_util::future::join3(
+        let (one, two, three) = join3(
             write(&mut self.older, new, before + 1, one),
             write(&mut self.newer, new, before + 1, two),
             write(&mut self.third, new, before + 1, three),
@@ -260,50 +254,32 @@ async fn begin(
     Ok(Some(until))
 }
 
-/// Drives `doing` until it is done, or its session waits for a lock. Its result if it is done.
+/// Drives `work` until it finishes or its session waits for a lock.
 async fn until_it_waits<F: Future>(
-    mut doing: Pin<&mut F>,
+    mut work: Pin<&mut MaybeDone<F>>,
     watcher: &mut impl Session,
     number: Option<i32>,
-) -> Result<Option<F::Output>, Error> {
-    let Some(number) = number else { return Ok(Some(doing.await)) };
+) -> Result<(), Error> {
+    let Some(number) = number else {
+        work.await;
+        return Ok(());
+    };
     loop {
         tokio::select! {
             biased;
-            done = doing.as_mut() => return Ok(Some(done)),
-            waits = watcher.waits(number) => if waits? { return Ok(None) },
+            () = work.as_mut() => return Ok(()),
+            waits = watcher.waits(number) => if waits? { return Ok(()) },
         }
-        tokio::select! {
-            biased;
-            done = doing.as_mut() => return Ok(Some(done)),
-            () = tokio::time::sleep(ASK_EVERY) => {}
+        if tokio::time::timeout(ASK_EVERY, work.as_mut()).await.is_ok() {
+            return Ok(());
         }
     }
 }
 
-/// The results of both, each of which may be there already.
-async fn settle<A, B>(
-    first: Option<Result<bool, Error>>,
-    stale: Pin<&mut A>,
-    second: Option<Result<bool, Error>>,
-    newer: Pin<&mut B>,
-) -> Result<(bool, bool), Error>
-where
-    A: Future<Output = Result<bool, Error>>,
-    B: Future<Output = Result<bool, Error>>,
-{
-    let stale = async {
-        match first {
-            Some(done) => done,
-            None => stale.await,
-        }
-    };
-    let newer = async {
-        match second {
-            Some(done) => done,
-            None => newer.await,
-        }
-    };
-    let (stale, newer) = futures_util::future::join(stale, newer).await;
-    Ok((stale?, newer?))
+/// Finishes `work`, and returns whether its write was accepted.
+async fn complete<F: Future<Output = Result<bool, Error>>>(
+    mut work: Pin<&mut MaybeDone<F>>,
+) -> Result<bool, Error> {
+    work.as_mut().await;
+    work.take_output().unwrap_or(Ok(false))
 }

@@ -131,9 +131,9 @@ async fn highest_of(
     for key in keys {
         asked.cmd("HGET").arg(key).arg("token");
     }
-    let told: Result<Vec<Value>, _> = asked.query_async(connection).await;
-    let told = told.map_err(|error| failure(&error))?;
-    Ok(told.iter().filter_map(text).filter_map(|token| token.parse().ok()).max())
+    let tokens: Vec<Value> =
+        asked.query_async(connection).await.map_err(|error| failure(&error))?;
+    Ok(tokens.iter().filter_map(text).filter_map(|token| token.parse().ok()).max())
 }
 
 pub(super) async fn version(connection: &mut MultiplexedConnection) -> Result<Option<i64>, Error> {
@@ -147,16 +147,12 @@ pub(super) async fn version(connection: &mut MultiplexedConnection) -> Result<Op
 }
 
 pub(super) async fn store(connection: &mut MultiplexedConnection) -> Result<String, Error> {
-    let mut ask = cmd("INFO");
-    ask.arg("server");
-    let told: Result<Value, _> = ask.query_async(connection).await;
-    let told = match told {
-        Ok(told) => text(&told).unwrap_or_default(),
-        // What it is called matters less than what it does.
+    let info = match cmd("INFO").arg("server").query_async::<Value>(connection).await {
+        Ok(reply) => text(&reply).unwrap_or_default(),
         Err(error) if error.code() == Some("NOPERM") => return Ok(HIDDEN.to_owned()),
         Err(error) => return Err(failure(&error)),
     };
-    let field = |name: &str| told.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+    let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
     Ok(match (field("valkey_version:"), field("redis_version:")) {
         (Some(version), _) => format!("Valkey {version}"),
         (None, Some(version)) => format!("Redis {version}"),
