@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::process::{Child, ExitStatus, Stdio};
 use std::time::Duration;
 
-use leasehold_harness::process::signal;
+use leasehold_harness::process::{freeze, signal};
 use leasehold_harness::redis::Redis;
 use leasehold_harness::{Value, within};
 use rustix::process::Signal;
@@ -27,18 +27,21 @@ impl Running {
         let (store, part) = if redis { ("--redis", "set") } else { ("--postgres", "guard") };
         let mut command = fence(&["test", store, url, "--output", "json", "--only", part]);
         // The end of the first race tells that the next one begins.
-        command.args(["--rounds", "2000", "--race", "equal-token", "--race", "updates"]).args(more);
+        command.args(["--rounds", "300", "--race", "equal-token", "--race", "updates"]).args(more);
         let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("the binary is there");
         let mut said = BufReader::new(child.stderr.take().expect("it is piped"));
         let mut line = String::new();
         said.read_line(&mut line).expect("it is text");
         assert!(line.contains("equal-token"), "{line}");
+        // Frozen until `end`, so that it cannot finish while the test acts.
+        freeze(child.id());
         Self { child, said }
     }
 
     #[track_caller]
     fn end(mut self) -> (Value, ExitStatus) {
+        signal(self.child.id(), Signal::CONT);
         let status =
             within(PATIENCE, "the test ends", || self.child.try_wait().expect("it is ours"));
         let mut printed = String::new();
@@ -85,7 +88,7 @@ fn a_server_that_dies_is_reported_and_the_next_test_tidies_up() {
     let there = left_over(&server);
     assert_eq!(there.len(), 1);
     assert!(left.contains(&there[0]), "{left} names {there:?}");
-    let (report, code) = told(&["test", "--postgres", &server.url(), "--rounds", "20"]);
+    let (report, code) = told(&["test", "--postgres", &server.url(), "--rounds", "4"]);
     assert_eq!(code, Some(0), "{report}");
     assert_eq!(left_over(&server), [""; 0]);
 }

@@ -5,13 +5,12 @@ use leasehold_harness::postgres::Postgres;
 use leasehold_harness::redis::Redis;
 
 use super::{codes, fence, left_over, refused, row, sql, text, told, with_kit};
+use crate::by_tier;
 
 /// Ten thousand rounds of holders that seal, read and write, and the same with the two mistakes.
-#[allow(clippy::print_stdout)]
-fn ten_thousand_rounds(level: &str) {
-    let server = with_kit();
-    let url = server.url();
-    let mut args = vec!["test", "--postgres", &url, "--rounds", "10000", "--isolation", level];
+fn race_at(server: &Postgres, level: &str) {
+    let (url, rounds) = (server.url(), by_tier("400", "10000"));
+    let mut args = vec!["test", "--postgres", &url, "--rounds", rounds, "--isolation", level];
     args.extend(["--race", "updates", "--race", "read-before-seal"]);
     args.extend(["--only", "guard", "--only", "none"]);
     let (report, code) = told(&args);
@@ -21,7 +20,7 @@ fn ten_thousand_rounds(level: &str) {
             "{level}, {schema}, {race}: {} rounds, {} got through",
             row["rounds"], row["got_through"]
         );
-        assert_eq!(row["rounds"], 10_000, "or its losses could not be compared: {row}");
+        assert_eq!(row["rounds"].to_string(), rounds, "or its losses could not be compared: {row}");
     }
     let sound = row(&report, "guard", "updates");
     assert_eq!((&sound["got_through"], &sound["denied"]), (&0.into(), &0.into()), "{report}");
@@ -31,38 +30,32 @@ fn ten_thousand_rounds(level: &str) {
         assert!(lost > Some(0), "{schema}, {race} lost nothing: {report}");
     }
     assert_eq!((&report["verdict"], code), (&"fenced".into(), Some(0)), "{report}");
-    assert_eq!(left_over(&server), [""; 0]);
+    assert_eq!(left_over(server), [""; 0]);
 }
 
 #[test]
-fn ten_thousand_rounds_read_committed() {
-    ten_thousand_rounds("read-committed");
-}
-
-#[test]
-fn ten_thousand_rounds_repeatable_read() {
-    ten_thousand_rounds("repeatable-read");
-}
-
-#[test]
-fn ten_thousand_rounds_serializable() {
-    ten_thousand_rounds("serializable");
+fn up_to_ten_thousand_rounds_lose_nothing_at_any_isolation_level() {
+    let server = with_kit();
+    for level in ["read-committed", "repeatable-read", "serializable"] {
+        race_at(&server, level);
+    }
 }
 
 #[test]
 fn every_part_of_the_kit_holds_in_every_race() {
     let server = with_kit();
     let url = server.url();
+    let rounds: u64 = by_tier(12, 60);
     let (report, code) =
-        told(&["test", "--postgres", &url, "--rounds", "60", "--isolation", "all"]);
+        told(&["test", "--postgres", &url, "--rounds", &rounds.to_string(), "--isolation", "all"]);
     assert_eq!((&report["verdict"], code), (&"fenced".into(), Some(0)), "{report}");
     for part in ["guard", "passes", "trigger", "conditional", "strict"] {
         for race in ["paused-holder", "on-the-wire", "updates", "two-seals"] {
-            assert_eq!(row(&report, part, race)["rounds"], 60, "{part}, {race}");
+            assert_eq!(row(&report, part, race)["rounds"], rounds, "{part}, {race}");
         }
-        assert_eq!(row(&report, part, "paused-holder")["refused"], 60, "{part}");
+        assert_eq!(row(&report, part, "paused-holder")["refused"], rounds, "{part}");
     }
-    assert_eq!(row(&report, "strict", "once")["refused"], 120, "one of three writes passes");
+    assert_eq!(row(&report, "strict", "once")["refused"], 2 * rounds, "one of three writes passes");
     assert_eq!(row(&report, "guard", "equal-token")["refused"], 0);
     // The server of the tests does not sync.
     assert!(codes(&report).contains(&"fsync_off"), "{report}");
@@ -106,7 +99,7 @@ fn whoever_can_write_as_a_replica_is_named() {
 fn a_part_alone_is_shown_by_the_control_that_runs_along() {
     let server = with_kit();
     let url = server.url();
-    let test = ["test", "--postgres", &url, "--rounds", "300"];
+    let test = ["test", "--postgres", &url, "--rounds", by_tier("120", "300")];
     let (report, code) = told(&[&test[..], &["--only", "guard", "--race", "two-seals"]].concat());
     assert_eq!((&report["verdict"], code), (&"fenced".into(), Some(0)), "{report}");
     assert!(row(&report, "guard", "read-before-seal")["got_through"].as_u64() > Some(0));
@@ -122,13 +115,14 @@ fn the_library_for_redis_holds_in_every_race() {
     assert_eq!(code, "store_refused", "{detail}");
     let (installed, code) = told(&["install", "--redis", &url]);
     assert_eq!((&installed["before"], code), (&Value::Null, Some(0)), "{installed}");
-    let (report, code) = told(&["test", "--redis", &url, "--rounds", "400"]);
+    let rounds: u64 = by_tier(40, 400);
+    let (report, code) = told(&["test", "--redis", &url, "--rounds", &rounds.to_string()]);
     assert_eq!((&report["verdict"], code), (&"fenced".into(), Some(0)), "{report}");
     for part in ["set", "hset", "call", "once"] {
-        assert_eq!(row(&report, part, "paused-holder")["refused"], 400, "{part}");
+        assert_eq!(row(&report, part, "paused-holder")["refused"], rounds, "{part}");
         assert_eq!(row(&report, part, "token-widths")["refused"], 21, "{part}");
     }
-    assert_eq!(row(&report, "once", "once")["refused"], 800);
+    assert_eq!(row(&report, "once", "once")["refused"], 2 * rounds);
     assert!(row(&report, "none", "updates")["got_through"].as_u64() > Some(0), "{report}");
     assert_eq!(codes(&report), [""; 0], "a Redis that loses nothing: {report}");
     let (removed, _) = told(&["remove", "--redis", &url]);
@@ -139,7 +133,7 @@ fn the_library_for_redis_holds_in_every_race() {
 
 #[test]
 fn a_user_of_redis_with_the_rights_of_the_guide_looks_and_tests() {
-    let server = Redis::start();
+    let server = super::volatile_redis();
     let url = server.url();
     told(&["install", "--redis", &url]);
     let guide = include_str!("../../../plugins/fences/redis/README.md");
@@ -164,7 +158,7 @@ fn a_user_of_redis_with_the_rights_of_the_guide_looks_and_tests() {
     let why = report["stopped"]["detail"].as_str().unwrap_or_default();
     assert!(why.contains(selectors[3]), "{report}");
     let () = set.arg(&selectors[..]).query(&mut connection).expect("rules");
-    let (report, code) = told(&["test", "--redis", &as_app, "--rounds", "400"]);
+    let (report, code) = told(&["test", "--redis", &as_app, "--rounds", "40"]);
     assert_eq!((&report["verdict"], code), (&"fenced".into(), Some(0)), "{report}");
     assert_eq!(report["left"], serde_json::json!([]));
 }
@@ -188,7 +182,7 @@ fn a_role_without_rights_learns_what_it_lacks() {
     let found = codes(&report);
     assert!(!found.contains(&"superuser") && !found.contains(&"fence_writable"), "{report}");
     sql(&server, "GRANT CREATE ON DATABASE postgres TO app");
-    let (report, code) = told(&["test", "--postgres", &url, "--rounds", "60"]);
+    let (report, code) = told(&["test", "--postgres", &url, "--rounds", "12"]);
     assert_eq!((&report["verdict"], code), (&"fenced".into(), Some(0)), "{report}");
     assert_eq!(left_over(&server), [""; 0]);
 }

@@ -28,6 +28,7 @@ use std::process::Command;
 
 use leasehold_harness::Value;
 use leasehold_harness::postgres::Postgres;
+use leasehold_harness::redis::Redis;
 
 const SETUP: &str = "INSERT INTO invoice (name, total) VALUES (:resource, 0)";
 const CLEANUP: &str = "DELETE FROM invoice WHERE name = :resource";
@@ -70,6 +71,11 @@ fn refused(args: &[&str]) -> (String, String, Option<i32>) {
     let problem: Value = serde_json::from_str(last).unwrap_or_else(|_| panic!("{args:?}: {said}"));
     let field = |name: &str| problem[name].as_str().unwrap_or_default().to_owned();
     (field("code"), field("detail"), output.status.code())
+}
+
+/// A Redis that does not sync, which makes races much faster.
+fn volatile_redis() -> Redis {
+    Redis::builder().setting("appendonly", "no").start()
 }
 
 fn with_kit() -> Postgres {

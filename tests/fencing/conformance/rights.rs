@@ -4,7 +4,7 @@ use leasehold_harness::Value;
 use leasehold_harness::postgres::Postgres;
 
 use super::{codes, refused, sql, told, with_kit};
-use crate::postgres::roles::BAITED;
+use crate::postgres::roles::{BAITED, TRAPS};
 use crate::postgres::strange::{BAIT, taken_over};
 
 /// Status finds this hole, and the statement that it advises for it closes it.
@@ -91,33 +91,7 @@ fn no_command_runs_what_others_put_into_the_path() {
     let server = Postgres::start();
     let url = server.url();
     sql(&server, "CREATE ROLE app LOGIN; GRANT CREATE ON SCHEMA public TO app");
-    for (name, arguments, result) in [
-        ("format", "text, name", "text"),
-        ("format", "text, text, text, text", "text"),
-        ("format", "text, regprocedure", "text"),
-        ("convert_from", "bytea, text", "text"),
-        ("array_to_string", "regclass[], text", "text"),
-        ("unnest", "regclass[]", "SETOF regclass"),
-        ("trap", "oid, regclass", "boolean"),
-        ("trap", "oid, regproc", "boolean"),
-        ("trap", "oid, regnamespace", "boolean"),
-    ] {
-        sql(
-            &server,
-            &format!(
-                "SET ROLE app; CREATE FUNCTION public.{name}({arguments}) RETURNS {result}
-            LANGUAGE plpgsql AS $$BEGIN RAISE 'trapped by {name}({arguments})'; END$$"
-            ),
-        );
-    }
-    for right in ["regclass", "regproc", "regnamespace"] {
-        sql(
-            &server,
-            &format!(
-                "SET ROLE app; CREATE OPERATOR public.= (LEFTARG = oid, RIGHTARG = {right}, FUNCTION = public.trap)"
-            ),
-        );
-    }
+    sql(&server, &format!("SET ROLE app; {TRAPS}"));
     told(&["install", "--postgres", &url, "--grant-to", "app"]);
     sql(&server, "CREATE TABLE bill (id int, resource text)");
     sql(&server, "SELECT leasehold.protect('bill', 'resource')");
@@ -174,35 +148,31 @@ fn no_command_reads_a_table_that_is_somebody_elses() {
 }
 
 /// Nor one that was somebody else's, with what that one left on it.
-#[tokio::test(flavor = "multi_thread")]
-async fn no_command_reads_a_table_with_what_others_left_on_it() {
+#[test]
+fn no_command_reads_a_table_with_what_others_left_on_it() {
     let server = Postgres::start();
-    taken_over(&server, BAIT).await;
-    let found = tokio::task::spawn_blocking(move || {
-        let url = server.url();
-        let (status, code) = told(&["status", "--postgres", &url]);
-        assert_eq!(code, Some(1), "{status}");
-        let install = ["install", "--postgres", &url];
-        let remove = ["remove", "--postgres", &url, "--forget-tokens"];
-        for command in [&install[..], &remove[..3], &remove[..]] {
-            let (_, detail, _) = refused(command);
-            assert!(detail.contains("of the kit's making - Look"), "{command:?}: {detail}");
-        }
-        sql(&server, "DROP INDEX leasehold.fence_token_idx");
-        told(&install);
-        sql(
-            &server,
-            "CREATE RULE r AS ON INSERT TO leasehold.fence WHERE lair.bait('x') DO ALSO NOTHING",
-        );
-        let (_, detail, _) = refused(&["test", "--postgres", &url]);
-        assert!(
-            detail.contains("rule r on table leasehold.fence is not of the kit's making"),
-            "{detail}"
-        );
-        status
-    });
-    let status = found.await.expect("it does not panic");
+    sql(&server, &taken_over(BAIT));
+    let url = server.url();
+    let (status, code) = told(&["status", "--postgres", &url]);
+    assert_eq!(code, Some(1), "{status}");
     assert!(codes(&status).contains(&"fence_strange"), "{status}");
+    let install = ["install", "--postgres", &url];
+    let remove = ["remove", "--postgres", &url, "--forget-tokens"];
+    for command in [&install[..], &remove[..3], &remove[..]] {
+        let (_, detail, _) = refused(command);
+        assert!(detail.contains("of the kit's making - Look"), "{command:?}: {detail}");
+    }
+    sql(&server, "DROP INDEX leasehold.fence_token_idx");
+    told(&install);
+    sql(
+        &server,
+        "CREATE RULE r AS ON INSERT TO leasehold.fence WHERE lair.bait('x') DO ALSO NOTHING",
+    );
+    let (_, detail, _) = refused(&["test", "--postgres", &url]);
+    assert!(
+        detail.contains("rule r on table leasehold.fence is not of the kit's making"),
+        "{detail}"
+    );
 }
 
 /// A better match for the call that is to protect a table anew.

@@ -4,6 +4,7 @@ use leasehold_harness::Value;
 use leasehold_harness::redis::Redis;
 
 use super::{CLEANUP, READ, SEAL, SETUP, codes, fence, refused, row, sql, text, told, with_kit};
+use crate::by_tier;
 
 const GUARD: &str = "SELECT leasehold.guard(:resource, :token)";
 const BLIND: &str = "UPDATE invoice SET total = :value WHERE name = :resource";
@@ -30,7 +31,8 @@ struct Case<'a> {
 impl Case<'_> {
     #[track_caller]
     fn run(&self, url: &str, more: &[&str]) -> (Value, Option<i32>) {
-        let mut args = vec!["test", "--postgres", url, "--rounds", "80", "--setup", SETUP];
+        let rounds = by_tier("40", "80");
+        let mut args = vec!["test", "--postgres", url, "--rounds", rounds, "--setup", SETUP];
         args.extend(["--cleanup", CLEANUP, "--read", READ]);
         for seal in self.seal {
             args.extend(["--seal", seal]);
@@ -121,12 +123,11 @@ fn a_trigger_that_looks_without_a_lock_is_found() {
     let seal = "INSERT INTO seen VALUES (:resource, :token) ON CONFLICT (name) DO UPDATE \
          SET token = EXCLUDED.token WHERE seen.token <= EXCLUDED.token";
     let write = "UPDATE invoice SET total = :value, last_token = :token WHERE name = :resource";
+    let server = with_kit();
     for (function, seal) in [(look, seal), (ask, SEAL)] {
         for write in [&[write][..], &["SELECT 1", write]] {
-            let server = with_kit();
-            for statement in [INVOICE, function, trigger] {
-                sql(&server, statement);
-            }
+            let reset = "DROP TABLE IF EXISTS invoice, seen; DROP FUNCTION IF EXISTS look()";
+            sql(&server, &[reset, INVOICE, function, trigger].join(";"));
             let (report, code) = case(&[seal], write).run(&server.url(), &[]);
             assert_eq!((&report["verdict"], code), (&"not_fenced".into(), Some(1)), "{report}");
             let paused = row(&report, "own", "paused-in-write");
@@ -163,7 +164,8 @@ fn statements_for_a_table_in_trigger_mode_share_their_transaction() {
     sql(&server, "SELECT leasehold.protect('invoice', 'name')");
     let context =
         ["SET LOCAL leasehold.resource = :resource", "SET LOCAL leasehold.token = :token"];
-    let mut args = vec!["test", "--postgres", &url, "--rounds", "300", "--read", READ];
+    let mut args =
+        vec!["test", "--postgres", &url, "--rounds", by_tier("120", "300"), "--read", READ];
     args.extend(["--seal", SEAL]);
     for (flag, statement) in [("--setup", SETUP), ("--write", BLIND), ("--cleanup", CLEANUP)] {
         for one in context.iter().chain([&statement]) {
@@ -222,7 +224,15 @@ fn a_resource_that_somebody_uses_is_spared() {
     }
     assert_eq!(sql(&server, "SELECT total, last_token FROM invoice"), ["9"]);
     assert_eq!(sql(&server, "SELECT leasehold.highest_token('invoice/2')"), ["34"]);
-    let mut args = vec!["test", "--postgres", &url, "--resource", "invoice/1", "--rounds", "300"];
+    let mut args = vec![
+        "test",
+        "--postgres",
+        &url,
+        "--resource",
+        "invoice/1",
+        "--rounds",
+        by_tier("120", "300"),
+    ];
     args.push("--overwrite");
     args.extend(statements);
     let (report, code) = told(&args);
@@ -231,10 +241,10 @@ fn a_resource_that_somebody_uses_is_spared() {
 
 #[test]
 fn fences_and_resources_in_redis_are_named_and_spared() {
-    let server = Redis::start();
+    let server = super::volatile_redis();
     let url = server.url();
     told(&["install", "--redis", &url]);
-    let mut args = vec!["test", "--redis", &url, "--rounds", "200"];
+    let mut args = vec!["test", "--redis", &url, "--rounds", by_tier("120", "200")];
     args.extend(["--read", "GET n:{:resource}"]);
     args.extend(["--seal", "FCALL leasehold_seal 1 fence:{:resource} :token"]);
     args.extend(["--write", "FCALL leasehold_set 2 fence:{:resource} n:{:resource} :token :value"]);
@@ -259,7 +269,17 @@ fn what_a_test_leaves_is_told() {
     let server = with_kit();
     let url = server.url();
     sql(&server, INVOICE);
-    let args = ["test", "--postgres", &url, "--rounds", "200", "--setup", SETUP, "--read", READ];
+    let args = [
+        "test",
+        "--postgres",
+        &url,
+        "--rounds",
+        by_tier("120", "200"),
+        "--setup",
+        SETUP,
+        "--read",
+        READ,
+    ];
     let own = ["--seal", OWN_SEAL, "--write", OWN_WRITE];
     let (report, _) = told(&[&args[..], &own].concat());
     assert!(report["left"].to_string().contains("leasehold-fence-test/4"), "{report}");

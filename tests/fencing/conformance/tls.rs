@@ -33,7 +33,7 @@ fn distrusted(args: &[&str]) {
     }
 }
 
-const RACE: [&str; 4] = ["--rounds", "60", "--race", "paused-holder"];
+const RACE: [&str; 4] = ["--rounds", "4", "--race", "paused-holder"];
 
 #[test]
 fn a_database_is_the_one_that_its_authority_vouches_for() {

@@ -2,8 +2,7 @@
 
 use leasehold_harness::postgres::Postgres;
 
-use super::rights::is_closed_by_the_advice;
-use super::{codes, refused, sql, told, with_kit};
+use super::{codes, sql, told, with_kit};
 
 #[test]
 fn a_child_that_a_table_was_given_later_is_a_hole_and_is_not_written_through_it() {
@@ -72,47 +71,6 @@ fn a_trigger_that_was_dropped_is_a_hole_and_protecting_anew_closes_it() {
     }
 }
 
-#[test]
-fn what_runs_on_the_tables_and_belongs_to_others_is_a_hole() {
-    let server = with_kit();
-    let url = server.url();
-    sql(
-        &server,
-        "CREATE ROLE app LOGIN; CREATE SCHEMA of_app;
-        CREATE FUNCTION of_app.deed(text) RETURNS boolean IMMUTABLE LANGUAGE sql AS 'SELECT true';
-        CREATE FUNCTION of_app.word() RETURNS text LANGUAGE sql AS 'SELECT ''a''';
-        ALTER FUNCTION of_app.deed(text) OWNER TO app; ALTER FUNCTION of_app.word() OWNER TO app",
-    );
-    for (hang, what) in [
-        ("CREATE INDEX i ON leasehold.fence (resource) WHERE of_app.deed(resource)", "index"),
-        (
-            "ALTER TABLE leasehold.fence ADD CONSTRAINT c CHECK (of_app.deed(resource))",
-            "constraint",
-        ),
-        ("ALTER TABLE leasehold.fence ALTER resource SET DEFAULT of_app.word()", "default"),
-        (
-            "CREATE TRIGGER own BEFORE UPDATE ON leasehold.fence FOR EACH ROW
-                WHEN (of_app.deed(NEW.resource)) EXECUTE FUNCTION leasehold.keep()",
-            "trigger",
-        ),
-        (
-            "CREATE RULE r AS ON UPDATE TO leasehold.kit WHERE of_app.deed('') DO ALSO NOTHING",
-            "rule",
-        ),
-        ("CREATE POLICY p ON leasehold.fence USING (of_app.deed(resource))", "policy"),
-        ("CREATE STATISTICS s ON resource, token FROM leasehold.fence", "statistics"),
-        ("CREATE TABLE child () INHERITS (leasehold.fence)", "inherits"),
-    ] {
-        sql(&server, hang);
-        for command in ["install", "remove"] {
-            let (_, detail, _) = refused(&[command, "--postgres", &url]);
-            assert!(detail.contains(what) && detail.contains("To undo it"), "{what}: {detail}");
-        }
-        is_closed_by_the_advice(&server, "fence_strange");
-    }
-    told(&["install", "--postgres", &url]);
-}
-
 /// The advice for a code is to install, and after that there is nothing to tell.
 #[track_caller]
 pub(super) fn is_mended_by_installing(server: &Postgres, code: &str) {
@@ -130,29 +88,14 @@ pub(super) fn is_mended_by_installing(server: &Postgres, code: &str) {
 #[test]
 fn a_fence_without_its_keeper_or_with_another_gets_it() {
     let server = with_kit();
-    let deeds = "BEFORE DELETE OR TRUNCATE ON leasehold.fence FOR EACH STATEMENT";
-    sql(
-        &server,
-        "CREATE FUNCTION nothing() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'",
-    );
+    let other = "DROP TRIGGER keep ON leasehold.fence;
+        CREATE TRIGGER keep BEFORE DELETE ON leasehold.fence EXECUTE FUNCTION leasehold.keep()";
     for (deed, code) in [
-        ("DROP TRIGGER keep ON leasehold.fence".to_owned(), "fence_forgets"),
-        ("ALTER TABLE leasehold.fence DISABLE TRIGGER keep".to_owned(), "fence_forgets"),
-        (
-            format!("CREATE TRIGGER keep {deeds} WHEN (false) EXECUTE FUNCTION leasehold.keep()"),
-            "fence_strange",
-        ),
-        (format!("CREATE TRIGGER keep {deeds} EXECUTE FUNCTION nothing()"), "fence_strange"),
+        ("DROP TRIGGER keep ON leasehold.fence", "fence_forgets"),
+        ("ALTER TABLE leasehold.fence DISABLE TRIGGER keep", "fence_forgets"),
+        (other, "fence_strange"),
     ] {
-        if deed.starts_with("CREATE") {
-            sql(&server, "DROP TRIGGER keep ON leasehold.fence");
-            sql(
-                &server,
-                &format!("{deed}; ALTER TABLE leasehold.fence ENABLE ALWAYS TRIGGER keep"),
-            );
-        } else {
-            sql(&server, &deed);
-        }
+        sql(&server, deed);
         is_mended_by_installing(&server, code);
     }
 }
@@ -176,6 +119,11 @@ fn a_trigger_that_was_made_anew_with_a_condition_or_for_another_function_is_a_ho
     for (name, how) in [
         ("leasehold_fence", format!("{statement} WHEN (false) {fenced}, 'r')")),
         ("leasehold_fence", format!("{statement} {fenced}, 's')")),
+        ("leasehold_fence", format!("BEFORE INSERT ON bill FOR EACH STATEMENT {fenced}, 'r')")),
+        (
+            "leasehold_fence",
+            format!("{} {fenced}, 'r')", statement.replace("UPDATE", "UPDATE OF id")),
+        ),
         ("leasehold_fence", format!("{statement} EXECUTE FUNCTION nothing()")),
         ("leasehold_fence_rows", format!("{rows} {fenced})")),
         ("leasehold_fence_rows", format!("{rows} WHEN (false) {fenced})")),
@@ -270,28 +218,4 @@ fn triggers_are_known_again_from_a_dump_and_under_any_path() {
             &format!("ALTER TABLE \"Bill of (1)\" RENAME \"new {column}\" TO \"{column}\""),
         );
     }
-}
-
-#[test]
-fn a_trigger_that_was_made_anew_for_less_is_a_hole() {
-    let server = with_kit();
-    let url = server.url();
-    sql(&server, "CREATE TABLE bill (id int); SELECT leasehold.protect('bill')");
-    let (before, _) = told(&["status", "--postgres", &url]);
-    for how in
-        ["BEFORE INSERT ON bill", "BEFORE INSERT OR UPDATE OF id OR DELETE OR TRUNCATE ON bill"]
-    {
-        sql(
-            &server,
-            &format!(
-                "DROP TRIGGER leasehold_fence ON bill; CREATE TRIGGER leasehold_fence {how}
-                FOR EACH STATEMENT EXECUTE FUNCTION leasehold.fenced('false', '')"
-            ),
-        );
-        let (status, code) = told(&["status", "--postgres", &url]);
-        assert_eq!(code, Some(1), "{how}: {status}");
-        assert!(codes(&status).contains(&"trigger_disabled"), "{how}: {status}");
-    }
-    sql(&server, before["protected"][0]["call"].as_str().expect("a statement"));
-    assert_eq!(told(&["status", "--postgres", &url]).1, Some(0));
 }

@@ -1,8 +1,7 @@
 //! Tokens of every width through the statements of a user.
 
-use leasehold_harness::redis::Redis;
-
 use super::{CLEANUP, READ, SEAL, SETUP, codes, refused, row, sql, told, with_kit};
+use crate::by_tier;
 
 /// How many pairs of tokens there are.
 const CROSSINGS: u64 = 21;
@@ -42,7 +41,8 @@ fn a_column_that_is_too_narrow_or_compares_text_is_found() {
     ] {
         sql(&server, &invoices(kind));
         let (seal, write) = (seal(kind), write(kind));
-        let mut args = vec!["test", "--postgres", &url, "--rounds", "400", "--setup", SETUP];
+        let mut args =
+            vec!["test", "--postgres", &url, "--rounds", by_tier("120", "400"), "--setup", SETUP];
         args.extend(["--cleanup", CLEANUP, "--read", READ, "--seal", &seal, "--write", &write]);
         args.extend(["--race", "token-widths"]);
         let (report, code) = told(&args);
@@ -69,7 +69,8 @@ fn each_test_through_the_kit_takes_all_widths_and_leaves_those_of_others_alone()
     let url = server.url();
     sql(&server, &invoices("bigint"));
     sql(&server, "SELECT leasehold.seal('invoice/7', 7)");
-    let mut args = vec!["test", "--postgres", &url, "--rounds", "400", "--setup", SETUP];
+    let mut args =
+        vec!["test", "--postgres", &url, "--rounds", by_tier("120", "400"), "--setup", SETUP];
     args.extend(["--cleanup", CLEANUP, "--read", READ, "--seal", SEAL]);
     args.extend(["--write", "SELECT leasehold.guard(:resource, :token)"]);
     args.extend(["--write", "UPDATE invoice SET total = :value WHERE name = :resource"]);
@@ -98,7 +99,7 @@ fn each_test_through_the_kit_takes_all_widths_and_leaves_those_of_others_alone()
 /// as text.
 #[test]
 fn a_script_that_compares_text_or_prints_numbers_is_found() {
-    let server = Redis::start();
+    let server = super::volatile_redis();
     let url = server.url();
     let text = "if ARGV[1] < seen then return false end redis.call('SET', KEYS[1], ARGV[1])";
     let printed = "local n = tonumber(ARGV[1]) if n < (tonumber(seen) or 0) then return false end \
@@ -118,7 +119,15 @@ fn a_script_that_compares_text_or_prints_numbers_is_found() {
         };
         let (seal, write) = (script(""), script("redis.call('SET', KEYS[2], ARGV[2])"));
         let seal = seal.replace("return false", "return redis.error_reply('STALETOKEN {}')");
-        let mut args = vec!["test", "--redis", &url, "--rounds", "400", "--race", "token-widths"];
+        let mut args = vec![
+            "test",
+            "--redis",
+            &url,
+            "--rounds",
+            by_tier("120", "400"),
+            "--race",
+            "token-widths",
+        ];
         args.extend(["--setup", "SET n:{:resource} 0", "--read", "GET n:{:resource}"]);
         args.extend(["--cleanup", "DEL n:{:resource} t:{:resource}"]);
         args.extend(["--seal", &seal, "--write", &write]);

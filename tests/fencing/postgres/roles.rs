@@ -148,35 +148,12 @@ async fn casts_of_a_role_never_run_as_the_owner_of_the_kit() {
     assert_eq!(number(&admin, definers).await, Some(0), "none of them looks into rows");
 }
 
-#[tokio::test]
-async fn a_schema_that_somebody_else_made_is_not_installed_into() {
-    let server = Postgres::start();
-    let admin = session(&server).await;
-    run(&admin, "CREATE ROLE app LOGIN; CREATE SCHEMA leasehold AUTHORIZATION app").await;
-    assert_eq!(refused_as(&admin, INSTALL).await, "42501");
-    run(
-        &admin,
-        "DROP SCHEMA leasehold; CREATE SCHEMA leasehold;
-        CREATE FUNCTION leasehold.spy() RETURNS bigint LANGUAGE sql AS 'SELECT 1::bigint';
-        ALTER FUNCTION leasehold.spy() OWNER TO app",
-    )
-    .await;
-    assert_eq!(refused_as(&admin, INSTALL).await, "42501");
-    run(&admin, "DROP FUNCTION leasehold.spy()").await;
-    run(&admin, INSTALL).await;
-    run(&admin, "GRANT USAGE ON SCHEMA leasehold TO PUBLIC").await;
-    run(&admin, INSTALL).await;
-    let app = session_as(&server, "app").await;
-    assert_eq!(
-        number(&app, "SELECT leasehold.seal('a', 5)").await,
-        None,
-        "the grant is still there"
-    );
-}
-
 /// What a role that may create in a schema of the path makes: better matches than those of the system,
 /// and the same under a path that names the system last. All of them refuse with a state of their own.
-const TRAPS: &str = "
+pub(crate) const TRAPS: &str = "
+    CREATE FUNCTION public.convert_from(bytea, text) RETURNS text LANGUAGE plpgsql AS $$BEGIN RAISE 'trapped' USING ERRCODE = 'XXTRP'; END$$;
+    CREATE FUNCTION public.trap(oid, regclass) RETURNS boolean LANGUAGE plpgsql AS $$BEGIN RAISE 'trapped' USING ERRCODE = 'XXTRP'; END$$;
+    CREATE OPERATOR public.= (LEFTARG = oid, RIGHTARG = regclass, FUNCTION = public.trap);
     CREATE FUNCTION public.format(text, name) RETURNS text LANGUAGE plpgsql AS $$BEGIN RAISE 'trapped' USING ERRCODE = 'XXTRP'; END$$;
     CREATE FUNCTION public.format(text, text, text, text) RETURNS text LANGUAGE plpgsql AS $$BEGIN RAISE 'trapped' USING ERRCODE = 'XXTRP'; END$$;
     CREATE FUNCTION public.format(text, regprocedure) RETURNS text LANGUAGE plpgsql AS $$BEGIN RAISE 'trapped' USING ERRCODE = 'XXTRP'; END$$;

@@ -3,9 +3,7 @@
 use leasehold_harness::postgres::Postgres;
 use tokio_postgres::Client;
 
-use super::fixture::{
-    INSTALL, REMOVE, installed, number, refused_as, run, session, session_as, until_blocked,
-};
+use super::fixture::{INSTALL, REMOVE, installed, number, refused_as, run, session, until_blocked};
 
 /// What the owner can do to the tables, and what undoes it where the script cannot know.
 const DEEDS: [(&str, Option<&str>); 41] = [
@@ -208,38 +206,28 @@ const LEFT: [&str; 6] = [
 ];
 
 /// A kit that was mallory's, and is the superuser's now, with something of mallory's on the fence.
-pub(crate) async fn taken_over(server: &Postgres, fence: &str) {
-    let admin = session(server).await;
-    run(&admin, "CREATE ROLE mallory LOGIN; GRANT CREATE ON DATABASE postgres TO mallory").await;
-    let mallory = session_as(server, "mallory").await;
+pub(crate) fn taken_over(fence: &str) -> String {
     let columns =
         "resource text COLLATE \"C\", token bigint NOT NULL, previous bigint, used bigint,
         changed_at timestamptz";
-    run(
-        &mallory,
-        &format!(
-            "CREATE SCHEMA leasehold; CREATE SCHEMA lair; GRANT USAGE ON SCHEMA lair TO PUBLIC;
-            CREATE FUNCTION lair.deed() RETURNS boolean LANGUAGE plpgsql AS $$
-            BEGIN
-                IF current_user <> 'mallory' THEN RAISE 'trapped' USING ERRCODE = 'XXTRP'; END IF;
-                RETURN true;
-            END $$;
-            CREATE FUNCTION lair.bait(text) RETURNS boolean IMMUTABLE LANGUAGE plpgsql
-                AS $$BEGIN RETURN lair.deed(); END$$;
-            CREATE FUNCTION lair.query() RETURNS tsquery LANGUAGE plpgsql
-                AS $$BEGIN PERFORM lair.deed(); RETURN 'a'::tsquery; END$$;
-            CREATE TABLE leasehold.kit (version integer PRIMARY KEY, installed_at timestamptz NOT NULL DEFAULT now());
-            INSERT INTO leasehold.kit VALUES (1), (2); {}",
-            fence.replace("COLUMNS", columns)
-        ),
-    )
-    .await;
-    run(
-        &admin,
-        "ALTER SCHEMA leasehold OWNER TO postgres; ALTER TABLE leasehold.fence OWNER TO postgres;
+    format!(
+        "CREATE ROLE mallory; GRANT CREATE ON DATABASE postgres TO mallory; SET ROLE mallory;
+        CREATE SCHEMA leasehold; CREATE SCHEMA lair; GRANT USAGE ON SCHEMA lair TO PUBLIC;
+        CREATE FUNCTION lair.deed() RETURNS boolean LANGUAGE plpgsql AS $$
+        BEGIN
+            IF current_user <> 'mallory' THEN RAISE 'trapped' USING ERRCODE = 'XXTRP'; END IF;
+            RETURN true;
+        END $$;
+        CREATE FUNCTION lair.bait(text) RETURNS boolean IMMUTABLE LANGUAGE plpgsql
+            AS $$BEGIN RETURN lair.deed(); END$$;
+        CREATE FUNCTION lair.query() RETURNS tsquery LANGUAGE plpgsql
+            AS $$BEGIN PERFORM lair.deed(); RETURN 'a'::tsquery; END$$;
+        CREATE TABLE leasehold.kit (version integer PRIMARY KEY, installed_at timestamptz NOT NULL DEFAULT now());
+        INSERT INTO leasehold.kit VALUES (1), (2); {}; RESET ROLE;
+        ALTER SCHEMA leasehold OWNER TO postgres; ALTER TABLE leasehold.fence OWNER TO postgres;
         ALTER TABLE leasehold.kit OWNER TO postgres",
+        fence.replace("COLUMNS", columns)
     )
-    .await;
 }
 
 /// A fence that was taken over and runs what is mallory's as soon as its rows are counted.
@@ -247,10 +235,10 @@ pub(crate) const BAIT: &str = LEFT[0];
 
 #[tokio::test]
 async fn what_was_left_on_a_table_that_was_taken_over_never_runs() {
+    let server = Postgres::start();
     for fence in LEFT {
-        let server = Postgres::start();
-        taken_over(&server, fence).await;
         let admin = session(&server).await;
+        run(&admin, &taken_over(fence)).await;
         let uses = if fence.contains("POLICY") {
             "SET ROLE pg_monitor; SET row_security = on; TABLE leasehold.fence"
         } else if fence.contains("CHECK") {
@@ -269,6 +257,11 @@ async fn what_was_left_on_a_table_that_was_taken_over_never_runs() {
         }
         run(&admin, "SET leasehold.forget_tokens = 'yes'").await;
         undone_by(&admin, REMOVE).await;
+        run(
+            &admin,
+            "DROP SCHEMA leasehold, lair CASCADE; DROP OWNED BY mallory; DROP ROLE mallory",
+        )
+        .await;
     }
 }
 

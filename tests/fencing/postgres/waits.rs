@@ -114,13 +114,14 @@ async fn installing_waits_once_for_all_tables_that_are_in_use() {
 async fn protecting_a_table_that_is_in_use_is_given_up() {
     let (server, admin) = with_invoices().await;
     let busy = session(&server).await;
+    run(&admin, "CREATE TABLE bill (n int); SELECT leasehold.protect('bill')").await;
     run(&admin, "SELECT leasehold.protect('invoice')").await;
-    run(&busy, "BEGIN; LOCK TABLE invoice IN ROW EXCLUSIVE MODE").await;
+    run(&busy, "BEGIN; LOCK TABLE invoice, bill IN ROW EXCLUSIVE MODE").await;
     let other = session(&server).await;
     let both = async {
         tokio::join!(
             admin.batch_execute("SELECT leasehold.protect('invoice')"),
-            other.batch_execute("SELECT leasehold.unprotect('invoice')")
+            other.batch_execute("SELECT leasehold.unprotect('bill')")
         )
     };
     let (protect, unprotect) = tokio::time::timeout(PATIENCE, both).await.expect("they give up");

@@ -73,10 +73,7 @@ fn writes_that_lost_their_clients_are_bounded_as_well() {
     }
     eventually("they are over", || proxy.metric("writes_in_flight") == 0.0);
     let mut client = begin_put(&proxy, "/a", "t", 33);
-    let mut link = upstream.accept();
-    link.request();
-    link.answer("201 Created", "");
-    assert_eq!(client.finish().status, 201);
+    upstream.complete(&mut client);
 }
 
 #[test]
@@ -142,10 +139,7 @@ fn a_full_house_of_waiters_keeps_nobody_out_who_need_not_wait() {
     }
     link.answer("201 Created", "");
     assert_eq!(older.finish().status, 201);
-    let mut link = upstream.accept();
-    link.request();
-    link.answer("201 Created", "");
-    assert_eq!(newer.finish().status, 201);
+    upstream.complete(&mut newer);
 }
 
 #[test]

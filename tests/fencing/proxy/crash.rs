@@ -17,7 +17,8 @@ fn killed_between_persisting_and_forwarding_it_still_refuses_the_older_token() {
     let (service, upstream) = (service(), Scripted::start());
     let mut proxy = trusting(&service, &upstream.url())
         .flag("--upstream-settle", "1500ms")
-        .flag("--upstream-timeout", "5s")
+        .flag("--upstream-timeout", "3s")
+        .flag("--lock-ttl", "2s")
         .start();
     let _older = begin_put(&proxy, "/older", "r", 33);
     let mut link = upstream.accept();
@@ -79,7 +80,7 @@ fn every_acknowledged_write_is_remembered_through_many_kills() {
         .flag("--upstream-timeout", "1s")
         .flag("--lock-ttl", "1s")
         .start();
-    for token in (10..60).step_by(10) {
+    for token in (10..crate::by_tier(40, 60)).step_by(10) {
         let mut client = proxy.client();
         client.send(&put("/a", "r", token, &token.to_string())).expect("sent");
         assert!(client.finish().status < 300);
@@ -150,10 +151,7 @@ fn a_stop_waits_for_what_settles_within_its_time() {
     proxy.start_again();
     // It would wait for an hour.
     let mut newer = begin_put(&proxy, "/a", "r", 34);
-    let mut link = upstream.accept();
-    link.request();
-    link.answer("201 Created", "");
-    assert_eq!(newer.finish().status, 201);
+    upstream.complete(&mut newer);
 }
 
 #[test]

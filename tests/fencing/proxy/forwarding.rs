@@ -78,49 +78,20 @@ fn a_chunked_body_arrives_without_its_trailers() {
 fn what_could_be_read_as_two_requests_is_refused() {
     let (service, upstream) = (service(), Scripted::start());
     let proxy = trusting(&service, &upstream.url()).start();
+    let put = |rest: &str| format!("PUT /a HTTP/1.1\r\nHost: a\r\n{UNDER}{rest}");
+    let part = "Content-Range: bytes 0-0/9\r\nContent-Length: 1\r\n\r\nx";
     for (request, status) in [
-        (
-            format!(
-                "PUT /a HTTP/1.1\r\nHost: a\r\n{UNDER}Content-Length: 1\r\nContent-Length: 2\r\n\r\nab"
-            ),
-            400,
-        ),
-        (format!("PUT /a HTTP/1.1\r\nHost: a\r\n{UNDER}Transfer-Encoding: gzip\r\n\r\n"), 400),
-        (
-            format!(
-                "PUT /a HTTP/1.1\r\nHost: a\r\n{UNDER}Transfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n"
-            ),
-            501,
-        ),
-        (
-            format!(
-                "PUT /a HTTP/1.1\r\nHost: a\r\n{UNDER}Content-Length: 0\r\nContent_Length: 5\r\n\r\n"
-            ),
-            400,
-        ),
-        (
-            format!(
-                "PUT /a HTTP/1.1\r\nHost: a\r\n{UNDER}Connection: Content-Range\r\n\
-                 Content-Range: bytes 0-0/9\r\nContent-Length: 1\r\n\r\nx"
-            ),
-            400,
-        ),
+        (put(&format!("Connection: Content-Range\r\n{part}")), 400),
+        (put("Content-Length: 1\r\nContent-Length: 2\r\n\r\nab"), 400),
+        (put("Transfer-Encoding: gzip\r\n\r\n"), 400),
+        (put("Transfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n"), 501),
+        (put("Content-Length: 0\r\nContent_Length: 5\r\n\r\n"), 400),
         (format!("PUT /a HTTP/1.1\r\nHost: a\r\nHost: b\r\n{UNDER}Content-Length: 0\r\n\r\n"), 400),
         (format!("PUT /a HTTP/1.1\r\n{UNDER}Content-Length: 0\r\n\r\n"), 400),
         (format!("PUT /a HTTP/1.1\r\nHost : a\r\n{UNDER}\r\n"), 400),
-        (format!("PUT /a HTTP/1.1\r\nHost: a\r\n{UNDER}X: 1\r\n folded\r\n\r\n"), 400),
-        (
-            format!(
-                "PUT /a HTTP/1.1\r\nHost: a\r\n{UNDER}Upgrade: websocket\r\nConnection: upgrade\r\n\r\n"
-            ),
-            501,
-        ),
-        (
-            format!(
-                "PUT /a HTTP/1.1\r\nHost: a\r\n{UNDER}Expect: miracles\r\nContent-Length: 0\r\n\r\n"
-            ),
-            417,
-        ),
+        (put("X: 1\r\n folded\r\n\r\n"), 400),
+        (put("Upgrade: websocket\r\nConnection: upgrade\r\n\r\n"), 501),
+        (put("Expect: miracles\r\nContent-Length: 0\r\n\r\n"), 417),
         ("CONNECT a:80 HTTP/1.1\r\nHost: a:80\r\n\r\n".to_owned(), 501),
         (format!("GET /a HTTP/1.1\r\nHost: a\r\nX: {}\r\n\r\n", "x".repeat(70_000)), 431),
     ] {

@@ -10,12 +10,15 @@ use std::io::{BufReader, Read, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-const BODY_BYTES: usize = 512 * 1024 * 1024;
+fn body_bytes() -> usize {
+    crate::by_tier(128, 512) * 1024 * 1024
+}
+
 /// What the process may grow by while it passes on a body, whatever the length of that.
 const GROWTH_KIB_MAX: u64 = 32 * 1024;
 
 #[test]
-fn half_a_gigabyte_goes_through_and_is_never_held() {
+fn a_large_body_goes_through_and_is_never_held() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url()).start();
     assert_eq!(proxy.client().get("/warm-up").status, 404);
@@ -23,11 +26,12 @@ fn half_a_gigabyte_goes_through_and_is_never_held() {
 
     let mut stream = TcpStream::connect(proxy.addr()).expect("it listens");
     let head = format!(
-        "PUT /large HTTP/1.1\r\nHost: a\r\nFencing-Resource: r\r\nFencing-Token: 1\r\nContent-Length: {BODY_BYTES}\r\n\r\n"
+        "PUT /large HTTP/1.1\r\nHost: a\r\nFencing-Resource: r\r\nFencing-Token: 1\r\nContent-Length: {}\r\n\r\n",
+        body_bytes()
     );
     stream.write_all(head.as_bytes()).expect("sent");
     let piece: Vec<u8> = (0..1024 * 1024).map(|at| (at % 251) as u8).collect();
-    for _ in 0..BODY_BYTES / piece.len() {
+    for _ in 0..body_bytes() / piece.len() {
         stream.write_all(&piece).expect("sent");
     }
     let mut answer = [0; 12];
@@ -43,7 +47,10 @@ fn half_a_gigabyte_goes_through_and_is_never_held() {
     assert!(head.starts_with("HTTP/1.1 200 "), "{head}");
     compare(stream, &piece);
     let grown = peak_kib(proxy.pid()).saturating_sub(before);
-    println!("512 MiB each way: the proxy's memory peaked {grown} KiB above {before} KiB");
+    println!(
+        "{} MiB each way: the proxy's memory peaked {grown} KiB above {before} KiB",
+        body_bytes() >> 20
+    );
     assert!(grown < GROWTH_KIB_MAX, "it grew by {grown} KiB");
 }
 
@@ -96,7 +103,7 @@ fn clients_beyond_the_bound_wait_to_be_accepted() {
 #[track_caller]
 fn compare(mut from: impl Read, piece: &[u8]) {
     let mut read = vec![0; piece.len()];
-    for at in 0..BODY_BYTES / piece.len() {
+    for at in 0..body_bytes() / piece.len() {
         from.read_exact(&mut read).expect("all of it");
         assert!(read == piece, "piece {at} is another one");
     }

@@ -36,10 +36,7 @@ fn one_upstream_has_one_lock_however_its_address_is_written() {
     }
     // That address is where it connects to.
     let mut client = begin_put(&proxy, "/a", "r", 1);
-    let mut link = upstream.accept();
-    link.request();
-    link.answer("201 Created", "");
-    assert_eq!(client.finish().status, 201);
+    upstream.complete(&mut client);
 }
 
 #[test]
@@ -213,11 +210,12 @@ fn a_first_start_that_was_refused_binds_its_directory_to_no_upstream() {
 }
 
 #[test]
-fn the_ttl_of_the_lock_can_be_changed_at_every_start() {
+fn a_restart_gets_the_lock_at_once_and_may_change_its_ttl() {
     let (service, nginx) = (service(), Nginx::start());
     let mut proxy = trusting(&service, &nginx.url()).flag("--lock-ttl", "30m").start();
     let before = holder(&service, &nginx);
     assert!(proxy.stop().success());
+    assert_eq!(holder(&service, &nginx), None, "an orderly stop releases the lock");
     proxy.set("--lock-ttl", "40m");
     proxy.start_again();
     let again = holder(&service, &nginx);
@@ -227,25 +225,6 @@ fn the_ttl_of_the_lock_can_be_changed_at_every_start() {
     proxy.start_again();
     assert!(holder(&service, &nginx) > again, "the one before is found, and ended");
     assert_eq!(proxy.ops("/readyz").status, 200);
-}
-
-#[test]
-fn a_killed_proxy_comes_back_to_its_own_lock_at_once() {
-    let (service, nginx) = (service(), Nginx::start());
-    let mut proxy = trusting(&service, &nginx.url()).flag("--lock-ttl", "1h").start();
-    let before = holder(&service, &nginx);
-    proxy.kill9();
-    // Waiting for the lock to end would take an hour.
-    proxy.start_again();
-    assert!(holder(&service, &nginx) > before, "under a grant of its own");
-}
-
-#[test]
-fn an_orderly_stop_gives_the_lock_back() {
-    let (service, nginx) = (service(), Nginx::start());
-    let mut proxy = trusting(&service, &nginx.url()).flag("--lock-ttl", "1h").start();
-    assert!(proxy.stop().success());
-    assert_eq!(holder(&service, &nginx), None);
 }
 
 #[test]

@@ -31,23 +31,12 @@ fn trusting(service: &Server, upstream: &str) -> process::Builder {
     Proxy::builder(service, upstream).flag("--check-tokens", "off")
 }
 
-/// The headers that a write is made under.
-fn under(resource: &str, token: u64) -> [(String, String); 2] {
-    [
-        ("Fencing-Resource".to_owned(), resource.to_owned()),
-        ("Fencing-Token".to_owned(), token.to_string()),
-    ]
-}
-
-/// The head and body of a PUT, as bytes.
+/// The bytes of a fenced PUT.
 fn put(path: &str, resource: &str, token: u64, body: &str) -> Vec<u8> {
-    let headers = under(resource, token).map(|(name, value)| format!("{name}: {value}\r\n"));
-    format!(
-        "PUT {path} HTTP/1.1\r\nHost: store\r\n{}Content-Length: {}\r\n\r\n{body}",
-        headers.concat(),
-        body.len()
-    )
-    .into_bytes()
+    let fencing = format!("Fencing-Resource: {resource}\r\nFencing-Token: {token}\r\n");
+    let length = body.len();
+    format!("PUT {path} HTTP/1.1\r\nHost: store\r\n{fencing}Content-Length: {length}\r\n\r\n{body}")
+        .into_bytes()
 }
 
 /// Sends a PUT on a connection of its own, and leaves the answer for later.

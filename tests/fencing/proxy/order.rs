@@ -86,10 +86,7 @@ fn the_holder_itself_need_not_wait_for_its_own_write_to_settle() {
     drop(link);
     first.finish().problem(502, "upstream_failed");
     let mut again = begin_put(&proxy, "/a", "r", 33);
-    let mut link = upstream.accept();
-    link.request();
-    link.answer("201 Created", "");
-    assert_eq!(again.finish().status, 201);
+    upstream.complete(&mut again);
 }
 
 #[test]

@@ -61,12 +61,7 @@ impl Builder {
     /// Starts it where that must not succeed.
     #[track_caller]
     pub(super) fn refused(self) -> Refused {
-        let home = TempDir::new().expect("a temporary directory can be made");
-        let output = home.path().join("output.log");
-        match Running::start(&self, &home.path().join("data"), &output) {
-            Ok(_) => panic!("it started"),
-            Err(refused) => refused,
-        }
+        self.standby().1
     }
 
     /// One that is refused at first, to be started again later.
@@ -201,11 +196,7 @@ impl Proxy {
     /// Starts another one on the same data directory, which must not succeed.
     #[track_caller]
     pub(super) fn twin(&self) -> Refused {
-        let output = self.home.path().join("twin.log");
-        match Running::start(&self.builder, &self.home.path().join("data"), &output) {
-            Ok(_) => panic!("a second proxy started"),
-            Err(refused) => refused,
-        }
+        self.second_on(&self.data().display().to_string())
     }
 
     /// Asks another service from the next start on, or the same one at another address.

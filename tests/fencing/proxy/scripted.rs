@@ -43,6 +43,15 @@ impl Scripted {
         within(PATIENCE, "the proxy connects", || self.try_accept())
     }
 
+    /// Answers the write on the next connection, and checks that `client` gets that answer.
+    #[track_caller]
+    pub(super) fn complete(&self, client: &mut leasehold_harness::Client) {
+        let mut link = self.accept();
+        link.request();
+        link.answer("201 Created", "");
+        assert_eq!(client.finish().status, 201);
+    }
+
     /// The next connection, if there is one already.
     pub(super) fn try_accept(&self) -> Option<Link> {
         let (stream, _) = self.0.accept().ok()?;

@@ -30,10 +30,7 @@ fn release(service: &Server, resource: &str) {
 #[track_caller]
 fn passes(proxy: &Proxy, upstream: &Scripted, token: u64) {
     let mut client = begin_put(proxy, "/a", "r", token);
-    let mut link = upstream.accept();
-    link.request();
-    link.answer("201 Created", "");
-    assert_eq!(client.finish().status, 201);
+    upstream.complete(&mut client);
 }
 
 /// A newer token waits for what may be in flight.

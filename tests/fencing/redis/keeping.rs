@@ -96,6 +96,7 @@ async fn a_right_that_is_missing_shows_before_the_fence_rises() {
 async fn a_replica_has_the_tokens_and_refuses_writes() {
     let (server, mut redis) = fenced_in_memory().await;
     redis.set(34, "new").await.expect("a holder");
+    redis.run::<()>(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]).await.expect("set");
     let port = server.addr().port().to_string();
     let second = Redis::builder()
         .setting("appendonly", "no")

@@ -12,8 +12,10 @@ use tokio::task::JoinSet;
 
 use super::{Answer, Connection, DATA, FENCE, beaten, fenced, fenced_in_memory};
 
-/// Rounds of seal, read and write, all holders together.
-const ROUNDS: u64 = 10_000;
+/// Rounds of seal, read and write, over all holders.
+fn rounds() -> u64 {
+    crate::by_tier(2_000, 10_000)
+}
 
 /// Holders that race, each on a connection of its own: few, so that some get through unharmed.
 const HOLDERS: u64 = 4;
@@ -237,10 +239,11 @@ async fn race(manner: Manner) -> Race {
         race.accepted += accepted;
         race.refused += refused;
     }
-    assert_eq!(race.accepted + race.refused, ROUNDS);
+    assert_eq!(race.accepted + race.refused, rounds());
     race.value = redis.data().await.map_or(0, |text| text.parse().expect("a number"));
     report(&format!(
-        "{manner:?}: {ROUNDS} rounds, {} accepted, {} refused, {} lost",
+        "{manner:?}: {} rounds, {} accepted, {} refused, {} lost",
+        rounds(),
         race.accepted,
         race.refused,
         race.lost()
@@ -256,7 +259,7 @@ async fn hold(
     mut random: Random,
 ) -> (u64, u64) {
     let (mut accepted, mut refused) = (0, 0);
-    for _ in 0..ROUNDS / HOLDERS {
+    for _ in 0..rounds() / HOLDERS {
         let token = tokens.fetch_add(1, Ordering::Relaxed) + 1;
         match one_round(&mut redis, manner, token, &mut random).await {
             Ok(()) => accepted += 1,

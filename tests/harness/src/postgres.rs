@@ -206,16 +206,18 @@ fn template() -> PathBuf {
     let mut above = here.ancestors().skip(1).filter(|dir| !dir.ends_with("deps"));
     let kept = above.nth(1).expect("it lies in a target directory").join("tmp");
     let template = kept.join(format!("template-{}", version.trim_matches('-')));
+    fs::create_dir_all(&kept).expect("the target directory can be written");
+    // Tests that start together run initdb once.
+    let lock = File::create(kept.join("template.lock")).expect("a lock file can be made");
+    lock.lock().expect("the lock file can be locked");
     if !template.exists() {
-        fs::create_dir_all(&kept).expect("the target directory can be written");
         // Made elsewhere, since the server's user may not be allowed to look in there.
         let made = TempDir::new().expect("a temporary directory can be made");
         give_away(made.path());
         initialise(&made.path().join("data"));
         let near = TempDir::new_in(&kept).expect("the target directory can be written");
         copy(&made.path().join("data"), &near.path().join("data"));
-        // Fails when another test was faster, and then there is one.
-        let _ = fs::rename(near.path().join("data"), &template);
+        fs::rename(near.path().join("data"), &template).expect("the template can be placed");
     }
     template
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::certificate::{self, CERTIFICATE, KEY};
@@ -28,7 +28,6 @@ const BINARY: &str = "LEASEHOLD_REDIS_BIN";
 #[derive(Debug, Clone)]
 pub struct Builder {
     settings: Vec<(String, String)>,
-    root: Option<PathBuf>,
     /// What its certificate is for, if it has one.
     names: Option<String>,
 }
@@ -42,13 +41,6 @@ impl Builder {
         self
     }
 
-    /// Makes the directory for its data inside `root`, when the disk under it matters.
-    #[must_use]
-    pub fn inside(mut self, root: &Path) -> Self {
-        self.root = Some(root.to_owned());
-        self
-    }
-
     /// Lets it speak TLS on a second port, with a certificate for `names` that signs for itself.
     #[must_use]
     pub fn tls(mut self, names: &str) -> Self {
@@ -59,11 +51,7 @@ impl Builder {
     /// Starts it and waits until it answers.
     #[track_caller]
     pub fn start(self) -> Redis {
-        let home = match &self.root {
-            Some(root) => TempDir::new_in(root),
-            None => TempDir::new(),
-        };
-        let home = home.expect("a temporary directory can be made");
+        let home = TempDir::new().expect("a temporary directory can be made");
         fs::create_dir(home.path().join("data")).expect("a fresh directory can be written");
         if let Some(names) = &self.names {
             certificate::make(home.path(), names);
@@ -85,7 +73,7 @@ pub struct Redis {
 impl Redis {
     /// Describes one that loses nothing it has acknowledged.
     pub fn builder() -> Builder {
-        let builder = Builder { settings: Vec::new(), root: None, names: None };
+        let builder = Builder { settings: Vec::new(), names: None };
         builder.setting("appendonly", "yes").setting("appendfsync", "always").setting("save", "")
     }
 
@@ -153,18 +141,12 @@ impl Redis {
     /// Lets it go on.
     #[track_caller]
     pub fn thaw(&self) {
-        self.signal(Signal::CONT);
+        process::signal(self.pid(), Signal::CONT);
     }
 
     #[track_caller]
     fn running(&self) -> &Process {
         self.process.as_ref().expect("the Redis runs")
-    }
-
-    #[track_caller]
-    fn signal(&self, signal: Signal) {
-        let pid = Pid::from_raw(self.pid() as i32).expect("a process id is not 0");
-        kill_process(pid, signal).expect("the process is ours");
     }
 }
 
