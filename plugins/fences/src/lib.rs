@@ -31,4 +31,4 @@ pub use plan::{Own, TestPlan};
 pub use races::Race;
 pub use report::{Finding, Report, Row, Severity, Stopped, Verdict, Weight};
 pub use stop::Stop;
-pub use tally::Tell;
+pub use tally::OnRow;

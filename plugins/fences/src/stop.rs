@@ -50,9 +50,9 @@ impl Stop {
     }
 
     async fn asked_before(&self, grace: Duration) {
-        let mut told = self.0.subscribe();
+        let mut receiver = self.0.subscribe();
         // The sender is this one, and outlives the borrow of it.
-        if told.wait_for(Option::is_some).await.is_err() {
+        if receiver.wait_for(Option::is_some).await.is_err() {
             std::future::pending::<()>().await;
         }
         tokio::time::sleep(grace).await;

@@ -1,7 +1,7 @@
 //! Running the races of one schema and writing down what comes of them, whatever the store.
 
 use crate::error::Error;
-use crate::races::advice::{self, Tried, Words};
+use crate::races::advice::{self, Remedies, Tried};
 use crate::races::count::Count;
 use crate::races::lane::Lane;
 use crate::races::store::Session;
@@ -10,7 +10,7 @@ use crate::report::{Report, Row, Weight};
 use crate::stop::Stop;
 
 /// Whom to tell of a race that is over.
-pub type Tell<'a> = &'a dyn Fn(&Row);
+pub type OnRow<'a> = &'a dyn Fn(&Row);
 
 /// What is raced.
 #[derive(Debug, Clone, Copy)]
@@ -22,7 +22,7 @@ pub(crate) struct Course<'a> {
     pub(crate) wanted: &'a [Race],
     pub(crate) rounds: u64,
     pub(crate) has_seal: bool,
-    pub(crate) words: &'a Words,
+    pub(crate) words: &'a Remedies,
     /// Of how many steps a write is.
     pub(crate) steps: usize,
     /// How many rounds the walk through the widths of tokens has; none without a resource for it.
@@ -122,7 +122,7 @@ pub(crate) async fn run<S: Session>(
     lanes: &mut [Lane<S>],
     report: &mut Report,
     stop: &Stop,
-    tell: Tell<'_>,
+    on_row: OnRow<'_>,
 ) -> Result<(), Error> {
     let (mut compares, mut sinks) = (false, false);
     for &(race, weight) in course.races {
@@ -149,7 +149,7 @@ pub(crate) async fn run<S: Session>(
             report.find(finding);
         }
         let row = Row::new(course.schema, course.isolation, race, weight, &count);
-        tell(&row);
+        on_row(&row);
         report.races.push(row);
         outcome?;
     }
@@ -167,7 +167,7 @@ async fn walk<S: Session>(lanes: &mut [Lane<S>], stop: &Stop) -> (Count, Result<
 mod tests {
     use super::*;
 
-    const WORDS: Words = Words { guard: "", one_step: "", seal: "" };
+    const REMEDIES: Remedies = Remedies { guard: "", one_step: "", seal: "" };
     const RACES: [(Race, Weight); 5] = [
         (Race::Equal, Weight::Judged),
         (Race::Widths, Weight::Judged),
@@ -184,7 +184,7 @@ mod tests {
             wanted,
             rounds: 1,
             has_seal: true,
-            words: &WORDS,
+            words: &REMEDIES,
             steps: 1,
             widths: 0,
         }
@@ -215,12 +215,12 @@ mod tests {
     #[test]
     fn nothing_to_run_is_wrong_use_and_says_what_there_is() {
         assert_eq!(check(&[course(&[Race::Updates])], &["set"]), Ok(()));
-        let told = |courses: &[Course<'_>]| match check(courses, &["set", "call"]) {
+        let describe = |courses: &[Course<'_>]| match check(courses, &["set", "call"]) {
             Err(Error::Usage(why)) => why,
             other => panic!("{other:?}"),
         };
-        assert!(told(&[]).contains("set, call"));
-        let told = told(&[course(&[Race::Once])]);
-        assert!(told.contains("updates") && told.contains("through set"), "{told}");
+        assert!(describe(&[]).contains("set, call"));
+        let message = describe(&[course(&[Race::Once])]);
+        assert!(message.contains("updates") && message.contains("through set"), "{message}");
     }
 }

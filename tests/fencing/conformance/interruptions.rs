@@ -10,14 +10,14 @@ use leasehold_harness::redis::Redis;
 use leasehold_harness::{Value, within};
 use rustix::process::Signal;
 
-use super::{fence, left_over, refused, sql, told, with_kit};
+use super::{fence, left_over, refused, run_json, sql, with_kit};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A test that would run for a while, after its first race.
 struct Running {
     child: Child,
-    said: BufReader<std::process::ChildStderr>,
+    output_text: BufReader<std::process::ChildStderr>,
 }
 
 impl Running {
@@ -30,13 +30,13 @@ impl Running {
         command.args(["--rounds", "300", "--race", "equal-token", "--race", "updates"]).args(more);
         let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("the binary is there");
-        let mut said = BufReader::new(child.stderr.take().expect("it is piped"));
+        let mut output_text = BufReader::new(child.stderr.take().expect("it is piped"));
         let mut line = String::new();
-        said.read_line(&mut line).expect("it is text");
+        output_text.read_line(&mut line).expect("it is text");
         assert!(line.contains("equal-token"), "{line}");
         // Frozen until `end`, so that it cannot finish while the test acts.
         freeze(child.id());
-        Self { child, said }
+        Self { child, output_text }
     }
 
     #[track_caller]
@@ -47,7 +47,7 @@ impl Running {
         let mut printed = String::new();
         self.child.stdout.take().expect("it is piped").read_to_string(&mut printed).expect("text");
         let mut rest = String::new();
-        self.said.read_to_string(&mut rest).expect("text");
+        self.output_text.read_to_string(&mut rest).expect("text");
         let report = serde_json::from_str(&printed);
         (report.unwrap_or_else(|_| panic!("printed {printed:?}, said {rest}")), status)
     }
@@ -68,8 +68,15 @@ fn a_test_that_is_interrupted_tidies_up() {
 #[test]
 fn a_test_that_takes_too_long_ends_with_what_it_has() {
     let server = with_kit();
-    let (report, code) =
-        told(&["test", "--postgres", &server.url(), "--rounds", "10000000", "--time-limit", "1s"]);
+    let (report, code) = run_json(&[
+        "test",
+        "--postgres",
+        &server.url(),
+        "--rounds",
+        "10000000",
+        "--time-limit",
+        "1s",
+    ]);
     assert_eq!(report["stopped"]["code"], "time_limit", "{report}");
     assert_eq!((&report["verdict"], code), (&"unfinished".into(), Some(1)), "{report}");
     assert!(report["races"][0]["rounds"].as_u64() > Some(0), "{report}");
@@ -88,7 +95,7 @@ fn a_server_that_dies_is_reported_and_the_next_test_tidies_up() {
     let there = left_over(&server);
     assert_eq!(there.len(), 1);
     assert!(left.contains(&there[0]), "{left} names {there:?}");
-    let (report, code) = told(&["test", "--postgres", &server.url(), "--rounds", "4"]);
+    let (report, code) = run_json(&["test", "--postgres", &server.url(), "--rounds", "4"]);
     assert_eq!(code, Some(0), "{report}");
     assert_eq!(left_over(&server), [""; 0]);
 }
@@ -107,7 +114,7 @@ fn two_tests_in_one_database_do_not_disturb_each_other() {
 #[test]
 fn a_store_that_hangs_does_not_hang_the_test() {
     let server = Redis::start();
-    told(&["install", "--redis", &server.url()]);
+    run_json(&["install", "--redis", &server.url()]);
     let running = Running::start(&server.url(), &[]);
     server.freeze();
     signal(running.child.id(), Signal::INT);
@@ -165,8 +172,8 @@ fn a_port_that_takes_a_connection_and_says_nothing_is_given_up() {
     for (args, mut child) in calls {
         within(PATIENCE, "it gives up", || child.try_wait().expect("it is ours"));
         let output = child.wait_with_output().expect("it has ended");
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert_eq!(output.status.code(), Some(69), "{args:?}: {said}");
-        assert!(said.contains("does not answer"), "{args:?}: {said}");
+        let output_text = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert_eq!(output.status.code(), Some(69), "{args:?}: {output_text}");
+        assert!(output_text.contains("does not answer"), "{args:?}: {output_text}");
     }
 }

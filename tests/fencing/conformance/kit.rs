@@ -4,7 +4,7 @@ use leasehold_harness::Value;
 use leasehold_harness::postgres::Postgres;
 use leasehold_harness::redis::Redis;
 
-use super::{codes, fence, left_over, refused, row, sql, text, told, with_kit};
+use super::{codes, fence, left_over, refused, row, run_json, sql, text, with_kit};
 use crate::by_tier;
 
 /// Ten thousand rounds of holders that seal, read and write, and the same with the two mistakes.
@@ -13,7 +13,7 @@ fn race_at(server: &Postgres, level: &str) {
     let mut args = vec!["test", "--postgres", &url, "--rounds", rounds, "--isolation", level];
     args.extend(["--race", "updates", "--race", "read-before-seal"]);
     args.extend(["--only", "guard", "--only", "none"]);
-    let (report, code) = told(&args);
+    let (report, code) = run_json(&args);
     for row in report["races"].as_array().expect("a list of races") {
         let [schema, race] = ["schema", "race"].map(|name| row[name].as_str().unwrap_or_default());
         println!(
@@ -46,8 +46,15 @@ fn every_part_of_the_kit_holds_in_every_race() {
     let server = with_kit();
     let url = server.url();
     let rounds: u64 = by_tier(12, 60);
-    let (report, code) =
-        told(&["test", "--postgres", &url, "--rounds", &rounds.to_string(), "--isolation", "all"]);
+    let (report, code) = run_json(&[
+        "test",
+        "--postgres",
+        &url,
+        "--rounds",
+        &rounds.to_string(),
+        "--isolation",
+        "all",
+    ]);
     assert_eq!((&report["verdict"], code), (&"fenced".into(), Some(0)), "{report}");
     for part in ["guard", "passes", "trigger", "conditional", "strict"] {
         for race in ["paused-holder", "on-the-wire", "updates", "two-seals"] {
@@ -72,7 +79,7 @@ fn whoever_can_write_as_a_replica_is_named() {
         sql(&server, &format!("CREATE ROLE {role} LOGIN"));
     }
     let named = || {
-        let (status, code) = told(&["status", "--postgres", &url]);
+        let (status, code) = run_json(&["status", "--postgres", &url]);
         assert_eq!(code, Some(0), "a warning is no hole: {status}");
         let findings = status["findings"].as_array().cloned().unwrap_or_default();
         let replicas = findings.iter().filter(|finding| finding["code"] == "replica_role");
@@ -89,7 +96,7 @@ fn whoever_can_write_as_a_replica_is_named() {
     }
     sql(&server, "ALTER ROLE filler RESET session_replication_role");
     sql(&server, "ALTER DATABASE postgres SET session_replication_role = replica");
-    let (status, code) = told(&["status", "--postgres", &url]);
+    let (status, code) = run_json(&["status", "--postgres", &url]);
     assert_eq!(code, Some(1), "this session is one as well: {status}");
     assert!(codes(&status).contains(&"triggers_off"), "{status}");
     assert!(status["findings"].to_string().contains("every role begins its sessions"), "{status}");
@@ -100,10 +107,11 @@ fn a_part_alone_is_shown_by_the_control_that_runs_along() {
     let server = with_kit();
     let url = server.url();
     let test = ["test", "--postgres", &url, "--rounds", by_tier("120", "300")];
-    let (report, code) = told(&[&test[..], &["--only", "guard", "--race", "two-seals"]].concat());
+    let (report, code) =
+        run_json(&[&test[..], &["--only", "guard", "--race", "two-seals"]].concat());
     assert_eq!((&report["verdict"], code), (&"fenced".into(), Some(0)), "{report}");
     assert!(row(&report, "guard", "read-before-seal")["got_through"].as_u64() > Some(0));
-    let (report, code) = told(&[&test[..], &["--only", "none"]].concat());
+    let (report, code) = run_json(&[&test[..], &["--only", "none"]].concat());
     assert_eq!((&report["verdict"], code), (&"unproven".into(), Some(1)), "{report}");
 }
 
@@ -113,10 +121,10 @@ fn the_library_for_redis_holds_in_every_race() {
     let url = server.url();
     let (code, detail, _) = refused(&["test", "--redis", &url]);
     assert_eq!(code, "store_refused", "{detail}");
-    let (installed, code) = told(&["install", "--redis", &url]);
+    let (installed, code) = run_json(&["install", "--redis", &url]);
     assert_eq!((&installed["before"], code), (&Value::Null, Some(0)), "{installed}");
     let rounds: u64 = by_tier(40, 400);
-    let (report, code) = told(&["test", "--redis", &url, "--rounds", &rounds.to_string()]);
+    let (report, code) = run_json(&["test", "--redis", &url, "--rounds", &rounds.to_string()]);
     assert_eq!((&report["verdict"], code), (&"fenced".into(), Some(0)), "{report}");
     for part in ["set", "hset", "call", "once"] {
         assert_eq!(row(&report, part, "paused-holder")["refused"], rounds, "{part}");
@@ -125,9 +133,9 @@ fn the_library_for_redis_holds_in_every_race() {
     assert_eq!(row(&report, "once", "once")["refused"], 2 * rounds);
     assert!(row(&report, "none", "updates")["got_through"].as_u64() > Some(0), "{report}");
     assert_eq!(codes(&report), [""; 0], "a Redis that loses nothing: {report}");
-    let (removed, _) = told(&["remove", "--redis", &url]);
+    let (removed, _) = run_json(&["remove", "--redis", &url]);
     assert_eq!(removed["before"], installed["version"]);
-    let (status, _) = told(&["status", "--redis", &url]);
+    let (status, _) = run_json(&["status", "--redis", &url]);
     assert_eq!(status["version"], Value::Null, "{status}");
 }
 
@@ -135,7 +143,7 @@ fn the_library_for_redis_holds_in_every_race() {
 fn a_user_of_redis_with_the_rights_of_the_guide_looks_and_tests() {
     let server = super::volatile_redis();
     let url = server.url();
-    told(&["install", "--redis", &url]);
+    run_json(&["install", "--redis", &url]);
     let guide = include_str!("../../../plugins/fences/redis/README.md");
     let selectors = [
         "(+fcall ~fence:* ~{invoice/*)",
@@ -151,14 +159,14 @@ fn a_user_of_redis_with_the_rights_of_the_guide_looks_and_tests() {
         redis::Client::open(url.as_str()).and_then(|client| client.get_connection()).expect("up");
     let () = set.clone().arg(&selectors[..3]).query(&mut connection).expect("rules");
     let as_app = url.replace("redis://", "redis://app:secret@");
-    let (status, code) = told(&["status", "--redis", &as_app]);
+    let (status, code) = run_json(&["status", "--redis", &as_app]);
     assert_eq!(code, Some(0), "{status}");
     assert!(codes(&status).contains(&"settings_hidden"), "{status}");
-    let (report, _) = told(&["test", "--redis", &as_app, "--rounds", "40"]);
+    let (report, _) = run_json(&["test", "--redis", &as_app, "--rounds", "40"]);
     let why = report["stopped"]["detail"].as_str().unwrap_or_default();
     assert!(why.contains(selectors[3]), "{report}");
     let () = set.arg(&selectors[..]).query(&mut connection).expect("rules");
-    let (report, code) = told(&["test", "--redis", &as_app, "--rounds", "40"]);
+    let (report, code) = run_json(&["test", "--redis", &as_app, "--rounds", "40"]);
     assert_eq!((&report["verdict"], code), (&"fenced".into(), Some(0)), "{report}");
     assert_eq!(report["left"], serde_json::json!([]));
 }
@@ -173,8 +181,8 @@ fn a_role_without_rights_learns_what_it_lacks() {
     let (code, detail, exit) = refused(&["test", "--postgres", &url]);
     assert_eq!((code.as_str(), exit), ("store_refused", Some(1)));
     assert!(detail.contains("42501") && detail.contains("leasehold"), "{detail}");
-    told(&["install", "--postgres", &server.url(), "--grant-to", "app"]);
-    let (report, code) = told(&["test", "--postgres", &url]);
+    run_json(&["install", "--postgres", &server.url(), "--grant-to", "app"]);
+    let (report, code) = run_json(&["test", "--postgres", &url]);
     assert_eq!((&report["verdict"], code), (&"unfinished".into(), Some(1)), "{report}");
     let why = report["stopped"]["detail"].as_str().unwrap_or_default();
     assert!(why.contains("CREATE on the database") && why.contains("42501"), "{report}");
@@ -182,7 +190,7 @@ fn a_role_without_rights_learns_what_it_lacks() {
     let found = codes(&report);
     assert!(!found.contains(&"superuser") && !found.contains(&"fence_writable"), "{report}");
     sql(&server, "GRANT CREATE ON DATABASE postgres TO app");
-    let (report, code) = told(&["test", "--postgres", &url, "--rounds", "12"]);
+    let (report, code) = run_json(&["test", "--postgres", &url, "--rounds", "12"]);
     assert_eq!((&report["verdict"], code), (&"fenced".into(), Some(0)), "{report}");
     assert_eq!(left_over(&server), [""; 0]);
 }
@@ -205,14 +213,14 @@ fn the_kit_is_installed_shown_and_removed() {
     let server = Postgres::start();
     let url = server.url();
     sql(&server, "CREATE ROLE \"the app\"");
-    let (installed, _) = told(&["install", "--postgres", &url, "--grant-to", "the app"]);
+    let (installed, _) = run_json(&["install", "--postgres", &url, "--grant-to", "the app"]);
     let version = installed["version"].as_i64().expect("a version");
-    let (again, code) = told(&["install", "--postgres", &url]);
+    let (again, code) = run_json(&["install", "--postgres", &url]);
     assert_eq!((&again["before"], code), (&version.into(), Some(0)), "{again}");
     sql(&server, "CREATE TABLE bill (name text)");
     sql(&server, "SELECT leasehold.protect('bill'), leasehold.seal('bill/1', 7)");
     sql(&server, "GRANT UPDATE ON leasehold.fence TO PUBLIC");
-    let (status, _) = told(&["status", "--postgres", &url]);
+    let (status, _) = run_json(&["status", "--postgres", &url]);
     assert_eq!((&status["version"], &status["shipped"]), (&version.into(), &version.into()));
     assert_eq!(status["granted"], serde_json::json!(["the app"]), "{status}");
     assert_eq!(status["protected"][0]["table"], "public.bill", "{status}");
@@ -220,11 +228,11 @@ fn the_kit_is_installed_shown_and_removed() {
     let (code, detail, _) = refused(&["remove", "--postgres", &url]);
     assert_eq!(code, "store_refused");
     assert!(detail.contains("bill") && detail.contains("--unprotect"), "{detail}");
-    let (removed, code) = told(&["remove", "--postgres", &url, "--unprotect"]);
+    let (removed, code) = run_json(&["remove", "--postgres", &url, "--unprotect"]);
     assert_eq!((&removed["tokens_forgotten"], code), (&false.into(), Some(0)), "{removed}");
-    let (status, code) = told(&["status", "--postgres", &url]);
+    let (status, code) = run_json(&["status", "--postgres", &url]);
     assert_eq!((&status["tokens_kept"], code), (&true.into(), Some(1)), "{status}");
-    let (installed, _) = told(&["install", "--postgres", &url]);
+    let (installed, _) = run_json(&["install", "--postgres", &url]);
     assert_eq!(installed["taken_over"], 1, "{installed}");
     assert_eq!(sql(&server, "SELECT leasehold.highest_token('bill/1')"), ["7"]);
     sql(&server, "CREATE VIEW lent AS SELECT leasehold.version()");
@@ -232,11 +240,11 @@ fn the_kit_is_installed_shown_and_removed() {
     assert!(detail.contains("lent") && !detail.contains("CASCADE"), "{detail}");
     sql(&server, "DROP VIEW lent");
     for (forgotten, tokens) in [(true, 1.into()), (false, Value::Null)] {
-        let (removed, _) = told(&["remove", "--postgres", &url, "--forget-tokens"]);
+        let (removed, _) = run_json(&["remove", "--postgres", &url, "--forget-tokens"]);
         assert_eq!(removed["tokens_forgotten"], forgotten, "{removed}");
         assert_eq!(removed["tokens"], tokens, "{removed}");
     }
-    let (status, code) = told(&["status", "--postgres", &url]);
+    let (status, code) = run_json(&["status", "--postgres", &url]);
     assert_eq!((&status["version"], code), (&Value::Null, Some(1)), "{status}");
     assert_eq!(status["tokens_kept"], false, "{status}");
     assert_eq!(sql(&server, "SELECT 1 FROM pg_namespace WHERE nspname = 'leasehold'"), [""; 0]);
@@ -251,30 +259,30 @@ fn is_given_up_only_when_told_so(url: &str) {
 
 #[test]
 fn a_removal_claims_nothing_that_did_not_happen() {
-    for (deed, kept) in [
+    for (statement, kept) in [
         ("DROP TABLE leasehold.kit, leasehold.fence", false),
         ("DROP TABLE leasehold.kit; DROP FUNCTION leasehold.version()", true),
     ] {
         let server = with_kit();
         let url = server.url();
-        sql(&server, &format!("SELECT leasehold.seal('r', 50); {deed}"));
+        sql(&server, &format!("SELECT leasehold.seal('r', 50); {statement}"));
         if kept {
-            let (removed, _) = told(&["remove", "--postgres", &url]);
+            let (removed, _) = run_json(&["remove", "--postgres", &url]);
             assert_eq!((&removed["before"], &removed["tokens_kept"]), (&3.into(), &true.into()));
             assert_eq!(removed["tokens_forgotten"], false, "{removed}");
         } else {
             is_given_up_only_when_told_so(&url);
         }
-        let (forgotten, _) = told(&["remove", "--postgres", &url, "--forget-tokens"]);
+        let (forgotten, _) = run_json(&["remove", "--postgres", &url, "--forget-tokens"]);
         assert_eq!(forgotten["tokens_forgotten"], kept, "{forgotten}");
         assert_eq!(forgotten["tokens_kept"], false, "{forgotten}");
         assert_eq!(sql(&server, "SELECT 1 FROM pg_class WHERE relname = 'fence'"), [""; 0]);
-        told(&["install", "--postgres", &url]);
+        run_json(&["install", "--postgres", &url]);
         sql(&server, "DROP TABLE leasehold.fence");
         is_given_up_only_when_told_so(&url);
         let output = fence(&["remove", "--postgres", &url, "--forget-tokens"]).output();
-        let said = text(&output.expect("it is there").stdout);
-        assert!(said.contains("no highest tokens any more to forget"), "{said}");
+        let output_text = text(&output.expect("it is there").stdout);
+        assert!(output_text.contains("no highest tokens any more to forget"), "{output_text}");
         assert_eq!(sql(&server, "SELECT 1 FROM pg_namespace WHERE nspname = 'leasehold'"), [""; 0]);
     }
 }
@@ -285,7 +293,7 @@ fn a_disabled_trigger_is_a_hole_and_the_advice_takes_nothing_away() {
     let url = server.url();
     sql(&server, "CREATE TABLE \"Größe\" (\"für\" text, n integer)");
     sql(&server, "SELECT leasehold.protect('\"Größe\"', 'für', true)");
-    let (before, code) = told(&["status", "--postgres", &url]);
+    let (before, code) = run_json(&["status", "--postgres", &url]);
     assert_eq!(code, Some(0), "{before}");
     assert_eq!(
         (&before["protected"][0]["column"], &before["protected"][0]["strict"]),
@@ -293,14 +301,14 @@ fn a_disabled_trigger_is_a_hole_and_the_advice_takes_nothing_away() {
     );
     for trigger in ["leasehold_fence", "leasehold_resource_update"] {
         sql(&server, &format!("ALTER TABLE \"Größe\" DISABLE TRIGGER {trigger}"));
-        let (status, code) = told(&["status", "--postgres", &url]);
+        let (status, code) = run_json(&["status", "--postgres", &url]);
         assert_eq!(code, Some(1), "{status}");
         assert!(codes(&status).contains(&"trigger_disabled"), "{trigger}: {status}");
         let call = status["protected"][0]["call"].as_str().unwrap_or_default();
         let advice = status["findings"].to_string().replace("\\\"", "\"");
         assert!(advice.contains(call), "{call} is not in {advice}");
         sql(&server, call);
-        let (after, code) = told(&["status", "--postgres", &url]);
+        let (after, code) = run_json(&["status", "--postgres", &url]);
         assert_eq!((&after["protected"], code), (&before["protected"], Some(0)), "{trigger}");
     }
 }

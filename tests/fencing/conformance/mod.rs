@@ -13,6 +13,7 @@
 //! | `warnings` | frozen holders, settings that undo others, flags without effect |
 //! | `tls` | whom a store is taken for |
 
+mod damage;
 mod interruptions;
 mod kit;
 mod pooler;
@@ -21,7 +22,6 @@ mod statements;
 mod tls;
 mod triggers;
 mod warnings;
-mod whole;
 mod widths;
 
 use std::process::Command;
@@ -53,7 +53,7 @@ fn text(bytes: &[u8]) -> String {
 
 /// What it printed as JSON, and how it exited.
 #[track_caller]
-fn told(args: &[&str]) -> (Value, Option<i32>) {
+fn run_json(args: &[&str]) -> (Value, Option<i32>) {
     let output = fence(args).args(["--output", "json"]).output().expect("the binary is there");
     let printed = text(&output.stdout);
     let document = serde_json::from_str(&printed);
@@ -66,9 +66,10 @@ fn told(args: &[&str]) -> (Value, Option<i32>) {
 #[track_caller]
 fn refused(args: &[&str]) -> (String, String, Option<i32>) {
     let output = fence(args).args(["--output", "json"]).output().expect("the binary is there");
-    let said = text(&output.stderr);
-    let last = said.lines().last().unwrap_or_default();
-    let problem: Value = serde_json::from_str(last).unwrap_or_else(|_| panic!("{args:?}: {said}"));
+    let output_text = text(&output.stderr);
+    let last = output_text.lines().last().unwrap_or_default();
+    let problem: Value =
+        serde_json::from_str(last).unwrap_or_else(|_| panic!("{args:?}: {output_text}"));
     let field = |name: &str| problem[name].as_str().unwrap_or_default().to_owned();
     (field("code"), field("detail"), output.status.code())
 }
@@ -80,7 +81,7 @@ fn volatile_redis() -> Redis {
 
 fn with_kit() -> Postgres {
     let server = Postgres::start();
-    let (installed, code) = told(&["install", "--postgres", &server.url()]);
+    let (installed, code) = run_json(&["install", "--postgres", &server.url()]);
     assert_eq!((code, &installed["before"]), (Some(0), &Value::Null), "{installed}");
     server
 }

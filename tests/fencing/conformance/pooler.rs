@@ -7,7 +7,7 @@ use leasehold_harness::postgres::Postgres;
 use leasehold_harness::process::client_of;
 use leasehold_harness::{Server, eventually};
 
-use super::{refused, sql, sql_at, text, told, with_kit};
+use super::{refused, run_json, sql, sql_at, text, with_kit};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_leasehold");
 const RACE: [&str; 8] =
@@ -35,7 +35,7 @@ fn no_command_leaves_anything_on_a_pooled_connection() {
         for command in
             [&["install"][..], &["status"], &["remove", "--unprotect", "--forget-tokens"]]
         {
-            let (answer, exit) = told(&[command, &["--postgres", &url]].concat());
+            let (answer, exit) = run_json(&[command, &["--postgres", &url]].concat());
             assert_eq!(exit, Some(0), "{mode}, {command:?}: {answer}");
             assert_eq!(inherited(&pooler), before, "{mode}, {command:?}");
         }
@@ -58,10 +58,11 @@ fn a_token_is_sealed_and_the_floor_is_read_through_a_pooler() {
     };
     run(client_of(BINARY, &service).args(["backup", "file"]));
     let restore = ["restore", "file", "--data-dir", "new", "--token-floor", "auto", "--fence-url"];
-    let said = run(client_of(BINARY, &service).args(restore).arg(pooler.url()).arg("--no-wait"));
-    let floor = said.split([' ', ';']).skip_while(|word| *word != "above").nth(1);
+    let output_text =
+        run(client_of(BINARY, &service).args(restore).arg(pooler.url()).arg("--no-wait"));
+    let floor = output_text.split([' ', ';']).skip_while(|word| *word != "above").nth(1);
     let floor: u64 = floor.and_then(|floor| floor.parse().ok()).expect("it names the floor");
-    assert!(floor >= 70_000_000_000_000 + (1 << 40), "{said}");
+    assert!(floor >= 70_000_000_000_000 + (1 << 40), "{output_text}");
     assert_eq!(inherited(&pooler), before);
 }
 
@@ -70,7 +71,7 @@ fn a_setting_that_another_client_left_does_not_forget_the_tokens() {
     let server = with_kit();
     let pooler = PgBouncer::start(&server, &["pool_mode = transaction", "default_pool_size = 1"]);
     sql_at(&pooler.url(), "SELECT leasehold.seal('a', 34); SET leasehold.forget_tokens = 'yes'");
-    let (removed, _) = told(&["remove", "--postgres", &pooler.url()]);
+    let (removed, _) = run_json(&["remove", "--postgres", &pooler.url()]);
     assert_eq!(removed["tokens_kept"], true, "{removed}");
 }
 
@@ -79,7 +80,7 @@ fn the_races_run_in_session_mode_and_refuse_a_pool_that_rotates() {
     let server = with_kit();
     let pooler = PgBouncer::start(&server, &["pool_mode = session"]);
     let (report, exit) =
-        told(&[&["test", "--postgres", &pooler.url(), "--only", "none"], &RACE[..]].concat());
+        run_json(&[&["test", "--postgres", &pooler.url(), "--only", "none"], &RACE[..]].concat());
     assert_eq!(exit, Some(0), "{report}");
 
     let rotating = ["pool_mode = transaction", "server_round_robin = 1", "default_pool_size = 2"];

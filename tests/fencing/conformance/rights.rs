@@ -3,14 +3,14 @@
 use leasehold_harness::Value;
 use leasehold_harness::postgres::Postgres;
 
-use super::{codes, refused, sql, told, with_kit};
+use super::{codes, refused, run_json, sql, with_kit};
+use crate::postgres::foreign::{BAIT, taken_over};
 use crate::postgres::roles::{BAITED, TRAPS};
-use crate::postgres::strange::{BAIT, taken_over};
 
 /// Status finds this hole, and the statement that it advises for it closes it.
 #[track_caller]
 pub(super) fn is_closed_by_the_advice(server: &Postgres, code: &str) {
-    let (status, exit) = told(&["status", "--postgres", &server.url()]);
+    let (status, exit) = run_json(&["status", "--postgres", &server.url()]);
     let findings = status["findings"].as_array().cloned().unwrap_or_default();
     let holes: Vec<&Value> = findings.iter().filter(|finding| finding["code"] == code).collect();
     assert!(!holes.is_empty() && exit == Some(1), "{code}: {status}");
@@ -18,7 +18,7 @@ pub(super) fn is_closed_by_the_advice(server: &Postgres, code: &str) {
         assert_eq!(hole["severity"], "hole", "{status}");
         sql(server, hole["advice"].as_str().expect("a statement"));
     }
-    let (status, exit) = told(&["status", "--postgres", &server.url()]);
+    let (status, exit) = run_json(&["status", "--postgres", &server.url()]);
     assert!(!codes(&status).contains(&code) && exit == Some(0), "{code}: {status}");
 }
 
@@ -48,7 +48,7 @@ fn rights_that_go_round_the_calls_are_holes_and_the_advice_is_sql() {
     );
     is_closed_by_the_advice(&server, "fence_writable");
     sql(&server, "GRANT SELECT ON leasehold.fence TO \"the app\"");
-    let (status, code) = told(&["status", "--postgres", &server.url()]);
+    let (status, code) = run_json(&["status", "--postgres", &server.url()]);
     assert_eq!(code, Some(0), "to read it is no hole: {status}");
 }
 
@@ -62,7 +62,7 @@ fn what_others_have_in_the_schema_or_hung_on_its_tables_is_a_hole() {
         "CREATE FUNCTION leasehold.guard(text, integer) RETURNS bigint LANGUAGE sql
             AS 'SELECT 1::bigint'; ALTER FUNCTION leasehold.guard(text, integer) OWNER TO app",
     );
-    let (status, code) = told(&["status", "--postgres", &url]);
+    let (status, code) = run_json(&["status", "--postgres", &url]);
     assert_eq!(code, Some(1), "{status}");
     assert!(codes(&status).contains(&"schema_foreign"), "{status}");
     assert!(status["findings"].to_string().contains("leasehold.guard(text,integer)"), "{status}");
@@ -92,19 +92,19 @@ fn no_command_runs_what_others_put_into_the_path() {
     let url = server.url();
     sql(&server, "CREATE ROLE app LOGIN; GRANT CREATE ON SCHEMA public TO app");
     sql(&server, &format!("SET ROLE app; {TRAPS}"));
-    told(&["install", "--postgres", &url, "--grant-to", "app"]);
+    run_json(&["install", "--postgres", &url, "--grant-to", "app"]);
     sql(&server, "CREATE TABLE bill (id int, resource text)");
     sql(&server, "SELECT leasehold.protect('bill', 'resource')");
-    let (status, code) = told(&["status", "--postgres", &url]);
+    let (status, code) = run_json(&["status", "--postgres", &url]);
     assert_eq!(
         (&status["protected"][0]["column"], code),
         (&"resource".into(), Some(0)),
         "{status}"
     );
     let test = ["test", "--postgres", &url, "--only", "trigger", "--rounds", "20"];
-    let (report, _) = told(&[&test[..], &["--race", "paused-holder"]].concat());
+    let (report, _) = run_json(&[&test[..], &["--race", "paused-holder"]].concat());
     assert_eq!(report["stopped"], Value::Null, "{report}");
-    let (removed, code) = told(&["remove", "--postgres", &url, "--unprotect"]);
+    let (removed, code) = run_json(&["remove", "--postgres", &url, "--unprotect"]);
     assert_eq!((&removed["before"], code), (&3.into(), Some(0)), "{removed}");
 }
 
@@ -122,7 +122,7 @@ fn no_command_runs_a_call_of_a_kit_that_is_somebody_elses() {
         CREATE VIEW leasehold.fence AS SELECT leasehold.count() AS token;
         CREATE TABLE leasehold.kit (version integer)",
     );
-    let (status, _) = told(&["status", "--postgres", &url]);
+    let (status, _) = run_json(&["status", "--postgres", &url]);
     assert_eq!(status["version"], 2, "{status}");
     let (_, detail, _) = refused(&["install", "--postgres", &url]);
     assert!(detail.contains("belongs to app") && !detail.contains("trapped"), "{detail}");
@@ -137,7 +137,7 @@ fn no_command_reads_a_table_that_is_somebody_elses() {
     let url = server.url();
     sql(&server, "CREATE ROLE mallory LOGIN; GRANT CREATE ON DATABASE postgres TO mallory");
     sql(&server, &format!("SET SESSION AUTHORIZATION mallory; {BAITED}"));
-    told(&["status", "--postgres", &url]);
+    run_json(&["status", "--postgres", &url]);
     let (_, detail, _) = refused(&["install", "--postgres", &url]);
     assert!(detail.contains("belongs to mallory") && !detail.contains("trapped"), "{detail}");
     let remove = ["remove", "--postgres", &url, "--forget-tokens"];
@@ -153,7 +153,7 @@ fn no_command_reads_a_table_with_what_others_left_on_it() {
     let server = Postgres::start();
     sql(&server, &taken_over(BAIT));
     let url = server.url();
-    let (status, code) = told(&["status", "--postgres", &url]);
+    let (status, code) = run_json(&["status", "--postgres", &url]);
     assert_eq!(code, Some(1), "{status}");
     assert!(codes(&status).contains(&"fence_strange"), "{status}");
     let install = ["install", "--postgres", &url];
@@ -163,7 +163,7 @@ fn no_command_reads_a_table_with_what_others_left_on_it() {
         assert!(detail.contains("of the kit's making - Look"), "{command:?}: {detail}");
     }
     sql(&server, "DROP INDEX leasehold.fence_token_idx");
-    told(&install);
+    run_json(&install);
     sql(
         &server,
         "CREATE RULE r AS ON INSERT TO leasehold.fence WHERE lair.bait('x') DO ALSO NOTHING",
@@ -187,10 +187,10 @@ fn the_advice_for_a_table_is_caught_by_no_overload() {
         "CREATE FUNCTION leasehold.protect(text, text, boolean) RETURNS void LANGUAGE plpgsql
             AS $$BEGIN RAISE 'trapped'; END$$",
     );
-    let (status, code) = told(&["status", "--postgres", &url]);
+    let (status, code) = run_json(&["status", "--postgres", &url]);
     assert!(codes(&status).contains(&"fence_strange") && code == Some(1), "{status}");
     sql(&server, status["protected"][0]["call"].as_str().expect("a statement"));
-    let (status, _) = told(&["status", "--postgres", &url]);
+    let (status, _) = run_json(&["status", "--postgres", &url]);
     assert!(!codes(&status).contains(&"trigger_disabled"), "{status}");
 }
 
@@ -199,11 +199,11 @@ fn the_tokens_that_a_removed_kit_left_are_looked_after() {
     let server = with_kit();
     let url = server.url();
     sql(&server, "CREATE ROLE app LOGIN; SELECT leasehold.seal('a', 34)");
-    told(&["remove", "--postgres", &url]);
-    let (status, _) = told(&["status", "--postgres", &url]);
+    run_json(&["remove", "--postgres", &url]);
+    let (status, _) = run_json(&["status", "--postgres", &url]);
     assert!(!codes(&status).contains(&"fence_writable"), "{status}");
     sql(&server, "GRANT UPDATE ON leasehold.fence TO app");
-    let (status, code) = told(&["status", "--postgres", &url]);
+    let (status, code) = run_json(&["status", "--postgres", &url]);
     assert!(codes(&status).contains(&"fence_writable") && code == Some(1), "{status}");
 }
 
@@ -214,8 +214,8 @@ fn who_owns_the_kit_and_who_reaches_it_as_a_member_is_told() {
     sql(&server, "CREATE ROLE dbo LOGIN; CREATE ROLE app LOGIN; CREATE ROLE clerk LOGIN");
     sql(&server, "GRANT CREATE ON DATABASE postgres TO dbo");
     let as_owner = url.replace("postgres@", "dbo@");
-    told(&["install", "--postgres", &as_owner, "--grant-to", "app"]);
-    let (status, code) = told(&["status", "--postgres", &as_owner]);
+    run_json(&["install", "--postgres", &as_owner, "--grant-to", "app"]);
+    let (status, code) = run_json(&["status", "--postgres", &as_owner]);
     assert_eq!((&status["owner"], code), (&"dbo".into(), Some(0)), "{status}");
     assert!(codes(&status).contains(&"fence_owner"), "{status}");
     assert!(!codes(&status).contains(&"fence_reachable"), "{status}");
@@ -225,7 +225,7 @@ fn who_owns_the_kit_and_who_reaches_it_as_a_member_is_told() {
     if wide {
         sql(&server, "GRANT pg_write_all_data TO app");
     }
-    let (status, code) = told(&["status", "--postgres", &url]);
+    let (status, code) = run_json(&["status", "--postgres", &url]);
     assert_eq!(code, Some(0), "a warning is no hole: {status}");
     let findings = status["findings"].to_string();
     assert!(findings.contains("clerk can change leasehold.fence as a member of dbo"), "{status}");
@@ -237,7 +237,8 @@ fn who_owns_the_kit_and_who_reaches_it_as_a_member_is_told() {
     let (code, detail, _) = refused(&["test", "--postgres", &url, "--rounds", "5"]);
     assert_eq!(code, "store_refused", "{detail}");
     assert!(detail.contains("belongs to dbo"), "{detail}");
-    let (report, _) = told(&["test", "--postgres", &as_owner, "--rounds", "20", "--only", "guard"]);
+    let (report, _) =
+        run_json(&["test", "--postgres", &as_owner, "--rounds", "20", "--only", "guard"]);
     assert_eq!(report["stopped"], Value::Null, "{report}");
 }
 

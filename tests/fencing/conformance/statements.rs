@@ -3,7 +3,9 @@
 use leasehold_harness::Value;
 use leasehold_harness::redis::Redis;
 
-use super::{CLEANUP, READ, SEAL, SETUP, codes, fence, refused, row, sql, text, told, with_kit};
+use super::{
+    CLEANUP, READ, SEAL, SETUP, codes, fence, refused, row, run_json, sql, text, with_kit,
+};
 use crate::by_tier;
 
 const GUARD: &str = "SELECT leasehold.guard(:resource, :token)";
@@ -44,7 +46,7 @@ impl Case<'_> {
             args.push("--autocommit");
         }
         args.extend(more);
-        told(&args)
+        run_json(&args)
     }
 }
 
@@ -172,13 +174,13 @@ fn statements_for_a_table_in_trigger_mode_share_their_transaction() {
             args.extend([flag, one]);
         }
     }
-    let (report, code) = told(&args);
+    let (report, code) = run_json(&args);
     assert_eq!((&report["verdict"], code), (&"fenced".into(), Some(0)), "{report}");
     assert_eq!(report["left"], serde_json::json!([]));
     assert_eq!(sql(&server, "SELECT name FROM invoice"), [""; 0], "it removed its rows");
     // Without them nothing was made, and nothing is said to be left.
     let plain = ["test", "--postgres", &url, "--read", READ, "--write", BLIND, "--setup", SETUP];
-    let (report, _) = told(&plain);
+    let (report, _) = run_json(&plain);
     assert!(report["stopped"]["detail"].to_string().contains("LH003"), "{report}");
     assert_eq!(report["left"], serde_json::json!([]), "{report}");
 }
@@ -190,11 +192,11 @@ fn what_is_wrong_with_a_test_is_named() {
     sql(&server, INVOICE);
     let blind = ["test", "--postgres", &url, "--rounds", "40", "--setup", SETUP];
     let blind = [&blind[..], &["--cleanup", CLEANUP, "--write", BLIND]].concat();
-    let (report, _) = told(&[&blind[..], &["--read", READ]].concat());
+    let (report, _) = run_json(&[&blind[..], &["--read", READ]].concat());
     assert_eq!(report["findings"][0]["code"], "no_check", "the worse one first: {report}");
     assert!(codes(&report).contains(&"no_seal"), "{report}");
     let misspelt = READ.replace(":resource", ":resourc");
-    let (report, code) = told(&[&blind[..], &["--read", &misspelt]].concat());
+    let (report, code) = run_json(&[&blind[..], &["--read", &misspelt]].concat());
     let why = report["stopped"]["detail"].as_str().unwrap_or_default();
     assert!(why.contains(":resourc meant as a parameter"), "{report}");
     assert_eq!(code, Some(64), "{report}");
@@ -235,7 +237,7 @@ fn a_resource_that_somebody_uses_is_spared() {
     ];
     args.push("--overwrite");
     args.extend(statements);
-    let (report, code) = told(&args);
+    let (report, code) = run_json(&args);
     assert_eq!(code, Some(0), "{report}");
 }
 
@@ -243,19 +245,19 @@ fn a_resource_that_somebody_uses_is_spared() {
 fn fences_and_resources_in_redis_are_named_and_spared() {
     let server = super::volatile_redis();
     let url = server.url();
-    told(&["install", "--redis", &url]);
+    run_json(&["install", "--redis", &url]);
     let mut args = vec!["test", "--redis", &url, "--rounds", by_tier("120", "200")];
     args.extend(["--read", "GET n:{:resource}"]);
     args.extend(["--seal", "FCALL leasehold_seal 1 fence:{:resource} :token"]);
     args.extend(["--write", "FCALL leasehold_set 2 fence:{:resource} n:{:resource} :token :value"]);
     args.extend(["--setup", "SET n:{:resource} 0"]);
-    let (report, _) = told(&[&args[..], &["--cleanup", "DEL n:{:resource}"]].concat());
+    let (report, _) = run_json(&[&args[..], &["--cleanup", "DEL n:{:resource}"]].concat());
     assert!(codes(&report).contains(&"fence_keys_stay"), "{report}");
     let huge = ["test", "--redis", &url, "--read", "ECHO 9223372036854775807", "--write", "PING"];
-    let (report, code) = told(&huge);
+    let (report, code) = run_json(&huge);
     assert_eq!((&report["stopped"]["code"], code), (&"usage".into(), Some(64)), "{report}");
     let named = [&args[..], &["--resource", "invoice/1"]].concat();
-    told(&named);
+    run_json(&named);
     let (code, detail, exit) = refused(&named);
     assert_eq!((code.as_str(), exit), ("usage", Some(64)), "{detail}");
     assert!(detail.contains("--overwrite"), "{detail}");
@@ -281,16 +283,16 @@ fn what_a_test_leaves_is_told() {
         READ,
     ];
     let own = ["--seal", OWN_SEAL, "--write", OWN_WRITE];
-    let (report, _) = told(&[&args[..], &own].concat());
+    let (report, _) = run_json(&[&args[..], &own].concat());
     assert!(report["left"].to_string().contains("leasehold-fence-test/4"), "{report}");
     assert!(!codes(&report).contains(&"fence_rows_stay"), "it never used the kit: {report}");
-    let (report, _) = told(&[&args[..], &own].concat());
+    let (report, _) = run_json(&[&args[..], &own].concat());
     let why = report["stopped"]["detail"].as_str().unwrap_or_default();
     assert!(why.contains("23505") && why.contains("--cleanup"), "{report}");
-    let (report, code) = told(&[&args[..], &own, &["--cleanup", CLEANUP]].concat());
+    let (report, code) = run_json(&[&args[..], &own, &["--cleanup", CLEANUP]].concat());
     assert_eq!((&report["left"], code), (&serde_json::json!([]), Some(0)), "{report}");
     let kit = ["--seal", SEAL, "--write", GUARD, "--write", BLIND, "--cleanup", CLEANUP];
-    let (report, _) = told(&[&args[..], &kit].concat());
+    let (report, _) = run_json(&[&args[..], &kit].concat());
     assert!(codes(&report).contains(&"fence_rows_stay"), "{report}");
 }
 
@@ -302,7 +304,7 @@ fn a_redis_with_a_hole_is_found_out() {
         .setting("maxmemory-policy", "allkeys-lru")
         .start();
     let url = server.url();
-    told(&["install", "--redis", &url]);
+    run_json(&["install", "--redis", &url]);
     let check = "EVAL \"if tonumber(ARGV[1]) < tonumber(redis.call('HGET', KEYS[1], 'token')) then \
          return false end return 1\" 1 fence:{:resource} :token";
     for (wanted, write) in [
@@ -314,7 +316,7 @@ fn a_redis_with_a_hole_is_found_out() {
         args.extend(["--cleanup", "DEL n:{:resource} fence:{:resource}"]);
         args.extend(["--seal", "FCALL leasehold_seal 1 fence:{:resource} :token"]);
         args.extend(write.iter().flat_map(|write| ["--write", write]));
-        let (report, code) = told(&args);
+        let (report, code) = run_json(&args);
         assert_eq!((&report["verdict"], code), (&"not_fenced".into(), Some(1)), "{report}");
         for code in [wanted, "eviction", "not_durable"] {
             assert!(codes(&report).contains(&code), "{code}: {report}");

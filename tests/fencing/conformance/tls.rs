@@ -8,7 +8,7 @@ use leasehold_harness::postgres::Postgres;
 use leasehold_harness::redis::Redis;
 use tempfile::TempDir;
 
-use super::{refused, told};
+use super::{refused, run_json};
 
 /// An authority that has signed nothing here.
 fn stranger() -> (TempDir, String) {
@@ -42,9 +42,9 @@ fn a_database_is_the_one_that_its_authority_vouches_for() {
     for mode in ["require", "verify-ca", "verify-full"] {
         let url = format!("{}?sslmode={mode}", server.url());
         let trusted = ["--postgres", &url, "--ca-file", &authority];
-        let (installed, code) = told(&[&["install"], &trusted[..]].concat());
+        let (installed, code) = run_json(&[&["install"], &trusted[..]].concat());
         assert_eq!(code, Some(0), "{mode}: {installed}");
-        let (report, code) = told(&[&["test"], &trusted[..], &RACE].concat());
+        let (report, code) = run_json(&[&["test"], &trusted[..], &RACE].concat());
         assert_eq!(code, Some(0), "{mode}: {report}");
         distrusted(&["--postgres", &url, "--ca-file", &stranger]);
         distrusted(&["--postgres", &url]);
@@ -74,9 +74,9 @@ fn a_redis_is_the_one_that_its_authority_vouches_for() {
     let (authority, (_home, stranger)) = (text(&server.authority()), stranger());
     let url = server.tls_url();
     let trusted = ["--redis", &url, "--ca-file", &authority];
-    let (installed, code) = told(&[&["install"], &trusted[..]].concat());
+    let (installed, code) = run_json(&[&["install"], &trusted[..]].concat());
     assert_eq!(code, Some(0), "{installed}");
-    let (report, code) = told(&[&["test"], &trusted[..], &RACE].concat());
+    let (report, code) = run_json(&[&["test"], &trusted[..], &RACE].concat());
     assert_eq!(code, Some(0), "{report}");
     distrusted(&["--redis", &url, "--ca-file", &stranger]);
     distrusted(&["--redis", &url]);
@@ -109,7 +109,7 @@ fn shell(dir: &Path, script: &str) {
 fn prefer_accepts_any_certificate() {
     let mut server = Postgres::start_with_tls("DNS:db.example");
     let data = server.authority().with_file_name("");
-    let installs = |url: &str| assert_eq!(told(&["install", "--postgres", url]).1, Some(0));
+    let installs = |url: &str| assert_eq!(run_json(&["install", "--postgres", url]).1, Some(0));
     installs(&format!("{}?sslmode=prefer", server.url()));
     let version_1 = "openssl req -new -newkey rsa:2048 -nodes -keyout key.pem -subj /CN=db -out csr
         openssl x509 -req -in csr -signkey key.pem -out certificate.pem";
@@ -128,7 +128,7 @@ fn a_ca_file_in_another_form_is_read_or_named() {
     std::fs::copy(server.authority(), home.path().join("ca")).expect("it can be copied");
     let [given, converted] = ["given", "converted.pem"].map(|name| text(&home.path().join(name)));
     let trusts = |file: &str| {
-        assert_eq!(told(&["install", "--redis", &url, "--ca-file", file]).1, Some(0));
+        assert_eq!(run_json(&["install", "--redis", &url, "--ca-file", file]).1, Some(0));
     };
     for (make, what) in [
         ("openssl x509 -in ca -outform DER", "in DER, not in PEM; convert it: "),

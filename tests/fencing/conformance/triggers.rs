@@ -2,7 +2,7 @@
 
 use leasehold_harness::postgres::Postgres;
 
-use super::{codes, sql, told, with_kit};
+use super::{codes, run_json, sql, with_kit};
 
 #[test]
 fn a_child_that_a_table_was_given_later_is_a_hole_and_is_not_written_through_it() {
@@ -12,32 +12,32 @@ fn a_child_that_a_table_was_given_later_is_a_hole_and_is_not_written_through_it(
     sql(&server, "SELECT leasehold.protect('bill', 'resource')");
     sql(&server, "CREATE TABLE \"Old bill\" () INHERITS (bill)");
     sql(&server, "INSERT INTO \"Old bill\" VALUES (3, 'b')");
-    let (status, code) = told(&["status", "--postgres", &url]);
+    let (status, code) = run_json(&["status", "--postgres", &url]);
     assert_eq!(code, Some(1), "{status}");
     assert!(codes(&status).contains(&"trigger_inherited"), "{status}");
     let count = "SELECT count(*) FROM bill WHERE id = 3";
-    for deed in ["UPDATE bill SET id = 4 WHERE id = 3", "DELETE FROM bill WHERE id = 3"] {
+    for statement in ["UPDATE bill SET id = 4 WHERE id = 3", "DELETE FROM bill WHERE id = 3"] {
         let block = format!(
             "DO $$ BEGIN
                 PERFORM set_config('leasehold.resource', 'a', true), set_config('leasehold.token', '10', true);
-                {deed};
+                {statement};
                 RAISE 'it was let through';
             EXCEPTION WHEN wrong_object_type THEN NULL; END $$"
         );
         sql(&server, &block);
-        assert_eq!(sql(&server, count), ["1"], "{deed}");
+        assert_eq!(sql(&server, count), ["1"], "{statement}");
     }
     sql(&server, "ALTER TABLE \"Old bill\" NO INHERIT bill");
-    let (status, code) = told(&["status", "--postgres", &url]);
+    let (status, code) = run_json(&["status", "--postgres", &url]);
     assert_eq!(code, Some(0), "{status}");
 
     // Without a column the parent guards what is written through it, and nothing else does.
     sql(&server, "SELECT leasehold.protect('bill')");
     sql(&server, "ALTER TABLE \"Old bill\" INHERIT bill");
-    let (status, code) = told(&["status", "--postgres", &url]);
+    let (status, code) = run_json(&["status", "--postgres", &url]);
     assert!(codes(&status).contains(&"trigger_inherited") && code == Some(0), "{status}");
     sql(&server, "SELECT leasehold.protect('\"Old bill\"')");
-    let (status, _) = told(&["status", "--postgres", &url]);
+    let (status, _) = run_json(&["status", "--postgres", &url]);
     assert!(!codes(&status).contains(&"trigger_inherited"), "{status}");
 }
 
@@ -51,7 +51,7 @@ fn a_trigger_that_was_dropped_is_a_hole_and_protecting_anew_closes_it() {
         CREATE TABLE low PARTITION OF bill FOR VALUES FROM (0) TO (10);
         SELECT leasehold.protect('bill', 'größe', true)",
     );
-    let shown = "SELECT format('%s %s %s %s', target, resource_column, strict, enabled)
+    let view_query = "SELECT format('%s %s %s %s', target, resource_column, strict, enabled)
         FROM leasehold.protected";
     for (trigger, table) in [
         ("leasehold_fence", "bill"),
@@ -60,13 +60,13 @@ fn a_trigger_that_was_dropped_is_a_hole_and_protecting_anew_closes_it() {
         ("leasehold_fence_truncate", "low"),
     ] {
         sql(&server, &format!("DROP TRIGGER {trigger} ON {table}"));
-        assert_eq!(sql(&server, shown), ["bill größe t f"], "{trigger}");
-        let (status, code) = told(&["status", "--postgres", &url]);
+        assert_eq!(sql(&server, view_query), ["bill größe t f"], "{trigger}");
+        let (status, code) = run_json(&["status", "--postgres", &url]);
         assert_eq!(code, Some(1), "{trigger}: {status}");
         assert!(codes(&status).contains(&"trigger_disabled"), "{trigger}: {status}");
         sql(&server, status["protected"][0]["call"].as_str().expect("a statement"));
-        assert_eq!(sql(&server, shown), ["bill größe t t"], "{trigger}");
-        let (status, code) = told(&["status", "--postgres", &url]);
+        assert_eq!(sql(&server, view_query), ["bill größe t t"], "{trigger}");
+        let (status, code) = run_json(&["status", "--postgres", &url]);
         assert_eq!(code, Some(0), "{trigger}: {status}");
     }
 }
@@ -75,13 +75,13 @@ fn a_trigger_that_was_dropped_is_a_hole_and_protecting_anew_closes_it() {
 #[track_caller]
 pub(super) fn is_mended_by_installing(server: &Postgres, code: &str) {
     let url = server.url();
-    let (status, _) = told(&["status", "--postgres", &url]);
+    let (status, _) = run_json(&["status", "--postgres", &url]);
     let findings = status["findings"].as_array().cloned().unwrap_or_default();
     let found = findings.iter().find(|finding| finding["code"] == code);
     let advice = found.and_then(|found| found["advice"].as_str()).unwrap_or_default();
     assert!(advice.contains("leasehold fence install"), "{code}: {status}");
-    told(&["install", "--postgres", &url]);
-    let (status, exit) = told(&["status", "--postgres", &url]);
+    run_json(&["install", "--postgres", &url]);
+    let (status, exit) = run_json(&["status", "--postgres", &url]);
     assert!(!codes(&status).contains(&code) && exit == Some(0), "{code}: {status}");
 }
 
@@ -90,12 +90,12 @@ fn a_fence_without_its_keeper_or_with_another_gets_it() {
     let server = with_kit();
     let other = "DROP TRIGGER keep ON leasehold.fence;
         CREATE TRIGGER keep BEFORE DELETE ON leasehold.fence EXECUTE FUNCTION leasehold.keep()";
-    for (deed, code) in [
+    for (statement, code) in [
         ("DROP TRIGGER keep ON leasehold.fence", "fence_forgets"),
         ("ALTER TABLE leasehold.fence DISABLE TRIGGER keep", "fence_forgets"),
         (other, "fence_strange"),
     ] {
-        sql(&server, deed);
+        sql(&server, statement);
         is_mended_by_installing(&server, code);
     }
 }
@@ -105,7 +105,7 @@ const BILL: &str = "CREATE TABLE bill (id int, r text, s text) PARTITION BY RANG
     CREATE TABLE low PARTITION OF bill FOR VALUES FROM (0) TO (10);
     CREATE FUNCTION nothing() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
     SELECT leasehold.protect('bill', 'r', true)";
-pub(super) const SHOWN: &str = "SELECT concat_ws(' ', target, resource_column, strict, enabled, remade) FROM leasehold.protected";
+pub(super) const PROTECTED_VIEW: &str = "SELECT concat_ws(' ', target, resource_column, strict, enabled, remade) FROM leasehold.protected";
 
 #[test]
 fn a_trigger_that_was_made_anew_with_a_condition_or_for_another_function_is_a_hole() {
@@ -146,17 +146,17 @@ fn a_trigger_that_was_made_anew_with_a_condition_or_for_another_function_is_a_ho
         ),
     ] {
         sql(&server, &format!("DROP TRIGGER {name} ON bill; CREATE TRIGGER {name} {how}"));
-        assert_eq!(sql(&server, SHOWN), ["bill r t f t"], "{name} {how}");
-        let (status, code) = told(&["status", "--postgres", &url]);
+        assert_eq!(sql(&server, PROTECTED_VIEW), ["bill r t f t"], "{name} {how}");
+        let (status, code) = run_json(&["status", "--postgres", &url]);
         assert!(codes(&status).contains(&"trigger_disabled") && code == Some(1), "{how}: {status}");
         let call = status["protected"][0]["call"].as_str().expect("a statement");
         if how.contains("FOR EACH ROW") {
             sql(&server, call);
         } else {
-            told(&["install", "--postgres", &url]);
+            run_json(&["install", "--postgres", &url]);
         }
-        assert_eq!(sql(&server, SHOWN), ["bill r t t f"], "{name} {how}");
-        assert_eq!(told(&["status", "--postgres", &url]).1, Some(0), "{name} {how}");
+        assert_eq!(sql(&server, PROTECTED_VIEW), ["bill r t t f"], "{name} {how}");
+        assert_eq!(run_json(&["status", "--postgres", &url]).1, Some(0), "{name} {how}");
     }
 }
 
@@ -167,20 +167,23 @@ fn installing_leaves_alone_what_it_cannot_know_or_may_not_touch() {
     sql(&server, BILL);
     // Whoever disabled or dropped one has done so for the owner to see, not for the next installer.
     sql(&server, "ALTER TABLE bill DISABLE TRIGGER leasehold_fence");
-    told(&["install", "--postgres", &url]);
-    assert_eq!(sql(&server, SHOWN), ["bill r t f f"]);
+    run_json(&["install", "--postgres", &url]);
+    assert_eq!(sql(&server, PROTECTED_VIEW), ["bill r t f f"]);
     sql(&server, "SELECT leasehold.unprotect('bill')");
     for name in ["leasehold_fence", "leasehold_resource_insert"] {
-        let deed = if name.contains("insert") { "AFTER INSERT" } else { "BEFORE TRUNCATE" };
-        sql(&server, &format!("CREATE TRIGGER {name} {deed} ON bill EXECUTE FUNCTION nothing()"));
+        let statement = if name.contains("insert") { "AFTER INSERT" } else { "BEFORE TRUNCATE" };
+        sql(
+            &server,
+            &format!("CREATE TRIGGER {name} {statement} ON bill EXECUTE FUNCTION nothing()"),
+        );
     }
-    let (installed, code) = told(&["install", "--postgres", &url]);
+    let (installed, code) = run_json(&["install", "--postgres", &url]);
     assert_eq!(code, Some(0), "{installed}");
-    assert_eq!(sql(&server, SHOWN), ["bill f f t"]);
-    let (status, code) = told(&["status", "--postgres", &url]);
+    assert_eq!(sql(&server, PROTECTED_VIEW), ["bill f f t"]);
+    let (status, code) = run_json(&["status", "--postgres", &url]);
     assert!(codes(&status).contains(&"trigger_disabled") && code == Some(1), "{status}");
     sql(&server, "SELECT leasehold.protect('bill', 'r')");
-    assert_eq!(sql(&server, SHOWN), ["bill r f t f"]);
+    assert_eq!(sql(&server, PROTECTED_VIEW), ["bill r f t f"]);
 }
 
 /// As a dump brings the triggers, and with whatever the caller has in its path.
@@ -199,19 +202,19 @@ fn triggers_are_known_again_from_a_dump_and_under_any_path() {
                 EXECUTE one.made;
             END LOOP;
         END $$";
-    let shown = "SET search_path = public, leasehold, pg_catalog; \
+    let view_query = "SET search_path = public, leasehold, pg_catalog; \
          SELECT concat_ws(' ', enabled, remade) FROM leasehold.protected";
     for (column, strict) in [("The r", false), ("n", true), ("b", false)] {
         sql(&server, &format!("SELECT leasehold.protect('\"Bill of (1)\"', '{column}', {strict})"));
-        assert_eq!(sql(&server, shown), ["t f"], "{column}");
+        assert_eq!(sql(&server, view_query), ["t f"], "{column}");
         sql(&server, redone);
-        assert_eq!(sql(&server, shown), ["t f"], "{column}, from a dump");
+        assert_eq!(sql(&server, view_query), ["t f"], "{column}, from a dump");
         sql(
             &server,
             &format!("ALTER TABLE \"Bill of (1)\" RENAME \"{column}\" TO \"new {column}\""),
         );
-        assert_eq!(sql(&server, shown), ["t f"], "{column}, called otherwise");
-        let (status, code) = told(&["status", "--postgres", &server.url()]);
+        assert_eq!(sql(&server, view_query), ["t f"], "{column}, called otherwise");
+        let (status, code) = run_json(&["status", "--postgres", &server.url()]);
         assert_eq!(code, Some(0), "{status}");
         sql(
             &server,

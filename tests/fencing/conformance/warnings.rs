@@ -7,12 +7,12 @@ use leasehold_harness::postgres::Postgres;
 use leasehold_harness::redis::Redis;
 use leasehold_harness::within;
 
-use super::{fence, sql, text, told, with_kit};
+use super::{fence, run_json, sql, text, with_kit};
 use crate::postgres::fixture::{KIT_2, number, run, session};
 
 /// The detail of the warning with this code in `fence status`.
 fn warning(store: &str, url: &str, code: &str) -> Option<String> {
-    let (status, _) = told(&["status", store, url]);
+    let (status, _) = run_json(&["status", store, url]);
     let findings = status["findings"].as_array().expect("a list of findings");
     let found = findings.iter().find(|finding| finding["code"] == code)?;
     assert_eq!(found["severity"], "warning", "{found}");
@@ -31,7 +31,7 @@ fn kit_2_still_works_and_its_roles_without_an_idle_limit_are_named() {
         ALTER ROLE careful SET idle_in_transaction_session_timeout = '5s'",
     );
     for command in [&["status"][..], &["test", "--rounds", "20", "--race", "paused-holder"]] {
-        let (answer, exit) = told(&[command, &["--postgres", &url]].concat());
+        let (answer, exit) = run_json(&[command, &["--postgres", &url]].concat());
         assert_eq!(exit, Some(0), "{answer}");
     }
     assert!(warning("--postgres", &url, "kit_old").is_some());
@@ -47,10 +47,10 @@ fn kit_2_still_works_and_its_roles_without_an_idle_limit_are_named() {
     sql(&server, "ALTER ROLE app SET idle_in_transaction_session_timeout = 0");
     assert_eq!(unlimited(&url).as_deref(), Some("app"));
 
-    let (removed, _) = told(&["remove", "--postgres", &url]);
+    let (removed, _) = run_json(&["remove", "--postgres", &url]);
     assert_eq!((&removed["before"], &removed["tokens"].is_u64()), (&2.into(), &true), "{removed}");
     sql(&server, KIT_2);
-    let (installed, _) = told(&["install", "--postgres", &url]);
+    let (installed, _) = run_json(&["install", "--postgres", &url]);
     assert_eq!((&installed["before"], &installed["version"]), (&2.into(), &3.into()));
     assert_eq!(unlimited(&url), None);
     assert_eq!(sql(&server, "SELECT leasehold.highest_token('a')"), ["34"]);
@@ -112,7 +112,7 @@ fn a_flag_takes_effect_or_is_named() {
         ("--lanes", &["test", "--postgres", &url, "--lanes", "2", "--resource", "a"]),
         ("--ca-file", &["status", "--postgres", &url, "--ca-file", &authority]),
     ] {
-        let said = text(&output(args).stderr);
-        assert!(said.contains(&format!("{flag} has no effect")), "{said}");
+        let output_text = text(&output(args).stderr);
+        assert!(output_text.contains(&format!("{flag} has no effect")), "{output_text}");
     }
 }

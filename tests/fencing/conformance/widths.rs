@@ -1,6 +1,6 @@
 //! Tokens of every width through the statements of a user.
 
-use super::{CLEANUP, READ, SEAL, SETUP, codes, refused, row, sql, told, with_kit};
+use super::{CLEANUP, READ, SEAL, SETUP, codes, refused, row, run_json, sql, with_kit};
 use crate::by_tier;
 
 /// How many pairs of tokens there are.
@@ -45,7 +45,7 @@ fn a_column_that_is_too_narrow_or_compares_text_is_found() {
             vec!["test", "--postgres", &url, "--rounds", by_tier("120", "400"), "--setup", SETUP];
         args.extend(["--cleanup", CLEANUP, "--read", READ, "--seal", &seal, "--write", &write]);
         args.extend(["--race", "token-widths"]);
-        let (report, code) = told(&args);
+        let (report, code) = run_json(&args);
         let widths = row(&report, "own", "token-widths");
         assert_eq!(widths["rounds"], CROSSINGS, "{kind}: {report}");
         if first.is_empty() {
@@ -76,7 +76,7 @@ fn each_test_through_the_kit_takes_all_widths_and_leaves_those_of_others_alone()
     args.extend(["--write", "UPDATE invoice SET total = :value WHERE name = :resource"]);
     args.extend(["--race", "token-widths", "--isolation", "all"]);
     for tests in ["1", "2", "3"] {
-        let (report, code) = told(&args);
+        let (report, code) = run_json(&args);
         assert_eq!((&report["verdict"], code), (&"fenced".into(), Some(0)), "{report}");
         let widths = row(&report, "own", "token-widths");
         assert_eq!((&widths["rounds"], &widths["denied"]), (&CROSSINGS.into(), &0.into()));
@@ -131,7 +131,7 @@ fn a_script_that_compares_text_or_prints_numbers_is_found() {
         args.extend(["--setup", "SET n:{:resource} 0", "--read", "GET n:{:resource}"]);
         args.extend(["--cleanup", "DEL n:{:resource} t:{:resource}"]);
         args.extend(["--seal", &seal, "--write", &write]);
-        let (report, code) = told(&args);
+        let (report, code) = run_json(&args);
         assert_eq!(row(&report, "own", "token-widths")["rounds"], CROSSINGS, "{report}");
         if first.is_empty() {
             assert_eq!((&report["verdict"], code), (&"fenced".into(), Some(0)), "{report}");

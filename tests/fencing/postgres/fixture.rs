@@ -56,21 +56,21 @@ pub(crate) async fn run(client: &Client, sql: &str) {
 }
 
 /// Runs what must pass, and gives what the server said beside its answer: severity and message.
-pub(super) async fn noticed(server: &Postgres, sql: &str) -> Vec<(String, String)> {
+pub(super) async fn collect_notices(server: &Postgres, sql: &str) -> Vec<(String, String)> {
     let (client, mut connection) =
         tokio_postgres::connect(&server.url(), NoTls).await.expect("it listens");
-    let told = tokio::spawn(async move {
-        let mut told = Vec::new();
+    let reply = tokio::spawn(async move {
+        let mut reply = Vec::new();
         while let Some(message) = poll_fn(|context| connection.poll_message(context)).await {
             if let AsyncMessage::Notice(notice) = message.expect("the server stays") {
-                told.push((notice.severity().to_owned(), notice.message().to_owned()));
+                reply.push((notice.severity().to_owned(), notice.message().to_owned()));
             }
         }
-        told
+        reply
     });
     run(&client, sql).await;
     drop(client);
-    told.await.expect("it does not panic")
+    reply.await.expect("it does not panic")
 }
 
 /// One number, or nothing where the answer is NULL.

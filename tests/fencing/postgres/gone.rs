@@ -2,7 +2,7 @@
 //! installing makes no empty fence of them, and removal takes what there is.
 
 use super::fixture::{
-    INSTALL, KIT_2, REMOVE, installed, noticed, number, refused_as, run, with_invoices,
+    INSTALL, KIT_2, REMOVE, collect_notices, installed, number, refused_as, run, with_invoices,
 };
 
 async fn reinstall(admin: &tokio_postgres::Client, kit: &str) {
@@ -15,7 +15,7 @@ async fn reinstall(admin: &tokio_postgres::Client, kit: &str) {
 async fn calls_without_their_tables_get_no_empty_fence() {
     let (_server, admin) = installed().await;
     for kit in [KIT_2, INSTALL] {
-        for (deed, told) in [
+        for (statement, message) in [
             ("DROP TABLE leasehold.fence", "table leasehold.fence is gone"),
             ("DROP TABLE leasehold.kit", "table leasehold.kit is gone"),
             ("DROP TABLE leasehold.fence, leasehold.kit", "table leasehold.fence is gone"),
@@ -34,10 +34,10 @@ async fn calls_without_their_tables_get_no_empty_fence() {
             ),
         ] {
             reinstall(&admin, kit).await;
-            run(&admin, &format!("SELECT leasehold.seal('a', 50); {deed}")).await;
+            run(&admin, &format!("SELECT leasehold.seal('a', 50); {statement}")).await;
             let error = admin.batch_execute(INSTALL).await.expect_err("it would be an empty fence");
             let error = error.as_db_error().expect("the server says it");
-            assert_eq!((error.code().code(), error.message()), ("55000", told), "{deed}");
+            assert_eq!((error.code().code(), error.message()), ("55000", message), "{statement}");
             let hint = error.hint().expect("what to do");
             let known = hint.contains("anew: ") || hint.contains("are there: ");
             let Some((_, undo)) = hint.rsplit_once(": ").filter(|_| known) else {
@@ -95,16 +95,20 @@ async fn a_fence_alone_goes_on_with_its_tokens() {
 async fn what_is_gone_without_loss_is_made_anew() {
     let (_server, admin) = installed().await;
     run(&admin, "SELECT leasehold.seal('a', 50)").await;
-    for deed in [
+    for statement in [
         "DROP FUNCTION leasehold.guard(text, bigint)",
         "DROP FUNCTION leasehold.version()",
         "DROP VIEW leasehold.protected; DROP FUNCTION leasehold.tables_protected()",
         "DROP FUNCTION leasehold.keep() CASCADE",
     ] {
-        run(&admin, deed).await;
+        run(&admin, statement).await;
         run(&admin, INSTALL).await;
-        assert_eq!(refused_as(&admin, "SELECT leasehold.guard('a', 33)").await, "LH001", "{deed}");
-        assert_eq!(refused_as(&admin, "DELETE FROM leasehold.fence").await, "23001", "{deed}");
+        assert_eq!(
+            refused_as(&admin, "SELECT leasehold.guard('a', 33)").await,
+            "LH001",
+            "{statement}"
+        );
+        assert_eq!(refused_as(&admin, "DELETE FROM leasehold.fence").await, "23001", "{statement}");
     }
 }
 
@@ -116,37 +120,37 @@ async fn removal_takes_what_there_is_and_says_what_is_left() {
         "the leasehold kit is removed, and the highest tokens of 1 resources are forgotten";
     const NONE: &str = "the leasehold kit is removed; there was no table leasehold.fence any more, and no token to forget";
     let (server, admin) = installed().await;
-    for (deed, kept, forgotten) in [
+    for (statement, kept, forgotten) in [
         ("DROP TABLE leasehold.fence", None, NONE),
         ("DROP TABLE leasehold.kit", Some(KEPT), FORGOTTEN),
         ("DROP TABLE leasehold.fence, leasehold.kit", None, NONE),
         ("DROP VIEW leasehold.protected; DROP FUNCTION leasehold.version()", Some(KEPT), FORGOTTEN),
     ] {
-        for (forget, told) in [("no", kept), ("yes", Some(forgotten))] {
+        for (forget, message) in [("no", kept), ("yes", Some(forgotten))] {
             reinstall(&admin, INSTALL).await;
-            run(&admin, &format!("SELECT leasehold.seal('a', 34); {deed}")).await;
-            let Some(told) = told else {
+            run(&admin, &format!("SELECT leasehold.seal('a', 34); {statement}")).await;
+            let Some(message) = message else {
                 // What is left is the only mark that there were tokens: no empty fence takes its place.
                 for script in [REMOVE, INSTALL] {
-                    assert_eq!(refused_as(&admin, script).await, "55000", "{deed}");
+                    assert_eq!(refused_as(&admin, script).await, "55000", "{statement}");
                 }
                 continue;
             };
             let set = format!("SET leasehold.forget_tokens = '{forget}'");
-            let notices = noticed(&server, &format!("{set}; {REMOVE}")).await;
-            let notices: Vec<_> = notices.iter().map(|(_, told)| told.as_str()).collect();
-            assert_eq!(notices, [told], "{deed}");
+            let notices = collect_notices(&server, &format!("{set}; {REMOVE}")).await;
+            let notices: Vec<_> = notices.iter().map(|(_, message)| message.as_str()).collect();
+            assert_eq!(notices, [message], "{statement}");
             let calls =
                 "SELECT count(*) FROM pg_proc WHERE pronamespace = to_regnamespace('leasehold')";
-            let keeper = i64::from(told == KEPT);
-            assert_eq!(number(&admin, calls).await, Some(keeper), "{deed}, {forget}");
+            let keeper = i64::from(message == KEPT);
+            assert_eq!(number(&admin, calls).await, Some(keeper), "{statement}, {forget}");
             let fence = "SELECT count(*) FROM pg_class WHERE oid = to_regclass('leasehold.fence')";
-            assert_eq!(number(&admin, fence).await, Some(keeper), "{deed}, {forget}");
+            assert_eq!(number(&admin, fence).await, Some(keeper), "{statement}, {forget}");
             let schema = "SELECT count(*) FROM pg_namespace WHERE nspname = 'leasehold'";
             let left = i64::from(forget == "no");
-            assert_eq!(number(&admin, schema).await, Some(left), "{deed}, {forget}");
+            assert_eq!(number(&admin, schema).await, Some(left), "{statement}, {forget}");
             // What is removed once more was removed before.
-            let again = noticed(&server, REMOVE).await;
+            let again = collect_notices(&server, REMOVE).await;
             assert!(!again[0].1.contains("kit is removed"), "{again:?}");
         }
     }

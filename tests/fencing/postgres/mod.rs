@@ -7,6 +7,7 @@
 
 mod crash;
 pub(crate) mod fixture;
+pub(crate) mod foreign;
 mod frozen;
 mod gone;
 mod isolation;
@@ -15,7 +16,6 @@ mod races;
 mod reach;
 mod refusals;
 pub(crate) mod roles;
-pub(crate) mod strange;
 mod triggers;
 mod upgrade;
 mod waits;

@@ -224,13 +224,13 @@ async fn a_name_from_a_column_with_another_collation_is_the_same_name() {
 async fn the_fence_forgets_nothing_by_accident() {
     let (_server, admin) = installed().await;
     run(&admin, "SELECT leasehold.seal('a', 5)").await;
-    for deed in [
+    for statement in [
         "DELETE FROM leasehold.fence",
         "TRUNCATE leasehold.fence",
         "DELETE FROM leasehold.fence WHERE false",
     ] {
-        assert_eq!(refused_as(&admin, deed).await, "23001", "{deed}");
-        let even_so = format!("SET session_replication_role = replica; {deed}");
+        assert_eq!(refused_as(&admin, statement).await, "23001", "{statement}");
+        let even_so = format!("SET session_replication_role = replica; {statement}");
         assert_eq!(refused_as(&admin, &even_so).await, "23001", "{even_so}");
         run(&admin, "RESET session_replication_role").await;
     }

@@ -13,7 +13,7 @@ async fn usage_on_the_schema_is_enough_and_gives_no_way_to_the_table() {
     run(&app, "SELECT leasehold.seal('a', 5); SELECT leasehold.guard('a', 5); SELECT leasehold.guard('a', 5, true)").await;
     assert_eq!(number(&app, "SELECT leasehold.highest_token('a')").await, Some(5));
     run(&app, "SELECT leasehold.version(); SELECT * FROM leasehold.protected").await;
-    for deed in [
+    for statement in [
         "SELECT * FROM leasehold.fence",
         "UPDATE leasehold.fence SET token = 1",
         "DELETE FROM leasehold.fence",
@@ -22,7 +22,7 @@ async fn usage_on_the_schema_is_enough_and_gives_no_way_to_the_table() {
         "SELECT leasehold.refuse_token('a', 1, false)",
         "CREATE FUNCTION leasehold.guard(text, integer) RETURNS bigint LANGUAGE sql AS 'SELECT 1::bigint'",
     ] {
-        assert_eq!(refused_as(&app, deed).await, "42501", "{deed}");
+        assert_eq!(refused_as(&app, statement).await, "42501", "{statement}");
     }
 }
 
@@ -221,9 +221,9 @@ async fn a_superuser_removes_the_kit_of_another_role_and_runs_nothing_of_it() {
     .await;
     let app = session_as(&server, "app").await;
     let error = app.batch_execute(super::fixture::REMOVE).await.expect_err("it is not its own");
-    let told = error.as_db_error().expect("the server says it");
-    assert_eq!(told.code().code(), "42501");
-    assert!(told.hint().is_some_and(|hint| hint.contains("dbo")), "{told:?}");
+    let reply = error.as_db_error().expect("the server says it");
+    assert_eq!(reply.code().code(), "42501");
+    assert!(reply.hint().is_some_and(|hint| hint.contains("dbo")), "{reply:?}");
     run(&admin, "SET leasehold.unprotect = 'yes'").await;
     run(&admin, super::fixture::REMOVE).await;
     // What would run functions of dbo is not read.
@@ -329,13 +329,13 @@ async fn default_privileges_hand_nothing_of_the_kit_over() {
     run(&admin, "GRANT USAGE ON SCHEMA leasehold TO app").await;
     let app = session_as(&server, "app").await;
     run(&app, "SELECT leasehold.seal('a', 34); SELECT * FROM leasehold.protected").await;
-    for deed in [
+    for statement in [
         "UPDATE leasehold.fence SET token = 1",
         "UPDATE leasehold.kit SET version = 9",
         "CREATE FUNCTION leasehold.guard(text, integer) RETURNS bigint LANGUAGE sql AS 'SELECT 1::bigint'",
         "SELECT leasehold.check_request('a', 1, 'exclusive')",
     ] {
-        assert_eq!(refused_as(&app, deed).await, "42501", "{deed}");
+        assert_eq!(refused_as(&app, statement).await, "42501", "{statement}");
     }
 }
 

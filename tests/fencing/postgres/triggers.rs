@@ -5,7 +5,7 @@ use leasehold_harness::postgres::Postgres;
 use tokio_postgres::Client;
 
 use super::fixture::{
-    backend, noticed, number, refused, refused_as, refused_then_over, run, session, state,
+    backend, collect_notices, number, refused, refused_as, refused_then_over, run, session, state,
     until_blocked, with_invoices, with_token,
 };
 
@@ -347,14 +347,15 @@ async fn protecting_less_than_before_warns_and_a_column_that_is_no_text_is_told(
         ("'invoice'", None),
     ];
     for (arguments, wanted) in calls {
-        let told = noticed(&server, &format!("SELECT leasehold.protect({arguments})")).await;
+        let reply =
+            collect_notices(&server, &format!("SELECT leasehold.protect({arguments})")).await;
         let Some((severity, message)) = wanted else {
-            assert_eq!(told, [], "{arguments}");
+            assert_eq!(reply, [], "{arguments}");
             continue;
         };
-        assert_eq!(told.len(), 1, "{arguments}: {told:?}");
-        assert_eq!(told[0].0, severity, "{told:?}");
-        assert!(told[0].1.contains(message), "{arguments}: {told:?}");
+        assert_eq!(reply.len(), 1, "{arguments}: {reply:?}");
+        assert_eq!(reply[0].0, severity, "{reply:?}");
+        assert!(reply[0].1.contains(message), "{arguments}: {reply:?}");
     }
     // The last call counts.
     let sql =

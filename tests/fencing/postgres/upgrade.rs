@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use leasehold_harness::postgres::Postgres;
 
 use super::fixture::{
-    INSTALL, KIT_2, REMOVE, installed, noticed, number, refused, refused_as, run, session, state,
-    with_invoices, with_token,
+    INSTALL, KIT_2, REMOVE, collect_notices, installed, number, refused, refused_as, run, session,
+    state, with_invoices, with_token,
 };
 
 #[tokio::test]
@@ -87,7 +87,7 @@ async fn kit_2_is_upgraded_under_an_open_transaction_and_keeps_tokens_rights_and
     .await;
     run(&holder, "SET ROLE app; PREPARE guard AS SELECT leasehold.guard('a', 34)").await;
     run(&holder, "BEGIN; EXECUTE guard").await;
-    assert_eq!(noticed(&server, INSTALL).await, []);
+    assert_eq!(collect_notices(&server, INSTALL).await, []);
     run(&holder, "COMMIT; BEGIN; EXECUTE guard").await;
     let limit = "SELECT setting::bigint FROM pg_settings WHERE name ~ '^idle_in_transaction'";
     assert_eq!(number(&holder, limit).await, Some(30_000));
@@ -194,14 +194,14 @@ async fn a_column_that_took_the_old_name_does_not_get_the_guard() {
     .await;
     let rightful = with_token("invoice/1", 5, "UPDATE invoice SET total = 1 WHERE id = 1");
     for _ in 0..2 {
-        let told = noticed(&server, INSTALL).await;
-        assert_eq!(told.len(), 1, "{told:?}");
-        assert_eq!(told[0].0, "WARNING", "{told:?}");
-        assert!(told[0].1.contains("judged by column \"before\""), "{told:?}");
+        let reply = collect_notices(&server, INSTALL).await;
+        assert_eq!(reply.len(), 1, "{reply:?}");
+        assert_eq!(reply[0].0, "WARNING", "{reply:?}");
+        assert!(reply[0].1.contains("judged by column \"before\""), "{reply:?}");
         run(&admin, &rightful).await;
     }
     run(&admin, "SELECT leasehold.protect('invoice', 'before')").await;
-    assert_eq!(noticed(&server, INSTALL).await, []);
+    assert_eq!(collect_notices(&server, INSTALL).await, []);
     run(&admin, &rightful).await;
     // A column that was renamed, and whose name nobody took, keeps the guard when a trigger is mended.
     run(
@@ -211,7 +211,7 @@ async fn a_column_that_took_the_old_name_does_not_get_the_guard() {
             EXECUTE FUNCTION leasehold.misplaced('before')",
     )
     .await;
-    assert_eq!(noticed(&server, INSTALL).await, []);
+    assert_eq!(collect_notices(&server, INSTALL).await, []);
     let mended =
         "SELECT count(*) FROM leasehold.protected WHERE enabled AND resource_column = 'after'";
     assert_eq!(number(&admin, mended).await, Some(1));

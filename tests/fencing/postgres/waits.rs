@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::fixture::{
-    INSTALL, REMOVE, backend, installed, noticed, number, run, session, state, until_blocked,
-    with_invoices,
+    INSTALL, REMOVE, backend, collect_notices, installed, number, run, session, state,
+    until_blocked, with_invoices,
 };
 
 /// Far more than the scripts wait on their own.
@@ -39,9 +39,9 @@ async fn a_locked_table_holds_up_nobody_who_is_about_others() {
             Some(locked.await.expect("it does not panic"))
         };
         run(&admin, "SET lock_timeout = '2s'").await;
-        let told = noticed(&server, &format!("SET lock_timeout = '2s'; {INSTALL}")).await;
-        assert!(told.iter().all(|(_, what)| what.contains("is locked by somebody")), "{told:?}");
-        assert!(told[0].1.starts_with("public.a"), "{told:?}");
+        let reply = collect_notices(&server, &format!("SET lock_timeout = '2s'; {INSTALL}")).await;
+        assert!(reply.iter().all(|(_, what)| what.contains("is locked by somebody")), "{reply:?}");
+        assert!(reply[0].1.starts_with("public.a"), "{reply:?}");
         run(&admin, "SELECT leasehold.protect('b', 'r', true)").await;
         let known =
             "SELECT count(*) FROM leasehold.protected WHERE target = 'b'::regclass AND enabled";
@@ -75,9 +75,9 @@ async fn installing_leaves_a_table_that_is_in_use() {
     }
     let busy = session(&server).await;
     run(&busy, "BEGIN; LOCK TABLE a IN ROW EXCLUSIVE MODE").await;
-    let told = noticed(&server, INSTALL).await;
-    assert_eq!(told.len(), 1, "{told:?}");
-    assert!(told[0].1.starts_with("public.a has triggers"), "{told:?}");
+    let reply = collect_notices(&server, INSTALL).await;
+    assert_eq!(reply.len(), 1, "{reply:?}");
+    assert!(reply[0].1.starts_with("public.a has triggers"), "{reply:?}");
     let remade = "SELECT count(*) FROM leasehold.protected WHERE remade";
     assert_eq!(number(&admin, remade).await, Some(1));
     run(&busy, "COMMIT").await;
@@ -105,8 +105,9 @@ async fn installing_waits_once_for_all_tables_that_are_in_use() {
     let busy = session(&server).await;
     let all = (0..TABLES).map(|table| format!("t{table}")).collect::<Vec<_>>().join(", ");
     run(&busy, &format!("BEGIN; LOCK TABLE {all} IN ROW EXCLUSIVE MODE")).await;
-    let told = noticed(&server, &format!("SET statement_timeout = '50s'; {INSTALL}")).await;
-    assert_eq!(told.len(), TABLES, "{told:?}");
+    let reply =
+        collect_notices(&server, &format!("SET statement_timeout = '50s'; {INSTALL}")).await;
+    assert_eq!(reply.len(), TABLES, "{reply:?}");
 }
 
 /// With a session that sets no limit of its own: everybody else would queue behind the call.

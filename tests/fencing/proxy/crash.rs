@@ -59,7 +59,7 @@ fn what_the_upstream_may_take_for_an_answer_is_waited_out_as_well() {
     proxy.kill9();
     // For longer than it settles, or the lock lasts.
     let waits = |proxy: &Proxy| {
-        assert!(proxy.metric("held_seconds") > 3_000.0, "{}", proxy.said());
+        assert!(proxy.metric("held_seconds") > 3_000.0, "{}", proxy.log());
         begin_put(proxy, "/a", "r", 34).finish().problem(503, "older_in_flight");
         assert!(upstream.try_accept().is_none());
     };
@@ -133,7 +133,7 @@ fn a_stop_waits_for_a_write_whose_client_is_gone() {
     eventually("nobody new is let in", || TcpStream::connect(addr).is_err());
     link.answer("201 Created", "");
     assert!(proxy.ended().success());
-    assert!(!proxy.said().contains("in flight"), "{}", proxy.said());
+    assert!(!proxy.log().contains("in flight"), "{}", proxy.log());
 }
 
 #[test]
@@ -145,8 +145,8 @@ fn a_stop_waits_for_what_settles_within_its_time() {
     link.request();
     drop(link);
     client.finish().problem(502, "upstream_failed");
-    assert!(proxy.stop().success(), "{}", proxy.said());
-    assert!(!proxy.said().contains("in flight"), "{}", proxy.said());
+    assert!(proxy.stop().success(), "{}", proxy.log());
+    assert!(!proxy.log().contains("in flight"), "{}", proxy.log());
     proxy.set("--upstream-settle", "1h");
     proxy.start_again();
     // It would wait for an hour.
@@ -171,9 +171,9 @@ fn a_start_on_a_file_that_cannot_be_opened_says_why() {
 fn a_write_that_never_settles_is_asked_for_with_a_warning() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url()).flag("--upstream-settle", "0s").start();
-    assert!(proxy.said().contains("--upstream-settle is 0s"), "{}", proxy.said());
+    assert!(proxy.log().contains("--upstream-settle is 0s"), "{}", proxy.log());
     let proxy = trusting(&super::service(), &nginx.url()).start();
-    assert!(!proxy.said().contains("--upstream-settle"), "{}", proxy.said());
+    assert!(!proxy.log().contains("--upstream-settle"), "{}", proxy.log());
 }
 
 #[test]
@@ -212,11 +212,11 @@ fn a_successor_on_another_directory_trusts_nobody_from_before() {
 
     // It is told once, with what is to be done.
     let warning = "had another data directory";
-    let said = proxy.said();
-    assert!(said.contains(warning) && said.contains("--check-tokens on"), "{said}");
+    let log = proxy.log();
+    assert!(log.contains(warning) && log.contains("--check-tokens on"), "{log}");
     proxy.kill9();
     proxy.start_again();
-    assert!(!proxy.said().contains(warning), "{}", proxy.said());
+    assert!(!proxy.log().contains(warning), "{}", proxy.log());
 }
 
 #[test]
@@ -237,7 +237,7 @@ fn a_record_that_does_not_reach_back_is_no_proof_of_order() {
         grants(&service, &lock) == 0
     });
     proxy.start_again();
-    assert!(proxy.said().contains("was not left in order"), "{}", proxy.said());
+    assert!(proxy.log().contains("was not left in order"), "{}", proxy.log());
     assert!(proxy.metric("held_seconds") > 0.0);
 }
 
@@ -247,9 +247,9 @@ fn a_stop_after_the_lock_was_lost_speaks_of_no_writes() {
     let mut proxy = trusting(&service, &nginx.url()).flag("--lock-ttl", "1s").start();
     service.kill9();
     eventually("the lock is lost", || proxy.ops("/readyz").status == 503);
-    eventually("and known to be", || proxy.said().contains("is lost: no more writes"));
-    assert!(proxy.stop().success(), "{}", proxy.said());
-    assert!(proxy.said().contains("could not be told"), "{}", proxy.said());
+    eventually("and known to be", || proxy.log().contains("is lost: no more writes"));
+    assert!(proxy.stop().success(), "{}", proxy.log());
+    assert!(proxy.log().contains("could not be told"), "{}", proxy.log());
 }
 
 #[test]
@@ -260,9 +260,9 @@ fn a_start_after_a_kill_says_what_it_found_and_raises_no_alarm() {
     for _ in 0..2 {
         proxy.kill9();
         proxy.start_again();
-        let said = proxy.said();
-        assert!(said.contains("did not give the lock back"), "{said}");
-        assert!(!said.contains("another data directory") && !said.contains("is a copy"), "{said}");
+        let log = proxy.log();
+        assert!(log.contains("did not give the lock back"), "{log}");
+        assert!(!log.contains("another data directory") && !log.contains("is a copy"), "{log}");
     }
 }
 
@@ -295,9 +295,9 @@ fn a_stop_before_all_has_settled_says_so_and_speaks_of_no_writes_of_its_own() {
     proxy.kill9();
     proxy.start_again();
     assert!(proxy.stop().success());
-    let said = proxy.said();
-    assert!(said.contains("before the writes from before its start had settled"), "{said}");
-    assert!(!said.contains("in flight"), "{said}");
+    let log = proxy.log();
+    assert!(log.contains("before the writes from before its start had settled"), "{log}");
+    assert!(!log.contains("in flight"), "{log}");
     // The next one waits as well: nothing is known better.
     proxy.set("--wait-max", "100ms");
     proxy.start_again();

@@ -29,7 +29,7 @@ fn one_upstream_has_one_lock_however_its_address_is_written() {
     let url = |host: &str| format!("http://{host}:{port}");
     let proxy = trusting(&service, &url("127.1")).start();
     let held = format!("holds the lock fence-proxy/{}\n", upstream.url());
-    assert!(proxy.said().contains(&held), "{}", proxy.said());
+    assert!(proxy.log().contains(&held), "{}", proxy.log());
     for host in ["127.0.0.1", "0x7f000001", "[::ffff:127.0.0.1]", "127.0.0.1."] {
         let refused = trusting(&service, &url(host)).refused();
         assert_eq!(refused.status.code(), Some(75), "{host}: {}", refused.output);
@@ -102,7 +102,7 @@ fn a_copy_to_the_last_bit_takes_the_lock_over_and_does_not_share_it() {
     let began = Instant::now();
     let copy = proxy.start_copy();
     assert!(holder(&service, &nginx) > Some(first));
-    assert!(copy.said().contains("did not give the lock back"), "{}", copy.said());
+    assert!(copy.log().contains("did not give the lock back"), "{}", copy.log());
     eventually("the first one has lost it", || proxy.ops("/readyz").status == 503);
     begin_put(&proxy, "/a", "r", 33).finish().problem(503, "not_ready");
     // What the first one may have in flight is waited for, and that it learns of its end.
@@ -173,7 +173,7 @@ fn a_name_that_fits_into_no_lock_is_refused_at_once() {
     assert!(refused.output.contains("--upstream-name"), "{}", refused.output);
     let mut longest = proxy(494).start();
     assert!(longest.stop().success());
-    assert!(!longest.said().contains("could not be told"), "{}", longest.said());
+    assert!(!longest.log().contains("could not be told"), "{}", longest.log());
 }
 
 #[test]
@@ -192,8 +192,8 @@ fn a_start_that_its_settings_forbid_leaves_nothing_behind() {
     assert_eq!(refused.status.code(), Some(64), "{}", refused.output);
     proxy.set("--upstream-name", "short");
     proxy.start_again();
-    let said = proxy.said();
-    assert!(!said.contains("is a copy") && !said.contains("another data directory"), "{said}");
+    let log = proxy.log();
+    assert!(!log.contains("is a copy") && !log.contains("another data directory"), "{log}");
 }
 
 #[test]
@@ -204,8 +204,8 @@ fn a_first_start_that_was_refused_binds_its_directory_to_no_upstream() {
     assert_eq!(refused.status.code(), Some(75), "{}", refused.output);
     proxy.set("--upstream", &free.url());
     proxy.start_again();
-    let said = proxy.said();
-    assert!(!said.contains("is a copy") && !said.contains("another data directory"), "{said}");
+    let log = proxy.log();
+    assert!(!log.contains("is a copy") && !log.contains("another data directory"), "{log}");
     assert_eq!(begin_put(&proxy, "/a", "r", 1).finish().status, 201);
 }
 

@@ -214,8 +214,8 @@ impl Proxy {
     }
 
     /// What the one that runs has said, or the one that ran last.
-    pub(super) fn said(&self) -> String {
-        said(&self.home.path().join("output.log"))
+    pub(super) fn log(&self) -> String {
+        log(&self.home.path().join("output.log"))
     }
 
     pub(super) fn data(&self) -> PathBuf {
@@ -262,9 +262,9 @@ impl Running {
         let mut child = command.spawn().expect("the binary is there");
         let addresses = within(PATIENCE, "the proxy listens or exits", || {
             if let Some(status) = child.try_wait().expect("the process is ours") {
-                return Some(Err(Refused { status, output: said(output) }));
+                return Some(Err(Refused { status, output: log(output) }));
             }
-            announced(&said(output)).map(Ok)
+            announced(&log(output)).map(Ok)
         });
         let (addr, ops) = addresses?;
         Ok(Self { child, output: output.to_owned(), addr, ops })
@@ -277,16 +277,16 @@ impl Drop for Running {
         // Both fail only when it is gone already.
         let _ = self.child.kill();
         let _ = self.child.wait();
-        let said = said(&self.output);
+        let log = log(&self.output);
         if std::thread::panicking() {
-            eprintln!("--- what the proxy said ---\n{said}");
+            eprintln!("--- what the proxy said ---\n{log}");
         } else {
-            assert!(!said.contains("panicked at"), "the proxy panicked:\n{said}");
+            assert!(!log.contains("panicked at"), "the proxy panicked:\n{log}");
         }
     }
 }
 
-fn said(output: &Path) -> String {
+fn log(output: &Path) -> String {
     String::from_utf8_lossy(&fs::read(output).unwrap_or_default()).into_owned()
 }
 
@@ -299,9 +299,9 @@ pub(super) fn copy_files(from: &Path, to: &Path) {
 }
 
 /// Where clients come in, and where health and metrics are.
-fn announced(said: &str) -> Option<(SocketAddr, SocketAddr)> {
+fn announced(log: &str) -> Option<(SocketAddr, SocketAddr)> {
     let address = |before: &str| {
-        let (line, _) = said.split_once(before)?.1.split_once('\n')?;
+        let (line, _) = log.split_once(before)?.1.split_once('\n')?;
         line.parse().ok()
     };
     Some((address("listening on http://")?, address("health and metrics on http://")?))

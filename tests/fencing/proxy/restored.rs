@@ -66,7 +66,7 @@ fn what_may_be_in_flight_from_before_a_restore_is_waited_for() {
     first.kill9();
     restore(&mut service, &file);
     let proxy = patient(&service, &upstream).start();
-    assert!(proxy.said().contains("was restored or recovered"), "{}", proxy.said());
+    assert!(proxy.log().contains("was restored or recovered"), "{}", proxy.log());
     waits(&proxy, &upstream, 34);
 }
 
@@ -109,9 +109,9 @@ fn a_directory_from_before_a_restore_takes_nothing_on_record_for_the_whole_story
 
     first.turn_to(&service);
     first.start_again();
-    let said = first.said();
-    assert!(said.contains("this data directory was used with the cluster"), "{said}");
-    assert!(said.contains("was not left in order") && !said.contains("lower tokens"), "{said}");
+    let log = first.log();
+    assert!(log.contains("this data directory was used with the cluster"), "{log}");
+    assert!(log.contains("was not left in order") && !log.contains("lower tokens"), "{log}");
     write(&first, older, "older again").problem(412, "unknown_token");
     assert_eq!(nginx.stored("a"), Some(b"newer".to_vec()));
     let newest = grant(&service, "r");
@@ -119,8 +119,8 @@ fn a_directory_from_before_a_restore_takes_nothing_on_record_for_the_whole_story
     assert!(first.stop().success());
     // From here on the directory goes by the service that was restored.
     first.start_again();
-    let said = first.said();
-    assert!(!said.contains("was used with") && !said.contains("not left in order"), "{said}");
+    let log = first.log();
+    assert!(!log.contains("was used with") && !log.contains("not left in order"), "{log}");
     assert_eq!(write(&first, newest, "newest again").status, 204);
     // A new directory knows less, and is told no more.
     assert!(first.stop().success());
@@ -164,10 +164,10 @@ fn stays_refused(begin: impl FnOnce(&mut Server, &Path, u64)) {
 
     first.turn_to(&service);
     first.start_again();
-    let said = first.said();
-    assert!(said.contains("this data directory was used with the cluster"), "{said}");
-    assert!(said.contains("gives out lower tokens than were seen here"), "{said}");
-    assert!(!said.contains("nothing is to be done"), "{said}");
+    let log = first.log();
+    assert!(log.contains("this data directory was used with the cluster"), "{log}");
+    assert!(log.contains("gives out lower tokens than were seen here"), "{log}");
+    assert!(!log.contains("nothing is to be done"), "{log}");
     // After a stop in order, and after another end: neither start knows better.
     for kill in [false, true] {
         if kill {
@@ -177,7 +177,7 @@ fn stays_refused(begin: impl FnOnce(&mut Server, &Path, u64)) {
         eventually("nothing is held any more", || first.metric("held_seconds") == 0.0);
         assert!(first.stop().success());
         first.start_again();
-        assert!(!first.said().contains("not left in order"), "{}", first.said());
+        assert!(!first.log().contains("not left in order"), "{}", first.log());
         write(&first, older, "older again").problem(412, "unknown_token");
         assert_eq!(nginx.stored("a"), Some(b"newer".to_vec()));
     }

@@ -51,7 +51,7 @@ fn another_directory_waits_even_after_an_orderly_stop() {
     passes(&first, &upstream, 33);
     assert!(first.stop().success());
     standby.start_again();
-    assert!(!standby.said().contains("did not give the lock back"), "{}", standby.said());
+    assert!(!standby.log().contains("did not give the lock back"), "{}", standby.log());
     waits(&standby, &upstream, 34);
 }
 
@@ -67,8 +67,8 @@ fn a_start_while_the_service_is_away_leaves_nothing_to_be_waited_for() {
     service.restart();
     proxy.turn_to(&service);
     proxy.start_again();
-    let said = proxy.said();
-    assert!(!said.contains("did not give the lock back") && !said.contains("another"), "{said}");
+    let log = proxy.log();
+    assert!(!log.contains("did not give the lock back") && !log.contains("another"), "{log}");
     passes(&proxy, &upstream, 34);
 }
 
@@ -85,7 +85,7 @@ fn a_successor_with_shorter_times_waits_for_as_long_as_the_one_before_it_said() 
         .flag("--lock-ttl", "1s")
         .flag("--wait-max", "4s")
         .start();
-    assert!(short.said().contains("wait=7200s"), "{}", short.said());
+    assert!(short.log().contains("wait=7200s"), "{}", short.log());
     waits(&short, &upstream, 34);
 }
 
@@ -95,7 +95,7 @@ fn a_stop_that_the_service_cannot_be_told_of_ends_and_the_next_start_waits() {
     let mut proxy = patient(&service, &upstream).start();
     service.kill9();
     assert!(proxy.stop().success());
-    assert!(proxy.said().contains("the service could not be told"), "{}", proxy.said());
+    assert!(proxy.log().contains("the service could not be told"), "{}", proxy.log());
     service.restart();
     proxy.turn_to(&service);
     proxy.start_again();

@@ -30,10 +30,10 @@ fn variables_of_kubernetes_are_ignored_and_a_misspelt_one_is_a_warning() {
     }
     let proxy = builder.variable("LEASEHOLD_FENCE_PROXY_WAIT_MAXX", "secret").start();
     eventually("it warns", || {
-        proxy.said().contains(r#""variable":"LEASEHOLD_FENCE_PROXY_WAIT_MAXX""#)
+        proxy.log().contains(r#""variable":"LEASEHOLD_FENCE_PROXY_WAIT_MAXX""#)
     });
-    let said = proxy.said();
-    assert!(said.matches("LEASEHOLD_").count() == 1 && !said.contains("secret"), "{said}");
+    let log = proxy.log();
+    assert!(log.matches("LEASEHOLD_").count() == 1 && !log.contains("secret"), "{log}");
 }
 
 #[test]
@@ -79,10 +79,10 @@ fn a_setting_or_a_token_without_effect_is_a_warning() {
         assert_eq!(begin_put(&proxy, path, "a", 34).finish().status, 201);
     }
     for warning in ["--upstream-ca has no effect", "--checks-max has no effect", "\"/invoice/1\""] {
-        eventually(warning, || proxy.said().contains(warning));
+        eventually(warning, || proxy.log().contains(warning));
     }
-    let said = proxy.said();
-    assert!(!said.contains("/invoices/1") && !said.contains("--check-timeout"), "{said}");
+    let log = proxy.log();
+    assert!(!log.contains("/invoices/1") && !log.contains("--check-timeout"), "{log}");
 }
 
 #[test]
@@ -91,6 +91,6 @@ fn the_refusal_of_a_stale_token_names_a_new_service() {
     let proxy = trusting(&service, &nginx.url()).start();
     assert_eq!(begin_put(&proxy, "/a", "a", 5000).finish().status, 201);
     let refusal = begin_put(&proxy, "/a", "a", 1).finish();
-    let said = String::from_utf8_lossy(&refusal.body);
-    assert!(refusal.status == 412 && said.contains("leasehold serve --token-floor N"), "{said}");
+    let log = String::from_utf8_lossy(&refusal.body);
+    assert!(refusal.status == 412 && log.contains("leasehold serve --token-floor N"), "{log}");
 }

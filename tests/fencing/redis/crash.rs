@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use leasehold_harness::redis::Redis;
 use leasehold_harness::{Random, within};
 
-use super::{Connection, DATA, FENCE, beaten, fenced};
+use super::{Connection, DATA, FENCE, assert_outranked, fenced};
 
 #[tokio::test]
 async fn a_seal_that_was_acknowledged_survives_a_kill() {
@@ -21,7 +21,7 @@ async fn a_seal_that_was_acknowledged_survives_a_kill() {
 
     let mut redis = Connection::open(&server).await;
     assert_eq!(redis.highest().await, Some(34));
-    beaten(redis.set(33, "late").await, "STALETOKEN", 33, 34);
+    assert_outranked(redis.set(33, "late").await, "STALETOKEN", 33, 34);
     assert_eq!(redis.data().await.as_deref(), Some("old"));
     redis.set(34, "new").await.expect("the new holder goes on");
 }
@@ -37,7 +37,7 @@ async fn a_token_that_was_used_up_stays_used_up_after_a_kill() {
 
     let mut redis = Connection::open(&server).await;
     let again = redis.call::<()>("leasehold_set", &[FENCE, DATA], &once).await;
-    beaten(again, "TOKENUSED", 34, 34);
+    assert_outranked(again, "TOKENUSED", 34, 34);
 }
 
 /// Every write carries a token of its own as its value, so fence and data must say the same.

@@ -2,7 +2,7 @@
 
 use redis::Value;
 
-use super::{Connection, DATA, FENCE, beaten, fenced, fenced_in_memory, refused};
+use super::{Connection, DATA, FENCE, assert_outranked, fenced, fenced_in_memory, refused};
 
 /// Everything that the library has written or that was there, to show that nothing changed.
 async fn everything(redis: &mut Connection) -> Vec<(String, Vec<u8>)> {
@@ -208,13 +208,13 @@ async fn a_command_that_fails_on_the_data_says_so_and_uses_nothing_up() {
     assert_eq!(set.await.expect_err("no time to live").code(), Some("ERR"));
 
     assert_eq!(redis.highest().await, Some(34));
-    beaten(redis.seal(33).await, "STALETOKEN", 33, 34);
+    assert_outranked(redis.seal(33).await, "STALETOKEN", 33, 34);
     assert_eq!(redis.run(&["LRANGE", list, "0", "-1"]).await, Ok(vec!["a".to_owned()]));
     assert_eq!(redis.data().await, None);
     let call = redis.call::<u64>("leasehold_call", &keys, &["once", "34", "RPUSH", "b"]).await;
     assert_eq!(call, Ok(2), "the token is not used up");
     let call = redis.call::<u64>("leasehold_call", &keys, &["once", "34", "RPUSH", "c"]).await;
-    beaten(call, "TOKENUSED", 34, 34);
+    assert_outranked(call, "TOKENUSED", 34, 34);
 }
 
 #[tokio::test]

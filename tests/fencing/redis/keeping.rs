@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use leasehold_harness::eventually;
 use leasehold_harness::redis::Redis;
 
-use super::{Connection, FENCE, LIBRARY, beaten, fenced, fenced_in_memory};
+use super::{Connection, FENCE, LIBRARY, assert_outranked, fenced, fenced_in_memory};
 
 /// Functions are replaced between two calls, never in the middle of one.
 #[tokio::test(flavor = "multi_thread")]
@@ -49,7 +49,7 @@ async fn a_removal_keeps_the_tokens_for_whoever_comes_back() {
     server.restart();
     let mut redis = Connection::open(&server).await;
     redis.load(LIBRARY).await;
-    beaten(redis.set(33, "late").await, "STALETOKEN", 33, 34);
+    assert_outranked(redis.set(33, "late").await, "STALETOKEN", 33, 34);
 }
 
 #[tokio::test]
@@ -112,7 +112,7 @@ async fn a_replica_has_the_tokens_and_refuses_writes() {
     assert_eq!(write.code(), Some("READONLY"), "{write}");
 
     replica.run::<()>(&["REPLICAOF", "NO", "ONE"]).await.expect("a failover by hand");
-    beaten(replica.set(33, "late").await, "STALETOKEN", 33, 34);
+    assert_outranked(replica.set(33, "late").await, "STALETOKEN", 33, 34);
     replica.set(35, "next").await.expect("the promoted one takes writes");
     assert_eq!(replica.data().await.as_deref(), Some("next"));
 }

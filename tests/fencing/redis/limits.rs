@@ -3,7 +3,7 @@
 use leasehold_harness::redis::Redis;
 use redis::Value;
 
-use super::{Answer, Connection, DATA, FENCE, LIBRARY, beaten, fenced, fenced_in_memory};
+use super::{Connection, DATA, FENCE, LIBRARY, Reply, assert_outranked, fenced, fenced_in_memory};
 
 /// The user of the guide: functions on both, what the library does to fences, what the application
 /// does to its data.
@@ -24,7 +24,7 @@ async fn limited(server: &Redis, admin: &mut Connection, rights: &[&str]) -> Con
 }
 
 #[track_caller]
-fn denied<T: std::fmt::Debug>(answer: Answer<T>) {
+fn denied<T: std::fmt::Debug>(answer: Reply<T>) {
     let error = answer.expect_err("it is denied");
     // Redis has more than one way to say so: inside of a function it begins differently.
     let text = error.to_string();
@@ -38,7 +38,7 @@ async fn a_limited_user_writes_through_the_library_and_cannot_take_it_or_a_fence
     let mut app = limited(&server, &mut admin, &RIGHTS).await;
     assert_eq!(app.seal(33).await, Ok(None));
     app.set(34, "new").await.expect("it may write its data");
-    beaten(app.set(33, "late").await, "STALETOKEN", 33, 34);
+    assert_outranked(app.set(33, "late").await, "STALETOKEN", 33, 34);
 
     denied(app.run::<Value>(&["DEL", FENCE]).await);
     denied(app.run::<Value>(&["EXPIRE", FENCE, "1"]).await);
@@ -108,7 +108,7 @@ async fn without_memory_nothing_is_sealed_and_things_can_still_be_deleted() {
     assert_eq!(redis.set(34, "x").await.expect_err("no memory").code(), Some("OOM"));
     assert_eq!(redis.highest().await, Some(33));
     let stale = redis.call::<u64>("leasehold_del", &[FENCE, DATA], &["32"]).await;
-    beaten(stale, "STALETOKEN", 32, 33);
+    assert_outranked(stale, "STALETOKEN", 32, 33);
     assert_eq!(redis.call("leasehold_del", &[FENCE, DATA], &["33"]).await, Ok(1));
 }
 
@@ -143,7 +143,7 @@ async fn in_a_cluster_fence_and_data_share_the_slot_of_their_braces() {
     redis.load(LIBRARY).await;
 
     redis.set(34, "new").await.expect("one slot");
-    beaten(redis.set(33, "late").await, "STALETOKEN", 33, 34);
+    assert_outranked(redis.set(33, "late").await, "STALETOKEN", 33, 34);
     let keys = [FENCE, "invoice:42"];
     let apart = redis.call::<()>("leasehold_set", &keys, &["34", "x"]).await;
     assert_eq!(apart.expect_err("two slots").code(), Some("CROSSSLOT"));
@@ -158,6 +158,6 @@ async fn both_protocols_get_the_same_answers() {
     assert_eq!(redis.highest().await, None);
     assert_eq!(redis.seal(33).await, Ok(None));
     assert_eq!(redis.seal(34).await, Ok(Some(33)));
-    beaten(redis.set(33, "late").await, "STALETOKEN", 33, 34);
+    assert_outranked(redis.set(33, "late").await, "STALETOKEN", 33, 34);
     redis.set(34, "new").await.expect("a holder");
 }

@@ -36,7 +36,7 @@ async fn with_library(redis: Redis) -> (Redis, Connection) {
 }
 
 /// What a function or a command answered.
-type Answer<T> = Result<T, RedisError>;
+type Reply<T> = Result<T, RedisError>;
 
 /// A connection that nobody shares.
 struct Connection(MultiplexedConnection);
@@ -55,7 +55,7 @@ impl Connection {
     }
 
     /// One command, given as its words.
-    async fn run<T: FromRedisValue>(&mut self, words: &[impl ToRedisArgs]) -> Answer<T> {
+    async fn run<T: FromRedisValue>(&mut self, words: &[impl ToRedisArgs]) -> Reply<T> {
         let mut command = redis::Cmd::new();
         for word in words {
             command.arg(word);
@@ -69,7 +69,7 @@ impl Connection {
         function: &str,
         keys: &[&str],
         args: &[&str],
-    ) -> Answer<T> {
+    ) -> Reply<T> {
         let mut command = redis::cmd("FCALL");
         command.arg(function).arg(keys.len()).arg(keys).arg(args);
         command.query_async(&mut self.0).await
@@ -81,11 +81,11 @@ impl Connection {
         assert_eq!(name, "leasehold");
     }
 
-    async fn seal(&mut self, token: u64) -> Answer<Option<u64>> {
+    async fn seal(&mut self, token: u64) -> Reply<Option<u64>> {
         self.call("leasehold_seal", &[FENCE], &[&token.to_string()]).await
     }
 
-    async fn set(&mut self, token: u64, value: &str) -> Answer<()> {
+    async fn set(&mut self, token: u64, value: &str) -> Reply<()> {
         self.call("leasehold_set", &[FENCE, DATA], &[&token.to_string(), value]).await
     }
 
@@ -100,7 +100,7 @@ impl Connection {
 
 /// The word and the JSON of a refusal.
 #[track_caller]
-fn refusal<T: std::fmt::Debug>(answer: Answer<T>) -> (String, Value) {
+fn refusal<T: std::fmt::Debug>(answer: Reply<T>) -> (String, Value) {
     let error = answer.expect_err("it is refused");
     let word = error.code().unwrap_or_default().to_owned();
     let json = error.detail().unwrap_or_default();
@@ -110,7 +110,7 @@ fn refusal<T: std::fmt::Debug>(answer: Answer<T>) -> (String, Value) {
 
 /// A refusal that names the resource and both tokens, and nothing else.
 #[track_caller]
-fn beaten<T: std::fmt::Debug>(answer: Answer<T>, word: &str, token: u64, highest: u64) {
+fn assert_outranked<T: std::fmt::Debug>(answer: Reply<T>, word: &str, token: u64, highest: u64) {
     let code = if word == "STALETOKEN" { "stale_token" } else { "token_used" };
     let expected = json!({
         "code": code, "resource": "invoice/42", "token": token, "highest_token": highest
@@ -120,7 +120,7 @@ fn beaten<T: std::fmt::Debug>(answer: Answer<T>, word: &str, token: u64, highest
 
 /// A refusal that names no tokens, by its word.
 #[track_caller]
-fn refused<T: std::fmt::Debug>(answer: Answer<T>, word: &str) {
+fn refused<T: std::fmt::Debug>(answer: Reply<T>, word: &str) {
     let (found, json) = refusal(answer);
     assert_eq!(found, word, "{json}");
     let code = json["code"].as_str().expect("a code").replace('_', "").to_uppercase();

@@ -10,7 +10,7 @@ use leasehold_harness::Random;
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
-use super::{Answer, Connection, DATA, FENCE, beaten, fenced, fenced_in_memory};
+use super::{Connection, DATA, FENCE, Reply, assert_outranked, fenced, fenced_in_memory};
 
 /// Rounds of seal, read and write, over all holders.
 fn rounds() -> u64 {
@@ -77,7 +77,7 @@ async fn a_write_and_a_seal_that_arrive_together_agree_on_who_was_first() {
             assert_eq!(seen, Some(format!("from {old}")), "the new holder read too early");
             before += 1;
         } else {
-            beaten(written, "STALETOKEN", old, old + 1);
+            assert_outranked(written, "STALETOKEN", old, old + 1);
             assert_ne!(seen, Some(format!("from {old}")));
             after += 1;
         }
@@ -169,7 +169,7 @@ async fn a_token_that_may_write_once_does_so_once_from_many_connections() {
                     assert_eq!(count, token);
                     passed += 1;
                 }
-                refused => beaten(refused, "TOKENUSED", token, token),
+                refused => assert_outranked(refused, "TOKENUSED", token, token),
             }
         }
         assert_eq!(passed, 1, "{token}");
@@ -276,7 +276,7 @@ async fn one_round(
     manner: Manner,
     token: u64,
     random: &mut Random,
-) -> Answer<()> {
+) -> Reply<()> {
     if manner == Manner::SealReadWrite {
         redis.seal(token).await?;
     }

@@ -2,7 +2,7 @@
 
 use leasehold_harness::json;
 
-use super::{DATA, FENCE, beaten, fenced, refusal, refused};
+use super::{DATA, FENCE, assert_outranked, fenced, refusal, refused};
 
 #[tokio::test]
 async fn a_stale_write_is_refused_and_names_both_tokens() {
@@ -10,7 +10,7 @@ async fn a_stale_write_is_refused_and_names_both_tokens() {
     redis.set(33, "old").await.expect("the first holder writes");
     redis.set(34, "new").await.expect("the next holder writes");
 
-    beaten(redis.set(33, "late").await, "STALETOKEN", 33, 34);
+    assert_outranked(redis.set(33, "late").await, "STALETOKEN", 33, 34);
 
     assert_eq!(redis.data().await.as_deref(), Some("new"));
     assert_eq!(redis.highest().await, Some(34));
@@ -25,12 +25,12 @@ async fn every_kind_of_write_refuses_a_stale_token_and_changes_nothing() {
 
     let keys = [FENCE, data];
     let hset = redis.call::<u64>("leasehold_hset", &keys, &["33", "sum", "6"]).await;
-    beaten(hset, "STALETOKEN", 33, 34);
+    assert_outranked(hset, "STALETOKEN", 33, 34);
     let del = redis.call::<u64>("leasehold_del", &keys, &["33"]).await;
-    beaten(del, "STALETOKEN", 33, 34);
+    assert_outranked(del, "STALETOKEN", 33, 34);
     let call = redis.call::<u64>("leasehold_call", &keys, &["33", "HINCRBY", "sum", "1"]).await;
-    beaten(call, "STALETOKEN", 33, 34);
-    beaten(redis.seal(33).await, "STALETOKEN", 33, 34);
+    assert_outranked(call, "STALETOKEN", 33, 34);
+    assert_outranked(redis.seal(33).await, "STALETOKEN", 33, 34);
 
     let sum: String = redis.run(&["HGET", data, "sum"]).await.expect("it is still there");
     assert_eq!(sum, "5");
@@ -73,7 +73,7 @@ async fn a_seal_alone_shuts_out_the_older_holder() {
     let (_redis, mut redis) = fenced().await;
     assert_eq!(redis.seal(33).await, Ok(None));
     assert_eq!(redis.seal(34).await, Ok(Some(33)), "it tells what there was before");
-    beaten(redis.set(33, "late").await, "STALETOKEN", 33, 34);
+    assert_outranked(redis.set(33, "late").await, "STALETOKEN", 33, 34);
     assert_eq!(redis.data().await, None);
 }
 
@@ -81,7 +81,7 @@ async fn a_seal_alone_shuts_out_the_older_holder() {
 async fn a_new_holder_is_let_in_without_a_seal_and_shuts_out_the_older_one() {
     let (_redis, mut redis) = fenced().await;
     redis.set(34, "new").await.expect("a guard raises the fence as well");
-    beaten(redis.seal(33).await, "STALETOKEN", 33, 34);
+    assert_outranked(redis.seal(33).await, "STALETOKEN", 33, 34);
 }
 
 #[tokio::test]
@@ -93,15 +93,15 @@ async fn once_lets_a_token_through_once() {
     once.expect("the first use");
 
     let again = redis.call::<()>("leasehold_set", &keys, &["once", "34", "second"]).await;
-    beaten(again, "TOKENUSED", 34, 34);
+    assert_outranked(again, "TOKENUSED", 34, 34);
     let other = redis.call::<u64>("leasehold_del", &keys, &["exclusive", "once", "34"]).await;
-    beaten(other, "TOKENUSED", 34, 34);
+    assert_outranked(other, "TOKENUSED", 34, 34);
     assert_eq!(redis.data().await.as_deref(), Some("first"));
 
     redis.set(34, "third").await.expect("only `once` counts uses");
     redis.seal(35).await.expect("the next holder");
     let stale = redis.call::<()>("leasehold_set", &keys, &["once", "34", "fourth"]).await;
-    beaten(stale, "STALETOKEN", 34, 35);
+    assert_outranked(stale, "STALETOKEN", 34, 35);
     let next = redis.call::<()>("leasehold_set", &keys, &["once", "35", "fifth"]).await;
     next.expect("the next holder's first use");
 }

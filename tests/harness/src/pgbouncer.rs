@@ -28,21 +28,21 @@ impl PgBouncer {
     /// Starts one with these lines of `pgbouncer.ini`, such as `pool_mode = transaction`.
     #[track_caller]
     pub fn start(server: &Postgres, settings: &[&str]) -> Self {
-        let mut said = String::new();
+        let mut output = String::new();
         for _ in 0..START_ATTEMPTS {
             let mut pooler = Self::spawn(server, settings);
             let ready = within(START_PATIENCE, "PgBouncer is ready or exits", || {
                 if pooler.child.try_wait().expect("the process is ours").is_some() {
                     return Some(false);
                 }
-                pooler.said().contains("process up").then_some(true)
+                pooler.output().contains("process up").then_some(true)
             });
             if ready {
                 return pooler;
             }
-            said = pooler.said();
+            output = pooler.output();
         }
-        panic!("PgBouncer does not start:\n{said}");
+        panic!("PgBouncer does not start:\n{output}");
     }
 
     fn spawn(server: &Postgres, settings: &[&str]) -> Self {
@@ -70,7 +70,7 @@ impl PgBouncer {
         format!("postgres://postgres@127.0.0.1:{}/postgres", self.port)
     }
 
-    fn said(&self) -> String {
+    fn output(&self) -> String {
         fs::read_to_string(self.home.path().join("output.log")).unwrap_or_default()
     }
 }
@@ -82,7 +82,7 @@ impl Drop for PgBouncer {
         let _ = self.child.kill();
         let _ = self.child.wait();
         if std::thread::panicking() {
-            eprintln!("--- what PgBouncer said ---\n{}", self.said());
+            eprintln!("--- what PgBouncer said ---\n{}", self.output());
         }
     }
 }

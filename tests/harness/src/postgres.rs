@@ -95,7 +95,7 @@ impl Postgres {
     }
 
     /// Everything that it has said since it was made.
-    pub fn said(&self) -> String {
+    pub fn output(&self) -> String {
         String::from_utf8_lossy(&fs::read(self.log()).unwrap_or_default()).into_owned()
     }
 
@@ -124,7 +124,7 @@ impl Postgres {
             }
             self.port = 0;
         }
-        panic!("PostgreSQL does not start:\n{}", self.said());
+        panic!("PostgreSQL does not start:\n{}", self.output());
     }
 
     /// Whether it has become ready; otherwise it has ended.
@@ -132,13 +132,13 @@ impl Postgres {
         if self.port == 0 {
             self.port = free_port();
         }
-        let said_before = self.said().len();
+        let logged_before = self.output().len();
         let mut child = self.command().spawn().expect("PostgreSQL can be started");
         let ready = within(START_PATIENCE, "PostgreSQL is ready or exits", || {
             if child.try_wait().expect("the process is ours").is_some() {
                 return Some(false);
             }
-            self.said().get(said_before..)?.contains(READY).then_some(true)
+            self.output().get(logged_before..)?.contains(READY).then_some(true)
         });
         self.child = ready.then_some(child);
         ready
@@ -177,7 +177,7 @@ impl Drop for Postgres {
             let _ = child.wait();
         }
         if std::thread::panicking() {
-            eprintln!("--- what PostgreSQL said ---\n{}", self.said());
+            eprintln!("--- what PostgreSQL said ---\n{}", self.output());
         }
     }
 }

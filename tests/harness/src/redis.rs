@@ -169,8 +169,8 @@ impl Process {
             if within(START_PATIENCE, "Redis answers or exits", || process.settled()) {
                 return process;
             }
-            let said = process.said();
-            assert!(said.contains("Address already in use"), "Redis did not start:\n{said}");
+            let output = process.output();
+            assert!(output.contains("Address already in use"), "Redis did not start:\n{output}");
         }
         panic!("no port was free in {PORTS_TRIED} tries");
     }
@@ -208,11 +208,11 @@ impl Process {
             return Some(false);
         }
         // Another process on this port would answer as well, so its own word is asked for, too.
-        let announced = self.said().contains("eady to accept connections");
+        let announced = self.output().contains("eady to accept connections");
         (announced && answers(self.addr)).then_some(true)
     }
 
-    fn said(&self) -> String {
+    fn output(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.output).unwrap_or_default()).into_owned()
     }
 }
@@ -224,7 +224,7 @@ impl Drop for Process {
         let _ = self.child.kill();
         let _ = self.child.wait();
         if std::thread::panicking() {
-            eprintln!("--- what Redis said ---\n{}", self.said());
+            eprintln!("--- what Redis said ---\n{}", self.output());
         }
     }
 }

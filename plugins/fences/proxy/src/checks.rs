@@ -1,9 +1,9 @@
 //! Asking the service whether it ever issued a token, so that nobody can invent one.
 
+use crate::fencing::Fencing;
 use crate::metrics::Metrics;
 use crate::problem::{Code, Problem};
 use crate::settings::Limits;
-use crate::shown::Shown;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared, WeakShared};
 use leasehold_client::Client;
@@ -20,7 +20,7 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// How many good answers are kept in mind; beyond, all are asked about again.
 const GOOD_MAX: usize = 10_000;
 
-type Asked = BoxFuture<'static, Result<(), Problem>>;
+type PendingCheck = BoxFuture<'static, Result<(), Problem>>;
 
 #[derive(Debug)]
 pub(crate) struct Checks {
@@ -33,9 +33,9 @@ pub(crate) struct Checks {
     good: Mutex<HashMap<String, u64>>,
     /// Until then another proxy may still let newer tokens through, and no answer stays good.
     distrust_until: Mutex<Option<Instant>>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// Those who ask the same at the same time share one answer.
-    asked: Mutex<HashMap<Shown, WeakShared<Asked>>>,
+    pending: Mutex<HashMap<Fencing, WeakShared<PendingCheck>>>,
     metrics: Arc<Metrics>,
     /// How long a question may wait for its turn, and then for its answer.
     within: Duration,
@@ -49,9 +49,9 @@ impl Checks {
             suspect_below: AtomicU64::new(0),
             good: Mutex::default(),
             distrust_until: Mutex::new(None),
-            places: Arc::new(Semaphore::new(limits.checks_max)),
+            permits: Arc::new(Semaphore::new(limits.checks_max)),
             within: limits.check_timeout,
-            asked: Mutex::default(),
+            pending: Mutex::default(),
             metrics: Arc::clone(metrics),
         }
     }
@@ -73,10 +73,10 @@ impl Checks {
     }
 
     /// Whether the service has to be asked before this goes on, although the fence let it through.
-    pub(crate) fn is_suspect(&self, shown: &Shown) -> bool {
+    pub(crate) fn is_suspect(&self, fencing: &Fencing) -> bool {
         let below = self.suspect_below.load(Ordering::Acquire);
-        let is_good = || self.good.lock().get(&shown.resource) == Some(&shown.token);
-        self.on && shown.token < below && !is_good()
+        let is_good = || self.good.lock().get(&fencing.resource) == Some(&fencing.token);
+        self.on && fencing.token < below && !is_good()
     }
 
     fn distrusts(&self) -> bool {
@@ -84,14 +84,15 @@ impl Checks {
     }
 
     /// Keeps in mind what the service said, as far as it stays true.
-    fn remember(&self, shown: &Shown, asked_below: u64) {
+    fn remember(&self, fencing: &Fencing, asked_below: u64) {
         let mut good = self.good.lock();
         // Raised meanwhile: the answer may be older than what raised it.
-        if shown.token < asked_below && self.suspect_below.load(Ordering::Acquire) == asked_below {
+        if fencing.token < asked_below && self.suspect_below.load(Ordering::Acquire) == asked_below
+        {
             if good.len() >= GOOD_MAX {
                 good.clear();
             }
-            good.insert(shown.resource.clone(), shown.token);
+            good.insert(fencing.resource.clone(), fencing.token);
         }
     }
 
@@ -102,75 +103,75 @@ impl Checks {
 
     /// Whether the service has to be asked before this is let through. `highest` is what the
     /// fence has seen.
-    pub(crate) fn is_new(&self, shown: &Shown, highest: Option<u64>) -> bool {
-        let unseen = highest.is_none_or(|highest| shown.token > highest);
-        self.on && (unseen || self.distrusts() || self.is_suspect(shown))
+    pub(crate) fn is_new(&self, fencing: &Fencing, highest: Option<u64>) -> bool {
+        let unseen = highest.is_none_or(|highest| fencing.token > highest);
+        self.on && (unseen || self.distrusts() || self.is_suspect(fencing))
     }
 
     /// Good only if it is the highest token of its resource that the service has issued.
-    pub(crate) async fn check(&self, shown: &Shown) -> Result<(), Problem> {
+    pub(crate) async fn check(&self, fencing: &Fencing) -> Result<(), Problem> {
         if self.distrusts() {
-            self.suspect_below(shown.token.saturating_add(1));
+            self.suspect_below(fencing.token.saturating_add(1));
         }
         let trusted = !self.distrusts();
         let below = self.suspect_below.load(Ordering::Acquire);
-        let asked = self.ask(shown);
-        let verdict = asked.await;
+        let pending = self.ask(fencing);
+        let verdict = pending.await;
         if trusted && verdict.is_ok() {
-            self.remember(shown, below);
+            self.remember(fencing, below);
         }
-        let mut all = self.asked.lock();
+        let mut all = self.pending.lock();
         if all
-            .get(shown)
-            .is_some_and(|asked| asked.upgrade().is_none_or(|asked| asked.peek().is_some()))
+            .get(fencing)
+            .is_some_and(|pending| pending.upgrade().is_none_or(|pending| pending.peek().is_some()))
         {
-            all.remove(shown);
+            all.remove(fencing);
         }
         verdict
     }
 
-    fn ask(&self, shown: &Shown) -> Shared<Asked> {
-        let mut all = self.asked.lock();
-        if let Some(asked) = all.get(shown).and_then(WeakShared::upgrade)
-            && asked.peek().is_none()
+    fn ask(&self, fencing: &Fencing) -> Shared<PendingCheck> {
+        let mut all = self.pending.lock();
+        if let Some(pending) = all.get(fencing).and_then(WeakShared::upgrade)
+            && pending.peek().is_none()
         {
-            return asked;
+            return pending;
         }
         // Those whose askers went away before the answer came.
-        all.retain(|_, asked| asked.upgrade().is_some());
+        all.retain(|_, pending| pending.upgrade().is_some());
         let question = ask(
             self.client.clone(),
-            Arc::clone(&self.places),
+            Arc::clone(&self.permits),
             self.within,
-            shown.clone(),
+            fencing.clone(),
             Arc::clone(&self.metrics),
         );
-        let asked = question.boxed().shared();
-        if let Some(weak) = asked.downgrade() {
-            all.insert(shown.clone(), weak);
+        let pending = question.boxed().shared();
+        if let Some(weak) = pending.downgrade() {
+            all.insert(fencing.clone(), weak);
         }
-        asked
+        pending
     }
 }
 
 async fn ask(
     client: Client,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     within: Duration,
-    shown: Shown,
+    fencing: Fencing,
     metrics: Arc<Metrics>,
 ) -> Result<(), Problem> {
     // Never closed, so it is late or there.
-    let verdict = match timeout(within, places.acquire_owned()).await {
+    let verdict = match timeout(within, permits.acquire_owned()).await {
         Err(_) => {
             let why = format!("too many others were asked about for {} ms", within.as_millis());
-            Err(unavailable(&shown, &why).retry_after(AGAIN))
+            Err(unavailable(&fencing, &why).retry_after(AGAIN))
         }
         Ok(_place) => {
             let _asking = metrics.asking();
-            match client.fence_check(&shown.resource, shown.token).await {
-                Ok(checked) => judge(&shown, checked.highest_token),
-                Err(error) => Err(unavailable(&shown, &error.to_string())
+            match client.fence_check(&fencing.resource, fencing.token).await {
+                Ok(checked) => judge(&fencing, checked.highest_token),
+                Err(error) => Err(unavailable(&fencing, &error.to_string())
                     .retry_after(error.retry_after().unwrap_or(AGAIN))),
             }
         }
@@ -179,20 +180,20 @@ async fn ask(
     verdict
 }
 
-fn unavailable(shown: &Shown, why: &str) -> Problem {
+fn unavailable(fencing: &Fencing, why: &str) -> Problem {
     let detail =
         format!("the service could not be asked about the token, and nothing was written: {why}");
-    Problem::about(Code::CheckUnavailable, &shown.resource, shown.token, detail)
+    Problem::about(Code::CheckUnavailable, &fencing.resource, fencing.token, detail)
 }
 
-fn judge(shown: &Shown, highest: Option<u64>) -> Result<(), Problem> {
+fn judge(fencing: &Fencing, highest: Option<u64>) -> Result<(), Problem> {
     match highest {
-        Some(highest) if shown.token == highest => Ok(()),
-        Some(highest) if shown.token < highest => {
-            Err(Problem::stale(&shown.resource, shown.token, highest))
+        Some(highest) if fencing.token == highest => Ok(()),
+        Some(highest) if fencing.token < highest => {
+            Err(Problem::stale(&fencing.resource, fencing.token, highest))
         }
         highest => {
-            let (resource, token) = (&shown.resource, shown.token);
+            let (resource, token) = (&fencing.resource, fencing.token);
             let detail = match highest {
                 Some(_) => format!("no exclusive grant of {resource} with token {token} is known"),
                 None => format!(
@@ -200,7 +201,8 @@ fn judge(shown: &Shown, highest: Option<u64>) -> Result<(), Problem> {
                      gave out none with it, or may have lost a newer one, as by a restore"
                 ),
             };
-            let problem = Problem::about(Code::UnknownToken, &shown.resource, shown.token, detail);
+            let problem =
+                Problem::about(Code::UnknownToken, &fencing.resource, fencing.token, detail);
             Err(Problem { highest_token: highest, ..problem })
         }
     }
@@ -215,8 +217,8 @@ mod tests {
 
     #[test]
     fn only_the_highest_that_was_issued_is_good() {
-        let shown = Shown { resource: "a".to_owned(), token: 34 };
-        let judged = |highest| judge(&shown, highest).map_err(|problem| problem.code);
+        let fencing = Fencing { resource: "a".to_owned(), token: 34 };
+        let judged = |highest| judge(&fencing, highest).map_err(|problem| problem.code);
         assert_eq!(judged(Some(34)), Ok(()));
         assert_eq!(judged(Some(35)), Err(Code::StaleToken));
         assert_eq!(judged(Some(33)), Err(Code::UnknownToken));
@@ -226,16 +228,16 @@ mod tests {
     #[tokio::test]
     async fn those_who_ask_the_same_at_the_same_time_share_one_answer() {
         let (service, checks) = checks().await;
-        let shown = |token| Shown { resource: "a".to_owned(), token };
-        let (good, stale) = (shown(34), shown(33));
-        let asked = (0..50).map(|_| checks.check(&good)).collect::<Vec<_>>();
-        assert!(join_all(asked).await.iter().all(Result::is_ok));
+        let fencing = |token| Fencing { resource: "a".to_owned(), token };
+        let (good, stale) = (fencing(34), fencing(33));
+        let pending = (0..50).map(|_| checks.check(&good)).collect::<Vec<_>>();
+        assert!(join_all(pending).await.iter().all(Result::is_ok));
         assert_eq!(service.received().len(), 1);
         assert_eq!(
             checks.check(&stale).await.map_err(|problem| problem.code),
             Err(Code::StaleToken)
         );
-        assert!(checks.asked.lock().is_empty());
+        assert!(checks.pending.lock().is_empty());
         // Nobody was told to remember the answer: that is for the fence.
         assert!(checks.check(&good).await.is_ok());
         assert_eq!(service.received().len(), 3);
@@ -247,13 +249,13 @@ mod tests {
         let limits = Limits::default();
         let metrics = Metrics::new(&limits).expect("metrics");
         let checks = Checks::new(&client, true, &limits, &metrics);
-        let shown = Shown { resource: "a".to_owned(), token: 34 };
-        assert!(checks.is_new(&shown, None) && checks.is_new(&shown, Some(33)));
-        assert!(!checks.is_new(&shown, Some(34)));
+        let fencing = Fencing { resource: "a".to_owned(), token: 34 };
+        assert!(checks.is_new(&fencing, None) && checks.is_new(&fencing, Some(33)));
+        assert!(!checks.is_new(&fencing, Some(34)));
         checks.suspect_below(35);
-        assert!(checks.is_new(&shown, Some(34)));
+        assert!(checks.is_new(&fencing, Some(34)));
         checks.suspect_below(2);
-        assert!(checks.is_new(&shown, Some(34)), "it never goes down");
+        assert!(checks.is_new(&fencing, Some(34)), "it never goes down");
     }
 
     async fn checks() -> (Fake, Checks) {
@@ -271,14 +273,14 @@ mod tests {
     #[tokio::test]
     async fn a_token_from_before_is_asked_about_once() {
         let (_service, checks) = checks().await;
-        let shown = |resource: &str, token| Shown { resource: resource.to_owned(), token };
+        let fencing = |resource: &str, token| Fencing { resource: resource.to_owned(), token };
         checks.suspect_below(100);
-        let (good, stale) = (shown("a", 34), shown("b", 33));
+        let (good, stale) = (fencing("a", 34), fencing("b", 33));
         assert!(checks.is_new(&good, Some(34)) && checks.is_suspect(&good));
         assert!(checks.check(&good).await.is_ok() && checks.check(&stale).await.is_err());
         assert!(!checks.is_new(&good, Some(34)) && !checks.is_suspect(&good));
         // Not another one of the resource, nor one that is not good.
-        assert!(checks.is_suspect(&shown("a", 33)) && checks.is_suspect(&stale));
+        assert!(checks.is_suspect(&fencing("a", 33)) && checks.is_suspect(&stale));
         checks.suspect_below(100);
         assert!(!checks.is_suspect(&good));
         checks.suspect_below(101);
@@ -288,12 +290,12 @@ mod tests {
     #[tokio::test]
     async fn no_answer_stays_good_while_another_proxy_may_go_on() {
         let (_service, checks) = checks().await;
-        let shown = Shown { resource: "a".to_owned(), token: 34 };
+        let fencing = Fencing { resource: "a".to_owned(), token: 34 };
         checks.distrust_for(Duration::ZERO);
         for _ in 0..2 {
-            assert!(checks.is_new(&shown, Some(34)));
-            assert!(checks.check(&shown).await.is_ok());
-            assert!(checks.is_suspect(&shown), "it is asked about again before it goes on");
+            assert!(checks.is_new(&fencing, Some(34)));
+            assert!(checks.check(&fencing).await.is_ok());
+            assert!(checks.is_suspect(&fencing), "it is asked about again before it goes on");
         }
     }
 }

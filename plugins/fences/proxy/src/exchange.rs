@@ -52,7 +52,7 @@ pub(crate) struct Exchange {
     began: AtomicBool,
     body_done: AtomicBool,
     answer_done: AtomicBool,
-    turn: Mutex<Turn>,
+    awaited: Mutex<Awaited>,
     cut: OnceLock<Cut>,
     metrics: Arc<Metrics>,
     runtime: Handle,
@@ -60,7 +60,7 @@ pub(crate) struct Exchange {
 
 /// Whose turn it is to move.
 #[derive(Debug, Clone, Copy)]
-enum Turn {
+enum Awaited {
     Client,
     Upstream { since: Instant },
 }
@@ -74,7 +74,7 @@ impl Exchange {
             began: AtomicBool::new(false),
             body_done: AtomicBool::new(false),
             answer_done: AtomicBool::new(false),
-            turn: Mutex::new(Turn::Upstream { since: Instant::now() }),
+            awaited: Mutex::new(Awaited::Upstream { since: Instant::now() }),
             cut: OnceLock::new(),
             metrics: Arc::clone(metrics),
             runtime: Handle::current(),
@@ -83,7 +83,7 @@ impl Exchange {
 
     /// Whether it may be begun, or go on, at this moment. Looks at the clock, so that a process
     /// that was frozen knows it before anything else of it has run.
-    pub(crate) fn may_go_on(&self) -> Result<(), Problem> {
+    pub(crate) fn check_gate(&self) -> Result<(), Problem> {
         self.let_through.as_ref().map_or(Ok(()), |(tenure, gate)| gate.pass_in(*tenure))
     }
 
@@ -129,22 +129,22 @@ impl Exchange {
 
     /// It is the client's turn to send.
     pub(crate) fn client_moves(&self) {
-        *self.turn.lock() = Turn::Client;
+        *self.awaited.lock() = Awaited::Client;
     }
 
     /// It is the upstream's turn to take or to answer.
     pub(crate) fn upstream_moves(&self) {
-        *self.turn.lock() = Turn::Upstream { since: Instant::now() };
+        *self.awaited.lock() = Awaited::Upstream { since: Instant::now() };
     }
 
     /// Resolves once the upstream has not moved for `limit` while it was its turn.
     pub(crate) async fn upstream_silent(&self, limit: Duration) {
         loop {
-            let turn = *self.turn.lock();
-            match turn {
-                Turn::Upstream { since } if since.elapsed() >= limit => return,
-                Turn::Upstream { since } => sleep_until(since + limit).await,
-                Turn::Client => sleep(limit).await,
+            let awaited = *self.awaited.lock();
+            match awaited {
+                Awaited::Upstream { since } if since.elapsed() >= limit => return,
+                Awaited::Upstream { since } => sleep_until(since + limit).await,
+                Awaited::Client => sleep(limit).await,
             }
         }
     }

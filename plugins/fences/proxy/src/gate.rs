@@ -11,14 +11,14 @@ const AGAIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Gate {
-    state: Mutex<State>,
+    state: Mutex<GateStatus>,
     /// How much of the validity has to be left, so that a write can still be cut in time.
     margin: Duration,
     cut: watch::Sender<()>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct GateStatus {
     belief: Option<Belief>,
     tenure: Tenure,
 }

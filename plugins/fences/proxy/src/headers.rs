@@ -1,8 +1,8 @@
 //! Headers on their way through: what belongs to one hop stays there, and what says who is who is
 //! said by the proxy.
 
+use crate::fencing::{Fencing, MODE, RESOURCE, TOKEN};
 use crate::problem::Problem;
-use crate::shown::{MODE, RESOURCE, Shown, TOKEN};
 use hyper::header::{
     CONNECTION, CONTENT_LENGTH, EXPECT, HOST, HeaderMap, HeaderName, HeaderValue, VIA,
 };
@@ -54,11 +54,11 @@ const MEANT_PREFIXES: [&str; 3] = ["content-", "if-", "fencing-"];
 
 /// What the proxy knows of the other side.
 #[derive(Debug)]
-pub(crate) struct Seen<'a> {
+pub(crate) struct Forwarded<'a> {
     pub(crate) client: IpAddr,
     pub(crate) host: &'a HeaderValue,
     /// What the fence has let through.
-    pub(crate) shown: Option<&'a Shown>,
+    pub(crate) fencing: Option<&'a Fencing>,
 }
 
 /// Refuses a write whose `Connection` would take off what makes it the write that it is.
@@ -74,7 +74,7 @@ pub(crate) fn check_connection(headers: &HeaderMap) -> Result<(), Problem> {
 }
 
 /// Makes the headers of a request those that the upstream gets.
-pub(crate) fn to_upstream(headers: &mut HeaderMap, seen: &Seen<'_>) {
+pub(crate) fn to_upstream(headers: &mut HeaderMap, seen: &Forwarded<'_>) {
     strip(headers);
     for name in [EXPECT, CONTENT_LENGTH, HOST] {
         headers.remove(name);
@@ -82,14 +82,14 @@ pub(crate) fn to_upstream(headers: &mut HeaderMap, seen: &Seen<'_>) {
     headers.insert(HOST, seen.host.clone());
     headers.append(VIA, HeaderValue::from_static("1.1 leasehold-fence-proxy"));
     let client = seen.client.to_string();
-    say(headers, "x-forwarded-for", &client);
-    say(headers, "x-real-ip", &client);
+    set_header(headers, "x-forwarded-for", &client);
+    set_header(headers, "x-real-ip", &client);
     headers.insert("x-forwarded-host", seen.host.clone());
     headers.insert("x-forwarded-proto", HeaderValue::from_static("http"));
-    say(headers, "forwarded", &forwarded(seen));
-    if let Some(shown) = seen.shown {
-        say(headers, RESOURCE, &fencing_resource(&shown.resource));
-        say(headers, TOKEN, &shown.token.to_string());
+    set_header(headers, "forwarded", &forwarded(seen));
+    if let Some(fencing) = seen.fencing {
+        set_header(headers, RESOURCE, &fencing_resource(&fencing.resource));
+        set_header(headers, TOKEN, &fencing.token.to_string());
         headers.insert(MODE, HeaderValue::from_static("exclusive"));
     }
 }
@@ -98,11 +98,11 @@ pub(crate) fn to_upstream(headers: &mut HeaderMap, seen: &Seen<'_>) {
 /// Content-Length says something that the body itself does not.
 pub(crate) fn to_client(headers: &mut HeaderMap, length: bool) {
     strip(headers);
-    let told = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
+    let declared = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
     let once = headers.get_all(CONTENT_LENGTH).iter().count() == 1;
     headers.remove(CONTENT_LENGTH);
-    if let Some(told) = told.filter(|_: &u64| length && once) {
-        headers.insert(CONTENT_LENGTH, HeaderValue::from(told));
+    if let Some(declared) = declared.filter(|_: &u64| length && once) {
+        headers.insert(CONTENT_LENGTH, HeaderValue::from(declared));
     }
     headers.append(VIA, HeaderValue::from_static("1.1 leasehold-fence-proxy"));
 }
@@ -135,14 +135,14 @@ fn named_in_connection(headers: &HeaderMap) -> Vec<String> {
     names.filter(|name| !name.is_empty()).collect()
 }
 
-fn say(headers: &mut HeaderMap, name: &'static str, value: &str) {
+fn set_header(headers: &mut HeaderMap, name: &'static str, value: &str) {
     if let Ok(value) = HeaderValue::from_str(value) {
         headers.insert(name, value);
     }
 }
 
 /// RFC 7239. A host with a quote in it would end the text early.
-fn forwarded(seen: &Seen<'_>) -> String {
+fn forwarded(seen: &Forwarded<'_>) -> String {
     let client = match seen.client {
         IpAddr::V4(address) => address.to_string(),
         IpAddr::V6(address) => format!("\"[{address}]\""),
@@ -170,11 +170,11 @@ mod tests {
         map
     }
 
-    fn sent(pairs: &[(&'static str, &'static str)], shown: Option<&Shown>) -> HeaderMap {
+    fn sent(pairs: &[(&'static str, &'static str)], fencing: Option<&Fencing>) -> HeaderMap {
         let mut headers = map(pairs);
         let host = HeaderValue::from_static("store.example:80");
         let client = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 7));
-        to_upstream(&mut headers, &Seen { client, host: &host, shown });
+        to_upstream(&mut headers, &Forwarded { client, host: &host, fencing });
         headers
     }
 
@@ -277,8 +277,8 @@ mod tests {
 
     #[test]
     fn what_the_fence_let_through_is_told_in_one_spelling() {
-        let shown = Shown { resource: "a b".to_owned(), token: 34 };
-        let headers = sent(&[(TOKEN, "99"), (RESOURCE, "%61%20b")], Some(&shown));
+        let fencing = Fencing { resource: "a b".to_owned(), token: 34 };
+        let headers = sent(&[(TOKEN, "99"), (RESOURCE, "%61%20b")], Some(&fencing));
         assert_eq!(
             (&headers[TOKEN], &headers[RESOURCE]),
             (&"34".parse().expect("a value"), &"a%20b".parse().expect("a value"))

@@ -62,7 +62,7 @@ impl Home {
     fn claimed(dir: &Path, label: &str, in_use: File) -> io::Result<Self> {
         let path = dir.join(CLIENT_ID);
         let known = read(&path)?;
-        let place = place(dir)?;
+        let place = fence_identity(dir)?;
         // Left by a start that came to nothing before it had made the file of the fence.
         let bare = FROM_LATER.iter().all(|file| !dir.join(file).exists());
         let in_place = bare || (place.is_some() && read(&dir.join(PLACE))? == place);
@@ -87,8 +87,8 @@ impl Home {
     }
 
     /// The fence has its file here now.
-    pub(crate) fn settle_in(&self) -> io::Result<()> {
-        match place(&self.dir)? {
+    pub(crate) fn record_fence_identity(&self) -> io::Result<()> {
+        match fence_identity(&self.dir)? {
             Some(place) => write(&self.dir.join(PLACE), &place),
             None => Err(io::ErrorKind::NotFound.into()),
         }
@@ -229,7 +229,7 @@ fn claim(dir: &Path) -> Result<File, StartError> {
 }
 
 /// What tells the file of the fence from a copy of it; nothing if there is none.
-fn place(dir: &Path) -> io::Result<Option<String>> {
+fn fence_identity(dir: &Path) -> io::Result<Option<String>> {
     let path = dir.join(FENCE);
     match fs::metadata(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -286,7 +286,7 @@ mod tests {
         let name = |dir: &tempfile::TempDir| {
             fs::write(dir.path().join(FENCE), "").expect("written");
             let home = Home::open(dir.path(), "me").expect("a home");
-            home.settle_in().expect("written");
+            home.record_fence_identity().expect("written");
             home.client_id().to_owned()
         };
         assert_eq!(name(&one), name(&one));
@@ -323,7 +323,7 @@ mod tests {
         };
         fs::write(&fence, "").expect("written");
         let home = open();
-        home.settle_in().expect("written");
+        home.record_fence_identity().expect("written");
         let name = home.client_id().to_owned();
         assert!(home.is_new());
         drop(home);
@@ -335,7 +335,7 @@ mod tests {
         fs::rename(dir.path().join("copy"), &fence).expect("renamed");
         let copy = open();
         assert!(!copy.is_new() && copy.client_id() != name);
-        copy.settle_in().expect("written");
+        copy.record_fence_identity().expect("written");
         let name = copy.client_id().to_owned();
         drop(copy);
         fs::remove_file(&fence).expect("removed");
@@ -350,7 +350,7 @@ mod tests {
         assert_eq!((home.is_new(), home.client_id()), (true, &*name));
         // Nor is what was left after the fence had its file.
         fs::write(dir.path().join(FENCE), "").expect("written");
-        home.settle_in().expect("written");
+        home.record_fence_identity().expect("written");
         drop(home);
         let home = Home::open(dir.path(), "me").expect("a home");
         assert_eq!((home.is_new(), home.client_id()), (true, &*name));

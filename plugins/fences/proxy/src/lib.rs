@@ -31,34 +31,34 @@
 //! - That nothing of a proxy before this one is in flight is taken from its own word alone.
 //! - Bodies are never held: what is in memory of one is bounded, whatever its length.
 
-mod answer;
-mod answering;
+mod accept;
 mod checks;
-mod door;
+mod client_stream;
+mod connection;
 mod exchange;
+mod fencing;
 mod gate;
+mod handler;
 mod headers;
 mod home;
-mod line;
 mod metrics;
 mod ops;
 mod origin;
-mod outgoing;
 mod paths;
-mod patient;
 mod pattern;
 mod problem;
 mod proxy;
+mod request_body;
+mod response_body;
 mod rules;
 mod settings;
-mod shown;
 mod stall;
 mod start_error;
 mod takeover;
 mod target;
-mod tenure;
 mod tls;
 mod upstream;
+mod upstream_lock;
 
 pub use home::Home;
 pub use pattern::Pattern;

@@ -122,7 +122,7 @@ impl Metrics {
         GaugeGuard::new(&self.asking)
     }
 
-    pub(crate) fn took(&self, since: std::time::Instant) {
+    pub(crate) fn observe_duration(&self, since: std::time::Instant) {
         self.durations.observe(since.elapsed().as_secs_f64());
     }
 
@@ -283,7 +283,7 @@ mod tests {
         }
         metrics.checked(Some(Code::CheckUnavailable));
         drop((metrics.asking(), metrics.settling(), metrics.connection()));
-        metrics.took(std::time::Instant::now());
+        metrics.observe_duration(std::time::Instant::now());
         let used = scrape(&metrics, &stats(3));
         assert_eq!(series(&fresh), series(&used));
     }

@@ -1,6 +1,6 @@
 //! Health and metrics, on an address of their own.
 
-use crate::answer::Answerer;
+use crate::handler::Handler;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -19,19 +19,19 @@ const CONNECTIONS_MAX: usize = 32;
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Answers until it is dropped.
-pub(crate) async fn serve(listener: TcpListener, answerer: Arc<Answerer>) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+pub(crate) async fn serve(listener: TcpListener, handler: Arc<Handler>) {
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         // Never closed.
-        let place = Arc::clone(&places).acquire_owned().await;
+        let place = Arc::clone(&permits).acquire_owned().await;
         let Ok((stream, _)) = listener.accept().await else {
             sleep(Duration::from_millis(50)).await;
             continue;
         };
-        let answerer = Arc::clone(&answerer);
+        let handler = Arc::clone(&handler);
         drop(tokio::spawn(async move {
             let service = service_fn(|request: hyper::Request<hyper::body::Incoming>| {
-                let answer = answer(&answerer, request.method(), request.uri().path());
+                let answer = answer(&handler, request.method(), request.uri().path());
                 async move { Ok::<_, Infallible>(answer) }
             });
             let mut http = Builder::new();
@@ -43,14 +43,14 @@ pub(crate) async fn serve(listener: TcpListener, answerer: Arc<Answerer>) {
     }
 }
 
-fn answer(answerer: &Answerer, method: &Method, path: &str) -> Response<Full<Bytes>> {
-    let ready = answerer.gate.is_open();
+fn answer(handler: &Handler, method: &Method, path: &str) -> Response<Full<Bytes>> {
+    let ready = handler.gate.is_open();
     let (status, body) = match path {
         _ if !matches!(*method, Method::GET | Method::HEAD) => (405, Bytes::new()),
         "/livez" | "/healthz" => (200, Bytes::from_static(b"alive\n")),
         "/readyz" if ready => (200, Bytes::from_static(b"ready\n")),
         "/readyz" => (503, Bytes::from_static(b"the lock on the upstream is not held\n")),
-        "/metrics" => (200, answerer.metrics.text(ready, &answerer.fence.stats()).into()),
+        "/metrics" => (200, handler.metrics.text(ready, &handler.fence.stats()).into()),
         _ => (404, Bytes::new()),
     };
     let mut answer = Response::new(Full::new(body));

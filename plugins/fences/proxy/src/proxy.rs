@@ -1,16 +1,16 @@
 //! A whole life: starts the parts in order, waits, and stops them in the other order.
 
-use crate::answer::Answerer;
 use crate::checks::Checks;
 use crate::gate::Gate;
+use crate::handler::Handler;
 use crate::home::Home;
 use crate::metrics::Metrics;
 use crate::settings::{Limits, Settings};
 use crate::start_error::StartError;
 use crate::takeover::Takeover;
-use crate::tenure::{LOCK_PREFIX, UpstreamLock};
 use crate::upstream::Upstream;
-use crate::{door, ops, tls};
+use crate::upstream_lock::{LOCK_PREFIX, UpstreamLock};
+use crate::{accept, ops, tls};
 use leasehold_client::fence::redb::{CloseError, OpenError};
 use leasehold_client::fence::{Options, RedbFence, Usage};
 use leasehold_client::{Client, Guard};
@@ -33,11 +33,11 @@ const MARGIN_SHARE: u32 = 5;
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
-    tenure: UpstreamLock,
+    lock: UpstreamLock,
     ops_address: Option<SocketAddr>,
-    answerer: Arc<Answerer>,
+    handler: Arc<Handler>,
     stop: watch::Sender<bool>,
-    door: JoinHandle<bool>,
+    accept: JoinHandle<bool>,
     ops: Option<JoinHandle<()>>,
     part: oneshot::Sender<()>,
     keeper: JoinHandle<Option<Guard>>,
@@ -67,16 +67,16 @@ impl Proxy {
         let metrics = metrics.map_err(|error| StartError::Setting(error.to_string()))?;
         // Whoever has the file is the only process on this directory.
         let fence = open(&home, &limits)?;
-        home.settle_in().map_err(StartError::Home)?;
-        let tenure = UpstreamLock {
+        home.record_fence_identity().map_err(StartError::Home)?;
+        let lock = UpstreamLock {
             client: client.clone(),
             home: home.clone(),
             resource: lock,
             ttl: limits.lock_ttl,
-            settle: limits.after_another(),
+            settle: limits.takeover_settle(),
         };
         let begun =
-            async { Ok::<_, StartError>((listen_all(&settings).await?, tenure.begin().await?)) }
+            async { Ok::<_, StartError>((listen_all(&settings).await?, lock.begin().await?)) }
                 .await;
         let ((listener, ops), (guard, last_ttl)) = match begun {
             Ok(begun) => begun,
@@ -91,28 +91,28 @@ impl Proxy {
         let ttl = limits.lock_ttl.min(Duration::from_millis(guard.grant().ttl_ms));
         let gate = Arc::new(Gate::new(ttl / MARGIN_SHARE));
         let upstream = Upstream::new(settings.upstream.clone(), tls, &limits, gate.cuts());
-        let answerer = Arc::new(Answerer {
+        let handler = Arc::new(Handler {
             rules: settings.rules,
             usage: if settings.strict { Usage::Once } else { Usage::Many },
             fence,
             checks,
             gate,
             upstream: Arc::new(upstream),
-            seats: Arc::new(Semaphore::new(limits.connections_max)),
+            write_permits: Arc::new(Semaphore::new(limits.connections_max)),
             ignored_tokens: 0.into(),
             authority: settings.upstream.authority(),
             metrics,
             limits,
         });
-        let in_order = answerer.fence.was_closed_cleanly();
-        let takeover = Takeover::assess(&tenure, guard.token(), in_order, last_ttl).await;
-        takeover.apply(&answerer, &home).await;
-        Ok(Self::run(answerer, tenure, guard, listener, ops))
+        let in_order = handler.fence.was_closed_cleanly();
+        let takeover = Takeover::assess(&lock, guard.token(), in_order, last_ttl).await;
+        takeover.apply(&handler, &home).await;
+        Ok(Self::run(handler, lock, guard, listener, ops))
     }
 
     fn run(
-        answerer: Arc<Answerer>,
-        tenure: UpstreamLock,
+        handler: Arc<Handler>,
+        lock: UpstreamLock,
         guard: Guard,
         listener: TcpListener,
         ops: Option<TcpListener>,
@@ -120,18 +120,18 @@ impl Proxy {
         let (stop, stopping) = watch::channel(false);
         let (part, parting) = oneshot::channel();
         // Before the door opens, so that the first request is not refused.
-        answerer.gate.open(guard.belief());
+        handler.gate.open(guard.belief());
         let bound = |listener: &TcpListener| listener.local_addr().ok();
-        let keeper = tenure.clone().keep(guard, Arc::clone(&answerer), parting);
+        let keeper = lock.clone().keep(guard, Arc::clone(&handler), parting);
         Self {
             address: bound(&listener).unwrap_or(SocketAddr::from(([0; 4], 0))),
-            tenure,
+            lock,
             ops_address: ops.as_ref().and_then(bound),
             ops: ops
-                .map(|ops_listener| tokio::spawn(ops::serve(ops_listener, Arc::clone(&answerer)))),
-            door: tokio::spawn(door::serve(listener, Arc::clone(&answerer), stopping)),
+                .map(|ops_listener| tokio::spawn(ops::serve(ops_listener, Arc::clone(&handler)))),
+            accept: tokio::spawn(accept::serve(listener, Arc::clone(&handler), stopping)),
             keeper: tokio::spawn(keeper),
-            answerer,
+            handler,
             stop,
             part,
         }
@@ -152,28 +152,28 @@ impl Proxy {
     /// The lock that it holds on the upstream.
     #[must_use]
     pub fn lock(&self) -> &str {
-        &self.tenure.resource
+        &self.lock.resource
     }
 
     /// Lets what is under way end, and gives the lock back. What does not end in time makes this
     /// stop an unclean one: the lock ends by itself, and whoever comes next waits before a newer
     /// token passes.
     pub async fn stop(self) -> Stopped {
-        let ends = Instant::now() + self.answerer.limits.drain;
+        let ends = Instant::now() + self.handler.limits.drain;
         self.stop.send_replace(true);
-        let drained = self.door.await.unwrap_or(false);
+        let drained = self.accept.await.unwrap_or(false);
         // Their clients are gone, and they are not. What this does not see the end of, the fence
         // tells of when it is closed.
-        let _ = timeout_at(ends, self.answerer.all_over()).await;
+        let _ = timeout_at(ends, self.handler.drain_writes()).await;
         drop(self.part);
         let guard = self.keeper.await.ok().flatten();
         if let Some(ops) = self.ops {
             ops.abort();
         }
-        let closed = self.answerer.fence.close().await;
+        let closed = self.handler.fence.close().await;
         match (closed, guard) {
             (Ok(()), Some(guard)) if drained => {
-                if self.tenure.release(guard).await {
+                if self.lock.release(guard).await {
                     Stopped::Clean
                 } else {
                     Stopped::Untold

@@ -1,9 +1,9 @@
 //! Which requests must show a token, and for which resource.
 
+use crate::fencing::{Fencing, Headers, required};
 use crate::paths::Path;
 use crate::pattern::{Match, Pattern, Reach};
 use crate::problem::{Code, Problem};
-use crate::shown::{Headers, Shown, required};
 use hyper::header::HeaderValue;
 use hyper::http::request::Parts;
 use hyper::{Method, Uri};
@@ -37,9 +37,9 @@ pub(crate) enum Demand {
     /// Nothing: it is passed on as it is.
     Nothing,
     /// A read under a token: recorded first, so that what is read cannot be overtaken.
-    Seal(Shown),
+    Seal(Fencing),
     /// A write.
-    Write(Shown),
+    Write(Fencing),
 }
 
 /// How a path is protected.
@@ -109,7 +109,7 @@ impl Rules {
     pub(crate) fn demand(&self, head: &Parts) -> Result<Demand, Problem> {
         if self.read_methods.contains(&head.method) {
             return Ok(match Headers::read(&head.headers)? {
-                Headers::Exclusive(shown) => Demand::Seal(shown),
+                Headers::Exclusive(fencing) => Demand::Seal(fencing),
                 Headers::Nothing | Headers::Shared => Demand::Nothing,
             });
         }
@@ -117,15 +117,15 @@ impl Rules {
         if protections.iter().all(|protection| *protection == Protection::None) {
             return Ok(Demand::Nothing);
         }
-        let shown = match Headers::read(&head.headers)? {
-            Headers::Exclusive(shown) => shown,
+        let fencing = match Headers::read(&head.headers)? {
+            Headers::Exclusive(fencing) => fencing,
             Headers::Nothing => return Err(required("Fencing-Token")),
             Headers::Shared => return Err(shared()),
         };
         for protection in &protections {
-            check(protection, &shown, head)?;
+            check(protection, &fencing, head)?;
         }
-        Ok(Demand::Write(shown))
+        Ok(Demand::Write(fencing))
     }
 
     /// Of the path, and of where `Destination` points to.
@@ -211,14 +211,14 @@ fn path_of(destination: &HeaderValue) -> Result<String, Problem> {
     }
 }
 
-fn check(protection: &Protection, shown: &Shown, head: &Parts) -> Result<(), Problem> {
+fn check(protection: &Protection, fencing: &Fencing, head: &Parts) -> Result<(), Problem> {
     let wrong =
-        |detail| Err(Problem::about(Code::WrongResource, &shown.resource, shown.token, detail));
+        |detail| Err(Problem::about(Code::WrongResource, &fencing.resource, fencing.token, detail));
     match protection {
         Protection::None | Protection::Any => Ok(()),
-        Protection::By(resource) if *resource == shown.resource => Ok(()),
+        Protection::By(resource) if *resource == fencing.resource => Ok(()),
         Protection::By(resource) => {
-            wrong(format!("this path belongs to {resource}, not to {}", shown.resource))
+            wrong(format!("this path belongs to {resource}, not to {}", fencing.resource))
         }
         Protection::Many => wrong(several(head)),
     }

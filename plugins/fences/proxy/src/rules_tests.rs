@@ -22,8 +22,8 @@ fn rules(protect: &[&str]) -> Rules {
     Rules { protect, ..Rules::default() }
 }
 
-fn shown(resource: &str) -> Shown {
-    Shown { resource: resource.to_owned(), token: 34 }
+fn fencing(resource: &str) -> Fencing {
+    Fencing { resource: resource.to_owned(), token: 34 }
 }
 
 const INVOICE: [(&str, &str); 2] = [("fencing-resource", "invoice/42"), ("fencing-token", "34")];
@@ -33,7 +33,7 @@ fn every_method_that_is_not_known_to_read_is_a_write() {
     for method in ["PUT", "POST", "PATCH", "DELETE", "MKCOL", "MOVE", "LOCK", "get", "FROB"] {
         let rules = Rules::default();
         assert_eq!(demand(&rules, method, "/x", &[]), Err(Code::TokenRequired), "{method}");
-        let write = Demand::Write(shown("invoice/42"));
+        let write = Demand::Write(fencing("invoice/42"));
         assert_eq!(demand(&rules, method, "/x", &INVOICE), Ok(write), "{method}");
     }
 }
@@ -43,7 +43,7 @@ fn a_read_needs_nothing_and_seals_when_it_shows_a_token() {
     let rules = Rules::default();
     for method in ["GET", "HEAD", "OPTIONS", "TRACE", "PROPFIND"] {
         assert_eq!(demand(&rules, method, "/a/../b", &[]), Ok(Demand::Nothing), "{method}");
-        let seal = Demand::Seal(shown("invoice/42"));
+        let seal = Demand::Seal(fencing("invoice/42"));
         assert_eq!(demand(&rules, method, "/x", &INVOICE), Ok(seal), "{method}");
     }
     let shared = [INVOICE[0], INVOICE[1], ("fencing-mode", "shared")];
@@ -55,14 +55,14 @@ fn a_read_needs_nothing_and_seals_when_it_shows_a_token() {
 fn a_path_belongs_to_its_resource_and_to_no_other() {
     let rules = rules(&["/invoices/{id}=invoice/{id}", "/free-for-all/**"]);
     let put = |path, headers: &[_]| demand(&rules, "PUT", path, headers);
-    assert_eq!(put("/invoices/42", &INVOICE), Ok(Demand::Write(shown("invoice/42"))));
+    assert_eq!(put("/invoices/42", &INVOICE), Ok(Demand::Write(fencing("invoice/42"))));
     assert_eq!(
         put("/invoices/42?x=/invoices/43", &INVOICE),
-        Ok(Demand::Write(shown("invoice/42")))
+        Ok(Demand::Write(fencing("invoice/42")))
     );
-    assert_eq!(put("/invoices/%34%32", &INVOICE), Ok(Demand::Write(shown("invoice/42"))));
+    assert_eq!(put("/invoices/%34%32", &INVOICE), Ok(Demand::Write(fencing("invoice/42"))));
     assert_eq!(put("/invoices/43", &INVOICE), Err(Code::WrongResource));
-    assert_eq!(put("/free-for-all/x", &INVOICE), Ok(Demand::Write(shown("invoice/42"))));
+    assert_eq!(put("/free-for-all/x", &INVOICE), Ok(Demand::Write(fencing("invoice/42"))));
     assert_eq!(put("/free-for-all/x", &[]), Err(Code::TokenRequired));
     assert_eq!(put("/elsewhere", &[]), Ok(Demand::Nothing));
 }
@@ -92,7 +92,7 @@ fn a_destination_is_written_to_as_well() {
     };
     assert_eq!(to("/draft", "/invoices/42", false), Err(Code::TokenRequired));
     assert_eq!(to("/draft", "http://host/invoices/42", false), Err(Code::TokenRequired));
-    assert_eq!(to("/draft", "/invoices/42", true), Ok(Demand::Write(shown("invoice/42"))));
+    assert_eq!(to("/draft", "/invoices/42", true), Ok(Demand::Write(fencing("invoice/42"))));
     assert_eq!(to("/invoices/42", "/invoices/43", true), Err(Code::WrongResource));
     assert_eq!(to("/draft", "/a/../invoices/42", true), Err(Code::AmbiguousPath));
     assert_eq!(to("/draft", "nonsense", true), Err(Code::InvalidRequest));
@@ -117,13 +117,13 @@ fn what_lies_below_a_path_belongs_to_the_same_resource() {
     let rules = rules(&["/invoices/{id}=invoice/{id}", "/invoices/{id}/lines/{n}=line/{n}"]);
     let put = |path, headers: &[_]| demand(&rules, "PUT", path, headers);
     assert_eq!(put("/invoices/42/x", &[]), Err(Code::TokenRequired));
-    assert_eq!(put("/invoices/42/x/y", &INVOICE), Ok(Demand::Write(shown("invoice/42"))));
+    assert_eq!(put("/invoices/42/x/y", &INVOICE), Ok(Demand::Write(fencing("invoice/42"))));
     assert_eq!(put("/invoices/43/x", &INVOICE), Err(Code::WrongResource));
     // A pattern of its own counts first, wherever it stands; then the nearest above.
     assert_eq!(put("/invoices/42/lines/7", &INVOICE), Err(Code::WrongResource));
     let line = [("fencing-resource", "line/7"), ("fencing-token", "34")];
-    assert_eq!(put("/invoices/42/lines/7", &line), Ok(Demand::Write(shown("line/7"))));
-    assert_eq!(put("/invoices/42/lines/7/x", &line), Ok(Demand::Write(shown("line/7"))));
+    assert_eq!(put("/invoices/42/lines/7", &line), Ok(Demand::Write(fencing("line/7"))));
+    assert_eq!(put("/invoices/42/lines/7/x", &line), Ok(Demand::Write(fencing("line/7"))));
     assert_eq!(put("/invoices/42/lines/7/x", &INVOICE), Err(Code::WrongResource));
 }
 
@@ -131,7 +131,7 @@ fn what_lies_below_a_path_belongs_to_the_same_resource() {
 fn a_pattern_for_all_the_rest_takes_nothing_away_from_those_before_it() {
     let invoice = "/invoices/{id}=invoice/{id}";
     let put = |protect: &[&str], path| demand(&rules(protect), "PUT", path, &INVOICE);
-    let written = Ok(Demand::Write(shown("invoice/42")));
+    let written = Ok(Demand::Write(fencing("invoice/42")));
     for all in ["/**", "/invoices/**", "/**=all"] {
         assert_eq!(put(&[invoice, all], "/invoices/43/x"), Err(Code::WrongResource), "{all}");
         assert_eq!(put(&[invoice, all], "/invoices/42/x/y"), written, "{all}");
@@ -148,7 +148,7 @@ fn a_pattern_for_all_the_rest_takes_nothing_away_from_those_before_it() {
 #[test]
 fn a_collection_with_an_owner_is_not_changed_with_what_belongs_to_others_below_it() {
     let of = |protect: &[&str], path| demand(&rules(protect), "DELETE", path, &INVOICE);
-    let written = Ok(Demand::Write(shown("invoice/42")));
+    let written = Ok(Demand::Write(fencing("invoice/42")));
     let invoice = "/invoices/{id}=invoice/{id}";
     let line = "/invoices/{id}/lines/{n}=line/{n}";
     assert_eq!(of(&[invoice], "/invoices/42"), written);
@@ -216,7 +216,7 @@ fn a_collection_can_have_a_lock_of_its_own_for_what_is_made_in_it() {
     let made = making(&[invoice, all], &["POST /invoices"]);
     assert_eq!(post(&made, &[]), Err(Code::TokenRequired));
     assert_eq!(post(&made, &INVOICE), Err(Code::WrongResource));
-    assert_eq!(post(&made, &under), Ok(Demand::Write(shown("invoices"))));
+    assert_eq!(post(&made, &under), Ok(Demand::Write(fencing("invoices"))));
     assert_eq!(demand(&made, "DELETE", "/invoices", &under), Err(Code::WrongResource));
 }
 

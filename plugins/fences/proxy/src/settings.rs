@@ -146,7 +146,7 @@ impl Limits {
 
     /// How long writes may be in flight that a proxy before this one has let through: as long as
     /// the upstream works on one alone, or as long as that proxy would have waited for it.
-    pub(crate) fn after_another(&self) -> Duration {
+    pub(crate) fn takeover_settle(&self) -> Duration {
         self.upstream_settle.max(self.upstream_timeout)
     }
 

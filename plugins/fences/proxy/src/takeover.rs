@@ -17,10 +17,10 @@
 //!
 //! A grant that the service has forgotten takes its announced times with it; then ours apply.
 
-use crate::answer::Answerer;
+use crate::handler::Handler;
 use crate::home::Home;
 use crate::settings::TIME_MAX;
-use crate::tenure::{SETTLE_MS, TTL_MS, UpstreamLock};
+use crate::upstream_lock::{SETTLE_MS, TTL_MS, UpstreamLock};
 use leasehold_client::GrantsFilter;
 use leasehold_client::wire::{GrantRecord, Time};
 use std::time::Duration;
@@ -95,8 +95,8 @@ impl Takeover {
 
     /// Starts the wait and the token checks, then records the tenure. Call it before the gate
     /// opens. After a failure the tenure stays unrecorded, so the next takeover is not clean.
-    pub(crate) async fn apply(&self, answerer: &Answerer, home: &Home) {
-        let Answerer { fence, checks, .. } = answerer;
+    pub(crate) async fn apply(&self, handler: &Handler, home: &Home) {
+        let Handler { fence, checks, .. } = handler;
         if let Some(wait) = self.wait() {
             tracing::warn!(
                 ?wait,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// Trusts `roots`, or else the authorities that the machine trusts.
 pub(crate) fn config(roots: Option<&RootCertStore>) -> Result<ClientConfig, String> {
-    let roots = roots.cloned().unwrap_or_else(of_the_machine);
+    let roots = roots.cloned().unwrap_or_else(system_roots);
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -29,7 +29,7 @@ pub(crate) fn connector(tls: ClientConfig, patience: Duration) -> HttpsConnector
 }
 
 /// None at all is no mistake as long as nobody speaks TLS; whoever does is told by the handshake.
-fn of_the_machine() -> RootCertStore {
+fn system_roots() -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     roots

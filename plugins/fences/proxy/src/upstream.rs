@@ -1,9 +1,9 @@
 //! Connections to the upstream: made, kept for a moment, used again.
 
+use crate::connection::UpstreamConnection;
 use crate::exchange::Exchange;
-use crate::line::Line;
-use crate::outgoing::Outgoing;
 use crate::problem::Problem;
+use crate::request_body::RequestBody;
 use crate::settings::Limits;
 use crate::target::Target;
 use crate::tls;
@@ -21,14 +21,14 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 /// More are closed instead of kept.
-const KEPT_MAX: usize = 256;
+const IDLE_MAX: usize = 256;
 
 pub(crate) struct Upstream {
     target: Target,
     connector: TowerToHyperService<HttpsConnector<HttpConnector>>,
     http: Builder,
     limits: Limits,
-    kept: Mutex<Vec<Line>>,
+    idle: Mutex<Vec<UpstreamConnection>>,
     cut: watch::Receiver<()>,
 }
 
@@ -62,7 +62,7 @@ impl Upstream {
         // hyper panics below its own least size.
         http.max_header_size(limits.head_max).max_buf_size(limits.head_max.max(8 * 1024));
         let connector = TowerToHyperService::new(tls::connector(tls, limits.connect_timeout));
-        Self { target, connector, http, limits: limits.clone(), kept: Mutex::default(), cut }
+        Self { target, connector, http, limits: limits.clone(), idle: Mutex::default(), cut }
     }
 
     /// Sends a request, unless the gate has closed by then. A kept connection may have been
@@ -70,32 +70,32 @@ impl Upstream {
     /// one, once.
     pub(crate) async fn send(
         &self,
-        mut request: Request<Outgoing>,
+        mut request: Request<RequestBody>,
         exchange: &Arc<Exchange>,
-    ) -> Result<(Response<Incoming>, Line), Failure> {
-        let may_begin = || exchange.may_go_on().map_err(Failure::Closed);
-        let mut kept = self.kept();
+    ) -> Result<(Response<Incoming>, UpstreamConnection), Failure> {
+        let may_begin = || exchange.check_gate().map_err(Failure::Closed);
+        let mut idle = self.take_idle();
         loop {
             // No connection for what may not be sent.
             may_begin()?;
-            let is_kept = kept.is_some();
-            let mut line = match kept.take() {
-                Some(line) => line,
+            let reused = idle.is_some();
+            let mut connection = match idle.take() {
+                Some(connection) => connection,
                 None => self.connect().await?,
             };
-            line.carry(exchange);
+            connection.carry(exchange);
             // Between here and sending nothing waits: whoever closes the gate later cuts the line.
             may_begin()?;
             exchange.begin();
-            let sending = line.sender.try_send_request(request);
+            let sending = connection.sender.try_send_request(request);
             tokio::select! {
                 sent = sending => match sent {
-                    Ok(answer) => return Ok((answer, line)),
+                    Ok(answer) => return Ok((answer, connection)),
                     Err(mut error) => match error.take_message() {
                         Some(unsent) => {
                             exchange.unsent();
-                            line.unload();
-                            if !is_kept {
+                            connection.unload();
+                            if !reused {
                                 let why = "it closes connections before it takes a request";
                                 return Err(Failure::Unreachable(why.to_owned()));
                             }
@@ -110,31 +110,32 @@ impl Upstream {
     }
 
     /// A connection whose exchange is over.
-    pub(crate) fn take_back(&self, mut line: Line) {
-        line.unload();
-        line.idle_since = Instant::now();
-        let mut kept = self.kept.lock();
-        kept.retain(|line| !line.sender.is_closed());
-        if kept.len() < KEPT_MAX {
-            kept.push(line);
+    pub(crate) fn take_back(&self, mut connection: UpstreamConnection) {
+        connection.unload();
+        connection.idle_since = Instant::now();
+        let mut idle = self.idle.lock();
+        idle.retain(|connection| !connection.sender.is_closed());
+        if idle.len() < IDLE_MAX {
+            idle.push(connection);
         }
     }
 
     /// The one that was used last, so that the others grow old.
-    fn kept(&self) -> Option<Line> {
-        let mut kept = self.kept.lock();
-        kept.retain(|line| {
-            !line.sender.is_closed() && line.idle_since.elapsed() < self.limits.upstream_idle
+    fn take_idle(&self) -> Option<UpstreamConnection> {
+        let mut idle = self.idle.lock();
+        idle.retain(|connection| {
+            !connection.sender.is_closed()
+                && connection.idle_since.elapsed() < self.limits.upstream_idle
         });
-        let ready = kept.iter().rposition(|line| line.sender.is_ready())?;
-        Some(kept.swap_remove(ready))
+        let ready = idle.iter().rposition(|connection| connection.sender.is_ready())?;
+        Some(idle.swap_remove(ready))
     }
 
-    async fn connect(&self) -> Result<Line, Failure> {
+    async fn connect(&self) -> Result<UpstreamConnection, Failure> {
         let made = timeout(self.limits.connect_timeout, async {
             let stream = self.connector.call(self.target.uri().clone()).await;
             let stream = stream.map_err(|error| error_chain(&*error))?;
-            Line::open(stream, &self.http, self.cut.clone())
+            UpstreamConnection::open(stream, &self.http, self.cut.clone())
                 .await
                 .map_err(|error| error_chain(&error))
         });

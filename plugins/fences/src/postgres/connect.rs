@@ -106,8 +106,8 @@ impl Database {
         let most = self.config.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
         let connected = tokio::time::timeout(most, self.open()).await;
         connected.unwrap_or_else(|_| {
-            let told = "no connection to the database: it takes one and does not answer";
-            Err(Error::Unreachable(told.to_owned()))
+            let cause = "no connection to the database: it takes one and does not answer";
+            Err(Error::Unreachable(cause.to_owned()))
         })
     }
 
@@ -142,11 +142,11 @@ fn hint(error: &tokio_postgres::Error) -> &'static str {
 
 /// An error of the database with its code, or of the way to it.
 pub(crate) fn failure(error: &tokio_postgres::Error) -> Error {
-    let Some(told) = error.as_db_error() else { return Error::Unreachable(error_chain(error)) };
-    let detail = told.detail().map(|detail| format!(" ({detail})")).unwrap_or_default();
-    let hint = told.hint().map(|hint| format!(" - {hint}")).unwrap_or_default();
-    let text = format!("{}: {}{detail}{hint}", told.code().code(), told.message());
-    if went_away(told.code()) { Error::Unreachable(text) } else { Error::Refused(text) }
+    let Some(cause) = error.as_db_error() else { return Error::Unreachable(error_chain(error)) };
+    let detail = cause.detail().map(|detail| format!(" ({detail})")).unwrap_or_default();
+    let hint = cause.hint().map(|hint| format!(" - {hint}")).unwrap_or_default();
+    let text = format!("{}: {}{detail}{hint}", cause.code().code(), cause.message());
+    if went_away(cause.code()) { Error::Unreachable(text) } else { Error::Refused(text) }
 }
 
 /// Shut down, starting up, or out of connections.
@@ -156,12 +156,12 @@ fn went_away(code: &SqlState) -> bool {
 }
 
 /// From here on names are looked up as the role and the database have it, for statements of a user's.
-pub(crate) async fn as_the_user_has_it(client: &Client) -> Result<(), Error> {
+pub(crate) async fn reset_search_path(client: &Client) -> Result<(), Error> {
     client.batch_execute("RESET search_path").await.map_err(|error| failure(&error))
 }
 
 /// From here on names are those of the system, for statements of our own.
-pub(crate) async fn as_the_system_has_it(client: &Client) -> Result<(), Error> {
+pub(crate) async fn pin_search_path(client: &Client) -> Result<(), Error> {
     let pin = "SET search_path = pg_catalog, pg_temp";
     client.batch_execute(pin).await.map_err(|error| failure(&error))
 }

@@ -2,9 +2,9 @@
 
 use super::connect::{is_true, rows};
 use super::frozen;
+use super::integrity::{self, Defect};
 use super::protected::{self, Protected};
 use super::scripts::VERSION;
-use super::strange::{self, Strange};
 use crate::error::Error;
 use crate::report::{Finding, Severity};
 use tokio_postgres::Client;
@@ -209,19 +209,19 @@ fn of_a_setting(name: &str, setting: &str) -> Option<Finding> {
 /// Whoever writes in the role of a replica, whom triggers let through.
 async fn of_replicas(client: &Client) -> Result<Vec<Finding>, Error> {
     let mut found = Vec::new();
-    let mut tell = |row: Vec<Option<String>>, does: &str, advice: &str| {
+    let mut add = |row: Vec<Option<String>>, does: &str, advice: &str| {
         let role = row.into_iter().next().flatten().unwrap_or_default();
         let detail = format!("{role} {does}: tables in trigger mode are not protected from it");
         found.push(Finding::new(Severity::Warning, "replica_role", detail, advice));
     };
     for row in rows(client, REPLICAS).await? {
         let does = "begins its sessions with session_replication_role = replica";
-        tell(row, does, "ALTER ROLE or ALTER DATABASE ... RESET session_replication_role");
+        add(row, does, "ALTER ROLE or ALTER DATABASE ... RESET session_replication_role");
     }
     if is_true(client, HAS_PARAMETERS).await? {
         for row in rows(client, MAY_REPLICATE).await? {
             let does = "may set session_replication_role = replica";
-            tell(row, does, "REVOKE SET ON PARAMETER session_replication_role FROM it");
+            add(row, does, "REVOKE SET ON PARAMETER session_replication_role FROM it");
         }
     }
     Ok(found)
@@ -251,27 +251,27 @@ async fn of_the_kit(client: &Client, version: i64) -> Result<Vec<Finding>, Error
 /// runs as it is.
 async fn of_rights(client: &Client) -> Result<Vec<Finding>, Error> {
     let mut found = Vec::new();
-    let mut tell = |code, detail: String, advice: String| {
+    let mut add = |code, detail: String, advice: String| {
         found.push(Finding::new(Severity::Hole, code, detail, advice));
     };
     for row in rows(client, WRITERS).await? {
         let [Some(table), Some(role), Some(advice)] = row.as_slice() else { continue };
         let detail = format!("{role} can change leasehold.{table} without the calls of the kit");
-        tell("fence_writable", detail, advice.clone());
+        add("fence_writable", detail, advice.clone());
     }
     for row in rows(client, MAKERS).await? {
         let role = row.into_iter().next().flatten().unwrap_or_default();
         let detail = format!("{role} can make calls in leasehold that are taken for the kit's");
         let advice = format!("REVOKE CREATE ON SCHEMA leasehold FROM {role} CASCADE");
-        tell("schema_open", detail, advice);
+        add("schema_open", detail, advice);
     }
     for (what, owner) in pairs(client, FOREIGN).await? {
         let detail = format!("{what} belongs to {owner}, and the schema to somebody else");
         let advice = "look at what it does, and drop it; `leasehold fence install` makes anew what \
                       is missing";
-        tell("schema_foreign", detail, advice.to_owned());
+        add("schema_foreign", detail, advice.to_owned());
     }
-    found.extend(strange::all(client).await?.iter().map(Strange::finding));
+    found.extend(integrity::all(client).await?.iter().map(Defect::finding));
     Ok(found)
 }
 

@@ -3,7 +3,7 @@
 use super::connect::{Database, failure, is_true, rows, transaction, value};
 use super::protected::{self, Protected};
 use super::scripts::{INSTALL, REMOVE, VERSION};
-use super::{findings, strange};
+use super::{findings, integrity};
 use crate::error::Error;
 use crate::report::Finding;
 use serde::Serialize;
@@ -72,12 +72,12 @@ pub struct Removed {
 /// kit did not make, or calls of a kit are there without its tables.
 pub async fn install(database: &Database, roles: &[String]) -> Result<Installed, Error> {
     let client = database.connect().await?;
-    let before = seen(&client).await?.map(|(version, _)| version);
+    let before = read_version(&client).await?.map(|(version, _)| version);
     let taken_over = if before.is_none() { tokens(&client).await? } else { None };
     // One message is one transaction: a role that there is not leaves everything as it was.
     let script = transaction(&format!("{ROLE_LOCK_TIMEOUT}{}", install_script(roles)));
     client.batch_execute(&script).await.map_err(|error| not_installed(&error))?;
-    let now = seen(&client).await?.map_or(VERSION, |(version, _)| version);
+    let now = read_version(&client).await?.map_or(VERSION, |(version, _)| version);
     Ok(Installed { before, version: now, granted: roles.to_vec(), taken_over })
 }
 
@@ -134,7 +134,7 @@ const TOKENS_ARE_OURS: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class AS
 /// Of how many resources there are highest tokens. Counted for whoever owns the table, and nobody else.
 async fn tokens(client: &Client) -> Result<Option<u64>, Error> {
     let ours = is_true(client, TOKENS_ARE_OURS).await?;
-    if !ours || strange::refusal(client).await?.is_some() {
+    if !ours || integrity::refusal(client).await?.is_some() {
         return Ok(None);
     }
     let counted = value(client, "SELECT count(*) FROM leasehold.fence").await?;
@@ -149,7 +149,7 @@ async fn tokens(client: &Client) -> Result<Option<u64>, Error> {
 /// that it did not make, or a part of it is gone.
 pub async fn highest(database: &Database) -> Result<Option<u64>, Error> {
     let client = database.connect().await?;
-    if let Some(refusal) = strange::refusal(&client).await? {
+    if let Some(refusal) = integrity::refusal(&client).await? {
         return Err(refusal);
     }
     if !has_tokens(&client).await? {
@@ -169,18 +169,18 @@ pub async fn highest(database: &Database) -> Result<Option<u64>, Error> {
 }
 
 fn not_installed(error: &tokio_postgres::Error) -> Error {
-    let told = failure(error);
-    let hinted = error.as_db_error().is_some_and(|told| told.hint().is_some());
+    let reply = failure(error);
+    let hinted = error.as_db_error().is_some_and(|reply| reply.hint().is_some());
     match error.code() {
         Some(&SqlState::UNDEFINED_OBJECT) => {
-            Error::Refused(format!("{told}; everything is as it was"))
+            Error::Refused(format!("{reply}; everything is as it was"))
         }
         // What the script itself refuses comes with what to do.
         Some(&SqlState::INSUFFICIENT_PRIVILEGE) if !hinted => Error::Refused(format!(
-            "{told}; whoever installs the kit needs CREATE on the database (GRANT CREATE ON DATABASE \
+            "{reply}; whoever installs the kit needs CREATE on the database (GRANT CREATE ON DATABASE \
              name TO role), and whoever brings it up to date has to own it"
         )),
-        _ => told,
+        _ => reply,
     }
 }
 
@@ -189,7 +189,7 @@ const OWNER: &str = "SELECT pg_catalog.pg_get_userbyid(nspowner) FROM pg_catalog
 
 /// Who owns the kit, or a part of it, and is no superuser, where this session is one: what such a role
 /// has written must not run with the rights of this session.
-const STRANGER: &str = "SELECT r.rolname FROM pg_catalog.pg_namespace AS n, LATERAL (\
+const UNTRUSTED_OWNER: &str = "SELECT r.rolname FROM pg_catalog.pg_namespace AS n, LATERAL (\
      SELECT n.nspowner UNION SELECT p.proowner FROM pg_catalog.pg_proc AS p \
      WHERE p.pronamespace = n.oid UNION SELECT c.relowner FROM pg_catalog.pg_class AS c \
      WHERE c.relnamespace = n.oid) AS o (owner) \
@@ -199,8 +199,8 @@ const STRANGER: &str = "SELECT r.rolname FROM pg_catalog.pg_namespace AS n, LATE
      LIMIT 1";
 
 /// The owner whose kit this session had better not call.
-pub(super) async fn stranger(client: &Client) -> Result<Option<String>, Error> {
-    value(client, STRANGER).await
+pub(super) async fn untrusted_owner(client: &Client) -> Result<Option<String>, Error> {
+    value(client, UNTRUSTED_OWNER).await
 }
 
 const GRANTED: &str = "SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' \
@@ -225,9 +225,9 @@ pub struct Removal {
 /// database cannot be reached, or does not let this role do it.
 pub async fn remove(database: &Database, how: Removal) -> Result<Removed, Error> {
     let client = database.connect().await?;
-    let before = match seen(&client).await? {
+    let before = match read_version(&client).await? {
         Some((version, _)) => Some(version),
-        None => value(&client, UNSAID).await?.and_then(|version| version.parse().ok()),
+        None => value(&client, INFERRED_VERSION).await?.and_then(|version| version.parse().ok()),
     };
     let (tokens, there) = (tokens(&client).await?, has_tokens(&client).await?);
     let tables = names(&client, TABLES).await?;
@@ -254,13 +254,14 @@ pub async fn remove(database: &Database, how: Removal) -> Result<Removed, Error>
 
 /// The hints are for those who run the script themselves, or for statements of their own.
 fn not_removed(error: &tokio_postgres::Error) -> Error {
-    let told = error.as_db_error();
-    let Some(told) = told.filter(|told| *told.code() == SqlState::DEPENDENT_OBJECTS_STILL_EXIST)
+    let reply = error.as_db_error();
+    let Some(reply) =
+        reply.filter(|reply| *reply.code() == SqlState::DEPENDENT_OBJECTS_STILL_EXIST)
     else {
         return failure(error);
     };
-    let what = format!("{}: {}", told.code().code(), told.message());
-    Error::Refused(match told.detail() {
+    let what = format!("{}: {}", reply.code().code(), reply.message());
+    Error::Refused(match reply.detail() {
         None => format!("{what}; give --unprotect, or call leasehold.unprotect for each"),
         Some(detail) => format!(
             "{what} ({detail}); what was built on the kit is not removed with it: drop that first"
@@ -281,15 +282,15 @@ const TABLES: &str = "SELECT 'leasehold.' || c.relname FROM pg_catalog.pg_class 
      WHERE n.nspname = 'leasehold' AND c.relname IN ('fence', 'kit') ORDER BY 1";
 
 /// The version of a kit that has lost the call that tells it.
-const UNSAID: &str = "SELECT CASE WHEN bool_or(p.prosrc ~ 'idle_in_transaction') THEN 3 ELSE 2 END \
+const INFERRED_VERSION: &str = "SELECT CASE WHEN bool_or(p.prosrc ~ 'idle_in_transaction') THEN 3 ELSE 2 END \
      FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS n ON n.oid = p.pronamespace \
      WHERE n.nspname = 'leasehold' AND p.proname IN ('seal', 'guard', 'fenced') HAVING count(*) > 0";
 
 /// The version of the kit that is installed, without a call of it, which could be anybody's; and
 /// whether this role may use it.
-async fn seen(client: &Client) -> Result<Option<(i64, bool)>, Error> {
-    let told = rows(client, COMMENTED).await?.into_iter().next();
-    Ok(told.and_then(|row| {
+async fn read_version(client: &Client) -> Result<Option<(i64, bool)>, Error> {
+    let reply = rows(client, COMMENTED).await?.into_iter().next();
+    Ok(reply.and_then(|row| {
         let [version, allowed] = <[_; 2]>::try_from(row).ok()?;
         Some((version?.parse().ok()?, allowed.as_deref() == Some("t")))
     }))
@@ -300,7 +301,7 @@ async fn seen(client: &Client) -> Result<Option<(i64, bool)>, Error> {
 /// # Errors
 /// When it is there, and not for this role.
 pub(super) async fn version(client: &Client) -> Result<Option<i64>, Error> {
-    match seen(client).await? {
+    match read_version(client).await? {
         Some((_, false)) => Err(Error::Refused(
             "42501: the kit is installed, and this role may not use it; its owner can GRANT USAGE \
              ON SCHEMA leasehold TO the role"

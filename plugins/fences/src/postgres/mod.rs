@@ -18,6 +18,7 @@
 mod connect;
 mod findings;
 mod frozen;
+mod integrity;
 mod kit;
 mod pooler;
 mod protected;
@@ -25,7 +26,6 @@ mod schemas;
 mod scripts;
 mod session;
 mod statement;
-mod strange;
 mod test;
 
 pub use connect::Database;

@@ -54,7 +54,7 @@ pub(super) async fn all(client: &Client) -> Result<Vec<Protected>, Error> {
          FROM ({PROTECTED}) AS p (target, resource_column, strict, enabled, remade), \
          LATERAL ({JUDGED}) AS c ORDER BY 1"
     );
-    let yes = |told: &str| told == "t";
+    let yes = |text: &str| text == "t";
     let tables = rows(client, &sql).await?.into_iter().filter_map(|row| {
         let [table, column, misnamed, strict, enabled, call] = row.try_into().ok()?;
         Some(Protected {

@@ -13,7 +13,7 @@ pub const VERSION: i64 = 3;
 /// What is in the schema or on the tables of the kit and not of its making, and what it made and is gone:
 /// what it is, the statement that sets it right if there is one, whether installing does, and whether it
 /// is gone. For a session whose path is that of the system.
-pub(super) const STRANGE: &str = between(
+pub(super) const DEFECTS: &str = between(
     INSTALL,
     "-- Begin: what the kit has not made, and what it has made and is gone.",
     "-- End.",
@@ -64,8 +64,8 @@ mod tests {
 
     #[test]
     fn both_scripts_know_the_same_things_as_strange() {
-        assert!(STRANGE.trim().starts_with("WITH") && STRANGE.trim().ends_with("ORDER BY 4, 1"));
-        assert!(REMOVE.contains(STRANGE), "remove.sql has to have the query of install.sql");
+        assert!(DEFECTS.trim().starts_with("WITH") && DEFECTS.trim().ends_with("ORDER BY 4, 1"));
+        assert!(REMOVE.contains(DEFECTS), "remove.sql has to have the query of install.sql");
         assert!(PROTECTED.trim().starts_with("WITH") && PROTECTED.trim().ends_with("whole AS w"));
     }
 }

@@ -3,7 +3,7 @@
 use super::connect::{Database, failure};
 use super::statement::Statement;
 use crate::error::Error;
-use crate::races::store::{Answer, Holder, Session};
+use crate::races::store::{Holder, Session, StepResult};
 use std::sync::Arc;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, SimpleQueryMessage};
@@ -89,7 +89,7 @@ impl Connection {
         let number = super::connect::value(&client, "SELECT pg_backend_pid()").await?;
         let number = number.and_then(|number| number.parse().ok()).unwrap_or_default();
         if script.own {
-            super::connect::as_the_user_has_it(&client).await?;
+            super::connect::reset_search_path(&client).await?;
         }
         Ok(Self { client, script: script.clone(), number, open: false })
     }
@@ -101,7 +101,7 @@ impl Connection {
         statement: &Statement,
         filled: &str,
         of_rows: bool,
-    ) -> Result<Answer<Option<String>>, Error> {
+    ) -> Result<StepResult<Option<String>>, Error> {
         match self.client.simple_query(filled).await {
             Ok(messages) => Ok(judge(&messages, of_rows)),
             Err(error) => {
@@ -111,15 +111,15 @@ impl Connection {
     }
 
     /// What the database says instead of doing it, if that is part of the race.
-    fn refusal(&self, error: &tokio_postgres::Error) -> Option<Answer<Option<String>>> {
+    fn refusal(&self, error: &tokio_postgres::Error) -> Option<StepResult<Option<String>>> {
         let code = error.code()?;
         if *code == SqlState::T_R_SERIALIZATION_FAILURE || *code == SqlState::T_R_DEADLOCK_DETECTED
         {
-            return Some(Answer::Again);
+            return Some(StepResult::Again);
         }
         let ours = code.code().starts_with("LH");
         let theirs = self.script.refusals.iter().any(|refusal| refusal == code.code());
-        (ours || theirs).then(|| Answer::Refused(failure(error).to_string()))
+        (ours || theirs).then(|| StepResult::Refused(failure(error).to_string()))
     }
 
     async fn begin(&mut self) -> Result<(), Error> {
@@ -127,11 +127,11 @@ impl Connection {
         self.client.batch_execute("BEGIN").await.map_err(|error| failure(&error))
     }
 
-    async fn commit(&mut self) -> Result<Answer<()>, Error> {
+    async fn commit(&mut self) -> Result<StepResult<()>, Error> {
         self.open = false;
         // A transaction that failed before says so by rolling back, which is no error.
         match self.client.batch_execute("COMMIT").await {
-            Ok(()) => Ok(Answer::Done(())),
+            Ok(()) => Ok(StepResult::Done(())),
             Err(error) => {
                 let refusal = self.refusal(&error).map(|answer| answer.map(drop));
                 refusal.ok_or_else(|| failure(&error).during("COMMIT"))
@@ -146,7 +146,7 @@ impl Connection {
         statements: &[Statement],
         holder: Holder<'_>,
         judged: bool,
-    ) -> Result<Answer<Option<String>>, Error> {
+    ) -> Result<StepResult<Option<String>>, Error> {
         let whole = self.script.transactions == Transactions::Whole;
         let own = self.script.transactions == Transactions::Parts && statements.len() > 1;
         if (own || whole) && !self.open {
@@ -156,17 +156,17 @@ impl Connection {
         for statement in statements {
             let of_rows = judged && statement.of_rows();
             match self.run(what, statement, &statement.fill(holder, 0), of_rows).await? {
-                Answer::Done(value) => last = value.or(last),
+                StepResult::Done(value) => last = value.or(last),
                 other => return Ok(other),
             }
         }
-        let ended = if own { self.commit().await? } else { Answer::Done(()) };
+        let ended = if own { self.commit().await? } else { StepResult::Done(()) };
         Ok(ended.map(|()| last))
     }
 }
 
 /// No row where there has to be one is a refusal, and so is a single `false`.
-fn judge(messages: &[SimpleQueryMessage], of_rows: bool) -> Answer<Option<String>> {
+fn judge(messages: &[SimpleQueryMessage], of_rows: bool) -> StepResult<Option<String>> {
     let mut first = None;
     let mut rows = 0;
     let mut alone = false;
@@ -181,29 +181,29 @@ fn judge(messages: &[SimpleQueryMessage], of_rows: bool) -> Answer<Option<String
         }
     }
     if of_rows && rows == 0 {
-        return Answer::Refused("no row was changed or found".to_owned());
+        return StepResult::Refused("no row was changed or found".to_owned());
     }
     if of_rows && rows == 1 && alone && first.as_deref() == Some("f") {
-        return Answer::Refused("the answer is false".to_owned());
+        return StepResult::Refused("the answer is false".to_owned());
     }
-    Answer::Done(first)
+    StepResult::Done(first)
 }
 
 impl Session for Connection {
-    async fn seal(&mut self, holder: Holder<'_>) -> Result<Answer<()>, Error> {
+    async fn seal(&mut self, holder: Holder<'_>) -> Result<StepResult<()>, Error> {
         let script = self.script.clone();
         if script.seal.is_empty() {
-            return Ok(Answer::Done(()));
+            return Ok(StepResult::Done(()));
         }
         Ok(self.part("seal", &script.seal, holder, true).await?.map(drop))
     }
 
-    async fn read(&mut self, holder: Holder<'_>) -> Result<Answer<i64>, Error> {
+    async fn read(&mut self, holder: Holder<'_>) -> Result<StepResult<i64>, Error> {
         let script = self.script.clone();
         Ok(match self.part("read", &script.read, holder, false).await? {
-            Answer::Done(value) => Answer::Done(whole_number(value.as_deref())?),
-            Answer::Refused(why) => Answer::Refused(why),
-            Answer::Again => Answer::Again,
+            StepResult::Done(value) => StepResult::Done(whole_number(value.as_deref())?),
+            StepResult::Refused(why) => StepResult::Refused(why),
+            StepResult::Again => StepResult::Again,
         })
     }
 
@@ -216,7 +216,7 @@ impl Session for Connection {
         number: usize,
         holder: Holder<'_>,
         value: i64,
-    ) -> Result<Answer<()>, Error> {
+    ) -> Result<StepResult<()>, Error> {
         let script = self.script.clone();
         let Some(statement) = script.write.get(number) else { return self.commit().await };
         if script.transactions == Transactions::Parts && number == 0 {
@@ -240,8 +240,9 @@ impl Session for Connection {
         self.begin().await?;
         for statement in script.write.iter().skip(from) {
             let done = self.client.simple_query(&statement.fill(holder, value)).await;
-            let held =
-                done.is_ok_and(|told| matches!(judge(&told, statement.of_rows()), Answer::Done(_)));
+            let held = done.is_ok_and(|reply| {
+                matches!(judge(&reply, statement.of_rows()), StepResult::Done(_))
+            });
             if !held {
                 self.abandon().await?;
                 // The last statement alone may be what the fence refuses.

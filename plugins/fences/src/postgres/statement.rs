@@ -170,16 +170,16 @@ mod tests {
 
     #[test]
     fn a_misspelt_parameter_is_named_where_the_syntax_is_wrong() {
-        let told = |sql, why: &str| {
+        let describe = |sql, why: &str| {
             Statement::new(sql).explain(Error::Refused(why.to_owned())).to_string()
         };
         let syntax = "42601: syntax error at or near \":\"";
-        assert!(told("SELECT 1 WHERE a = :resourc", syntax).contains(":resourc meant"));
+        assert!(describe("SELECT 1 WHERE a = :resourc", syntax).contains(":resourc meant"));
         for sql in ["SELECT a[1:2] FRM t", "SELECT :token FRM t", "SELECT a::text, ':x' FRM t"] {
-            assert_eq!(told(sql, syntax), syntax, "{sql}");
+            assert_eq!(describe(sql, syntax), syntax, "{sql}");
         }
         let other = "42P01: relation \"t\" does not exist";
-        assert_eq!(told("SELECT a[1:b] FROM t", other), other);
+        assert_eq!(describe("SELECT a[1:b] FROM t", other), other);
     }
 
     #[test]

@@ -1,22 +1,22 @@
 //! The test: makes what it needs, races, and tidies up whatever happened.
 
 use super::connect::{
-    Database, as_the_system_has_it, as_the_user_has_it, failure, rows, value, value_in_session,
+    Database, failure, pin_search_path, reset_search_path, rows, value, value_in_session,
 };
 use super::findings;
 use super::schemas::{Schema, of_the_kit, of_the_user, row};
 use super::session::{Connection, Isolation};
 use super::statement::Statement;
-use super::{kit, pooler, strange};
+use super::{integrity, kit, pooler};
 use crate::error::Error;
 use crate::plan::TestPlan;
-use crate::races::advice::Words;
+use crate::races::advice::Remedies;
 use crate::races::lane::Lane;
 use crate::races::store::Holder;
 use crate::races::widths::Walk;
 use crate::report::{Finding, Report, Severity, Stopped};
 use crate::stop::Stop;
-use crate::tally::{self, Course, Tell};
+use crate::tally::{self, Course, OnRow};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_postgres::Client;
@@ -31,7 +31,7 @@ const TIDY_TRIES: u32 = 3;
 /// A store that hangs must not hang what tidies up.
 const TIDY_TIME: Duration = Duration::from_secs(8);
 
-const WORDS: Words = Words {
+const REMEDIES: Remedies = Remedies {
     guard: "call SELECT leasehold.guard(resource, token) as the first statement of the transaction \
             that writes, or add `AND last_token <= :token` to the UPDATE and set last_token in it",
     one_step: "put guard and write into one transaction, guard first and as a statement of its \
@@ -43,7 +43,7 @@ const WORDS: Words = Words {
 
 struct Test<'a> {
     database: Database,
-    wanted: &'a TestPlan,
+    plan: &'a TestPlan,
     admin: Client,
     /// Where the tables of the test are.
     place: String,
@@ -63,27 +63,27 @@ struct Test<'a> {
 /// When there is nothing to test, a resource that was named is in use, or it cannot begin. Whatever goes wrong later is in the report.
 pub async fn test(
     database: &Database,
-    wanted: &TestPlan,
+    plan: &TestPlan,
     stop: &Stop,
-    tell: Tell<'_>,
+    on_row: OnRow<'_>,
 ) -> Result<Report, Error> {
-    let mut test = Test::new(database, wanted).await?;
+    let mut test = Test::new(database, plan).await?;
     let version = match kit::version(&test.admin).await {
         // Statements of one's own need no kit, and no right to use it.
-        Err(Error::Refused(_)) if wanted.own.is_some() => None,
-        told => told?,
+        Err(Error::Refused(_)) if plan.own.is_some() => None,
+        reply => reply?,
     };
-    let refusal = match kit::stranger(&test.admin).await? {
+    let refusal = match kit::untrusted_owner(&test.admin).await? {
         Some(owner) => Some(not_ours(&owner)),
-        None => strange::refusal(&test.admin).await?,
+        None => integrity::refusal(&test.admin).await?,
     };
     let version = match refusal {
-        Some(refusal) if version.is_some() && wanted.own.is_none() => return Err(refusal),
+        Some(refusal) if version.is_some() && plan.own.is_none() => return Err(refusal),
         // Statements of one's own need it not to be called.
         Some(_) => None,
         None => version,
     };
-    if version.is_none() && wanted.own.is_none() {
+    if version.is_none() && plan.own.is_none() {
         return Err(Error::Refused(
             "the kit is not installed here: run `leasehold fence install`, or test statements of \
              your own with --read and --write"
@@ -97,20 +97,20 @@ pub async fn test(
         test.go_on_above().await?;
     }
     let highest = test.resources.iter().map(|(_, token)| *token).max().unwrap_or_default();
-    let times = test.wanted_schemas().count() * wanted.isolations.len();
-    tally::fits(highest, wanted.rounds, times)?;
+    let times = test.wanted_schemas().count() * plan.isolations.len();
+    tally::fits(highest, plan.rounds, times)?;
     test.spare_what_is_used().await?;
     let mut report = Report::new(kit::store(&test.admin).await?, version);
     // Tables of others in trigger mode are no part of what is tested.
     for mut finding in findings::of(&test.admin, version, &[]).await? {
-        if wanted.own.is_some() {
+        if plan.own.is_some() {
             // It may be about a part that these statements do not use: the races tell.
             finding.severity = finding.severity.min(Severity::Warning);
         }
         report.find(finding);
     }
     let outcome = tokio::select! {
-        outcome = test.run(&mut report, stop, tell) => outcome,
+        outcome = test.run(&mut report, stop, on_row) => outcome,
         () = stop.overdue() => Ok(()),
     };
     report.stopped = outcome.as_ref().err().map(Stopped::from).or_else(|| stop.why());
@@ -131,7 +131,7 @@ fn not_ours(owner: &str) -> Error {
 }
 
 /// The session of a test that has just ended may be on its way out, and still have the lock.
-async fn take_turn(admin: &Client) -> Result<(), Error> {
+async fn lock_database(admin: &Client) -> Result<(), Error> {
     let lock = format!(
         "BEGIN; SET LOCAL lock_timeout = '{LOCK_PATIENCE}'; SELECT pg_advisory_lock({LOCK}); COMMIT"
     );
@@ -144,23 +144,23 @@ async fn take_turn(admin: &Client) -> Result<(), Error> {
 }
 
 impl<'a> Test<'a> {
-    async fn new(database: &Database, wanted: &'a TestPlan) -> Result<Self, Error> {
+    async fn new(database: &Database, plan: &'a TestPlan) -> Result<Self, Error> {
         let place = format!("{PREFIX}{:08x}", fastrand::u32(..));
         let database = database.named(&place);
         pooler::require_sessions(&database).await?;
         let admin = database.session().await?;
-        take_turn(&admin).await?;
+        lock_database(&admin).await?;
         // Not with resources that somebody has: no token would be left for them. The columns of the
         // kit are what they are, and its rows stay.
-        let walks = wanted.resources.is_empty() && wanted.own.is_some();
-        let mut resources = wanted.raced(RESOURCE);
-        resources.extend(walks.then(|| (format!("{RESOURCE}/widths"), wanted.token_before())));
+        let walks = plan.resources.is_empty() && plan.own.is_some();
+        let mut resources = plan.raced(RESOURCE);
+        resources.extend(walks.then(|| (format!("{RESOURCE}/widths"), plan.token_before())));
         let seen = vec![None; resources.len()];
-        let schemas = match &wanted.own {
+        let schemas = match &plan.own {
             Some(own) => vec![of_the_user(own)],
             None => of_the_kit(&format!("{place}.tried"), &format!("{place}.protected")),
         };
-        Ok(Self { database, wanted, admin, place, schemas, resources, walks, seen, made: false })
+        Ok(Self { database, plan, admin, place, schemas, resources, walks, seen, made: false })
     }
 
     fn walk(&self) -> Walk {
@@ -169,7 +169,7 @@ impl<'a> Test<'a> {
     }
 
     fn wanted_schemas(&self) -> impl Iterator<Item = &Schema> {
-        self.schemas.iter().filter(|schema| self.wanted.has_part(schema.name))
+        self.schemas.iter().filter(|schema| self.plan.has_part(schema.name))
     }
 
     fn course<'c>(&'c self, schema: &'c Schema, isolation: Option<Isolation>) -> Course<'c> {
@@ -177,24 +177,29 @@ impl<'a> Test<'a> {
             schema: schema.name,
             isolation: isolation.map(Isolation::name),
             races: &schema.races,
-            wanted: &self.wanted.races,
-            rounds: self.wanted.rounds,
+            wanted: &self.plan.races,
+            rounds: self.plan.rounds,
             has_seal: !schema.script.seal.is_empty(),
-            words: &WORDS,
+            words: &REMEDIES,
             steps: schema.script.steps(),
             widths: self.walk().rounds(),
         }
     }
 
-    async fn run(&mut self, report: &mut Report, stop: &Stop, tell: Tell<'_>) -> Result<(), Error> {
-        if self.wanted.own.is_none() {
+    async fn run(
+        &mut self,
+        report: &mut Report,
+        stop: &Stop,
+        on_row: OnRow<'_>,
+    ) -> Result<(), Error> {
+        if self.plan.own.is_none() {
             self.prepare().await?;
         }
         let schemas: Vec<Schema> = self.wanted_schemas().cloned().collect();
         for schema in &schemas {
-            for isolation in &self.wanted.isolations {
+            for isolation in &self.plan.isolations {
                 if !stop.asked() {
-                    self.race(schema, *isolation, report, stop, tell).await?;
+                    self.race(schema, *isolation, report, stop, on_row).await?;
                 }
             }
         }
@@ -231,7 +236,7 @@ impl<'a> Test<'a> {
     /// A resource that was named may be somebody's: its value would be overwritten, and whoever
     /// holds its lock would be refused from then on.
     async fn spare_what_is_used(&self) -> Result<(), Error> {
-        if self.wanted.resources.is_empty() || self.wanted.overwrite {
+        if self.plan.resources.is_empty() || self.plan.overwrite {
             return Ok(());
         }
         for ((resource, token), seen) in self.resources.iter().zip(&self.seen) {
@@ -249,14 +254,14 @@ impl<'a> Test<'a> {
 
     /// What is wrong with the read shows in the races.
     async fn finds_a_value(&self, resource: &str, token: u64) -> Result<bool, Error> {
-        let Some(own) = &self.wanted.own else { return Ok(false) };
-        as_the_user_has_it(&self.admin).await?;
+        let Some(own) = &self.plan.own else { return Ok(false) };
+        reset_search_path(&self.admin).await?;
         let mut finds = false;
         for statement in of_the_user(own).script.read {
             let sql = statement.fill(Holder { resource, token: token.max(1) }, 0);
             finds |= value_in_session(&self.admin, &sql).await.is_ok_and(|found| found.is_some());
         }
-        as_the_system_has_it(&self.admin).await?;
+        pin_search_path(&self.admin).await?;
         Ok(finds)
     }
 
@@ -295,16 +300,16 @@ impl<'a> Test<'a> {
         isolation: Isolation,
         report: &mut Report,
         stop: &Stop,
-        tell: Tell<'_>,
+        on_row: OnRow<'_>,
     ) -> Result<(), Error> {
-        if self.wanted.resources.is_empty() {
+        if self.plan.resources.is_empty() {
             // A test that was killed may have left rows with the same names.
             self.clean(schema).await?;
         }
         self.set_up(schema).await?;
         let mut lanes = self.lanes(schema, isolation).await?;
         let course = self.course(schema, Some(isolation));
-        let outcome = tally::run(course, &mut lanes, report, stop, tell).await;
+        let outcome = tally::run(course, &mut lanes, report, stop, on_row).await;
         for ((_, token), lane) in self.resources.iter_mut().zip(&lanes) {
             *token = lane.token;
         }
@@ -380,19 +385,19 @@ impl<'a> Test<'a> {
     }
 
     fn each_commits(&self) -> bool {
-        self.wanted.own.as_ref().is_some_and(|own| own.autocommit)
+        self.plan.own.as_ref().is_some_and(|own| own.autocommit)
     }
 
     /// Runs statements for one resource, in one transaction unless each is to commit by itself.
     /// They have a token of their own, as tables in trigger mode ask for one.
     async fn execute_for(&mut self, at: usize, statements: &[Statement]) -> Result<(), Error> {
-        if self.wanted.own.is_none() {
+        if self.plan.own.is_none() {
             return self.execute_in_turn(at, statements).await;
         }
-        as_the_user_has_it(&self.admin).await?;
+        reset_search_path(&self.admin).await?;
         let done = self.execute_in_turn(at, statements).await;
         // What went wrong with them is the one to tell.
-        done.and(as_the_system_has_it(&self.admin).await)
+        done.and(pin_search_path(&self.admin).await)
     }
 
     async fn execute_in_turn(&mut self, at: usize, statements: &[Statement]) -> Result<(), Error> {
@@ -435,7 +440,7 @@ impl<'a> Test<'a> {
             }
         }
         let why = last.map(|error| error.to_string()).unwrap_or_default();
-        vec![match &self.wanted.own {
+        vec![match &self.plan.own {
             None => format!("perhaps the schema {} ({why})", self.place),
             Some(_) => format!("what --setup made for {} ({why})", self.names()),
         }]
@@ -453,7 +458,7 @@ impl<'a> Test<'a> {
         ))
         .await?;
         let mut left = Vec::new();
-        if let Some(own) = &self.wanted.own
+        if let Some(own) = &self.plan.own
             && (self.made || own.setup.is_empty())
         {
             if version.is_some() {
@@ -491,7 +496,7 @@ impl<'a> Test<'a> {
     async fn rows_stay(&self) -> Option<Finding> {
         let highest = self.highest().await.ok()?;
         let risen = highest.iter().zip(&self.seen).filter(|(now, before)| now > before).count();
-        let advice = if self.wanted.resources.is_empty() {
+        let advice = if self.plan.resources.is_empty() {
             "a fence never forgets a token; the next test uses the same rows, and one of its own \
              for tokens of every width if it tests your statements"
                 .to_owned()

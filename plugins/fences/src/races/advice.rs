@@ -6,7 +6,7 @@ use crate::report::{Finding, Severity, Weight};
 
 /// The words of one store for the way out.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Words {
+pub(crate) struct Remedies {
     /// How a write compares the token in the same atomic step.
     pub(crate) guard: &'static str,
     /// How check and write become one step.
@@ -30,7 +30,7 @@ pub(crate) struct Tried<'a> {
 }
 
 /// The findings of one race.
-pub(crate) fn of(tried: Tried<'_>, count: &Count, words: &Words) -> Vec<Finding> {
+pub(crate) fn of(tried: Tried<'_>, count: &Count, words: &Remedies) -> Vec<Finding> {
     if tried.weight == Weight::Control {
         return tame(tried, count).into_iter().collect();
     }
@@ -78,7 +78,7 @@ fn narrow(tried: Tried<'_>, count: &Count) -> Option<Finding> {
     Some(Finding::new(Severity::Hole, "token_width", detail, advice))
 }
 
-fn hole(tried: Tried<'_>, count: &Count, words: &Words) -> Finding {
+fn hole(tried: Tried<'_>, count: &Count, words: &Remedies) -> Finding {
     let (code, why, advice) = match tried.race {
         Race::Once => (
             "not_once",
@@ -122,7 +122,7 @@ fn hole(tried: Tried<'_>, count: &Count, words: &Words) -> Finding {
     Finding::new(Severity::Hole, code, detail, advice)
 }
 
-fn unchecked(tried: Tried<'_>, count: &Count, words: &Words) -> Finding {
+fn unchecked(tried: Tried<'_>, count: &Count, words: &Remedies) -> Finding {
     let detail = format!(
         "{}, {}: {} stale writes were accepted after the write of a newer holder: the write does \
          not compare its token",
@@ -171,7 +171,7 @@ fn tame(tried: Tried<'_>, count: &Count) -> Option<Finding> {
 mod tests {
     use super::*;
 
-    const WORDS: Words = Words { guard: "guard", one_step: "one step", seal: "seal" };
+    const REMEDIES: Remedies = Remedies { guard: "guard", one_step: "one step", seal: "seal" };
 
     fn found(race: Race, has_seal: bool, compares: bool, count: &Count) -> Vec<&'static str> {
         let weight = if race == Race::ReadFirst { Weight::Control } else { Weight::Judged };
@@ -184,7 +184,7 @@ mod tests {
             compares,
             sinks: false,
         };
-        of(tried, count, &WORDS).iter().map(|finding| finding.code).collect()
+        of(tried, count, &REMEDIES).iter().map(|finding| finding.code).collect()
     }
 
     #[test]

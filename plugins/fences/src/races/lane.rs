@@ -2,8 +2,8 @@
 
 use super::Race;
 use super::count::Count;
-use super::store::{Answer, Holder, Session};
-use super::turn::{Order, finish, read, seal, turn, write};
+use super::holder::{Order, finish, read, seal, take_turn, write};
+use super::store::{Holder, Session, StepResult};
 use super::widths::Walk;
 use crate::error::Error;
 use futures_util::future::{MaybeDone, join, join3, maybe_done};
@@ -90,8 +90,12 @@ impl<S: Session> Lane<S> {
         let mut newer_count = Count::default();
         let number = self.newer.number();
         let (stale, newer) = {
-            let mut newer =
-                pin!(maybe_done(turn(&mut self.newer, new, Order::SealFirst, &mut newer_count)));
+            let mut newer = pin!(maybe_done(take_turn(
+                &mut self.newer,
+                new,
+                Order::SealFirst,
+                &mut newer_count
+            )));
             until_it_waits(newer.as_mut(), &mut self.watcher, number).await?;
             let rest = finish(&mut self.older, old, before + 1, begun, count);
             let (stale, newer) = join(rest, complete(newer)).await;
@@ -117,8 +121,12 @@ impl<S: Session> Lane<S> {
         let (stale, newer) = {
             let numbers = (self.older.number(), self.newer.number());
             let mut stale = pin!(maybe_done(write(&mut self.older, old, before + 1, count)));
-            let mut newer =
-                pin!(maybe_done(turn(&mut self.newer, new, Order::SealFirst, &mut newer_count)));
+            let mut newer = pin!(maybe_done(take_turn(
+                &mut self.newer,
+                new,
+                Order::SealFirst,
+                &mut newer_count
+            )));
             if held {
                 until_it_waits(stale.as_mut(), &mut self.watcher, numbers.0).await?;
                 until_it_waits(newer.as_mut(), &mut self.watcher, numbers.1).await?;
@@ -141,9 +149,9 @@ impl<S: Session> Lane<S> {
         let (mut counts, resource) = ([(); 3].map(|()| Count::default()), &self.resource);
         let [one, two, three] = &mut counts;
         let (one, two, three) = join3(
-            turn(&mut self.older, holder(resource, t), order, one),
-            turn(&mut self.newer, holder(resource, u), order, two),
-            turn(&mut self.third, holder(resource, v), order, three),
+            take_turn(&mut self.older, holder(resource, t), order, one),
+            take_turn(&mut self.newer, holder(resource, u), order, two),
+            take_turn(&mut self.third, holder(resource, v), order, three),
         )
         .await;
         let accepted = u64::from(one?) + u64::from(two?) + own(three?, count);
@@ -237,14 +245,14 @@ async fn begin(
 ) -> Result<Option<usize>, Error> {
     for number in 0..until.min(session.steps()) {
         match session.step(number, holder, value).await? {
-            Answer::Done(()) => {}
-            Answer::Refused(_) => {
+            StepResult::Done(()) => {}
+            StepResult::Refused(_) => {
                 session.abandon().await?;
                 count.writes(false);
                 own(false, count);
                 return Ok(None);
             }
-            Answer::Again => {
+            StepResult::Again => {
                 session.abandon().await?;
                 count.retries += 1;
                 return Ok(Some(0));

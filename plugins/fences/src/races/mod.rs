@@ -18,9 +18,9 @@
 
 pub(crate) mod advice;
 pub(crate) mod count;
+mod holder;
 pub(crate) mod lane;
 pub(crate) mod store;
-mod turn;
 pub(crate) mod widths;
 
 use crate::error::Error;

@@ -11,7 +11,7 @@ pub(crate) struct Holder<'a> {
 
 /// What a store answers to one step.
 #[derive(Debug)]
-pub(crate) enum Answer<T> {
+pub(crate) enum StepResult<T> {
     Done(T),
     /// Refused, in the words of the store.
     Refused(String),
@@ -19,13 +19,13 @@ pub(crate) enum Answer<T> {
     Again,
 }
 
-impl<T> Answer<T> {
+impl<T> StepResult<T> {
     /// The same with another value.
-    pub(crate) fn map<U>(self, into: impl FnOnce(T) -> U) -> Answer<U> {
+    pub(crate) fn map<U>(self, into: impl FnOnce(T) -> U) -> StepResult<U> {
         match self {
-            Self::Done(value) => Answer::Done(into(value)),
-            Self::Refused(why) => Answer::Refused(why),
-            Self::Again => Answer::Again,
+            Self::Done(value) => StepResult::Done(into(value)),
+            Self::Refused(why) => StepResult::Refused(why),
+            Self::Again => StepResult::Again,
         }
     }
 }
@@ -34,10 +34,10 @@ impl<T> Answer<T> {
 /// anybody, and every step is final.
 pub(crate) trait Session {
     /// Records the token. `Done` where the schema has no seal.
-    async fn seal(&mut self, holder: Holder<'_>) -> Result<Answer<()>, Error>;
+    async fn seal(&mut self, holder: Holder<'_>) -> Result<StepResult<()>, Error>;
 
     /// What is there: a whole number.
-    async fn read(&mut self, holder: Holder<'_>) -> Result<Answer<i64>, Error>;
+    async fn read(&mut self, holder: Holder<'_>) -> Result<StepResult<i64>, Error>;
 
     /// Of how many steps a write is. At least one.
     fn steps(&self) -> usize;
@@ -49,7 +49,7 @@ pub(crate) trait Session {
         number: usize,
         holder: Holder<'_>,
         value: i64,
-    ) -> Result<Answer<()>, Error>;
+    ) -> Result<StepResult<()>, Error>;
 
     /// Gives up what has begun and is not final. Fine where nothing has.
     async fn abandon(&mut self) -> Result<(), Error> {

@@ -1,7 +1,7 @@
 //! The races against a store in memory, with and without holes.
 
 use super::lane::Lane;
-use super::store::{Answer, Holder, Session};
+use super::store::{Holder, Session, StepResult};
 use super::widths::Walk;
 use super::{Count, Race, Stop, control, run};
 use crate::error::Error;
@@ -27,7 +27,7 @@ enum Schema {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct Stored {
     highest: u64,
     used: u64,
     value: i64,
@@ -36,12 +36,12 @@ struct State {
 #[derive(Debug, Clone)]
 struct Memory {
     schema: Schema,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<Stored>>,
 }
 
 impl Memory {
     /// Others come in between before anything happens, as on a network.
-    async fn state(&self) -> MutexGuard<'_, State> {
+    async fn state(&self) -> MutexGuard<'_, Stored> {
         for _ in 0..fastrand::u8(0..4) {
             tokio::task::yield_now().await;
         }
@@ -63,35 +63,35 @@ impl Memory {
         Ok(())
     }
 
-    fn check(&self, state: &mut State, token: u64) -> Answer<()> {
+    fn check(&self, state: &mut Stored, token: u64) -> StepResult<()> {
         let stale = self.is_below(token, state.highest);
         let used = self.schema == Schema::Strict && token <= state.used;
         if self.schema != Schema::NoFence && (stale || used) {
-            return Answer::Refused("stale".to_owned());
+            return StepResult::Refused("stale".to_owned());
         }
         state.highest = token;
         state.used = token;
-        Answer::Done(())
+        StepResult::Done(())
     }
 }
 
 impl Session for Memory {
-    async fn seal(&mut self, holder: Holder<'_>) -> Result<Answer<()>, Error> {
+    async fn seal(&mut self, holder: Holder<'_>) -> Result<StepResult<()>, Error> {
         let mut state = self.state().await;
         self.has_room(holder.token)?;
         match self.schema {
             Schema::NoFence | Schema::NoSeal => {}
             Schema::SealSinks => state.highest = holder.token,
             _ if self.is_below(holder.token, state.highest) => {
-                return Ok(Answer::Refused("stale".to_owned()));
+                return Ok(StepResult::Refused("stale".to_owned()));
             }
             _ => state.highest = holder.token,
         }
-        Ok(Answer::Done(()))
+        Ok(StepResult::Done(()))
     }
 
-    async fn read(&mut self, _: Holder<'_>) -> Result<Answer<i64>, Error> {
-        Ok(Answer::Done(self.state().await.value))
+    async fn read(&mut self, _: Holder<'_>) -> Result<StepResult<i64>, Error> {
+        Ok(StepResult::Done(self.state().await.value))
     }
 
     fn steps(&self) -> usize {
@@ -103,19 +103,19 @@ impl Session for Memory {
         number: usize,
         holder: Holder<'_>,
         value: i64,
-    ) -> Result<Answer<()>, Error> {
+    ) -> Result<StepResult<()>, Error> {
         let mut state = self.state().await;
         self.has_room(holder.token)?;
         if number == 0 {
             match self.check(&mut state, holder.token) {
-                Answer::Done(()) => {}
+                StepResult::Done(()) => {}
                 refused => return Ok(refused),
             }
         }
         if number + 1 == self.steps() {
             state.value = value;
         }
-        Ok(Answer::Done(()))
+        Ok(StepResult::Done(()))
     }
 }
 

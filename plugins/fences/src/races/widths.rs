@@ -1,9 +1,9 @@
 //! Tokens around the numbers at which storage that keeps them in too small a place goes wrong.
 
 use super::count::Count;
+use super::holder::{read, seal, write};
 use super::lane::{Lane, holder, own};
 use super::store::Session;
-use super::turn::{read, seal, write};
 use crate::error::Error;
 
 /// An older token and the newer one after it, the lowest first:
@@ -70,15 +70,15 @@ impl<S: Session> Lane<S> {
         let (old, new) = (holder(&self.walk.resource, t), holder(&self.walk.resource, u));
         let first = number == 0;
         let sealed = seal(&mut self.older, old, count).await;
-        own(bearable(sealed, first, &mut self.older, count).await?, count);
+        own(tolerate_overflow(sealed, first, &mut self.older, count).await?, count);
         let before = read(&mut self.older, old, count).await?;
         let sealed = seal(&mut self.newer, new, count).await;
-        own(bearable(sealed, first, &mut self.newer, count).await?, count);
+        own(tolerate_overflow(sealed, first, &mut self.newer, count).await?, count);
         let seen = read(&mut self.newer, new, count).await?;
         let written = write(&mut self.newer, new, seen + 1, count).await;
-        let accepted = own(bearable(written, first, &mut self.newer, count).await?, count);
+        let accepted = own(tolerate_overflow(written, first, &mut self.newer, count).await?, count);
         let written = write(&mut self.older, old, before + 1, count).await;
-        let stale = bearable(written, first, &mut self.older, count).await?;
+        let stale = tolerate_overflow(written, first, &mut self.older, count).await?;
         let after = read(&mut self.newer, new, count).await?;
         count.balance(accepted, before, after);
         count.through = u64::from(stale).max(count.through);
@@ -92,7 +92,7 @@ impl<S: Session> Lane<S> {
 
 /// What the store does not take after it took a smaller token, it does not take for the token's
 /// size: an integer that is out of range is no fault of the statement.
-async fn bearable(
+async fn tolerate_overflow(
     outcome: Result<bool, Error>,
     first: bool,
     session: &mut impl Session,

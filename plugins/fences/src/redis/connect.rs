@@ -71,7 +71,7 @@ fn unconnected(error: Error) -> Error {
 
 /// An error of Redis, or of the way to it.
 pub(crate) fn failure(error: &RedisError) -> Error {
-    let text = told(error);
+    let text = describe(error);
     let code = error.code().unwrap_or_default();
     let away = ["LOADING", "CLUSTERDOWN", "MASTERDOWN"].contains(&code);
     match error.kind() {
@@ -83,7 +83,7 @@ pub(crate) fn failure(error: &RedisError) -> Error {
 }
 
 /// The error in the words of the server.
-pub(crate) fn told(error: &RedisError) -> String {
+pub(crate) fn describe(error: &RedisError) -> String {
     match (error.code(), error.detail()) {
         (Some(code), Some(detail)) => format!("{code} {detail}"),
         _ => error.to_string(),

@@ -73,14 +73,14 @@ fn of_persistence(appended: &str, synced: &str) -> Option<Finding> {
 async fn of_replicas(connection: &mut MultiplexedConnection) -> Option<Finding> {
     let mut ask = cmd("INFO");
     ask.arg("replication");
-    let told = text(&ask.query_async::<Value>(connection).await.ok()?)?;
-    if told.lines().any(|line| line.trim() == "role:slave") {
+    let reply = text(&ask.query_async::<Value>(connection).await.ok()?)?;
+    if reply.lines().any(|line| line.trim() == "role:slave") {
         let detail = "this server is a replica: its tokens may lag, and its settings say nothing \
                       about the primary";
         let advice = "give the address of the primary, here and as --fence-url";
         return Some(Finding::new(Severity::Warning, "is_replica", detail, advice));
     }
-    let replicas = told.lines().find_map(|line| line.strip_prefix("connected_slaves:"))?.trim();
+    let replicas = reply.lines().find_map(|line| line.strip_prefix("connected_slaves:"))?.trim();
     (replicas != "0").then(|| {
         let detail =
             format!("there are {replicas} replicas, and Redis replicates after it answers");

@@ -1,9 +1,9 @@
 //! One holder at a Redis: its commands, each atomic by itself.
 
 use super::command::Command;
-use super::connect::{failure, text, told};
+use super::connect::{describe, failure, text};
 use crate::error::Error;
-use crate::races::store::{Answer, Holder, Session};
+use crate::races::store::{Holder, Session, StepResult};
 use ::redis::aio::MultiplexedConnection;
 use ::redis::{RedisError, Value};
 use std::sync::Arc;
@@ -36,11 +36,11 @@ impl Connection {
         holder: Holder<'_>,
         value: i64,
         judged: bool,
-    ) -> Result<Answer<Value>, Error> {
+    ) -> Result<StepResult<Value>, Error> {
         let command = command.fill(holder, value);
         match command.query_async::<Value>(&mut self.connection).await {
             Ok(answer) => Ok(self.judge(answer, judged)),
-            Err(error) if self.refuses(error.code()) => Ok(Answer::Refused(told(&error))),
+            Err(error) if self.refuses(error.code()) => Ok(StepResult::Refused(describe(&error))),
             Err(error) => Err(failure(&error).during(what)),
         }
     }
@@ -51,12 +51,12 @@ impl Connection {
         })
     }
 
-    fn judge(&self, answer: Value, judged: bool) -> Answer<Value> {
+    fn judge(&self, answer: Value, judged: bool) -> StepResult<Value> {
         let says = text(&answer);
         let theirs = says.is_some_and(|says| self.script.refusals.contains(&says));
         let nothing = matches!(answer, Value::Nil | Value::Boolean(false));
         if judged && (nothing || theirs) {
-            return Answer::Refused("the answer is none".to_owned());
+            return StepResult::Refused("the answer is none".to_owned());
         }
         // The answers of a transaction.
         if let Value::Array(answers) = &answer {
@@ -64,40 +64,40 @@ impl Connection {
                 if let Value::ServerError(error) = one
                     && self.refuses(Some(error.code()))
                 {
-                    return Answer::Refused(told(&RedisError::from(error.clone())));
+                    return StepResult::Refused(describe(&RedisError::from(error.clone())));
                 }
             }
         }
-        Answer::Done(answer)
+        StepResult::Done(answer)
     }
 }
 
 impl Session for Connection {
-    async fn seal(&mut self, holder: Holder<'_>) -> Result<Answer<()>, Error> {
+    async fn seal(&mut self, holder: Holder<'_>) -> Result<StepResult<()>, Error> {
         let script = self.script.clone();
         for command in &script.seal {
             // The seal of the library answers nothing when there was no token before.
             match self.run("seal", command, holder, 0, false).await? {
-                Answer::Done(_) => {}
-                Answer::Refused(why) => return Ok(Answer::Refused(why)),
-                Answer::Again => return Ok(Answer::Again),
+                StepResult::Done(_) => {}
+                StepResult::Refused(why) => return Ok(StepResult::Refused(why)),
+                StepResult::Again => return Ok(StepResult::Again),
             }
         }
-        Ok(Answer::Done(()))
+        Ok(StepResult::Done(()))
     }
 
-    async fn read(&mut self, holder: Holder<'_>) -> Result<Answer<i64>, Error> {
+    async fn read(&mut self, holder: Holder<'_>) -> Result<StepResult<i64>, Error> {
         let script = self.script.clone();
         let mut last = None;
         for command in &script.read {
             match self.run("read", command, holder, 0, false).await? {
-                Answer::Done(value) => last = text(&value).or(last),
-                Answer::Refused(why) => return Ok(Answer::Refused(why)),
-                Answer::Again => return Ok(Answer::Again),
+                StepResult::Done(value) => last = text(&value).or(last),
+                StepResult::Refused(why) => return Ok(StepResult::Refused(why)),
+                StepResult::Again => return Ok(StepResult::Again),
             }
         }
         let last = last.ok_or_else(|| Error::Usage("the read found nothing".to_owned()))?;
-        last.parse().map(Answer::Done).map_err(|_| {
+        last.parse().map(StepResult::Done).map_err(|_| {
             Error::Usage(format!("the read answers {last:?}, and has to answer a whole number"))
         })
     }
@@ -111,9 +111,9 @@ impl Session for Connection {
         number: usize,
         holder: Holder<'_>,
         value: i64,
-    ) -> Result<Answer<()>, Error> {
+    ) -> Result<StepResult<()>, Error> {
         let script = self.script.clone();
-        let Some(command) = script.write.get(number) else { return Ok(Answer::Done(())) };
+        let Some(command) = script.write.get(number) else { return Ok(StepResult::Done(())) };
         let what = format!("write, command {}", number + 1);
         Ok(self.run(&what, command, holder, value, true).await?.map(drop))
     }

@@ -7,13 +7,13 @@ use super::session::Connection;
 use super::{findings, library};
 use crate::error::Error;
 use crate::plan::{Own, TestPlan};
-use crate::races::advice::Words;
+use crate::races::advice::Remedies;
 use crate::races::lane::Lane;
 use crate::races::store::Holder;
 use crate::races::widths::Walk;
 use crate::report::{Finding, Report, Severity, Stopped};
 use crate::stop::Stop;
-use crate::tally::{self, Course, Tell};
+use crate::tally::{self, Course, OnRow};
 use ::redis::aio::MultiplexedConnection;
 use ::redis::{Value, cmd};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ const TIDY_TRIES: u32 = 3;
 /// A store that hangs must not hang what tidies up.
 const TIDY_TIME: Duration = Duration::from_secs(8);
 
-const WORDS: Words = Words {
+const REMEDIES: Remedies = Remedies {
     guard: "write with FCALL leasehold_set, leasehold_hset, leasehold_del or leasehold_call, which \
             compare the token",
     one_step: "compare and write in one function or script: between two commands anybody can come",
@@ -33,7 +33,7 @@ const WORDS: Words = Words {
 
 struct Test<'a> {
     server: &'a Server,
-    wanted: &'a TestPlan,
+    plan: &'a TestPlan,
     admin: MultiplexedConnection,
     schemas: Vec<Schema>,
     /// With the highest token that was used; those behind the lanes' are for tokens of every width,
@@ -51,13 +51,13 @@ struct Test<'a> {
 /// When there is nothing to test or it cannot begin. Whatever goes wrong later is in the report.
 pub async fn test(
     server: &Server,
-    wanted: &TestPlan,
+    plan: &TestPlan,
     stop: &Stop,
-    tell: Tell<'_>,
+    on_row: OnRow<'_>,
 ) -> Result<Report, Error> {
-    let mut test = Test::new(server, wanted).await?;
+    let mut test = Test::new(server, plan).await?;
     let version = library::version(&mut test.admin).await?;
-    if version.is_none() && wanted.own.is_none() {
+    if version.is_none() && plan.own.is_none() {
         return Err(Error::Refused(
             "the library is not installed here: run `leasehold fence install`, or test commands \
              of your own with --read and --write"
@@ -67,14 +67,14 @@ pub async fn test(
     let courses: Vec<_> = test.wanted_schemas().map(|schema| test.course(schema)).collect();
     let parts: Vec<&str> = test.schemas.iter().map(|schema| schema.name).collect();
     tally::check(&courses, &parts)?;
-    tally::fits(wanted.token_from, wanted.rounds, test.wanted_schemas().count())?;
+    tally::fits(plan.token_from, plan.rounds, test.wanted_schemas().count())?;
     test.spare_what_is_used(version).await?;
     let mut report = Report::new(library::store(&mut test.admin).await?, version);
     for finding in findings::of(&mut test.admin, version).await? {
         report.find(finding);
     }
     let outcome = tokio::select! {
-        outcome = test.run(&mut report, stop, tell) => outcome,
+        outcome = test.run(&mut report, stop, on_row) => outcome,
         () = stop.overdue() => Ok(()),
     };
     report.stopped = outcome.as_ref().err().map(Stopped::from).or_else(|| stop.why());
@@ -91,21 +91,21 @@ fn width_of(run: &str, schema: &Schema) -> String {
 }
 
 impl<'a> Test<'a> {
-    async fn new(server: &'a Server, wanted: &'a TestPlan) -> Result<Self, Error> {
-        let schemas = match &wanted.own {
+    async fn new(server: &'a Server, plan: &'a TestPlan) -> Result<Self, Error> {
+        let schemas = match &plan.own {
             Some(own) => vec![of_the_user(own)?],
             None => of_the_library()?,
         };
         let run = format!("leasehold-fence-test/{:08x}", fastrand::u32(..));
-        let mut resources = wanted.raced(&run);
+        let mut resources = plan.raced(&run);
         let raced = resources.len();
-        if wanted.resources.is_empty() {
+        if plan.resources.is_empty() {
             // Never with resources that somebody has: no token would be left for them.
             let walks = schemas.iter().map(|schema| width_of(&run, schema));
-            resources.extend(walks.map(|name| (name, wanted.token_before())));
+            resources.extend(walks.map(|name| (name, plan.token_before())));
         }
         let admin = server.connect().await?;
-        Ok(Self { server, wanted, admin, schemas, resources, raced, made: false })
+        Ok(Self { server, plan, admin, schemas, resources, raced, made: false })
     }
 
     /// The resource for tokens of every width. Each schema wears out one of its own.
@@ -117,7 +117,7 @@ impl<'a> Test<'a> {
     }
 
     fn wanted_schemas(&self) -> impl Iterator<Item = &Schema> {
-        self.schemas.iter().filter(|schema| self.wanted.has_part(schema.name))
+        self.schemas.iter().filter(|schema| self.plan.has_part(schema.name))
     }
 
     fn course<'c>(&'c self, schema: &'c Schema) -> Course<'c> {
@@ -125,10 +125,10 @@ impl<'a> Test<'a> {
             schema: schema.name,
             isolation: None,
             races: &schema.races,
-            wanted: &self.wanted.races,
-            rounds: self.wanted.rounds,
+            wanted: &self.plan.races,
+            rounds: self.plan.rounds,
             has_seal: !schema.script.seal.is_empty(),
-            words: &WORDS,
+            words: &REMEDIES,
             steps: schema.script.write.len(),
             widths: self.walk(schema).rounds(),
         }
@@ -137,7 +137,7 @@ impl<'a> Test<'a> {
     /// A resource that was named may be somebody's: its value would be overwritten, and whoever
     /// holds its lock would be refused from then on.
     async fn spare_what_is_used(&mut self, version: Option<i64>) -> Result<(), Error> {
-        if self.wanted.resources.is_empty() || self.wanted.overwrite {
+        if self.plan.resources.is_empty() || self.plan.overwrite {
             return Ok(());
         }
         let seen = Command::new("FCALL leasehold_highest 1 fence:{:resource}")?;
@@ -151,8 +151,8 @@ impl<'a> Test<'a> {
             }
             for (command, why) in asked {
                 // What is wrong with the read shows in the races.
-                let told = command.fill(holder, 0).query_async::<Value>(&mut self.admin).await;
-                if told.is_ok_and(|told| text(&told).is_some()) {
+                let reply = command.fill(holder, 0).query_async::<Value>(&mut self.admin).await;
+                if reply.is_ok_and(|reply| text(&reply).is_some()) {
                     return Err(tally::in_use(resource, why));
                 }
             }
@@ -160,11 +160,16 @@ impl<'a> Test<'a> {
         Ok(())
     }
 
-    async fn run(&mut self, report: &mut Report, stop: &Stop, tell: Tell<'_>) -> Result<(), Error> {
+    async fn run(
+        &mut self,
+        report: &mut Report,
+        stop: &Stop,
+        on_row: OnRow<'_>,
+    ) -> Result<(), Error> {
         let schemas: Vec<Schema> = self.wanted_schemas().cloned().collect();
         for schema in schemas {
             if !stop.asked() {
-                self.race(&schema, report, stop, tell).await?;
+                self.race(&schema, report, stop, on_row).await?;
             }
         }
         Ok(())
@@ -175,7 +180,7 @@ impl<'a> Test<'a> {
         schema: &Schema,
         report: &mut Report,
         stop: &Stop,
-        tell: Tell<'_>,
+        on_row: OnRow<'_>,
     ) -> Result<(), Error> {
         let set_up = self.for_each_resource(&schema.setup).await;
         set_up.map_err(|error| self.with_rights(error).during("setup"))?;
@@ -199,7 +204,7 @@ impl<'a> Test<'a> {
             });
         }
         let course = self.course(schema);
-        let outcome = tally::run(course, &mut lanes, report, stop, tell).await;
+        let outcome = tally::run(course, &mut lanes, report, stop, on_row).await;
         for ((_, token), lane) in self.resources.iter_mut().zip(&lanes) {
             *token = lane.token;
         }
@@ -209,7 +214,7 @@ impl<'a> Test<'a> {
     /// What a user needs for the test is more than what an application does.
     fn with_rights(&self, error: Error) -> Error {
         match error {
-            Error::Refused(why) if why.contains("NOPERM") && self.wanted.own.is_none() => {
+            Error::Refused(why) if why.contains("NOPERM") && self.plan.own.is_none() => {
                 Error::Refused(format!(
                     "{why}; a test has keys of its own, for which this user needs the selector \
                      (+fcall +hmget +hset +hget +exists +persist +get +set +setex +del \
@@ -222,7 +227,7 @@ impl<'a> Test<'a> {
 
     /// The fences that are still there after the cleanup of the user.
     async fn keys_stay(&mut self) -> Option<Finding> {
-        self.wanted.own.as_ref()?;
+        self.plan.own.as_ref()?;
         let mut there = Vec::new();
         for (resource, _) in &self.resources {
             let fence = format!("fence:{{{resource}}}");
@@ -266,7 +271,7 @@ impl<'a> Test<'a> {
 
     fn without_cleanup(&self) -> Vec<String> {
         let without = |own: &Own| own.cleanup.is_empty() && !own.setup.is_empty() && self.made;
-        if !self.wanted.own.as_ref().is_some_and(without) {
+        if !self.plan.own.as_ref().is_some_and(without) {
             return Vec::new();
         }
         let names: Vec<&str> = self.resources.iter().map(|(name, _)| name.as_str()).collect();

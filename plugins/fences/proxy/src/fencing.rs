@@ -17,7 +17,7 @@ const TOKEN_MAX: u64 = (1 << 53) - 1;
 
 /// The resource that is written to, and the token of the writer's grant.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Shown {
+pub(crate) struct Fencing {
     pub(crate) resource: String,
     pub(crate) token: u64,
 }
@@ -28,7 +28,7 @@ pub(crate) enum Headers {
     /// Neither resource nor token.
     Nothing,
     /// Both, of an exclusive grant.
-    Exclusive(Shown),
+    Exclusive(Fencing),
     /// A shared grant, which is for reading.
     Shared,
 }
@@ -51,7 +51,7 @@ impl Headers {
             (None, None) => Ok(Self::Nothing),
             (Some(resource), Some(token)) => {
                 let (resource, token) = (read_resource(resource)?, read_token(token)?);
-                Ok(Self::Exclusive(Shown { resource, token }))
+                Ok(Self::Exclusive(Fencing { resource, token }))
             }
             (Some(_), None) => Err(required("Fencing-Token")),
             (None, Some(_)) => Err(required("Fencing-Resource")),
@@ -137,10 +137,10 @@ mod tests {
             ("%2525", "%25"),
             ("a+b", "a+b"),
         ] {
-            let shown = Shown { resource: resource.to_owned(), token: 34 };
+            let fencing = Fencing { resource: resource.to_owned(), token: 34 };
             assert_eq!(
                 read(&[(RESOURCE, header), (TOKEN, "34")]),
-                Ok(Headers::Exclusive(shown)),
+                Ok(Headers::Exclusive(fencing)),
                 "{header}"
             );
         }

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// to continue either. Each piece, and the end, is handed over only while the gate is open: the
 /// process may have been frozen between one and the next. Trailers are left out: what they say could contradict the head.
 #[derive(Debug)]
-pub(crate) struct Outgoing {
+pub(crate) struct RequestBody {
     body: Incoming,
     exchange: Arc<Exchange>,
     stall: Stall,
@@ -30,7 +30,7 @@ pub(crate) enum Broken {
     Gone(#[from] hyper::Error),
 }
 
-impl Outgoing {
+impl RequestBody {
     pub(crate) fn new(body: Incoming, exchange: &Arc<Exchange>, patience: Duration) -> Self {
         if body.is_end_stream() {
             exchange.body_done();
@@ -44,7 +44,7 @@ impl Outgoing {
     }
 }
 
-impl Body for Outgoing {
+impl Body for RequestBody {
     type Data = Bytes;
     type Error = Broken;
 
@@ -62,7 +62,7 @@ impl Body for Outgoing {
                     return Poll::Pending;
                 }
                 Poll::Ready(Some(Err(error))) => return self.end(Cut::ClientGone, error.into()),
-                Poll::Ready(_) if self.exchange.may_go_on().is_err() => {
+                Poll::Ready(_) if self.exchange.check_gate().is_err() => {
                     return self.end(Cut::NotReady, Broken::Closed);
                 }
                 Poll::Ready(None) => {
@@ -122,7 +122,7 @@ mod tests {
 
     async fn first(exchange: &Arc<Exchange>) -> Option<Result<Frame<Bytes>, Broken>> {
         let (body, _near) = arrived().await;
-        let mut outgoing = Outgoing::new(body, exchange, Duration::from_secs(60));
+        let mut outgoing = RequestBody::new(body, exchange, Duration::from_secs(60));
         poll_fn(|cx| Pin::new(&mut outgoing).poll_frame(cx)).await
     }
 

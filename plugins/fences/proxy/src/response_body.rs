@@ -1,7 +1,7 @@
 //! The upstream's answer on its way to the client, piece by piece as it comes.
 
+use crate::connection::UpstreamConnection;
 use crate::exchange::Exchange;
-use crate::line::Line;
 use crate::stall::Stall;
 use crate::upstream::Upstream;
 use bytes::Bytes;
@@ -15,14 +15,14 @@ use std::time::Duration;
 /// Dropped before its end, because the client is gone, it reads on if it answers a write: a newer
 /// write would have to wait for one that was cut. The answer to a read is cut.
 #[derive(Debug)]
-pub(crate) struct Answering(Option<Reading>);
+pub(crate) struct ResponseBody(Option<Reading>);
 
 /// An answer that is being read.
 #[derive(Debug)]
 struct Reading {
     body: Incoming,
     /// Until the answer is complete.
-    line: Option<Line>,
+    connection: Option<UpstreamConnection>,
     exchange: Arc<Exchange>,
     upstream: Arc<Upstream>,
     stall: Stall,
@@ -37,10 +37,10 @@ pub(crate) enum Broken {
     Gone(#[from] hyper::Error),
 }
 
-impl Answering {
+impl ResponseBody {
     pub(crate) fn new(
         body: Incoming,
-        line: Line,
+        connection: UpstreamConnection,
         exchange: &Arc<Exchange>,
         upstream: &Arc<Upstream>,
         patience: Duration,
@@ -48,16 +48,16 @@ impl Answering {
         let exchange = Arc::clone(exchange);
         let upstream = Arc::clone(upstream);
         let stall = Stall::new(patience);
-        let mut reading = Reading { body, line: Some(line), exchange, upstream, stall };
+        let mut reading = Reading { body, connection: Some(connection), exchange, upstream, stall };
         reading.look_for_the_end();
         Self(Some(reading))
     }
 }
 
-impl Drop for Answering {
+impl Drop for ResponseBody {
     fn drop(&mut self) {
         if let Some(reading) = self.0.take()
-            && reading.line.is_some()
+            && reading.connection.is_some()
             && reading.exchange.is_write()
         {
             let runtime = reading.exchange.runtime().clone();
@@ -79,19 +79,19 @@ impl Reading {
     }
 
     fn end(&mut self) {
-        let Some(line) = self.line.take() else { return };
+        let Some(connection) = self.connection.take() else { return };
         self.exchange.answer_done();
         if self.exchange.is_body_done() {
-            self.upstream.take_back(line);
+            self.upstream.take_back(connection);
         } else {
             // It answered early. What it still takes of the body it may take.
-            line.let_finish();
+            connection.let_finish();
         }
     }
 
     fn broken(&mut self, why: Broken) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
         tracing::info!(error = %why, "an answer was cut");
-        self.line = None;
+        self.connection = None;
         Poll::Ready(Some(Err(why)))
     }
 
@@ -121,7 +121,7 @@ impl Reading {
     }
 }
 
-impl Body for Answering {
+impl Body for ResponseBody {
     type Data = Bytes;
     type Error = Broken;
 

@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 
 /// Without it a client that never reads its answer would keep a write in flight for ever.
 #[derive(Debug)]
-pub(crate) struct Patient {
+pub(crate) struct ClientStream {
     stream: TokioIo<TcpStream>,
     stall: Stall,
     /// Set while an answer is under way whose end only the close of the connection marks.
@@ -21,7 +21,7 @@ pub(crate) struct Patient {
 }
 
 /// A plain close would pass off a cut answer as complete, so the client gets a reset.
-impl Drop for Patient {
+impl Drop for ClientStream {
     fn drop(&mut self) {
         if self.close_delimited.load(Ordering::Relaxed) {
             // Fails only if the connection is gone already.
@@ -30,7 +30,7 @@ impl Drop for Patient {
     }
 }
 
-impl Patient {
+impl ClientStream {
     pub(crate) fn new(
         stream: TcpStream,
         patience: Duration,
@@ -53,7 +53,7 @@ impl Patient {
     }
 }
 
-impl Read for Patient {
+impl Read for ClientStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -63,7 +63,7 @@ impl Read for Patient {
     }
 }
 
-impl Write for Patient {
+impl Write for ClientStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

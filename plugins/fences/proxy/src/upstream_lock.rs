@@ -3,8 +3,8 @@
 //! T_max is kept in one data directory, and what is in flight in one process. Two proxies before
 //! one upstream would each let through what the other has refused, so each holds a lock on it.
 
-use crate::answer::Answerer;
 use crate::gate::Gate;
+use crate::handler::Handler;
 use crate::home::{Home, LastRequest};
 use crate::start_error::StartError;
 use crate::takeover::Takeover;
@@ -48,7 +48,7 @@ impl UpstreamLock {
         if let Some(last) = self.home.last_request().map_err(StartError::Home)? {
             last_ttl = self.end_last_grant(&last).await?.or((!last.unused).then_some(last.ttl));
         }
-        Ok((self.ask_anew(Duration::ZERO).await?, last_ttl))
+        Ok((self.acquire_anew(Duration::ZERO).await?, last_ttl))
     }
 
     /// Releases the grant of `last` if it is live, and returns its TTL if a process used it. The
@@ -58,13 +58,13 @@ impl UpstreamLock {
         if !self.is_held_by_us().await? {
             return Ok(None);
         }
-        let grant = match self.ask(last, Duration::ZERO).await {
+        let grant = match self.acquire(last, Duration::ZERO).await {
             Ok(guard) => guard.into_grant(),
             // The request was answered with a grant that has ended since.
             Err(Error::Ended(_)) => return Ok(None),
             // The service knows this id from another request than ours.
             Err(error) if error.code() == Some(Code::RequestIdReused) => return Ok(None),
-            Err(error) => return Err(self.refused(error)),
+            Err(error) => return Err(self.start_error(error)),
         };
         match self.client.release(&self.resource, grant.token).await {
             Ok(_) | Err(Error::Ended(_)) => {}
@@ -101,21 +101,21 @@ impl UpstreamLock {
         }
     }
 
-    async fn ask_anew(&self, wait: Duration) -> Result<Guard, StartError> {
+    async fn acquire_anew(&self, wait: Duration) -> Result<Guard, StartError> {
         let id = leasehold_client::new_request_id();
         let id = id.map_err(|error| StartError::Service(Box::new(error)))?;
         let request = LastRequest { id, ttl: self.ttl, settle: self.settle, unused: false };
         self.home.set_last_request(&request).map_err(StartError::Home)?;
-        self.ask(&request, wait).await.map_err(|error| {
+        self.acquire(&request, wait).await.map_err(|error| {
             if !matches!(error, Error::Held(_)) {
                 // If it is granted all the same, nobody writes under it.
                 self.home.disown(request);
             }
-            self.refused(error)
+            self.start_error(error)
         })
     }
 
-    async fn ask(&self, request: &LastRequest, wait: Duration) -> Result<Guard, Error> {
+    async fn acquire(&self, request: &LastRequest, wait: Duration) -> Result<Guard, Error> {
         let guard = self
             .client
             .acquire(&self.resource)
@@ -146,7 +146,7 @@ impl UpstreamLock {
         released.is_ok()
     }
 
-    fn refused(&self, error: Error) -> StartError {
+    fn start_error(&self, error: Error) -> StartError {
         let Error::Held(problem) = &error else { return StartError::Service(Box::new(error)) };
         let holder = problem.holders.iter().flatten().next();
         let holder = holder.map_or("somebody", |holder| &*holder.client_id);
@@ -163,31 +163,34 @@ impl UpstreamLock {
     pub(crate) async fn keep(
         self,
         mut guard: Guard,
-        heir: Arc<Answerer>,
-        mut part: oneshot::Receiver<()>,
+        handler: Arc<Handler>,
+        mut stop: oneshot::Receiver<()>,
     ) -> Option<Guard> {
         loop {
             tokio::select! {
-                () = hold(&guard, &heir.gate) => {}
-                _ = &mut part => return Some(guard),
+                () = hold(&guard, &handler.gate) => {}
+                _ = &mut stop => return Some(guard),
             }
             let why = guard.lost().await;
             tracing::error!(%why, lock = %self.resource, "the lock on the upstream is lost: no more writes");
-            heir.gate.end_tenure();
+            handler.gate.end_tenure();
             drop(guard);
             guard = tokio::select! {
                 guard = self.regain() => guard,
-                _ = &mut part => return None,
+                _ = &mut stop => return None,
             };
             // This process still tracks the writes of its last tenure.
-            Takeover::assess(&self, guard.token(), true, None).await.apply(&heir, &self.home).await;
+            Takeover::assess(&self, guard.token(), true, None)
+                .await
+                .apply(&handler, &self.home)
+                .await;
             tracing::warn!(token = guard.token(), lock = %self.resource, "the lock on the upstream is held again");
         }
     }
 
     async fn regain(&self) -> Guard {
         loop {
-            match self.ask_anew(WAIT).await {
+            match self.acquire_anew(WAIT).await {
                 Ok(guard) => return guard,
                 Err(error) => tracing::warn!(%error, "the lock on the upstream is not back yet"),
             }
@@ -217,5 +220,5 @@ async fn hold(guard: &Guard, gate: &Gate) {
 }
 
 #[cfg(test)]
-#[path = "tenure_tests.rs"]
+#[path = "upstream_lock_tests.rs"]
 mod tests;

@@ -1,17 +1,17 @@
 //! One request, from its head to its answer.
 
-use crate::answering::Answering;
 use crate::checks::Checks;
 use crate::exchange::{Cut, Exchange, Write};
+use crate::fencing::{Fencing, TOKEN};
 use crate::gate::Gate;
-use crate::headers::{self, Seen};
+use crate::headers::{self, Forwarded};
 use crate::metrics::Metrics;
 use crate::origin::Origin;
-use crate::outgoing::Outgoing;
 use crate::problem::{Code, Problem};
+use crate::request_body::RequestBody;
+use crate::response_body::ResponseBody;
 use crate::rules::{Demand, Rules};
 use crate::settings::Limits;
-use crate::shown::{Shown, TOKEN};
 use crate::upstream::{Failure, Upstream};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Either, Full};
@@ -28,7 +28,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
 /// What a client gets: a problem of ours, or what the upstream says.
-pub(crate) type AnswerBody = Either<Full<Bytes>, Answering>;
+pub(crate) type AnswerBody = Either<Full<Bytes>, ResponseBody>;
 
 /// How much of a body that nobody wants is read, so that its sender gets to read the refusal
 /// before the connection is closed in its face.
@@ -37,7 +37,7 @@ const LEFTOVER_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Everything that an answer needs.
 #[derive(Debug)]
-pub(crate) struct Answerer {
+pub(crate) struct Handler {
     pub(crate) rules: Rules,
     pub(crate) usage: Usage,
     pub(crate) limits: Limits,
@@ -46,14 +46,14 @@ pub(crate) struct Answerer {
     pub(crate) gate: Arc<Gate>,
     pub(crate) upstream: Arc<Upstream>,
     /// As many writes are under way as clients are connected.
-    pub(crate) seats: Arc<Semaphore>,
+    pub(crate) write_permits: Arc<Semaphore>,
     pub(crate) authority: String,
     pub(crate) metrics: Arc<Metrics>,
     /// Writes that came with a token on a path that is not protected.
     pub(crate) ignored_tokens: AtomicU64,
 }
 
-impl Answerer {
+impl Handler {
     /// Answers whatever comes.
     pub(crate) async fn answer(
         &self,
@@ -80,7 +80,7 @@ impl Answerer {
             // that one sees the next request begin elsewhere: so there is no next request.
             answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        self.metrics.took(began);
+        self.metrics.observe_duration(began);
         answer
     }
 
@@ -91,7 +91,7 @@ impl Answerer {
         head: &Parts,
         body: &mut Option<Incoming>,
         client: IpAddr,
-    ) -> Result<Response<Answering>, Problem> {
+    ) -> Result<Response<ResponseBody>, Problem> {
         let origin = Origin::of(head, &self.authority)?;
         let demand = self.rules.demand(head)?;
         let write = match &demand {
@@ -99,21 +99,24 @@ impl Answerer {
                 self.warn_of_ignored_token(head);
                 None
             }
-            Demand::Seal(shown) => self.seal(shown).await.map(|()| None)?,
-            Demand::Write(shown) => {
+            Demand::Seal(fencing) => self.seal(fencing).await.map(|()| None)?,
+            Demand::Write(fencing) => {
                 headers::check_connection(&head.headers)?;
-                Some(self.admit(shown).await?)
+                Some(self.admit(fencing).await?)
             }
         };
-        let shown = match &demand {
+        let fencing = match &demand {
             Demand::Nothing => None,
-            Demand::Seal(shown) | Demand::Write(shown) => Some(shown),
+            Demand::Seal(fencing) | Demand::Write(fencing) => Some(fencing),
         };
         let mut sent = Request::new(());
         *sent.method_mut() = head.method.clone();
         *sent.uri_mut() = origin.target;
         *sent.headers_mut() = head.headers.clone();
-        headers::to_upstream(sent.headers_mut(), &Seen { client, host: &origin.host, shown });
+        headers::to_upstream(
+            sent.headers_mut(),
+            &Forwarded { client, host: &origin.host, fencing },
+        );
         let Some(body) = body.take() else {
             return Err(Problem::new(Code::InvalidRequest, "no body"));
         };
@@ -139,15 +142,15 @@ impl Answerer {
 
     /// Lets a write through, and nothing of it before: stale tokens first, for they are refused
     /// whatever else is wrong; then those that nobody issued; then it waits for older writes.
-    async fn admit(&self, shown: &Shown) -> Result<Write, Problem> {
+    async fn admit(&self, fencing: &Fencing) -> Result<Write, Problem> {
         let tenure = self.gate.pass()?;
         let seat = self.seat()?;
-        self.examine(shown).await?;
-        let pass = self.fence.admit(&shown.resource, shown.token, self.usage).await;
+        self.examine(fencing).await?;
+        let pass = self.fence.admit(&fencing.resource, fencing.token, self.usage).await;
         let pass = pass.map_err(|why| self.refused(why))?;
-        if self.checks.is_suspect(shown) {
+        if self.checks.is_suspect(fencing) {
             // While it waited, another proxy may have let a newer one through.
-            self.checks.check(shown).await?;
+            self.checks.check(fencing).await?;
         }
         let settle = self.limits.upstream_settle;
         let (gate, ends) = (Arc::clone(&self.gate), Instant::now() + self.limits.write_max);
@@ -157,7 +160,7 @@ impl Answerer {
     /// Leave to be under way. Writes go on without their clients, so that these alone do not
     /// bound them.
     fn seat(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        Arc::clone(&self.seats).try_acquire_owned().map_err(|_| {
+        Arc::clone(&self.write_permits).try_acquire_owned().map_err(|_| {
             let max = self.limits.connections_max;
             let detail = format!("{max} writes are under way or have not settled yet");
             Problem::new(Code::Overloaded, detail).retry_after(Duration::from_secs(1))
@@ -166,10 +169,10 @@ impl Answerer {
 
     /// Resolves once no write is under way any more and all have settled. None is let through
     /// from then on.
-    pub(crate) async fn all_over(&self) {
+    pub(crate) async fn drain_writes(&self) {
         let all = u32::try_from(self.limits.connections_max).unwrap_or(u32::MAX);
-        if let Ok(seats) = self.seats.acquire_many(all).await {
-            seats.forget();
+        if let Ok(write_permits) = self.write_permits.acquire_many(all).await {
+            write_permits.forget();
         }
     }
 
@@ -188,22 +191,22 @@ impl Answerer {
     }
 
     /// Records the token of a reader who is going to write: what it reads stays what it read.
-    async fn seal(&self, shown: &Shown) -> Result<(), Problem> {
+    async fn seal(&self, fencing: &Fencing) -> Result<(), Problem> {
         let tenure = self.gate.pass()?;
-        self.examine(shown).await?;
-        let sealed = self.fence.seal(&shown.resource, shown.token).await;
+        self.examine(fencing).await?;
+        let sealed = self.fence.seal(&fencing.resource, fencing.token).await;
         sealed.map_err(|why| self.refused(why))?;
         self.gate.pass_in(tenure)
     }
 
-    async fn examine(&self, shown: &Shown) -> Result<(), Problem> {
-        let highest = self.fence.highest(&shown.resource).await.map_err(refused)?;
-        if highest.is_some_and(|highest| shown.token < highest) {
+    async fn examine(&self, fencing: &Fencing) -> Result<(), Problem> {
+        let highest = self.fence.highest(&fencing.resource).await.map_err(refused)?;
+        if highest.is_some_and(|highest| fencing.token < highest) {
             // The fence itself refuses it, and counts it.
             return Ok(());
         }
-        if self.checks.is_new(shown, highest) {
-            self.checks.check(shown).await?;
+        if self.checks.is_new(fencing, highest) {
+            self.checks.check(fencing).await?;
         }
         Ok(())
     }
@@ -213,9 +216,9 @@ impl Answerer {
         sent: Request<()>,
         body: Incoming,
         write: Option<Write>,
-    ) -> Result<Response<Answering>, Problem> {
+    ) -> Result<Response<ResponseBody>, Problem> {
         let exchange = Exchange::new(write, &self.metrics);
-        let body = Outgoing::new(body, &exchange, self.limits.client_timeout);
+        let body = RequestBody::new(body, &exchange, self.limits.client_timeout);
         let sending = self.send(sent.map(|()| body), Arc::clone(&exchange));
         let got =
             if exchange.is_write() { without_its_client(sending).await } else { sending.await };
@@ -224,9 +227,9 @@ impl Answerer {
 
     fn send(
         &self,
-        sent: Request<Outgoing>,
+        sent: Request<RequestBody>,
         exchange: Arc<Exchange>,
-    ) -> impl Future<Output = Result<Response<Answering>, Failure>> + use<> {
+    ) -> impl Future<Output = Result<Response<ResponseBody>, Failure>> + use<> {
         let upstream = Arc::clone(&self.upstream);
         let patience = self.limits.upstream_timeout;
         let of_head = sent.method() == Method::HEAD;
@@ -242,7 +245,7 @@ impl Answerer {
                 of_head || head.status == StatusCode::NOT_MODIFIED,
             );
             head.version = Version::HTTP_11;
-            let body = Answering::new(body, line, &exchange, &upstream, patience);
+            let body = ResponseBody::new(body, line, &exchange, &upstream, patience);
             Ok(Response::from_parts(head, body))
         }
     }
@@ -267,8 +270,8 @@ impl Answerer {
 
 /// Goes on when the client goes away: what was sent whole is answered sooner than it settles.
 async fn without_its_client(
-    sending: impl Future<Output = Result<Response<Answering>, Failure>> + Send + 'static,
-) -> Result<Response<Answering>, Failure> {
+    sending: impl Future<Output = Result<Response<ResponseBody>, Failure>> + Send + 'static,
+) -> Result<Response<ResponseBody>, Failure> {
     let sent = tokio::spawn(sending).await;
     sent.unwrap_or_else(|error| Err(Failure::Broken(error.to_string())))
 }

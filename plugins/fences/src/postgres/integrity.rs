@@ -5,14 +5,14 @@
 //! it has looked for both, in the catalog alone.
 
 use super::connect::rows;
-use super::scripts::STRANGE;
+use super::scripts::DEFECTS;
 use crate::error::Error;
 use crate::report::{Finding, Severity};
 use tokio_postgres::Client;
 
 /// One such thing.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Strange {
+pub(super) struct Defect {
     what: String,
     /// The statement that sets it right, if there is one.
     undo: Option<String>,
@@ -22,8 +22,8 @@ pub(super) struct Strange {
     gone: bool,
 }
 
-impl Strange {
-    fn told(&self) -> String {
+impl Defect {
+    fn describe(&self) -> String {
         let how = if self.gone { "is gone" } else { "is not of the kit's making" };
         format!("{} {how}", self.what)
     }
@@ -44,13 +44,13 @@ impl Strange {
     /// As status has it. Where the advice is SQL, it runs as it is.
     pub(super) fn finding(&self) -> Finding {
         let code = if self.gone { "fence_incomplete" } else { "fence_strange" };
-        Finding::new(Severity::Hole, code, self.told(), self.advice())
+        Finding::new(Severity::Hole, code, self.describe(), self.advice())
     }
 
     /// As a command has it that would run it.
     fn refusal(&self) -> Error {
-        let (told, advice) = (self.told(), self.advice());
-        Error::Refused(format!("{told}, so nothing is read or called; {advice}"))
+        let (text, advice) = (self.describe(), self.advice());
+        Error::Refused(format!("{text}, so nothing is read or called; {advice}"))
     }
 }
 
@@ -58,11 +58,11 @@ impl Strange {
 ///
 /// # Errors
 /// When the database cannot be asked.
-pub(super) async fn all(client: &Client) -> Result<Vec<Strange>, Error> {
-    let found = rows(client, STRANGE).await?.into_iter().filter_map(|row| {
+pub(super) async fn all(client: &Client) -> Result<Vec<Defect>, Error> {
+    let found = rows(client, DEFECTS).await?.into_iter().filter_map(|row| {
         let [what, undo, mended, gone] = row.try_into().ok()?;
-        let yes = |told: Option<String>| told.as_deref() == Some("t");
-        Some(Strange { what: what?, undo, mended: yes(mended), gone: yes(gone) })
+        let yes = |text: Option<String>| text.as_deref() == Some("t");
+        Some(Defect { what: what?, undo, mended: yes(mended), gone: yes(gone) })
     });
     Ok(found.collect())
 }
@@ -72,5 +72,5 @@ pub(super) async fn all(client: &Client) -> Result<Vec<Strange>, Error> {
 /// # Errors
 /// When the database cannot be asked.
 pub(super) async fn refusal(client: &Client) -> Result<Option<Error>, Error> {
-    Ok(all(client).await?.first().map(Strange::refusal))
+    Ok(all(client).await?.first().map(Defect::refusal))
 }

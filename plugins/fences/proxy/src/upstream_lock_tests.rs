@@ -11,7 +11,7 @@ const SETTLE: Duration = Duration::from_secs(30);
 const OWN_WAIT: Option<u64> = Some(40);
 const NOW_MS: u64 = 1_000_000;
 
-fn tenure_at(url: &str, home: Home) -> UpstreamLock {
+fn lock_at(url: &str, home: Home) -> UpstreamLock {
     let client = Client::builder().servers([url]).client_id(home.client_id());
     let client = client.build().expect("a client");
     let ttl = Duration::from_secs(10);
@@ -83,8 +83,8 @@ async fn history(earlier: &[GrantRecord<'static>]) -> Fake {
 
 /// The seconds that grant 100 waits on a directory that was left in order.
 async fn wait(home: &Home, service: &Fake) -> Option<u64> {
-    let tenure = tenure_at(&service.url(), home.clone());
-    Takeover::assess(&tenure, 100, true, None).await.wait().map(|wait| wait.as_secs())
+    let lock = lock_at(&service.url(), home.clone());
+    Takeover::assess(&lock, 100, true, None).await.wait().map(|wait| wait.as_secs())
 }
 
 #[tokio::test]
@@ -93,10 +93,10 @@ async fn a_takeover_is_clean_only_if_every_condition_holds() {
     let home = used_home(&dir);
     let own = history(&[ended(99, home.client_id(), 1, ["1"; 2])]).await;
     assert_eq!(wait(&home, &own).await, None);
-    let tenure = tenure_at(&own.url(), home.clone());
+    let lock = lock_at(&own.url(), home.clone());
     for (in_order, ttl, seconds) in [(false, None, 40), (true, Some(1), 40), (true, Some(600), 630)]
     {
-        let takeover = Takeover::assess(&tenure, 100, in_order, ttl.map(Duration::from_secs)).await;
+        let takeover = Takeover::assess(&lock, 100, in_order, ttl.map(Duration::from_secs)).await;
         assert_eq!(takeover.wait(), Some(Duration::from_secs(seconds)), "{in_order} {ttl:?}");
     }
     for (token, by) in [(99, "other"), (98, home.client_id())] {
@@ -185,7 +185,7 @@ async fn the_last_request_is_repeated_only_while_we_hold_the_lock() {
         let last = LastRequest { id: id.clone(), ttl, settle: SETTLE, unused };
         home.set_last_request(&last).expect("written");
         let (_guard, last_ttl) =
-            tenure_at(&service.url(), home.clone()).begin().await.expect("it is granted");
+            lock_at(&service.url(), home.clone()).begin().await.expect("it is granted");
         // What nobody has used was not left behind by anybody.
         let expected = (!unused).then_some(ttl);
         assert_eq!(last_ttl, expected, "{held_by_us} {unused}");
@@ -202,13 +202,13 @@ async fn a_start_that_is_not_answered_leaves_a_request_that_nobody_uses() {
     let dir = TempDir::new().expect("a directory");
     let home = Home::open(dir.path(), "me").expect("a home");
     let away = Fake::start(|_| Reply::code(503, Code::NoLeader)).await.expect("a port");
-    let mut tenure = tenure_at(&away.url(), home.clone());
-    tenure.client = tenure.client.with_budget(Duration::from_millis(300));
-    tenure.begin().await.expect_err("nobody leads");
+    let mut lock = lock_at(&away.url(), home.clone());
+    lock.client = lock.client.with_budget(Duration::from_millis(300));
+    lock.begin().await.expect_err("nobody leads");
     let left = home.last_request().expect("read").expect("it is there");
     assert!(left.unused);
     let service = lock_service(None).await;
-    let (_guard, last_ttl) = tenure_at(&service.url(), home).begin().await.expect("it is granted");
+    let (_guard, last_ttl) = lock_at(&service.url(), home).begin().await.expect("it is granted");
     assert_eq!(last_ttl, None);
     assert!(!request_ids(&service).contains(&left.id));
 }
@@ -219,10 +219,10 @@ fn a_directory_without_a_token_goes_to_whatever_upstream_it_is_given() {
     let open = || {
         let home = Home::open(dir.path(), "me").expect("a home");
         home.set_lock("fence-proxy/another").expect("written");
-        tenure_at("http://127.0.0.1:1", home)
+        lock_at("http://127.0.0.1:1", home)
     };
     std::fs::write(dir.path().join("fence.redb"), "").expect("written");
-    open().home.settle_in().expect("written");
+    open().home.record_fence_identity().expect("written");
     let new = open();
     new.check_home().expect("nothing is in it");
     assert_eq!(new.home.lock().expect("read").as_ref(), Some(&new.resource));

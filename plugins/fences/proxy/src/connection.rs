@@ -1,7 +1,7 @@
 //! One connection to the upstream, and the exchange that it carries.
 
 use crate::exchange::{Cut, Exchange};
-use crate::outgoing::Outgoing;
+use crate::request_body::RequestBody;
 use hyper::client::conn::http1::{Builder, Connection, SendRequest};
 use hyper::rt::{Read, Write};
 use parking_lot::Mutex;
@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep_until};
 
 /// Dropping it cuts it.
 #[derive(Debug)]
-pub(crate) struct Line {
-    pub(crate) sender: SendRequest<Outgoing>,
+pub(crate) struct UpstreamConnection {
+    pub(crate) sender: SendRequest<RequestBody>,
     driver: Option<AbortHandle>,
     carried: Arc<Carried>,
     pub(crate) idle_since: Instant,
@@ -27,7 +27,7 @@ struct Carried {
     changed: Notify,
 }
 
-impl Line {
+impl UpstreamConnection {
     /// Speaks HTTP on a connection. Writes on it are cut when `cut` changes.
     pub(crate) async fn open<T>(
         stream: T,
@@ -65,7 +65,7 @@ impl Line {
     }
 }
 
-impl Drop for Line {
+impl Drop for UpstreamConnection {
     fn drop(&mut self) {
         if let Some(driver) = &self.driver {
             driver.abort();
@@ -81,7 +81,7 @@ impl Carried {
     /// Resolves at once or not at all: whoever closes the gate later says so.
     fn closed(&self) -> Poll<()> {
         let exchange = self.exchange.lock();
-        let closed = exchange.as_ref().is_some_and(|exchange| exchange.may_go_on().is_err());
+        let closed = exchange.as_ref().is_some_and(|exchange| exchange.check_gate().is_err());
         if closed { Poll::Ready(()) } else { Poll::Pending }
     }
 
@@ -95,7 +95,7 @@ impl Carried {
 
 /// Whatever ends it, the exchange is let go only when the connection is gone.
 async fn drive<T>(
-    connection: Connection<T, Outgoing>,
+    connection: Connection<T, RequestBody>,
     carried: Arc<Carried>,
     mut cut: watch::Receiver<()>,
 ) where
@@ -142,9 +142,12 @@ mod tests {
     use tokio::time::timeout;
 
     /// A line that carries a write, and the other end of it.
-    async fn line(gate: &Arc<Gate>, exchange: &Arc<Exchange>) -> (Line, DuplexStream) {
+    async fn line(
+        gate: &Arc<Gate>,
+        exchange: &Arc<Exchange>,
+    ) -> (UpstreamConnection, DuplexStream) {
         let (near, far) = tokio::io::duplex(1024);
-        let line = Line::open(TokioIo::new(near), &Builder::new(), gate.cuts()).await;
+        let line = UpstreamConnection::open(TokioIo::new(near), &Builder::new(), gate.cuts()).await;
         let line = line.expect("nothing is said yet");
         line.carry(exchange);
         (line, far)
@@ -173,7 +176,7 @@ mod tests {
     async fn a_gate_that_nobody_has_closed_yet_cuts_it_when_its_time_is_over() {
         let gate = Arc::new(Gate::new(Duration::ZERO));
         let (exchange, _dir) = exchanges::write(&gate).await;
-        assert!(exchange.may_go_on().is_err(), "a gate is closed until somebody opens it");
+        assert!(exchange.check_gate().is_err(), "a gate is closed until somebody opens it");
         let (line, far) = line(&gate, &exchange).await;
         assert_cut(far, &exchange).await;
         drop(line);

@@ -4,8 +4,8 @@
 use leasehold_harness::Value;
 
 use super::rights::is_closed_by_the_advice;
-use super::triggers::{SHOWN, is_mended_by_installing};
-use super::{codes, refused, sql, told, with_kit};
+use super::triggers::{PROTECTED_VIEW, is_mended_by_installing};
+use super::{codes, refused, run_json, sql, with_kit};
 use crate::postgres::fixture::{number, run, session, session_as};
 
 /// Calls without what they need: told by every command that looks, and called by none.
@@ -13,12 +13,12 @@ use crate::postgres::fixture::{number, run, session, session_as};
 fn what_the_kit_made_and_is_gone_is_a_hole() {
     let server = with_kit();
     let url = server.url();
-    for (deed, what, undo) in [
+    for (statement, what, undo) in [
         ("DROP TABLE leasehold.kit", "table leasehold.kit", true),
         ("DROP TABLE leasehold.fence", "table leasehold.fence", false),
     ] {
-        sql(&server, &format!("SELECT leasehold.seal('r', 50); {deed}"));
-        let (status, code) = told(&["status", "--postgres", &url]);
+        sql(&server, &format!("SELECT leasehold.seal('r', 50); {statement}"));
+        let (status, code) = run_json(&["status", "--postgres", &url]);
         assert!(codes(&status).contains(&"fence_incomplete") && code == Some(1), "{status}");
         assert!(!codes(&status).contains(&"fence_forgets"), "{status}");
         for command in ["install", "test"] {
@@ -28,7 +28,7 @@ fn what_the_kit_made_and_is_gone_is_a_hole() {
         }
         if undo {
             is_closed_by_the_advice(&server, "fence_incomplete");
-            told(&["install", "--postgres", &url]);
+            run_json(&["install", "--postgres", &url]);
             assert_eq!(sql(&server, "SELECT leasehold.highest_token('r')"), ["50"]);
         }
     }
@@ -50,17 +50,17 @@ fn a_column_that_took_the_name_of_the_guarded_one_is_a_hole() {
     let url = server.url();
     sql(&server, "CREATE TABLE bill (id int, r text); SELECT leasehold.protect('bill', 'r')");
     sql(&server, "ALTER TABLE bill RENAME r TO \"R old\"");
-    let (status, code) = told(&["status", "--postgres", &url]);
+    let (status, code) = run_json(&["status", "--postgres", &url]);
     assert_eq!((&status["protected"][0]["column"], code), (&"R old".into(), Some(0)), "{status}");
     sql(&server, "ALTER TABLE bill ADD r text");
-    let (status, code) = told(&["status", "--postgres", &url]);
+    let (status, code) = run_json(&["status", "--postgres", &url]);
     assert!(codes(&status).contains(&"trigger_disabled") && code == Some(1), "{status}");
     assert!(status["findings"].to_string().contains("judged by the column R old"), "{status}");
-    told(&["install", "--postgres", &url]);
-    assert_eq!(sql(&server, SHOWN), ["bill r f f t"], "or it was moved");
+    run_json(&["install", "--postgres", &url]);
+    assert_eq!(sql(&server, PROTECTED_VIEW), ["bill r f f t"], "or it was moved");
     sql(&server, status["protected"][0]["call"].as_str().expect("a statement"));
-    assert_eq!(sql(&server, SHOWN), ["bill R old f t f"]);
-    assert_eq!(told(&["status", "--postgres", &url]).1, Some(0));
+    assert_eq!(sql(&server, PROTECTED_VIEW), ["bill R old f t f"]);
+    assert_eq!(run_json(&["status", "--postgres", &url]).1, Some(0));
 }
 
 /// A session that has something open on the fence while somebody installs, under whatever level is the
@@ -96,9 +96,9 @@ async fn what_is_committed_while_a_command_waits_is_seen_at_every_level() {
         assert!(detail.contains(&format!("DROP TRIGGER spy ON {table}")), "{level}: {detail}");
         run(&admin, &format!("DROP TRIGGER spy ON {table}")).await;
         for command in ["install", "remove", "install"] {
-            told(&[command, "--postgres", &url]);
+            run_json(&[command, "--postgres", &url]);
         }
-        assert_eq!(told(&["status", "--postgres", &url]).1, Some(0), "the default is no hole");
+        assert_eq!(run_json(&["status", "--postgres", &url]).1, Some(0), "the default is no hole");
     }
 }
 
@@ -109,8 +109,8 @@ async fn a_table_that_somebody_has_locked_is_told_and_not_waited_for() {
     run(&admin, "CREATE TABLE bill (r text); SELECT leasehold.protect('bill', 'r')").await;
     run(&admin, "BEGIN; LOCK TABLE bill IN ACCESS EXCLUSIVE MODE").await;
     let url = server.url();
-    told(&["install", "--postgres", &url]);
-    let (status, code) = told(&["status", "--postgres", &url]);
+    run_json(&["install", "--postgres", &url]);
+    let (status, code) = run_json(&["status", "--postgres", &url]);
     assert_eq!((&status["protected"][0]["enabled"], code), (&Value::Null, Some(0)), "{status}");
     assert!(codes(&status).contains(&"trigger_unseen"), "{status}");
 }

@@ -1,7 +1,7 @@
 //! Where clients come in.
 
-use crate::answer::Answerer;
-use crate::patient::Patient;
+use crate::client_stream::ClientStream;
+use crate::handler::Handler;
 use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
@@ -23,16 +23,16 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Accepts until `stop` changes, then lets what is under way end. Returns whether all of it did.
 pub(crate) async fn serve(
     listener: TcpListener,
-    answerer: Arc<Answerer>,
+    handler: Arc<Handler>,
     mut stop: watch::Receiver<bool>,
 ) -> bool {
     let graceful = GracefulShutdown::new();
-    let places = Arc::new(Semaphore::new(answerer.limits.connections_max));
+    let permits = Arc::new(Semaphore::new(handler.limits.connections_max));
     let mut connections = JoinSet::new();
     loop {
         // Never closed.
         let place = tokio::select! {
-            place = Arc::clone(&places).acquire_owned() => place,
+            place = Arc::clone(&permits).acquire_owned() => place,
             _ = stop.changed() => break,
         };
         let accepted = tokio::select! {
@@ -41,8 +41,8 @@ pub(crate) async fn serve(
         };
         match accepted {
             Ok((stream, client)) => {
-                let connection = graceful.watch(connection(stream, client, &answerer));
-                let counted = answerer.metrics.connection();
+                let connection = graceful.watch(connection(stream, client, &handler));
+                let counted = handler.metrics.connection();
                 connections.spawn(async move {
                     if let Err(error) = connection.await {
                         tracing::debug!(%error, %client, "a connection ended");
@@ -58,7 +58,7 @@ pub(crate) async fn serve(
         while connections.try_join_next().is_some() {}
     }
     drop(listener);
-    let drained = tokio::time::timeout(answerer.limits.drain, graceful.shutdown()).await.is_ok();
+    let drained = tokio::time::timeout(handler.limits.drain, graceful.shutdown()).await.is_ok();
     connections.shutdown().await;
     drained
 }
@@ -66,14 +66,14 @@ pub(crate) async fn serve(
 fn connection(
     stream: TcpStream,
     client: SocketAddr,
-    answerer: &Arc<Answerer>,
+    handler: &Arc<Handler>,
 ) -> impl GracefulConnection<Error = hyper::Error> + Send + use<> {
     // Small answers must not wait for company; without it they only arrive later.
     let _ = stream.set_nodelay(true);
-    let limits = &answerer.limits;
+    let limits = &handler.limits;
     let close_delimited = Arc::<AtomicBool>::default();
-    let stream = Patient::new(stream, limits.client_timeout, Arc::clone(&close_delimited));
-    let answerer = Arc::clone(answerer);
+    let stream = ClientStream::new(stream, limits.client_timeout, Arc::clone(&close_delimited));
+    let handler = Arc::clone(handler);
     let mut http = Builder::new();
     // hyper panics below its own least size.
     http.timer(TokioTimer::new())
@@ -83,11 +83,11 @@ fn connection(
     http.serve_connection(
         stream,
         service_fn(move |request: Request<Incoming>| {
-            let answerer = Arc::clone(&answerer);
+            let handler = Arc::clone(&handler);
             let close_delimited = Arc::clone(&close_delimited);
             async move {
                 let no_chunks = request.version() == Version::HTTP_10;
-                let answer = answerer.answer(request, client.ip()).await;
+                let answer = handler.answer(request, client.ip()).await;
                 let no_length = answer.body().size_hint().exact().is_none();
                 close_delimited.store(no_chunks && no_length, Ordering::Relaxed);
                 Ok::<_, Infallible>(answer)

@@ -6,7 +6,7 @@ use tokio_postgres::Client;
 use super::fixture::{INSTALL, REMOVE, installed, number, refused_as, run, session, until_blocked};
 
 /// What the owner can do to the tables, and what undoes it where the script cannot know.
-const DEEDS: [(&str, Option<&str>); 41] = [
+const CHANGES: [(&str, Option<&str>); 41] = [
     ("CREATE INDEX i ON leasehold.fence (token)", None),
     ("CREATE INDEX i ON leasehold.fence (resource)", None),
     ("CREATE UNIQUE INDEX i ON leasehold.fence (resource) INCLUDE (token)", None),
@@ -104,10 +104,10 @@ const DEEDS: [(&str, Option<&str>); 41] = [
 /// Refuses as something that is not of the kit's making, and gives what undoes it if the script knows.
 async fn undone_by(client: &Client, script: &str) -> Option<String> {
     let error = client.batch_execute(script).await.expect_err("it is strange");
-    let told = error.as_db_error().expect("the server says it");
-    assert_eq!(told.code().code(), "42809", "{told:?}");
-    assert!(told.message().ends_with("is not of the kit's making"), "{told:?}");
-    let hint = told.hint().expect("what to do");
+    let reply = error.as_db_error().expect("the server says it");
+    assert_eq!(reply.code().code(), "42809", "{reply:?}");
+    assert!(reply.message().ends_with("is not of the kit's making"), "{reply:?}");
+    let hint = reply.hint().expect("what to do");
     hint.split_once("To undo it: ").map(|(_, undo)| undo.to_owned())
 }
 
@@ -115,14 +115,14 @@ async fn undone_by(client: &Client, script: &str) -> Option<String> {
 async fn whatever_the_kit_has_not_made_is_refused_and_the_hint_undoes_it() {
     let (_server, admin) = installed().await;
     run(&admin, "SELECT leasehold.seal('a', 34)").await;
-    for (deed, undo) in DEEDS {
-        run(&admin, deed).await;
+    for (statement, undo) in CHANGES {
+        run(&admin, statement).await;
         let hinted = undone_by(&admin, INSTALL).await;
-        assert_eq!(hinted, undone_by(&admin, REMOVE).await, "{deed}");
-        let undo = undo.or(hinted.as_deref()).unwrap_or_else(|| panic!("{deed}: no hint"));
+        assert_eq!(hinted, undone_by(&admin, REMOVE).await, "{statement}");
+        let undo = undo.or(hinted.as_deref()).unwrap_or_else(|| panic!("{statement}: no hint"));
         run(&admin, undo).await;
         if let Err(error) = admin.batch_execute(INSTALL).await {
-            panic!("{deed}; {undo}: {error:?}");
+            panic!("{statement}; {undo}: {error:?}");
         }
     }
     assert_eq!(number(&admin, "SELECT leasehold.highest_token('a')").await, Some(34));
@@ -323,16 +323,16 @@ async fn the_trigger_that_keeps_the_tokens_is_made_anew_by_installing() {
             Some("DROP TRIGGER keep ON leasehold.fence")
         );
         run(&admin, INSTALL).await;
-        for deed in ["DELETE FROM leasehold.fence", "TRUNCATE leasehold.fence"] {
-            assert_eq!(refused_as(&admin, deed).await, "23001", "{trigger}");
+        for statement in ["DELETE FROM leasehold.fence", "TRUNCATE leasehold.fence"] {
+            assert_eq!(refused_as(&admin, statement).await, "23001", "{trigger}");
         }
     }
-    for deed in
+    for statement in
         ["DROP TRIGGER keep ON leasehold.fence", "ALTER TABLE leasehold.fence DISABLE TRIGGER keep"]
     {
-        run(&admin, deed).await;
+        run(&admin, statement).await;
         run(&admin, INSTALL).await;
-        assert_eq!(refused_as(&admin, "DELETE FROM leasehold.fence").await, "23001", "{deed}");
+        assert_eq!(refused_as(&admin, "DELETE FROM leasehold.fence").await, "23001", "{statement}");
     }
     assert_eq!(number(&admin, "SELECT leasehold.highest_token('a')").await, Some(34));
 }

@@ -1,7 +1,7 @@
 //! What one holder does on its own: seal, read, write, and all of them.
 
 use super::count::Count;
-use super::store::{Answer, Holder, Session};
+use super::store::{Holder, Session, StepResult};
 use crate::error::Error;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub(crate) enum Order {
 }
 
 /// Seal, read, and write one more than was read. Whether the write was accepted.
-pub(crate) async fn turn(
+pub(crate) async fn take_turn(
     session: &mut impl Session,
     holder: Holder<'_>,
     order: Order,
@@ -38,22 +38,22 @@ async fn attempt(
     session: &mut impl Session,
     holder: Holder<'_>,
     order: Order,
-) -> Result<Answer<()>, Error> {
+) -> Result<StepResult<()>, Error> {
     if order == Order::SealFirst {
         match session.seal(holder).await? {
-            Answer::Done(()) => {}
+            StepResult::Done(()) => {}
             other => return Ok(other),
         }
     }
     let value = match session.read(holder).await? {
-        Answer::Done(value) => counted(value)?,
-        Answer::Refused(why) => return Ok(Answer::Refused(why)),
-        Answer::Again => return Ok(Answer::Again),
+        StepResult::Done(value) => counted(value)?,
+        StepResult::Refused(why) => return Ok(StepResult::Refused(why)),
+        StepResult::Again => return Ok(StepResult::Again),
     };
     dawdle().await;
     if order == Order::ReadFirst {
         match session.seal(holder).await? {
-            Answer::Done(()) => {}
+            StepResult::Done(()) => {}
             other => return Ok(other),
         }
     }
@@ -90,9 +90,9 @@ pub(crate) async fn read(
 ) -> Result<i64, Error> {
     for failures in 0..AGAIN_MAX {
         match session.read(holder).await? {
-            Answer::Done(value) => return counted(value),
-            Answer::Refused(why) => return Err(Error::Refused(format!("read: {why}"))),
-            Answer::Again => again(session, failures, count).await?,
+            StepResult::Done(value) => return counted(value),
+            StepResult::Refused(why) => return Err(Error::Refused(format!("read: {why}"))),
+            StepResult::Again => again(session, failures, count).await?,
         }
     }
     Err(never())
@@ -142,31 +142,31 @@ async fn steps(
     holder: Holder<'_>,
     value: i64,
     from: usize,
-) -> Result<Answer<()>, Error> {
+) -> Result<StepResult<()>, Error> {
     for number in from..session.steps() {
         match session.step(number, holder, value).await? {
-            Answer::Done(()) => {}
+            StepResult::Done(()) => {}
             other => return Ok(other),
         }
     }
-    Ok(Answer::Done(()))
+    Ok(StepResult::Done(()))
 }
 
 /// Whether it is accepted, or nothing if it has to be tried again.
 async fn settled(
     session: &mut impl Session,
-    answer: Answer<()>,
+    answer: StepResult<()>,
     failures: u32,
     count: &mut Count,
 ) -> Result<Option<bool>, Error> {
     match answer {
-        Answer::Done(()) => Ok(Some(true)),
-        Answer::Refused(why) => {
+        StepResult::Done(()) => Ok(Some(true)),
+        StepResult::Refused(why) => {
             count.refusal.get_or_insert(why);
             session.abandon().await?;
             Ok(Some(false))
         }
-        Answer::Again => again(session, failures, count).await.map(|()| None),
+        StepResult::Again => again(session, failures, count).await.map(|()| None),
     }
 }
 
