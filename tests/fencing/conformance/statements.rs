@@ -246,7 +246,7 @@ fn fences_and_resources_in_redis_are_named_and_spared() {
     let server = super::volatile_redis();
     let url = server.url();
     run_json(&["install", "--redis", &url]);
-    let mut args = vec!["test", "--redis", &url, "--rounds", by_tier("120", "200")];
+    let mut args = vec!["test", "--redis", &url, "--rounds", "200"];
     args.extend(["--read", "GET n:{:resource}"]);
     args.extend(["--seal", "FCALL leasehold_seal 1 fence:{:resource} :token"]);
     args.extend(["--write", "FCALL leasehold_set 2 fence:{:resource} n:{:resource} :token :value"]);
