@@ -1,5 +1,4 @@
-//! The paused worker, told from the lock to the store, as the README shows it: the very scripts
-//! that it shows, each of them in front of a real store.
+//! The paused worker, end to end: the example scripts against real stores.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -39,8 +38,8 @@ impl Store<'_> {
         command.spawn().expect("the binary is there")
     }
 
-    /// A reads and thinks; everything of it is frozen; B gets the lock and pays; A's job wakes up
-    /// and writes. Answers what B and A said.
+    /// A reads and is frozen. B gets the lock and pays. A wakes up and writes. Returns the output
+    /// of B and of A.
     fn tell(&self, server: &Server) -> (String, String) {
         let mut a = self.pay(server, &[], &["100", "1"]);
         eventually("a has read, and thinks", || thinks(a.id()));
@@ -87,7 +86,7 @@ fn run(command: &mut Command) -> String {
     text(&output.stdout).trim().to_owned()
 }
 
-/// A is told which token is in its way, and B's payment is the only one.
+/// A's refusal names B's token, and only B's payment is stored.
 fn check((b, a): (String, String), balance: &str) {
     let token = b.split([' ', ':']).nth(1).expect("B says its token");
     assert_eq!(b, format!("token {token}: 0 + 10 = 10\n"));

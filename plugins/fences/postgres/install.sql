@@ -2,23 +2,18 @@
 --
 --   psql -v ON_ERROR_STOP=1 -f install.sql
 --
--- One statement, so it takes effect as a whole or not at all under every runner, also inside a
--- transaction of a migration tool. Running it again changes nothing, but for what weakens the fence:
--- rights that nobody but the owner should have are taken back, and triggers of the kit that others have
--- made anew are made as they were.
+-- One statement, so it is atomic under any runner, including a migration tool's transaction.
+-- Running it again only revokes unsafe privileges and repairs altered triggers.
 --
--- In order: checks, the steps that change tables (each runs once), the checks of an arriving token,
--- the calls for users, trigger mode, and privileges. Three queries have a line before and one after them:
--- the commands of `leasehold fence` run them as well, and remove.sql has a copy of the first. It lists the
--- calls and the columns of the kit, so whatever is added below is added there.
+-- Order: checks, table steps, token validation, user functions, trigger mode, privileges.
+-- `leasehold fence` also runs the three queries between Begin and End markers, and remove.sql has a
+-- copy of the first. Add every new function and column to that query.
 --
--- Rules for whoever changes it: a table step that was released never changes, a new one is added. A
--- signature that was released is never dropped: sessions that hold it in a prepared statement would
--- fail while the kit is upgraded under them.
+-- Never change what a released table step leaves; add a new step. Never drop a released signature:
+-- prepared statements would fail during the upgrade.
 --
--- Whoever runs this may do more than those who can make functions and operators in the schemas of its
--- search_path, and a better match than that of the system would run with all its rights. So the first
--- statement pins the path, and until then every name says where it is from.
+-- An overload on the search_path would run with the installer's rights. So the first statement pins
+-- the path, and all names before it are qualified. README.md states the threat model.
 
 DO $kit$
 DECLARE
@@ -27,16 +22,16 @@ DECLARE
     path constant pg_catalog.text := pg_catalog.current_setting('search_path');
     patience constant pg_catalog.text := pg_catalog.current_setting('lock_timeout');
     one pg_catalog.record;
-    -- What was there before.
+    -- The objects that existed before this run.
     relations pg_catalog.oid[];
     functions pg_catalog.oid[];
-    -- Whether the trigger that keeps the tokens is another than the kit makes.
+    -- Whether the trigger `keep` was altered.
     another boolean := false;
-    -- All that can be done to a table but to read it.
+    -- Every table privilege except SELECT.
     deeds pg_catalog.text := 'INSERT, UPDATE, DELETE, TRUNCATE, REFERENCES, TRIGGER';
 BEGIN
     PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
-    -- With a snapshot from before a wait, what somebody commits meanwhile would not be seen.
+    -- An older snapshot would hide what others commit while this script waits.
     IF current_setting('transaction_isolation') NOT IN ('read committed', 'read uncommitted') THEN
         RAISE EXCEPTION 'the leasehold kit is installed in a transaction that is READ COMMITTED, and this one is %',
             upper(current_setting('transaction_isolation'))
@@ -53,17 +48,16 @@ BEGIN
             USING ERRCODE = 'feature_not_supported', HINT = 'Names of resources are UTF-8.';
     END IF;
 
-    -- A table step waits for transactions that use the fence, and everybody else queues behind it.
+    -- Other sessions queue behind a waiting lock request, so bound the wait.
     IF current_setting('lock_timeout') = '0' THEN
         PERFORM set_config('lock_timeout', '10s', true);
     END IF;
-    -- Two installers take turns. The key is "leasehol" in ASCII.
+    -- Serialises installers. The key is "leasehol" in ASCII.
     PERFORM pg_advisory_xact_lock(7810758011010182508);
 
     IF to_regnamespace('leasehold') IS NULL THEN
         CREATE SCHEMA leasehold;
-        -- USAGE on the schema is all that a role needs, and it gives no way to the tables but the calls.
-        -- Default privileges may have given more, here and to all that is made below.
+        -- Undo default privileges: a role needs only USAGE, granted explicitly.
         FOR one IN
             SELECT DISTINCT a.grantee FROM pg_namespace AS n, aclexplode(n.nspacl) AS a
             WHERE n.nspname = 'leasehold' AND a.grantee <> n.nspowner
@@ -72,8 +66,7 @@ BEGIN
                 CASE one.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(one.grantee)) END);
         END LOOP;
     END IF;
-    -- What somebody else owns, somebody else can change: with the rights of whoever installs, as the
-    -- calls have those of their owner.
+    -- Another owner could change an object and so run code with the installer's rights.
     SELECT o.what, pg_get_userbyid(o.owner) AS owner INTO one FROM (
             SELECT 'the schema leasehold', nspowner FROM pg_namespace WHERE nspname = 'leasehold'
             UNION ALL SELECT 'the relation ' || oid::regclass, relowner FROM pg_class
@@ -89,14 +82,14 @@ BEGIN
             USING ERRCODE = 'insufficient_privilege',
                   HINT = format('Connect as %I and install if that role is to own the kit. Otherwise look at what is there, and drop it.', one.owner);
     END IF;
-    -- Whoever hangs something on a table may not have committed it yet. Calls of the kit go on.
+    -- Waits for uncommitted DDL on the tables. Does not block guards.
     FOR one IN
         SELECT c.oid::regclass AS place FROM pg_class AS c
         WHERE c.relnamespace = 'leasehold'::regnamespace AND c.relname IN ('fence', 'kit') AND c.relkind = 'r'
     LOOP
         EXECUTE format('LOCK TABLE ONLY %s IN ROW EXCLUSIVE MODE', one.place);
     END LOOP;
-    -- What a newer kit has made is strange to this script.
+    -- Check the version first, or a newer kit's objects would be reported as foreign.
     SELECT max(substring(obj_description(f.oid, 'pg_proc') FROM '^version ([0-9]{1,9})$')::integer) INTO theirs
         FROM pg_proc AS f WHERE f.pronamespace = 'leasehold'::regnamespace AND f.proname = 'version' AND f.pronargs = 0;
     IF theirs > ours THEN
@@ -105,12 +98,11 @@ BEGIN
                   HINT = 'Use the script that came with the newer version.';
     END IF;
     theirs := 0;
-    -- What hangs on a table, or can be called, stays when it changes its owner, and runs with the rights of
-    -- whoever uses it. No list of what is bad would be complete: a function of the system can run SQL that it
-    -- is given as text. So only what the kit makes may be there. And what it made has to be: calls without
-    -- their tables come from a dump that was not restored to its end, and an empty fence would let every
-    -- stale holder write. What is `mended` is made anew below, before anything runs it: the trigger that
-    -- keeps the tokens, the view, and calls that are gone.
+    -- Attached objects survive a change of owner and run with the caller's rights. A deny list
+    -- cannot work, since system functions can run SQL given as text. So only the kit's objects may
+    -- exist. They also must exist: after a partial restore, a new empty fence would admit every
+    -- stale holder. `mended` objects (the trigger `keep`, the view, missing functions) are
+    -- recreated below before anything runs them.
     FOR one IN
         -- Begin: what the kit has not made, and what it has made and is gone.
         WITH home AS (
@@ -124,7 +116,7 @@ BEGIN
             ('fence', 'resource', 'text'::regtype, '"C"'::regcollation::oid, true, NULL),
             ('fence', 'token', 'bigint'::regtype, 0, true, NULL),
             ('fence', 'previous', 'bigint'::regtype, 0, false, 'ALTER TABLE leasehold.fence ADD COLUMN previous bigint'),
-            -- Which tokens were used is lost: as if all were, so that none passes twice.
+            -- Treat every token as used, so that none passes twice.
             ('fence', 'used', 'bigint'::regtype, 0, false,
                 'ALTER TABLE leasehold.fence ADD COLUMN used bigint; UPDATE leasehold.fence SET used = token'),
             ('fence', 'changed_at', 'timestamptz'::regtype, 0, false, 'ALTER TABLE leasehold.fence ADD COLUMN changed_at timestamptz'),
@@ -153,7 +145,7 @@ BEGIN
             UNION SELECT 'row security of ' || pg_describe_object('pg_class'::regclass, c.oid, 0),
                 format('ALTER TABLE %s DISABLE ROW LEVEL SECURITY, NO FORCE ROW LEVEL SECURITY', c.oid::regclass), false
                 FROM place AS c WHERE c.fits AND c.guarded
-            -- Whoever owns the other table reaches the rows of this one, or puts rows of its own among them.
+            -- Inheritance lets the other table's owner reach or add rows.
             UNION SELECT format('what %s inherits from %s', i.inhrelid::regclass, i.inhparent::regclass),
                 format(CASE WHEN k.relispartition THEN 'ALTER TABLE %2$s DETACH PARTITION %1$s'
                     ELSE 'ALTER TABLE %1$s NO INHERIT %2$s' END, i.inhrelid::regclass, i.inhparent::regclass), false
@@ -172,15 +164,16 @@ BEGIN
                 JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attnum = d.adnum
                 WHERE c.fits AND NOT ((c.relname, a.attname) = ('kit', 'installed_at')
                     AND pg_get_expr(d.adbin, d.adrelid) = 'now()')
-            -- From PostgreSQL 18 on NOT NULL is one. What a constraint trigger is, its trigger tells.
+            -- From PostgreSQL 18 on, NOT NULL is a constraint. Constraint triggers are checked
+            -- below.
             UNION SELECT pg_describe_object('pg_constraint'::regclass, x.oid, 0),
                 CASE WHEN x.contype NOT IN ('p', 'n')
                     THEN format('ALTER TABLE %s DROP CONSTRAINT %I', x.conrelid::regclass, x.conname) END, false
                 FROM place AS c JOIN pg_constraint AS x ON c.oid IN (x.conrelid, x.confrelid)
                 WHERE c.fits AND x.contype <> 't' AND x.conparentid = 0
                     AND NOT (x.contype IN ('p', 'n') AND x.convalidated AND NOT x.condeferrable)
-            -- The primary key, and what is to replace it while it is built anew. Even to plan a count runs
-            -- the condition of any other.
+            -- Allow only the primary key and its REINDEX replacement. Planning runs index
+            -- predicates.
             UNION SELECT pg_describe_object('pg_class'::regclass, i.indexrelid, 0),
                 CASE WHEN NOT i.indisprimary THEN format('DROP INDEX %s', i.indexrelid::regclass) END, false
                 FROM place AS c JOIN pg_index AS i ON i.indrelid = c.oid
@@ -211,7 +204,7 @@ BEGIN
                 format('DROP STATISTICS %I.%I', n.nspname, s.stxname), false
                 FROM place AS c JOIN pg_statistic_ext AS s ON s.stxrelid = c.oid
                 JOIN pg_namespace AS n ON n.oid = s.stxnamespace WHERE c.fits
-            -- What is the system's leaves no trace there.
+            -- The view's dependencies. pg_depend omits system objects.
             UNION SELECT pg_describe_object('pg_class'::regclass, c.oid, 0), 'DROP VIEW leasehold.protected', true
                 FROM place AS c JOIN pg_rewrite AS r ON r.ev_class = c.oid
                 JOIN pg_depend AS d ON d.classid = 'pg_rewrite'::regclass AND d.objid = r.oid
@@ -219,8 +212,7 @@ BEGIN
                     AND (d.refclassid, d.refobjid) <> ('pg_class'::regclass, c.oid)
                     AND NOT (d.refclassid = 'pg_proc'::regclass AND d.refobjid IN (SELECT f.oid FROM pg_proc AS f
                         WHERE f.pronamespace = c.relnamespace AND f.proname = 'tables_protected' AND f.pronargs = 0))
-            -- Whatever can be called, or is looked up when something is: a better match than a call of the kit
-            -- runs in its place. Each kind of thing that is in a schema depends on it.
+            -- Any other object in the schema could shadow one of the kit's.
             UNION SELECT pg_describe_object(d.classid, d.objid, 0),
                 CASE WHEN NOT g.newer THEN format('DROP %s %s', upper(i.type), i.identity) END, false
                 FROM home AS h JOIN pg_depend AS d ON d.refclassid = 'pg_namespace'::regclass AND d.refobjid = h.oid, age AS g,
@@ -228,15 +220,15 @@ BEGIN
                 WHERE i.schema = 'leasehold'
                     AND d.classid NOT IN ('pg_class'::regclass, 'pg_constraint'::regclass, 'pg_statistic_ext'::regclass)
                     AND NOT (d.classid = 'pg_proc'::regclass AND d.objid IN (SELECT k.oid FROM known AS k))
-            -- A cast is in no schema. Whoever has a type can make one to it and from it, so another role's type
-            -- says that the cast is that role's affair; 10 is whom the types of the system belong to.
+            -- Casts have no schema. Ignore those with another role's type; role 10 owns system
+            -- types.
             UNION SELECT pg_describe_object('pg_cast'::regclass, x.oid, 0), 'DROP CAST ' || i.identity, false
                 FROM home AS h JOIN pg_type AS t ON t.typnamespace = h.oid
                 JOIN pg_cast AS x ON t.oid IN (x.castsource, x.casttarget), pg_identify_object('pg_cast'::regclass, x.oid, 0) AS i
                 WHERE NOT EXISTS (SELECT FROM pg_type AS o
                     WHERE o.oid IN (x.castsource, x.casttarget) AND o.typowner NOT IN (10, h.nspowner))
         ), gone (what, undo, mended) AS (
-            -- Without the table nobody knows a token, and with the tables alone it is the kit that was removed.
+            -- Functions need both tables. Tables without functions are a removed kit.
             SELECT 'table leasehold.' || t.name, CASE WHEN t.name = 'kit' AND EXISTS (SELECT FROM place AS c WHERE c.relname = 'fence')
                 THEN format('CREATE TABLE leasehold.kit (version integer PRIMARY KEY, installed_at timestamptz NOT NULL DEFAULT now()); '
                     || 'INSERT INTO leasehold.kit (version) SELECT generate_series(1, %s)', g.version) END, false
@@ -252,7 +244,7 @@ BEGIN
                     CASE c.relname WHEN 'fence' THEN 'resource' ELSE 'version' END), false
                 FROM place AS c WHERE c.fits AND c.relname <> 'protected'
                     AND NOT EXISTS (SELECT FROM pg_index AS i WHERE i.indrelid = c.oid AND i.indisprimary)
-            -- As a dump without data leaves it. The kit has a row from its first day on.
+            -- A schema-only dump leaves it empty. An installed kit always has rows.
             UNION SELECT 'the content of table leasehold.kit', format('bring the rows of both tables back from a backup; or, if no row of '
                     || 'leasehold.fence is missing or nobody has held a lock for what is here: '
                     || 'INSERT INTO leasehold.kit (version) SELECT generate_series(1, %s)', g.version), false
@@ -322,7 +314,8 @@ BEGIN
         INSERT INTO leasehold.kit (version) VALUES (3);
     END IF;
 
-    -- What there is of the tokens stays -------------------------------------------------------------
+    -- Tokens are never deleted
+    -- ---------------------------------------------------------------------
 
     CREATE OR REPLACE FUNCTION leasehold.keep() RETURNS trigger LANGUAGE plpgsql AS $body$
     BEGIN
@@ -332,7 +325,7 @@ BEGIN
                       || 'To give up the fence for good, see remove.sql.';
     END
     $body$;
-    -- A table may have come without it, or with another of that name.
+    -- The trigger may be missing or altered.
     IF another THEN
         DROP TRIGGER keep ON leasehold.fence;
     END IF;
@@ -348,7 +341,7 @@ BEGIN
 
     -- An arriving token ----------------------------------------------------------------------------
 
-    -- Every refusal: an own SQLSTATE, and a detail for programs.
+    -- Raises a refusal with its own SQLSTATE and a JSON detail.
     CREATE OR REPLACE FUNCTION leasehold.refuse(
         state text, code text, message text, hint text, resource text, token bigint, highest_token bigint
     ) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
@@ -359,7 +352,7 @@ BEGIN
     END
     $body$;
 
-    -- Refuses a request that no state of the fence could make right.
+    -- Refuses invalid arguments.
     CREATE OR REPLACE FUNCTION leasehold.check_request(resource text, token bigint, mode text)
     RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
     BEGIN
@@ -384,7 +377,7 @@ BEGIN
     END
     $body$;
 
-    -- Says why the fence let a token not through.
+    -- Raises the reason why the fence refused a token.
     CREATE OR REPLACE FUNCTION leasehold.refuse_token(resource text, token bigint, once boolean)
     RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $body$
     #variable_conflict use_variable
@@ -405,7 +398,7 @@ BEGIN
                 'In strict mode a token passes once. Acquire the lock anew for the next write.',
                 resource, token, seen.token);
         END IF;
-        -- Only whoever writes the fence past the kit can make this happen.
+        -- Reached only if the table was written directly.
         RAISE EXCEPTION 'could not serialize access to the fence of "%"', resource
             USING ERRCODE = 'serialization_failure', HINT = 'Run the transaction again.';
     END
@@ -413,15 +406,12 @@ BEGIN
 
     -- Calls for users ------------------------------------------------------------------------------
 
-    -- Lets the writes that follow in this transaction through. Answers the highest token before, if
-    -- there was one.
+    -- Guards the writes that follow in this transaction. Returns the previous highest token.
     --
-    -- The row is written every time, also for a token seen before. Under REPEATABLE READ and
-    -- SERIALIZABLE a newer holder whose snapshot was taken while it waited for this one must fail with
-    -- 40001; after a mere lock it would read what was there before this one's write.
+    -- It updates the row even for an equal token. Under REPEATABLE READ and SERIALIZABLE, a newer
+    -- holder that waited must fail with 40001; after a mere lock it would read old data.
     --
-    -- An INSERT finds its row through the index whatever the planner thinks of a small table: under
-    -- SERIALIZABLE a transaction that has scanned all resources is in conflict with all of them.
+    -- INSERT always uses the index. Under SERIALIZABLE, a scan would conflict with all resources.
     --
     -- A pinned search_path would cost a tenth of the call, so every name and operator is spelled out.
     CREATE OR REPLACE FUNCTION leasehold.guard(resource text, token bigint) RETURNS bigint
@@ -435,8 +425,7 @@ BEGIN
             AND pg_catalog.octet_length(guard.resource) OPERATOR(pg_catalog.<=) 512) IS NOT TRUE THEN
             PERFORM leasehold.check_request(guard.resource, guard.token, 'exclusive'::pg_catalog.text);
         END IF;
-        -- The token must survive a crash once the transaction is acknowledged, whatever the session
-        -- has settled for.
+        -- The token must be durable at commit, whatever the session's setting.
         IF pg_catalog.current_setting('synchronous_commit') OPERATOR(pg_catalog.=) 'off' THEN
             PERFORM pg_catalog.set_config('synchronous_commit', 'on', true);
         END IF;
@@ -459,7 +448,7 @@ BEGIN
         IF before IS NOT NULL THEN
             RETURN before;
         ELSIF FOUND THEN
-            -- A name that is there already was looked at when it came.
+            -- Only a new name needs validation.
             PERFORM leasehold.check_request(guard.resource, guard.token, 'exclusive'::pg_catalog.text);
         ELSE
             PERFORM leasehold.refuse_token(guard.resource, guard.token, false);
@@ -468,7 +457,7 @@ BEGIN
     END
     $body$;
 
-    -- The same with a choice: `strict` lets a token pass once, and a shared grant is refused.
+    -- The guard with options: `strict` lets a token pass once, and mode `shared` is refused.
     CREATE OR REPLACE FUNCTION leasehold.guard(
         resource text, token bigint, strict boolean, mode text DEFAULT 'exclusive'
     ) RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $body$
@@ -507,15 +496,14 @@ BEGIN
     END
     $body$;
 
-    -- The guard as a condition of the write, which saves a statement: true, or a refusal. Only for a
-    -- holder that has sealed, as the statement began before the guard could wait for anybody. Plain SQL
-    -- with nothing pinned, so that the planner puts the guard itself in its place.
+    -- The guard as a condition: true, or a refusal. Needs an earlier seal, because the statement's
+    -- snapshot precedes the guard's wait. Plain SQL without settings, so the planner inlines it.
     CREATE OR REPLACE FUNCTION leasehold.passes(resource text, token bigint) RETURNS boolean
     LANGUAGE sql VOLATILE AS
     'SELECT (leasehold.guard(resource, token) OPERATOR(pg_catalog.>) 0) IS NOT FALSE';
 
-    -- Records a token before its holder reads. Answers the highest token before, if there was one. It
-    -- does to the fence what a guard does, and is no use of the token in strict mode.
+    -- Records a token before its holder reads, and returns the previous highest token. Does not
+    -- count as a use in strict mode.
     CREATE OR REPLACE FUNCTION leasehold.seal(resource text, token bigint, mode text)
     RETURNS bigint LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS
     'SELECT leasehold.guard(resource, token, false, mode)';
@@ -524,7 +512,7 @@ BEGIN
     RETURNS bigint LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS
     'SELECT leasehold.guard(resource, token)';
 
-    -- The highest token that this database has seen; nothing for a resource that it has not.
+    -- The resource's highest token, or NULL.
     CREATE OR REPLACE FUNCTION leasehold.highest_token(resource text) RETURNS bigint
     LANGUAGE plpgsql STABLE SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $body$
@@ -535,7 +523,6 @@ BEGIN
     END
     $body$;
 
-    -- The version of the kit.
     CREATE OR REPLACE FUNCTION leasehold.version() RETURNS integer
     LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS
     'SELECT max(version) FROM leasehold.kit';
@@ -589,8 +576,7 @@ BEGIN
 
         SELECT f.token, f.xmin INTO seen FROM leasehold.fence AS f
             WHERE f.resource = resource COLLATE "C";
-        -- With a token that was not sealed before the statement began, the statement may have begun
-        -- while an older holder's write was under way, and would not see it.
+        -- Without an earlier seal, the statement's snapshot may miss an older holder's write.
         IF seen.token IS DISTINCT FROM token::bigint THEN
             moved := leasehold.moved(resource, seen.xmin);
         END IF;
@@ -600,13 +586,13 @@ BEGIN
                 USING ERRCODE = 'serialization_failure',
                       HINT = 'Run the transaction again. Call leasehold.seal before the first statement to avoid this.';
         END IF;
-        -- A line break is in no token, and in no resource that a guard lets pass.
+        -- No valid token or resource contains a line break.
         PERFORM set_config(passed, concat_ws(chr(10), pg_current_xact_id()::text, token, resource), true);
         RETURN CASE TG_OP WHEN 'DELETE' THEN OLD ELSE NEW END;
     END
     $body$;
 
-    -- Waits for a transaction that holds the fence of a resource, and tells whether it wrote.
+    -- Waits for the fence's row, and returns whether it changed.
     CREATE OR REPLACE FUNCTION leasehold.moved(resource text, version xid) RETURNS boolean
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
     #variable_conflict use_column
@@ -619,9 +605,8 @@ BEGIN
     END
     $body$;
 
-    -- After a row that is not of the resource; the condition is in the trigger.
-    -- With the rights of the writer, never those of the owner: to_jsonb calls casts of types that
-    -- anybody may have made.
+    -- Refuses a row of another resource; the trigger holds the condition. Runs with the writer's
+    -- rights, because to_jsonb calls user-defined casts.
     CREATE OR REPLACE FUNCTION leasehold.misplaced() RETURNS trigger
     LANGUAGE plpgsql SECURITY INVOKER SET search_path = pg_catalog, pg_temp AS $body$
     DECLARE
@@ -642,17 +627,15 @@ BEGIN
     END
     $body$;
 
-    -- The tables in trigger mode, as the catalog has them.
+    -- Lists the tables in trigger mode from the catalog.
     --
-    -- The arguments of a trigger are bytes, each followed by a zero: strictness, then the column; or the
-    -- column alone. Triggers on partitions belong to the table that was protected. One trigger that is
-    -- there without its siblings makes a table, so that a dropped one is told; and so does a trigger with
-    -- a name of the kit that calls something else. Conditions are compared as the server words them, but
-    -- for its parentheses and casts, and with whatever the column is called by now. The words depend on
-    -- the path, so it is pinned.
+    -- Trigger arguments are zero-terminated: strictness and column, or one of them. Triggers on
+    -- partitions count for the protected table. Any trigger with one of the kit's names lists its
+    -- table, so dropped and replaced ones show. Conditions are compared as deparsed text, without
+    -- parentheses and casts, under the column's current name. Deparsing needs a pinned path.
     --
-    -- To word a condition the server locks its table. Where somebody has it for themselves, or is about to,
-    -- nothing is worded and nobody waited for, and what hangs on it is unknown: NULL.
+    -- Deparsing locks the table. If an exclusive lock is held or queued, the result is NULL
+    -- instead.
     CREATE OR REPLACE FUNCTION leasehold.tables_protected()
     RETURNS TABLE (target regclass, resource_column text, strict boolean, enabled boolean, remade boolean)
     LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $body$
@@ -742,14 +725,12 @@ BEGIN
         -- End.
     $body$;
 
-    -- `enabled` says that every trigger that makes it is there, enabled, and as `protect` makes it;
-    -- `remade` that one is not as `protect` makes it. Either is NULL while somebody has the table locked
-    -- for themselves.
+    -- `enabled`: all triggers are present, enabled and unaltered. `remade`: one is altered. Both
+    -- are NULL while the table is locked exclusively.
     CREATE OR REPLACE VIEW leasehold.protected AS
         SELECT p.target, p.resource_column, p.strict, p.enabled, p.remade FROM leasehold.tables_protected() AS p;
 
-    -- Takes a table out of trigger mode. Whoever owns the table may call it. It waits for whoever uses the
-    -- table, and everybody else queues behind it.
+    -- Takes a table out of trigger mode; for its owner. Other sessions queue behind its lock.
     CREATE OR REPLACE FUNCTION leasehold.unprotect(target regclass) RETURNS void
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
     DECLARE
@@ -775,8 +756,8 @@ BEGIN
     END
     $body$;
 
-    -- Puts a table into trigger mode. Whoever owns the table may call it, also again: after a new
-    -- partition was made, or to change the column or the strictness.
+    -- Puts a table into trigger mode; for its owner. Call it again after adding a partition, or to
+    -- change the column or the strictness.
     CREATE OR REPLACE FUNCTION leasehold.protect(
         target regclass, resource_column name DEFAULT NULL, strict boolean DEFAULT false
     ) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $body$
@@ -792,7 +773,7 @@ BEGIN
         typed text;
         was record;
         patience constant text := current_setting('lock_timeout');
-        -- True for a row whose statement has passed already.
+        -- False for a row whose statement has passed already.
         memo constant text := format(
             '(current_setting(%L, true) = concat_ws(chr(10), pg_current_xact_id_if_assigned()::text,'
             || ' coalesce(current_setting(''leasehold.token'', true), ''''), current_setting(''leasehold.resource'', true)))'
@@ -837,7 +818,7 @@ BEGIN
                 resource_column, target, typed
                 USING HINT = 'Where the locks are called otherwise, generate a column that has their names.';
         END IF;
-        -- Of this table alone, as others may be locked. The arguments are strictness, then the column; or one of them.
+        -- Reads only this table's trigger arguments, since other tables may be locked.
         SELECT nullif(max(convert_from(CASE
                     WHEN t.tgnargs = 2 THEN substring(t.tgargs FROM a.length + 2 FOR length(t.tgargs) - a.length - 2)
                     WHEN t.tgfoid = 'leasehold.misplaced'::regproc THEN substring(t.tgargs FOR a.length)
@@ -884,13 +865,13 @@ BEGIN
 
     -- Tables whose triggers are not as `protect` makes them -----------------------------------------
 
-    -- Somebody may use such a table: it is waited for a moment, and told. No other is waited for.
+    -- Waits briefly for an altered table in use, then warns. Waits for no other table.
     PERFORM set_config('lock_timeout', least(setting::integer, 1000)::text, true) FROM pg_settings WHERE name = 'lock_timeout';
     BEGIN
         FOR one IN
             SELECT p.target, p.remade, format('SELECT leasehold.protect(%L::pg_catalog.regclass, %L::pg_catalog.name, %s)',
                     p.target, coalesce(c.judges, p.resource_column), p.strict::text) AS call,
-                -- Else nothing tells how strict it was, or with which column.
+                -- Otherwise its strictness or column is unknown.
                 EXISTS (SELECT FROM pg_trigger AS t WHERE t.tgrelid = p.target AND t.tgfoid = 'leasehold.fenced'::regproc)
                     AND (p.resource_column IS NOT NULL OR NOT EXISTS (SELECT FROM pg_trigger AS t
                         WHERE t.tgrelid = p.target AND starts_with(t.tgname::text, 'leasehold_resource_'))) AS known,
@@ -918,16 +899,17 @@ BEGIN
             BEGIN
                 IF NOT one.known THEN
                     RAISE 'nothing tells how it was protected';
-                -- A guard that moves to another column refuses whoever holds the right lock, and lets others in.
+                -- Moving the guard to another column would refuse the right holder and admit
+                -- others.
                 ELSIF one.misnamed THEN
                     RAISE 'its rows are judged by column "%", and another column has the name by now that it had', one.judges;
                 END IF;
                 EXECUTE one.call;
             EXCEPTION WHEN OTHERS THEN
-                -- It may be somebody else's, or in use. That is no reason to go without the rest.
+                -- The table may be in use or have another owner. Go on with the rest.
                 RAISE WARNING '% has triggers that are not as the kit makes them: %', one.target, SQLERRM
                     USING HINT = 'To protect it as it was, call leasehold.protect with its column and strictness: ' || one.call;
-                -- A moment for all of them together, however many somebody holds.
+                -- Wait only once for all tables.
                 IF SQLSTATE = '55P03' THEN
                     PERFORM set_config('lock_timeout', '1', true);
                 END IF;
@@ -940,8 +922,8 @@ BEGIN
 
     -- Privileges -----------------------------------------------------------------------------------
 
-    -- What is new is the owner's alone, whatever the default privileges are, and then what is meant for
-    -- everybody is granted. On what was there before, grants and their withdrawals stay as they are.
+    -- New objects lose their default privileges, then get the public ones. Existing objects keep
+    -- their EXECUTE and SELECT privileges.
     FOR one IN
         SELECT DISTINCT p.oid::regprocedure AS call,
             CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END AS grantee
@@ -970,11 +952,11 @@ BEGIN
             UNION SELECT e.grantee FROM pg_attribute AS t, aclexplode(t.attacl) AS e WHERE t.attrelid = c.oid) AS a
         WHERE c.relnamespace = 'leasehold'::regnamespace AND c.relkind IN ('r', 'v') AND a.grantee <> c.relowner
     LOOP
-        -- Those of the columns that the owner gave go with them.
+        -- This also revokes column privileges that the owner granted.
         EXECUTE format('REVOKE %s ON %s FROM %s CASCADE', one.deeds, one.place, one.grantee);
     END LOOP;
-    -- What somebody with a right on the table has handed on for a column outlives that right. It goes
-    -- with the same right on the column, if that is the owner's to take.
+    -- A column privilege that a role passed on survives that. Granting and revoking the same column
+    -- privilege cascades to it.
     FOR one IN
         SELECT DISTINCT c.oid::regclass AS place, t.attname AS part, a.privilege_type AS deed,
             quote_ident(pg_get_userbyid(a.grantor)) AS giver
@@ -988,7 +970,7 @@ BEGIN
     IF 'leasehold.protected'::regclass <> ALL (relations) THEN
         GRANT SELECT ON leasehold.protected TO PUBLIC;
     END IF;
-    -- Whoever may create in the schema can make a call that is a better match than that of the kit.
+    -- CREATE on the schema would allow overloads.
     FOR one IN
         SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END AS grantee
         FROM pg_namespace AS n, aclexplode(n.nspacl) AS a
@@ -1013,9 +995,9 @@ BEGIN
                   HINT = 'Everything is as it was. Revoke what whoever gave that right has, and install again.';
     END IF;
 
-    -- For those who want to know the version and would not run what somebody else may have written.
+    -- Lets tools read the version without running untrusted code.
     EXECUTE format('COMMENT ON FUNCTION leasehold.version() IS %L', 'version ' || ours);
-    -- The rest of a transaction that this runs in goes on as it was.
+    -- Restore the settings for the rest of the caller's transaction.
     PERFORM set_config('search_path', path, true), set_config('lock_timeout', patience, true);
 END
 $kit$;

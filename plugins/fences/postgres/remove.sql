@@ -22,7 +22,7 @@ DECLARE
     ours boolean;
     tables pg_catalog.regclass[];
     one pg_catalog.record;
-    -- The calls and the tables that are there, and of how many resources the fence has tokens.
+    -- The existing functions and tables, and the number of resources.
     calls pg_catalog.regprocedure[];
     places pg_catalog.regclass[];
     fenced boolean;
@@ -30,10 +30,10 @@ DECLARE
     told pg_catalog.text;
     resources pg_catalog.text;
 BEGIN
-    -- Before anything is looked up: what others have made in the schemas of the path must not run with
-    -- the rights of whoever runs this. Neither must the functions of the kit, which somebody else may own.
+    -- Pin the path first: no other role's code may run with the caller's rights. That includes
+    -- the kit's functions, which another role may own.
     PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
-    -- With a snapshot from before a wait, what somebody commits meanwhile would not be seen.
+    -- An older snapshot would hide what others commit while this script waits.
     IF current_setting('transaction_isolation') NOT IN ('read committed', 'read uncommitted') THEN
         RAISE EXCEPTION 'the leasehold kit is removed in a transaction that is READ COMMITTED, and this one is %',
             upper(current_setting('transaction_isolation'))
@@ -53,9 +53,8 @@ BEGIN
             USING ERRCODE = 'insufficient_privilege',
                   HINT = format('Remove the kit as %I, or as a superuser.', pg_get_userbyid(owner));
     END IF;
-    -- Whoever reads a table runs what hangs on it: even the condition of an index is looked at while a
-    -- count is planned. As in install.sql, only what the kit makes may be there. What is gone is no reason
-    -- to leave the rest.
+    -- Reading a table runs attached code, such as an index predicate, so refuse foreign objects.
+    -- Missing objects do not stop the removal.
     FOR one IN
         -- Begin: what the kit has not made, and what it has made and is gone.
         WITH home AS (
@@ -69,7 +68,7 @@ BEGIN
             ('fence', 'resource', 'text'::regtype, '"C"'::regcollation::oid, true, NULL),
             ('fence', 'token', 'bigint'::regtype, 0, true, NULL),
             ('fence', 'previous', 'bigint'::regtype, 0, false, 'ALTER TABLE leasehold.fence ADD COLUMN previous bigint'),
-            -- Which tokens were used is lost: as if all were, so that none passes twice.
+            -- Treat every token as used, so that none passes twice.
             ('fence', 'used', 'bigint'::regtype, 0, false,
                 'ALTER TABLE leasehold.fence ADD COLUMN used bigint; UPDATE leasehold.fence SET used = token'),
             ('fence', 'changed_at', 'timestamptz'::regtype, 0, false, 'ALTER TABLE leasehold.fence ADD COLUMN changed_at timestamptz'),
@@ -98,7 +97,7 @@ BEGIN
             UNION SELECT 'row security of ' || pg_describe_object('pg_class'::regclass, c.oid, 0),
                 format('ALTER TABLE %s DISABLE ROW LEVEL SECURITY, NO FORCE ROW LEVEL SECURITY', c.oid::regclass), false
                 FROM place AS c WHERE c.fits AND c.guarded
-            -- Whoever owns the other table reaches the rows of this one, or puts rows of its own among them.
+            -- Inheritance lets the other table's owner reach or add rows.
             UNION SELECT format('what %s inherits from %s', i.inhrelid::regclass, i.inhparent::regclass),
                 format(CASE WHEN k.relispartition THEN 'ALTER TABLE %2$s DETACH PARTITION %1$s'
                     ELSE 'ALTER TABLE %1$s NO INHERIT %2$s' END, i.inhrelid::regclass, i.inhparent::regclass), false
@@ -117,15 +116,16 @@ BEGIN
                 JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attnum = d.adnum
                 WHERE c.fits AND NOT ((c.relname, a.attname) = ('kit', 'installed_at')
                     AND pg_get_expr(d.adbin, d.adrelid) = 'now()')
-            -- From PostgreSQL 18 on NOT NULL is one. What a constraint trigger is, its trigger tells.
+            -- From PostgreSQL 18 on, NOT NULL is a constraint. Constraint triggers are checked
+            -- below.
             UNION SELECT pg_describe_object('pg_constraint'::regclass, x.oid, 0),
                 CASE WHEN x.contype NOT IN ('p', 'n')
                     THEN format('ALTER TABLE %s DROP CONSTRAINT %I', x.conrelid::regclass, x.conname) END, false
                 FROM place AS c JOIN pg_constraint AS x ON c.oid IN (x.conrelid, x.confrelid)
                 WHERE c.fits AND x.contype <> 't' AND x.conparentid = 0
                     AND NOT (x.contype IN ('p', 'n') AND x.convalidated AND NOT x.condeferrable)
-            -- The primary key, and what is to replace it while it is built anew. Even to plan a count runs
-            -- the condition of any other.
+            -- Allow only the primary key and its REINDEX replacement. Planning runs index
+            -- predicates.
             UNION SELECT pg_describe_object('pg_class'::regclass, i.indexrelid, 0),
                 CASE WHEN NOT i.indisprimary THEN format('DROP INDEX %s', i.indexrelid::regclass) END, false
                 FROM place AS c JOIN pg_index AS i ON i.indrelid = c.oid
@@ -156,7 +156,7 @@ BEGIN
                 format('DROP STATISTICS %I.%I', n.nspname, s.stxname), false
                 FROM place AS c JOIN pg_statistic_ext AS s ON s.stxrelid = c.oid
                 JOIN pg_namespace AS n ON n.oid = s.stxnamespace WHERE c.fits
-            -- What is the system's leaves no trace there.
+            -- The view's dependencies. pg_depend omits system objects.
             UNION SELECT pg_describe_object('pg_class'::regclass, c.oid, 0), 'DROP VIEW leasehold.protected', true
                 FROM place AS c JOIN pg_rewrite AS r ON r.ev_class = c.oid
                 JOIN pg_depend AS d ON d.classid = 'pg_rewrite'::regclass AND d.objid = r.oid
@@ -164,8 +164,7 @@ BEGIN
                     AND (d.refclassid, d.refobjid) <> ('pg_class'::regclass, c.oid)
                     AND NOT (d.refclassid = 'pg_proc'::regclass AND d.refobjid IN (SELECT f.oid FROM pg_proc AS f
                         WHERE f.pronamespace = c.relnamespace AND f.proname = 'tables_protected' AND f.pronargs = 0))
-            -- Whatever can be called, or is looked up when something is: a better match than a call of the kit
-            -- runs in its place. Each kind of thing that is in a schema depends on it.
+            -- Any other object in the schema could shadow one of the kit's.
             UNION SELECT pg_describe_object(d.classid, d.objid, 0),
                 CASE WHEN NOT g.newer THEN format('DROP %s %s', upper(i.type), i.identity) END, false
                 FROM home AS h JOIN pg_depend AS d ON d.refclassid = 'pg_namespace'::regclass AND d.refobjid = h.oid, age AS g,
@@ -173,15 +172,15 @@ BEGIN
                 WHERE i.schema = 'leasehold'
                     AND d.classid NOT IN ('pg_class'::regclass, 'pg_constraint'::regclass, 'pg_statistic_ext'::regclass)
                     AND NOT (d.classid = 'pg_proc'::regclass AND d.objid IN (SELECT k.oid FROM known AS k))
-            -- A cast is in no schema. Whoever has a type can make one to it and from it, so another role's type
-            -- says that the cast is that role's affair; 10 is whom the types of the system belong to.
+            -- Casts have no schema. Ignore those with another role's type; role 10 owns system
+            -- types.
             UNION SELECT pg_describe_object('pg_cast'::regclass, x.oid, 0), 'DROP CAST ' || i.identity, false
                 FROM home AS h JOIN pg_type AS t ON t.typnamespace = h.oid
                 JOIN pg_cast AS x ON t.oid IN (x.castsource, x.casttarget), pg_identify_object('pg_cast'::regclass, x.oid, 0) AS i
                 WHERE NOT EXISTS (SELECT FROM pg_type AS o
                     WHERE o.oid IN (x.castsource, x.casttarget) AND o.typowner NOT IN (10, h.nspowner))
         ), gone (what, undo, mended) AS (
-            -- Without the table nobody knows a token, and with the tables alone it is the kit that was removed.
+            -- Functions need both tables. Tables without functions are a removed kit.
             SELECT 'table leasehold.' || t.name, CASE WHEN t.name = 'kit' AND EXISTS (SELECT FROM place AS c WHERE c.relname = 'fence')
                 THEN format('CREATE TABLE leasehold.kit (version integer PRIMARY KEY, installed_at timestamptz NOT NULL DEFAULT now()); '
                     || 'INSERT INTO leasehold.kit (version) SELECT generate_series(1, %s)', g.version) END, false
@@ -197,7 +196,7 @@ BEGIN
                     CASE c.relname WHEN 'fence' THEN 'resource' ELSE 'version' END), false
                 FROM place AS c WHERE c.fits AND c.relname <> 'protected'
                     AND NOT EXISTS (SELECT FROM pg_index AS i WHERE i.indrelid = c.oid AND i.indisprimary)
-            -- As a dump without data leaves it. The kit has a row from its first day on.
+            -- A schema-only dump leaves it empty. An installed kit always has rows.
             UNION SELECT 'the content of table leasehold.kit', format('bring the rows of both tables back from a backup; or, if no row of '
                     || 'leasehold.fence is missing or nobody has held a lock for what is here: '
                     || 'INSERT INTO leasehold.kit (version) SELECT generate_series(1, %s)', g.version), false
@@ -218,7 +217,7 @@ BEGIN
                       'Look at what is there, and set it right. What a newer kit has made, its own scripts know.');
     END LOOP;
 
-    -- What there is to remove: from here on all of it is the kit's. Any of it may be gone.
+    -- Everything left belongs to the kit. Any part may be missing.
     SELECT array_agg(p.oid::regprocedure) INTO calls FROM pg_proc AS p JOIN pg_namespace AS n ON n.oid = p.pronamespace
         WHERE n.nspname = 'leasehold' AND p.proname <> 'keep';
     SELECT array_agg(c.oid::regclass ORDER BY c.relname) INTO places FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace
@@ -230,7 +229,8 @@ BEGIN
         RETURN;
     END IF;
 
-    -- Without the mark that its calls are, the next installation would begin with an empty fence.
+    -- The functions are the only evidence of the lost table. Without them, the next installation
+    -- would create an empty fence.
     IF NOT fenced AND NOT forget THEN
         RAISE EXCEPTION 'table leasehold.fence is gone, and the highest tokens with it'
             USING ERRCODE = 'object_not_in_prerequisite_state',
@@ -264,8 +264,7 @@ BEGIN
         EXECUTE format('DROP FUNCTION %s', one.call);
     END LOOP;
 
-    -- What runs under SET ROLE can go back to the role of the session. So rows are counted by their owner
-    -- alone.
+    -- Code can undo SET ROLE, so only the owner's own session counts the rows.
     SELECT count(*) = 2 INTO ours FROM (
             SELECT nspowner FROM pg_namespace WHERE nspname = 'leasehold'
             UNION ALL SELECT relowner FROM pg_class WHERE oid = to_regclass('leasehold.fence')

@@ -1,4 +1,4 @@
-//! Reads a file of certificate authorities, and says what it is if it is something else.
+//! Reads a file of certificate authorities, and names its format if it is not PEM.
 
 use crate::error::Error;
 use rustls::RootCertStore;
@@ -8,13 +8,10 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-/// Certificates are small; a larger file is another file.
+/// A larger file cannot be a certificate bundle.
 const BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// The certificates in a PEM file.
-///
-/// # Errors
-/// [`Error::Usage`] names the file, what it is, and how to convert it.
+/// Reads the certificates in a PEM file. The error says how to convert other formats.
 pub fn authorities(path: &Path) -> Result<RootCertStore, Error> {
     load(path).map(|(roots, _)| roots)
 }

@@ -1,21 +1,21 @@
-//! What goes wrong on the way to a store, and in it.
+//! Errors from connecting to a store and using it.
 
-/// Why something could not be done with a store.
+/// Why an operation on a store failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// What was asked for makes no sense: an address, a statement, a certificate file.
+    /// Invalid input: an address, a statement or a certificate file.
     #[error("{0}")]
     Usage(String),
     /// The store cannot be reached, or went away.
     #[error("{0}")]
     Unreachable(String),
-    /// The store answered, and does not do it.
+    /// The store refused.
     #[error("{0}")]
     Refused(String),
 }
 
 impl Error {
-    /// A word that stays the same, for programs.
+    /// The stable error code.
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
@@ -25,7 +25,7 @@ impl Error {
         }
     }
 
-    /// The same error, with what was being done in front.
+    /// Prefixes the message with the failed step.
     #[must_use]
     pub(crate) fn during(self, what: &str) -> Self {
         match self {

@@ -1,18 +1,14 @@
-//! What attaches Leasehold to storage: the PostgreSQL kit, the Redis library, and the test that a
-//! store refuses a stale token.
+//! The PostgreSQL kit, the Redis library, and the test that a store refuses stale tokens.
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | [`postgres`] | the kit in a database: installing, removing, testing it or a schema |
-//! | [`redis`] | the same for the function library and for commands |
-//! | `races` | stale and current holders at once, independent of the store |
-//! | `tally`, [`Report`] | what comes of the races, and what is found |
-//! | [`TestPlan`], [`Own`] | what to test, and how |
-//! | [`Stop`] | asking a test to stop, so that it tidies up |
-//! | `tls`, `ca_file`, [`Error`] | whom to trust, and what goes wrong |
+//! | [`postgres`], [`redis`] | install, status, remove and test for each store |
+//! | `races` | races between stale and current holders, for any store |
+//! | `plan`, `tally`, `report`, `stop` | a test's input, execution, result and cancellation |
+//! | `tls`, `ca_file`, `error` | certificates and errors |
 //!
-//! What must stay true: a test touches only resources and tables of its own, and says what it could
-//! not remove; no password gets into an error.
+//! Invariants: a test touches only its own resources and tables, and reports what it could not
+//! remove. No error contains a password.
 
 mod ca_file;
 mod error;

@@ -1,4 +1,4 @@
-//! What to test, and how, whatever the store.
+//! The input of `fence test`.
 
 use crate::postgres::Isolation;
 use crate::races::Race;
@@ -12,17 +12,17 @@ pub struct TestPlan {
     pub rounds: u64,
     /// Resources that are raced side by side; each needs four connections.
     pub lanes: usize,
-    /// The races; all if there are none.
+    /// The races; empty means all.
     pub races: Vec<Race>,
-    /// The parts of what is installed; all if there are none.
+    /// The parts of the kit or library; empty means all.
     pub parts: Vec<String>,
     /// The isolation levels. For PostgreSQL alone.
     pub isolations: Vec<Isolation>,
-    /// The user's statements, instead of those of what is installed.
+    /// The user's statements, which replace the built-in ones.
     pub own: Option<Own>,
     /// Names of resources, instead of the test's own.
     pub resources: Vec<String>,
-    /// Whether those may be resources that somebody has.
+    /// Whether those resources may be in use.
     pub overwrite: bool,
     /// The lowest token that is used.
     pub token_from: u64,
@@ -31,13 +31,13 @@ pub struct TestPlan {
 /// The user's own statements, SQL or commands. Parameters: `:resource`, `:token`, `:value`.
 #[derive(Debug, Clone, Default)]
 pub struct Own {
-    /// Makes the value of a resource, 0.
+    /// Creates a resource's value as 0.
     pub setup: Vec<String>,
     /// Removes it again.
     pub cleanup: Vec<String>,
     /// Records a token. May be empty: then there is no seal.
     pub seal: Vec<String>,
-    /// Answers the value.
+    /// Returns the value.
     pub read: Vec<String>,
     /// Writes the value.
     pub write: Vec<String>,
@@ -45,8 +45,7 @@ pub struct Own {
     pub autocommit: bool,
     /// Each token may write once.
     pub once: bool,
-    /// What means a refusal beside the words of Leasehold: SQLSTATEs; in Redis codes of errors, or
-    /// whole answers.
+    /// Further signs of a refusal: SQLSTATEs, or Redis error codes and replies.
     pub refusals: Vec<String>,
 }
 
@@ -71,7 +70,7 @@ impl TestPlan {
 }
 
 impl Own {
-    /// What can be raced through them.
+    /// The races that these statements support.
     pub(crate) fn races(&self) -> Vec<(Race, Weight)> {
         let needs_seal = |race| matches!(race, Race::Seals | Race::ReadFirst);
         let mut races = judged(self.once);

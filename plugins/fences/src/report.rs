@@ -1,18 +1,17 @@
-//! What a test of a store found, for people and for programs.
+//! The report of `fence test`.
 
 use crate::error::Error;
 use crate::races::Race;
 use crate::races::count::Count;
 use serde::Serialize;
 
-/// What a row of the report says about the store.
+/// How the race counts towards the verdict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Weight {
     /// Anything that gets through here is a hole.
     Judged,
-    /// Without a fence, or in the wrong order: something has to get through, or the race was too
-    /// tame to show a hole.
+    /// Unfenced or misordered on purpose. It must lose writes, or the races prove nothing.
     Control,
 }
 
@@ -21,11 +20,11 @@ pub enum Weight {
 pub struct Row {
     /// Whose statements: a part of the kit, `own`, or `none` for a schema without a fence.
     pub schema: String,
-    /// The isolation level, where the store has such.
+    /// The isolation level, for PostgreSQL.
     pub isolation: Option<&'static str>,
     /// The name of the race.
     pub race: &'static str,
-    /// What it says about the store.
+    /// How the race counts towards the verdict.
     pub weight: Weight,
     /// Rounds that were finished.
     pub rounds: u64,
@@ -33,7 +32,7 @@ pub struct Row {
     pub writes: u64,
     /// Those that were refused.
     pub refused: u64,
-    /// Transactions that the store wanted once more.
+    /// Transactions that were retried.
     pub retries: u64,
     /// Stale writes that were accepted, and accepted writes that are gone.
     pub got_through: u64,
@@ -70,14 +69,14 @@ impl Row {
 pub enum Severity {
     /// Good to know.
     Note,
-    /// The fence holds as long as something else does.
+    /// The fence holds only under a condition.
     Warning,
     /// Stale writes get through, or current ones do not.
     Hole,
 }
 
 impl Severity {
-    /// The word for it.
+    /// The name in reports.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -93,9 +92,9 @@ impl Severity {
 pub struct Finding {
     /// How much it matters.
     pub severity: Severity,
-    /// A word that stays the same.
+    /// The stable code.
     pub code: &'static str,
-    /// What is so.
+    /// The observation.
     pub detail: String,
     /// What to do.
     pub advice: String,
@@ -116,18 +115,17 @@ impl Finding {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// Nothing got through, in races that showed that they can lose something.
+    /// No judged race lost a write, and a control did.
     Fenced,
     /// Something got through, or the current holder was refused.
     NotFenced,
-    /// Nothing got through, and nothing did where something had to, or no such race was run; or
-    /// there was no other.
+    /// No control lost a write, or no judged race ran.
     Unproven,
     /// It was stopped, or the store went away, before anything got through.
     Unfinished,
 }
 
-/// Why a test ended before it was over.
+/// Why a test ended early.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Stopped {
     /// `interrupted`, `time_limit`, or the code of an [`Error`].
@@ -142,22 +140,22 @@ impl From<&Error> for Stopped {
     }
 }
 
-/// All that a test found.
+/// The result of a test.
 #[derive(Debug, Clone, Serialize)]
 pub struct Report {
     /// The store and its version.
     pub store: String,
-    /// The version of what Leasehold installed in it.
+    /// The installed kit or library version.
     pub kit: Option<i64>,
-    /// What came of the races.
+    /// One row per race.
     pub races: Vec<Row>,
     /// What was found, the worst first.
     pub findings: Vec<Finding>,
-    /// What of the test's own is still in the store.
+    /// What the cleanup could not remove.
     pub left: Vec<String>,
     /// Why it ended early.
     pub stopped: Option<Stopped>,
-    /// What it comes to.
+    /// The overall result.
     pub verdict: Verdict,
 }
 

@@ -1,13 +1,13 @@
-//! Asking a test to stop, so that it can still tidy up.
+//! Cancels a test in a way that lets it clean up.
 
 use crate::report::Stopped;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// A round that is under way has this long to end by itself.
+/// How long a running round may take to finish.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// Whether a test is to stop. Clones are the same one.
+/// A cancellation signal, shared by its clones.
 #[derive(Debug, Clone)]
 pub struct Stop(watch::Sender<Option<Stopped>>);
 
@@ -18,7 +18,7 @@ impl Default for Stop {
 }
 
 impl Stop {
-    /// Asks for it: the test ends after the rounds that are under way, and tidies up.
+    /// Makes the test finish its running rounds and clean up.
     pub fn ask(&self, code: &'static str, detail: &str) {
         self.0.send_if_modified(|why| {
             let first = why.is_none();
@@ -27,31 +27,31 @@ impl Stop {
         });
     }
 
-    /// Why, the first time that it was asked for.
+    /// The first reason given.
     #[must_use]
     pub fn why(&self) -> Option<Stopped> {
         self.0.borrow().clone()
     }
 
-    /// Whether it was asked for.
+    /// Whether a stop was requested.
     #[must_use]
     pub fn asked(&self) -> bool {
         self.0.borrow().is_some()
     }
 
-    /// Resolves when it was asked for a while ago: a round that is under way is given up.
+    /// Resolves when running rounds must be aborted.
     pub(crate) async fn given_up(&self) {
         self.asked_before(GRACE).await;
     }
 
-    /// Resolves when everything is given up, also what is no round.
+    /// Resolves when all other work must be aborted too.
     pub(crate) async fn overdue(&self) {
         self.asked_before(2 * GRACE).await;
     }
 
     async fn asked_before(&self, grace: Duration) {
         let mut receiver = self.0.subscribe();
-        // The sender is this one, and outlives the borrow of it.
+        // Cannot fail, since `self` is the sender.
         if receiver.wait_for(Option::is_some).await.is_err() {
             std::future::pending::<()>().await;
         }

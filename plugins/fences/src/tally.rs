@@ -1,4 +1,4 @@
-//! Running the races of one schema and writing down what comes of them, whatever the store.
+//! Runs the races of one schema and records the results.
 
 use crate::error::Error;
 use crate::races::advice::{self, Remedies, Tried};
@@ -9,34 +9,33 @@ use crate::races::{self, Race};
 use crate::report::{Report, Row, Weight};
 use crate::stop::Stop;
 
-/// Whom to tell of a race that is over.
+/// Called after each race.
 pub type OnRow<'a> = &'a dyn Fn(&Row);
 
-/// What is raced.
+/// The races of one schema at one isolation level.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Course<'a> {
     pub(crate) schema: &'a str,
     pub(crate) isolation: Option<&'static str>,
     pub(crate) races: &'a [(Race, Weight)],
-    /// Those that are wanted; all if there are none.
+    /// The selected races; empty means all.
     pub(crate) wanted: &'a [Race],
     pub(crate) rounds: u64,
     pub(crate) has_seal: bool,
     pub(crate) words: &'a Remedies,
-    /// Of how many steps a write is.
+    /// The number of steps in a write.
     pub(crate) steps: usize,
-    /// How many rounds the walk through the widths of tokens has; none without a resource for it.
+    /// The rounds of `token-widths`; 0 without a resource for it.
     pub(crate) widths: u64,
 }
 
 impl<'a> Course<'a> {
-    /// Whether this course runs anything of what is wanted.
+    /// Whether any selected race can run.
     pub(crate) fn runs_any(&self) -> bool {
         self.races.iter().any(|&(race, _)| self.is_wanted(race))
     }
 
-    /// What is read before it is sealed runs along with every race that is judged: without a race
-    /// that loses something nothing is shown.
+    /// Any judged race brings `read-before-seal` along as its control.
     fn runs(&self, race: Race, weight: Weight) -> bool {
         let judged =
             |&(race, weight): &(Race, Weight)| weight == Weight::Judged && self.is_wanted(race);
@@ -61,7 +60,7 @@ impl<'a> Course<'a> {
     }
 }
 
-/// What is raced through statements with a fence; `once` where each token may write once.
+/// The races for fenced statements. `once` means that each token may write once.
 pub(crate) fn judged(once: bool) -> Vec<(Race, Weight)> {
     Race::ALL
         .into_iter()
@@ -73,7 +72,7 @@ pub(crate) fn judged(once: bool) -> Vec<(Race, Weight)> {
         .collect()
 }
 
-/// That nothing of what is wanted runs is told before anything is made.
+/// Refuses a selection under which no race would run.
 pub(crate) fn check(courses: &[Course<'_>], parts: &[&str]) -> Result<(), Error> {
     if courses.is_empty() {
         return Err(Error::Usage(format!("no such part here; there are {}", parts.join(", "))));
@@ -90,12 +89,11 @@ pub(crate) fn check(courses: &[Course<'_>], parts: &[&str]) -> Result<(), Error>
     )))
 }
 
-/// The largest token there is.
 const TOKEN_MAX: u64 = (1 << 53) - 1;
 /// No round of any race uses more.
 const TOKENS_PER_ROUND: u64 = 3;
 
-/// That the tokens above `highest` are enough for `times` runs of the races.
+/// Checks that enough tokens remain above `highest` for `times` runs.
 pub(crate) fn fits(highest: u64, rounds: u64, times: usize) -> Result<(), Error> {
     let runs = u64::try_from(times).unwrap_or(u64::MAX).saturating_mul(Race::ALL.len() as u64 + 1);
     let used = rounds.saturating_add(1).saturating_mul(TOKENS_PER_ROUND).saturating_mul(runs);
@@ -108,7 +106,7 @@ pub(crate) fn fits(highest: u64, rounds: u64, times: usize) -> Result<(), Error>
     )))
 }
 
-/// Why a resource that was named is not raced.
+/// The error for a named resource that is in use.
 pub(crate) fn in_use(resource: &str, why: &str) -> Error {
     Error::Usage(format!(
         "{resource} is in use: {why}. A test overwrites its value, and from then on refuses whoever \
@@ -156,7 +154,7 @@ pub(crate) async fn run<S: Session>(
     Ok(())
 }
 
-/// The one lane that has a resource for it, once through all widths.
+/// Runs `token-widths` once, on the first lane.
 async fn walk<S: Session>(lanes: &mut [Lane<S>], stop: &Stop) -> (Count, Result<(), Error>) {
     let lanes = lanes.split_at_mut(lanes.len().min(1)).0;
     let rounds = lanes.iter().map(|lane| lane.walk.rounds()).sum();

@@ -1,4 +1,4 @@
-//! Whom to trust at the other end.
+//! TLS configurations for PostgreSQL.
 
 use crate::ca_file::authorities;
 use crate::error::Error;
@@ -36,7 +36,7 @@ fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, Error> {
         .map_err(|error| Error::Usage(format!("TLS: {error}")))
 }
 
-/// What cannot be read is left out: a connection that needs it says so.
+/// Skips unreadable certificates. The handshake reports a missing one.
 fn of_the_machine() -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);

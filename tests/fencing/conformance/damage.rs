@@ -1,5 +1,4 @@
-//! What has become of the kit, and what the commands say of it: parts that are gone, a guarded column
-//! that was renamed, a table that somebody has locked, and what is committed while they wait.
+//! The commands with a damaged kit, a renamed column, a locked table or concurrent DDL.
 
 use leasehold_harness::Value;
 
@@ -8,7 +7,7 @@ use super::triggers::{PROTECTED_VIEW, is_mended_by_installing};
 use super::{codes, refused, run_json, sql, with_kit};
 use crate::postgres::fixture::{number, run, session, session_as};
 
-/// Calls without what they need: told by every command that looks, and called by none.
+/// One repairable case and one that is not. `postgres::gone` has the full list.
 #[test]
 fn what_the_kit_made_and_is_gone_is_a_hole() {
     let server = with_kit();
@@ -63,8 +62,7 @@ fn a_column_that_took_the_name_of_the_guarded_one_is_a_hole() {
     assert_eq!(run_json(&["status", "--postgres", &url]).1, Some(0));
 }
 
-/// A session that has something open on the fence while somebody installs, under whatever level is the
-/// default of the database: a snapshot from before the wait would not show it.
+/// A trigger is committed while the installer waits. An older snapshot would hide it.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_committed_while_a_command_waits_is_seen_at_every_level() {
     let server = with_kit();

@@ -1,4 +1,4 @@
-//! A test that is stopped, and stores that die, hang or say nothing.
+//! Cancelled tests, and stores that die or hang.
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::net::TcpListener;
@@ -14,7 +14,7 @@ use super::{fence, left_over, refused, run_json, sql, with_kit};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// A test that would run for a while, after its first race.
+/// A long `fence test` that has finished its first race.
 struct Running {
     child: Child,
     output_text: BufReader<std::process::ChildStderr>,
@@ -126,7 +126,7 @@ fn a_store_that_hangs_does_not_hang_the_test() {
     assert!(left.contains("leasehold-fence-test/"), "{report}");
 }
 
-/// A session ends a moment after its program, and the next test may be there before.
+/// A finished test's session can briefly outlive its process.
 #[test]
 fn a_test_waits_a_moment_for_the_one_before() {
     let server = with_kit();
@@ -151,7 +151,7 @@ fn a_test_waits_a_moment_for_the_one_before() {
     assert!(next.wait().expect("it is ours").success(), "its turn comes");
 }
 
-/// Either would be waited for without end by whoever bounds only the first step.
+/// A time-out on the TCP connect alone would miss this.
 #[test]
 fn a_port_that_takes_a_connection_and_says_nothing_is_given_up() {
     let mute = TcpListener::bind("127.0.0.1:0").expect("a port is free");

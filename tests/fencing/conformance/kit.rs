@@ -1,4 +1,4 @@
-//! What is installed: installing and looking at it, every part in every race, and who may do it.
+//! Install, status, remove and test with the shipped kit and library.
 
 use leasehold_harness::Value;
 use leasehold_harness::postgres::Postgres;
@@ -7,7 +7,7 @@ use leasehold_harness::redis::Redis;
 use super::{codes, fence, left_over, refused, row, run_json, sql, text, with_kit};
 use crate::by_tier;
 
-/// Ten thousand rounds of holders that seal, read and write, and the same with the two mistakes.
+/// Races seal, read and write, and the two controls.
 fn race_at(server: &Postgres, level: &str) {
     let (url, rounds) = (server.url(), by_tier("400", "10000"));
     let mut args = vec!["test", "--postgres", &url, "--rounds", rounds, "--isolation", level];
@@ -70,7 +70,7 @@ fn every_part_of_the_kit_holds_in_every_race() {
     assert_eq!(left_over(&server), [""; 0]);
 }
 
-/// Triggers do not fire in such sessions, unless they are told to fire always.
+/// Replica sessions skip triggers that are not `ENABLE ALWAYS`.
 #[test]
 fn whoever_can_write_as_a_replica_is_named() {
     let server = with_kit();
@@ -186,7 +186,7 @@ fn a_role_without_rights_learns_what_it_lacks() {
     assert_eq!((&report["verdict"], code), (&"unfinished".into(), Some(1)), "{report}");
     let why = report["stopped"]["detail"].as_str().unwrap_or_default();
     assert!(why.contains("CREATE on the database") && why.contains("42501"), "{report}");
-    // Who is not a superuser has no way around the fence.
+    // An ordinary role cannot bypass the fence.
     let found = codes(&report);
     assert!(!found.contains(&"superuser") && !found.contains(&"fence_writable"), "{report}");
     sql(&server, "GRANT CREATE ON DATABASE postgres TO app");
@@ -250,7 +250,7 @@ fn the_kit_is_installed_shown_and_removed() {
     assert_eq!(sql(&server, "SELECT 1 FROM pg_namespace WHERE nspname = 'leasehold'"), [""; 0]);
 }
 
-/// A fence that is gone: a plain removal would make room for an empty one.
+/// With the table missing, a plain removal would allow a new empty fence.
 fn is_given_up_only_when_told_so(url: &str) {
     let (code, detail, _) = refused(&["remove", "--postgres", url]);
     assert_eq!(code, "store_refused", "{detail}");

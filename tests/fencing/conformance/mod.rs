@@ -2,16 +2,9 @@
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | `kit` | what is installed: installing, looking, every part in every race, who may do it |
-//! | `statements` | a user's own: sound ones, holes, and what is spared and left |
-//! | `widths` | tokens of every width |
-//! | `interruptions` | signals, limits, stores that die, hang or say nothing |
-//! | `rights` | rights and things of others around the kit |
-//! | `triggers` | triggers on the tables of users |
-//! | `whole` | parts of the kit that are gone, renamed or locked |
-//! | `pooler` | every command through PgBouncer |
-//! | `warnings` | frozen holders, settings that undo others, flags without effect |
-//! | `tls` | whom a store is taken for |
+//! | `kit`, `statements`, `widths` | the shipped kit, a user's statements, token widths |
+//! | `interruptions`, `pooler`, `tls` | signals and dying stores, PgBouncer, certificates |
+//! | `rights`, `triggers`, `damage`, `warnings` | the findings of `fence status` |
 
 mod damage;
 mod interruptions;
@@ -51,7 +44,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// What it printed as JSON, and how it exited.
+/// Runs a command, and returns its JSON and exit code.
 #[track_caller]
 fn run_json(args: &[&str]) -> (Value, Option<i32>) {
     let output = fence(args).args(["--output", "json"]).output().expect("the binary is there");
@@ -62,7 +55,7 @@ fn run_json(args: &[&str]) -> (Value, Option<i32>) {
     (document, output.status.code())
 }
 
-/// The code of the error that it ended with, and its exit code.
+/// Runs a failing command, and returns its error code, detail and exit code.
 #[track_caller]
 fn refused(args: &[&str]) -> (String, String, Option<i32>) {
     let output = fence(args).args(["--output", "json"]).output().expect("the binary is there");
@@ -86,7 +79,7 @@ fn with_kit() -> Postgres {
     server
 }
 
-/// Runs SQL of the test itself; the first column of the rows that come back.
+/// Runs SQL, and returns the first column of each row.
 fn sql(server: &Postgres, statements: &str) -> Vec<String> {
     sql_at(&server.url(), statements)
 }

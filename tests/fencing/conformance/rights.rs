@@ -1,4 +1,4 @@
-//! Rights and things of others around the kit: what the commands say of them, and never run.
+//! The commands report unsafe privileges and foreign objects, and never run foreign code.
 
 use leasehold_harness::Value;
 use leasehold_harness::postgres::Postgres;
@@ -7,7 +7,7 @@ use super::{codes, refused, run_json, sql, with_kit};
 use crate::postgres::foreign::{BAIT, taken_over};
 use crate::postgres::roles::{BAITED, TRAPS};
 
-/// Status finds this hole, and the statement that it advises for it closes it.
+/// Status finds this hole, and its advice closes it.
 #[track_caller]
 pub(super) fn is_closed_by_the_advice(server: &Postgres, code: &str) {
     let (status, exit) = run_json(&["status", "--postgres", &server.url()]);
@@ -68,7 +68,7 @@ fn what_others_have_in_the_schema_or_hung_on_its_tables_is_a_hole() {
     assert!(status["findings"].to_string().contains("leasehold.guard(text,integer)"), "{status}");
     let (_, detail, _) = refused(&["install", "--postgres", &url]);
     assert!(detail.contains("belongs to app") && !detail.contains("CREATE on the"), "{detail}");
-    // It stays what it is when it is given to the owner of the kit.
+    // It stays foreign after a change of owner.
     sql(&server, "REASSIGN OWNED BY app TO postgres");
     for command in ["install", "remove", "test"] {
         let (_, detail, _) = refused(&[command, "--postgres", &url]);
@@ -85,7 +85,6 @@ fn what_others_have_in_the_schema_or_hung_on_its_tables_is_a_hole() {
     is_closed_by_the_advice(&server, "fence_strange");
 }
 
-/// Better matches than the functions and operators of the system, in the schema of everybody's path.
 #[test]
 fn no_command_runs_what_others_put_into_the_path() {
     let server = Postgres::start();
@@ -108,7 +107,7 @@ fn no_command_runs_what_others_put_into_the_path() {
     assert_eq!((&removed["before"], code), (&3.into(), Some(0)), "{removed}");
 }
 
-/// A kit may be a fake of whoever made the schema.
+/// The schema's creator may have faked the kit.
 #[test]
 fn no_command_runs_a_call_of_a_kit_that_is_somebody_elses() {
     let server = Postgres::start();
@@ -147,7 +146,7 @@ fn no_command_reads_a_table_that_is_somebody_elses() {
     }
 }
 
-/// Nor one that was somebody else's, with what that one left on it.
+/// Foreign code survives a change of the table's owner.
 #[test]
 fn no_command_reads_a_table_with_what_others_left_on_it() {
     let server = Postgres::start();
@@ -175,7 +174,6 @@ fn no_command_reads_a_table_with_what_others_left_on_it() {
     );
 }
 
-/// A better match for the call that is to protect a table anew.
 #[test]
 fn the_advice_for_a_table_is_caught_by_no_overload() {
     let server = with_kit();
@@ -242,8 +240,7 @@ fn who_owns_the_kit_and_who_reaches_it_as_a_member_is_told() {
     assert_eq!(report["stopped"], Value::Null, "{report}");
 }
 
-/// The holder of the lock is thrown out long after the role has lost its patience, and before a
-/// program that has a patience of its own would.
+/// The lock's holder ends after 25 s: later than the role's time-out, earlier than the command's.
 #[tokio::test]
 async fn an_installer_waits_no_longer_than_its_role() {
     let server = Postgres::start();

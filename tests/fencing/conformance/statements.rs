@@ -1,4 +1,4 @@
-//! Statements and commands of a user: sound ones, holes, and what is spared and left.
+//! `fence test` with a user's own statements.
 
 use leasehold_harness::Value;
 use leasehold_harness::redis::Redis;
@@ -16,7 +16,7 @@ const OWN_WRITE: &str = "UPDATE invoice SET total = :value, last_token = :token 
      WHERE name = :resource AND last_token <= :token";
 const OWN_CHECK: &str = "SELECT 1 FROM invoice WHERE name = :resource AND last_token <= :token";
 
-/// Looks into another table: that is not looked at again after the statement has waited for its row.
+/// PostgreSQL does not rerun the subquery after the statement has waited for its row.
 const SUBQUERY: &str = "UPDATE invoice SET total = :value WHERE name = :resource \
      AND :token >= (SELECT leasehold.highest_token(:resource))";
 const SINKING_SEAL: &str = "UPDATE invoice SET last_token = :token WHERE name = :resource";
@@ -61,7 +61,7 @@ const INVOICE: &str = "CREATE TABLE invoice \
 fn sound_statements_of_a_user_are_found_sound() {
     let server = with_kit();
     sql(&server, INVOICE);
-    // As a test that was killed leaves it.
+    // A row left by a killed test.
     sql(&server, "INSERT INTO invoice VALUES ('leasehold-fence-test/1', 9, 9)");
     for sound in [case(&[SEAL], &[GUARD, BLIND]), case(&[OWN_SEAL], &[OWN_WRITE])] {
         let (report, code) = sound.run(&server.url(), &["--isolation", "all"]);
@@ -95,7 +95,7 @@ fn a_hole_is_found_and_named() {
         assert!(found.contains(&wanted), "{wanted}: {report}");
         let others = ["no_check", "no_seal", "two_steps", "token_sinks"];
         let others = others.iter().filter(|other| **other != wanted && found.contains(other));
-        // The one that refuses its holder has no seal on top.
+        // That case also lacks a seal.
         let allowed: &[&str] = if wanted == "holder_refused" { &["no_seal"] } else { &[] };
         let others: Vec<_> = others.filter(|other| !allowed.contains(other)).collect();
         assert!(others.is_empty(), "{wanted} was told as {others:?} as well: {report}");
@@ -109,8 +109,7 @@ fn a_hole_is_found_and_named() {
     assert_eq!(sql(&server, "SELECT name FROM invoice"), [""; 0], "it removed its rows");
 }
 
-/// Each looks at a token without holding it until the commit. No statement comes after the look, so
-/// only a holder that is paused before its commit shows it.
+/// These triggers read the token without a lock. Only a pause before the commit exposes that.
 #[test]
 fn a_trigger_that_looks_without_a_lock_is_found() {
     let look = "CREATE FUNCTION look() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
@@ -178,7 +177,7 @@ fn statements_for_a_table_in_trigger_mode_share_their_transaction() {
     assert_eq!((&report["verdict"], code), (&"fenced".into(), Some(0)), "{report}");
     assert_eq!(report["left"], serde_json::json!([]));
     assert_eq!(sql(&server, "SELECT name FROM invoice"), [""; 0], "it removed its rows");
-    // Without them nothing was made, and nothing is said to be left.
+    // Without the settings the setup fails, so nothing is reported as left.
     let plain = ["test", "--postgres", &url, "--read", READ, "--write", BLIND, "--setup", SETUP];
     let (report, _) = run_json(&plain);
     assert!(report["stopped"]["detail"].to_string().contains("LH003"), "{report}");

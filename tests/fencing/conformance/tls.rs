@@ -1,4 +1,4 @@
-//! Whom a store is taken for: the one that an authority vouches for, and nobody else.
+//! Certificate verification for both stores.
 
 use std::path::Path;
 use std::process::Command;
@@ -22,7 +22,7 @@ fn text(path: &Path) -> String {
     path.display().to_string()
 }
 
-/// What came of looking at a store that is not to be trusted.
+/// Every command must refuse the store's certificate.
 #[track_caller]
 fn distrusted(args: &[&str]) {
     for call in ["install", "status", "test"] {

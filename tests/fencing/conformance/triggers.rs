@@ -1,4 +1,4 @@
-//! Triggers on the tables of users: those of the kit, and those of others beside them.
+//! Status and install with missing, disabled and altered triggers.
 
 use leasehold_harness::postgres::Postgres;
 
@@ -71,7 +71,7 @@ fn a_trigger_that_was_dropped_is_a_hole_and_protecting_anew_closes_it() {
     }
 }
 
-/// The advice for a code is to install, and after that there is nothing to tell.
+/// Status advises installing, and that clears the finding.
 #[track_caller]
 pub(super) fn is_mended_by_installing(server: &Postgres, code: &str) {
     let url = server.url();
@@ -100,7 +100,7 @@ fn a_fence_without_its_keeper_or_with_another_gets_it() {
     }
 }
 
-/// A table with a column, and what is told of it: by status, and by the view.
+/// A partitioned table in strict trigger mode with a resource column.
 const BILL: &str = "CREATE TABLE bill (id int, r text, s text) PARTITION BY RANGE (id);
     CREATE TABLE low PARTITION OF bill FOR VALUES FROM (0) TO (10);
     CREATE FUNCTION nothing() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
@@ -165,7 +165,7 @@ fn installing_leaves_alone_what_it_cannot_know_or_may_not_touch() {
     let server = with_kit();
     let url = server.url();
     sql(&server, BILL);
-    // Whoever disabled or dropped one has done so for the owner to see, not for the next installer.
+    // The installer leaves a disabled trigger to the table's owner.
     sql(&server, "ALTER TABLE bill DISABLE TRIGGER leasehold_fence");
     run_json(&["install", "--postgres", &url]);
     assert_eq!(sql(&server, PROTECTED_VIEW), ["bill r t f f"]);
@@ -186,7 +186,6 @@ fn installing_leaves_alone_what_it_cannot_know_or_may_not_touch() {
     assert_eq!(sql(&server, PROTECTED_VIEW), ["bill r f t f"]);
 }
 
-/// As a dump brings the triggers, and with whatever the caller has in its path.
 #[test]
 fn triggers_are_known_again_from_a_dump_and_under_any_path() {
     let server = with_kit();

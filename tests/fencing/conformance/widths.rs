@@ -62,7 +62,7 @@ fn a_column_that_is_too_narrow_or_compares_text_is_found() {
     assert_eq!(sql(&server, "SELECT name FROM invoice"), [""; 0], "it removed its rows");
 }
 
-/// The fence keeps what it has seen, so the next test finds that resource worn out.
+/// The fence keeps its tokens, so each test needs a new resource.
 #[test]
 fn each_test_through_the_kit_takes_all_widths_and_leaves_those_of_others_alone() {
     let server = with_kit();
@@ -95,8 +95,7 @@ fn each_test_through_the_kit_takes_all_widths_and_leaves_those_of_others_alone()
     assert_eq!(sql(&server, "SELECT leasehold.highest_token('invoice/7')"), ["7"]);
 }
 
-/// Lua prints a number with fourteen digits, and compares what it is not told to read as a number
-/// as text.
+/// Lua prints numbers with fourteen digits, and compares unconverted arguments as text.
 #[test]
 fn a_script_that_compares_text_or_prints_numbers_is_found() {
     let server = super::volatile_redis();

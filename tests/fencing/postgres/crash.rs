@@ -1,4 +1,4 @@
-//! What a crash of the storage leaves: every token that was acknowledged.
+//! Every acknowledged token survives a crash of PostgreSQL.
 
 use leasehold_harness::postgres::Postgres;
 
@@ -34,7 +34,7 @@ async fn an_acknowledged_seal_is_durable_in_a_session_that_does_not_wait_for_the
         // Not for the session, only for the transaction with a token.
         let setting = lax.query_one("SHOW synchronous_commit", &[]).await.expect("it is shown");
         assert_eq!(setting.get::<_, &str>(0), "off");
-        // By its loss it shows that the crash could have taken the token as well.
+        // Losing this row shows that the crash could have lost the token.
         run(&lax, "INSERT INTO lost VALUES (1)").await;
         server.kill9();
         server.restart();

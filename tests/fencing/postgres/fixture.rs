@@ -1,4 +1,4 @@
-//! A server with the kit, sessions to it, and what they have in common.
+//! A server with the kit, and SQL helpers.
 
 use std::future::poll_fn;
 use std::time::{Duration, Instant};
@@ -7,14 +7,12 @@ use leasehold_harness::Value;
 use leasehold_harness::postgres::Postgres;
 use tokio_postgres::{AsyncMessage, Client, Error, NoTls};
 
-/// The kit as it is shipped.
 pub(super) const INSTALL: &str = include_str!("../../../plugins/fences/postgres/install.sql");
 /// Version 2, byte for byte as it was released.
 pub(crate) const KIT_2: &str = include_str!("kit-2.sql");
-/// The removal of the kit.
 pub(super) const REMOVE: &str = include_str!("../../../plugins/fences/postgres/remove.sql");
 
-/// What a waiting session may take to show up as waiting, on a loaded machine.
+/// How long a session may take to block, on a loaded machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A server with the kit, and a session of its superuser.
@@ -25,7 +23,7 @@ pub(super) async fn installed() -> (Postgres, Client) {
     (server, admin)
 }
 
-/// `installed`, with a table whose writes are guarded by whoever makes them.
+/// `installed`, plus an unprotected table `invoice`.
 pub(super) async fn with_invoices() -> (Postgres, Client) {
     let (server, admin) = installed().await;
     let table = "CREATE TABLE invoice (id int PRIMARY KEY, resource text, total bigint NOT NULL);
@@ -34,28 +32,25 @@ pub(super) async fn with_invoices() -> (Postgres, Client) {
     (server, admin)
 }
 
-/// A session of the superuser.
 pub(crate) async fn session(server: &Postgres) -> Client {
     session_as(server, "postgres").await
 }
 
-/// A session of another role.
 pub(crate) async fn session_as(server: &Postgres, role: &str) -> Client {
     let url = server.url().replace("postgres@", &format!("{role}@"));
     let (client, connection) = tokio_postgres::connect(&url, NoTls).await.expect("it listens");
-    // Ends with the client or the server; whoever uses the client hears of both.
+    // The task ends with the client, which also reports its errors.
     tokio::spawn(connection);
     client
 }
 
-/// Runs what must pass.
 pub(crate) async fn run(client: &Client, sql: &str) {
     if let Err(error) = client.batch_execute(sql).await {
         panic!("{sql}: {error:?}");
     }
 }
 
-/// Runs what must pass, and gives what the server said beside its answer: severity and message.
+/// Runs `sql`, and returns the severity and message of each notice.
 pub(super) async fn collect_notices(server: &Postgres, sql: &str) -> Vec<(String, String)> {
     let (client, mut connection) =
         tokio_postgres::connect(&server.url(), NoTls).await.expect("it listens");
@@ -73,13 +68,13 @@ pub(super) async fn collect_notices(server: &Postgres, sql: &str) -> Vec<(String
     reply.await.expect("it does not panic")
 }
 
-/// One number, or nothing where the answer is NULL.
+/// One number, or `None` for NULL.
 pub(crate) async fn number(client: &Client, sql: &str) -> Option<i64> {
     let row = client.query_one(sql, &[]).await.unwrap_or_else(|e| panic!("{sql}: {e:?}"));
     row.get(0)
 }
 
-/// Runs what must be refused, and gives its SQLSTATE and detail.
+/// Expects an error, and returns its SQLSTATE and detail.
 pub(super) async fn refused(client: &Client, sql: &str) -> (String, Value) {
     match client.batch_execute(sql).await {
         Ok(()) => panic!("it was let through: {sql}"),
@@ -87,12 +82,12 @@ pub(super) async fn refused(client: &Client, sql: &str) -> (String, Value) {
     }
 }
 
-/// The SQLSTATE of what must be refused.
+/// Expects an error, and returns its SQLSTATE.
 pub(super) async fn refused_as(client: &Client, sql: &str) -> String {
     refused(client, sql).await.0
 }
 
-/// The same for a transaction, which it ends.
+/// `refused_as`, followed by a rollback.
 pub(super) async fn refused_then_over(client: &Client, sql: &str) -> String {
     let state = refused_as(client, sql).await;
     run(client, "ROLLBACK").await;
@@ -110,7 +105,7 @@ fn detail(error: &Error) -> Value {
     detail.parse().unwrap_or(Value::Null)
 }
 
-/// The two lines of trigger mode.
+/// Wraps `sql` in a transaction with the settings of trigger mode.
 pub(super) fn with_token(resource: &str, token: u64, sql: &str) -> String {
     format!(
         "BEGIN; SET LOCAL leasehold.resource = '{resource}'; SET LOCAL leasehold.token = '{token}';
@@ -123,7 +118,7 @@ pub(super) async fn backend(client: &Client) -> i32 {
     client.query_one("SELECT pg_backend_pid()", &[]).await.expect("it is idle").get(0)
 }
 
-/// Waits until a session waits for a lock that somebody holds.
+/// Waits until a session blocks on a lock.
 pub(super) async fn until_blocked(admin: &Client, backend: i32) {
     let deadline = Instant::now() + PATIENCE;
     let sql = "SELECT cardinality(pg_blocking_pids($1)) > 0";

@@ -1,11 +1,11 @@
-//! What is on the tables of the kit and not of its making: neither script reads or changes anything then.
+//! Both scripts refuse foreign objects before they read or change anything.
 
 use leasehold_harness::postgres::Postgres;
 use tokio_postgres::Client;
 
 use super::fixture::{INSTALL, REMOVE, installed, number, refused_as, run, session, until_blocked};
 
-/// What the owner can do to the tables, and what undoes it where the script cannot know.
+/// Foreign objects, with a repair where the script's hint is not enough.
 const CHANGES: [(&str, Option<&str>); 41] = [
     ("CREATE INDEX i ON leasehold.fence (token)", None),
     ("CREATE INDEX i ON leasehold.fence (resource)", None),
@@ -101,7 +101,7 @@ const CHANGES: [(&str, Option<&str>); 41] = [
     ("CREATE COLLATION leasehold.other FROM \"C\"", None),
 ];
 
-/// Refuses as something that is not of the kit's making, and gives what undoes it if the script knows.
+/// Expects the refusal of a foreign object, and returns the hinted repair.
 async fn undone_by(client: &Client, script: &str) -> Option<String> {
     let error = client.batch_execute(script).await.expect_err("it is strange");
     let reply = error.as_db_error().expect("the server says it");
@@ -129,7 +129,7 @@ async fn whatever_the_kit_has_not_made_is_refused_and_the_hint_undoes_it() {
     run(&admin, REMOVE).await;
 }
 
-/// What the owner of a database does to every table in it.
+/// Routine maintenance is allowed.
 #[tokio::test]
 async fn what_looks_after_the_tables_is_not_strange() {
     let (_server, admin) = installed().await;
@@ -153,7 +153,7 @@ async fn what_looks_after_the_tables_is_not_strange() {
     run(&admin, "CLUSTER leasehold.fence USING \"Other\"").await;
     run(&admin, "CREATE VIEW mine AS SELECT * FROM leasehold.fence").await;
     run(&admin, INSTALL).await;
-    // What names the schema is not in it, and a cast to a type of another role's is that one's affair.
+    // So are references to the schema, and casts to another role's type.
     run(
         &admin,
         "CREATE VIEW watched AS SELECT count(*) FROM pg_class WHERE relnamespace = 'leasehold'::regnamespace;
@@ -169,7 +169,6 @@ async fn what_looks_after_the_tables_is_not_strange() {
     run(&admin, REMOVE).await;
 }
 
-/// An index that is being built anew in place of the primary key is there beside it, and is no danger.
 #[tokio::test]
 async fn a_primary_key_that_is_being_built_anew_is_not_strange() {
     let (server, admin) = installed().await;
@@ -187,8 +186,7 @@ async fn a_primary_key_that_is_being_built_anew_is_not_strange() {
     built.await.expect("it does not panic").expect("it is built");
 }
 
-/// Tables of mallory's that a superuser took over together with the schema, each with something that
-/// runs SQL of mallory's or reaches the rows. The names of the tables, and how the fence is made.
+/// Fence tables on which mallory left code or a way to the rows.
 const LEFT: [&str; 6] = [
     "CREATE TABLE leasehold.fence (COLUMNS, PRIMARY KEY (resource));
         CREATE INDEX ON leasehold.fence (token) WHERE lair.bait('x')",
@@ -205,7 +203,7 @@ const LEFT: [&str; 6] = [
         CREATE POLICY p ON leasehold.fence USING (lair.bait(resource))",
 ];
 
-/// A kit that was mallory's, and is the superuser's now, with something of mallory's on the fence.
+/// SQL in which mallory creates the tables and the superuser takes them over.
 pub(crate) fn taken_over(fence: &str) -> String {
     let columns =
         "resource text COLLATE \"C\", token bigint NOT NULL, previous bigint, used bigint,
@@ -230,7 +228,7 @@ pub(crate) fn taken_over(fence: &str) -> String {
     )
 }
 
-/// A fence that was taken over and runs what is mallory's as soon as its rows are counted.
+/// Runs mallory's code when its rows are counted.
 pub(crate) const BAIT: &str = LEFT[0];
 
 #[tokio::test]
@@ -265,7 +263,7 @@ async fn what_was_left_on_a_table_that_was_taken_over_never_runs() {
     }
 }
 
-/// What a call of the kit says has its types, so that no better match is called in its place.
+/// The kit's internal calls have exact argument types.
 #[tokio::test]
 async fn an_overload_catches_no_call_of_the_kit_itself() {
     let (_server, admin) = installed().await;
@@ -298,7 +296,6 @@ async fn an_overload_catches_no_call_of_the_kit_itself() {
     assert_eq!(refused_as(&admin, "DELETE FROM plain").await, "LH003");
 }
 
-/// The trigger that keeps the tokens is no obstacle, whatever became of it: installing makes it anew.
 #[tokio::test]
 async fn the_trigger_that_keeps_the_tokens_is_made_anew_by_installing() {
     let (_server, admin) = installed().await;

@@ -1,5 +1,4 @@
-//! Kits that have lost a part, as an interrupted restore leaves them or whoever dropped something:
-//! installing makes no empty fence of them, and removal takes what there is.
+//! Kits with missing parts: installing never creates an empty fence, and removal drops the rest.
 
 use super::fixture::{
     INSTALL, KIT_2, REMOVE, collect_notices, installed, number, refused_as, run, with_invoices,
@@ -10,7 +9,6 @@ async fn reinstall(admin: &tokio_postgres::Client, kit: &str) {
     run(admin, kit).await;
 }
 
-/// As an interrupted restore leaves it, or whoever dropped a part.
 #[tokio::test]
 async fn calls_without_their_tables_get_no_empty_fence() {
     let (_server, admin) = installed().await;
@@ -74,7 +72,7 @@ async fn a_column_that_is_made_anew_lets_no_used_token_pass_again() {
     assert_eq!(refused_as(&admin, "SELECT leasehold.guard('a', 5, true)").await, "LH002");
 }
 
-/// As a backup of that table alone brings it back.
+/// As after restoring only that table.
 #[tokio::test]
 async fn a_fence_alone_goes_on_with_its_tokens() {
     let (_server, admin) = installed().await;
@@ -90,7 +88,6 @@ async fn a_fence_alone_goes_on_with_its_tokens() {
     assert_eq!(refused_as(&admin, "SELECT leasehold.guard('a', 33)").await, "LH001");
 }
 
-/// What a kit is that its owner has removed, and calls that are gone beside whole tables.
 #[tokio::test]
 async fn what_is_gone_without_loss_is_made_anew() {
     let (_server, admin) = installed().await;
@@ -112,7 +109,6 @@ async fn what_is_gone_without_loss_is_made_anew() {
     }
 }
 
-/// Whatever is gone, the calls are removed, and nothing is claimed that did not happen.
 #[tokio::test]
 async fn removal_takes_what_there_is_and_says_what_is_left() {
     const KEPT: &str = "the leasehold kit is removed; the highest tokens of 1 resources are kept in leasehold.fence";
@@ -130,7 +126,7 @@ async fn removal_takes_what_there_is_and_says_what_is_left() {
             reinstall(&admin, INSTALL).await;
             run(&admin, &format!("SELECT leasehold.seal('a', 34); {statement}")).await;
             let Some(message) = message else {
-                // What is left is the only mark that there were tokens: no empty fence takes its place.
+                // The remaining functions are the only evidence of lost tokens, so they stay.
                 for script in [REMOVE, INSTALL] {
                     assert_eq!(refused_as(&admin, script).await, "55000", "{statement}");
                 }
@@ -149,7 +145,7 @@ async fn removal_takes_what_there_is_and_says_what_is_left() {
             let schema = "SELECT count(*) FROM pg_namespace WHERE nspname = 'leasehold'";
             let left = i64::from(forget == "no");
             assert_eq!(number(&admin, schema).await, Some(left), "{statement}, {forget}");
-            // What is removed once more was removed before.
+            // A second removal does not claim to have removed anything.
             let again = collect_notices(&server, REMOVE).await;
             assert!(!again[0].1.contains("kit is removed"), "{again:?}");
         }

@@ -1,5 +1,4 @@
-//! The three isolation levels: none of them lets a newer holder read what an older one was about to
-//! change.
+//! At no isolation level does a newer holder read data that an older one then changes.
 
 use super::fixture::{
     backend, number, refused_as, run, session, state, until_blocked, with_invoices,
@@ -29,7 +28,7 @@ async fn a_snapshot_taken_while_an_older_write_was_under_way_is_refused() {
     let (server, admin) = with_invoices().await;
     let mut token = 100;
     for level in SNAPSHOTS {
-        // Seen before with this very token: a check that only reads and locks is not enough here.
+        // With an already sealed token, a guard that only locked the row would fail this.
         for sealed in [true, false] {
             token += 10;
             let (old, new) = (session(&server).await, session(&server).await);
@@ -92,7 +91,7 @@ async fn an_older_writer_with_an_old_snapshot_cannot_slip_behind_a_seal() {
         run(&old, &format!("BEGIN ISOLATION LEVEL {level}; SELECT * FROM invoice")).await;
         run(&admin, "SELECT leasehold.seal('invoice/1', 34)").await;
         let refusal = refused_as(&old, "SELECT leasehold.guard('invoice/1', 33)").await;
-        // What it may know is older than the seal, so it is told to look again, and refused then.
+        // Its snapshot precedes the seal, so it may have to retry before it is refused.
         assert!(["40001", "LH001"].contains(&refusal.as_str()), "{level}: {refusal}");
         run(&old, "ROLLBACK").await;
         assert_eq!(refused_as(&old, "SELECT leasehold.guard('invoice/1', 33)").await, "LH001");
@@ -110,7 +109,7 @@ async fn serializable_holders_of_different_resources_are_in_no_conflict() {
         let client = session(&server).await;
         run(&client, "BEGIN ISOLATION LEVEL SERIALIZABLE").await;
         run(&client, &format!("SELECT leasehold.guard('r/{holder}', 2)")).await;
-        // First sights as well.
+        // New resources too.
         run(&client, &format!("SELECT leasehold.guard('fresh/{holder}', 2)")).await;
         holders.push(client);
     }

@@ -1,9 +1,8 @@
 //! The PostgreSQL kit in a real server.
 //!
-//! `refusals` asks one session; `races` and `isolation` let several sessions meet; `triggers` and
-//! `reach` are about trigger mode, what it catches and where it can stand; `pattern` is the guide's
-//! plain UPDATE; `crash`, `upgrade`, `gone`, `waits`, `roles` and `strange` are about the database around
-//! it; `frozen` is about a holder that stops inside its transaction.
+//! `refusals` uses one session, `races` and `isolation` several. `triggers` and `reach` test
+//! trigger mode, and `pattern` the guide's plain UPDATE. `foreign`, `gone` and `roles` test the
+//! scripts' defences case by case; `conformance` adds only what the commands do themselves.
 
 mod crash;
 pub(crate) mod fixture;

@@ -42,7 +42,7 @@ async fn without_a_seal_the_same_read_is_overtaken() {
     let read = total(&new).await;
     run(&old, STALE_WRITE).await;
     add_ten(&new, read).await;
-    // The older holder's -1 was accepted and is lost: what sealing before reading is for.
+    // The older holder's accepted write is lost. A seal prevents this.
     assert_eq!(total(&admin).await, 10);
 }
 
@@ -125,7 +125,7 @@ async fn two_resources_do_not_wait_for_each_other() {
     let (server, _admin) = with_invoices().await;
     let (one, other) = (session(&server).await, session(&server).await);
     run(&one, "BEGIN; SELECT leasehold.guard('invoice/1', 1)").await;
-    // Would be told, instead of waiting for the other session's end.
+    // Any wait becomes an error.
     run(&other, "SET lock_timeout = '1ms'").await;
     run(&other, "BEGIN; SELECT leasehold.guard('invoice/2', 1); SELECT leasehold.seal('invoice/3', 1); COMMIT").await;
     assert_eq!(refused_as(&other, "SELECT leasehold.guard('invoice/1', 1)").await, "55P03");
@@ -144,7 +144,7 @@ async fn updates_of_the_fence_do_not_touch_its_index() {
     .await;
     let sql = "SELECT count(*) FROM leasehold.fence WHERE previous IS NOT NULL";
     assert_eq!(number(&admin, sql).await, Some(100));
-    // Of a thousand updates of a hundred rows, none may have been left without room beside its old version.
+    // Every update must fit on its row's page.
     let size = "SELECT pg_relation_size('leasehold.fence') / 8192";
     assert!(number(&admin, size).await.expect("it has a size") <= 8);
 }

@@ -1,4 +1,4 @@
-//! Where trigger mode can stand, and the ways to a protected row that do not name its table.
+//! The valid targets of trigger mode, and indirect writes to a protected table.
 
 use super::fixture::{installed, number, refused_as, refused_then_over, run, session, with_token};
 
@@ -138,7 +138,7 @@ async fn a_view_and_a_parent_are_ways_to_the_same_rows() {
         assert_eq!(refused_as(&admin, write).await, "LH003", "{write}");
         run(&admin, &with_token("a", 5, &format!("SAVEPOINT s; {write}; ROLLBACK TO s"))).await;
     }
-    // The parent's own rows are nobody's.
+    // The parent's own rows are unprotected.
     run(&admin, "INSERT INTO parent VALUES (1); DELETE FROM ONLY parent").await;
     // The other way round: a protected parent guards what is written through it.
     run(&admin, "SELECT leasehold.unprotect('child'); SELECT leasehold.protect('parent')").await;
@@ -153,7 +153,7 @@ async fn what_replication_applies_was_guarded_where_it_came_from() {
     let applying = session(&server).await;
     run(&applying, "SET session_replication_role = replica; INSERT INTO plain VALUES (1)").await;
     assert_eq!(refused_as(&admin, "INSERT INTO plain VALUES (1)").await, "LH003");
-    // As the guide has it for whoever replicates nothing into the table.
+    // The guide's advice for tables without replication.
     run(&admin, "ALTER TABLE plain ENABLE ALWAYS TRIGGER leasehold_fence").await;
     assert_eq!(refused_as(&applying, "INSERT INTO plain VALUES (2)").await, "LH003");
     run(&applying, &with_token("a", 5, "INSERT INTO plain VALUES (3)")).await;

@@ -30,7 +30,7 @@ async fn a_write_can_carry_its_guard() {
             "UPDATE invoice SET total = {token} WHERE id = 1 AND leasehold.passes('invoice/1', {token})"
         )
     };
-    // Also for a resource that was never seen, of which the guard has nothing to answer.
+    // Includes a new resource, for which the guard returns NULL.
     for token in [33, 33, 34] {
         let updated = admin.execute(&write(token), &[]).await.expect("it passes");
         assert_eq!(updated, 1, "{token}");

@@ -1,4 +1,4 @@
-//! What a role needs, and what it cannot do with it.
+//! The privileges that a role needs, and their limits.
 
 use super::fixture::{INSTALL, installed, number, refused_as, run, session, session_as};
 use leasehold_harness::postgres::Postgres;
@@ -48,7 +48,7 @@ async fn nothing_that_a_caller_puts_into_its_path_is_called_by_the_kit() {
     assert_eq!(refused_as(&app, "SELECT leasehold.guard('a', 9007199254740992)").await, "LH004");
 }
 
-/// `passes` is put into the caller's own statement, so its words are looked up where the caller says.
+/// `passes` is inlined, so its names resolve on the caller's search path.
 #[tokio::test]
 async fn a_guard_in_the_write_needs_usage_alone_and_falls_into_no_trap() {
     let (server, admin) = installed().await;
@@ -120,7 +120,7 @@ async fn in_trigger_mode_a_writer_needs_no_right_on_the_kit_and_cannot_leave_it(
     assert_eq!(refused_as(&app, "SELECT leasehold.protect('plain')").await, "42501");
 }
 
-/// A table of somebody else behind a trigger of the kit, with a cast of theirs for what is in it.
+/// Another role attaches a trigger function of the kit to a table with its own cast.
 #[tokio::test]
 async fn casts_of_a_role_never_run_as_the_owner_of_the_kit() {
     let (server, admin) = installed().await;
@@ -148,8 +148,7 @@ async fn casts_of_a_role_never_run_as_the_owner_of_the_kit() {
     assert_eq!(number(&admin, definers).await, Some(0), "none of them looks into rows");
 }
 
-/// What a role that may create in a schema of the path makes: better matches than those of the system,
-/// and the same under a path that names the system last. All of them refuse with a state of their own.
+/// Overloads and shadows of system objects. Each raises XXTRP if it runs.
 pub(crate) const TRAPS: &str = "
     CREATE FUNCTION public.convert_from(bytea, text) RETURNS text LANGUAGE plpgsql AS $$BEGIN RAISE 'trapped' USING ERRCODE = 'XXTRP'; END$$;
     CREATE FUNCTION public.trap(oid, regclass) RETURNS boolean LANGUAGE plpgsql AS $$BEGIN RAISE 'trapped' USING ERRCODE = 'XXTRP'; END$$;
@@ -202,7 +201,6 @@ async fn neither_installer_nor_remover_runs_what_others_put_into_the_path() {
     }
 }
 
-/// The functions of a kit that is somebody else's are not called either.
 #[tokio::test]
 async fn a_superuser_removes_the_kit_of_another_role_and_runs_nothing_of_it() {
     let server = Postgres::start();
@@ -226,13 +224,13 @@ async fn a_superuser_removes_the_kit_of_another_role_and_runs_nothing_of_it() {
     assert!(reply.hint().is_some_and(|hint| hint.contains("dbo")), "{reply:?}");
     run(&admin, "SET leasehold.unprotect = 'yes'").await;
     run(&admin, super::fixture::REMOVE).await;
-    // What would run functions of dbo is not read.
+    // A view could run dbo's functions, so it is not read.
     run(&dbo, "ALTER TABLE leasehold.fence RENAME TO before; CREATE VIEW leasehold.fence AS SELECT 1 AS token").await;
     assert_eq!(refused_as(&admin, super::fixture::REMOVE).await, "42809");
 }
 
-/// A schema of mallory's with the tables of a kit, and in each an index whose condition runs when
-/// somebody so much as counts the rows. It tells on whoever is not mallory, or was another before.
+/// mallory's imitation of the kit's tables. Counting rows runs an index predicate, which raises
+/// XXTRP for any other role.
 pub(crate) const BAITED: &str = "CREATE SCHEMA leasehold; CREATE SCHEMA lair;
     CREATE TABLE leasehold.fence (resource text, token bigint);
     CREATE TABLE leasehold.kit (version integer);
@@ -300,8 +298,7 @@ async fn the_path_and_the_patience_of_a_migration_are_as_they_were() {
     }
 }
 
-/// Rights of others in the schema, as the catalog has them. Of the view, all may read it; of the
-/// functions, all may call some.
+/// Counts privileges of non-owners, except USAGE, SELECT on the view, and public EXECUTE.
 const OF_OTHERS: &str = "SELECT count(*) FROM (
     SELECT a.grantee, n.nspowner, a.privilege_type, '' FROM pg_namespace AS n, aclexplode(n.nspacl) AS a
         WHERE n.nspname = 'leasehold' AND a.privilege_type <> 'USAGE'

@@ -43,7 +43,7 @@ async fn every_kind_of_write_needs_a_token_and_a_read_does_not() {
         );
         run(&admin, &with_token("a", 5, &format!("SAVEPOINT s; {write}; ROLLBACK TO s"))).await;
     }
-    // The settings end with the transaction, and what they leave behind is no token.
+    // The settings become empty after the transaction, which counts as no token.
     assert_eq!(refused_as(&admin, "UPDATE invoice SET total = 1").await, "LH003");
     assert_eq!(number(&admin, "SELECT sum(total)::bigint FROM invoice").await, Some(0));
     run(&admin, "SELECT leasehold.unprotect('invoice'); UPDATE invoice SET total = 1").await;
@@ -135,7 +135,7 @@ async fn a_strict_table_takes_a_token_for_one_transaction() {
     run(&admin, &with_token("a", 5, two)).await;
     assert_eq!(refused_then_over(&admin, &with_token("a", 5, two)).await, "LH002");
     run(&admin, &with_token("a", 6, two)).await;
-    // A lax table before it in the same transaction uses nothing up, and vouches for nothing.
+    // An earlier write to a lax table neither uses the token nor skips the strict check.
     run(&admin, "CREATE TABLE lax (n int); SELECT leasehold.protect('lax')").await;
     let both = "INSERT INTO lax VALUES (1); UPDATE invoice SET total = 3";
     assert_eq!(refused_then_over(&admin, &with_token("a", 6, both)).await, "LH002");
@@ -287,7 +287,6 @@ async fn the_view_names_what_is_protected_and_a_second_call_replaces_the_first()
     );
 }
 
-/// Whatever reaches the rows of other resources beside the one that is locked.
 #[tokio::test]
 async fn with_a_column_no_statement_reaches_the_rows_of_others() {
     let (_server, admin) = protected(", 'resource'").await;

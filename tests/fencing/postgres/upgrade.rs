@@ -108,7 +108,7 @@ async fn a_newer_kit_is_left_alone() {
     assert_eq!(state(&error), "55000");
     let said = error.as_db_error().expect("the server says it").message();
     assert!(said.contains("version 4") && said.contains("older version 3"), "{said}");
-    // Nor is anything of it called strange.
+    // The version error comes before any report of foreign objects.
     run(
         &admin,
         "COMMENT ON FUNCTION leasehold.version() IS 'version 4';
@@ -182,7 +182,7 @@ async fn removal_keeps_the_tokens_until_it_is_told_to_forget_them() {
     run(&admin, "SELECT leasehold.guard('a', 33)").await;
 }
 
-/// The guard stays where it was, and whoever installs is told.
+/// The guard stays on the renamed column, and the installer warns.
 #[tokio::test]
 async fn a_column_that_took_the_old_name_does_not_get_the_guard() {
     let (server, admin) = with_invoices().await;
@@ -237,8 +237,7 @@ async fn removal_stops_at_what_still_stands_on_the_kit() {
     run(&admin, "DELETE FROM invoice").await;
 }
 
-/// A partition that was detached is no part of what was protected any more, and still has a trigger
-/// of the kit.
+/// A detached partition keeps one of the kit's triggers.
 #[tokio::test]
 async fn removal_finds_what_a_partition_took_with_it() {
     let (_server, admin) = installed().await;

@@ -1,4 +1,4 @@
-//! Whom the kit waits for while it is installed, removed, or put on a table, and for how long.
+//! Lock waits of install, remove and protect.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::fixture::{
 /// Far more than the scripts wait on their own.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Somebody has a table in trigger mode for themselves, or waits for that behind a reader.
+/// An exclusive lock on a protected table is held, or queued behind a reader.
 #[tokio::test]
 async fn a_locked_table_holds_up_nobody_who_is_about_others() {
     for queued in [false, true] {
@@ -54,7 +54,7 @@ async fn a_locked_table_holds_up_nobody_who_is_about_others() {
     }
 }
 
-/// One that is to be made anew and is in use is told, and left.
+/// A table in use gets a warning instead of a repair.
 #[tokio::test]
 async fn installing_leaves_a_table_that_is_in_use() {
     let (server, admin) = installed().await;
@@ -85,8 +85,7 @@ async fn installing_leaves_a_table_that_is_in_use() {
     assert_eq!(number(&admin, remade).await, Some(0));
 }
 
-/// However many tables somebody holds, they are waited for together: a second for each of these would be
-/// longer than the statement may take.
+/// One second per table would exceed the statement time-out.
 #[tokio::test]
 async fn installing_waits_once_for_all_tables_that_are_in_use() {
     const TABLES: usize = 60;
@@ -110,7 +109,7 @@ async fn installing_waits_once_for_all_tables_that_are_in_use() {
     assert_eq!(reply.len(), TABLES, "{reply:?}");
 }
 
-/// With a session that sets no limit of its own: everybody else would queue behind the call.
+/// The sessions set no `lock_timeout`, so the kit's default applies.
 #[tokio::test]
 async fn protecting_a_table_that_is_in_use_is_given_up() {
     let (server, admin) = with_invoices().await;
@@ -143,7 +142,7 @@ async fn protecting_a_table_that_is_in_use_is_given_up() {
     }
 }
 
-/// With sessions that set no limit of their own: an installer that hangs must not hang the others.
+/// The sessions set no `lock_timeout`, so the kit's default applies.
 #[tokio::test]
 async fn installer_and_remover_give_up_waiting_for_another_one() {
     let (server, admin) = installed().await;

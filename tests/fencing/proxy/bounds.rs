@@ -1,4 +1,4 @@
-//! Bounds that are reached: each one says so, and costs nobody else anything.
+//! Each limit gives a clear refusal and leaves other clients unaffected.
 
 use super::process::Proxy;
 use super::scripted::Scripted;
@@ -83,7 +83,7 @@ fn a_client_that_hangs_up_while_it_waits_writes_nothing() {
     let older = begin_put(&proxy, "/a", "r", 33);
     let mut link = upstream.accept();
     link.request();
-    // Whoever stops a worker at the end of its validity relies on this.
+    // Stopping a worker at the end of its validity relies on this.
     let waiting = begin_put(&proxy, "/a", "r", 34);
     eventually("it waits", || proxy.metric("waiting") == 1.0);
     drop(waiting);
@@ -111,7 +111,7 @@ fn a_stop_waits_for_a_write_no_longer_than_it_may() {
     assert_eq!(proxy.stop().code(), Some(79));
     link.closed();
     assert!(stuck.read().is_err(), "the write was cut");
-    // What it did is not known, so whoever comes next waits as after a crash.
+    // The write's outcome is unknown, so the next start waits.
     proxy.start_again();
     begin_put(&proxy, "/a", "r", 34).finish().problem(503, "older_in_flight");
 }
@@ -129,7 +129,7 @@ fn a_full_house_of_waiters_keeps_nobody_out_who_need_not_wait() {
     let mut newer = begin_put(&proxy, "/a", "r", 34);
     eventually("it waits", || proxy.metric("waiting") == 1.0);
     begin_put(&proxy, "/a", "r", 35).finish().problem(503, "overloaded");
-    // First writes wait for the disk, and not in that house.
+    // Waiting for the disk does not count against `--waiting-max`.
     for (at, resource) in ["s", "t", "u"].into_iter().enumerate() {
         let mut client = begin_put(&proxy, "/b", resource, 40 + at as u64);
         let mut link = upstream.accept();
@@ -151,7 +151,7 @@ fn resources_beyond_the_bound_share_a_floor() {
         assert_eq!(status, 201, "{resource}");
     }
     assert_eq!(proxy.metric("folded_total"), 1.0);
-    // Older than everything that is kept apart: taken for stale, though nobody overtook it.
+    // Below the floor, a token is stale even if no other overtook it.
     let problem = begin_put(&proxy, "/d", "d", 9).finish().problem(412, "stale_token");
     assert_eq!(problem["highest_token"], 10);
     let detail = problem["detail"].as_str().unwrap_or_default();

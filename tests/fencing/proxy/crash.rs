@@ -1,4 +1,4 @@
-//! Stops of every kind: what the fence knew it still knows, and what was in flight is waited for.
+//! After any stop the fence keeps its tokens and waits for writes in flight.
 
 use super::lock::{grants, held};
 use super::process::Proxy;
@@ -57,7 +57,7 @@ fn what_the_upstream_may_take_for_an_answer_is_waited_out_as_well() {
     let _older = begin_put(&proxy, "/a", "r", 33);
     upstream.accept().request();
     proxy.kill9();
-    // For longer than it settles, or the lock lasts.
+    // The wait exceeds both the settle time and the TTL.
     let waits = |proxy: &Proxy| {
         assert!(proxy.metric("held_seconds") > 3_000.0, "{}", proxy.log());
         begin_put(proxy, "/a", "r", 34).finish().problem(503, "older_in_flight");
@@ -68,7 +68,7 @@ fn what_the_upstream_may_take_for_an_answer_is_waited_out_as_well() {
     proxy.kill9();
     let lock = format!("fence-proxy/{}", upstream.url());
     eventually("the lock of the dead is over", || held(&service, &lock).is_none());
-    // A successor that would not wait for so long itself.
+    // A successor with a shorter time-out waits as long.
     waits(&patient_for("500ms").start());
 }
 
@@ -100,7 +100,7 @@ fn after_an_orderly_stop_nothing_has_to_settle() {
     assert!(proxy.stop().success());
     proxy.start_again();
     begin_put(&proxy, "/a", "r", 32).finish().problem(412, "stale_token");
-    // It would wait for an hour.
+    // A wait would last an hour.
     assert_eq!(begin_put(&proxy, "/a", "r", 34).finish().status, 204);
 }
 
@@ -149,7 +149,7 @@ fn a_stop_waits_for_what_settles_within_its_time() {
     assert!(!proxy.log().contains("in flight"), "{}", proxy.log());
     proxy.set("--upstream-settle", "1h");
     proxy.start_again();
-    // It would wait for an hour.
+    // A wait would last an hour.
     let mut newer = begin_put(&proxy, "/a", "r", 34);
     upstream.complete(&mut newer);
 }
@@ -186,7 +186,7 @@ fn a_start_that_comes_to_nothing_leaves_the_directory_as_it_was() {
     assert_eq!(refused.status.code(), Some(64), "{}", refused.output);
     proxy.set("--upstream-name", &nginx.url());
     proxy.start_again();
-    // It would wait for an hour.
+    // A wait would last an hour.
     assert_eq!(begin_put(&proxy, "/a", "r", 34).finish().status, 201);
 }
 
@@ -206,11 +206,11 @@ fn a_successor_on_another_directory_trusts_nobody_from_before() {
         began = Instant::now();
         proxy.try_start_again().ok()
     });
-    // Nothing is known of what was in flight, so every token is a newer one.
+    // Writes in flight are unknown, so every token waits.
     assert_eq!(begin_put(&proxy, "/a", "r", 34).finish().status, 204);
     assert!(began.elapsed() >= Duration::from_secs(1), "it passed after {:?}", began.elapsed());
 
-    // It is told once, with what is to be done.
+    // The warning appears once, with advice.
     let warning = "had another data directory";
     let log = proxy.log();
     assert!(log.contains(warning) && log.contains("--check-tokens on"), "{log}");
@@ -298,7 +298,7 @@ fn a_stop_before_all_has_settled_says_so_and_speaks_of_no_writes_of_its_own() {
     let log = proxy.log();
     assert!(log.contains("before the writes from before its start had settled"), "{log}");
     assert!(!log.contains("in flight"), "{log}");
-    // The next one waits as well: nothing is known better.
+    // The next start waits again.
     proxy.set("--wait-max", "100ms");
     proxy.start_again();
     begin_put(&proxy, "/a", "r", 34).finish().problem(503, "older_in_flight");

@@ -130,7 +130,7 @@ fn a_second_length_makes_no_second_request() {
         "Transfer-Encoding: chunked\r\nContent-Length: 5",
     ] {
         let mut client = proxy.client();
-        // Whoever believes the length sees the next request begin behind five bytes.
+        // A parser that trusts the length sees a second request after five bytes.
         let two = format!(
             "PUT /a HTTP/1.1\r\nHost: a\r\n{UNDER}{lengths}\r\n\r\n\
          0\r\n\r\nGET /smuggled HTTP/1.1\r\nHost: a\r\n\r\n"
@@ -195,7 +195,7 @@ fn answers_without_a_body_end_where_they_end() {
         assert_eq!(answer.status.to_string(), status[..3]);
         assert_eq!(answer.header("etag"), Some("x"));
     }
-    // Whatever they were, they are over: a newer token passes at once.
+    // Both writes are over, so a newer token passes at once.
     let newer = "PUT /a HTTP/1.1\r\nHost: a\r\nFencing-Resource: a%20b\r\nFencing-Token: 35\r\nContent-Length: 0\r\n\r\n";
     client.send(newer.as_bytes()).expect("sent");
     link.request();

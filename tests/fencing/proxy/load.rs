@@ -14,7 +14,7 @@ fn body_bytes() -> usize {
     crate::by_tier(128, 512) * 1024 * 1024
 }
 
-/// What the process may grow by while it passes on a body, whatever the length of that.
+/// The allowed memory growth, for a body of any length.
 const GROWTH_KIB_MAX: u64 = 32 * 1024;
 
 #[test]
@@ -99,7 +99,7 @@ fn clients_beyond_the_bound_wait_to_be_accepted() {
     assert_eq!(outside.finish().status, 404);
 }
 
-/// Reads as many pieces as were sent, and nothing that was not.
+/// Checks that `from` holds exactly the bytes that were sent.
 #[track_caller]
 fn compare(mut from: impl Read, piece: &[u8]) {
     let mut read = vec![0; piece.len()];
@@ -121,7 +121,7 @@ fn read_head(from: &mut impl Read) -> String {
     String::from_utf8(head).expect("text")
 }
 
-/// The most memory that a process ever had.
+/// The peak resident memory of a process.
 fn peak_kib(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("it is told");

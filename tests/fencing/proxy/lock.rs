@@ -1,4 +1,4 @@
-//! One proxy before one upstream.
+//! One proxy per upstream.
 
 use super::scripted::Scripted;
 use super::{begin_put, service, trusting};
@@ -18,7 +18,7 @@ fn a_second_proxy_is_refused_and_told_who_was_first() {
         refused.output
     );
     assert!(refused.output.contains("/fence-proxy-"), "{}", refused.output);
-    // The first one has not noticed.
+    // The first proxy is unaffected.
     assert_eq!(begin_put(&proxy, "/a", "r", 1).finish().status, 201);
 }
 
@@ -34,7 +34,7 @@ fn one_upstream_has_one_lock_however_its_address_is_written() {
         let refused = trusting(&service, &url(host)).refused();
         assert_eq!(refused.status.code(), Some(75), "{host}: {}", refused.output);
     }
-    // That address is where it connects to.
+    // It connects to the normalised address.
     let mut client = begin_put(&proxy, "/a", "r", 1);
     upstream.complete(&mut client);
 }
@@ -105,7 +105,7 @@ fn a_copy_to_the_last_bit_takes_the_lock_over_and_does_not_share_it() {
     assert!(copy.log().contains("did not give the lock back"), "{}", copy.log());
     eventually("the first one has lost it", || proxy.ops("/readyz").status == 503);
     begin_put(&proxy, "/a", "r", 33).finish().problem(503, "not_ready");
-    // What the first one may have in flight is waited for, and that it learns of its end.
+    // The copy waits for the original's TTL and settle time.
     assert_eq!(begin_put(&copy, "/a", "r", 34).finish().status, 204);
     assert!(began.elapsed() >= Duration::from_secs(3), "it passed after {:?}", began.elapsed());
     begin_put(&copy, "/a", "r", 33).finish().problem(412, "stale_token");

@@ -1,4 +1,4 @@
-//! What a scrape finds: all of it from the first one on.
+//! Every metric is present from the first scrape on.
 
 use super::process::Proxy;
 use super::scripted::Scripted;
@@ -19,7 +19,7 @@ fn series(text: &str) -> BTreeMap<&str, f64> {
     pairs.map(|(series, value)| (series, value.parse().expect("a number"))).collect()
 }
 
-/// What kind each metric is of.
+/// The type of each metric.
 fn kinds(text: &str) -> BTreeMap<&str, &str> {
     let lines = text.lines().filter_map(|line| line.strip_prefix("# TYPE "));
     lines.map(|line| line.split_once(' ').expect("a name and a kind")).collect()

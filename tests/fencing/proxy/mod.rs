@@ -1,4 +1,4 @@
-//! `leasehold fence-proxy` before a real nginx, and before an upstream that does what it is told.
+//! `leasehold fence-proxy` in front of a real nginx or a scripted upstream.
 
 mod bounds;
 mod crash;
@@ -26,7 +26,7 @@ fn service() -> Server {
     Server::builder(BINARY).start()
 }
 
-/// A proxy that takes any token for real: for tests in which tokens are made up.
+/// A proxy without token checks, for made-up tokens.
 fn trusting(service: &Server, upstream: &str) -> process::Builder {
     Proxy::builder(service, upstream).flag("--check-tokens", "off")
 }

@@ -25,7 +25,7 @@ fn a_newer_write_waits_for_the_older_one_and_older_ones_are_refused_meanwhile() 
     assert_eq!(other.finish().status, 201);
     assert!(!newer.has_answer());
 
-    // Half an answer is none.
+    // A partial response does not end the write.
     link.send("HTTP/1.1 201 Created\r\nContent-Length: 4\r\n\r\nbo");
     eventually("half of it arrives", || older.has_answer());
     assert_eq!(proxy.metric("waiting"), 1.0);
@@ -121,7 +121,7 @@ fn nothing_that_was_not_sent_has_to_settle() {
     let proxy = trusting(&service, &gone).flag("--upstream-settle", "1h").start();
     let detail = begin_put(&proxy, "/a", "r", 33).finish().problem(502, "upstream_failed");
     assert!(detail["detail"].as_str().is_some_and(|text| text.contains("nothing was sent")));
-    // It would wait for an hour.
+    // A wait would last an hour.
     begin_put(&proxy, "/a", "r", 34).finish().problem(502, "upstream_failed");
 }
 
@@ -136,7 +136,7 @@ fn a_client_that_goes_away_in_its_body_cuts_the_write_off() {
     link.head();
     assert_eq!(link.take(5), b"01234");
     drop(client);
-    // The upstream sees an end in the middle, and never the whole of a body that is not whole.
+    // The upstream sees a broken body, never a shorter complete one.
     link.closed();
     let cut = Instant::now();
     let mut newer = begin_put(&proxy, "/newer", "r", 34);

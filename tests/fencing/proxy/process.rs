@@ -1,4 +1,4 @@
-//! The proxy in a process of its own, on a data directory that survives its death.
+//! A proxy process on a data directory that outlives it.
 
 use crate::proxy::BINARY;
 use leasehold_harness::{Client, Server, process, within};
@@ -13,7 +13,6 @@ use tempfile::TempDir;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// How to start a proxy.
 #[derive(Clone)]
 pub(crate) struct Builder {
     args: Vec<String>,
@@ -58,13 +57,13 @@ impl Builder {
         self
     }
 
-    /// Starts it where that must not succeed.
+    /// Expects the start to fail.
     #[track_caller]
     pub(super) fn refused(self) -> Refused {
         self.standby().1
     }
 
-    /// One that is refused at first, to be started again later.
+    /// Expects the start to fail, and keeps the directory for a later one.
     #[track_caller]
     pub(super) fn standby(self) -> (Proxy, Refused) {
         let home = TempDir::new().expect("a temporary directory can be made");
@@ -103,7 +102,7 @@ impl Proxy {
         self.running().child.id()
     }
 
-    /// Asks one of the operator's addresses.
+    /// Sends a GET to the health and metrics address.
     #[track_caller]
     pub(super) fn ops(&self, path: &str) -> leasehold_harness::Response {
         Client::new(self.running().ops).get(path)
@@ -137,7 +136,6 @@ impl Proxy {
         process::signal(self.pid(), Signal::TERM);
     }
 
-    /// Waits until it has ended.
     #[track_caller]
     pub(super) fn ended(&mut self) -> ExitStatus {
         let mut running = self.running.take().expect("it runs");
@@ -152,7 +150,6 @@ impl Proxy {
         self.try_start_again().unwrap_or_else(|refused| panic!("not started: {refused:?}"));
     }
 
-    /// The same, where it may be refused.
     pub(super) fn try_start_again(&mut self) -> Result<(), Refused> {
         let dir = self.home.path().join("data");
         let output = self.home.path().join("output.log");
@@ -160,7 +157,7 @@ impl Proxy {
         Ok(())
     }
 
-    /// Starts another one on a data directory of its own, which must not succeed.
+    /// Expects a second proxy on a new directory to be refused.
     #[track_caller]
     pub(super) fn second(&self) -> Refused {
         self.second_on(&self.home.path().join("second").display().to_string())
@@ -177,8 +174,7 @@ impl Proxy {
         }
     }
 
-    /// Starts another one on a copy of the data directory that cannot be told from it, as it lies
-    /// on the copy of a whole disk.
+    /// Starts a second proxy on an exact copy of the directory, as on a cloned disk.
     #[track_caller]
     pub(super) fn start_copy(&self) -> Proxy {
         let home = TempDir::new().expect("a temporary directory can be made");
@@ -193,13 +189,13 @@ impl Proxy {
         copy
     }
 
-    /// Starts another one on the same data directory, which must not succeed.
+    /// Expects a second proxy on the same directory to be refused.
     #[track_caller]
     pub(super) fn twin(&self) -> Refused {
         self.second_on(&self.data().display().to_string())
     }
 
-    /// Asks another service from the next start on, or the same one at another address.
+    /// Sets the service's address for the next start.
     pub(super) fn turn_to(&mut self, service: &Server) {
         self.builder.service = service.addr();
     }
@@ -213,7 +209,7 @@ impl Proxy {
         }
     }
 
-    /// What the one that runs has said, or the one that ran last.
+    /// The output of the latest process.
     pub(super) fn log(&self) -> String {
         log(&self.home.path().join("output.log"))
     }
@@ -230,7 +226,7 @@ impl Proxy {
         backup
     }
 
-    /// Moves on to another data directory, as a new machine would.
+    /// Deletes the data directory.
     pub(super) fn forget(&mut self) {
         fs::remove_dir_all(self.home.path().join("data")).expect("it is there");
     }
@@ -290,7 +286,7 @@ fn log(output: &Path) -> String {
     String::from_utf8_lossy(&fs::read(output).unwrap_or_default()).into_owned()
 }
 
-/// Into the files that are there already, where they are.
+/// Overwrites existing files in place, which keeps their inodes.
 pub(super) fn copy_files(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).expect("it is there") {
         let entry = entry.expect("it is there");
@@ -298,7 +294,7 @@ pub(super) fn copy_files(from: &Path, to: &Path) {
     }
 }
 
-/// Where clients come in, and where health and metrics are.
+/// The client address and the health address from the output.
 fn announced(log: &str) -> Option<(SocketAddr, SocketAddr)> {
     let address = |before: &str| {
         let (line, _) = log.split_once(before)?.1.split_once('\n')?;

@@ -1,5 +1,4 @@
-//! A service that was restored or recovered has forgotten what came after the state that it began
-//! with, and a proxy does not go by what it tells of that time.
+//! A proxy does not trust the history of a restored or recovered service.
 
 use super::process::{Builder, Proxy, copy_files};
 use super::scripted::Scripted;
@@ -14,7 +13,6 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// A backup of it as it is now.
 fn back_up(service: &Server, home: &TempDir) -> PathBuf {
     let file = home.path().join("backup");
     let output = client_of(BINARY, service).arg("backup").arg(&file).output();
@@ -23,7 +21,7 @@ fn back_up(service: &Server, home: &TempDir) -> PathBuf {
     file
 }
 
-/// The service dies with all that it has, and another one is made of the backup.
+/// Kills the service, deletes its data and restores it from the backup.
 fn restore(service: &mut Server, file: &Path) {
     service.kill9();
     std::fs::remove_dir_all(service.data_dir()).expect("the data can be removed");
@@ -31,7 +29,7 @@ fn restore(service: &mut Server, file: &Path) {
     begin_from(service, &["restore", file], "auto");
 }
 
-/// The service begins anew on its directory.
+/// Runs `restore` or `recover`, then starts the service.
 fn begin_from(service: &mut Server, how: &[&str], floor: &str) {
     let mut command = Command::new(BINARY);
     command.args(how).arg("--data-dir").arg(service.data_dir());
@@ -41,7 +39,7 @@ fn begin_from(service: &mut Server, how: &[&str], floor: &str) {
     service.restart();
 }
 
-/// It waits for little after an end that was not in order, and does not trust for long.
+/// A proxy with short waits after an unclean takeover.
 fn quick(service: &Server, nginx: &Nginx) -> Builder {
     Proxy::builder(service, &nginx.url())
         .flag("--upstream-settle", "1ms")
@@ -104,7 +102,7 @@ fn a_directory_from_before_a_restore_takes_nothing_on_record_for_the_whole_story
     assert!(second.stop().success());
     restore(&mut service, &file);
     let restored = Instant::now();
-    // Then the history of the lock alone has no doubt: its last grant was left in order.
+    // By then the history alone would suggest a clean takeover.
     eventually("nothing is in flight any more", || restored.elapsed() > Duration::from_secs(3));
 
     first.turn_to(&service);
@@ -117,19 +115,19 @@ fn a_directory_from_before_a_restore_takes_nothing_on_record_for_the_whole_story
     let newest = grant(&service, "r");
     assert_eq!(write(&first, newest, "newest").status, 204);
     assert!(first.stop().success());
-    // From here on the directory goes by the service that was restored.
+    // The directory now records the restored cluster.
     first.start_again();
     let log = first.log();
     assert!(!log.contains("was used with") && !log.contains("not left in order"), "{log}");
     assert_eq!(write(&first, newest, "newest again").status, 204);
-    // A new directory knows less, and is told no more.
+    // A new directory refuses the old token too.
     assert!(first.stop().success());
     let third = quick(&service).start();
     write(&third, older, "older again").problem(412, "stale_token");
     assert_eq!(nginx.stored("a"), Some(b"newest again".to_vec()));
 }
 
-/// Uses up many numbers, so that whoever forgets them gives out lower ones for a long time.
+/// Uses up tokens, so that a service that forgets them issues lower ones.
 fn go_on(service: &Server) -> u64 {
     let use_up = || {
         let token = grant(service, "x");
@@ -139,9 +137,8 @@ fn go_on(service: &Server) -> u64 {
     (0..50).map(|_| use_up()).max().unwrap_or_default()
 }
 
-/// What was overtaken behind the back of a directory stays refused there, although the service
-/// gives out numbers below it. `begin` makes another service of the one that died, from a backup,
-/// with what it had given out by then.
+/// A token overtaken through another directory stays refused when the service issues lower tokens.
+/// `begin` recreates the service, given a backup and its token counter.
 #[track_caller]
 fn stays_refused(begin: impl FnOnce(&mut Server, &Path, u64)) {
     let (mut service, nginx) = (service(), Nginx::start());
@@ -168,7 +165,7 @@ fn stays_refused(begin: impl FnOnce(&mut Server, &Path, u64)) {
     assert!(log.contains("this data directory was used with the cluster"), "{log}");
     assert!(log.contains("gives out lower tokens than were seen here"), "{log}");
     assert!(!log.contains("nothing is to be done"), "{log}");
-    // After a stop in order, and after another end: neither start knows better.
+    // It stays refused after an orderly stop and after a kill.
     for kill in [false, true] {
         if kill {
             first.kill9();
@@ -181,7 +178,7 @@ fn stays_refused(begin: impl FnOnce(&mut Server, &Path, u64)) {
         write(&first, older, "older again").problem(412, "unknown_token");
         assert_eq!(nginx.stored("a"), Some(b"newer".to_vec()));
     }
-    // Where nobody was before, its numbers are as good as any.
+    // Low tokens work for a fresh resource.
     let token = grant(&service, "s");
     assert!(token < older, "{token}");
     for status in [201, 204] {

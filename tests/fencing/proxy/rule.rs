@@ -15,7 +15,7 @@ fn a_stale_token_is_refused_before_a_byte_reaches_the_upstream() {
     assert_eq!(newer.finish().status, 201);
 
     let mut stale = proxy.client();
-    // Waits to be asked for its body, which must not happen.
+    // The proxy must not send `100 Continue`.
     let expects = "PUT /a HTTP/1.1\r\nHost: a\r\nFencing-Resource: invoice/42\r\nFencing-Token: 33\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n";
     stale.send(expects.as_bytes()).expect("sent");
     let problem = stale.finish().problem(412, "stale_token");
@@ -169,7 +169,7 @@ fn a_read_under_a_token_seals() {
     assert_eq!(client.finish().status, 201);
     let under = [("Fencing-Resource", "r"), ("Fencing-Token", "34")];
     assert_eq!(client.call("GET", "/a", &under, b"").body, b"first");
-    // What 34 has read stays what it read.
+    // No older write can follow the read.
     client.send(&put("/a", "r", 33, "late")).expect("sent");
     client.finish().problem(412, "stale_token");
     assert_eq!(client.get("/a").body, b"first");

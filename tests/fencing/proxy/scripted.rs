@@ -1,4 +1,4 @@
-//! An upstream that does what a test tells it, byte by byte: hangs, cuts, answers early.
+//! An upstream that a test drives byte by byte.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -8,7 +8,7 @@ use leasehold_harness::within;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// It accepts nothing before it is told to.
+/// Accepts a connection only when the test asks.
 pub(super) struct Scripted(TcpListener);
 
 /// One connection of the proxy.
@@ -144,7 +144,7 @@ impl Link {
         }
     }
 
-    /// What is left to be read before the proxy closes.
+    /// The remaining bytes until the proxy closes.
     #[track_caller]
     pub(super) fn rest(&mut self) -> Vec<u8> {
         self.closed();

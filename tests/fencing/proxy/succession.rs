@@ -1,4 +1,4 @@
-//! What a proxy takes for an orderly end of the one before it, and what it waits for otherwise.
+//! When a proxy waits for its predecessor's writes.
 
 use super::lock::held;
 use super::process::{Builder, Proxy};
@@ -7,7 +7,7 @@ use super::{begin_put, service, trusting};
 use leasehold_harness::{Server, Value, encode, eventually, json, process};
 use rustix::process::Signal;
 
-/// It waits for nothing, or for longer than any test.
+/// A proxy whose wait, if any, outlasts the test.
 pub(super) fn patient(service: &Server, upstream: &Scripted) -> Builder {
     trusting(service, &upstream.url())
         .flag("--upstream-settle", "1h")
@@ -19,7 +19,7 @@ fn lock_of(upstream: &Scripted) -> String {
     format!("fence-proxy/{}", upstream.url())
 }
 
-/// Anybody who knows the token can do that.
+/// Releases the proxy's lock from outside, as any client with the token can.
 fn release(service: &Server, resource: &str) {
     let token = held(service, resource).expect("it is held");
     let body = json!({ "resource": resource, "token": token });
@@ -106,7 +106,7 @@ fn a_stop_that_the_service_cannot_be_told_of_ends_and_the_next_start_waits() {
 fn one_that_waits_in_line_is_not_let_in_by_the_restart_of_one_that_was_killed() {
     let (service, upstream) = (service(), Scripted::start());
     let lock = lock_of(&upstream);
-    // It loses its lock, and waits for it. Of what it had in flight itself, nothing is left.
+    // This proxy loses its lock and queues for it, with nothing in flight.
     let waiting = trusting(&service, &upstream.url())
         .flag("--wait-max", "100ms")
         .flag("--upstream-settle", "1ms")

@@ -1,4 +1,4 @@
-//! Tokens are the service's own: nobody invents one.
+//! The proxy verifies tokens with the service.
 
 use super::process::{Proxy, copy_files};
 use super::scripted::Scripted;
@@ -26,7 +26,7 @@ fn an_invented_token_is_refused_and_leaves_the_resource_as_it_was() {
     let problem = begin_put(&proxy, "/a", "r", huge).finish().problem(412, "unknown_token");
     assert_eq!((&problem["token"], &problem["highest_token"]), (&huge.into(), &token.into()));
     begin_put(&proxy, "/a", "never-locked", 1).finish().problem(412, "unknown_token");
-    // Recorded, it would have locked out everybody for ever.
+    // Recording the invented token would have locked out every holder.
     assert_eq!(begin_put(&proxy, "/a", "r", token).finish().status, 201);
     assert_eq!(proxy.metric("checks_total{verdict=\"good\"}"), 1.0);
     // A token that was seen is not asked about again.
@@ -46,7 +46,7 @@ fn a_token_that_the_service_knows_to_be_overtaken_is_stale_at_first_sight() {
     assert!(upstream.try_accept().is_none());
 }
 
-/// Whatever is done to the directory between two starts, what was overtaken stays refused.
+/// An overtaken token stays refused after `lose` has damaged the directory.
 #[track_caller]
 fn after_a_loss(lose: impl FnOnce(&Path, &Path)) {
     let (service, nginx) = (service(), Nginx::start());

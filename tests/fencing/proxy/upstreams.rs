@@ -1,4 +1,4 @@
-//! Upstreams that fail: each failure is told for what it is.
+//! Each upstream failure gets its own error.
 
 use super::scripted::Scripted;
 use super::{begin_put, put, service, trusting};

@@ -1,10 +1,10 @@
-//! Arguments that nobody sends by mistake, and those that everybody does.
+//! Malformed arguments and keys.
 
 use redis::Value;
 
 use super::{Connection, DATA, FENCE, assert_outranked, fenced, fenced_in_memory, refused};
 
-/// Everything that the library has written or that was there, to show that nothing changed.
+/// A dump of all keys, to show that nothing changed.
 async fn everything(redis: &mut Connection) -> Vec<(String, Vec<u8>)> {
     let mut keys: Vec<String> = redis.run(&["KEYS", "*"]).await.expect("keys are listed");
     keys.sort_unstable();
@@ -249,7 +249,7 @@ async fn an_unlisted_command_is_refused() {
     assert_eq!(everything(&mut redis).await, []);
 }
 
-/// A listed command with a second key would open a way around a fence. Redis itself knows best.
+/// A command with a second key could bypass a fence. `COMMAND INFO` is the reference.
 #[tokio::test]
 async fn every_listed_command_writes_to_its_first_argument_and_to_nothing_else() {
     let (_redis, mut redis) = fenced_in_memory().await;

@@ -1,4 +1,4 @@
-//! Tokens stay while the library comes, changes and goes.
+//! Tokens survive reloading, removal, expiry and failover.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -61,7 +61,7 @@ async fn the_library_itself_survives_a_restart() {
     assert_eq!(redis.call("leasehold_version", &[], &[]).await, Ok(2));
 }
 
-/// Somebody gives every key a time to live. The next holder takes it off its fence.
+/// The next holder removes a time to live from its fence.
 #[tokio::test]
 async fn a_fence_that_was_to_expire_stays() {
     let (_server, mut redis) = fenced().await;
@@ -75,7 +75,7 @@ async fn a_fence_that_was_to_expire_stays() {
     assert_eq!(redis.run(&["TTL", FENCE]).await, Ok(-1));
 }
 
-/// Who may not take a time to live off the fence may not let it rise either, and not once more.
+/// Without the right to PERSIST, every attempt fails before the fence rises.
 #[tokio::test]
 async fn a_right_that_is_missing_shows_before_the_fence_rises() {
     let (server, mut redis) = fenced().await;

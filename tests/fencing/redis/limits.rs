@@ -1,12 +1,11 @@
-//! What Redis grants and denies around the library: rights, memory, slots.
+//! The library under ACLs, memory limits and cluster slots.
 
 use leasehold_harness::redis::Redis;
 use redis::Value;
 
 use super::{Connection, DATA, FENCE, LIBRARY, Reply, assert_outranked, fenced, fenced_in_memory};
 
-/// The user of the guide: functions on both, what the library does to fences, what the application
-/// does to its data.
+/// The ACL rules from the guide.
 const RIGHTS: [&str; 7] = [
     "on",
     ">secret",
@@ -26,7 +25,7 @@ async fn limited(server: &Redis, admin: &mut Connection, rights: &[&str]) -> Con
 #[track_caller]
 fn denied<T: std::fmt::Debug>(answer: Reply<T>) {
     let error = answer.expect_err("it is denied");
-    // Redis has more than one way to say so: inside of a function it begins differently.
+    // The message differs inside a function.
     let text = error.to_string();
     let known = ["NOPERM", "can't run this command", "can't access", "permissions"];
     assert!(known.iter().any(|one| text.contains(one)), "{text}");
@@ -52,8 +51,7 @@ async fn a_limited_user_writes_through_the_library_and_cannot_take_it_or_a_fence
     assert_eq!(admin.data().await.as_deref(), Some("new"));
 }
 
-/// A function has the rights of its caller. So a user who may write the data through the library
-/// may also write it past the library: the guide says that, and this shows that it is still so.
+/// A function has its caller's rights, as the guide says.
 #[tokio::test]
 async fn rights_cannot_confine_a_user_to_the_library() {
     let (server, mut admin) = fenced().await;
@@ -97,7 +95,7 @@ async fn a_user_without_the_right_to_the_data_raises_the_fence_only() {
     once.expect("the token is not used up");
 }
 
-/// Refused before it begins: a seal that could not be kept must not look like one.
+/// A seal that cannot be stored must fail.
 #[tokio::test]
 async fn without_memory_nothing_is_sealed_and_things_can_still_be_deleted() {
     let (_server, mut redis) = fenced_in_memory().await;
@@ -149,7 +147,7 @@ async fn in_a_cluster_fence_and_data_share_the_slot_of_their_braces() {
     assert_eq!(apart.expect_err("two slots").code(), Some("CROSSSLOT"));
 }
 
-/// Answers that a newer protocol knows and an older one does not.
+/// RESP3; the other tests use RESP2.
 #[tokio::test]
 async fn both_protocols_get_the_same_answers() {
     let (server, _) = fenced().await;

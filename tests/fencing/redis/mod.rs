@@ -12,14 +12,13 @@ use leasehold_harness::{Value, json};
 use redis::aio::MultiplexedConnection;
 use redis::{FromRedisValue, RedisError, ToRedisArgs};
 
-/// The library as it is shipped.
 const LIBRARY: &str = include_str!("../../../plugins/fences/redis/leasehold.lua");
 
 /// The fence of the resource that most tests are about, and a key in the same slot for its data.
 const FENCE: &str = "fence:{invoice/42}";
 const DATA: &str = "{invoice/42}";
 
-/// A Redis that loses nothing, with the library.
+/// A durable Redis with the library.
 async fn fenced() -> (Redis, Connection) {
     with_library(Redis::start()).await
 }
@@ -35,10 +34,8 @@ async fn with_library(redis: Redis) -> (Redis, Connection) {
     (redis, connection)
 }
 
-/// What a function or a command answered.
 type Reply<T> = Result<T, RedisError>;
 
-/// A connection that nobody shares.
 struct Connection(MultiplexedConnection);
 
 impl Connection {

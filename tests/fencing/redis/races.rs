@@ -1,4 +1,4 @@
-//! Holders that do not wait for each other.
+//! Concurrent holders.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -53,8 +53,7 @@ async fn a_stale_write_that_is_already_on_the_wire_is_refused() {
     assert_eq!(redis.data().await.as_deref(), Some("old"), "what the new holder read still holds");
 }
 
-/// Both lie in the sockets of a server that does nothing. It may take either first; what the new
-/// holder then reads must include the write, or the write must have been refused.
+/// Both requests reach a frozen server. Either the new holder reads the write, or it is refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_and_a_seal_that_arrive_together_agree_on_who_was_first() {
     let (server, mut redis) = fenced_in_memory().await;
@@ -85,8 +84,7 @@ async fn a_write_and_a_seal_that_arrive_together_agree_on_who_was_first() {
     report(&format!("write before seal: {before}, after it and refused: {after}"));
 }
 
-/// Every seal that was taken tells which token it took over from, so the answers must form one
-/// chain from the first to the highest.
+/// Each accepted seal returns the previous token, so the replies must form one chain.
 #[tokio::test(flavor = "multi_thread")]
 async fn seals_at_once_from_many_connections_form_one_chain() {
     let (server, mut redis) = fenced_in_memory().await;
@@ -124,7 +122,7 @@ async fn seals_at_once_from_many_connections_form_one_chain() {
         }
         assert_eq!(expected, Some(first + SEALERS - 1), "the highest is always taken");
         assert_eq!(redis.highest().await, expected);
-        // Whoever is slow in one round starts elsewhere in the next.
+        // Vary which connection gets which token.
         connections.rotate_left(round as usize % SEALERS as usize);
     }
 }
@@ -180,7 +178,7 @@ async fn a_token_that_may_write_once_does_so_once_from_many_connections() {
 /// How a holder treats its storage.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Manner {
-    /// As it should be.
+    /// The correct order.
     SealReadWrite,
     /// The wrong order: what it has read may have been overtaken when it seals.
     ReadSealWrite,
@@ -206,7 +204,6 @@ async fn without_the_library_updates_are_lost() {
     assert!(race(Manner::Plain).await.lost() > 0);
 }
 
-/// What a race came to.
 #[derive(Debug)]
 struct Race {
     /// Writes that Redis acknowledged, each of which added 1 to what its holder had read.
@@ -222,8 +219,7 @@ impl Race {
     }
 }
 
-/// Holders that all believe to hold the lock, as after pauses of any length: each takes the next
-/// token, and none waits for the one before.
+/// Each holder takes the next token without waiting for the previous one, as after a long pause.
 async fn race(manner: Manner) -> Race {
     let (server, mut redis) = fenced_in_memory().await;
     let seed = Random::seed_from_environment();
@@ -298,7 +294,7 @@ async fn one_round(
     }
 }
 
-/// Shown by the runner when asked to: these counts are what the test is about.
+/// Prints the counts for the test runner to show.
 #[allow(clippy::print_stderr)]
 fn report(counts: &str) {
     eprintln!("{counts}");

@@ -1,4 +1,4 @@
-//! Who is let through and who is not.
+//! Which tokens pass and which are refused.
 
 use leasehold_harness::json;
 

@@ -16,7 +16,7 @@ const START_PATIENCE: Duration = Duration::from_secs(30);
 /// Writes the content of the `http` block for a directory and an address.
 type Site<'a> = &'a dyn Fn(&str, SocketAddr) -> String;
 
-/// It stores what is put, in a directory that goes away with it.
+/// A running nginx with a temporary directory.
 #[derive(Debug)]
 pub struct Nginx {
     child: Child,
@@ -32,7 +32,7 @@ impl Nginx {
         Self::start_as("http", &|root, addr| storage(root, addr, ""))
     }
 
-    /// The same behind TLS, with a certificate that only [`Nginx::authority`] vouches for.
+    /// Starts it with TLS and a self-signed certificate.
     #[track_caller]
     pub fn start_tls() -> Self {
         Self::start_as("https", &|root, addr| {
@@ -53,7 +53,7 @@ impl Nginx {
 
     #[track_caller]
     fn start_as(scheme: &'static str, site: Site<'_>) -> Self {
-        // Between finding a free port and listening on it somebody else may take it.
+        // Another process may take a free port first.
         for _ in 0..10 {
             if let Some(nginx) = Self::try_start(free_port(), scheme, site) {
                 return nginx;
@@ -94,12 +94,12 @@ impl Nginx {
         self.addr
     }
 
-    /// For whoever is told of it by URL.
+    /// Its base URL.
     pub fn url(&self) -> String {
         format!("{}://{}", self.scheme, self.addr)
     }
 
-    /// Who vouches for its certificate, in PEM.
+    /// Its certificate, in PEM.
     pub fn authority(&self) -> PathBuf {
         self.home.path().join("certificate.pem")
     }
@@ -117,7 +117,7 @@ impl Nginx {
 
 impl Drop for Nginx {
     fn drop(&mut self) {
-        // Its one process is also the one that answers, so nothing of it is left.
+        // It has no worker processes.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

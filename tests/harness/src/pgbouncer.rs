@@ -13,7 +13,7 @@ use crate::within;
 
 const PROGRAM: &str = "/usr/sbin/pgbouncer";
 const START_PATIENCE: Duration = Duration::from_secs(60);
-/// Somebody else may take a free port before the pooler does.
+/// Another process may take a free port first.
 const START_ATTEMPTS: usize = 5;
 
 /// A running pooler. It lets `postgres` in without a password.

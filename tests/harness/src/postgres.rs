@@ -20,10 +20,10 @@ use crate::{eventually, within};
 /// Recovery after a crash on a loaded machine included.
 const START_PATIENCE: Duration = Duration::from_secs(60);
 
-/// What it says once it can be used.
+/// The log line of a ready server.
 const READY: &str = "database system is ready to accept connections";
 
-/// Somebody else may take a free port before the server does.
+/// Another process may take a free port first.
 const START_ATTEMPTS: usize = 5;
 
 /// A server, running or dead, together with its data. The superuser is `postgres`, without a password.
@@ -36,7 +36,7 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    /// Starts one as tests need it: it survives a crash of its processes, not one of the machine.
+    /// Starts one without fsync, which still survives `kill9`.
     #[track_caller]
     pub fn start() -> Self {
         Self::start_with(&[("fsync", "off")])
@@ -50,7 +50,7 @@ impl Postgres {
         server
     }
 
-    /// Starts one that takes nothing but TLS, with a certificate for `names` that signs for itself.
+    /// Starts a TLS-only server with a self-signed certificate for `names`.
     #[track_caller]
     pub fn start_with_tls(names: &str) -> Self {
         let mut server = Self::prepare(&[
@@ -84,17 +84,17 @@ impl Postgres {
         self.home.path().join("data").join(CERTIFICATE)
     }
 
-    /// How clients name it, for the database that everybody finds there.
+    /// The superuser's URL for the database `postgres`.
     pub fn url(&self) -> String {
         format!("postgres://postgres@127.0.0.1:{}/postgres", self.port)
     }
 
-    /// Its port on the loopback interface; it stays the same over restarts unless somebody takes it.
+    /// Its loopback port, kept across restarts if still free.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Everything that it has said since it was made.
+    /// Its log, over all restarts.
     pub fn output(&self) -> String {
         String::from_utf8_lossy(&fs::read(self.log()).unwrap_or_default()).into_owned()
     }
@@ -127,7 +127,7 @@ impl Postgres {
         panic!("PostgreSQL does not start:\n{}", self.output());
     }
 
-    /// Whether it has become ready; otherwise it has ended.
+    /// Returns whether it became ready.
     fn try_start(&mut self) -> bool {
         if self.port == 0 {
             self.port = free_port();
@@ -171,7 +171,7 @@ impl Drop for Postgres {
     #[allow(clippy::print_stderr)]
     fn drop(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // Its data is of no use any more, so it need not be tidy.
+            // Skip the checkpoint: the data is discarded.
             signal(child.id(), Signal::QUIT);
             // Fails only when it is gone already.
             let _ = child.wait();
@@ -194,8 +194,7 @@ pub fn bin() -> PathBuf {
     newest.expect("PostgreSQL is installed below /usr/lib/postgresql").1.join("bin")
 }
 
-/// An initialised cluster to copy, since making one takes longer than most tests. Kept where builds
-/// keep their files, by version.
+/// An initialised cluster to copy, cached by version in the target directory. initdb is slow.
 fn template() -> PathBuf {
     let version = Command::new(bin().join("postgres")).arg("--version").output();
     let version = version.expect("PostgreSQL tells its version").stdout;
@@ -251,7 +250,7 @@ pub(crate) fn give_away(dir: &Path) {
     }
 }
 
-/// With owners and modes, both of which PostgreSQL looks at.
+/// Preserves owners and modes, which PostgreSQL checks.
 fn copy(from: &Path, to: &Path) {
     run(Command::new("cp").arg("-a").args([from, to]));
 }

@@ -1,4 +1,4 @@
-//! A real Redis in a process of its own, on data that survives its death.
+//! A Redis process on data that outlives it.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
@@ -18,17 +18,17 @@ use crate::within;
 /// A loaded machine may take seconds for a start that takes a tenth of one when it is idle.
 const START_PATIENCE: Duration = Duration::from_secs(60);
 
-/// How often another port is tried when somebody else was faster.
+/// Another process may take a free port first.
 const PORTS_TRIED: usize = 10;
 
 /// Names the server to run when it is not the `redis-server` of the machine.
 const BINARY: &str = "LEASEHOLD_REDIS_BIN";
 
-/// How to start a Redis. It syncs every write before it answers, unless told otherwise.
+/// How to start a Redis. By default it syncs every write.
 #[derive(Debug, Clone)]
 pub struct Builder {
     settings: Vec<(String, String)>,
-    /// What its certificate is for, if it has one.
+    /// The names in its certificate, with TLS.
     names: Option<String>,
 }
 
@@ -41,7 +41,7 @@ impl Builder {
         self
     }
 
-    /// Lets it speak TLS on a second port, with a certificate for `names` that signs for itself.
+    /// Adds a TLS port with a self-signed certificate for `names`.
     #[must_use]
     pub fn tls(mut self, names: &str) -> Self {
         self.names = Some(names.to_owned());
@@ -64,20 +64,20 @@ impl Builder {
 /// A Redis, running or dead, together with its data.
 #[derive(Debug)]
 pub struct Redis {
-    /// Before `home`: what it said is read when it is dropped, and lies in there.
+    /// Dropped before `home`, which holds its log.
     process: Option<Process>,
     builder: Builder,
     home: TempDir,
 }
 
 impl Redis {
-    /// Describes one that loses nothing it has acknowledged.
+    /// The builder, with durable defaults.
     pub fn builder() -> Builder {
         let builder = Builder { settings: Vec::new(), names: None };
         builder.setting("appendonly", "yes").setting("appendfsync", "always").setting("save", "")
     }
 
-    /// Starts one that loses nothing it has acknowledged.
+    /// Starts a durable server.
     #[track_caller]
     pub fn start() -> Self {
         Self::builder().start()
@@ -111,13 +111,13 @@ impl Redis {
         self.home.path().join("data")
     }
 
-    /// Its process, for those who measure it.
+    /// Its process id.
     #[track_caller]
     pub fn pid(&self) -> u32 {
         self.running().child.id()
     }
 
-    /// Kills it without a chance to write or say anything.
+    /// Kills it with SIGKILL.
     #[track_caller]
     pub fn kill9(&mut self) {
         let mut process = self.process.take().expect("the Redis runs");
@@ -132,13 +132,13 @@ impl Redis {
         self.process = Some(Process::start(&self.builder, self.home.path()));
     }
 
-    /// Stops it from doing anything, while its sockets go on taking in what clients send.
+    /// Suspends it. Its sockets still buffer input.
     #[track_caller]
     pub fn freeze(&self) {
         process::freeze(self.pid());
     }
 
-    /// Lets it go on.
+    /// Resumes it.
     #[track_caller]
     pub fn thaw(&self) {
         process::signal(self.pid(), Signal::CONT);
@@ -159,8 +159,7 @@ struct Process {
 }
 
 impl Process {
-    /// Redis takes no port 0, so a port is looked for first; whoever takes it in between costs one
-    /// more try.
+    /// Redis cannot bind port 0, so this picks a free port and retries on a collision.
     #[track_caller]
     fn start(builder: &Builder, home: &Path) -> Self {
         let output = home.join("output.log");
@@ -202,12 +201,12 @@ impl Process {
         Self { child, addr, tls, output: output.to_owned() }
     }
 
-    /// Whether it answers; nothing as long as it has neither begun to nor given up.
+    /// Whether it is ready (true) or has exited (false). `None` while it starts.
     fn settled(&mut self) -> Option<bool> {
         if self.child.try_wait().expect("the process is ours").is_some() {
             return Some(false);
         }
-        // Another process on this port would answer as well, so its own word is asked for, too.
+        // Check the log too, since another server could have taken the port.
         let announced = self.output().contains("eady to accept connections");
         (announced && answers(self.addr)).then_some(true)
     }

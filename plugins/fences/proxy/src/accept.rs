@@ -1,4 +1,4 @@
-//! Where clients come in.
+//! The accept loop for clients.
 
 use crate::client_stream::ClientStream;
 use crate::handler::Handler;
@@ -17,10 +17,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
-/// After a failure to accept, which is most often a lack of descriptors.
+/// Back-off after a failed accept, usually for lack of file descriptors.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Accepts until `stop` changes, then lets what is under way end. Returns whether all of it did.
+/// Accepts until `stop` changes, then drains. Returns whether the drain finished in time.
 pub(crate) async fn serve(
     listener: TcpListener,
     handler: Arc<Handler>,
@@ -30,7 +30,7 @@ pub(crate) async fn serve(
     let permits = Arc::new(Semaphore::new(handler.limits.connections_max));
     let mut connections = JoinSet::new();
     loop {
-        // Never closed.
+        // The semaphore is never closed.
         let place = tokio::select! {
             place = Arc::clone(&permits).acquire_owned() => place,
             _ = stop.changed() => break,
@@ -68,14 +68,14 @@ fn connection(
     client: SocketAddr,
     handler: &Arc<Handler>,
 ) -> impl GracefulConnection<Error = hyper::Error> + Send + use<> {
-    // Small answers must not wait for company; without it they only arrive later.
+    // A failure only costs latency.
     let _ = stream.set_nodelay(true);
     let limits = &handler.limits;
     let close_delimited = Arc::<AtomicBool>::default();
     let stream = ClientStream::new(stream, limits.client_timeout, Arc::clone(&close_delimited));
     let handler = Arc::clone(handler);
     let mut http = Builder::new();
-    // hyper panics below its own least size.
+    // hyper panics below its minimum buffer size.
     http.timer(TokioTimer::new())
         .header_read_timeout(limits.head_timeout)
         .max_header_size(limits.head_max)

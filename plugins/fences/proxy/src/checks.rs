@@ -1,4 +1,4 @@
-//! Asking the service whether it ever issued a token, so that nobody can invent one.
+//! Verifies tokens with the service, so that a client cannot invent one.
 
 use crate::fencing::Fencing;
 use crate::metrics::Metrics;
@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// How many good answers are kept in mind; beyond, all are asked about again.
+/// The cache of verified tokens is cleared at this size.
 const GOOD_MAX: usize = 10_000;
 
 type PendingCheck = BoxFuture<'static, Result<(), Problem>>;
@@ -26,18 +26,17 @@ type PendingCheck = BoxFuture<'static, Result<(), Problem>>;
 pub(crate) struct Checks {
     client: Client,
     on: bool,
-    /// Another proxy stood before the upstream until a grant with this token: what was shown
-    /// before may have been overtaken there, and the fence here does not know.
+    /// Tokens below this may have been overtaken through another proxy.
     suspect_below: AtomicU64,
-    /// Of these, those that were asked about since then and are good, by their resources.
+    /// Suspect tokens that have been verified since, by resource.
     good: Mutex<HashMap<String, u64>>,
-    /// Until then another proxy may still let newer tokens through, and no answer stays good.
+    /// Until then another proxy may still admit newer tokens, so no verdict is cached.
     distrust_until: Mutex<Option<Instant>>,
     permits: Arc<Semaphore>,
-    /// Those who ask the same at the same time share one answer.
+    /// Concurrent checks of one token share a request.
     pending: Mutex<HashMap<Fencing, WeakShared<PendingCheck>>>,
     metrics: Arc<Metrics>,
-    /// How long a question may wait for its turn, and then for its answer.
+    /// The time-out for a permit, and again for the response.
     within: Duration,
 }
 
@@ -56,8 +55,7 @@ impl Checks {
         }
     }
 
-    /// Trusts no token below this one before the service was asked about it once, whatever the
-    /// fence knows.
+    /// Requires one check of each token below `token`, even if the fence has seen it.
     pub(crate) fn suspect_below(&self, token: u64) {
         let mut good = self.good.lock();
         if self.suspect_below.fetch_max(token, Ordering::AcqRel) < token {
@@ -65,14 +63,14 @@ impl Checks {
         }
     }
 
-    /// Asks about every token that is shown within this time, and once more after it.
+    /// Checks every token on every use for `span`, and once more afterwards.
     pub(crate) fn distrust_for(&self, span: Duration) {
         let mut until = self.distrust_until.lock();
-        // What was asked just before is answered within two more.
+        // A check in progress can take two more time-outs.
         *until = (*until).max(Instant::now().checked_add(span + 2 * self.within));
     }
 
-    /// Whether the service has to be asked before this goes on, although the fence let it through.
+    /// Whether a token needs a check although the fence admitted it.
     pub(crate) fn is_suspect(&self, fencing: &Fencing) -> bool {
         let below = self.suspect_below.load(Ordering::Acquire);
         let is_good = || self.good.lock().get(&fencing.resource) == Some(&fencing.token);
@@ -83,10 +81,10 @@ impl Checks {
         self.distrust_until.lock().is_some_and(|until| Instant::now() < until)
     }
 
-    /// Keeps in mind what the service said, as far as it stays true.
+    /// Caches a good verdict.
     fn remember(&self, fencing: &Fencing, asked_below: u64) {
         let mut good = self.good.lock();
-        // Raised meanwhile: the answer may be older than what raised it.
+        // If the bound rose meanwhile, the verdict may be out of date.
         if fencing.token < asked_below && self.suspect_below.load(Ordering::Acquire) == asked_below
         {
             if good.len() >= GOOD_MAX {
@@ -96,19 +94,17 @@ impl Checks {
         }
     }
 
-    /// Whether the service is asked at all.
     pub(crate) fn are_on(&self) -> bool {
         self.on
     }
 
-    /// Whether the service has to be asked before this is let through. `highest` is what the
-    /// fence has seen.
+    /// Whether a token needs a check before the fence sees it. `highest` is the fence's T_max.
     pub(crate) fn is_new(&self, fencing: &Fencing, highest: Option<u64>) -> bool {
         let unseen = highest.is_none_or(|highest| fencing.token > highest);
         self.on && (unseen || self.distrusts() || self.is_suspect(fencing))
     }
 
-    /// Good only if it is the highest token of its resource that the service has issued.
+    /// Succeeds only for the highest token that the service has issued for the resource.
     pub(crate) async fn check(&self, fencing: &Fencing) -> Result<(), Problem> {
         if self.distrusts() {
             self.suspect_below(fencing.token.saturating_add(1));
@@ -137,7 +133,7 @@ impl Checks {
         {
             return pending;
         }
-        // Those whose askers went away before the answer came.
+        // Drop checks whose callers have gone.
         all.retain(|_, pending| pending.upgrade().is_some());
         let question = ask(
             self.client.clone(),
@@ -161,7 +157,7 @@ async fn ask(
     fencing: Fencing,
     metrics: Arc<Metrics>,
 ) -> Result<(), Problem> {
-    // Never closed, so it is late or there.
+    // The semaphore is never closed.
     let verdict = match timeout(within, permits.acquire_owned()).await {
         Err(_) => {
             let why = format!("too many others were asked about for {} ms", within.as_millis());
@@ -238,7 +234,7 @@ mod tests {
             Err(Code::StaleToken)
         );
         assert!(checks.pending.lock().is_empty());
-        // Nobody was told to remember the answer: that is for the fence.
+        // The fence remembers good tokens; this cache does not.
         assert!(checks.check(&good).await.is_ok());
         assert_eq!(service.received().len(), 3);
     }
@@ -279,7 +275,7 @@ mod tests {
         assert!(checks.is_new(&good, Some(34)) && checks.is_suspect(&good));
         assert!(checks.check(&good).await.is_ok() && checks.check(&stale).await.is_err());
         assert!(!checks.is_new(&good, Some(34)) && !checks.is_suspect(&good));
-        // Not another one of the resource, nor one that is not good.
+        // Other tokens stay suspect.
         assert!(checks.is_suspect(&fencing("a", 33)) && checks.is_suspect(&stale));
         checks.suspect_below(100);
         assert!(!checks.is_suspect(&good));

@@ -1,4 +1,4 @@
-//! A client's connection that is given up when the client takes nothing any more.
+//! A client connection with a write time-out.
 
 use crate::stall::Stall;
 use hyper::rt::{Read, ReadBufCursor, Write};
@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 pub(crate) struct ClientStream {
     stream: TokioIo<TcpStream>,
     stall: Stall,
-    /// Set while an answer is under way whose end only the close of the connection marks.
+    /// Set during a response that only the close of the connection delimits.
     close_delimited: Arc<AtomicBool>,
 }
 

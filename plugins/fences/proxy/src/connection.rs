@@ -12,7 +12,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
 
-/// Dropping it cuts it.
+/// Dropping it closes the connection.
 #[derive(Debug)]
 pub(crate) struct UpstreamConnection {
     pub(crate) sender: SendRequest<RequestBody>,
@@ -28,7 +28,7 @@ struct Carried {
 }
 
 impl UpstreamConnection {
-    /// Speaks HTTP on a connection. Writes on it are cut when `cut` changes.
+    /// Starts HTTP on `stream`. A write is cut when `cut` changes.
     pub(crate) async fn open<T>(
         stream: T,
         http: &Builder,
@@ -51,7 +51,7 @@ impl UpstreamConnection {
         self.carried.changed.notify_one();
     }
 
-    /// The exchange is over, or was not begun.
+    /// Detaches an exchange that is over or never started.
     pub(crate) fn unload(&self) {
         // Dropped outside of the lock.
         let exchange = self.carried.exchange.lock().take();
@@ -59,7 +59,7 @@ impl UpstreamConnection {
         self.carried.changed.notify_one();
     }
 
-    /// Lets what is under way come to its end, and nothing after it.
+    /// Lets the current exchange finish, then closes.
     pub(crate) fn let_finish(mut self) {
         self.driver = None;
     }
@@ -78,14 +78,14 @@ impl Carried {
         self.exchange.lock().as_ref()?.ends()
     }
 
-    /// Resolves at once or not at all: whoever closes the gate later says so.
+    /// Registers no waker: a later close arrives through the `cut` channel.
     fn closed(&self) -> Poll<()> {
         let exchange = self.exchange.lock();
         let closed = exchange.as_ref().is_some_and(|exchange| exchange.check_gate().is_err());
         if closed { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    /// Whether there is a write to be cut.
+    /// Marks the carried write as cut. Returns false if there is none.
     fn cut(&self, why: Cut) -> bool {
         let exchange = self.exchange.lock();
         let write = exchange.as_ref().filter(|exchange| exchange.is_write());
@@ -93,7 +93,7 @@ impl Carried {
     }
 }
 
-/// Whatever ends it, the exchange is let go only when the connection is gone.
+/// Drives the connection. Drops the exchange only after the socket is closed.
 async fn drive<T>(
     connection: Connection<T, RequestBody>,
     carried: Arc<Carried>,
@@ -105,8 +105,8 @@ async fn drive<T>(
     loop {
         let ends = carried.ends();
         tokio::select! {
-            // A process that was frozen finds all of this due at once: the cut comes first, and
-            // by the clock, as whoever would close the gate may not have run yet.
+            // After a freeze all branches are ready. Cut first, and by the clock, because the task
+            // that closes the gate may not have run yet.
             biased;
             Ok(()) = cut.changed() => if carried.cut(Cut::NotReady) { break },
             () = poll_fn(|_| carried.closed()) => if carried.cut(Cut::NotReady) { break },
@@ -141,7 +141,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, DuplexStream};
     use tokio::time::timeout;
 
-    /// A line that carries a write, and the other end of it.
+    /// A connection that carries a write, and its far end.
     async fn line(
         gate: &Arc<Gate>,
         exchange: &Arc<Exchange>,
@@ -160,8 +160,7 @@ mod tests {
         assert_eq!((said.len(), exchange.why_cut()), (0, Some(Cut::NotReady)));
     }
 
-    /// On one thread the task of the connection first runs when this waits, which is after the
-    /// gate has closed.
+    /// On one thread, the connection's task first runs after the gate has closed.
     #[tokio::test]
     async fn a_gate_that_closes_before_the_connection_first_runs_cuts_it() {
         let gate = Arc::new(Gate::new(Duration::ZERO));

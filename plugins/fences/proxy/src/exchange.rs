@@ -1,8 +1,8 @@
-//! One request on its way to the upstream and back, and when a write of it is over.
+//! Tracks one upstream request, and decides when a write is over.
 //!
-//! A write is over when its whole answer was read and its whole body was taken. Otherwise nobody
-//! knows what the upstream still does, and it counts as in flight for the settle time after its
-//! connection ended. Whoever takes part in an exchange holds it; the last one is the connection.
+//! A write is over when its whole body was sent and its whole response was read. Otherwise it
+//! counts as in flight for the settle time after its connection ended. Both bodies and the
+//! connection share the exchange; the connection drops it last.
 
 use crate::gate::{Gate, Tenure};
 use crate::metrics::Metrics;
@@ -17,30 +17,30 @@ use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// Why an exchange was cut on this side.
+/// Why the proxy cut an exchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cut {
-    /// The client went away in the middle of its body.
+    /// The client disconnected mid-body.
     ClientGone,
-    /// The client was silent in the middle of its body.
+    /// The client stalled mid-body.
     ClientSilent,
-    /// The write took longer than a write may.
+    /// The write exceeded `write_max`.
     TooLong,
-    /// The proxy may not write any more.
+    /// The gate closed.
     NotReady,
 }
 
-/// A write, and what it needs in order to be over.
+/// An admitted write.
 #[derive(Debug)]
 pub(crate) struct Write {
     pub(crate) pass: Pass,
     pub(crate) settle: Duration,
-    /// In which it was let through.
+    /// The tenure that admitted it.
     pub(crate) tenure: Tenure,
     pub(crate) gate: Arc<Gate>,
     /// Kept until the write is over, whether or not its client is still there.
     pub(crate) seat: OwnedSemaphorePermit,
-    /// No write takes longer.
+    /// The deadline from `write_max`.
     pub(crate) ends: Instant,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Exchange {
     runtime: Handle,
 }
 
-/// Whose turn it is to move.
+/// The side that the exchange is waiting for.
 #[derive(Debug, Clone, Copy)]
 enum Awaited {
     Client,
@@ -81,8 +81,8 @@ impl Exchange {
         })
     }
 
-    /// Whether it may be begun, or go on, at this moment. Looks at the clock, so that a process
-    /// that was frozen knows it before anything else of it has run.
+    /// Fails if a write must stop. Reads the clock, so a thawed process notices before its other
+    /// tasks have run.
     pub(crate) fn check_gate(&self) -> Result<(), Problem> {
         self.let_through.as_ref().map_or(Ok(()), |(tenure, gate)| gate.pass_in(*tenure))
     }
@@ -99,13 +99,13 @@ impl Exchange {
         self.ends
     }
 
-    /// From now on the upstream may have seen some of it.
+    /// From here on the upstream may have received bytes.
     pub(crate) fn begin(&self) {
         self.began.store(true, Ordering::Release);
         self.upstream_moves();
     }
 
-    /// The connection gave it back unsent.
+    /// The connection returned the request unsent.
     pub(crate) fn unsent(&self) {
         self.began.store(false, Ordering::Release);
     }
@@ -127,17 +127,15 @@ impl Exchange {
         self.answer_done.store(true, Ordering::Release);
     }
 
-    /// It is the client's turn to send.
     pub(crate) fn client_moves(&self) {
         *self.awaited.lock() = Awaited::Client;
     }
 
-    /// It is the upstream's turn to take or to answer.
     pub(crate) fn upstream_moves(&self) {
         *self.awaited.lock() = Awaited::Upstream { since: Instant::now() };
     }
 
-    /// Resolves once the upstream has not moved for `limit` while it was its turn.
+    /// Resolves once the upstream has been awaited for `limit` without progress.
     pub(crate) async fn upstream_silent(&self, limit: Duration) {
         loop {
             let awaited = *self.awaited.lock();
@@ -190,7 +188,7 @@ pub(crate) mod tests {
         Exchange::new(None, &Metrics::new(&Limits::default()).expect("metrics"))
     }
 
-    /// The exchange of a write that was let through in the first tenure of a gate.
+    /// The exchange of a write admitted in the gate's first tenure.
     pub(crate) async fn write(gate: &Arc<Gate>) -> (Arc<Exchange>, TempDir) {
         let dir = tempfile::tempdir().expect("a directory");
         let fence = RedbFence::open(dir.path().join("fence.redb"), Options::new()).expect("opened");

@@ -1,4 +1,4 @@
-//! What a request shows: `Fencing-Resource`, `Fencing-Token`, `Fencing-Mode`.
+//! Parses `Fencing-Resource`, `Fencing-Token` and `Fencing-Mode`.
 
 use crate::paths::encodings_are_whole;
 use crate::problem::{Code, Problem};
@@ -10,7 +10,6 @@ pub(crate) const RESOURCE: &str = "fencing-resource";
 pub(crate) const TOKEN: &str = "fencing-token";
 pub(crate) const MODE: &str = "fencing-mode";
 
-/// As many bytes as a resource may have.
 const RESOURCE_BYTES_MAX: usize = 512;
 /// What every JSON parser can still read exactly.
 const TOKEN_MAX: u64 = (1 << 53) - 1;
@@ -22,7 +21,7 @@ pub(crate) struct Fencing {
     pub(crate) token: u64,
 }
 
-/// What the headers say.
+/// The fencing headers of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Headers {
     /// Neither resource nor token.
@@ -34,8 +33,7 @@ pub(crate) enum Headers {
 }
 
 impl Headers {
-    /// Reads them. Half of what is needed, or one of them twice, is refused: whoever sends that
-    /// believes to be fenced.
+    /// Refuses an incomplete set or a repeated header, because the sender expects to be fenced.
     pub(crate) fn read(headers: &HeaderMap) -> Result<Self, Problem> {
         let mode = only(headers, MODE, "Fencing-Mode")?;
         let resource = only(headers, RESOURCE, "Fencing-Resource")?;
@@ -59,7 +57,6 @@ impl Headers {
     }
 }
 
-/// A write without it is refused.
 pub(crate) fn required(field: &'static str) -> Problem {
     let detail = format!(
         "{field} is missing: a write here names the resource and the token of the grant it is made \
@@ -102,8 +99,7 @@ fn read_resource(value: &HeaderValue) -> Result<String, Problem> {
     Ok(resource.into_owned())
 }
 
-/// Digits and nothing else: `+34`, `034` and ` 34` are other spellings that storage behind us
-/// might read as other numbers.
+/// Plain digits only: storage might read `+34`, `034` or ` 34` as another number.
 fn read_token(value: &HeaderValue) -> Result<u64, Problem> {
     let text = value.to_str().unwrap_or_default();
     let plain = !text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit());

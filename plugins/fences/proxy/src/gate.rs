@@ -1,4 +1,4 @@
-//! Whether writes may be begun: only while the proxy holds its own lock.
+//! Admits writes only while the proxy holds the upstream's lock.
 
 use crate::problem::{Code, Problem};
 use leasehold_client::Belief;
@@ -6,13 +6,13 @@ use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// When to come again while the lock is being got.
+/// `Retry-After` while the gate is closed.
 const AGAIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Gate {
     state: Mutex<GateStatus>,
-    /// How much of the validity has to be left, so that a write can still be cut in time.
+    /// The validity that must remain, so that writes can be cut in time.
     margin: Duration,
     cut: watch::Sender<()>,
 }
@@ -23,8 +23,8 @@ struct GateStatus {
     tenure: Tenure,
 }
 
-/// One grant of the lock after another. Between two of them another proxy may have served, so
-/// what was decided in one says nothing in the next.
+/// Numbers the grants of the lock. Another proxy may serve between two of them, so an admission
+/// holds for one tenure only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Tenure(u64);
 
@@ -37,23 +37,23 @@ impl Gate {
         self.margin
     }
 
-    /// Changes when every write that is under way has to be cut.
+    /// Changes when all writes in flight must be cut.
     pub(crate) fn cuts(&self) -> watch::Receiver<()> {
         self.cut.subscribe()
     }
 
-    /// Open for as long as this may be believed.
+    /// Opens the gate for the validity of `belief`.
     pub(crate) fn open(&self, belief: Belief) {
         self.state.lock().belief = Some(belief);
     }
 
-    /// Nothing new, and nothing that is under way.
+    /// Refuses new writes and cuts those in flight.
     pub(crate) fn close(&self) {
         self.state.lock().belief = None;
         self.cut.send_replace(());
     }
 
-    /// The lock is lost: whoever was let through and has not begun is not let through any more.
+    /// The lock is lost: also voids the admission of writes that have not started.
     pub(crate) fn end_tenure(&self) {
         self.state.lock().tenure.0 += 1;
         self.close();
@@ -63,19 +63,18 @@ impl Gate {
         self.tenure().is_some()
     }
 
-    /// The present one, while the gate is open.
     fn tenure(&self) -> Option<Tenure> {
         let state = self.state.lock();
         let open = state.belief.as_ref().is_some_and(|belief| belief.remaining() > self.margin);
         open.then_some(state.tenure)
     }
 
-    /// Whether a write may be begun at this moment, and in which tenure it is decided upon.
+    /// Returns the current tenure if a write may start now.
     pub(crate) fn pass(&self) -> Result<Tenure, Problem> {
         self.tenure().ok_or_else(closed)
     }
 
-    /// Whether a write that was decided upon in a tenure may be begun at this moment.
+    /// Whether a write admitted in `tenure` may proceed now.
     pub(crate) fn pass_in(&self, tenure: Tenure) -> Result<(), Problem> {
         if self.tenure() == Some(tenure) { Ok(()) } else { Err(closed()) }
     }
@@ -93,7 +92,7 @@ mod tests {
     use leasehold_client::Client;
     use leasehold_client_fake::{Fake, Reply};
 
-    /// Nobody keeps the gate here: it looks at the clock itself.
+    /// No task closes the gate here: it reads the clock itself.
     #[tokio::test]
     async fn it_is_closed_once_the_validity_is_over_whoever_has_run() {
         let service = Fake::start(|asked| match asked.path() {

@@ -1,4 +1,4 @@
-//! One request, from its head to its answer.
+//! Handles one request: applies the fence, then forwards it.
 
 use crate::checks::Checks;
 use crate::exchange::{Cut, Exchange, Write};
@@ -27,15 +27,14 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-/// What a client gets: a problem of ours, or what the upstream says.
+/// The proxy's own problem document, or the upstream's body.
 pub(crate) type AnswerBody = Either<Full<Bytes>, ResponseBody>;
 
-/// How much of a body that nobody wants is read, so that its sender gets to read the refusal
-/// before the connection is closed in its face.
+/// How much of a refused body is drained, so that the client can read the refusal before the close.
 const LEFTOVER_BYTES_MAX: usize = 4 * 1024 * 1024;
 const LEFTOVER_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Everything that an answer needs.
+/// State shared by all requests.
 #[derive(Debug)]
 pub(crate) struct Handler {
     pub(crate) rules: Rules,
@@ -45,7 +44,7 @@ pub(crate) struct Handler {
     pub(crate) checks: Checks,
     pub(crate) gate: Arc<Gate>,
     pub(crate) upstream: Arc<Upstream>,
-    /// As many writes are under way as clients are connected.
+    /// Bounds the writes in flight to `connections_max`.
     pub(crate) write_permits: Arc<Semaphore>,
     pub(crate) authority: String,
     pub(crate) metrics: Arc<Metrics>,
@@ -54,7 +53,6 @@ pub(crate) struct Handler {
 }
 
 impl Handler {
-    /// Answers whatever comes.
     pub(crate) async fn answer(
         &self,
         request: Request<Incoming>,
@@ -84,8 +82,7 @@ impl Handler {
         answer
     }
 
-    /// The story: what is asked, whether the fence lets it through, and then through with it. The
-    /// body is left where it is until then.
+    /// Takes `body` only after the fence has admitted the request.
     async fn pass_on(
         &self,
         head: &Parts,
@@ -140,8 +137,7 @@ impl Handler {
         }
     }
 
-    /// Lets a write through, and nothing of it before: stale tokens first, for they are refused
-    /// whatever else is wrong; then those that nobody issued; then it waits for older writes.
+    /// Refuses a stale token, then a token that was never issued, then waits for older writes.
     async fn admit(&self, fencing: &Fencing) -> Result<Write, Problem> {
         let tenure = self.gate.pass()?;
         let seat = self.seat()?;
@@ -157,8 +153,7 @@ impl Handler {
         Ok(Write { pass, settle, tenure, gate, seat, ends })
     }
 
-    /// Leave to be under way. Writes go on without their clients, so that these alone do not
-    /// bound them.
+    /// Writes outlive their clients, so the connection limit alone does not bound them.
     fn seat(&self) -> Result<OwnedSemaphorePermit, Problem> {
         Arc::clone(&self.write_permits).try_acquire_owned().map_err(|_| {
             let max = self.limits.connections_max;
@@ -167,8 +162,7 @@ impl Handler {
         })
     }
 
-    /// Resolves once no write is under way any more and all have settled. None is let through
-    /// from then on.
+    /// Waits until all writes have settled, and admits no more.
     pub(crate) async fn drain_writes(&self) {
         let all = u32::try_from(self.limits.connections_max).unwrap_or(u32::MAX);
         if let Ok(write_permits) = self.write_permits.acquire_many(all).await {
@@ -176,7 +170,6 @@ impl Handler {
         }
     }
 
-    /// What the fence says, as a problem.
     fn refused(&self, why: Refused) -> Problem {
         let Stats { floor, held_for, .. } = self.fence.stats();
         match &why {
@@ -190,7 +183,7 @@ impl Handler {
         }
     }
 
-    /// Records the token of a reader who is going to write: what it reads stays what it read.
+    /// Records a reader's token, so that no older write can follow the read.
     async fn seal(&self, fencing: &Fencing) -> Result<(), Problem> {
         let tenure = self.gate.pass()?;
         self.examine(fencing).await?;
@@ -268,7 +261,7 @@ impl Handler {
     }
 }
 
-/// Goes on when the client goes away: what was sent whole is answered sooner than it settles.
+/// Outlives a client disconnect: the response ends a write sooner than the settle time would.
 async fn without_its_client(
     sending: impl Future<Output = Result<Response<ResponseBody>, Failure>> + Send + 'static,
 ) -> Result<Response<ResponseBody>, Failure> {
@@ -276,7 +269,7 @@ async fn without_its_client(
     sent.unwrap_or_else(|error| Err(Failure::Broken(error.to_string())))
 }
 
-/// A client that waits for a word before it sends its body is not asked for it.
+/// Drains a refused body. Skips `Expect` requests, where reading would send `100 Continue`.
 fn read_leftover(head: &Parts, mut body: Incoming) {
     if head.headers.contains_key(EXPECT) {
         return;
@@ -292,7 +285,6 @@ fn read_leftover(head: &Parts, mut body: Incoming) {
     })));
 }
 
-/// What the fence says, as a problem.
 fn refused(refused: Refused) -> Problem {
     let detail = refused.to_string();
     let problem = match &refused {
@@ -319,7 +311,7 @@ fn refused(refused: Refused) -> Problem {
     }
 }
 
-/// What went wrong on the way to the upstream and back, and what became of the request there.
+/// Describes an upstream failure, and whether the request may have taken effect.
 fn failed(failure: Failure, exchange: &Exchange) -> Problem {
     let fate = match (exchange.has_begun(), exchange.is_write()) {
         (false, _) => "nothing was sent to it",

@@ -1,5 +1,4 @@
-//! Headers on their way through: what belongs to one hop stays there, and what says who is who is
-//! said by the proxy.
+//! Rewrites headers: strips hop-by-hop ones, and replaces those that a client could forge.
 
 use crate::fencing::{Fencing, MODE, RESOURCE, TOKEN};
 use crate::problem::Problem;
@@ -9,8 +8,7 @@ use hyper::header::{
 use leasehold_client::fencing_resource;
 use std::net::IpAddr;
 
-/// Of one connection, whatever its Connection header says (RFC 9110, 7.6.1, and what was in use
-/// before it). Framing is made anew by whoever writes the message.
+/// Always hop-by-hop (RFC 9110, 7.6.1, and older practice). hyper frames each message anew.
 const HOP_BY_HOP: [&str; 10] = [
     "connection",
     "http2-settings",
@@ -24,7 +22,7 @@ const HOP_BY_HOP: [&str; 10] = [
     "upgrade",
 ];
 
-/// Say who the client is, or what it really wants: behind a proxy these are the proxy's to say.
+/// These override the client's identity, URL or method, so only the proxy may set them.
 const FORGEABLE: [&str; 8] = [
     "forwarded",
     "x-real-ip",
@@ -37,8 +35,8 @@ const FORGEABLE: [&str; 8] = [
 ];
 const FORGEABLE_PREFIXES: [&str; 3] = ["x-forwarded-", "fencing-", "leasehold-"];
 
-/// Without one of these a write is another write: a part becomes the whole, a condition falls, a
-/// `MOVE` overwrites what it was not to.
+/// Stripping one of these changes what a write does: a part becomes the whole, a condition is lost,
+/// or a `MOVE` overwrites.
 const MEANT: [&str; 9] = [
     "authorization",
     "cookie",
@@ -52,16 +50,15 @@ const MEANT: [&str; 9] = [
 ];
 const MEANT_PREFIXES: [&str; 3] = ["content-", "if-", "fencing-"];
 
-/// What the proxy knows of the other side.
 #[derive(Debug)]
 pub(crate) struct Forwarded<'a> {
     pub(crate) client: IpAddr,
     pub(crate) host: &'a HeaderValue,
-    /// What the fence has let through.
+    /// The token that the fence admitted.
     pub(crate) fencing: Option<&'a Fencing>,
 }
 
-/// Refuses a write whose `Connection` would take off what makes it the write that it is.
+/// Refuses a write whose `Connection` header would strip one of [`MEANT`].
 pub(crate) fn check_connection(headers: &HeaderMap) -> Result<(), Problem> {
     let meant = |name: &str| {
         MEANT.contains(&name) || MEANT_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
@@ -73,7 +70,6 @@ pub(crate) fn check_connection(headers: &HeaderMap) -> Result<(), Problem> {
     })
 }
 
-/// Makes the headers of a request those that the upstream gets.
 pub(crate) fn to_upstream(headers: &mut HeaderMap, seen: &Forwarded<'_>) {
     strip(headers);
     for name in [EXPECT, CONTENT_LENGTH, HOST] {
@@ -94,8 +90,7 @@ pub(crate) fn to_upstream(headers: &mut HeaderMap, seen: &Forwarded<'_>) {
     }
 }
 
-/// Makes the headers of an answer those that the client gets. `length` is whether its
-/// Content-Length says something that the body itself does not.
+/// `length` keeps `Content-Length`, for responses without a body (HEAD, 304).
 pub(crate) fn to_client(headers: &mut HeaderMap, length: bool) {
     strip(headers);
     let declared = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
@@ -127,7 +122,6 @@ fn with_dashes(name: &str) -> String {
     name.replace('_', "-")
 }
 
-/// Names that are no header names name nothing.
 fn named_in_connection(headers: &HeaderMap) -> Vec<String> {
     let lists = headers.get_all(CONNECTION).iter().filter_map(|value| value.to_str().ok());
     let names = lists.flat_map(|list| list.split(','));

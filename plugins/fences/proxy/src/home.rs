@@ -1,4 +1,4 @@
-//! The data directory: who this proxy is, across restarts, and the fence's file.
+//! The data directory: the proxy's identity across restarts, and the fence's file.
 
 use crate::start_error::StartError;
 use std::fs::{self, File, TryLockError};
@@ -16,45 +16,41 @@ const PLACE: &str = "place";
 const TENURE: &str = "tenure";
 const CLUSTER: &str = "cluster";
 const FENCE: &str = "fence.redb";
-/// What is not there before a start has the file of the fence.
+/// Files that exist only once a start has created the fence's file.
 const FROM_LATER: [&str; 5] = [FENCE, PLACE, LOCK, REQUEST_ID, TENURE];
 /// Locked by the process that works on the directory.
 const IN_USE: &str = "in-use";
-/// A line is short; a larger file is another file.
+/// A larger file is not ours.
 const LINE_BYTES_MAX: u64 = 4096;
-/// Behind a request whose grant nobody has used.
+/// Marks a request whose grant no process used.
 const UNUSED: &str = "unused";
 
-/// A request for the lock, as it has to be repeated: with other times it is another one.
+/// A request for the lock. A repeat must use the same times, or the service refuses the id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LastRequest {
     pub(crate) id: String,
     pub(crate) ttl: Duration,
     pub(crate) settle: Duration,
-    /// Whoever made it heard of no grant, and has ended since or made another one.
+    /// The requester never received a grant.
     pub(crate) unused: bool,
 }
 
-/// A data directory with a name, for one process alone.
+/// A data directory, locked for one process.
 #[derive(Debug, Clone)]
 pub struct Home {
     dir: PathBuf,
     client_id: String,
     new: bool,
-    /// Until the last clone is gone.
+    /// Holds the file lock until the last clone is dropped.
     _in_use: Arc<File>,
 }
 
 impl Home {
-    /// Makes the directory and its name if they are not there. `label` is for people, and the name
-    /// goes on with something that no other directory has.
-    ///
-    /// # Errors
-    /// [`StartError::Held`] if another process works on the directory, and [`StartError::Home`],
-    /// which names the file.
+    /// Opens or creates the directory. A new client id is `label` plus a unique suffix. Fails with
+    /// [`StartError::Held`] if another process uses the directory.
     pub fn open(dir: &Path, label: &str) -> Result<Self, StartError> {
         fs::create_dir_all(dir).map_err(|error| StartError::Home(named(dir, &error)))?;
-        // Before anything is written: of two that start at once only one gives the name.
+        // Lock first, so that only one of two concurrent starts writes the client id.
         let in_use = claim(dir)?;
         Self::claimed(dir, label, in_use).map_err(StartError::Home)
     }
@@ -63,7 +59,7 @@ impl Home {
         let path = dir.join(CLIENT_ID);
         let known = read(&path)?;
         let place = fence_identity(dir)?;
-        // Left by a start that came to nothing before it had made the file of the fence.
+        // An earlier start failed before it created the fence's file.
         let bare = FROM_LATER.iter().all(|file| !dir.join(file).exists());
         let in_place = bare || (place.is_some() && read(&dir.join(PLACE))? == place);
         let new = known.is_none() || (in_place && read(&dir.join(TENURE))?.is_none());
@@ -86,7 +82,7 @@ impl Home {
         Ok(Self { dir: dir.to_owned(), client_id, new, _in_use: Arc::new(in_use) })
     }
 
-    /// The fence has its file here now.
+    /// Lets later starts tell the fence's file from a copy.
     pub(crate) fn record_fence_identity(&self) -> io::Result<()> {
         match fence_identity(&self.dir)? {
             Some(place) => write(&self.dir.join(PLACE), &place),
@@ -94,19 +90,19 @@ impl Home {
         }
     }
 
-    /// Under which the service knows the proxy on this directory, after every restart.
+    /// The proxy's client id, stable across restarts.
     #[must_use]
     pub fn client_id(&self) -> &str {
         &self.client_id
     }
 
-    /// Where it is.
+    /// The directory's path.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// Whether no proxy has stood before an upstream with it.
+    /// Whether no proxy had served from this directory when it was opened.
     pub(crate) fn is_new(&self) -> bool {
         self.new
     }
@@ -115,7 +111,6 @@ impl Home {
         self.dir.join(FENCE)
     }
 
-    /// The request for the lock that was made last.
     pub(crate) fn last_request(&self) -> io::Result<Option<LastRequest>> {
         let path = self.dir.join(REQUEST_ID);
         let Some(text) = read(&path)? else { return Ok(None) };
@@ -137,7 +132,7 @@ impl Home {
         }))
     }
 
-    /// Remembers a request before it is made.
+    /// Call this before sending the request.
     pub(crate) fn set_last_request(&self, request: &LastRequest) -> io::Result<()> {
         let mut text =
             format!("{} {} {}", request.id, request.ttl.as_millis(), request.settle.as_millis());
@@ -147,14 +142,14 @@ impl Home {
         write(&self.dir.join(REQUEST_ID), &text)
     }
 
-    /// Nothing of the last request is left to be found: the next start asks anew.
+    /// Records that the last request left no grant behind.
     pub(crate) fn forget(&self) {
         if let Err(error) = self.forget_last_request() {
             tracing::warn!(%error, "the next start looks for a grant that is not there");
         }
     }
 
-    /// Nobody goes on under the grant of this request, if it gets one.
+    /// Records that no process will use this request's grant, should it get one.
     pub(crate) fn disown(&self, request: LastRequest) {
         if let Err(error) = self.set_last_request(&LastRequest { unused: true, ..request }) {
             tracing::warn!(%error, "the next start takes a grant of this one for one in use");
@@ -169,22 +164,21 @@ impl Home {
         }
     }
 
-    /// The lock that this directory is for, once one is.
+    /// The lock that this directory is bound to.
     pub(crate) fn lock(&self) -> io::Result<Option<String>> {
         read(&self.dir.join(LOCK))
     }
 
-    /// The tokens in it are those that one upstream has seen.
     pub(crate) fn set_lock(&self, lock: &str) -> io::Result<()> {
         write(&self.dir.join(LOCK), lock)
     }
 
-    /// Tokens below this one may have been overtaken behind the back of this directory.
+    /// Tokens below this may have been overtaken through another directory.
     pub(crate) fn suspect_below(&self) -> io::Result<u64> {
         token(&self.dir.join(SUSPECT_BELOW))
     }
 
-    /// The grant of the lock under which this directory was used last; 0 if none is known.
+    /// The token of the lock grant under which this directory last served; 0 if none.
     pub(crate) fn last_tenure(&self) -> io::Result<u64> {
         token(&self.dir.join(TENURE))
     }
@@ -193,7 +187,7 @@ impl Home {
         write(&self.dir.join(TENURE), &token.to_string())
     }
 
-    /// The service that the grant of that tenure was of, once one is known.
+    /// The id of the cluster that issued that grant.
     pub(crate) fn cluster(&self) -> io::Result<Option<String>> {
         read(&self.dir.join(CLUSTER))
     }
@@ -202,8 +196,7 @@ impl Home {
         write(&self.dir.join(CLUSTER), cluster)
     }
 
-    /// Remembers it for all later starts, beside what was suspect before: it never goes down, since
-    /// a service that gives out lower tokens says nothing about higher ones.
+    /// Raises the stored bound. It never falls: a new service may issue lower tokens.
     pub(crate) fn suspect_also_below(&self, token: u64) -> io::Result<()> {
         if token <= self.suspect_below()? {
             return Ok(());
@@ -212,7 +205,6 @@ impl Home {
     }
 }
 
-/// The directory for this process, or who has it.
 fn claim(dir: &Path) -> Result<File, StartError> {
     let path = dir.join(IN_USE);
     let failed = |error| StartError::Home(named(&path, &error));
@@ -228,14 +220,14 @@ fn claim(dir: &Path) -> Result<File, StartError> {
     }
 }
 
-/// What tells the file of the fence from a copy of it; nothing if there is none.
+/// The inode and creation time of the fence's file, if it exists. A copy has others.
 fn fence_identity(dir: &Path) -> io::Result<Option<String>> {
     let path = dir.join(FENCE);
     match fs::metadata(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(named(&path, &error)),
         Ok(meta) => {
-            // Not every file system knows it, but one that does goes on knowing it.
+            // Some file systems lack a creation time, but consistently so.
             let made = meta.created().ok().and_then(|made| made.duration_since(UNIX_EPOCH).ok());
             Ok(Some(format!("{} {}", meta.ino(), made.unwrap_or_default().as_nanos())))
         }
@@ -262,7 +254,6 @@ fn read(path: &Path) -> io::Result<Option<String>> {
     Ok(Some(text.to_owned()))
 }
 
-/// Whole or not at all, also when the machine stops on the way.
 fn write(path: &Path, text: &str) -> io::Result<()> {
     leasehold_util::durable::write_line(path, &path.with_extension("new"), text)
         .map_err(|error| named(path, &error))
@@ -304,7 +295,7 @@ mod tests {
         );
         let written = fs::read_to_string(dir.path().join(CLIENT_ID)).expect("it is there");
         assert_eq!(written.trim(), home.client_id());
-        // Whoever speaks for it keeps it.
+        // A clone keeps the lock.
         let clone = home.clone();
         drop(home);
         assert!(Home::open(dir.path(), "me").is_err());
@@ -330,7 +321,7 @@ mod tests {
         assert_eq!(known(), (true, name.clone()));
         open().set_last_tenure(7).expect("written");
         assert_eq!(known(), (false, name.clone()));
-        // Under another name first, so that the copy cannot get the same place.
+        // Copy, then rename, so that the inode cannot be reused.
         fs::copy(&fence, dir.path().join("copy")).expect("copied");
         fs::rename(dir.path().join("copy"), &fence).expect("renamed");
         let copy = open();
@@ -348,14 +339,14 @@ mod tests {
         let name = Home::open(dir.path(), "me").expect("a home").client_id().to_owned();
         let home = Home::open(dir.path(), "me").expect("a home");
         assert_eq!((home.is_new(), home.client_id()), (true, &*name));
-        // Nor is what was left after the fence had its file.
+        // The same after the fence's file was created.
         fs::write(dir.path().join(FENCE), "").expect("written");
         home.record_fence_identity().expect("written");
         drop(home);
         let home = Home::open(dir.path(), "me").expect("a home");
         assert_eq!((home.is_new(), home.client_id()), (true, &*name));
         drop(home);
-        // A file of a fence that is not known to be its own is another matter.
+        // A fence file without a recorded identity counts as a copy.
         fs::remove_file(dir.path().join(PLACE)).expect("removed");
         let home = Home::open(dir.path(), "me").expect("a home");
         assert!(!home.is_new() && home.client_id() != name);

@@ -1,8 +1,7 @@
-//! What the proxy counts, for Prometheus.
+//! The proxy's Prometheus metrics.
 //!
-//! Every combination of labels is there from the start: a counter that is born at one hides its
-//! first event. Times are in seconds and sizes in bytes. What the fence counts by itself is taken
-//! over when somebody asks.
+//! Every series exists from the start, since a counter born at one hides its first event. The
+//! fence's own statistics are copied at each scrape.
 
 use crate::problem::Code;
 use crate::settings::{Bound, Limits};
@@ -17,10 +16,10 @@ use std::sync::Arc;
 /// From a millisecond to a minute.
 const SECONDS: [f64; 10] = [0.001, 0.0025, 0.005, 0.01, 0.05, 0.1, 0.5, 2.5, 10.0, 60.0];
 
-/// The outcome of a request that is none of the codes.
+/// The outcome of a request that was not refused.
 const PASSED: &str = "passed";
 
-/// What comes of a check.
+/// The verdict of a successful token check.
 const GOOD: &str = "good";
 const VERDICTS: [&str; 4] =
     [GOOD, Code::StaleToken.as_str(), Code::UnknownToken.as_str(), Code::CheckUnavailable.as_str()];
@@ -37,11 +36,10 @@ pub(crate) struct Metrics {
     durations: Histogram,
     ready: IntGauge,
     fence: FenceMetrics,
-    /// One scrape at a time takes over what the fence has counted.
+    /// Serialises the copying of the fence's statistics.
     scrape: Mutex<()>,
 }
 
-/// What the fence says of itself.
 #[derive(Debug)]
 struct FenceMetrics {
     in_flight: IntGauge,
@@ -57,8 +55,6 @@ struct FenceMetrics {
 }
 
 impl Metrics {
-    /// # Errors
-    /// None is known: the names are fixed.
     pub(crate) fn new(limits: &Limits) -> Result<Arc<Self>, prometheus::Error> {
         let registry = Registry::new();
         let make = Maker(&registry);
@@ -112,7 +108,7 @@ impl Metrics {
         self.requests.with_label_values(&[outcome]).inc();
     }
 
-    /// What the service said of a token, or why it could not be asked.
+    /// Counts the verdict of a token check.
     pub(crate) fn checked(&self, refused: Option<Code>) {
         let verdict = refused.map_or(GOOD, Code::as_str);
         self.checks.with_label_values(&[verdict]).inc();
@@ -135,13 +131,12 @@ impl Metrics {
         GaugeGuard::new(&self.settling)
     }
 
-    /// Everything in the text format.
     pub(crate) fn text(&self, ready: bool, fence: &Stats) -> Vec<u8> {
         let _one = self.scrape.lock();
         self.ready.set(i64::from(ready));
         self.fence.take_over(fence);
         let mut text = Vec::new();
-        // The default registry has what the process around the proxy counts.
+        // The default registry holds the metrics of the process.
         let families = [self.registry.gather(), prometheus::gather()].concat();
         // Writing to memory does not fail.
         let _ = TextEncoder::new().encode(&families, &mut text);
@@ -199,7 +194,7 @@ impl FenceMetrics {
     fn take_over(&self, stats: &Stats) {
         let gauge = |gauge: &IntGauge, now: u64| gauge.set(i64::try_from(now).unwrap_or(i64::MAX));
         gauge(&self.in_flight, stats.in_flight);
-        // Not 0 before it is over.
+        // Round up, so that 0 means over.
         let begun = u64::from(stats.held_for.subsec_nanos() > 0);
         gauge(&self.held, stats.held_for.as_secs().saturating_add(begun));
         gauge(&self.waiting, stats.waiting);
@@ -218,7 +213,7 @@ impl FenceMetrics {
     }
 }
 
-/// Why the fence refuses, by the code of the answer.
+/// The fence's refusals by problem code.
 fn refusals(stats: &Stats) -> [(&'static str, u64); 5] {
     [
         (Code::StaleToken.as_str(), stats.stale),
@@ -229,7 +224,7 @@ fn refusals(stats: &Stats) -> [(&'static str, u64); 5] {
     ]
 }
 
-/// How much is allowed. One metric for each unit, as nobody can add up seconds and bytes.
+/// Exports the limits, one metric per unit.
 fn bounds(make: Maker<'_>, limits: &Limits) -> prometheus::Result<()> {
     let of = |name: &str, help: &str| make.gauges(name, help, &["of"]);
     let seconds: GaugeVec = of("leasehold_fence_proxy_bound_seconds", "How long things may take.")?;

@@ -18,11 +18,9 @@ use tokio::time::sleep;
 const CONNECTIONS_MAX: usize = 32;
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Answers until it is dropped.
 pub(crate) async fn serve(listener: TcpListener, handler: Arc<Handler>) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
-        // Never closed.
         let place = Arc::clone(&permits).acquire_owned().await;
         let Ok((stream, _)) = listener.accept().await else {
             sleep(Duration::from_millis(50)).await;
@@ -36,7 +34,7 @@ pub(crate) async fn serve(listener: TcpListener, handler: Arc<Handler>) {
             });
             let mut http = Builder::new();
             http.timer(TokioTimer::new()).header_read_timeout(PATIENCE);
-            // Whoever asks may go away.
+            // A client may disconnect at any time.
             let _ = http.serve_connection(TokioIo::new(stream), service).await;
             drop(place);
         }));

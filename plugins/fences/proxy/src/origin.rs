@@ -1,4 +1,4 @@
-//! Where a request goes, by its request line and Host alone, and what cannot be passed on.
+//! Validates the request line, `Host` and framing.
 
 use crate::problem::{Code, Problem};
 use hyper::header::{EXPECT, HOST, HeaderMap, HeaderValue, TRANSFER_ENCODING, UPGRADE};
@@ -14,7 +14,7 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
-    /// Reads them, and refuses what two readers could take for two different requests.
+    /// Refuses a request that two parsers could read differently.
     pub(crate) fn of(head: &Parts, upstream: &str) -> Result<Self, Problem> {
         if head.method == Method::CONNECT {
             return Err(Problem::new(Code::NotSupported, "CONNECT: a tunnel cannot be fenced"));
@@ -37,8 +37,8 @@ impl Origin {
     }
 }
 
-/// A body is framed anew, which only works for framing that is understood, and that the upstream
-/// cannot find in another spelling: to some servers `_` and `-` are the same.
+/// Accepts only framing that the proxy can redo. Some servers treat `_` as `-`, so those spellings
+/// are refused.
 fn check_framing(headers: &HeaderMap) -> Result<(), Problem> {
     let mut codings = headers.get_all(TRANSFER_ENCODING).iter();
     let coding = codings.next();
@@ -58,7 +58,7 @@ fn check_framing(headers: &HeaderMap) -> Result<(), Problem> {
     Ok(())
 }
 
-/// The absolute form becomes the form that servers know.
+/// Converts the absolute form to the origin form.
 fn target(uri: &Uri) -> Result<Uri, Problem> {
     if !matches!(uri.scheme_str(), None | Some("http" | "https")) {
         return Err(Problem::new(Code::InvalidRequest, "the request line names another protocol"));
@@ -68,7 +68,7 @@ fn target(uri: &Uri) -> Result<Uri, Problem> {
     path.parse().map_err(|_| Problem::new(Code::InvalidRequest, "the request line names no path"))
 }
 
-/// A host in the request line counts before the header (RFC 9112, 3.2.2).
+/// A host in the request line overrides the header (RFC 9112, 3.2.2).
 fn host(head: &Parts, upstream: &str) -> Result<HeaderValue, Problem> {
     let wrong = |why: &str| Problem::invalid("Host", why);
     let mut hosts = head.headers.get_all(HOST).iter();

@@ -1,4 +1,4 @@
-//! Paths as the upstream will read them: only those that everybody reads in the same way.
+//! Parses paths, and refuses those that servers read in different ways.
 
 use percent_encoding::percent_decode_str;
 
@@ -41,7 +41,7 @@ fn segment(encoded: &str) -> Result<String, Ambiguous> {
     if decoded.chars().any(char::is_control) {
         return Err("it has a control character");
     }
-    // Some cut a segment at its parameters before they look for dots.
+    // Some servers strip parameters before they resolve dot segments.
     if matches!(decoded.split(';').next(), Some("." | ".." | "")) {
         return Err("it has a dot segment");
     }

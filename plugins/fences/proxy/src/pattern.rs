@@ -1,14 +1,13 @@
 //! Patterns of paths, and the resource that each path belongs to.
 //!
-//! `/invoices/{id}=invoice/{id}` binds every path with one segment behind `/invoices/` to the
-//! resource `invoice/` and that segment. `*` is any one segment, `**` at the end is everything
-//! from there on, itself included. A path that no pattern matches belongs to whoever the nearest
-//! path above it belongs to.
+//! `/invoices/{id}=invoice/{id}` binds `/invoices/42` to the resource `invoice/42`. `*` matches one
+//! segment. A final `**` matches zero or more. An unmatched path belongs to the resource of its
+//! nearest matched ancestor.
 
 use crate::paths::Path;
 use std::collections::BTreeMap;
 
-/// One `--protect`.
+/// One `--protect` pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pattern {
     segments: Vec<Segment>,
@@ -30,7 +29,7 @@ enum Piece {
     Name(String),
 }
 
-/// What a pattern says about a path.
+/// How a pattern protects a path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Match {
     No,
@@ -40,7 +39,7 @@ pub(crate) enum Match {
     Of(String),
 }
 
-/// What a pattern says about the paths below another one.
+/// How a pattern protects the descendants of a path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Reach {
     No,
@@ -72,10 +71,7 @@ impl Pattern {
         Self { segments: Vec::new(), rest: true, resource: None }
     }
 
-    /// Reads `PATTERN` or `PATTERN=RESOURCE`.
-    ///
-    /// # Errors
-    /// Says what is wrong with it, for people.
+    /// Parses `PATTERN` or `PATTERN=RESOURCE`.
     pub fn parse(text: &str) -> Result<Self, String> {
         let wrong = |why: &str| format!("`{text}`: {why}");
         let (path, resource) = match text.split_once('=') {
@@ -96,7 +92,7 @@ impl Pattern {
         Ok(pattern)
     }
 
-    /// Whether it says to which resource a path belongs.
+    /// Whether it names a resource.
     pub(crate) fn binds(&self) -> bool {
         self.resource.is_some()
     }
@@ -122,8 +118,8 @@ impl Pattern {
         }
     }
 
-    /// What it says about a path with more segments than its own: what lies below a path belongs
-    /// to whoever the path belongs to, since storage may make a collection of it.
+    /// Matches an ancestor of `path`. Storage may turn any path into a collection, so descendants
+    /// share its resource.
     pub(crate) fn covers(&self, path: &Path) -> Match {
         match path.0.get(..self.segments.len()) {
             Some(own) if own.len() < path.0.len() => self.matches(&Path(own.to_vec())),
@@ -131,7 +127,7 @@ impl Pattern {
         }
     }
 
-    /// What it says about some path below `path`: what changes a collection changes that as well.
+    /// Matches descendants of `path`, which a write to a collection can change.
     pub(crate) fn reaches_below(&self, path: &Path) -> Reach {
         let longer = self.segments.len() > path.0.len() || self.rest;
         let both = || self.segments.iter().zip(&path.0);
@@ -154,13 +150,13 @@ impl Pattern {
         self.segments.len()
     }
 
-    /// Whether it matches all that lies below a path that it matches.
+    /// Whether it ends in `**`.
     pub(crate) fn takes_the_rest(&self) -> bool {
         self.rest
     }
 
-    /// Whether every path that another one matches or covers is one that this one matches, or
-    /// covers from as near.
+    /// Whether this pattern shadows `other`: it matches or covers all its paths at least as
+    /// closely.
     pub(crate) fn takes_all_of(&self, other: &Self) -> bool {
         let longer = other.segments.len() > self.segments.len() || other.rest;
         let mut both = self.segments.iter().zip(&other.segments);
@@ -235,7 +231,7 @@ fn is_name(name: &str) -> bool {
 fn filled(pieces: &[Piece], names: &BTreeMap<&str, &str>) -> String {
     let one = |piece: &'_ Piece| match piece {
         Piece::Text(text) => text.clone(),
-        // Every name stands in the path: that was checked when the pattern was read.
+        // `check_names` ensures that the path has every name.
         Piece::Name(name) => names.get(name.as_str()).copied().unwrap_or_default().to_owned(),
     };
     pieces.iter().map(one).collect()
@@ -316,7 +312,7 @@ mod tests {
         let invoice = "/invoices/{id}=invoice/{id}";
         assert_eq!(covers(invoice, "/invoices/42/x/y"), resource("invoice/42"));
         assert_eq!(covers("/a/*", "/a/b/c"), Match::Yes);
-        // Not itself, and nothing beside it.
+        // Neither the path itself, nor ancestors, nor other trees.
         for path in ["/invoices/42", "/invoices", "/", "/orders/42/x"] {
             assert_eq!(covers(invoice, path), Match::No, "{path}");
         }

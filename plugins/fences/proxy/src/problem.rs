@@ -1,4 +1,4 @@
-//! What the proxy itself answers: RFC 9457, in the same shape as the service, with codes of its own.
+//! The proxy's error responses: RFC 9457 in the service's shape, with its own codes.
 
 use bytes::Bytes;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue, RETRY_AFTER};
@@ -8,17 +8,17 @@ use std::time::Duration;
 
 macro_rules! codes {
     ($($(#[doc = $doc:literal])+ $name:ident = $text:literal, $status:literal, $title:literal;)+) => {
-        /// What programs switch on.
+        /// The machine-readable error code.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         pub enum Code {
             $($(#[doc = $doc])+ $name),+
         }
 
         impl Code {
-            /// All of them.
+            /// All codes.
             pub const ALL: &'static [Self] = &[$(Self::$name),+];
 
-            /// As it stands in an answer.
+            /// The code as it appears in a response.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self {
@@ -26,7 +26,7 @@ macro_rules! codes {
                 }
             }
 
-            /// The status of an answer with it.
+            /// The HTTP status.
             #[must_use]
             pub const fn status(self) -> u16 {
                 match self {
@@ -44,16 +44,15 @@ macro_rules! codes {
 }
 
 codes! {
-    /// The token is lower than one that was shown for this resource.
+    /// The resource has seen a higher token.
     StaleToken = "stale_token", 412, "A newer holder has been here";
-    /// Each token passes once, and this one has.
+    /// Strict mode: the token has passed before.
     TokenUsed = "token_used", 412, "The token was used already";
-    /// The service knows no exclusive grant of this resource with this token, or not whether it is
-    /// the newest.
+    /// The service cannot confirm the token as the resource's newest exclusive grant.
     UnknownToken = "unknown_token", 412, "No exclusive grant with this token is known";
     /// A write on a protected path without resource and token.
     TokenRequired = "token_required", 428, "A fencing token is required";
-    /// A request that cannot be understood, or could be understood in two ways.
+    /// A malformed or ambiguous request.
     InvalidRequest = "invalid_request", 400, "The request is not valid";
     /// A path that the upstream may read as another one.
     AmbiguousPath = "ambiguous_path", 400, "The path can be read in two ways";
@@ -63,13 +62,13 @@ codes! {
     WrongResource = "wrong_resource", 403, "The path belongs to another resource";
     /// The client was silent in the middle of its request.
     RequestTimeout = "request_timeout", 408, "The request did not arrive in time";
-    /// An `Expect` that is none of ours.
+    /// An unsupported `Expect` header.
     ExpectationFailed = "expectation_failed", 417, "The expectation cannot be met";
-    /// CONNECT, Upgrade: nothing that could be fenced.
+    /// CONNECT or Upgrade, which cannot be fenced.
     NotSupported = "not_supported", 501, "The proxy does not do this";
     /// An older write was still in flight when the wait was over.
     OlderInFlight = "older_in_flight", 503, "An older write is in flight";
-    /// Too many wait already.
+    /// Too many requests are waiting or in flight.
     Overloaded = "overloaded", 503, "Too many requests at once";
     /// The proxy does not hold its own lock at the moment.
     NotReady = "not_ready", 503, "The proxy may not write at the moment";
@@ -77,7 +76,7 @@ codes! {
     CheckUnavailable = "check_unavailable", 503, "The token could not be checked";
     /// The highest token could not be made durable.
     StorageFailed = "storage_failed", 503, "The token could not be recorded";
-    /// No usable answer of the upstream.
+    /// The upstream sent no usable response.
     UpstreamFailed = "upstream_failed", 502, "The upstream failed";
     /// The upstream did not answer in time.
     UpstreamTimeout = "upstream_timeout", 504, "The upstream did not answer in time";
@@ -86,13 +85,13 @@ codes! {
 /// What went wrong with one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// What programs switch on.
+    /// The machine-readable error code.
     pub code: Code,
-    /// What happened this time, for people.
+    /// The human-readable explanation.
     pub detail: String,
-    /// The resource that was named.
+    /// The request's resource.
     pub resource: Option<String>,
-    /// The token that was shown.
+    /// The request's token.
     pub token: Option<u64>,
     /// The highest token that is known for the resource.
     pub highest_token: Option<u64>,
@@ -117,7 +116,7 @@ impl Problem {
         }
     }
 
-    /// A header that is wrong, and what would be right.
+    /// An invalid header.
     #[must_use]
     pub fn invalid(field: &'static str, detail: impl Into<String>) -> Self {
         Self { field: Some(field), ..Self::new(Code::InvalidRequest, detail) }
@@ -132,7 +131,7 @@ impl Problem {
         Self { highest_token, ..Self::about(Code::StaleToken, resource, token, detail) }
     }
 
-    /// A token that is older than the one that all resources share which have none of their own.
+    /// A token below the floor that folded resources share.
     #[must_use]
     pub fn below_floor(resource: &str, token: u64, floor: u64) -> Self {
         let detail = format!(
@@ -155,7 +154,7 @@ impl Problem {
         self
     }
 
-    /// A newer token while none passes, whatever the resource.
+    /// A newer token during the wait after an unclean takeover.
     #[must_use]
     pub fn on_hold(resource: &str, token: u64, left: Duration) -> Self {
         let detail = format!(
@@ -167,24 +166,24 @@ impl Problem {
         Self::about(Code::OlderInFlight, resource, token, detail)
     }
 
-    /// A problem with what was shown.
+    /// A problem with a resource and token.
     #[must_use]
     pub fn about(code: Code, resource: &str, token: u64, detail: impl Into<String>) -> Self {
         Self { resource: Some(resource.to_owned()), token: Some(token), ..Self::new(code, detail) }
     }
 
-    /// The same, with the advice to come again.
+    /// Adds `Retry-After`.
     #[must_use]
     pub fn retry_after(mut self, after: Duration) -> Self {
         self.retry_after = Some(after);
         self
     }
 
-    /// The answer. `trace_id` finds the request in logs.
+    /// Renders the response. `trace_id` identifies the request in logs.
     #[must_use]
     pub fn answer(&self, trace_id: &str) -> Response<Bytes> {
         let mut body = serde_json::to_vec(&Shape::of(self, trace_id)).unwrap_or_default();
-        // So that in a terminal the next line begins as one.
+        // Ends the line in a terminal.
         body.push(b'\n');
         let mut answer = Response::new(Bytes::from(body));
         *answer.status_mut() =
@@ -199,7 +198,7 @@ impl Problem {
     }
 }
 
-/// The header knows only whole seconds, and too early is of no use.
+/// Rounds up, since an early retry is useless.
 fn whole_seconds(after: Duration) -> u64 {
     after.as_secs() + u64::from(after.subsec_nanos() > 0)
 }

@@ -1,4 +1,4 @@
-//! A whole life: starts the parts in order, waits, and stops them in the other order.
+//! Starts the parts of the proxy in order, and stops them in reverse.
 
 use crate::checks::Checks;
 use crate::gate::Gate;
@@ -26,10 +26,10 @@ use tokio::time::{Instant, timeout_at};
 /// Leaves room for a prefix in a resource name of 512 bytes.
 const UPSTREAM_NAME_BYTES_MAX: usize = 494;
 
-/// How much of its lock's TTL a proxy needs to cut what is under way.
+/// Writes are cut when only this fraction (1/n) of the lock's TTL is left.
 const MARGIN_SHARE: u32 = 5;
 
-/// A proxy that answers.
+/// A running proxy.
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
@@ -44,28 +44,20 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Looks at what can be wrong with the settings, so that a start with such leaves nothing
-    /// behind.
-    ///
-    /// # Errors
-    /// [`StartError::Setting`] says what to change.
+    /// Validates the settings. Call it before creating the data directory.
     pub fn check(settings: &Settings) -> Result<(), StartError> {
         lock_of(settings)?;
         settings.limits.check().map_err(StartError::Setting)
     }
 
-    /// Starts it on a data directory, under the name that the directory has. `client` speaks to
-    /// the service under that name.
-    ///
-    /// # Errors
-    /// [`StartError::Held`] if another proxy stands before the upstream.
+    /// Starts the proxy. `client` must use the client id of `home`. Fails with [`StartError::Held`]
+    /// if another proxy serves the upstream.
     pub async fn start(settings: Settings, home: Home, client: Client) -> Result<Self, StartError> {
         let limits = settings.limits.clone();
         let lock = lock_of(&settings)?;
         let tls = tls::config(settings.upstream_ca.as_ref()).map_err(StartError::Setting)?;
         let metrics = Metrics::new(&limits);
         let metrics = metrics.map_err(|error| StartError::Setting(error.to_string()))?;
-        // Whoever has the file is the only process on this directory.
         let fence = open(&home, &limits)?;
         home.record_fence_identity().map_err(StartError::Home)?;
         let lock = UpstreamLock {
@@ -119,7 +111,7 @@ impl Proxy {
     ) -> Self {
         let (stop, stopping) = watch::channel(false);
         let (part, parting) = oneshot::channel();
-        // Before the door opens, so that the first request is not refused.
+        // Open the gate before accepting, so that the first request is not refused.
         handler.gate.open(guard.belief());
         let bound = |listener: &TcpListener| listener.local_addr().ok();
         let keeper = lock.clone().keep(guard, Arc::clone(&handler), parting);
@@ -137,13 +129,13 @@ impl Proxy {
         }
     }
 
-    /// Where clients come in.
+    /// The address for clients.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Where health and metrics are.
+    /// The address for health and metrics.
     #[must_use]
     pub fn ops_address(&self) -> Option<SocketAddr> {
         self.ops_address
@@ -155,15 +147,13 @@ impl Proxy {
         &self.lock.resource
     }
 
-    /// Lets what is under way end, and gives the lock back. What does not end in time makes this
-    /// stop an unclean one: the lock ends by itself, and whoever comes next waits before a newer
-    /// token passes.
+    /// Drains and releases the lock. If the drain times out, the lock is left to expire and the
+    /// next start waits.
     pub async fn stop(self) -> Stopped {
         let ends = Instant::now() + self.handler.limits.drain;
         self.stop.send_replace(true);
         let drained = self.accept.await.unwrap_or(false);
-        // Their clients are gone, and they are not. What this does not see the end of, the fence
-        // tells of when it is closed.
+        // Writes can outlive their clients. Closing the fence reports any that remain.
         let _ = timeout_at(ends, self.handler.drain_writes()).await;
         drop(self.part);
         let guard = self.keeper.await.ok().flatten();
@@ -184,7 +174,7 @@ impl Proxy {
                 Stopped::Untold
             }
             (closed, guard) => {
-                // Given back, it would say that nothing is in flight.
+                // Writes may still be in flight, so let the lock expire.
                 drop(guard.map(Guard::into_grant));
                 unclean(closed)
             }
@@ -192,7 +182,6 @@ impl Proxy {
     }
 }
 
-/// What the fence says of a stop that was none in order.
 fn unclean(closed: Result<(), CloseError>) -> Stopped {
     match closed {
         Err(CloseError::Unclean { in_flight: 0 }) => Stopped::Settling,
@@ -209,17 +198,14 @@ fn unclean(closed: Result<(), CloseError>) -> Stopped {
 pub enum Stopped {
     /// Nothing is in flight.
     Clean,
-    /// Of this process nothing is in flight, but what was before it had not settled yet. The next
-    /// proxy waits out the settle time.
+    /// The wait after the takeover had not ended. The next start waits again.
     Settling,
-    /// Nothing is in flight, and the service does not know it. The next proxy waits out the settle
-    /// time, since the end of the lock alone does not say it.
+    /// Nothing is in flight, but the lock could not be released. The next start waits.
     Untold,
-    /// The next proxy waits out the settle time.
+    /// Writes may be in flight. The next start waits.
     Unclean,
 }
 
-/// What an operator may have meant, and should know the price of.
 fn warn_of(settings: &Settings) {
     if !settings.check_tokens {
         tracing::warn!("tokens are not checked with the service: whoever writes can invent one");
@@ -261,7 +247,7 @@ fn open(home: &Home, limits: &Limits) -> Result<RedbFence, StartError> {
     })
 }
 
-/// Nothing was let through, so what the file said of the last end still holds.
+/// After a failed start, restores the fence's mark of a clean close if it had one.
 async fn close_unused(fence: &RedbFence) {
     if fence.was_closed_cleanly()
         && let Err(error) = fence.close().await

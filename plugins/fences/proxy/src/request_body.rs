@@ -1,4 +1,4 @@
-//! The body of a request on its way to the upstream, piece by piece as it comes.
+//! Streams a request body to the upstream.
 
 use crate::exchange::{Cut, Exchange};
 use crate::stall::Stall;
@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// Nothing of it is read before the upstream's connection asks for it, so the client is not told
-/// to continue either. Each piece, and the end, is handed over only while the gate is open: the
-/// process may have been frozen between one and the next. Trailers are left out: what they say could contradict the head.
+/// Read only on the upstream's demand, which also defers `100 Continue`. The gate is checked before
+/// each frame and before the end, since the process may freeze in between. Trailers are dropped:
+/// they could contradict the head.
 #[derive(Debug)]
 pub(crate) struct RequestBody {
     body: Incoming,
@@ -19,7 +19,6 @@ pub(crate) struct RequestBody {
     stall: Stall,
 }
 
-/// The body did not come to its end.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Broken {
     #[error("the client was silent in the middle of its body")]
@@ -106,7 +105,7 @@ mod tests {
     use tokio::io::{AsyncWriteExt as _, DuplexStream};
     use tokio::sync::mpsc;
 
-    /// The body of a request that has arrived as a whole, and the connection it came on.
+    /// A fully received request body, and its connection.
     async fn arrived() -> (Incoming, DuplexStream) {
         let (mut near, far) = tokio::io::duplex(1024);
         let request = b"PUT / HTTP/1.1\r\nhost: a\r\ncontent-length: 4\r\n\r\nbody";

@@ -1,4 +1,4 @@
-//! The upstream's answer on its way to the client, piece by piece as it comes.
+//! Streams the upstream's response body to the client.
 
 use crate::connection::UpstreamConnection;
 use crate::exchange::Exchange;
@@ -12,23 +12,21 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// Dropped before its end, because the client is gone, it reads on if it answers a write: a newer
-/// write would have to wait for one that was cut. The answer to a read is cut.
+/// If the client disconnects, the response to a write is still drained, because a cut write delays
+/// newer tokens. The response to a read is cut.
 #[derive(Debug)]
 pub(crate) struct ResponseBody(Option<Reading>);
 
-/// An answer that is being read.
 #[derive(Debug)]
 struct Reading {
     body: Incoming,
-    /// Until the answer is complete.
+    /// `None` once the response is complete or broken.
     connection: Option<UpstreamConnection>,
     exchange: Arc<Exchange>,
     upstream: Arc<Upstream>,
     stall: Stall,
 }
 
-/// The answer did not come to its end.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Broken {
     #[error("the upstream was silent in the middle of its answer")]
@@ -67,7 +65,7 @@ impl Drop for ResponseBody {
 }
 
 impl Reading {
-    /// Nobody reads it any more. It ends with its upstream, or when the write has taken too long.
+    /// Discards the rest, until the body ends or the write times out.
     async fn read_on(mut self) {
         while let Some(Ok(_)) = poll_fn(|cx| self.poll(cx)).await {}
     }
@@ -84,7 +82,7 @@ impl Reading {
         if self.exchange.is_body_done() {
             self.upstream.take_back(connection);
         } else {
-            // It answered early. What it still takes of the body it may take.
+            // The upstream responded early. Let it read the rest of the request body.
             connection.let_finish();
         }
     }

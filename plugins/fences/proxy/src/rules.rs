@@ -1,4 +1,4 @@
-//! Which requests must show a token, and for which resource.
+//! Decides which requests need a token, and for which resource.
 
 use crate::fencing::{Fencing, Headers, required};
 use crate::paths::Path;
@@ -8,7 +8,7 @@ use hyper::header::HeaderValue;
 use hyper::http::request::Parts;
 use hyper::{Method, Uri};
 
-/// The one write that changes nothing below its path: it makes a collection where nothing is.
+/// Creates a collection, and changes nothing below its path.
 const MAKES_ONLY: &str = "MKCOL";
 
 /// What counts as a write, and which paths are protected.
@@ -16,11 +16,10 @@ const MAKES_ONLY: &str = "MKCOL";
 pub struct Rules {
     /// Methods that change nothing. All others are writes, known or not.
     pub read_methods: Vec<Method>,
-    /// The first that matches a path counts. Where none does, the one that matches the nearest
-    /// path above it. Everything else is not protected.
+    /// The first match applies, or else the match of the nearest ancestor. Other paths are
+    /// unprotected.
     pub protect: Vec<Pattern>,
-    /// Writes that make something new and change nothing that is there: what lies below their path
-    /// is not theirs.
+    /// Writes that only create, and so cannot change resources below their path.
     pub makes_only: Vec<MakesOnly>,
 }
 
@@ -34,11 +33,10 @@ pub struct MakesOnly {
 /// What a request asks of the fence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Demand {
-    /// Nothing: it is passed on as it is.
+    /// Forward it unchecked.
     Nothing,
-    /// A read under a token: recorded first, so that what is read cannot be overtaken.
+    /// A read with a token: record the token first.
     Seal(Fencing),
-    /// A write.
     Write(Fencing),
 }
 
@@ -49,7 +47,7 @@ enum Protection {
     /// By the resource that the writer names.
     Any,
     By(String),
-    /// By as many resources as lie below it.
+    /// By several resources below it.
     Many,
 }
 
@@ -61,10 +59,7 @@ impl Default for Rules {
 }
 
 impl MakesOnly {
-    /// Reads `METHOD PATTERN`.
-    ///
-    /// # Errors
-    /// Says what is wrong with it, for people.
+    /// Parses `METHOD PATTERN`.
     pub fn parse(text: &str) -> Result<Self, String> {
         let wrong = |why: &str| format!("`{text}`: {why}");
         let Some((name, path)) = text.trim().split_once(' ') else {
@@ -82,30 +77,25 @@ impl MakesOnly {
     }
 }
 
-/// As clients write it: a method in lower case is another one, and nobody means that.
+/// Methods are case-sensitive, and a lower-case setting means the upper-case method.
 fn method(name: &str) -> Result<Method, String> {
     let upper = name.trim().to_ascii_uppercase();
     Method::from_bytes(upper.as_bytes()).map_err(|_| format!("`{name}` is no method"))
 }
 
 impl Rules {
-    /// Reads methods, with commas between them.
-    ///
-    /// # Errors
-    /// Names what is none.
+    /// Parses a comma-separated list of methods.
     pub fn methods(list: &str) -> Result<Vec<Method>, String> {
         list.split(',').map(method).collect()
     }
 
-    /// The first of these patterns that can never count, and the one before it that takes all of
-    /// its paths: the places of both.
+    /// The indexes of the first unreachable pattern and of the earlier one that shadows it.
     #[must_use]
     pub fn idle(protect: &[Pattern]) -> Option<(usize, usize)> {
         let before = |of: usize| (0..of).find(|at| protect[*at].takes_all_of(&protect[of]));
         (0..protect.len()).find_map(|of| Some((of, before(of)?)))
     }
 
-    /// What this request asks of the fence, from its head alone.
     pub(crate) fn demand(&self, head: &Parts) -> Result<Demand, Problem> {
         if self.read_methods.contains(&head.method) {
             return Ok(match Headers::read(&head.headers)? {
@@ -128,7 +118,7 @@ impl Rules {
         Ok(Demand::Write(fencing))
     }
 
-    /// Of the path, and of where `Destination` points to.
+    /// The protections of the path and of each `Destination`.
     fn protections(&self, head: &Parts) -> Result<Vec<Protection>, Problem> {
         if self.protect.iter().any(Pattern::is_everything) && self.protect.len() == 1 {
             return Ok(vec![Protection::Any]);
@@ -155,9 +145,9 @@ impl Rules {
         if many { Protection::Many } else { protection }
     }
 
-    /// The first pattern that matches a path; where none does, the one that comes nearest to it
-    /// from above. So does one that stands before a `**` and reaches deeper: what takes all the
-    /// rest must not take away what belongs to somebody.
+    /// The first pattern that matches, or else the one that matches the nearest ancestor. An
+    /// earlier, deeper pattern on an ancestor also beats a `**`, so a catch-all takes nothing from
+    /// it.
     fn owner(&self, path: &Path) -> Option<(usize, Match)> {
         let each = || self.protect.iter().enumerate();
         let mut exact = each().map(|(at, pattern)| (at, pattern.matches(path)));
@@ -169,17 +159,17 @@ impl Rules {
         let covered = each().filter(|(at, _)| counts(*at));
         let covered = covered.map(|(at, pattern)| (at, pattern.covers(path)));
         let covered = covered.filter(|(_, found)| *found != Match::No);
-        // Of several equally near ones this finds the first.
+        // On a tie this picks the first.
         let nearest = covered.min_by_key(|(at, _)| std::cmp::Reverse(self.protect[*at].depth()));
         nearest.or(exact)
     }
 
     /// Whether something below a path is protected in another way than the path itself.
     fn below(&self, path: &Path, owner: Option<usize>, protection: &Protection) -> bool {
-        // Where everything below has its pattern, those behind it are never looked at.
+        // Patterns after an owner that ends in `**` never apply.
         let last = owner.filter(|at| self.protect[*at].takes_the_rest());
         let looked_at = self.protect.iter().enumerate().take(last.unwrap_or(self.protect.len()));
-        // What lies below stays with the owner, whatever takes all the rest behind it.
+        // A later, shallower `**` does not take descendants from the owner.
         let yields = |at: usize, pattern: &Pattern| {
             let behind = owner.filter(|of| at > *of && pattern.takes_the_rest());
             behind.is_some_and(|of| pattern.depth() < self.protect[of].depth())
@@ -202,7 +192,7 @@ fn read(path: &str) -> Result<Path, Problem> {
     })
 }
 
-/// A `Destination` is a URL or a path, and is read as the upstream reads it: for its path.
+/// The path of a `Destination`, which may be a full URL.
 fn path_of(destination: &HeaderValue) -> Result<String, Problem> {
     let uri = Uri::try_from(destination.as_bytes());
     match uri {

@@ -1,4 +1,4 @@
-//! Which requests must show a token.
+//! Which requests need a token.
 
 use super::*;
 use hyper::Request;
@@ -119,7 +119,7 @@ fn what_lies_below_a_path_belongs_to_the_same_resource() {
     assert_eq!(put("/invoices/42/x", &[]), Err(Code::TokenRequired));
     assert_eq!(put("/invoices/42/x/y", &INVOICE), Ok(Demand::Write(fencing("invoice/42"))));
     assert_eq!(put("/invoices/43/x", &INVOICE), Err(Code::WrongResource));
-    // A pattern of its own counts first, wherever it stands; then the nearest above.
+    // An exact match wins in any position; then the nearest ancestor.
     assert_eq!(put("/invoices/42/lines/7", &INVOICE), Err(Code::WrongResource));
     let line = [("fencing-resource", "line/7"), ("fencing-token", "34")];
     assert_eq!(put("/invoices/42/lines/7", &line), Ok(Demand::Write(fencing("line/7"))));
@@ -138,10 +138,10 @@ fn a_pattern_for_all_the_rest_takes_nothing_away_from_those_before_it() {
         assert_eq!(put(&[invoice, all], "/invoices/42"), written, "{all}");
     }
     assert_eq!(put(&[invoice, "/**"], "/orders/43/x"), written);
-    // The first that matches counts, so before it such a pattern takes what lies below as well.
+    // A catch-all in first place takes everything.
     assert_eq!(put(&["/**", invoice], "/invoices/43"), written);
     assert_eq!(put(&["/**", invoice], "/invoices/43/x"), written);
-    // One that reaches deeper stands behind it for a part.
+    // A later, deeper pattern takes its part.
     assert_eq!(put(&[invoice, "/invoices/{id}/notes/**"], "/invoices/43/notes/x"), written);
 }
 
@@ -155,12 +155,12 @@ fn a_collection_with_an_owner_is_not_changed_with_what_belongs_to_others_below_i
     assert_eq!(of(&[invoice, line], "/invoices/42"), Err(Code::WrongResource));
     assert_eq!(of(&[invoice, line], "/invoices/42/lines"), Err(Code::WrongResource));
     assert_eq!(of(&[invoice, line], "/invoices/42/notes"), written);
-    // The same resource, and whatever resource.
+    // Descendants with the same resource, or with any, are no obstacle.
     assert_eq!(of(&[invoice, "/invoices/{id}/x=invoice/{id}"], "/invoices/42"), written);
     assert_eq!(of(&[invoice, "/invoices/{id}/x"], "/invoices/42"), written);
     assert_eq!(of(&["/**", invoice], "/invoices"), written);
     assert_eq!(of(&[invoice, "/**"], "/invoices"), Err(Code::WrongResource));
-    // What stands behind a pattern that takes all the rest is never looked at.
+    // Patterns after a matching `**` never apply.
     let all = "/invoices/{id}/**=invoice/{id}";
     assert_eq!(of(&[all, line], "/invoices/42"), written);
     assert_eq!(of(&[line, all], "/invoices/42"), Err(Code::WrongResource));
@@ -172,7 +172,7 @@ fn methods_are_compared_as_clients_write_them() {
     let rules = Rules { read_methods, ..Rules::default() };
     assert_eq!(demand(&rules, "GET", "/x", &[]), Ok(Demand::Nothing));
     assert_eq!(demand(&rules, "REPORT", "/x", &[]), Ok(Demand::Nothing));
-    // Another method, whatever a server makes of it.
+    // Methods are case-sensitive.
     assert_eq!(demand(&rules, "get", "/x", &[]), Err(Code::TokenRequired));
     assert_eq!(demand(&rules, "HEAD", "/x", &[]), Err(Code::TokenRequired));
     for none in ["", "GET,", "GET;HEAD,PUT(", "GET HEAD"] {
@@ -191,7 +191,7 @@ fn what_only_makes_something_new_can_be_let_through() {
     let open = making(&[invoice], &["post /invoices"]);
     assert_eq!(demand(&open, "POST", "/invoices", &[]), Ok(Demand::Nothing));
     assert_eq!(demand(&open, "POST", "/invoices/", &[]), Ok(Demand::Nothing));
-    // Nothing else is opened with it.
+    // Other writes still need a token.
     for (method, path) in [
         ("DELETE", "/invoices"),
         ("PUT", "/invoices"),
@@ -211,7 +211,7 @@ fn a_collection_can_have_a_lock_of_its_own_for_what_is_made_in_it() {
     let (invoice, all) = ("/invoices/{id}=invoice/{id}", "/invoices=invoices");
     let under = [("fencing-resource", "invoices"), ("fencing-token", "34")];
     let post = |rules: &Rules, headers: &[_]| demand(rules, "POST", "/invoices", headers);
-    // Its lock alone does not say that its items stay as they are.
+    // The collection's lock does not cover its items.
     assert_eq!(post(&rules(&[invoice, all]), &under), Err(Code::WrongResource));
     let made = making(&[invoice, all], &["POST /invoices"]);
     assert_eq!(post(&made, &[]), Err(Code::TokenRequired));

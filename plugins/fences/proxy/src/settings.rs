@@ -1,4 +1,4 @@
-//! What can be set. Every bound has a default that holds on a small machine.
+//! Settings and limits. The defaults suit a small machine.
 
 use crate::rules::Rules;
 use crate::target::Target;
@@ -7,40 +7,40 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 const LOCK_TTL_MIN: Duration = Duration::from_secs(1);
-/// No time that is set is longer.
+/// The upper bound of every configured time.
 pub(crate) const TIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);
-/// With a smaller buffer the HTTP library does not start.
+/// hyper's minimum buffer size.
 const HEAD_BYTES_MIN: usize = 8 * 1024;
 
-/// Everything that a proxy is told.
+/// The proxy's configuration.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// Where everything is passed on to.
+    /// The storage behind the proxy.
     pub upstream: Target,
-    /// What the upstream is called in the proxy's lock, if not by its URL.
+    /// Replaces the URL in the name of the proxy's lock.
     pub upstream_name: Option<String>,
-    /// Who may have signed the upstream's certificate, if not those that the machine trusts.
+    /// The upstream's certificate authorities, instead of the system's.
     pub upstream_ca: Option<RootCertStore>,
-    /// Where clients come in.
+    /// The address for clients.
     pub listen: SocketAddr,
-    /// Where health and metrics are, if anywhere.
+    /// The address for health and metrics.
     pub ops_listen: Option<SocketAddr>,
     /// What counts as a write, and what is protected.
     pub rules: Rules,
-    /// Whether the service is asked about a token that is higher than any seen.
+    /// Whether new tokens are verified with the service.
     pub check_tokens: bool,
     /// Whether each token passes only once.
     pub strict: bool,
-    /// What is bounded.
+    /// Time-outs and size limits.
     pub limits: Limits,
 }
 
-/// The bounds.
+/// Time-outs and size limits.
 #[derive(Debug, Clone)]
 pub struct Limits {
     /// How long connecting to the upstream may take, TLS included.
     pub connect_timeout: Duration,
-    /// How long the upstream may neither take a byte of a body nor say one of its answer.
+    /// How long the upstream may stall, reading or responding.
     pub upstream_timeout: Duration,
     /// How long a write without a complete answer counts as in flight after its connection ended.
     pub upstream_settle: Duration,
@@ -49,7 +49,7 @@ pub struct Limits {
     pub upstream_idle: Duration,
     /// How long a newer write waits for older ones.
     pub wait_max: Duration,
-    /// How many wait for older writes at a time.
+    /// How many requests may wait for older writes.
     pub waiting_max: usize,
     /// How many resources have a highest token of their own.
     pub resources_max: u64,
@@ -61,13 +61,13 @@ pub struct Limits {
     pub head_max: usize,
     /// How long a client may take for a head, and how long it may leave a connection unused.
     pub head_timeout: Duration,
-    /// How long a client may be silent in its body, and how long it may take none of an answer.
+    /// How long a client may stall, sending or reading.
     pub client_timeout: Duration,
-    /// How many tokens the service is asked about at a time.
+    /// How many token checks may run at once.
     pub checks_max: usize,
-    /// How long the answer to such a question may take.
+    /// How long a token check may take.
     pub check_timeout: Duration,
-    /// How long a stop waits for what is under way.
+    /// How long a stop waits for requests in flight.
     pub drain: Duration,
     /// The TTL of the proxy's own lock.
     pub lock_ttl: Duration,
@@ -106,10 +106,7 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Refuses times that make no sense together.
-    ///
-    /// # Errors
-    /// Names them, for people.
+    /// Refuses values out of range. The error names the flag.
     pub fn check(&self) -> Result<(), String> {
         let named = [
             ("--upstream-timeout", self.upstream_timeout),
@@ -144,13 +141,13 @@ impl Limits {
         Ok(())
     }
 
-    /// How long writes may be in flight that a proxy before this one has let through: as long as
-    /// the upstream works on one alone, or as long as that proxy would have waited for it.
+    /// How long a stopped proxy's writes may stay in flight: the upstream may take its whole
+    /// time-out, or the settle time.
     pub(crate) fn takeover_settle(&self) -> Duration {
         self.upstream_settle.max(self.upstream_timeout)
     }
 
-    /// Each under its name, for the metrics.
+    /// The limits by name, for the metrics.
     pub(crate) fn bounds(&self) -> [(&'static str, Bound); 16] {
         let count = |count: usize| Bound::Count(count as u64);
         [

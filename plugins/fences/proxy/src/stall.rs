@@ -1,4 +1,4 @@
-//! How long the other side may be silent.
+//! An inactivity time-out.
 
 use std::future::Future as _;
 use std::pin::Pin;
@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::{Sleep, sleep};
 
-/// A limit that starts anew with every move.
+/// A timer that restarts on progress.
 #[derive(Debug)]
 pub(crate) struct Stall {
     limit: Duration,
@@ -18,12 +18,11 @@ impl Stall {
         Self { limit, waiting: None }
     }
 
-    /// The other side did something.
     pub(crate) fn moved(&mut self) {
         self.waiting = None;
     }
 
-    /// Ready once it has done nothing for too long.
+    /// Ready once there was no progress for the whole limit.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let limit = self.limit;
         self.waiting.get_or_insert_with(|| Box::pin(sleep(limit))).as_mut().poll(cx)

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 /// Why a proxy does not start, or cannot go on.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Another proxy stands before this upstream, or runs on this data directory.
+    /// Another proxy serves this upstream or uses this data directory.
     #[error("{detail}")]
     Held {
-        /// Who, as far as the service says.
+        /// Names the other proxy, if known.
         detail: String,
     },
-    /// The data directory is that of another upstream, whose tokens say nothing about this one.
+    /// The data directory belongs to another upstream.
     #[error(
         "{} belongs to the upstream {upstream}: give this one another --data-dir, or \
          --upstream-name {upstream} if it is the same storage",
@@ -21,10 +21,10 @@ pub enum StartError {
     OtherUpstream {
         /// The data directory.
         dir: PathBuf,
-        /// What its upstream is called.
+        /// The name of that upstream.
         upstream: String,
     },
-    /// The service, or the way to it.
+    /// The service refused, or was unreachable.
     #[error("the lock on the upstream was not got: {0}")]
     Service(Box<leasehold_client::Error>),
     /// The data directory.
@@ -42,7 +42,7 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// The name of whoever works on the directory is known once it has one.
+    /// `name` is the other proxy's client id, if it has written one yet.
     pub(crate) fn in_use(name: Option<&str>, dir: &Path) -> Self {
         let (name, dir) = (name.unwrap_or("one that has just started"), dir.display());
         let detail = format!(

@@ -4,7 +4,7 @@ use hyper::Uri;
 use std::fmt;
 use url::{Host, Url};
 
-/// Where everything is passed on to.
+/// The upstream's scheme, host and port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
     uri: Uri,
@@ -14,11 +14,8 @@ pub struct Target {
 }
 
 impl Target {
-    /// Reads `http://HOST[:PORT]` or `https://HOST[:PORT]`.
-    ///
-    /// # Errors
-    /// Says what would be right. A path is refused: it would have to be put in front of every
-    /// `Destination` and taken off every `Location`, and each of them is a way around a pattern.
+    /// Parses `http://HOST[:PORT]` or `https://HOST[:PORT]`. A path is refused: rewriting
+    /// `Destination` and `Location` for it would open ways around the patterns.
     pub fn parse(url: &str) -> Result<Self, String> {
         let refused = |why: &str| Err(format!("`{url}` {why}"));
         let Ok(uri) = url.parse::<Uri>() else { return refused("is not a URL") };
@@ -54,27 +51,26 @@ impl Target {
         Ok(Self { uri, host, port, tls })
     }
 
-    /// For the connector.
+    /// The URI to connect to.
     #[must_use]
     pub fn uri(&self) -> &Uri {
         &self.uri
     }
 
-    /// What a request names as its host when the client named none.
+    /// The `Host` for requests that have none.
     #[must_use]
     pub fn authority(&self) -> String {
         format!("{}:{}", self.host, self.port)
     }
 
-    /// Whether it is spoken to over TLS.
+    /// Whether it uses TLS.
     #[must_use]
     pub fn tls(&self) -> bool {
         self.tls
     }
 }
 
-/// The host as everybody writes it: numbers that stand for an address become that address, as the
-/// resolver reads them, and an IPv4 address in IPv6 clothes becomes itself.
+/// Normalises the host: numeric forms and IPv4-mapped addresses become plain addresses.
 fn host(url: &str) -> Option<String> {
     let host = match Url::parse(url).ok()?.host()?.to_owned() {
         Host::Domain(name) => name.trim_end_matches('.').to_ascii_lowercase(),

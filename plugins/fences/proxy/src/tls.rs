@@ -1,4 +1,4 @@
-//! How an upstream is connected to, and by whom its certificate may be signed.
+//! The connector and the TLS configuration for the upstream.
 
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -28,7 +28,7 @@ pub(crate) fn connector(tls: ClientConfig, patience: Duration) -> HttpsConnector
         .wrap_connector(http)
 }
 
-/// None at all is no mistake as long as nobody speaks TLS; whoever does is told by the handshake.
+/// An empty store is fine without TLS. With TLS, the handshake reports it.
 fn system_roots() -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);

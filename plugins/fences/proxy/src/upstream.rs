@@ -1,4 +1,4 @@
-//! Connections to the upstream: made, kept for a moment, used again.
+//! The pool of upstream connections.
 
 use crate::connection::UpstreamConnection;
 use crate::exchange::Exchange;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-/// More are closed instead of kept.
+/// Idle connections beyond this are closed.
 const IDLE_MAX: usize = 256;
 
 pub(crate) struct Upstream {
@@ -32,16 +32,16 @@ pub(crate) struct Upstream {
     cut: watch::Receiver<()>,
 }
 
-/// Why there is no answer.
+/// Why there is no response.
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// Nothing was sent.
     Unreachable(String),
-    /// Nothing was sent, because nothing may be.
+    /// Nothing was sent, because the gate is closed.
     Closed(Problem),
     /// The connection ended.
     Broken(String),
-    /// It did not move in time.
+    /// The upstream stalled.
     Silent,
 }
 
@@ -59,15 +59,14 @@ impl Upstream {
         cut: watch::Receiver<()>,
     ) -> Self {
         let mut http = Builder::new();
-        // hyper panics below its own least size.
+        // hyper panics below its minimum buffer size.
         http.max_header_size(limits.head_max).max_buf_size(limits.head_max.max(8 * 1024));
         let connector = TowerToHyperService::new(tls::connector(tls, limits.connect_timeout));
         Self { target, connector, http, limits: limits.clone(), idle: Mutex::default(), cut }
     }
 
-    /// Sends a request, unless the gate has closed by then. A kept connection may have been
-    /// closed by the other side at the same moment; what was not sent on it is sent on a fresh
-    /// one, once.
+    /// Sends a request while the gate is open. If a pooled connection closes before the request is
+    /// sent, retries once on a new one.
     pub(crate) async fn send(
         &self,
         mut request: Request<RequestBody>,
@@ -76,7 +75,7 @@ impl Upstream {
         let may_begin = || exchange.check_gate().map_err(Failure::Closed);
         let mut idle = self.take_idle();
         loop {
-            // No connection for what may not be sent.
+            // Do not connect for a request that may not be sent.
             may_begin()?;
             let reused = idle.is_some();
             let mut connection = match idle.take() {
@@ -84,7 +83,7 @@ impl Upstream {
                 None => self.connect().await?,
             };
             connection.carry(exchange);
-            // Between here and sending nothing waits: whoever closes the gate later cuts the line.
+            // No await between this check and the send. A later close cuts the connection.
             may_begin()?;
             exchange.begin();
             let sending = connection.sender.try_send_request(request);
@@ -109,7 +108,7 @@ impl Upstream {
         }
     }
 
-    /// A connection whose exchange is over.
+    /// Returns a connection to the pool.
     pub(crate) fn take_back(&self, mut connection: UpstreamConnection) {
         connection.unload();
         connection.idle_since = Instant::now();
@@ -120,7 +119,7 @@ impl Upstream {
         }
     }
 
-    /// The one that was used last, so that the others grow old.
+    /// Takes the most recently used connection, so that the others age out.
     fn take_idle(&self) -> Option<UpstreamConnection> {
         let mut idle = self.idle.lock();
         idle.retain(|connection| {

@@ -1,7 +1,7 @@
-//! The proxy's own lock: one proxy before one upstream.
+//! The lock that allows one proxy per upstream.
 //!
-//! T_max is kept in one data directory, and what is in flight in one process. Two proxies before
-//! one upstream would each let through what the other has refused, so each holds a lock on it.
+//! T_max lives in one data directory, and writes in flight are tracked in one process. Two proxies
+//! would each admit what the other refuses.
 
 use crate::gate::Gate;
 use crate::handler::Handler;
@@ -14,10 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Before the name of the upstream in that of its lock.
+/// The lock's name is this prefix plus the upstream's name.
 pub(crate) const LOCK_PREFIX: &str = "fence-proxy/";
 
-/// How long to stand in line for a lock that was lost, again and again.
+/// How long each attempt to regain a lost lock queues.
 const WAIT: Duration = Duration::from_secs(60);
 /// Metadata in which a grant announces its TTL and settle time to later proxies.
 pub(crate) const TTL_MS: &str = "ttl_ms";
@@ -25,10 +25,9 @@ pub(crate) const SETTLE_MS: &str = "settle_ms";
 /// Lets a stop finish while the service is down.
 const RELEASE_BUDGET: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_secs(1);
-/// How often to look whether a late renewal has arrived after all.
+/// How often to check for a late renewal.
 const RECHECK: Duration = Duration::from_millis(50);
 
-/// What has to be known to hold the lock.
 #[derive(Debug, Clone)]
 pub(crate) struct UpstreamLock {
     pub(crate) client: Client,
@@ -54,15 +53,15 @@ impl UpstreamLock {
     /// Releases the grant of `last` if it is live, and returns its TTL if a process used it. The
     /// grant is never reused: if this directory is an exact copy, the original may still hold it.
     async fn end_last_grant(&self, last: &LastRequest) -> Result<Option<Duration>, StartError> {
-        // Repeated while we hold nothing it would make the grant that it is to find.
+        // If we hold nothing, a repeat would create a grant instead of finding one.
         if !self.is_held_by_us().await? {
             return Ok(None);
         }
         let grant = match self.acquire(last, Duration::ZERO).await {
             Ok(guard) => guard.into_grant(),
-            // The request was answered with a grant that has ended since.
+            // The grant has ended since.
             Err(Error::Ended(_)) => return Ok(None),
-            // The service knows this id from another request than ours.
+            // Another request has used this id.
             Err(error) if error.code() == Some(Code::RequestIdReused) => return Ok(None),
             Err(error) => return Err(self.start_error(error)),
         };
@@ -89,7 +88,7 @@ impl UpstreamLock {
         Ok(seen.value.holders.iter().any(|holder| holder.client_id == us))
     }
 
-    /// The tokens of one upstream say nothing about another one.
+    /// Binds an unused directory to this upstream, and refuses that of another upstream.
     fn check_home(&self) -> Result<(), StartError> {
         match self.home.lock().map_err(StartError::Home)? {
             Some(lock) if lock == self.resource => Ok(()),
@@ -108,7 +107,7 @@ impl UpstreamLock {
         self.home.set_last_request(&request).map_err(StartError::Home)?;
         self.acquire(&request, wait).await.map_err(|error| {
             if !matches!(error, Error::Held(_)) {
-                // If it is granted all the same, nobody writes under it.
+                // It may still be granted, but no process will use the grant.
                 self.home.disown(request);
             }
             self.start_error(error)
@@ -127,8 +126,7 @@ impl UpstreamLock {
             .guard()
             .await;
         if let Err(Error::Held(_)) = &guard {
-            // It came to nothing: a later start that repeated it would take what it gets for the
-            // grant of a process before.
+            // Otherwise the next start would take the refused request for an abandoned grant.
             self.home.forget();
         }
         guard
@@ -158,8 +156,8 @@ impl UpstreamLock {
         StartError::Held { detail }
     }
 
-    /// Keeps the gate open while the lock is held, and gets the lock again when it is lost, until
-    /// `part` says otherwise. Returns what it holds then.
+    /// Keeps the gate open while the lock is held, and regains a lost lock. On `stop`, returns the
+    /// guard if it has one.
     pub(crate) async fn keep(
         self,
         mut guard: Guard,
@@ -199,8 +197,8 @@ impl UpstreamLock {
     }
 }
 
-/// Returns once the lock is lost. The gate closes when so little of the validity is left that
-/// writes have to be cut, and opens again if a renewal arrives after all.
+/// Returns once the lock is lost. Closes the gate when the validity falls to the margin, and
+/// reopens it after a late renewal.
 async fn hold(guard: &Guard, gate: &Gate) {
     loop {
         gate.open(guard.belief());

@@ -142,7 +142,7 @@ async fn the_wait_covers_the_longest_times_of_all_unsettled_grants() {
     }
 }
 
-/// A service with one lock, which somebody holds or nobody, and which it gives to whoever asks.
+/// A service that reports `holder` for the lock and grants every acquire.
 async fn lock_service(holder: Option<&str>) -> Fake {
     let holders: Vec<_> = holder
         .iter()
@@ -186,7 +186,7 @@ async fn the_last_request_is_repeated_only_while_we_hold_the_lock() {
         home.set_last_request(&last).expect("written");
         let (_guard, last_ttl) =
             lock_at(&service.url(), home.clone()).begin().await.expect("it is granted");
-        // What nobody has used was not left behind by anybody.
+        // An unused request leaves nothing to wait for.
         let expected = (!unused).then_some(ttl);
         assert_eq!(last_ttl, expected, "{held_by_us} {unused}");
         let asked = request_ids(&service);

@@ -1,4 +1,4 @@
-//! An address, and sessions at it.
+//! Connections to PostgreSQL, and query helpers.
 
 use crate::error::Error;
 use crate::tls;
@@ -12,8 +12,8 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What our own SQL relies on, whatever the role has set. The path is pinned because a better match
-/// in somebody's schema would run with the rights of this session.
+/// Overrides the role's settings for our own SQL. The search path is pinned, because an overload in
+/// another schema would run with this session's rights.
 const SETTINGS: [&str; 5] = [
     "search_path = pg_catalog, pg_temp",
     "standard_conforming_strings = on",
@@ -22,7 +22,7 @@ const SETTINGS: [&str; 5] = [
     "lock_timeout = '30s'",
 ];
 
-/// Where a database is.
+/// A database address with its TLS configuration.
 #[derive(Clone)]
 pub struct Database {
     config: Config,
@@ -36,14 +36,11 @@ impl std::fmt::Debug for Database {
 }
 
 impl Database {
-    /// From a URL or a connection string, as `psql` takes it. With `sslmode=require` or stricter
-    /// the certificate of the server is always verified, against `ca_file` or the machine's
-    /// authorities. With `prefer`, the default, it is verified only if there is a `ca_file`.
-    ///
-    /// # Errors
-    /// [`Error::Usage`] when the address or the file cannot be understood.
+    /// Parses a URL or connection string. With `sslmode=require` or stricter, the certificate is
+    /// verified against `ca_file` or the system's authorities. With the default, `prefer`, it is
+    /// verified only if there is a `ca_file`.
     pub fn new(address: &str, ca_file: Option<&Path>) -> Result<Self, Error> {
-        // Both are what `require` means here.
+        // Here `require` already verifies fully.
         let address = ["verify-full", "verify-ca"].iter().fold(address.to_owned(), |text, mode| {
             text.replace(&format!("sslmode={mode}"), "sslmode=require")
         });
@@ -80,7 +77,7 @@ impl Database {
         self.config.get_ssl_mode() == SslMode::Require
     }
 
-    /// The same with another name for those who list sessions.
+    /// A copy with another `application_name`.
     pub(crate) fn named(&self, name: &str) -> Self {
         let mut config = self.config.clone();
         config.application_name(name);
@@ -102,7 +99,7 @@ impl Database {
 
     /// A connection on which nothing is set: SQL goes through [`rows`], [`value`] or [`transaction`].
     pub(crate) async fn connect(&self) -> Result<Client, Error> {
-        // A port may accept and never answer: what is set counts for the first step only.
+        // The driver's time-out covers only the TCP connect, not a silent server.
         let most = self.config.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
         let connected = tokio::time::timeout(most, self.open()).await;
         connected.unwrap_or_else(|_| {
@@ -121,7 +118,7 @@ impl Database {
                 hint(&error)
             )),
         })?;
-        // It ends with the client, and whoever uses the client learns what went wrong.
+        // The task ends with the client, which also reports its errors.
         tokio::spawn(connection);
         // A pooler accepts a login even if it has no server connection to give.
         client.batch_execute("SELECT 1").await.map_err(|error| failure(&error))?;
@@ -140,7 +137,7 @@ fn hint(error: &tokio_postgres::Error) -> &'static str {
     }
 }
 
-/// An error of the database with its code, or of the way to it.
+/// Converts a driver error, keeping SQLSTATE, detail and hint.
 pub(crate) fn failure(error: &tokio_postgres::Error) -> Error {
     let Some(cause) = error.as_db_error() else { return Error::Unreachable(error_chain(error)) };
     let detail = cause.detail().map(|detail| format!(" ({detail})")).unwrap_or_default();
@@ -155,12 +152,12 @@ fn went_away(code: &SqlState) -> bool {
     code.starts_with("57P") || code.starts_with("08") || code == "53300"
 }
 
-/// From here on names are looked up as the role and the database have it, for statements of a user's.
+/// Restores the role's search path, for the user's statements.
 pub(crate) async fn reset_search_path(client: &Client) -> Result<(), Error> {
     client.batch_execute("RESET search_path").await.map_err(|error| failure(&error))
 }
 
-/// From here on names are those of the system, for statements of our own.
+/// Pins the search path, for our own statements.
 pub(crate) async fn pin_search_path(client: &Client) -> Result<(), Error> {
     let pin = "SET search_path = pg_catalog, pg_temp";
     client.batch_execute(pin).await.map_err(|error| failure(&error))

@@ -1,4 +1,4 @@
-//! What a database has that weakens a fence, without racing anything.
+//! Finds settings and privileges that weaken the fence in PostgreSQL.
 
 use super::connect::{is_true, rows};
 use super::frozen;
@@ -12,12 +12,11 @@ use tokio_postgres::Client;
 const SETTINGS: &str = "SELECT name, setting FROM pg_catalog.pg_settings WHERE name IN \
      ('fsync', 'full_page_writes', 'synchronous_commit', 'session_replication_role')";
 
-/// Roles, quoted, that have rights on tables of the kit or on their columns with which the calls can
-/// be gone round: the table, the role, and what takes the rights back. A trigger of theirs would run
-/// with the rights of the owner.
+/// Privileges on the kit's tables or columns that bypass its functions: table, quoted role, and the
+/// SQL that revokes them. TRIGGER counts, because a trigger runs with the owner's rights.
 ///
-/// What a role has handed on for a column goes with its own right on that column, if the owner gave
-/// it; a right on the whole table takes nothing with it.
+/// A column privilege that a role passed on survives a table-level REVOKE. Only revoking the
+/// grantor's own column privilege cascades to it.
 const WRITERS: &str = "SELECT o.place, o.role, \
      coalesce(string_agg(DISTINCT o.handed, '; ') || '; ', '') \
      || pg_catalog.format('REVOKE ALL ON leasehold.%s FROM %s CASCADE', o.place, o.role) \
@@ -37,8 +36,7 @@ const WRITERS: &str = "SELECT o.place, o.role, \
      ('INSERT', 'UPDATE', 'DELETE', 'TRUNCATE', 'REFERENCES', 'TRIGGER')) AS o \
      GROUP BY o.place, o.role ORDER BY 1, 2";
 
-/// Roles, quoted, that can log in and change the tokens by being what they are a member of, and what
-/// that is, quoted.
+/// Login roles that can change tokens through a membership, and that membership. Both quoted.
 const REACHERS: &str = "SELECT pg_catalog.quote_ident(r.rolname), pg_catalog.quote_ident(g.rolname) \
      FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
      JOIN pg_catalog.pg_roles AS g ON g.rolname = 'pg_write_all_data' \
@@ -53,14 +51,14 @@ const OWNS: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class AS c \
      JOIN pg_catalog.pg_roles AS r ON r.oid = c.relowner AND NOT r.rolsuper \
      WHERE n.nspname = 'leasehold' AND c.relname = 'fence' AND r.rolname = current_user)";
 
-/// Roles, quoted, that can make a call in the schema that is a better match than one of the kit.
+/// Quoted roles that can create overloads in the schema.
 const MAKERS: &str = "SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' \
      ELSE pg_catalog.quote_ident(pg_catalog.pg_get_userbyid(a.grantee)) END \
      FROM pg_catalog.pg_namespace AS n, pg_catalog.aclexplode(n.nspacl) AS a \
      WHERE n.nspname = 'leasehold' AND a.privilege_type = 'CREATE' \
      AND a.grantee <> n.nspowner ORDER BY 1";
 
-/// What is in the schema and belongs to another role than the schema: what it is, and whose.
+/// Objects in the schema with another owner than the schema's, and that owner.
 const FOREIGN: &str = "SELECT o.what, pg_catalog.pg_get_userbyid(o.owner) \
      FROM pg_catalog.pg_namespace AS n, LATERAL (\
      SELECT 'the relation ' || c.oid::regclass::text, c.relowner \
@@ -95,7 +93,7 @@ const FORGETS: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class AS c \
      AND c.relname = 'fence' AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger AS t \
      WHERE t.tgrelid = c.oid AND t.tgname = 'keep' AND t.tgenabled = 'A'))";
 
-/// Roles, here or everywhere, whose sessions begin in the role of a replica.
+/// Roles whose sessions here start with `session_replication_role = replica`.
 const REPLICAS: &str = "SELECT DISTINCT coalesce(r.rolname, 'every role') \
      FROM pg_catalog.pg_db_role_setting AS s LEFT JOIN pg_catalog.pg_roles AS r ON r.oid = s.setrole \
      WHERE s.setdatabase IN (0, (SELECT oid FROM pg_catalog.pg_database \
@@ -104,7 +102,7 @@ const REPLICAS: &str = "SELECT DISTINCT coalesce(r.rolname, 'every role') \
 
 const HAS_PARAMETERS: &str = "SELECT to_regclass('pg_catalog.pg_parameter_acl') IS NOT NULL";
 
-/// Roles that may take the role of a replica without being a superuser. From PostgreSQL 15 on.
+/// Non-superusers that may set `session_replication_role`. Needs PostgreSQL 15.
 const MAY_REPLICATE: &str = "SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' \
      ELSE pg_catalog.pg_get_userbyid(a.grantee) END \
      FROM pg_catalog.pg_parameter_acl AS p, pg_catalog.aclexplode(p.paracl) AS a \
@@ -113,7 +111,7 @@ const MAY_REPLICATE: &str = "SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC'
 
 const POWER: &str = "SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname = current_user";
 
-/// With replicas, whether a commit waits for one of them.
+/// Whether there are replicas and no commit waits for them.
 const UNAWAITED: &str = "SELECT count(*) > 0 AND current_setting('synchronous_standby_names') = '' \
      FROM pg_catalog.pg_stat_replication";
 
@@ -121,7 +119,7 @@ const UNAWAITED: &str = "SELECT count(*) > 0 AND current_setting('synchronous_st
 const SKIPS_STANDBYS: &str = "SELECT current_setting('synchronous_standby_names') <> '' \
      AND current_setting('synchronous_commit') = 'local'";
 
-/// What can be seen with the rights of this connection.
+/// The findings visible to this connection's role.
 pub(super) async fn of(
     client: &Client,
     version: Option<i64>,
@@ -164,7 +162,7 @@ pub(super) async fn of(
         found.extend(of_the_kit(client, version).await?);
     }
     found.extend(frozen::findings(client, version).await?);
-    // Also where the kit was removed: the next one goes on from the tokens that were kept.
+    // Also after a removal, since the next installation reuses the tokens.
     found.extend(of_rights(client).await?);
     found.extend(of_members(client).await?);
     found.extend(protected.iter().filter_map(protected::finding));
@@ -206,7 +204,7 @@ fn of_a_setting(name: &str, setting: &str) -> Option<Finding> {
     Some(Finding::new(severity, code, detail, advice))
 }
 
-/// Whoever writes in the role of a replica, whom triggers let through.
+/// Roles that can write as a replica, which skips triggers.
 async fn of_replicas(client: &Client) -> Result<Vec<Finding>, Error> {
     let mut found = Vec::new();
     let mut add = |row: Vec<Option<String>>, does: &str, advice: &str| {
@@ -247,8 +245,7 @@ async fn of_the_kit(client: &Client, version: i64) -> Result<Vec<Finding>, Error
     Ok(found)
 }
 
-/// Who can go round the calls of the kit, or have somebody else do it. Where the advice is SQL, it
-/// runs as it is.
+/// Ways to bypass the kit's functions. Advice in SQL runs unchanged.
 async fn of_rights(client: &Client) -> Result<Vec<Finding>, Error> {
     let mut found = Vec::new();
     let mut add = |code, detail: String, advice: String| {
@@ -275,7 +272,7 @@ async fn of_rights(client: &Client) -> Result<Vec<Finding>, Error> {
     Ok(found)
 }
 
-/// Who can change the tokens through a role, which is nobody's mistake in itself.
+/// Roles that can change tokens by membership or ownership, which may be intended.
 async fn of_members(client: &Client) -> Result<Vec<Finding>, Error> {
     let mut found = Vec::new();
     for (role, through) in pairs(client, REACHERS).await? {
@@ -291,7 +288,7 @@ async fn of_members(client: &Client) -> Result<Vec<Finding>, Error> {
     Ok(found)
 }
 
-/// A row of each two, of a query of our own.
+/// The rows of a two-column query.
 async fn pairs(client: &Client, sql: &str) -> Result<Vec<(String, String)>, Error> {
     let pair = |row: Vec<Option<String>>| {
         let [one, other] = <[_; 2]>::try_from(row).ok()?;

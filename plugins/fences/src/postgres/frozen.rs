@@ -1,4 +1,4 @@
-//! Where a holder that freezes inside its transaction blocks later holders.
+//! Finds holders that can block later ones by freezing in a transaction.
 
 use super::connect::{rows, value};
 use crate::error::Error;

@@ -1,8 +1,8 @@
-//! What is in the schema of the kit or on its tables and not of its making, and what of the kit is gone.
+//! Finds foreign objects in the kit's schema, and missing parts of the kit.
 //!
-//! The one may run with the rights of whoever uses the kit, or reach the tokens past its calls; without
-//! the other the tokens are lost, or every call fails. So no command reads a table or makes a call before
-//! it has looked for both, in the catalog alone.
+//! A foreign object can run with a caller's rights or bypass the functions. A missing part loses
+//! tokens or fails every call. So commands check the catalog before they read a table or call the
+//! kit.
 
 use super::connect::rows;
 use super::scripts::DEFECTS;
@@ -10,15 +10,15 @@ use crate::error::Error;
 use crate::report::{Finding, Severity};
 use tokio_postgres::Client;
 
-/// One such thing.
+/// A foreign or missing object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Defect {
     what: String,
-    /// The statement that sets it right, if there is one.
+    /// The repair statement, if known.
     undo: Option<String>,
-    /// Whether installing makes anew what should be there.
+    /// Whether installing repairs it.
     mended: bool,
-    /// Whether it is what should be there and is not.
+    /// Missing, as opposed to foreign.
     gone: bool,
 }
 
@@ -41,23 +41,18 @@ impl Defect {
         }
     }
 
-    /// As status has it. Where the advice is SQL, it runs as it is.
+    /// Advice in SQL runs unchanged.
     pub(super) fn finding(&self) -> Finding {
         let code = if self.gone { "fence_incomplete" } else { "fence_strange" };
         Finding::new(Severity::Hole, code, self.describe(), self.advice())
     }
 
-    /// As a command has it that would run it.
     fn refusal(&self) -> Error {
         let (text, advice) = (self.describe(), self.advice());
         Error::Refused(format!("{text}, so nothing is read or called; {advice}"))
     }
 }
 
-/// All there is of it.
-///
-/// # Errors
-/// When the database cannot be asked.
 pub(super) async fn all(client: &Client) -> Result<Vec<Defect>, Error> {
     let found = rows(client, DEFECTS).await?.into_iter().filter_map(|row| {
         let [what, undo, mended, gone] = row.try_into().ok()?;
@@ -67,10 +62,7 @@ pub(super) async fn all(client: &Client) -> Result<Vec<Defect>, Error> {
     Ok(found.collect())
 }
 
-/// Why the tables are not to be read, nor the calls made, if there is a reason.
-///
-/// # Errors
-/// When the database cannot be asked.
+/// The error for the first defect, if any.
 pub(super) async fn refusal(client: &Client) -> Result<Option<Error>, Error> {
     Ok(all(client).await?.first().map(Defect::refusal))
 }

@@ -1,4 +1,4 @@
-//! The kit: installing it, looking at it, removing it.
+//! Installs, inspects and removes the kit.
 
 use super::connect::{Database, failure, is_true, rows, transaction, value};
 use super::protected::{self, Protected};
@@ -10,23 +10,23 @@ use serde::Serialize;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 
-/// The scripts wait for locks as long as the role says, and have their own limit where it sets none.
+/// The scripts use the role's `lock_timeout`, or their own if it has none.
 const ROLE_LOCK_TIMEOUT: &str = "SET LOCAL lock_timeout TO DEFAULT;";
 
 /// What an installation did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Installed {
-    /// What was there before.
+    /// The version before.
     pub before: Option<i64>,
-    /// What is there now.
+    /// The version now.
     pub version: i64,
     /// Roles that may use it now.
     pub granted: Vec<String>,
-    /// Of how many resources an earlier kit had left the highest tokens, if one had.
+    /// How many resources had tokens left by a removed kit.
     pub taken_over: Option<u64>,
 }
 
-/// What is in a database.
+/// The state of the kit in a database.
 #[derive(Debug, Clone, Serialize)]
 pub struct Status {
     /// The server and its version.
@@ -35,13 +35,13 @@ pub struct Status {
     pub version: Option<i64>,
     /// The version that this program installs.
     pub shipped: i64,
-    /// The role that owns the kit, with whose rights its calls run.
+    /// The role that owns the kit. Its functions run with this role's rights.
     pub owner: Option<String>,
     /// The tables in trigger mode.
     pub protected: Vec<Protected>,
     /// Roles that may use it.
     pub granted: Vec<String>,
-    /// Whether the highest tokens of a kit that was removed are there for the next one.
+    /// Whether a removed kit left its tokens.
     pub tokens_kept: bool,
     /// What weakens the fence.
     pub findings: Vec<Finding>,
@@ -50,31 +50,26 @@ pub struct Status {
 /// What a removal did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Removed {
-    /// What was there before.
+    /// The version before.
     pub before: Option<i64>,
-    /// Of how many resources there were highest tokens, if a kit had left or had any and they belong
-    /// to this role.
+    /// How many resources had tokens. Counted only for the table's owner.
     pub tokens: Option<u64>,
-    /// Whether there were some, and those are gone as well.
+    /// Whether the tokens were deleted.
     pub tokens_forgotten: bool,
-    /// Whether there are some for the next kit.
+    /// Whether the tokens remain for a later installation.
     pub tokens_kept: bool,
-    /// The tables of the kit that are gone, and were there.
+    /// The tables that were dropped.
     pub tables_removed: Vec<String>,
-    /// Those that are left.
+    /// The tables that remain.
     pub tables_left: Vec<String>,
 }
 
-/// Installs the kit, and lets `roles` use it.
-///
-/// # Errors
-/// When the database cannot be reached or does not let this role do it, or something is there that the
-/// kit did not make, or calls of a kit are there without its tables.
+/// Installs the kit, and lets `roles` use it. Refuses foreign objects and missing tables.
 pub async fn install(database: &Database, roles: &[String]) -> Result<Installed, Error> {
     let client = database.connect().await?;
     let before = read_version(&client).await?.map(|(version, _)| version);
     let taken_over = if before.is_none() { tokens(&client).await? } else { None };
-    // One message is one transaction: a role that there is not leaves everything as it was.
+    // One message is one transaction, so an unknown role rolls everything back.
     let script = transaction(&format!("{ROLE_LOCK_TIMEOUT}{}", install_script(roles)));
     client.batch_execute(&script).await.map_err(|error| not_installed(&error))?;
     let now = read_version(&client).await?.map_or(VERSION, |(version, _)| version);
@@ -92,11 +87,7 @@ pub fn install_script(roles: &[String]) -> String {
     format!("{INSTALL}{}", roles.iter().map(grant).collect::<String>())
 }
 
-/// What is there, from the catalog alone: what is called `leasehold` may be anybody's, and none of
-/// its code runs.
-///
-/// # Errors
-/// When the database cannot be reached, or the kit is not for this role.
+/// Reads the catalog only: any role may have made the schema, so none of its code runs.
 pub async fn status(database: &Database) -> Result<Status, Error> {
     let client = database.connect().await?;
     let version = version(&client).await?;
@@ -121,9 +112,8 @@ async fn has_tokens(client: &Client) -> Result<bool, Error> {
     is_true(client, there).await
 }
 
-/// A table and a schema that belong to exactly this role. Whoever reads a table runs what its owner
-/// has put there, if only the condition of an index, which is looked at while a count is planned; and
-/// what runs under `SET ROLE` can go back to the role of the session.
+/// Whether this session's role owns the table and the schema. Reading a table can run its owner's
+/// code, such as an index predicate during planning, and that code can undo `SET ROLE`.
 const TOKENS_ARE_OURS: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class AS c \
      JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
      WHERE n.nspname = 'leasehold' AND c.relname = 'fence' AND c.relkind = 'r' \
@@ -131,7 +121,7 @@ const TOKENS_ARE_OURS: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class AS
      AND pg_catalog.pg_get_userbyid(c.relowner) = current_user \
      AND pg_catalog.pg_get_userbyid(n.nspowner) = current_user)";
 
-/// Of how many resources there are highest tokens. Counted for whoever owns the table, and nobody else.
+/// Counts the resources, if this role owns the table and the kit is intact.
 async fn tokens(client: &Client) -> Result<Option<u64>, Error> {
     let ours = is_true(client, TOKENS_ARE_OURS).await?;
     if !ours || integrity::refusal(client).await?.is_some() {
@@ -141,12 +131,7 @@ async fn tokens(client: &Client) -> Result<Option<u64>, Error> {
     Ok(counted.and_then(|counted| counted.parse().ok()))
 }
 
-/// The highest token of any resource that the database has seen; nothing if it has seen none. For the
-/// owner of the kit alone, who may read all of them.
-///
-/// # Errors
-/// When the database cannot be reached, has no kit, or the kit is another role's, or something is there
-/// that it did not make, or a part of it is gone.
+/// The highest token over all resources. Requires the kit's owner and intact tables.
 pub async fn highest(database: &Database) -> Result<Option<u64>, Error> {
     let client = database.connect().await?;
     if let Some(refusal) = integrity::refusal(&client).await? {
@@ -175,7 +160,7 @@ fn not_installed(error: &tokio_postgres::Error) -> Error {
         Some(&SqlState::UNDEFINED_OBJECT) => {
             Error::Refused(format!("{reply}; everything is as it was"))
         }
-        // What the script itself refuses comes with what to do.
+        // The script's own errors already have a hint.
         Some(&SqlState::INSUFFICIENT_PRIVILEGE) if !hinted => Error::Refused(format!(
             "{reply}; whoever installs the kit needs CREATE on the database (GRANT CREATE ON DATABASE \
              name TO role), and whoever brings it up to date has to own it"
@@ -187,8 +172,7 @@ fn not_installed(error: &tokio_postgres::Error) -> Error {
 const OWNER: &str = "SELECT pg_catalog.pg_get_userbyid(nspowner) FROM pg_catalog.pg_namespace \
      WHERE nspname = 'leasehold'";
 
-/// Who owns the kit, or a part of it, and is no superuser, where this session is one: what such a role
-/// has written must not run with the rights of this session.
+/// In a superuser session, a non-superuser that owns part of the kit. Its code must not run here.
 const UNTRUSTED_OWNER: &str = "SELECT r.rolname FROM pg_catalog.pg_namespace AS n, LATERAL (\
      SELECT n.nspowner UNION SELECT p.proowner FROM pg_catalog.pg_proc AS p \
      WHERE p.pronamespace = n.oid UNION SELECT c.relowner FROM pg_catalog.pg_class AS c \
@@ -198,7 +182,6 @@ const UNTRUSTED_OWNER: &str = "SELECT r.rolname FROM pg_catalog.pg_namespace AS 
      FROM pg_catalog.pg_roles AS m WHERE m.rolsuper AND m.rolname IN (current_user, session_user)) \
      LIMIT 1";
 
-/// The owner whose kit this session had better not call.
 pub(super) async fn untrusted_owner(client: &Client) -> Result<Option<String>, Error> {
     value(client, UNTRUSTED_OWNER).await
 }
@@ -209,7 +192,7 @@ const GRANTED: &str = "SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' \
      WHERE n.nspname = 'leasehold' AND a.privilege_type = 'USAGE' AND a.grantee <> n.nspowner \
      ORDER BY 1";
 
-/// What a removal may do beside removing the functions.
+/// Options of a removal.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Removal {
     /// Take tables out of trigger mode first.
@@ -218,11 +201,7 @@ pub struct Removal {
     pub forget_tokens: bool,
 }
 
-/// Removes the kit. The highest tokens stay unless they are to be forgotten.
-///
-/// # Errors
-/// When tables are in trigger mode, something is there that the kit did not make, the
-/// database cannot be reached, or does not let this role do it.
+/// Removes the kit, by default keeping the tokens. Refuses foreign objects and protected tables.
 pub async fn remove(database: &Database, how: Removal) -> Result<Removed, Error> {
     let client = database.connect().await?;
     let before = match read_version(&client).await? {
@@ -252,7 +231,7 @@ pub async fn remove(database: &Database, how: Removal) -> Result<Removed, Error>
     })
 }
 
-/// The hints are for those who run the script themselves, or for statements of their own.
+/// Replaces hints meant for users of the script with hints for the command.
 fn not_removed(error: &tokio_postgres::Error) -> Error {
     let reply = error.as_db_error();
     let Some(reply) =
@@ -269,7 +248,7 @@ fn not_removed(error: &tokio_postgres::Error) -> Error {
     })
 }
 
-/// The first kit has no comment.
+/// The version from the function's comment. Without one, assumes the oldest released kit.
 const COMMENTED: &str = "SELECT coalesce(substring(\
      pg_catalog.obj_description(p.oid, 'pg_proc') FROM '^version ([0-9]{1,9})$'), '2'), \
      pg_catalog.has_schema_privilege(n.oid, 'USAGE') \
@@ -281,13 +260,12 @@ const TABLES: &str = "SELECT 'leasehold.' || c.relname FROM pg_catalog.pg_class 
      JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace \
      WHERE n.nspname = 'leasehold' AND c.relname IN ('fence', 'kit') ORDER BY 1";
 
-/// The version of a kit that has lost the call that tells it.
+/// The version of a kit whose `version()` function is missing.
 const INFERRED_VERSION: &str = "SELECT CASE WHEN bool_or(p.prosrc ~ 'idle_in_transaction') THEN 3 ELSE 2 END \
      FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS n ON n.oid = p.pronamespace \
      WHERE n.nspname = 'leasehold' AND p.proname IN ('seal', 'guard', 'fenced') HAVING count(*) > 0";
 
-/// The version of the kit that is installed, without a call of it, which could be anybody's; and
-/// whether this role may use it.
+/// The installed version, and whether this role may use it. Calls no function of the kit.
 async fn read_version(client: &Client) -> Result<Option<(i64, bool)>, Error> {
     let reply = rows(client, COMMENTED).await?.into_iter().next();
     Ok(reply.and_then(|row| {
@@ -296,10 +274,7 @@ async fn read_version(client: &Client) -> Result<Option<(i64, bool)>, Error> {
     }))
 }
 
-/// The version of the kit that is installed.
-///
-/// # Errors
-/// When it is there, and not for this role.
+/// The installed version. Fails if this role may not use the kit.
 pub(super) async fn version(client: &Client) -> Result<Option<i64>, Error> {
     match read_version(client).await? {
         Some((_, false)) => Err(Error::Refused(
@@ -320,7 +295,7 @@ async fn names(client: &Client, sql: &str) -> Result<Vec<String>, Error> {
     Ok(rows(client, sql).await?.into_iter().filter_map(|row| row.into_iter().next()?).collect())
 }
 
-/// A name as SQL takes it literally.
+/// Quotes an SQL identifier.
 fn identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }

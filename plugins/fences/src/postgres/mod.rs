@@ -1,19 +1,11 @@
-//! PostgreSQL: the kit in it, and the test of a schema.
+//! The PostgreSQL kit and its test.
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | `connect` | [`Database`]: an address, TLS, sessions |
-//! | `pooler` | detecting a connection pooler that shares sessions |
-//! | `kit` | installing, looking at and removing the kit |
-//! | `scripts` | the SQL of the kit |
-//! | `findings` | what a database has that weakens a fence |
-//! | `frozen` | where a frozen holder blocks later ones |
-//! | `strange` | what is there and not of the kit's making, and what of the kit is gone |
-//! | `protected` | the tables in trigger mode |
-//! | `statement` | statements with the parameters `:resource`, `:token`, `:value` |
-//! | `session` | one holder: its statements in their transactions |
-//! | `schemas` | the statements of the kit's parts, and of the user |
-//! | `test` | the races through them |
+//! | `connect`, `pooler` | connections; detecting shared sessions |
+//! | `kit`, `scripts` | install, status and remove, and their SQL |
+//! | `findings`, `frozen`, `integrity`, `protected` | the checks of `fence status` |
+//! | `test`, `schemas`, `session`, `statement` | `fence test`, and the statements that it races |
 
 mod connect;
 mod findings;

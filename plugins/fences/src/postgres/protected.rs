@@ -1,4 +1,4 @@
-//! The tables in trigger mode, and what is wrong with one.
+//! Lists and checks the tables in trigger mode.
 
 use super::connect::rows;
 use super::scripts::{JUDGED, PROTECTED};
@@ -10,19 +10,18 @@ use tokio_postgres::Client;
 /// A table in trigger mode.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Protected {
-    /// Its name, as SQL takes it.
+    /// The quoted table name.
     pub table: String,
-    /// The column that names the resource of a row, as it is called now.
+    /// The current name of the resource column.
     pub column: Option<String>,
-    /// The name that its triggers have for it, if another column is called like that.
+    /// The column's former name, if another column now has it.
     #[serde(skip)]
     pub misnamed: Option<String>,
     /// Whether a token passes for one transaction.
     pub strict: bool,
-    /// Whether all triggers that do it are there, enabled, and as `leasehold.protect` makes them; nothing
-    /// while somebody has the table locked.
+    /// Whether all its triggers are present, enabled and unaltered. `None` while it is locked.
     pub enabled: Option<bool>,
-    /// The statement that protects it anew as it is.
+    /// The statement that restores its protection.
     pub call: String,
 }
 
@@ -41,10 +40,7 @@ impl std::fmt::Display for Protected {
     }
 }
 
-/// The tables in trigger mode, from the catalog alone.
-///
-/// # Errors
-/// When the database cannot be asked.
+/// Reads the catalog only.
 pub(super) async fn all(client: &Client) -> Result<Vec<Protected>, Error> {
     let sql = format!(
         "SELECT p.target::text, coalesce(c.judges, p.resource_column), \
@@ -69,8 +65,7 @@ pub(super) async fn all(client: &Client) -> Result<Vec<Protected>, Error> {
     Ok(tables.collect())
 }
 
-/// What is wrong with a table, if something is. The advice has all arguments: a call with fewer takes
-/// column and strictness away.
+/// The advice passes all arguments, because omitting them drops the column and strictness.
 pub(super) fn finding(protected: &Protected) -> Option<Finding> {
     let Protected { table, call, .. } = protected;
     let (severity, code, detail, advice) = match (protected.enabled, &protected.misnamed) {

@@ -1,4 +1,4 @@
-//! The statements that are raced: those of the kit's parts, those of the user, and none at all.
+//! The statements to race: the kit's, the user's, and an unfenced control.
 
 use super::session::{Script, Transactions};
 use super::statement::Statement;
@@ -7,7 +7,7 @@ use crate::races::Race;
 use crate::report::Weight;
 use crate::tally::judged;
 
-/// Statements, and what is raced through them.
+/// A set of statements and its races.
 #[derive(Debug, Clone)]
 pub(crate) struct Schema {
     pub(crate) name: &'static str,
@@ -21,11 +21,11 @@ const SETUP: &str = "INSERT INTO {t} VALUES (:resource, 0, 0)
      ON CONFLICT (resource) DO UPDATE SET value = 0, last_token = 0";
 const READ: &str = "SELECT value FROM {t} WHERE resource = :resource";
 const WRITE: &str = "UPDATE {t} SET value = :value WHERE resource = :resource";
-// With casts, as whatever else is called like that in the schema has other types.
+// The casts rule out overloads.
 const SEAL: &str = "SELECT leasehold.seal(:resource::text, :token::bigint)";
 const GUARD: &str = "SELECT leasehold.guard(:resource::text, :token::bigint)";
 
-/// The parts of the kit, on the table `table` of the test's own; the last schema has no fence.
+/// One schema per way of using the kit, on the test's own tables. The last one has no fence.
 pub(crate) fn of_the_kit(table: &str, trigger_table: &str) -> Vec<Schema> {
     let parts = Transactions::Parts;
     let kit = |name, write: &[&str], transactions| {
@@ -58,7 +58,7 @@ pub(crate) fn of_the_kit(table: &str, trigger_table: &str) -> Vec<Schema> {
     schemas
 }
 
-/// What makes a row of the test's own table.
+/// Inserts or resets a row of the test's table.
 pub(crate) fn row(table: &str) -> Statement {
     Statement::new(&SETUP.replace("{t}", table))
 }
@@ -90,7 +90,6 @@ fn built(
     }
 }
 
-/// The user's own.
 pub(crate) fn of_the_user(own: &Own) -> Schema {
     let all = |sqls: &[String]| sqls.iter().map(|sql| Statement::new(sql)).collect::<Vec<_>>();
     let transactions = if own.autocommit { Transactions::Statements } else { Transactions::Parts };

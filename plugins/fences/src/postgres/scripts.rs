@@ -1,35 +1,32 @@
 //! The scripts of the kit, and the queries in them that the commands run as well.
 //!
-//! Nothing in a database that is called `leasehold` is taken for the kit's, so that a query of it that a
-//! command needs cannot be a call of the kit. There is one text of each, in the script.
+//! The commands do not trust installed functions, so they cut these queries out of the script.
 
-/// What installs the kit, or brings an older one up to date.
+/// Installs or upgrades the kit.
 pub const INSTALL: &str = include_str!("../../postgres/install.sql");
-/// What removes it.
+/// Removes the kit.
 pub const REMOVE: &str = include_str!("../../postgres/remove.sql");
 /// The version that [`INSTALL`] installs.
 pub const VERSION: i64 = 3;
 
-/// What is in the schema or on the tables of the kit and not of its making, and what it made and is gone:
-/// what it is, the statement that sets it right if there is one, whether installing does, and whether it
-/// is gone. For a session whose path is that of the system.
+/// Foreign and missing objects: description, repair statement, whether installing repairs it, and
+/// whether it is missing. Needs a pinned search path.
 pub(super) const DEFECTS: &str = between(
     INSTALL,
     "-- Begin: what the kit has not made, and what it has made and is gone.",
     "-- End.",
 );
 
-/// The tables in trigger mode, as `leasehold.protected` has them. For a session whose path is that of
-/// the system.
+/// The rows of `leasehold.protected`. Needs a pinned search path.
 pub(super) const PROTECTED: &str =
     between(INSTALL, "-- Begin: the tables in trigger mode.", "-- End.");
 
-/// By which column the rows of a table `p.target` in trigger mode are judged, whatever its triggers call
-/// it, and whether the name that they have, `p.resource_column`, is that of another column by now.
+/// The resource column of `p.target`, even after a rename, and whether another column now has its
+/// former name.
 pub(super) const JUDGED: &str =
     between(INSTALL, "-- Begin: the column by which the rows of a table are judged.", "-- End.");
 
-/// The text between two lines of a script. One without them does not compile.
+/// The text between two markers. A missing marker fails the build.
 const fn between(script: &'static str, begin: &str, end: &str) -> &'static str {
     let (_, after) = script.split_at(find(script, begin) + begin.len());
     let (text, _) = after.split_at(find(after, end));

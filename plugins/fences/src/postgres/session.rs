@@ -1,4 +1,4 @@
-//! One holder at a database: its statements, in their transactions.
+//! Runs one holder's statements in their transactions.
 
 use super::connect::{Database, failure};
 use super::statement::Statement;
@@ -15,7 +15,7 @@ pub enum Isolation {
     ReadCommitted,
     /// Snapshots.
     RepeatableRead,
-    /// Snapshots, and anomalies are found.
+    /// Snapshots with anomaly detection.
     Serializable,
 }
 
@@ -23,7 +23,7 @@ impl Isolation {
     /// All three.
     pub const ALL: [Self; 3] = [Self::ReadCommitted, Self::RepeatableRead, Self::Serializable];
 
-    /// As SQL has it.
+    /// The name in SQL.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -37,11 +37,11 @@ impl Isolation {
 /// Which statements share a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transactions {
-    /// Those of the seal, those of the read, and those of the write.
+    /// Seal, read and write each have one transaction.
     Parts,
     /// None: each statement is committed by itself.
     Statements,
-    /// All of a turn: seal, read and write.
+    /// Seal, read and write share one transaction.
     Whole,
 }
 
@@ -52,15 +52,14 @@ pub(crate) struct Script {
     pub(crate) read: Vec<Statement>,
     pub(crate) write: Vec<Statement>,
     pub(crate) transactions: Transactions,
-    /// SQLSTATEs of the user's own that refuse.
+    /// The user's SQLSTATEs that mean a refusal.
     pub(crate) refusals: Vec<String>,
-    /// Whether they are the user's: then their names are looked up where the role has it.
+    /// Whether these are the user's statements, which use the role's search path.
     pub(crate) own: bool,
 }
 
 impl Script {
-    /// Of how many steps a write is: the commit is one of its own, as a holder may be paused between
-    /// its last statement and the commit as well.
+    /// The steps of a write. The commit counts, since a holder can pause just before it.
     pub(crate) fn steps(&self) -> usize {
         self.write.len() + usize::from(self.transactions != Transactions::Statements)
     }
@@ -70,7 +69,7 @@ impl Script {
 pub(crate) struct Connection {
     client: Client,
     script: Arc<Script>,
-    /// The process of the server that serves it.
+    /// The backend's process id.
     number: i32,
     /// Whether a transaction is open.
     open: bool,
@@ -94,7 +93,7 @@ impl Connection {
         Ok(Self { client, script: script.clone(), number, open: false })
     }
 
-    /// Runs one statement; its first column as text comes with it.
+    /// Runs one statement, and returns its first column.
     async fn run(
         &self,
         what: &str,
@@ -110,7 +109,7 @@ impl Connection {
         }
     }
 
-    /// What the database says instead of doing it, if that is part of the race.
+    /// Recognises the errors that a race expects: refusals and retries.
     fn refusal(&self, error: &tokio_postgres::Error) -> Option<StepResult<Option<String>>> {
         let code = error.code()?;
         if *code == SqlState::T_R_SERIALIZATION_FAILURE || *code == SqlState::T_R_DEADLOCK_DETECTED
@@ -129,7 +128,7 @@ impl Connection {
 
     async fn commit(&mut self) -> Result<StepResult<()>, Error> {
         self.open = false;
-        // A transaction that failed before says so by rolling back, which is no error.
+        // COMMIT of a failed transaction rolls back without an error.
         match self.client.batch_execute("COMMIT").await {
             Ok(()) => Ok(StepResult::Done(())),
             Err(error) => {
@@ -139,7 +138,7 @@ impl Connection {
         }
     }
 
-    /// Runs the statements of a part in their transaction. The last value that came back.
+    /// Runs a seal or a read, and returns its last value.
     async fn part(
         &mut self,
         what: &str,
@@ -165,7 +164,7 @@ impl Connection {
     }
 }
 
-/// No row where there has to be one is a refusal, and so is a single `false`.
+/// With `of_rows`, no row or a single `false` is a refusal.
 fn judge(messages: &[SimpleQueryMessage], of_rows: bool) -> StepResult<Option<String>> {
     let mut first = None;
     let mut rows = 0;
@@ -245,7 +244,7 @@ impl Session for Connection {
             });
             if !held {
                 self.abandon().await?;
-                // The last statement alone may be what the fence refuses.
+                // The fence may refuse the last statement on its own, so try the whole write.
                 return if wholly {
                     Ok(false)
                 } else {

@@ -6,16 +6,15 @@
 use crate::error::Error;
 use crate::races::store::Holder;
 
-/// Verbs that change or return rows: none of them means that the write was refused.
+/// Statements that change or return rows. Zero rows means a refusal.
 const OF_ROWS: [&str; 8] =
     ["select", "insert", "update", "delete", "merge", "with", "values", "table"];
 
-/// One statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Statement {
     pieces: Vec<Piece>,
     of_rows: bool,
-    /// What looks like a parameter, and may be one that was misspelt.
+    /// An unknown `:name`, perhaps a misspelt parameter.
     unknown: Option<String>,
 }
 
@@ -35,7 +34,7 @@ impl Statement {
         Self { pieces, of_rows: OF_ROWS.contains(&first.as_str()), unknown }
     }
 
-    /// A syntax error, with a parameter that there is not named as its likely cause.
+    /// Names an unknown parameter as the likely cause of a syntax error.
     pub(crate) fn explain(&self, error: Error) -> Error {
         match (&self.unknown, error) {
             (Some(name), Error::Refused(why)) if why.starts_with("42601") => Error::Usage(format!(
@@ -68,7 +67,7 @@ impl Statement {
     }
 }
 
-/// A parameter counts outside of quotes, and after one colon: two are a cast.
+/// Parameters count only outside quotes. `::` is a cast.
 fn pieces(sql: &str) -> (Vec<Piece>, Option<String>) {
     let mut pieces = Vec::new();
     let mut unknown = None;
@@ -95,7 +94,7 @@ fn pieces(sql: &str) -> (Vec<Piece>, Option<String>) {
     (pieces, unknown)
 }
 
-/// The name after a colon, if it is one: a number is the end of a slice.
+/// The name after a colon. A number there is an array slice bound.
 fn named(rest: &str, after_colon: bool) -> Option<&str> {
     let name = rest.strip_prefix(':').filter(|_| !after_colon)?;
     let end = name.find(|c: char| !(c.is_alphanumeric() || c == '_')).unwrap_or(name.len());
@@ -113,8 +112,7 @@ fn parameter(rest: &str, after_colon: bool) -> Option<(Piece, &str)> {
     Some((piece, &rest[1 + name.len()..]))
 }
 
-/// The length of the quoted text that starts here, or 0. An end that is missing is the server's to
-/// complain about.
+/// The length of the quoted text that starts here, or 0. The server reports an unclosed quote.
 fn quoted(rest: &str) -> usize {
     let to_end = |opening: &str, closing: &str| {
         let body = &rest[opening.len()..];

@@ -1,4 +1,4 @@
-//! The test: makes what it needs, races, and tidies up whatever happened.
+//! `fence test` for PostgreSQL: sets up, races, and always cleans up.
 
 use super::connect::{
     Database, failure, pin_search_path, reset_search_path, rows, value, value_in_session,
@@ -28,7 +28,7 @@ const LOCK_PATIENCE: &str = "5s";
 const PREFIX: &str = "leasehold_fence_test_";
 const RESOURCE: &str = "leasehold-fence-test";
 const TIDY_TRIES: u32 = 3;
-/// A store that hangs must not hang what tidies up.
+/// Bounds each cleanup attempt against a hung store.
 const TIDY_TIME: Duration = Duration::from_secs(8);
 
 const REMEDIES: Remedies = Remedies {
@@ -45,22 +45,20 @@ struct Test<'a> {
     database: Database,
     plan: &'a TestPlan,
     admin: Client,
-    /// Where the tables of the test are.
+    /// The schema with the test's tables.
     place: String,
     schemas: Vec<Schema>,
-    /// With the highest token that was used; the last one is for tokens of every width if it `walks`.
+    /// Names and highest used tokens. With `walks`, the last is for `token-widths`.
     resources: Vec<(String, u64)>,
     walks: bool,
-    /// What the fence of the kit had seen of each before the test.
+    /// Each resource's T_max before the test.
     seen: Vec<Option<u64>>,
-    /// Whether a setup of the user's has made anything.
+    /// Whether the user's setup created anything.
     made: bool,
 }
 
-/// Races stale and current holders through the kit, or through the user's statements.
-///
-/// # Errors
-/// When there is nothing to test, a resource that was named is in use, or it cannot begin. Whatever goes wrong later is in the report.
+/// Races holders through the kit or the user's statements. Fails only if the test cannot start;
+/// later errors go into the report.
 pub async fn test(
     database: &Database,
     plan: &TestPlan,
@@ -69,7 +67,7 @@ pub async fn test(
 ) -> Result<Report, Error> {
     let mut test = Test::new(database, plan).await?;
     let version = match kit::version(&test.admin).await {
-        // Statements of one's own need no kit, and no right to use it.
+        // The user's statements need no access to the kit.
         Err(Error::Refused(_)) if plan.own.is_some() => None,
         reply => reply?,
     };
@@ -79,7 +77,7 @@ pub async fn test(
     };
     let version = match refusal {
         Some(refusal) if version.is_some() && plan.own.is_none() => return Err(refusal),
-        // Statements of one's own need it not to be called.
+        // The user's statements can run without our calling the kit.
         Some(_) => None,
         None => version,
     };
@@ -101,10 +99,10 @@ pub async fn test(
     tally::fits(highest, plan.rounds, times)?;
     test.spare_what_is_used().await?;
     let mut report = Report::new(kit::store(&test.admin).await?, version);
-    // Tables of others in trigger mode are no part of what is tested.
+    // Other protected tables are not under test.
     for mut finding in findings::of(&test.admin, version, &[]).await? {
         if plan.own.is_some() {
-            // It may be about a part that these statements do not use: the races tell.
+            // The statements may not use the affected part, so the races decide.
             finding.severity = finding.severity.min(Severity::Warning);
         }
         report.find(finding);
@@ -130,7 +128,7 @@ fn not_ours(owner: &str) -> Error {
     ))
 }
 
-/// The session of a test that has just ended may be on its way out, and still have the lock.
+/// Waits briefly, since the session of a finished test may still hold the lock.
 async fn lock_database(admin: &Client) -> Result<(), Error> {
     let lock = format!(
         "BEGIN; SET LOCAL lock_timeout = '{LOCK_PATIENCE}'; SELECT pg_advisory_lock({LOCK}); COMMIT"
@@ -150,8 +148,8 @@ impl<'a> Test<'a> {
         pooler::require_sessions(&database).await?;
         let admin = database.session().await?;
         lock_database(&admin).await?;
-        // Not with resources that somebody has: no token would be left for them. The columns of the
-        // kit are what they are, and its rows stay.
+        // `token-widths` exhausts a resource's tokens, so skip it for named resources. Skip it for
+        // the kit too: its column types are known, and its rows are permanent.
         let walks = plan.resources.is_empty() && plan.own.is_some();
         let mut resources = plan.raced(RESOURCE);
         resources.extend(walks.then(|| (format!("{RESOURCE}/widths"), plan.token_before())));
@@ -206,14 +204,14 @@ impl<'a> Test<'a> {
         Ok(())
     }
 
-    /// The fence of an earlier test still has its tokens.
+    /// Starts above the tokens that earlier tests left.
     async fn go_on_above(&mut self) -> Result<(), Error> {
         self.seen = self.highest().await?;
         if let (true, Some(seen), Some((name, _))) =
             (self.walks, self.seen.last_mut(), self.resources.last_mut())
             && seen.take().is_some()
         {
-            // Worn out by an earlier test.
+            // An earlier test exhausted its tokens.
             *name = format!("{RESOURCE}/widths/{:08x}", fastrand::u32(..));
         }
         for ((_, token), seen) in self.resources.iter_mut().zip(&self.seen) {
@@ -222,7 +220,7 @@ impl<'a> Test<'a> {
         Ok(())
     }
 
-    /// What the fence of the kit has seen of each resource.
+    /// Each resource's T_max.
     async fn highest(&self) -> Result<Vec<Option<u64>>, Error> {
         let ask = Statement::new("SELECT leasehold.highest_token(:resource::text)");
         let mut seen = Vec::new();
@@ -233,8 +231,7 @@ impl<'a> Test<'a> {
         Ok(seen)
     }
 
-    /// A resource that was named may be somebody's: its value would be overwritten, and whoever
-    /// holds its lock would be refused from then on.
+    /// Refuses a named resource in use: the test would overwrite it and lock out its holder.
     async fn spare_what_is_used(&self) -> Result<(), Error> {
         if self.plan.resources.is_empty() || self.plan.overwrite {
             return Ok(());
@@ -252,7 +249,7 @@ impl<'a> Test<'a> {
         Ok(())
     }
 
-    /// What is wrong with the read shows in the races.
+    /// Ignores errors of the read, which the races report.
     async fn finds_a_value(&self, resource: &str, token: u64) -> Result<bool, Error> {
         let Some(own) = &self.plan.own else { return Ok(false) };
         reset_search_path(&self.admin).await?;
@@ -265,7 +262,7 @@ impl<'a> Test<'a> {
         Ok(finds)
     }
 
-    /// The tables of the test's own.
+    /// Creates the test's tables.
     async fn prepare(&self) -> Result<(), Error> {
         let (table, trigger_table) =
             (format!("{}.tried", self.place), format!("{}.protected", self.place));
@@ -379,7 +376,7 @@ impl<'a> Test<'a> {
         Ok(lanes)
     }
 
-    /// Of how many resources each has a lane.
+    /// The number of resources with a lane.
     fn raced(&self) -> usize {
         self.resources.len() - usize::from(self.walks)
     }
@@ -388,15 +385,15 @@ impl<'a> Test<'a> {
         self.plan.own.as_ref().is_some_and(|own| own.autocommit)
     }
 
-    /// Runs statements for one resource, in one transaction unless each is to commit by itself.
-    /// They have a token of their own, as tables in trigger mode ask for one.
+    /// Runs statements for one resource, in one transaction unless `--autocommit` is set. Uses a
+    /// fresh token, which protected tables need.
     async fn execute_for(&mut self, at: usize, statements: &[Statement]) -> Result<(), Error> {
         if self.plan.own.is_none() {
             return self.execute_in_turn(at, statements).await;
         }
         reset_search_path(&self.admin).await?;
         let done = self.execute_in_turn(at, statements).await;
-        // What went wrong with them is the one to tell.
+        // Prefer the statements' error.
         done.and(pin_search_path(&self.admin).await)
     }
 
@@ -413,7 +410,7 @@ impl<'a> Test<'a> {
         for (statement, sql) in &filled {
             if let Err(error) = self.execute(sql).await {
                 if together {
-                    // Whatever comes of it, the first error is the one to tell.
+                    // Report the first error.
                     let _ = self.execute("ROLLBACK").await;
                 }
                 return Err(statement.explain(error));
@@ -426,7 +423,7 @@ impl<'a> Test<'a> {
         self.admin.batch_execute(sql).await.map_err(|error| failure(&error))
     }
 
-    /// Removes what the test made. What is still there, if the database lets it not or is gone.
+    /// Removes what the test created, and returns what remains.
     async fn tidy(&mut self, version: Option<i64>) -> Vec<String> {
         let mut last = None;
         for attempt in 0..TIDY_TRIES {
@@ -450,7 +447,7 @@ impl<'a> Test<'a> {
         if self.admin.is_closed() {
             self.admin = self.database.session().await?;
         }
-        // A holder whose round was given up may still wait for a lock, or have one.
+        // The session of an aborted round may still hold or await a lock.
         self.execute(&format!(
             "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
              WHERE application_name = '{}' AND pid <> pg_backend_pid()",
@@ -462,7 +459,7 @@ impl<'a> Test<'a> {
             && (self.made || own.setup.is_empty())
         {
             if version.is_some() {
-                // Races that were given up have not told how far they had come.
+                // Aborted races did not report their last tokens.
                 let highest = self.highest().await?;
                 for ((_, token), seen) in self.resources.iter_mut().zip(highest) {
                     *token = seen.unwrap_or(0).max(*token);
@@ -473,7 +470,7 @@ impl<'a> Test<'a> {
                 left.push(format!("what --setup made for {}: give --cleanup", self.names()));
             }
         }
-        // Those of tests that were killed as well: only one test runs at a time.
+        // Includes the schemas of killed tests, since only one test runs at a time.
         let like =
             format!("SELECT nspname FROM pg_namespace WHERE nspname ~ '^{PREFIX}[0-9a-f]{{8}}$'");
         for place in rows(&self.admin, &like).await?.into_iter().flatten().flatten() {
@@ -492,7 +489,7 @@ impl<'a> Test<'a> {
         names.join(", ")
     }
 
-    /// What the fence of the kit has seen of this test.
+    /// Notes the rows that this test leaves in `leasehold.fence`.
     async fn rows_stay(&self) -> Option<Finding> {
         let highest = self.highest().await.ok()?;
         let risen = highest.iter().zip(&self.seen).filter(|(now, before)| now > before).count();

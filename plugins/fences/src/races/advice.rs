@@ -1,10 +1,10 @@
-//! What the count of a race tells about the schema, and what to do about it.
+//! Turns the counts of a race into findings and advice.
 
 use super::Race;
 use super::count::Count;
 use crate::report::{Finding, Severity, Weight};
 
-/// The words of one store for the way out.
+/// Store-specific advice.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Remedies {
     /// How a write compares the token in the same atomic step.
@@ -15,7 +15,7 @@ pub(crate) struct Remedies {
     pub(crate) seal: &'static str,
 }
 
-/// What was tried, as far as the advice depends on it.
+/// The context of a race.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Tried<'a> {
     pub(crate) schema: &'a str,
@@ -23,9 +23,9 @@ pub(crate) struct Tried<'a> {
     pub(crate) race: Race,
     pub(crate) weight: Weight,
     pub(crate) has_seal: bool,
-    /// Whether a paused holder was kept out before: then the write does compare the token.
+    /// An earlier race refused a paused holder, so the write compares tokens.
     pub(crate) compares: bool,
-    /// Whether an older seal was seen to take the place of a newer one.
+    /// An older seal has replaced a newer one.
     pub(crate) sinks: bool,
 }
 
@@ -39,7 +39,7 @@ pub(crate) fn of(tried: Tried<'_>, count: &Count, words: &Remedies) -> Vec<Findi
     }
     let mut found = Vec::new();
     if !tried.has_seal && count.unchecked > 0 {
-        // Worse than a missing seal: it would not help.
+        // Worse than a missing seal, since adding one would not help.
         found.push(unchecked(tried, count, words));
     }
     if count.through > 0 {
@@ -51,7 +51,7 @@ pub(crate) fn of(tried: Tried<'_>, count: &Count, words: &Remedies) -> Vec<Findi
     found
 }
 
-/// Tokens of some widths are compared, and those of others are not.
+/// Finds a comparison that fails for some token widths only.
 fn narrow(tried: Tried<'_>, count: &Count) -> Option<Finding> {
     let (older, newer) = count.crossing?;
     let always = count.wrong >= count.rounds && count.through == 0;

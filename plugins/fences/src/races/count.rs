@@ -1,38 +1,38 @@
-//! What came of the rounds of a race.
+//! The counters of a race.
 
 use std::ops::AddAssign;
 
-/// Figures of one race; they add up.
+/// The result of one or more rounds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Count {
     pub(crate) rounds: u64,
     pub(crate) writes: u64,
     pub(crate) refused: u64,
-    /// Transactions that the store wanted once more.
+    /// Transactions retried after a serialisation failure or deadlock.
     pub(crate) retries: u64,
     /// Stale writes that were accepted, and accepted writes that are gone.
     pub(crate) through: u64,
     /// Stale writes that were accepted after a newer holder's write: nothing compares the token.
     pub(crate) unchecked: u64,
-    /// Writes of the holder itself that were refused.
+    /// Refused writes and seals of the current holder.
     pub(crate) denied: u64,
-    /// Crossings between two widths of tokens that went wrong.
+    /// Failed rounds of `token-widths`.
     pub(crate) wrong: u64,
     /// The older and the newer token of the first of them.
     pub(crate) crossing: Option<(u64, u64)>,
-    /// How a refusal looks.
+    /// An example of a refusal's message.
     pub(crate) refusal: Option<String>,
 }
 
 impl Count {
-    /// Counts a write, and passes on whether it was accepted.
+    /// Counts a write, and returns `accepted`.
     pub(crate) fn writes(&mut self, accepted: bool) -> bool {
         self.writes += 1;
         self.refused += u64::from(!accepted);
         accepted
     }
 
-    /// Counts what is missing when `accepted` writes of one each made `before` into `after`.
+    /// Counts lost or extra updates. Each accepted write should have added one.
     pub(crate) fn balance(&mut self, accepted: u64, before: i64, after: i64) {
         let missing = i64::try_from(accepted).unwrap_or(i64::MAX) - (after - before);
         self.through += missing.unsigned_abs();

@@ -1,11 +1,11 @@
-//! What one holder does on its own: seal, read, write, and all of them.
+//! One holder's seal, read and write, with retries.
 
 use super::count::Count;
 use super::store::{Holder, Session, StepResult};
 use crate::error::Error;
 use std::time::Duration;
 
-/// More serialisation failures in a row than this are a store that never lets anybody through.
+/// The limit on consecutive serialisation failures.
 const AGAIN_MAX: u32 = 1_000;
 
 const VALUE_MAX: u64 = 1 << 53;
@@ -18,7 +18,7 @@ pub(crate) enum Order {
     ReadFirst,
 }
 
-/// Seal, read, and write one more than was read. Whether the write was accepted.
+/// Seals, reads, and writes the value plus one. Returns whether the write was accepted.
 pub(crate) async fn take_turn(
     session: &mut impl Session,
     holder: Holder<'_>,
@@ -60,14 +60,14 @@ async fn attempt(
     steps(session, holder, value + 1, 0).await
 }
 
-/// Some holders take their time after they have read: the rounds must not all go the same way.
+/// Pauses at random, to vary the interleaving.
 async fn dawdle() {
     if fastrand::u8(..).is_multiple_of(4) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
 
-/// Seals. Whether that was accepted.
+/// Returns whether the seal was accepted.
 pub(crate) async fn seal(
     session: &mut impl Session,
     holder: Holder<'_>,
@@ -82,7 +82,6 @@ pub(crate) async fn seal(
     Err(never())
 }
 
-/// Reads what is there.
 pub(crate) async fn read(
     session: &mut impl Session,
     holder: Holder<'_>,
@@ -98,7 +97,7 @@ pub(crate) async fn read(
     Err(never())
 }
 
-/// The value counts writes from 0 on: a far larger number is something else, and cannot be counted.
+/// Refuses a value too large to be a count of writes.
 fn counted(value: i64) -> Result<i64, Error> {
     if value.unsigned_abs() <= VALUE_MAX {
         return Ok(value);
@@ -108,7 +107,7 @@ fn counted(value: i64) -> Result<i64, Error> {
     )))
 }
 
-/// Writes. Whether that was accepted.
+/// Returns whether the write was accepted.
 pub(crate) async fn write(
     session: &mut impl Session,
     holder: Holder<'_>,
@@ -118,8 +117,7 @@ pub(crate) async fn write(
     finish(session, holder, value, 0, count).await
 }
 
-/// Goes on with a write from step `from`, and from the first one if the store wants it again.
-/// Whether it was accepted.
+/// Resumes a write at step `from`; a retry starts at step 0. Returns whether it was accepted.
 pub(crate) async fn finish(
     session: &mut impl Session,
     holder: Holder<'_>,
@@ -152,7 +150,7 @@ async fn steps(
     Ok(StepResult::Done(()))
 }
 
-/// Whether it is accepted, or nothing if it has to be tried again.
+/// Returns whether the step was accepted, or `None` to retry.
 async fn settled(
     session: &mut impl Session,
     answer: StepResult<()>,
@@ -170,7 +168,7 @@ async fn settled(
     }
 }
 
-/// Waits longer after many failures, so that one of the contenders gets through.
+/// Backs off after repeated failures, so that one contender succeeds.
 async fn again(session: &mut impl Session, failures: u32, count: &mut Count) -> Result<(), Error> {
     count.retries += 1;
     session.abandon().await?;

@@ -1,4 +1,4 @@
-//! One resource with the sessions that compete for it: the rounds of each race.
+//! One round of each race, on one resource.
 
 use super::Race;
 use super::count::Count;
@@ -10,10 +10,10 @@ use futures_util::future::{MaybeDone, join, join3, maybe_done};
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
-/// How often it is asked whether somebody waits for a lock.
+/// How often to poll whether a session waits for a lock.
 const ASK_EVERY: Duration = Duration::from_micros(300);
 
-/// A resource of the test's own. Nobody else writes it, so the value counts the accepted writes.
+/// A resource and its competing sessions. Its value counts the accepted writes.
 #[derive(Debug)]
 pub(crate) struct Lane<S> {
     pub(crate) resource: String,
@@ -22,9 +22,9 @@ pub(crate) struct Lane<S> {
     pub(crate) older: S,
     pub(crate) newer: S,
     pub(crate) third: S,
-    /// Takes no part: looks who waits.
+    /// Observes values and lock waits.
     pub(crate) watcher: S,
-    /// The resource for tokens of every width, if this is the lane that has one.
+    /// The resource for `token-widths`, on the first lane only.
     pub(crate) walk: Walk,
 }
 
@@ -108,8 +108,8 @@ impl<S: Session> Lane<S> {
         Ok(())
     }
 
-    /// The older holder's write is sent, and waits for a lock that somebody has, where the store
-    /// has locks. Then the newer one takes its turn.
+    /// The older write is sent and blocks on a lock, if the store has locks. Then the newer holder
+    /// takes its turn.
     async fn on_the_wire(&mut self, number: u64, count: &mut Count) -> Result<(), Error> {
         let (t, u) = (self.next(), self.next());
         let (old, new) = (holder(&self.resource, t), holder(&self.resource, u));
@@ -174,7 +174,7 @@ impl<S: Session> Lane<S> {
                 .await;
         *count += older_count;
         own(newer?, count);
-        // It may be refused or do nothing: what counts is that the token does not sink.
+        // A refusal and a no-op are both fine, as long as T_max does not fall.
         seal(&mut self.older, old, count).await?;
         let stale = write(&mut self.older, old, before + 1, count).await?;
         let seen = read(&mut self.newer, new, count).await?;
@@ -229,13 +229,13 @@ pub(super) fn holder(resource: &str, token: u64) -> Holder<'_> {
     Holder { resource, token }
 }
 
-/// For a step of the holder itself: refusing it is a fault. How many writes were accepted.
+/// Counts a refusal of the current holder as a fault. Returns 1 if accepted, else 0.
 pub(super) fn own(accepted: bool, count: &mut Count) -> u64 {
     count.denied += u64::from(!accepted);
     u64::from(accepted)
 }
 
-/// Takes a write as far as step `until`. Where it goes on; nothing if it ended before.
+/// Runs a write up to step `until`. Returns the step to resume at, or `None` if refused.
 async fn begin(
     session: &mut impl Session,
     holder: Holder<'_>,

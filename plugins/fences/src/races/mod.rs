@@ -2,19 +2,16 @@
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | `store` | what a race needs of a store |
-//! | `turn` | what one holder does: seal, read, write |
-//! | `lane` | one resource, and a round of each race on it |
-//! | `widths` | tokens around the numbers at which storage goes wrong |
-//! | `count` | what came of it |
-//! | `advice` | what a count tells about the schema |
+//! | `store` | the trait that a store implements |
+//! | `holder` | seal, read and write, with retries |
+//! | `lane`, `widths` | one round of each race |
+//! | `count`, `advice` | counters, and the findings from them |
 //!
-//! What must stay true:
+//! Invariants:
 //!
-//! - The value of a resource counts its accepted writes: an accepted write that is missing got
-//!   through the fence or was overwritten by one that did.
-//! - A race stops between two rounds when it is told to, so that its balance is whole.
-//! - Which write is stale follows from the order in which seals were answered, never from a clock.
+//! - A resource's value counts its accepted writes, so a difference is a lost update.
+//! - A cancelled race stops between rounds, so its counts add up.
+//! - The order of seals decides which write is stale, never a clock.
 
 pub(crate) mod advice;
 pub(crate) mod count;
@@ -55,8 +52,7 @@ pub enum Race {
 }
 
 impl Race {
-    /// All of them, in the order in which they run: what a later one shows is read in the light of
-    /// the earlier ones.
+    /// All races in running order. The advice for later ones depends on earlier ones.
     pub const ALL: [Self; 9] = [
         Self::Equal,
         Self::Once,
@@ -86,8 +82,7 @@ impl Race {
     }
 }
 
-/// Runs `rounds` of a race, side by side on all lanes. What came of those that were finished, and
-/// what went wrong.
+/// Spreads `rounds` over the lanes. Returns the counts of finished rounds and the first error.
 pub(crate) async fn run<S: Session>(
     lanes: &mut [Lane<S>],
     race: Race,
@@ -106,13 +101,13 @@ pub(crate) async fn run<S: Session>(
     (total, outcome)
 }
 
-/// More rounds than this a control runs only for as long as it has not lost enough.
+/// Past this many rounds, a control stops once it has lost enough writes.
 const CONTROL_ROUNDS: u64 = 10_000;
-/// As many lost writes as show that a race is sharp.
+/// The lost writes that prove a race can expose a hole.
 const ENOUGH: u64 = 100;
 
-/// The same for a race that has to lose something. It runs as often as those that are judged, so
-/// that their figures can be compared, as long as that takes no more rounds than show anything.
+/// Runs a race that must lose writes. It gets as many rounds as the others, for comparison, up to
+/// [`CONTROL_ROUNDS`].
 pub(crate) async fn control<S: Session>(
     lanes: &mut [Lane<S>],
     race: Race,
@@ -148,7 +143,7 @@ async fn laps<S: Session>(
         }
         let round = tokio::select! {
             round = lane.round(race, number) => round,
-            // A store that hangs must not hang the test; what is under way is given up.
+            // Abort the round if the store hangs.
             () = stop.given_up() => break,
         };
         match round {

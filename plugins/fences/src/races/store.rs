@@ -1,26 +1,23 @@
-//! What the races need of a store: a few sessions, and what a holder does in each.
+//! The interface between the races and a store.
 
 use crate::error::Error;
 
-/// Who acts: the holder of `resource` with `token`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Holder<'a> {
     pub(crate) resource: &'a str,
     pub(crate) token: u64,
 }
 
-/// What a store answers to one step.
 #[derive(Debug)]
 pub(crate) enum StepResult<T> {
     Done(T),
-    /// Refused, in the words of the store.
+    /// Holds the store's message.
     Refused(String),
-    /// Nothing happened, and the store wants the transaction once more.
+    /// The transaction had no effect and must be retried.
     Again,
 }
 
 impl<T> StepResult<T> {
-    /// The same with another value.
     pub(crate) fn map<U>(self, into: impl FnOnce(T) -> U) -> StepResult<U> {
         match self {
             Self::Done(value) => StepResult::Done(into(value)),
@@ -30,20 +27,18 @@ impl<T> StepResult<T> {
     }
 }
 
-/// One connection, as a holder has it. What has a body is that of a store in which nobody waits for
-/// anybody, and every step is final.
+/// One holder's connection. The default methods suit a store without locks or transactions.
 pub(crate) trait Session {
     /// Records the token. `Done` where the schema has no seal.
     async fn seal(&mut self, holder: Holder<'_>) -> Result<StepResult<()>, Error>;
 
-    /// What is there: a whole number.
+    /// Reads the resource's value.
     async fn read(&mut self, holder: Holder<'_>) -> Result<StepResult<i64>, Error>;
 
-    /// Of how many steps a write is. At least one.
+    /// The number of steps in a write, at least one.
     fn steps(&self) -> usize;
 
-    /// One step of a write; the last one makes it final. After anything but `Done` the write has
-    /// to be given up.
+    /// Runs one step; the last one commits. After any result but `Done`, call `abandon`.
     async fn step(
         &mut self,
         number: usize,
@@ -51,19 +46,18 @@ pub(crate) trait Session {
         value: i64,
     ) -> Result<StepResult<()>, Error>;
 
-    /// Gives up what has begun and is not final. Fine where nothing has.
+    /// Rolls back the open transaction, if any.
     async fn abandon(&mut self) -> Result<(), Error> {
         Ok(())
     }
 
-    /// Holds the lock that a write needs until `abandon`, without writing; `wholly` with all steps
-    /// of a write, otherwise with its last alone where that is possible. Whether it is held.
+    /// Takes a write's locks until `abandon`: those of all steps if `wholly`, else of the last step
+    /// where possible. Returns whether it holds them.
     async fn hold(&mut self, _: Holder<'_>, _: i64, _wholly: bool) -> Result<bool, Error> {
         Ok(false)
     }
 
-    /// The number by which another session can ask whether this one waits. None in a store in
-    /// which nobody waits for anybody.
+    /// The session's id for `waits`. `None` in a store without locks.
     fn number(&self) -> Option<i32> {
         None
     }

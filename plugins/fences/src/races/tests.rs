@@ -12,7 +12,7 @@ enum Schema {
     Sound,
     NoFence,
     NoSeal,
-    /// Looks at the token first and writes then.
+    /// Checks the token and writes in separate steps.
     TwoSteps,
     /// Records whatever was sealed last.
     SealSinks,
@@ -20,7 +20,7 @@ enum Schema {
     Strict,
     /// Compares tokens as text.
     Text,
-    /// Keeps tokens as a real does.
+    /// Stores tokens as `f32`.
     Real,
     /// Has no room for tokens of more than 31 bits.
     Integer,
@@ -40,7 +40,7 @@ struct Memory {
 }
 
 impl Memory {
-    /// Others come in between before anything happens, as on a network.
+    /// Yields first, to interleave sessions as a network does.
     async fn state(&self) -> MutexGuard<'_, Stored> {
         for _ in 0..fastrand::u8(0..4) {
             tokio::task::yield_now().await;

@@ -1,4 +1,4 @@
-//! Tokens around the numbers at which storage that keeps them in too small a place goes wrong.
+//! The `token-widths` race: tokens at the boundaries of narrow column types.
 
 use super::count::Count;
 use super::holder::{read, seal, write};
@@ -8,11 +8,10 @@ use crate::error::Error;
 
 /// An older token and the newer one after it, the lowest first:
 ///
-/// - one digit more, which text compares the wrong way round: `"9" > "10"`;
-/// - past a smallint, an integer, and an unsigned one of 32 bits;
-/// - past 2^24, from where a real has no odd numbers;
-/// - next to 2^53, where all that prints fewer than sixteen digits prints the same. A hundred are
-///   left above for whoever cleans up with a token.
+/// - one more digit, which text compares wrongly: `"9" > "10"`;
+/// - past signed and unsigned integers of 16 and 32 bits;
+/// - past 2^24, where a real has no odd numbers;
+/// - near 2^53, which needs sixteen digits to print. A hundred tokens remain for cleanup.
 const CROSSINGS: [(u64, u64); 21] = [
     (9, 10),
     (99, 100),
@@ -37,8 +36,7 @@ const CROSSINGS: [(u64, u64); 21] = [
     (9_007_199_254_740_890, 9_007_199_254_740_891),
 ];
 
-/// A resource that takes tokens of every width. It is worn out afterwards, as no token is left
-/// above: so never one that somebody has.
+/// The resource for this race. The race exhausts its tokens, so it is never a user's.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Walk {
     pub(crate) resource: String,
@@ -48,13 +46,12 @@ pub(crate) struct Walk {
 }
 
 impl Walk {
-    /// Tokens above `token` alone.
+    /// Uses only tokens above `token`.
     pub(crate) fn new(resource: String, token: u64) -> Self {
         let below = CROSSINGS.partition_point(|&(older, _)| older <= token);
         Self { resource, token, crossings: CROSSINGS.split_at(below).1 }
     }
 
-    /// How many rounds it takes.
     pub(crate) fn rounds(&self) -> u64 {
         self.crossings.len() as u64
     }
@@ -90,8 +87,7 @@ impl<S: Session> Lane<S> {
     }
 }
 
-/// What the store does not take after it took a smaller token, it does not take for the token's
-/// size: an integer that is out of range is no fault of the statement.
+/// After the first round, counts a store error as a refusal caused by the token's size.
 async fn tolerate_overflow(
     outcome: Result<bool, Error>,
     first: bool,

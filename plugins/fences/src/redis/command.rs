@@ -6,7 +6,6 @@ use ::redis::Cmd;
 
 const PARAMETERS: [&str; 3] = [":resource", ":token", ":value"];
 
-/// One command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Command {
     words: Vec<String>,
@@ -30,7 +29,7 @@ impl Command {
     }
 }
 
-/// What is filled in is not looked at again: a resource may be called `:token`.
+/// Substitutes in one pass, since a resource may be called `:token`.
 fn filled(word: &str, holder: Holder<'_>, value: i64) -> String {
     let mut text = String::new();
     let mut rest = word;

@@ -1,4 +1,4 @@
-//! An address, and sessions at it.
+//! Connections to Redis, and its replies and errors.
 
 use crate::ca_file;
 use crate::error::Error;
@@ -10,7 +10,7 @@ use std::time::Duration;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Where a Redis is.
+/// A Redis address with its TLS configuration.
 #[derive(Clone)]
 pub struct Server(Client);
 
@@ -22,11 +22,8 @@ impl std::fmt::Debug for Server {
 }
 
 impl Server {
-    /// From a `redis://` or `rediss://` URL. With TLS the certificate of the server is verified,
-    /// against `ca_file` or the machine's authorities.
-    ///
-    /// # Errors
-    /// [`Error::Usage`] when the address or the file cannot be understood.
+    /// Parses a `redis://` or `rediss://` URL. TLS verifies the certificate against `ca_file` or
+    /// the system's authorities.
     pub fn new(address: &str, ca_file: Option<&Path>) -> Result<Self, Error> {
         let wrong = |error: RedisError| {
             Error::Usage(format!(
@@ -44,7 +41,7 @@ impl Server {
     }
 
     pub(crate) async fn connect(&self) -> Result<MultiplexedConnection, Error> {
-        // The library for TLS asks for the provider of the process where it is given none.
+        // The redis crate uses the process-wide crypto provider.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(CONNECT_TIMEOUT))
@@ -62,14 +59,13 @@ impl Server {
     }
 }
 
-/// A refusal is of the server itself, and says all.
+/// Adds context to a connection error. A server's refusal needs none.
 fn unconnected(error: Error) -> Error {
     let Error::Unreachable(why) = error else { return error };
     let hint = if why.contains("certificate") { "; name the authority with --ca-file" } else { "" };
     Error::Unreachable(format!("no connection to the Redis: {why}{hint}"))
 }
 
-/// An error of Redis, or of the way to it.
 pub(crate) fn failure(error: &RedisError) -> Error {
     let text = describe(error);
     let code = error.code().unwrap_or_default();
@@ -82,7 +78,7 @@ pub(crate) fn failure(error: &RedisError) -> Error {
     }
 }
 
-/// The error in the words of the server.
+/// The server's own error message.
 pub(crate) fn describe(error: &RedisError) -> String {
     match (error.code(), error.detail()) {
         (Some(code), Some(detail)) => format!("{code} {detail}"),

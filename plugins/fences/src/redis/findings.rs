@@ -1,4 +1,4 @@
-//! What a Redis has that weakens a fence, without racing anything.
+//! Finds settings that weaken the fence in Redis.
 
 use super::connect::text;
 use super::library::VERSION;
@@ -7,7 +7,7 @@ use crate::report::{Finding, Severity};
 use ::redis::aio::MultiplexedConnection;
 use ::redis::{Value, cmd};
 
-/// What can be seen with the rights of this connection.
+/// The findings visible to this connection's user.
 pub(super) async fn of(
     connection: &mut MultiplexedConnection,
     version: Option<i64>,
@@ -90,7 +90,7 @@ async fn of_replicas(connection: &mut MultiplexedConnection) -> Option<Finding> 
     })
 }
 
-/// Nothing if this user may not see it.
+/// `None` if this user may not read it.
 async fn setting(connection: &mut MultiplexedConnection, name: &str) -> Option<String> {
     let mut ask = cmd("CONFIG");
     ask.arg("GET").arg(name);

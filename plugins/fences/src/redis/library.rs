@@ -1,4 +1,4 @@
-//! The function library: installing it, looking at it, removing it.
+//! Installs, inspects and removes the function library.
 
 use super::connect::{Server, failure, text};
 use super::findings;
@@ -8,9 +8,9 @@ use ::redis::aio::MultiplexedConnection;
 use ::redis::{Value, cmd};
 use serde::Serialize;
 
-/// What [`install`] loads.
+/// The library's source.
 pub const INSTALL: &str = include_str!("../../redis/leasehold.lua");
-/// The version that it has.
+/// The library's version.
 pub const VERSION: i64 = 2;
 
 const HIDDEN: &str = "a Redis whose version this user may not see";
@@ -18,13 +18,13 @@ const HIDDEN: &str = "a Redis whose version this user may not see";
 /// What an installation did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Installed {
-    /// What was there before.
+    /// The version before.
     pub before: Option<i64>,
-    /// What is there now.
+    /// The version now.
     pub version: i64,
 }
 
-/// What is in a Redis.
+/// The state of the library in a server.
 #[derive(Debug, Clone, Serialize)]
 pub struct Status {
     /// The server and its version.
@@ -40,14 +40,11 @@ pub struct Status {
 /// What a removal did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Removed {
-    /// What was there before.
+    /// The version before.
     pub before: Option<i64>,
 }
 
-/// Loads the library in the place of an older one.
-///
-/// # Errors
-/// When the Redis cannot be reached, does not let this user do it, or has a newer one.
+/// Loads the library. Refuses to replace a newer one.
 pub async fn install(server: &Server) -> Result<Installed, Error> {
     let mut connection = server.connect().await?;
     let before = version(&mut connection).await?;
@@ -65,10 +62,7 @@ pub async fn install(server: &Server) -> Result<Installed, Error> {
     Ok(Installed { before, version: now })
 }
 
-/// What is there.
-///
-/// # Errors
-/// When the Redis cannot be reached.
+/// Reads the library's version and checks the server's settings.
 pub async fn status(server: &Server) -> Result<Status, Error> {
     let mut connection = server.connect().await?;
     let version = version(&mut connection).await?;
@@ -80,10 +74,7 @@ pub async fn status(server: &Server) -> Result<Status, Error> {
     })
 }
 
-/// Removes the library. The keys of fences stay: they are data.
-///
-/// # Errors
-/// When the Redis cannot be reached, or does not let this user do it.
+/// Removes the library, and keeps the fence keys.
 pub async fn remove(server: &Server) -> Result<Removed, Error> {
     let mut connection = server.connect().await?;
     let before = version(&mut connection).await?;
@@ -96,14 +87,10 @@ pub async fn remove(server: &Server) -> Result<Removed, Error> {
     Ok(Removed { before })
 }
 
-/// Keys that one step looks at.
+/// The `COUNT` of each `SCAN`.
 const SCANNED: usize = 1_000;
 
-/// The highest token of any resource that the server has seen; nothing if it has seen none. Of a
-/// cluster this is one server's part: each has to be asked.
-///
-/// # Errors
-/// When the Redis cannot be reached, or does not let this user look at all keys.
+/// The highest token over all resources on this server. In a cluster, ask each primary.
 pub async fn highest(server: &Server) -> Result<Option<u64>, Error> {
     let mut connection = server.connect().await?;
     let (mut cursor, mut highest) = ("0".to_owned(), None);

@@ -1,14 +1,10 @@
-//! Redis: the function library in it, and the test of commands.
+//! The Redis function library and its test.
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | `connect` | [`Server`]: an address, TLS, sessions |
-//! | `library` | installing, looking at and removing the library |
-//! | `findings` | what a server has that weakens a fence |
-//! | `command` | command lines with the parameters `:resource`, `:token`, `:value` |
-//! | `session` | one holder and its commands |
-//! | `schemas` | the commands of the library, and of the user |
-//! | `test` | the races through them |
+//! | `connect` | connections |
+//! | `library`, `findings` | install, status and remove |
+//! | `test`, `schemas`, `session`, `command` | `fence test`, and the commands that it races |
 
 mod command;
 mod connect;

@@ -1,4 +1,4 @@
-//! The commands that are raced: those of the library, those of the user, and without a fence.
+//! The commands to race: the library's, the user's, and an unfenced control.
 
 use super::command::Command;
 use super::session::Script;
@@ -8,7 +8,7 @@ use crate::races::Race;
 use crate::report::Weight;
 use crate::tally::judged;
 
-/// Commands, and what is raced through them.
+/// A set of commands and its races.
 #[derive(Debug, Clone)]
 pub(crate) struct Schema {
     pub(crate) name: &'static str,
@@ -76,7 +76,6 @@ fn built(name: &'static str, lines: [&str; 4], once: bool) -> Result<Schema, Err
     })
 }
 
-/// The user's own.
 pub(crate) fn of_the_user(own: &Own) -> Result<Schema, Error> {
     let all = |lines: &[String]| -> Result<Vec<Command>, Error> {
         lines.iter().map(|line| Command::new(line)).collect()

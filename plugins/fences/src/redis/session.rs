@@ -1,4 +1,4 @@
-//! One holder at a Redis: its commands, each atomic by itself.
+//! Runs one holder's Redis commands.
 
 use super::command::Command;
 use super::connect::{describe, failure, text};
@@ -8,7 +8,7 @@ use ::redis::aio::MultiplexedConnection;
 use ::redis::{RedisError, Value};
 use std::sync::Arc;
 
-/// The words of the library.
+/// The library's error codes.
 const REFUSALS: [&str; 5] =
     ["STALETOKEN", "TOKENUSED", "TOKENREQUIRED", "INVALIDREQUEST", "SHAREDTOKEN"];
 
@@ -18,7 +18,7 @@ pub(crate) struct Script {
     pub(crate) seal: Vec<Command>,
     pub(crate) read: Vec<Command>,
     pub(crate) write: Vec<Command>,
-    /// Codes of errors, or answers, that mean a refusal to the user.
+    /// The user's error codes or replies that mean a refusal.
     pub(crate) refusals: Vec<String>,
 }
 
@@ -28,7 +28,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Runs one command. `judged` where an answer of nothing means a refusal.
+    /// Runs one command. With `judged`, a null reply is a refusal.
     async fn run(
         &mut self,
         what: &str,
@@ -58,7 +58,7 @@ impl Connection {
         if judged && (nothing || theirs) {
             return StepResult::Refused("the answer is none".to_owned());
         }
-        // The answers of a transaction.
+        // The replies of `EXEC`.
         if let Value::Array(answers) = &answer {
             for one in answers {
                 if let Value::ServerError(error) = one
@@ -76,7 +76,7 @@ impl Session for Connection {
     async fn seal(&mut self, holder: Holder<'_>) -> Result<StepResult<()>, Error> {
         let script = self.script.clone();
         for command in &script.seal {
-            // The seal of the library answers nothing when there was no token before.
+            // A first seal returns null, which is no refusal.
             match self.run("seal", command, holder, 0, false).await? {
                 StepResult::Done(_) => {}
                 StepResult::Refused(why) => return Ok(StepResult::Refused(why)),

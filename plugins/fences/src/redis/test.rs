@@ -1,4 +1,4 @@
-//! The test: makes what it needs, races, and tidies up whatever happened.
+//! `fence test` for Redis: sets up, races, and always cleans up.
 
 use super::command::Command;
 use super::connect::{Server, failure, text};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const TIDY_TRIES: u32 = 3;
-/// A store that hangs must not hang what tidies up.
+/// Bounds each cleanup attempt against a hung store.
 const TIDY_TIME: Duration = Duration::from_secs(8);
 
 const REMEDIES: Remedies = Remedies {
@@ -36,19 +36,16 @@ struct Test<'a> {
     plan: &'a TestPlan,
     admin: MultiplexedConnection,
     schemas: Vec<Schema>,
-    /// With the highest token that was used; those behind the lanes' are for tokens of every width,
-    /// one for each of the schemas.
+    /// Names and highest used tokens: one per lane, then one per schema for `token-widths`.
     resources: Vec<(String, u64)>,
-    /// Of how many resources each has a lane.
+    /// The number of resources with a lane.
     raced: usize,
     /// Whether a setup has made anything.
     made: bool,
 }
 
-/// Races stale and current holders through the library, or through the user's commands.
-///
-/// # Errors
-/// When there is nothing to test or it cannot begin. Whatever goes wrong later is in the report.
+/// Races holders through the library or the user's commands. Fails only if the test cannot start;
+/// later errors go into the report.
 pub async fn test(
     server: &Server,
     plan: &TestPlan,
@@ -85,7 +82,7 @@ pub async fn test(
     Ok(report.conclude())
 }
 
-/// The name of the resource for tokens of every width.
+/// The name of a schema's resource for `token-widths`.
 fn width_of(run: &str, schema: &Schema) -> String {
     format!("{run}/widths/{}", schema.name)
 }
@@ -100,7 +97,7 @@ impl<'a> Test<'a> {
         let mut resources = plan.raced(&run);
         let raced = resources.len();
         if plan.resources.is_empty() {
-            // Never with resources that somebody has: no token would be left for them.
+            // `token-widths` exhausts a resource's tokens, so skip it for named resources.
             let walks = schemas.iter().map(|schema| width_of(&run, schema));
             resources.extend(walks.map(|name| (name, plan.token_before())));
         }
@@ -108,7 +105,6 @@ impl<'a> Test<'a> {
         Ok(Self { server, plan, admin, schemas, resources, raced, made: false })
     }
 
-    /// The resource for tokens of every width. Each schema wears out one of its own.
     fn walk(&self, schema: &Schema) -> Walk {
         let own = width_of("", schema);
         let mut behind = self.resources.iter().skip(self.raced);
@@ -134,8 +130,7 @@ impl<'a> Test<'a> {
         }
     }
 
-    /// A resource that was named may be somebody's: its value would be overwritten, and whoever
-    /// holds its lock would be refused from then on.
+    /// Refuses a named resource in use: the test would overwrite it and lock out its holder.
     async fn spare_what_is_used(&mut self, version: Option<i64>) -> Result<(), Error> {
         if self.plan.resources.is_empty() || self.plan.overwrite {
             return Ok(());
@@ -150,7 +145,7 @@ impl<'a> Test<'a> {
                 asked.push((&seen, "its fence has seen a token"));
             }
             for (command, why) in asked {
-                // What is wrong with the read shows in the races.
+                // The races report errors of the read.
                 let reply = command.fill(holder, 0).query_async::<Value>(&mut self.admin).await;
                 if reply.is_ok_and(|reply| text(&reply).is_some()) {
                     return Err(tally::in_use(resource, why));
@@ -211,7 +206,7 @@ impl<'a> Test<'a> {
         outcome.map_err(|error| self.with_rights(error))
     }
 
-    /// What a user needs for the test is more than what an application does.
+    /// Adds the ACL selector that the test needs to a `NOPERM` error.
     fn with_rights(&self, error: Error) -> Error {
         match error {
             Error::Refused(why) if why.contains("NOPERM") && self.plan.own.is_none() => {
@@ -225,7 +220,7 @@ impl<'a> Test<'a> {
         }
     }
 
-    /// The fences that are still there after the cleanup of the user.
+    /// Notes the fence keys that the user's cleanup left.
     async fn keys_stay(&mut self) -> Option<Finding> {
         self.plan.own.as_ref()?;
         let mut there = Vec::new();
@@ -254,7 +249,7 @@ impl<'a> Test<'a> {
         Ok(())
     }
 
-    /// Removes what the test made. What is still there, if the server lets it not or is gone.
+    /// Removes what the test created, and returns what remains.
     async fn tidy(&mut self) -> Vec<String> {
         let mut last = None;
         for attempt in 0..TIDY_TRIES {
@@ -283,7 +278,7 @@ impl<'a> Test<'a> {
             tokio::time::sleep(Duration::from_secs(1)).await;
             self.admin = self.server.connect().await?;
         }
-        // All of the library have the same.
+        // All the library's schemas share one cleanup.
         let cleanup = self.schemas.first().map(|schema| schema.cleanup.clone());
         self.for_each_resource(&cleanup.unwrap_or_default()).await
     }
