@@ -144,7 +144,7 @@ fn a_user_of_redis_with_the_rights_of_the_guide_looks_and_tests() {
     let server = super::volatile_redis();
     let url = server.url();
     run_json(&["install", "--redis", &url]);
-    let guide = include_str!("../../../plugins/fences/redis/README.md");
+    let guide = include_str!("../../../plugins/fences/redis/README.md").replace('\n', "");
     let selectors = [
         "(+fcall ~fence:* ~{invoice/*)",
         "(+hmget +hset +exists +persist ~fence:*)",
