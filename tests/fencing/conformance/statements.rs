@@ -225,15 +225,7 @@ fn a_resource_that_somebody_uses_is_spared() {
     }
     assert_eq!(sql(&server, "SELECT total, last_token FROM invoice"), ["9"]);
     assert_eq!(sql(&server, "SELECT leasehold.highest_token('invoice/2')"), ["34"]);
-    let mut args = vec![
-        "test",
-        "--postgres",
-        &url,
-        "--resource",
-        "invoice/1",
-        "--rounds",
-        by_tier("120", "300"),
-    ];
+    let mut args = vec!["test", "--postgres", &url, "--resource", "invoice/1", "--rounds", "300"];
     args.push("--overwrite");
     args.extend(statements);
     let (report, code) = run_json(&args);
@@ -270,17 +262,8 @@ fn what_a_test_leaves_is_told() {
     let server = with_kit();
     let url = server.url();
     sql(&server, INVOICE);
-    let args = [
-        "test",
-        "--postgres",
-        &url,
-        "--rounds",
-        by_tier("120", "200"),
-        "--setup",
-        SETUP,
-        "--read",
-        READ,
-    ];
+    let rounds = by_tier("120", "200");
+    let args = ["test", "--postgres", &url, "--rounds", rounds, "--setup", SETUP, "--read", READ];
     let own = ["--seal", OWN_SEAL, "--write", OWN_WRITE];
     let (report, _) = run_json(&[&args[..], &own].concat());
     assert!(report["left"].to_string().contains("leasehold-fence-test/4"), "{report}");

@@ -118,15 +118,7 @@ fn a_script_that_compares_text_or_prints_numbers_is_found() {
         };
         let (seal, write) = (script(""), script("redis.call('SET', KEYS[2], ARGV[2])"));
         let seal = seal.replace("return false", "return redis.error_reply('STALETOKEN {}')");
-        let mut args = vec![
-            "test",
-            "--redis",
-            &url,
-            "--rounds",
-            by_tier("120", "400"),
-            "--race",
-            "token-widths",
-        ];
+        let mut args = vec!["test", "--redis", &url, "--rounds", "400", "--race", "token-widths"];
         args.extend(["--setup", "SET n:{:resource} 0", "--read", "GET n:{:resource}"]);
         args.extend(["--cleanup", "DEL n:{:resource} t:{:resource}"]);
         args.extend(["--seal", &seal, "--write", &write]);
