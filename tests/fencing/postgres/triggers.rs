@@ -313,7 +313,7 @@ async fn a_table_that_becomes_a_partition_later_stays_protected() {
     assert_eq!(refused_as(&admin, "INSERT INTO whole VALUES (1)").await, "LH003");
 }
 
-/// Token and resource are told apart: `5` with `a b` is not `5 a` with `b`.
+/// Token `5` with resource `a b` must differ from token `5 a` with resource `b`.
 #[tokio::test]
 async fn what_has_passed_passes_for_the_same_resource_alone() {
     let (_server, admin) = protected("").await;

@@ -203,7 +203,7 @@ async fn a_column_that_took_the_old_name_does_not_get_the_guard() {
     run(&admin, "SELECT leasehold.protect('invoice', 'before')").await;
     assert_eq!(collect_notices(&server, INSTALL).await, []);
     run(&admin, &rightful).await;
-    // A column that was renamed, and whose name nobody took, keeps the guard when a trigger is mended.
+    // A repair keeps the guard on a renamed column.
     run(
         &admin,
         "ALTER TABLE invoice RENAME before TO after; DROP TRIGGER leasehold_resource_insert ON invoice;

@@ -74,8 +74,8 @@ impl Handler {
             }
         };
         if head.headers.contains_key(TRANSFER_ENCODING) {
-            // It may have had a Content-Length as well, which the parser drops. Whoever believed
-            // that one sees the next request begin elsewhere: so there is no next request.
+            // The parser drops a Content-Length sent beside it. A hop that trusted that length
+            // would split the stream differently, so close the connection.
             answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         self.metrics.observe_duration(began);
