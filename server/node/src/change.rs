@@ -244,3 +244,29 @@ pub fn action_name(action: &Action) -> &'static str {
         },
     }
 }
+
+/// Which changes are followed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum WatchFilter {
+    /// All of them.
+    All,
+    /// Those of one resource.
+    Resource(ResourceName),
+    /// Those of resources whose names start with this.
+    Prefix(String),
+    /// Those of one domain, its settings included.
+    Domain(String),
+}
+
+impl WatchFilter {
+    pub(crate) fn takes(&self, change: &Change) -> bool {
+        match self {
+            Self::All => true,
+            Self::Resource(resource) => change.resource() == Some(resource),
+            Self::Prefix(prefix) => {
+                change.resource().is_some_and(|name| name.as_str().starts_with(prefix))
+            }
+            Self::Domain(domain) => change.domain() == Some(domain),
+        }
+    }
+}

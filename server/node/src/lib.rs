@@ -39,38 +39,41 @@ mod cluster;
 mod coalesce;
 mod codec;
 mod config;
+mod forwarded;
 mod leader;
 mod metrics;
 mod node;
 mod runtime;
+mod status;
 mod storage;
 mod types;
 mod verbs;
 
 pub use answer::*;
-pub use change::{Change, ChangeKind, Named, action_name};
-pub use cluster::command_level::Outdated;
-pub use cluster::forward::{AnswerForwarded, Forwarded, ForwardedAnswer};
+pub use change::{Change, ChangeKind, Named, WatchFilter, action_name};
 pub use cluster::membership::MembershipError;
 pub use cluster::membership_state::Removed;
-pub use cluster::status::{ClusterView, NodeRole, NodeStatus, NodeView, RaftState};
+pub use cluster::status::{ClusterView, NodeRole, NodeView};
 pub use config::{NodeConfig, PeerConfig, Timing};
+pub use forwarded::{AnswerForwarded, Forwarded, ForwardedAnswer};
 pub use leader::propose::QueueSettings;
 pub use leader::token_floor::TokenFloor;
 pub use leader::transfer::TransferError;
 pub use metrics::Metrics;
 pub use node::{Node, StartError};
 pub use runtime::record_clock::{ClockJump, JumpEffect};
+pub use status::{NodeStatus, RaftState};
 pub use storage::fatal::StorageFault;
 pub use storage::open::{DATA_FORMAT, OpenError};
-pub use verbs::administer::{Deed, ForceReleased, Operator};
+pub use types::Outdated;
+pub use verbs::administer::{AuditEntry, ForceReleased, Operator};
 pub use verbs::batch::{Operated, Operation};
 pub use verbs::grants::{GrantSeen, GrantsFilter, NoGrant};
 pub use verbs::lists::{
     ClientStatus, ClientsFilter, LeasesFilter, LockState, LockSummary, LocksFilter,
 };
 pub use verbs::stats::{Stats, Usage};
-pub use verbs::watch::{Watch, WatchFilter, Watched};
+pub use verbs::watch::{Watch, Watched};
 pub use verbs::why::WhyStatus;
 
 type Raft = openraft::Raft<types::TypeConfig, storage::state::StateMachine>;

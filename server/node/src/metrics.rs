@@ -1,8 +1,7 @@
 //! What the node measures. Names, units and help stand together here.
 
-use crate::cluster::status::RaftState;
 use crate::runtime;
-use crate::storage::log::{LogObserver, LogSync};
+use crate::status::RaftState;
 use prometheus::{
     Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
 };
@@ -22,11 +21,11 @@ pub struct Metrics {
     pub(crate) queued: Histogram,
     pub(crate) committed: Histogram,
     pub(crate) batch_commands: Histogram,
-    log_queue: Histogram,
-    log_write: Histogram,
-    sync: Histogram,
-    sync_entries: Histogram,
-    log_bytes: IntCounter,
+    pub(crate) log_queue: Histogram,
+    pub(crate) log_write: Histogram,
+    pub(crate) sync: Histogram,
+    pub(crate) sync_entries: Histogram,
+    pub(crate) log_bytes: IntCounter,
     pub(crate) expired: IntCounter,
     pub(crate) passed_on: IntCounter,
     pub(crate) renewals: IntCounter,
@@ -255,16 +254,6 @@ impl Metrics {
     pub(crate) fn forget_member(&self, id: u64) {
         // It may have none: then there is nothing to forget.
         let _ = self.answered_at.remove_label_values(&[&id.to_string()]);
-    }
-}
-
-impl LogObserver for Metrics {
-    fn synced(&self, batch: &LogSync) {
-        self.log_queue.observe(batch.queued.as_secs_f64());
-        self.log_write.observe(batch.write.as_secs_f64());
-        self.sync.observe(batch.sync.as_secs_f64());
-        self.sync_entries.observe(batch.entries as f64);
-        self.log_bytes.inc_by(batch.bytes as u64);
     }
 }
 

@@ -60,8 +60,6 @@ pub(crate) type LeaderId = openraft::alias::LeaderIdOf<TypeConfig>;
 pub(crate) type Membership = openraft::Membership<u64, Member>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
-pub(crate) type Snapshot =
-    openraft::alias::SnapshotOf<TypeConfig, crate::storage::state::SnapshotData>;
 pub(crate) type AppendAsk = openraft::raft::AppendEntriesRequest<TypeConfig>;
 pub(crate) type AppendTold = openraft::raft::AppendEntriesResponse<TypeConfig>;
 pub(crate) type VoteAsk = openraft::raft::VoteRequest<TypeConfig>;
@@ -111,4 +109,17 @@ pub(crate) struct Member {
     /// Which life of the node this is: random, made with its log. A node that lost its log has
     /// another, and is never taken for the one whose votes and entries are gone.
     pub incarnation: u128,
+}
+
+/// A node that is too old for its cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the log of this cluster may hold commands of version {needs}, and this binary knows them up \
+     to version {knows}: start a newer release on this node. Its data is as it was"
+)]
+pub struct Outdated {
+    /// The version that the cluster may use.
+    pub needs: u16,
+    /// The highest one that this binary knows.
+    pub knows: u16,
 }

@@ -11,7 +11,7 @@ pub(crate) async fn list(request: Request) -> Answered {
     let before = query.text("cursor").map(|text| text.parse::<u64>());
     let before = before.transpose().map_err(|_| bad_cursor())?;
     let limit = query.limit()?;
-    let page = request.node().audit(request.call, before, limit).await?;
+    let page = request.node().audit(before, limit).await?;
     let shape = wire::Page {
         items: page.value.items.iter().map(to_wire::history::audit_record).collect(),
         next_cursor: page.value.next.as_deref().map(Into::into),

@@ -24,7 +24,7 @@ pub(crate) async fn get(request: Request) -> Answered {
     }
     // `leasehold backup` of release 0.1.0 sends none, and discards a file that it cannot read.
     let first_release = !request.head.has_user_agent;
-    let backup = request.node().backup(request.call, first_release).await?;
+    let backup = request.node().backup(first_release).await?;
     let revision = backup.revision();
     let answer = Answer::stream(stream::unfold(backup, next), BACKUP).at(revision);
     answer::with_warnings(

@@ -18,6 +18,6 @@ pub(crate) async fn list(request: Request) -> Answered {
         filter = filter.go_on(cursor).ok_or_else(bad_cursor)?;
     }
     let reading = request.reading(stale);
-    let page = request.node().clients(request.call, filter, stale).await?;
+    let page = request.node().clients(filter, stale).await?;
     Ok(reading.stamp(Answer::json(&to_wire::clients(&page.value)), page.revision))
 }

@@ -23,7 +23,7 @@ pub(crate) async fn get(request: Request) -> Answered {
         return Err(Invalid::field("cursor", "stands beside `domain`", allowed).into());
     }
     let domain = from_wire::domain(name)?;
-    let found = request.node().domain(request.call, &domain).await?;
+    let found = request.node().domain(&domain).await?;
     let settings = found.value.ok_or_else(|| none_set(&domain))?;
     let answer = Answer::json(&shape(&domain, settings)).tagged(settings.version.0);
     Ok(answer.at(found.revision).no_store())
@@ -32,7 +32,7 @@ pub(crate) async fn get(request: Request) -> Answered {
 async fn list(request: Request, query: &Query, limit: usize) -> Answered {
     let after = query.text("cursor").map(|text| text.strip_prefix('d').ok_or_else(bad_cursor));
     let after = after.transpose()?.map(from_wire::domain).transpose().map_err(|_| bad_cursor())?;
-    let page = request.node().domains(request.call, after.as_deref(), limit).await?;
+    let page = request.node().domains(after.as_deref(), limit).await?;
     let value = &page.value;
     let shape = wire::Page {
         items: value.items.iter().map(|(name, settings)| shape(name, *settings)).collect(),
@@ -70,7 +70,7 @@ async fn change(
     let domain = from_wire::domain(query.required("domain")?)?;
     let reason = from_wire::reason_or_none(query.text("reason"))?;
     let operator = request.caller.operator(reason);
-    let current = request.node().domain(request.call, &domain).await?.value;
+    let current = request.node().domain(&domain).await?.value;
     let expected = expected(&request.head, current.map(|settings| settings.version))?;
     if limits.is_none() && current.is_none() {
         return Err(none_set(&domain).into());

@@ -8,6 +8,6 @@ use leasehold_wire as wire;
 pub(crate) async fn check(request: Request) -> Answered {
     let shape: wire::FenceCheck<'_> = wire::parse(&request.body)?;
     let (resource, token) = from_wire::fence_check(&shape)?;
-    let checked = request.node().fence_check(request.call, resource, token).await?;
+    let checked = request.node().fence_check(resource, token).await?;
     Ok(Answer::json(&to_wire::fence(checked.value)).at(checked.revision))
 }

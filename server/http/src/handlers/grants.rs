@@ -26,7 +26,7 @@ pub(crate) async fn list(request: Request) -> Answered {
         return Err(bad_cursor().into());
     }
     let limit = query.limit()?;
-    let page = request.node().grants(request.call, filter, cursor, limit).await?;
+    let page = request.node().grants(filter, cursor, limit).await?;
     let shape = to_wire::page(&page.value, |seen| to_wire::history::grant_record(seen, None));
     let shape = wire::Page { total: None, ..shape };
     Ok(Answer::json(&shape).at(page.revision).no_store())
@@ -46,7 +46,7 @@ async fn one(
         return Err(Invalid::field(other, "stands beside `token`", allowed).into());
     }
     query.limit()?;
-    let found = request.node().grant(request.call, token).await?;
+    let found = request.node().grant(token).await?;
     let seen = found.value.map_err(|why| unknown(token, why))?;
     if resource.is_some_and(|resource| seen.grant.resource != resource) {
         return Err(other_resource(&seen).into());

@@ -85,7 +85,7 @@ fn kept_alive(lease: LeaseId, renewed: &Result<Renewed, Failure>) -> KeptAlive<'
 pub(crate) async fn get(request: Request) -> Answered {
     request.query()?;
     let lease = from_wire::lease_id(request.id())?;
-    let status = request.node().lease(request.call, lease).await?;
+    let status = request.node().lease(lease).await?;
     Ok(Answer::json(&to_wire::lease(&status.value)).at(status.revision).no_store())
 }
 
@@ -99,7 +99,7 @@ pub(crate) async fn list(request: Request) -> Answered {
         filter = filter.go_on(cursor).ok_or_else(bad_cursor)?;
     }
     let reading = request.reading(stale);
-    let page = request.node().leases(request.call, filter, stale).await?;
+    let page = request.node().leases(filter, stale).await?;
     let shape = to_wire::page(&page.value, to_wire::lease_summary);
     Ok(reading.stamp(Answer::json(&shape), page.revision))
 }

@@ -16,7 +16,7 @@ pub(crate) async fn one(request: Request) -> Answered {
     let query = request.query()?;
     let resource = from_wire::resource(query.required("resource")?)?;
     let reading = request.reading(query.stale()?);
-    let status = request.node().lock(request.call, resource, QUEUE_SHOWN, reading.stale).await?;
+    let status = request.node().lock(resource, QUEUE_SHOWN, reading.stale).await?;
     Ok(reading.stamp(Answer::json(&to_wire::lock(&status.value)), status.revision))
 }
 
@@ -24,7 +24,7 @@ pub(crate) async fn one(request: Request) -> Answered {
 pub(crate) async fn list(request: Request) -> Answered {
     let filter = filter(&request)?;
     let reading = request.reading(request.query()?.stale()?);
-    let page = request.node().locks(request.call, filter, reading.stale).await?;
+    let page = request.node().locks(filter, reading.stale).await?;
     Ok(reading.stamp(Answer::json(&to_wire::locks(&page.value)), page.revision))
 }
 

@@ -36,7 +36,7 @@ pub(crate) async fn get(request: Request) -> Answered {
     if request.app.metrics.streams.get() as usize > max {
         return Err(too_many(max).into());
     }
-    let watch = request.node().watch(request.call, filter, from).await?;
+    let watch = request.node().watch(filter, from).await?;
     let at = watch.at();
     let stopping = request.app.stop_signal();
     let streaming =

@@ -21,7 +21,7 @@ pub(crate) async fn get(request: Request) -> Answered {
         let allowed = "`client_id`, `request_id` or both";
         return Err(Invalid::field("client_id", "is missing, and so is request_id", allowed).into());
     }
-    let status = request.node().why(request.call, resource, whom).await?;
+    let status = request.node().why(resource, whom).await?;
     Ok(Answer::json(&shape(&status.value)).at(status.revision).no_store())
 }
 

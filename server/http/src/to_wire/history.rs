@@ -3,7 +3,7 @@
 use super::{ended_how, left_how, mode, owned};
 use leasehold_core::command::{self, Action, ClusterChange};
 use leasehold_core::outcome::AuditResult;
-use leasehold_node::{Change, ChangeKind, Deed, GrantSeen, Named, action_name};
+use leasehold_node::{AuditEntry, Change, ChangeKind, GrantSeen, Named, action_name};
 use leasehold_wire::{self as wire, EventKind, Time};
 
 pub(crate) fn event(change: &Change) -> wire::Event<'_> {
@@ -142,7 +142,7 @@ fn ended_word(how: command::EndedHow) -> wire::EndedHow {
     }
 }
 
-pub(crate) fn audit_record(deed: &Deed) -> wire::AuditRecord<'_> {
+pub(crate) fn audit_record(deed: &AuditEntry) -> wire::AuditRecord<'_> {
     let order = &deed.record.order;
     let (target, token) = match &order.action {
         Action::ForceRelease { resource, token, .. } => (owned(resource.as_str()), Some(token.0)),

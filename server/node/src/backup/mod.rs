@@ -61,35 +61,5 @@ pub use read::{BackupError, BackupSummary, check};
 pub use recover::{RecoverSettings, recover};
 pub use restore::{RestoreSettings, restore, token_counter};
 pub use write::Backup;
-pub(crate) use write::Turn;
 
-use crate::storage::state::Totals;
-use leasehold_core::ClusterId;
-
-/// What stands first in a backup.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct BackupHead {
-    pub(crate) cluster: Option<ClusterId>,
-    pub(crate) revision: u64,
-    pub(crate) last_token: u64,
-    /// Of the newest log entry in it.
-    pub(crate) term: u64,
-    pub(crate) index: u64,
-    pub(crate) taken_at_ms: u64,
-    pub(crate) node: u64,
-    pub(crate) version: String,
-    /// The version of commands that a node must know to go on from it.
-    pub(crate) level: u16,
-}
-
-/// What stands last.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct BackupEnd {
-    pub(crate) state: Totals,
-    /// Pieces of the history.
-    pub(crate) pieces: u64,
-    /// Ended grants, deeds, and blocks of changes in them.
-    pub(crate) history_rows: u64,
-    /// CRC-32 of everything before.
-    pub(crate) sum: u32,
-}
+use crate::codec::{BackupEnd, BackupHead};

@@ -2,10 +2,10 @@
 
 use super::frame::{END, Frames, HEAD, HISTORY, STATE};
 use super::{BackupEnd, BackupHead};
-use crate::cluster::command_level::Outdated;
 use crate::codec::{self, DecodeError};
 use crate::storage::history::Parcel;
 use crate::storage::state::{Joiner, Totals};
+use crate::types::Outdated;
 use leasehold_core::row::Row;
 use leasehold_core::{Command, ImportError};
 use std::io::{self, Read};

@@ -4,6 +4,7 @@ use super::frame::Framer;
 use super::read::{BackupError, check};
 use super::*;
 use crate::answer::{Call, Failure};
+use crate::change::WatchFilter;
 use crate::cluster::membership::MembershipError;
 use crate::cluster::peers::tests::{self as peers, Cluster};
 use crate::config::NodeConfig;
@@ -12,7 +13,7 @@ use crate::node::tests::acquire;
 use crate::node::{Node, StartError};
 use crate::storage::open::OpenError;
 use crate::storage::open::support::Dice;
-use crate::verbs::watch::{WatchFilter, Watched};
+use crate::verbs::watch::Watched;
 use leasehold_core::command::{Basis, Caller, EndedHow, GrantRef};
 use leasehold_core::outcome::Refusal;
 use leasehold_core::{RequestId, Token};
@@ -71,7 +72,7 @@ async fn work(node: &Node, locks: u64) -> u64 {
 }
 
 async fn bytes_of(node: &Node) -> Vec<u8> {
-    let mut backup = node.backup(Call::now(), false).await.expect("nobody else takes one");
+    let mut backup = node.backup(false).await.expect("nobody else takes one");
     let mut bytes = Vec::new();
     while let Some(some) = backup.next().await.expect("the node goes on") {
         bytes.extend(some);
@@ -117,7 +118,7 @@ async fn tells_nothing_whole_of_before(node: &Node, started_ms: u64) {
     assert!((started_ms..=crate::runtime::wall_clock_ms()).contains(&since_ms), "{since_ms}");
     let highest = async |resource: &str| {
         let name = acquire(node, resource).resource;
-        let checked = node.fence_check(Call::now(), name, Token(1)).await.expect("it leads");
+        let checked = node.fence_check(name, Token(1)).await.expect("it leads");
         checked.value.highest_token.map(|token| token.0)
     };
     // One was given back, and one was live. Of either, a newer holder may be forgotten.
@@ -169,7 +170,7 @@ async fn what_is_restored_holds_nothing_and_issues_no_token_twice() {
 
     // Whoever watched before hears of a gap, also from a place that the backup does not know.
     for from in [at - 1, at, past] {
-        let mut watch = node.watch(Call::now(), WatchFilter::All, Some(from)).await.expect("any");
+        let mut watch = node.watch(WatchFilter::All, Some(from)).await.expect("any");
         let mut told = watch.next().await.expect("it can be told");
         if let Watched::Changes(changes) = &told {
             assert!(changes.iter().all(|change| change.revision == from + 1 && from < at));
@@ -492,12 +493,12 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
 async fn one_backup_at_a_time_and_one_that_nobody_takes_ends() {
     let home = TempDir::new().expect("a directory");
     let node = start(&home.path().join("data")).await;
-    let first = node.backup(Call::now(), false).await.expect("the first");
-    let second = node.backup(Call::now(), false).await;
+    let first = node.backup(false).await.expect("the first");
+    let second = node.backup(false).await;
     assert!(matches!(second, Err(Failure::Overloaded)), "{second:?}");
     drop(first);
     // Its thread finds out with the next frame.
-    while node.backup(Call::now(), false).await.is_err() {
+    while node.backup(false).await.is_err() {
         crate::runtime::yield_now().await;
     }
     stop(node).await;

@@ -7,7 +7,7 @@
 
 use super::frame::{END, Framer, HEAD, HISTORY, STATE};
 use super::{BackupEnd, BackupHead, downgrade};
-use crate::answer::{Call, Failure};
+use crate::answer::Failure;
 use crate::codec;
 use crate::node::Node;
 use crate::runtime;
@@ -15,21 +15,10 @@ use crate::storage::fatal::StorageFault;
 use crate::storage::history::History;
 use crate::storage::state::{Cutter, Totals};
 use leasehold_core::{Command, Frozen, digest_of};
-use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 /// Frames that wait for whoever takes them: about a megabyte.
 const WAITING: usize = 4;
-
-/// The right to give out the one backup that a node gives out at a time.
-#[derive(Debug, Clone)]
-pub(crate) struct Turn(Arc<Semaphore>);
-
-impl Default for Turn {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(1)))
-    }
-}
 
 /// A backup that is being given out. Dropping it ends it.
 #[derive(Debug)]
@@ -61,8 +50,8 @@ impl Node {
     /// # Errors
     /// [`Failure::Overloaded`] while another backup is given out, [`Failure::NoLeader`] if this
     /// node cannot tell whether it knows everything.
-    pub async fn backup(&self, _call: Call, first_release: bool) -> Result<Backup, Failure> {
-        let turn = self.inner.backups.0.clone().try_acquire_owned();
+    pub async fn backup(&self, first_release: bool) -> Result<Backup, Failure> {
+        let turn = self.inner.backups.clone().try_acquire_owned();
         let turn = turn.map_err(|_| Failure::Overloaded)?;
         self.caught_up().await?;
         let (frozen, applied) = {

@@ -24,7 +24,7 @@ use crate::leader::propose::Class;
 use crate::node::Node;
 use crate::runtime;
 use crate::storage::state::Shared;
-use crate::types::{CommittedLeader, Member, StoredMembership};
+use crate::types::{CommittedLeader, Member, Outdated, StoredMembership};
 use futures_util::future::join_all;
 use leasehold_core::Command;
 use openraft::async_runtime::WatchReceiver as _;
@@ -36,19 +36,6 @@ use tokio::sync::{oneshot, watch};
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// How long a member has for its answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-
-/// A node that is too old for its cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the log of this cluster may hold commands of version {needs}, and this binary knows them up \
-     to version {knows}: start a newer release on this node. Its data is as it was"
-)]
-pub struct Outdated {
-    /// The version that the cluster may use.
-    pub needs: u16,
-    /// The highest one that this binary knows.
-    pub knows: u16,
-}
 
 impl Node {
     /// Returns when this node is found to be too old for its cluster. It must stop, and starts

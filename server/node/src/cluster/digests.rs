@@ -16,98 +16,20 @@ use crate::node::Node;
 use crate::runtime;
 use crate::storage::fatal::StorageFault;
 use crate::storage::open::directory::Barrier;
+use crate::storage::state;
 use crate::types::Member;
 use futures_util::future::join_all;
-use leasehold_core::{DIGEST_VERSION, LockTable};
-use parking_lot::Mutex;
-use std::collections::{BTreeMap, VecDeque};
+use leasehold_core::DIGEST_VERSION;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Notify;
 
-/// Digests that are remembered: those who are behind get to the same entries later.
-const KEPT: usize = 8;
 /// How long a peer may take to answer.
 const TOLD_WITHIN: Duration = Duration::from_secs(2);
 /// How often those are asked again whose digest is not known.
 const AGAIN: Duration = Duration::from_secs(2);
 /// How often at most.
 const AGAIN_MAX: u32 = 60;
-
-/// What a node knows of its own state.
-#[derive(Debug, Default)]
-pub(crate) struct Digests {
-    /// Entries from one digest to the next; 0 for none.
-    every: u64,
-    book: Mutex<Book>,
-    ready: Notify,
-}
-
-#[derive(Debug, Default)]
-struct Book {
-    /// By entry, the newest last.
-    known: VecDeque<(u64, u128)>,
-    /// One is being counted.
-    busy: bool,
-}
-
-/// What a node says of its digests.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct KnownDigests {
-    /// How they were counted: others say nothing about those that were counted otherwise.
-    pub(crate) version: u16,
-    /// By entry, the newest last.
-    pub(crate) known: Vec<(u64, u128)>,
-}
-
-impl Digests {
-    pub(crate) fn every(entries: u64) -> Arc<Self> {
-        Arc::new(Self { every: entries, ..Self::default() })
-    }
-
-    /// Called after every entry, under the lock of the table: where a digest is due, the table is
-    /// frozen, which copies a directory, and the rest is done elsewhere. If the last one is not
-    /// ready yet, this one is left out.
-    pub(crate) fn applied(self: &Arc<Self>, index: u64, table: &LockTable) {
-        if self.every == 0 || !index.is_multiple_of(self.every) {
-            return;
-        }
-        if std::mem::replace(&mut self.book.lock().busy, true) {
-            return;
-        }
-        let (frozen, digests) = (table.freeze(), Arc::clone(self));
-        runtime::spawn(async move {
-            let digest = runtime::blocking(move || frozen.digest()).await;
-            digests.counted(index, digest);
-        });
-    }
-
-    fn counted(&self, index: u64, digest: Option<u128>) {
-        let mut book = self.book.lock();
-        book.busy = false;
-        if let Some(digest) = digest {
-            // After a restart the log is applied once more.
-            book.known.retain(|(known, _)| *known < index);
-            book.known.push_back((index, digest));
-            while book.known.len() > KEPT {
-                book.known.pop_front();
-            }
-        }
-        drop(book);
-        self.ready.notify_one();
-    }
-
-    /// What peers are told.
-    pub(crate) fn told(&self) -> KnownDigests {
-        let known = self.book.lock().known.iter().copied().collect();
-        KnownDigests { version: DIGEST_VERSION, known }
-    }
-
-    fn newest(&self) -> Option<(u64, u128)> {
-        self.book.lock().known.back().copied()
-    }
-}
 
 /// What comes of comparing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -232,7 +154,7 @@ impl Node {
         if let Err(cause) = Barrier::put(dir, &why) {
             tracing::error!(%cause, "the data directory could not be marked");
         }
-        self.report(&StorageFault::diverged(why));
+        self.report(&StorageFault::diverged(state::FILE, why));
     }
 }
 
@@ -266,20 +188,5 @@ mod tests {
         assert_eq!(judge(1, &[y, y, None, None], true, y), Verdict::Unknown);
         assert_eq!(judge(1, &[y, y, y, None], true, y), Verdict::Diverged { theirs: 2 });
         assert_eq!(judge(1, &[], true, None), Verdict::Sound, "alone");
-    }
-
-    #[test]
-    fn the_last_few_are_remembered_and_a_replay_counts_anew() {
-        let digests = Digests::every(10);
-        for n in 1..=12 {
-            digests.counted(n * 10, Some(u128::from(n)));
-        }
-        let told = digests.told();
-        assert_eq!(told.known.len(), KEPT);
-        assert_eq!(told.known.last(), Some(&(120, 12)));
-        digests.counted(110, Some(7));
-        assert_eq!(digests.newest(), Some((110, 7)));
-        digests.counted(120, None);
-        assert_eq!(digests.newest(), Some((110, 7)));
     }
 }

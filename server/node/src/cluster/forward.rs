@@ -5,66 +5,17 @@
 //! answers that nobody does.
 
 use crate::answer::Failure;
+use crate::forwarded::{AnswerForwarded, Forwarded, ForwardedAnswer};
 use crate::node::Node;
 use crate::runtime;
 use crate::types::Member;
-use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver as _;
-use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A leader that was lost on the way is asked again after this: it may have been silent for a moment
 /// only, or have come back.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
-
-/// A request as it is passed on.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Forwarded {
-    /// `GET`, `POST` …
-    pub method: String,
-    /// Path and query, as the client wrote them.
-    pub target: String,
-    /// The headers that matter to whoever answers.
-    pub headers: Vec<(String, Vec<u8>)>,
-    /// The whole body.
-    pub body: Bytes,
-    /// Who asks, as far as the node that it reached found out.
-    pub principal: String,
-    /// What that principal may do, as one word.
-    pub role: String,
-    /// Where the client is.
-    pub source: Option<SocketAddr>,
-    /// How long ago it reached the first node. Whoever answers counts validity from that receipt,
-    /// not from its own.
-    pub elapsed: Duration,
-    /// How long its client is still prepared to wait.
-    pub remaining: Option<Duration>,
-}
-
-/// The answer to it, as its client gets it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ForwardedAnswer {
-    /// The status of HTTP.
-    pub status: u16,
-    /// Headers that go with it.
-    pub headers: Vec<(String, Vec<u8>)>,
-    /// The whole body.
-    pub body: Bytes,
-}
-
-/// Set once the node serves clients.
-pub(crate) type Answers = Arc<OnceLock<Arc<dyn AnswerForwarded>>>;
-
-/// Whoever answers what other nodes pass on. Dropping the future means that the client is gone.
-pub trait AnswerForwarded: Send + Sync {
-    /// Answers one request.
-    fn answer(&self, request: Forwarded) -> BoxFuture<'static, ForwardedAnswer>;
-
-    /// The answer to a request that is not answered, for this reason.
-    fn failed(&self, failure: Failure) -> ForwardedAnswer;
-}
 
 impl Node {
     /// Whether this node leads, as far as it knows.

@@ -8,5 +8,6 @@ pub(crate) mod founding;
 pub(crate) mod membership;
 pub(crate) mod membership_state;
 pub(crate) mod peers;
+pub(crate) mod reporter;
 pub(crate) mod staleness;
 pub(crate) mod status;

@@ -69,7 +69,7 @@ impl Contact {
     }
 
     /// A word of `leader` at `now`, and up to which entry it had committed at a known instant.
-    pub(crate) fn heard(
+    pub(crate) fn note_heartbeat(
         &self,
         now: Instant,
         leader: LeaderId,
@@ -209,7 +209,7 @@ mod tests {
         let (contact, start) = (Contact::new(), Instant::now());
         assert_eq!(contact.age(start, 0), None, "nothing was ever heard");
         let told = |at, committed, applied| {
-            contact.heard(start + 4 * S, LEADER, Some((committed, at)), applied);
+            contact.note_heartbeat(start + 4 * S, LEADER, Some((committed, at)), applied);
         };
         told(start, 10, 10);
         told(start + S, 20, 10);
@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn a_word_of_unknown_age_says_who_leads_and_no_more() {
         let (contact, start) = (Contact::new(), Instant::now());
-        contact.heard(start, LEADER, None, 7);
+        contact.note_heartbeat(start, LEADER, None, 7);
         assert!(contact.hears(start, 2, S));
         assert_eq!(contact.age(start, 7), None);
     }
@@ -245,7 +245,7 @@ mod tests {
     fn a_silent_leader_is_not_named() {
         let (contact, start) = (Contact::new(), Instant::now());
         let patience = Timing::LAN.election_begins();
-        contact.heard(start, LEADER, None, 0);
+        contact.note_heartbeat(start, LEADER, None, 0);
         assert!(contact.hears(start, 2, patience) && !contact.hears(start, 1, patience));
         assert!(!contact.hears(start + patience, 2, patience));
     }

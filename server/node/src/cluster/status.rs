@@ -4,20 +4,14 @@
 //! asks while a round is running waits for the next one and shares it, so a crowd that looks at a
 //! cluster costs it no more than one.
 
-use crate::cluster::membership::Members;
-use crate::cluster::membership_state::Place;
 use crate::cluster::peers::{Identity, Line};
 use crate::codec::{self, Report, Told};
-use crate::config::Timing;
-use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::runtime;
-use crate::storage::reserve::Reserve;
-use crate::storage::state::Shared;
+use crate::status::{NodeStatus, RaftState};
 use crate::types::Member;
 use futures_util::future::join_all;
 use leasehold_core::ClusterId;
-use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -81,120 +75,6 @@ pub enum NodeRole {
     Learner,
     /// It does not answer.
     Unreachable,
-}
-
-/// A node in its own words.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NodeStatus {
-    /// The version of its binary.
-    pub version: String,
-    /// The commit that it is built from; empty if that is not known.
-    pub commit: String,
-    /// The highest version of commands that it applies.
-    pub commands: u16,
-    /// For how long it has been running, in milliseconds.
-    pub uptime_ms: u64,
-    /// How it stands in Raft.
-    pub state: RaftState,
-    /// The newest term that it knows.
-    pub term: u64,
-    /// Whom it follows.
-    pub leader: Option<u64>,
-    /// Its newest log entry.
-    pub log_index: Option<u64>,
-    /// The newest one that it knows to be committed.
-    pub committed_index: Option<u64>,
-    /// The newest one that it has applied.
-    pub applied_index: Option<u64>,
-    /// The newest one that its snapshot covers.
-    pub snapshot_index: Option<u64>,
-    /// The newest change.
-    pub revision: u64,
-    /// Free space on the disk of its data.
-    pub disk_free_bytes: u64,
-    /// Disk space that it keeps for releases and expiries.
-    pub reserve_bytes: u64,
-    /// Only that reserve is left.
-    pub storage_full: bool,
-    /// Its wall clock.
-    pub wall_clock_ms: u64,
-    /// What it waits for before it serves; nothing once it does.
-    pub waits_for: Option<String>,
-    /// Its Raft timing; nothing from a release that does not tell it.
-    pub timing: Option<Timing>,
-}
-
-/// How a node stands in Raft.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RaftState {
-    /// It has no vote.
-    Learner,
-    /// It follows a leader.
-    Follower,
-    /// It stands for election.
-    Candidate,
-    /// It leads.
-    Leader,
-    /// It takes no part any more.
-    Stopped,
-}
-
-impl From<ServerState> for RaftState {
-    fn from(state: ServerState) -> Self {
-        match state {
-            ServerState::Learner => Self::Learner,
-            ServerState::Follower => Self::Follower,
-            ServerState::Candidate => Self::Candidate,
-            ServerState::Leader => Self::Leader,
-            ServerState::Shutdown => Self::Stopped,
-        }
-    }
-}
-
-/// What a node needs to know for telling how it is.
-#[derive(Clone)]
-pub(crate) struct Reporter {
-    pub(crate) raft: crate::Raft,
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) reserve: Reserve,
-    pub(crate) metrics: Metrics,
-    pub(crate) place: Place,
-    pub(crate) started: Instant,
-    pub(crate) version: String,
-    pub(crate) commit: String,
-    /// The highest version of commands that it applies.
-    pub(crate) commands: u16,
-    pub(crate) timing: Timing,
-}
-
-impl Reporter {
-    pub(crate) fn report(&self) -> Report {
-        let raft = self.raft.metrics().borrow_watched().clone();
-        let status = NodeStatus {
-            version: self.version.clone(),
-            commit: self.commit.clone(),
-            commands: self.commands,
-            uptime_ms: runtime::ms(runtime::since(self.started)),
-            state: raft.state.into(),
-            term: raft.current_term,
-            leader: raft.current_leader,
-            log_index: raft.last_log_index,
-            committed_index: raft.cluster_committed.map(|id| id.index),
-            applied_index: self.shared.applied().map(|id| id.index),
-            snapshot_index: raft.snapshot.map(|id| id.index),
-            revision: self.shared.table.read().revision(),
-            disk_free_bytes: u64::try_from(self.metrics.storage_free_bytes.get()).unwrap_or(0),
-            reserve_bytes: self.reserve.bytes(),
-            storage_full: self.reserve.is_needed(),
-            wall_clock_ms: runtime::system_clock_ms(),
-            waits_for: self.place.waits_for(),
-            timing: Some(self.timing),
-        };
-        let settled = raft.membership_config.log_id() == raft.committed_membership_config.log_id();
-        // While a change is not committed nobody can tell who belongs here.
-        let members = settled.then(|| Members::of(&raft.membership_config));
-        Report { status, members: members.unwrap_or_default() }
-    }
 }
 
 /// What one member answered, and how far its wall clock was ahead then, in milliseconds.

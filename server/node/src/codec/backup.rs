@@ -3,8 +3,7 @@
 
 use super::words::{ClusterBytes, cluster_in, cluster_out};
 use super::{DecodeError, Format, read, write};
-use crate::backup::{BackupEnd, BackupHead};
-use crate::storage::history::Parcel;
+use crate::codec::{BackupEnd, BackupHead, Parcel};
 use serde::{Deserialize, Serialize};
 
 const HEAD: Format = Format { what: "head of a backup", version: 1 };
@@ -127,7 +126,7 @@ pub(crate) fn encode_backup_end(end: &BackupEnd, out: &mut Vec<u8>) {
 pub(crate) fn decode_backup_end(bytes: &[u8]) -> Result<BackupEnd, DecodeError> {
     let stored: StoredEnd = read(END, bytes)?;
     Ok(BackupEnd {
-        state: crate::storage::state::Totals {
+        state: crate::codec::Totals {
             chunks: stored.chunks,
             rows: stored.rows,
             bytes: stored.bytes,

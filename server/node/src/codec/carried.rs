@@ -5,7 +5,7 @@
 
 use super::DecodeError;
 use super::peer::{MESSAGE, all, message, opened};
-use crate::cluster::forward::{Forwarded, ForwardedAnswer};
+use crate::forwarded::{Forwarded, ForwardedAnswer};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;

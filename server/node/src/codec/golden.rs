@@ -230,7 +230,7 @@ fn changes_and_deeds_keep_their_bytes() {
 #[test]
 fn messages_between_peers_keep_their_bytes() {
     let head = samples::slot_head();
-    let totals = crate::storage::state::Totals {
+    let totals = crate::codec::Totals {
         chunks: head.chunks,
         rows: head.rows,
         bytes: head.bytes,
@@ -246,7 +246,7 @@ fn messages_between_peers_keep_their_bytes() {
         leader_commit: Some(samples::log_id(9, 299)),
     };
     let dating = Dating { answered: 300, quorum_ms: Some(150) };
-    let reach = crate::storage::history::Reach { ended: (1_767_225_630_000, 41), revision: 900 };
+    let reach = crate::codec::Reach { ended: (1_767_225_630_000, 41), revision: 900 };
     let encodings = [
         ("Hello", encode_hello(&samples::hello())),
         ("Welcome", encode_welcome(&samples::welcome())),
@@ -359,10 +359,7 @@ fn what_takes_a_newer_node_says_so_before_it_is_understood() {
     assert_eq!(peek_entry(&bytes).expect("its head is whole").log_id, raise.log_id);
 
     let head = samples::slot_head();
-    let totals = crate::storage::state::Totals {
-        level: head.level,
-        ..crate::storage::state::Totals::default()
-    };
+    let totals = crate::codec::Totals { level: head.level, ..crate::codec::Totals::default() };
     let snapshot = encode_snapshot(&SnapshotAsk { vote: samples::vote(), meta: head.meta, totals });
     let refused = decode_ask(&snapshot, 2);
     assert!(matches!(refused, Err(DecodeError::Commands { needs: 3, knows: 2, .. })));

@@ -25,6 +25,7 @@ mod command;
 mod entry;
 #[cfg(test)]
 mod golden;
+mod payloads;
 mod peer;
 mod raft;
 mod record;
@@ -46,6 +47,7 @@ pub(crate) use carried::{
 };
 pub(crate) use change::{decode_changes, encode_changes};
 pub(crate) use entry::{Peeked, decode_entry, encode_entry, peek_entry};
+pub(crate) use payloads::{BackupEnd, BackupHead, KnownDigests, Parcel, Reach, Totals};
 pub(crate) use peer::{
     About, Ask, Dating, Hello, SnapshotAsk, Standing, Told, Unwelcome, Welcome, decode_ask,
     decode_hello, decode_told, decode_welcome, encode_append, encode_chunk, encode_digests_ask,

@@ -401,14 +401,14 @@ pub(crate) fn deeds() -> Vec<AuditRecord> {
 }
 
 /// One of each kind of row.
-pub(crate) fn parcel() -> crate::storage::history::Parcel {
+pub(crate) fn parcel() -> crate::codec::Parcel {
     let bytes = |encode: &dyn Fn(&mut Vec<u8>)| {
         let mut out = Vec::new();
         encode(&mut out);
         out
     };
     let ended = record(41, "payments/invoice/42", "worker-1", AT_MS);
-    crate::storage::history::Parcel {
+    crate::codec::Parcel {
         dropped_ms: AT_MS - 2,
         before_ms: AT_MS - 1,
         records: vec![bytes(&|out| super::encode_record(&ended, out))],
@@ -429,12 +429,12 @@ pub(crate) fn status_ask() -> super::StatusAsk {
 }
 
 pub(crate) fn report() -> super::Report {
-    let status = crate::cluster::status::NodeStatus {
+    let status = crate::status::NodeStatus {
         version: "0.1.0".to_owned(),
         commit: "58a9013".to_owned(),
         commands: 1,
         uptime_ms: 86_400_000,
-        state: crate::cluster::status::RaftState::Candidate,
+        state: crate::status::RaftState::Candidate,
         term: 9,
         leader: Some(3),
         log_index: Some(303),
@@ -450,19 +450,16 @@ pub(crate) fn report() -> super::Report {
         timing: Some(crate::config::Timing::WAN),
     };
     let lives = (1..=4).map(|id| (id, u128::from(id) << 100)).collect();
-    super::Report {
-        status,
-        members: crate::cluster::membership::Members { at: Some(log_id(9, 302)), lives },
-    }
+    super::Report { status, members: crate::status::Members { at: Some(log_id(9, 302)), lives } }
 }
 
-pub(crate) fn digests() -> crate::cluster::digests::KnownDigests {
+pub(crate) fn digests() -> crate::codec::KnownDigests {
     let known = vec![(16_384, 7), (32_768, u128::MAX - 1)];
-    crate::cluster::digests::KnownDigests { version: 1, known }
+    crate::codec::KnownDigests { version: 1, known }
 }
 
-pub(crate) fn backup_head() -> crate::backup::BackupHead {
-    crate::backup::BackupHead {
+pub(crate) fn backup_head() -> crate::codec::BackupHead {
+    crate::codec::BackupHead {
         cluster: Some(ClusterId(0x0123_4567_89ab_cdef_0011_2233_4455_6677)),
         revision: 900,
         last_token: 41,
@@ -475,11 +472,11 @@ pub(crate) fn backup_head() -> crate::backup::BackupHead {
     }
 }
 
-pub(crate) fn backup_end() -> crate::backup::BackupEnd {
+pub(crate) fn backup_end() -> crate::codec::BackupEnd {
     let head = slot_head();
     let SlotHead { chunks, rows, bytes, digest, level, .. } = head;
-    crate::backup::BackupEnd {
-        state: crate::storage::state::Totals { chunks, rows, bytes, digest, level },
+    crate::codec::BackupEnd {
+        state: crate::codec::Totals { chunks, rows, bytes, digest, level },
         pieces: 1,
         history_rows: 3,
         sum: 0xdead_beef,

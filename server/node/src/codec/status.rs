@@ -6,10 +6,9 @@
 use super::peer::MESSAGE;
 use super::raft::{StoredLogId, log_id_in, log_id_out};
 use super::{DecodeError, peer, write_bare};
-use crate::cluster::membership::Members;
-use crate::cluster::status::{NodeStatus, RaftState};
 use crate::codec::About;
 use crate::config::Timing;
+use crate::status::{Members, NodeStatus, RaftState};
 use serde::{Deserialize, Serialize};
 
 /// The longest text in a status, in bytes.

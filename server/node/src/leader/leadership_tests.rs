@@ -2,11 +2,11 @@
 
 use super::*;
 use crate::answer::{Call, Failure, Granted};
+use crate::change::WatchFilter;
 use crate::cluster::peers::tests::{Cluster, token};
 use crate::leader::transfer::TransferError;
 use crate::node::Node;
 use crate::node::tests::acquire;
-use crate::verbs::watch::WatchFilter;
 use leasehold_core::command::{Caller, GrantRef};
 use leasehold_core::{Principal, RequestId, ResourceName, Token};
 use tokio::task::JoinHandle;
@@ -56,7 +56,7 @@ async fn a_leader_that_no_quorum_answers_steps_down_and_says_so() {
     let first = token(&node, "r/1").await;
     let waiting = waiter(&node, "r/1");
     until(|| waiters(&node) == 1).await;
-    let mut watch = node.watch(Call::now(), WatchFilter::All, None).await.expect("it leads");
+    let mut watch = node.watch(WatchFilter::All, None).await.expect("it leads");
     let led = term(&node);
     for id in others(&cluster, leader) {
         cluster.stop(id).await;
@@ -93,7 +93,7 @@ async fn a_dead_leader_is_not_named_although_nobody_else_can_be_elected() {
     until(|| node.leader().is_none()).await;
     let by_its_vote = node.inner_raft().server_metrics().borrow_watched().current_leader;
     assert_eq!(by_its_vote, Some(leader), "Raft knows no better");
-    let told = node.watch(Call::now(), WatchFilter::All, None).await;
+    let told = node.watch(WatchFilter::All, None).await;
     assert!(matches!(told, Err(Failure::NoLeader)), "{told:?}");
     assert!(node.unready().is_none(), "an election must not empty a load balancer");
     let age = node.age().expect("it has heard of a leader");

@@ -7,15 +7,15 @@ pub(crate) mod tests;
 pub use start::StartError;
 
 use crate::answer::Failure;
-use crate::backup::Turn;
 use crate::cluster::follower_reads::FollowerReads;
-use crate::cluster::forward::Answers;
 use crate::cluster::membership::OnItsWay;
 use crate::cluster::membership_state::Place;
 use crate::cluster::peers::{Forwarder, Identity};
+use crate::cluster::reporter::Reporter;
 use crate::cluster::staleness::Contact;
-use crate::cluster::status::{Reporter, Survey};
+use crate::cluster::status::Survey;
 use crate::config::Timing;
+use crate::forwarded::Answers;
 use crate::leader::batcher::{Batcher, NotQueued};
 use crate::leader::confirm::Confirmer;
 use crate::leader::hub::Hub;
@@ -34,7 +34,7 @@ use crate::types::CommittedLeader;
 use leasehold_core::{Command, LeaseId, Limits, Outcome};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Semaphore, oneshot, watch};
 
 /// An outcome that is not known after this is answered as exactly that.
 pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(30);
@@ -68,7 +68,7 @@ pub(crate) struct Inner {
     pub(crate) reporter: Reporter,
     pub(crate) survey: Survey,
     pub(crate) changes: OnItsWay,
-    pub(crate) backups: Turn,
+    pub(crate) backups: Arc<Semaphore>,
     stop_peers: watch::Sender<bool>,
     pub(crate) reserve: Reserve,
     pub(crate) quota: Quota,

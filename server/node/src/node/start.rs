@@ -1,15 +1,15 @@
 //! How a node starts: its files, its tasks, and its place in a cluster.
 
 use super::{Inner, Node};
-use crate::backup::Turn;
 use crate::cluster::follower_reads::FollowerReads;
-use crate::cluster::forward::Answers;
 use crate::cluster::membership::{OnItsWay, Upkeep};
 use crate::cluster::membership_state::Place;
 use crate::cluster::peers::{Forwarder, Host, Identity, PeerListener, Peers};
+use crate::cluster::reporter::Reporter;
 use crate::cluster::staleness::Contact;
-use crate::cluster::status::{Reporter, Survey};
+use crate::cluster::status::Survey;
 use crate::config::NodeConfig;
+use crate::forwarded::Answers;
 use crate::leader::batcher::Batcher;
 use crate::leader::confirm::Confirmer;
 use crate::leader::hub::Hub;
@@ -30,6 +30,7 @@ use futures_util::FutureExt as _;
 use leasehold_core::Limits;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use tokio::sync::Semaphore;
 use tokio::sync::watch;
 
 /// Why a node did not start.
@@ -285,7 +286,7 @@ impl Node {
             raft,
             identity,
             leading,
-            backups: Turn::default(),
+            backups: Arc::new(Semaphore::new(1)),
             stop_peers,
             fatal,
             opened: parking_lot::Mutex::new(Some(opened)),

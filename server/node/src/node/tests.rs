@@ -60,7 +60,7 @@ async fn a_restarted_node_serves_nothing_older_than_what_it_had_acknowledged() {
         let image = crash_image(dir.path());
         let again = start(image.path()).await;
         let filter = LocksFilter { limit: 100, ..LocksFilter::default() };
-        let page = again.locks(Call::now(), filter, true).await.expect("a stale read").value;
+        let page = again.locks(filter, true).await.expect("a stale read").value;
         assert_eq!(page.items.len(), round + 1, "round {round}");
         again.shutdown().await;
     }
@@ -83,7 +83,7 @@ async fn the_latest_end_of_a_lease_counts_its_longest_ttl() {
     let grant = GrantRef { resource, token: granted.grant.token, caller };
     node.renew(Call::now(), grant, Some(2_000)).await.expect("it is ours");
     let seen = loop {
-        let seen = node.lease(Call::now(), lease).await.expect("it lives").value;
+        let seen = node.lease(lease).await.expect("it lives").value;
         if seen.earliest_end_in_ms < ttl_ms {
             break seen;
         }
@@ -100,7 +100,7 @@ async fn an_idle_watcher_moves_past_other_changes_without_running() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = start(dir.path()).await;
     let filter = crate::WatchFilter::Prefix("mine".into());
-    let mut watch = node.watch(Call::now(), filter, None).await.expect("it leads");
+    let mut watch = node.watch(filter, None).await.expect("it leads");
     assert!(watch.next().now_or_never().is_none());
     let take = |name| node.acquire(Call::now(), acquire(&node, name), 0);
     let other = take("other").await.expect("a grant").revision;

@@ -27,8 +27,8 @@ impl StorageFault {
     }
 
     /// The state of this node is not the one that its log should have given.
-    pub(crate) fn diverged(why: String) -> Self {
-        Self::new(crate::storage::state::FILE, DIVERGED, why)
+    pub(crate) fn diverged(file: &'static str, why: String) -> Self {
+        Self::new(file, DIVERGED, why)
     }
 
     /// Whether the node stops because its state has diverged from that of the others.

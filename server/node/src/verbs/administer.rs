@@ -37,7 +37,7 @@ pub struct ForceReleased {
 
 /// One thing that an operator did.
 #[derive(Debug, Clone)]
-pub struct Deed {
+pub struct AuditEntry {
     /// The number of the change.
     pub revision: u64,
     /// When, by the proposer's wall clock.
@@ -46,7 +46,7 @@ pub struct Deed {
     pub record: Arc<AuditRecord>,
 }
 
-impl From<Audited> for Deed {
+impl From<Audited> for AuditEntry {
     fn from(audited: Audited) -> Self {
         Self { revision: audited.revision, at_ms: audited.at_ms, record: audited.record }
     }
@@ -185,7 +185,6 @@ impl Node {
     /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn domain(
         &self,
-        _call: Call,
         domain: &str,
     ) -> Result<AtRevision<Option<DomainSettings>>, Failure> {
         self.fresh(false).await?;
@@ -199,7 +198,6 @@ impl Node {
     /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn domains(
         &self,
-        _call: Call,
         after: Option<&str>,
         limit: usize,
     ) -> Result<AtRevision<Page<(Arc<str>, DomainSettings)>>, Failure> {
@@ -218,17 +216,16 @@ impl Node {
     /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn audit(
         &self,
-        _call: Call,
         before: Option<u64>,
         limit: usize,
-    ) -> Result<AtRevision<Page<Deed>>, Failure> {
+    ) -> Result<AtRevision<Page<AuditEntry>>, Failure> {
         self.fresh(false).await?;
         let revision = self.inner.shared.table.read().revision();
         let mut found = self.read_history(move |history| history.audit(before, limit + 1)).await?;
         let more = found.len() > limit;
         found.truncate(limit);
         let next = found.last().filter(|_| more).map(|last| last.revision.to_string());
-        let items = found.into_iter().map(Deed::from).collect();
+        let items = found.into_iter().map(AuditEntry::from).collect();
         Ok(AtRevision { value: Page { items, next, total: None }, revision })
     }
 }

@@ -1,6 +1,6 @@
 //! How it was: every grant that is live or remembered, and whether it was valid at an instant.
 
-use crate::answer::{AtRevision, Call, Failure, Holder, Page};
+use crate::answer::{AtRevision, Failure, Holder, Page};
 use crate::node::Node;
 use crate::runtime;
 use crate::storage::history::{Cursor, Filter, History};
@@ -184,7 +184,6 @@ impl Node {
     /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn grants(
         &self,
-        _call: Call,
         filter: GrantsFilter,
         after: Option<&str>,
         limit: usize,
@@ -261,7 +260,6 @@ impl Node {
     /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn grant(
         &self,
-        _call: Call,
         token: Token,
     ) -> Result<AtRevision<Result<GrantSeen, NoGrant>>, Failure> {
         self.fresh(false).await?;

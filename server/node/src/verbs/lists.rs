@@ -3,7 +3,7 @@
 //! A cursor is opaque to clients, and one that no page of the list gave out is refused. None names
 //! a lease to somebody who may not list leases: the id of a lease is what its owner acts with.
 
-use crate::answer::{AtRevision, Call, Failure, Holder, LeaseStatus, Page};
+use crate::answer::{AtRevision, Failure, Holder, LeaseStatus, Page};
 use crate::node::Node;
 use crate::runtime;
 use leasehold_core::list::{ClientView, LeasesAfter, LockFilter, LocksAfter};
@@ -174,7 +174,6 @@ impl Node {
     /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn locks(
         &self,
-        _call: Call,
         filter: LocksFilter,
         stale: bool,
     ) -> Result<AtRevision<Page<LockSummary>>, Failure> {
@@ -215,7 +214,6 @@ impl Node {
     /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn leases(
         &self,
-        _call: Call,
         filter: LeasesFilter,
         stale: bool,
     ) -> Result<AtRevision<Page<LeaseStatus>>, Failure> {
@@ -248,7 +246,6 @@ impl Node {
     /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn clients(
         &self,
-        _call: Call,
         filter: ClientsFilter,
         stale: bool,
     ) -> Result<AtRevision<Page<ClientStatus>>, Failure> {

@@ -1,8 +1,6 @@
 //! Linearizable reads, and stale ones for those who say so.
 
-use crate::answer::{
-    AtRevision, Call, Failure, FenceStatus, LeaseStatus, LockStatus, WaiterStatus,
-};
+use crate::answer::{AtRevision, Failure, FenceStatus, LeaseStatus, LockStatus, WaiterStatus};
 use crate::node::Node;
 use crate::runtime;
 use crate::storage::fatal::StorageFault;
@@ -46,7 +44,6 @@ impl Node {
     /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn lock(
         &self,
-        _call: Call,
         resource: ResourceName,
         queue_shown: usize,
         stale: bool,
@@ -88,11 +85,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Failure::Refused`] if it has ended or was never there.
-    pub async fn lease(
-        &self,
-        _call: Call,
-        lease: LeaseId,
-    ) -> Result<AtRevision<LeaseStatus>, Failure> {
+    pub async fn lease(&self, lease: LeaseId) -> Result<AtRevision<LeaseStatus>, Failure> {
         self.fresh(false).await?;
         let table = self.inner.shared.table.read();
         table.lease(lease).map_err(Failure::Refused)?;
@@ -135,7 +128,6 @@ impl Node {
     /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn fence_check(
         &self,
-        _call: Call,
         resource: ResourceName,
         token: Token,
     ) -> Result<AtRevision<FenceStatus>, Failure> {

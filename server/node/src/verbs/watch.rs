@@ -4,42 +4,15 @@
 //! After etcd's watch, which resumes from a revision, and Kubernetes' list-then-watch. Unlike
 //! them it says itself what is missing, and goes on.
 
-use crate::answer::{Call, Failure};
-use crate::change::Change;
+use crate::answer::Failure;
+use crate::change::{Change, WatchFilter};
 use crate::node::Node;
 use crate::runtime;
 use crate::storage::history::{Idle, Next};
-use leasehold_core::ResourceName;
 use tokio::sync::watch;
 
 /// Changes that are looked at in one go.
 const STEP: usize = 512;
-
-/// Which changes are followed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum WatchFilter {
-    /// All of them.
-    All,
-    /// Those of one resource.
-    Resource(ResourceName),
-    /// Those of resources whose names start with this.
-    Prefix(String),
-    /// Those of one domain, its settings included.
-    Domain(String),
-}
-
-impl WatchFilter {
-    pub(crate) fn takes(&self, change: &Change) -> bool {
-        match self {
-            Self::All => true,
-            Self::Resource(resource) => change.resource() == Some(resource),
-            Self::Prefix(prefix) => {
-                change.resource().is_some_and(|name| name.as_str().starts_with(prefix))
-            }
-            Self::Domain(domain) => change.domain() == Some(domain),
-        }
-    }
-}
 
 /// One who follows.
 #[derive(Debug)]
@@ -74,12 +47,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Failure::NoLeader`] if it could not be confirmed what the newest one is.
-    pub async fn watch(
-        &self,
-        _call: Call,
-        filter: WatchFilter,
-        from: Option<u64>,
-    ) -> Result<Watch, Failure> {
+    pub async fn watch(&self, filter: WatchFilter, from: Option<u64>) -> Result<Watch, Failure> {
         // Before the look at the state, so that no change falls between the two.
         let news = self.inner.history.follow();
         self.caught_up().await?;

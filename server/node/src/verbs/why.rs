@@ -1,6 +1,6 @@
 //! Why somebody waits for a resource, or would.
 
-use crate::answer::{AtRevision, Call, Failure, Holder, WaiterStatus};
+use crate::answer::{AtRevision, Failure, Holder, WaiterStatus};
 use crate::node::Node;
 use crate::verbs::read::waiter;
 use leasehold_core::ResourceName;
@@ -30,7 +30,6 @@ impl Node {
     /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn why(
         &self,
-        _call: Call,
         resource: ResourceName,
         whom: Whom,
     ) -> Result<AtRevision<WhyStatus>, Failure> {

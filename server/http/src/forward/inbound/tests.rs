@@ -207,7 +207,7 @@ async fn a_waiter_whose_client_is_gone_leaves_the_line() {
     let (status, _) = exchange(&alone, acquire()).await;
     assert_eq!(status, 200);
     let node = &alone.app.node;
-    let mut watch = node.watch(Call::now(), WatchFilter::All, None).await.expect("it leads");
+    let mut watch = node.watch(WatchFilter::All, None).await.expect("it leads");
     let body = r#"{"resource":"r","client_id":"d","ttl_ms":60000,"wait_ms":60000}"#;
     let waiting = answer_forwarded(&alone.app).answer(from_peer("POST", "/v1/acquire-lock", body));
     let waiting = tokio::spawn(waiting);

@@ -1,7 +1,6 @@
 //! A node becomes a learner: it gets the log, and has no vote.
 
 use super::{MEMBERS_MAX, MembershipError};
-use crate::answer::Call;
 use crate::cluster::peers::{Line, LineError, member_of};
 use crate::codec::{About, Standing, Unwelcome};
 use crate::node::Node;
@@ -63,7 +62,7 @@ impl Node {
     pub(super) async fn was_removed(&self, id: u64) -> Result<bool, MembershipError> {
         let (mut before, mut refused) = (None, 0);
         loop {
-            let page = self.audit(Call::now(), before, AUDIT_PAGE).await;
+            let page = self.audit(before, AUDIT_PAGE).await;
             let page = page.map_err(|_| MembershipError::NotLeading { leader: self.leader() })?;
             for deed in &page.value.items {
                 match deed.record.order.action {

@@ -27,7 +27,7 @@ pub(crate) use upkeep::{Upkeep, stranger};
 
 use crate::node::{ANSWER_WITHIN, Node};
 use crate::runtime;
-use crate::types::{LogId, Member, Membership, Payload, StoredMembership, TypeConfig};
+use crate::types::{Member, Membership, Payload, StoredMembership, TypeConfig};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardReason, RaftError};
 use openraft::raft::Precondition;
@@ -43,26 +43,6 @@ pub(crate) const MEMBERS_MAX: usize = 31;
 /// How often a change is proposed anew while Raft says that its lease has run out, and how soon.
 const TRIES: u32 = 200;
 const AGAIN: Duration = Duration::from_millis(10);
-
-/// The lives of nodes that are members, as one log entry has them.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Members {
-    /// The entry.
-    pub(crate) at: Option<LogId>,
-    /// Incarnations by id.
-    pub(crate) lives: BTreeMap<u64, u128>,
-}
-
-impl Members {
-    pub(crate) fn of(stored: &StoredMembership) -> Self {
-        let lives = stored.nodes().map(|(id, member)| (*id, member.incarnation)).collect();
-        Self { at: *stored.log_id(), lives }
-    }
-
-    pub(crate) fn has(&self, id: u64, incarnation: u128) -> bool {
-        self.lives.get(&id) == Some(&incarnation)
-    }
-}
 
 /// The change that is on its way, in words.
 #[derive(Debug, Clone, Default)]

@@ -5,14 +5,14 @@
 //! member, and is missing there by an entry newer than its own, has been removed. One that never was
 //! a member waits: whoever took it in was lost before anybody else had agreed.
 
-use super::Members;
 use super::moved::moved;
 use crate::cluster::membership_state::Removed;
-use crate::cluster::status::{Answered, RaftState};
+use crate::cluster::status::Answered;
 use crate::codec::Report;
 use crate::config::Timing;
 use crate::node::Node;
 use crate::runtime;
+use crate::status::{Members, RaftState};
 use crate::storage::reserve::Reserve;
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;

@@ -1,8 +1,8 @@
 //! Bodies that arrive in parts, and the room that a session has for them.
 
 use super::session::{BODY_BYTES_MAX, FORWARDED_MAX};
-use crate::cluster::forward::{Forwarded, ForwardedAnswer};
 use crate::codec::Carried;
+use crate::forwarded::{Forwarded, ForwardedAnswer};
 use bytes::{Bytes, BytesMut};
 use prometheus::IntGauge;
 use std::cmp::Ordering;

@@ -4,12 +4,11 @@
 //! counts them. It is read from the log when the node starts, long before anything is applied.
 
 use super::PROTOCOLS;
-use crate::cluster::command_level::Outdated;
 use crate::codec::{About, Hello, Standing, StatusAsk, Unwelcome};
 use crate::config::{NodeConfig, PeerConfig};
 use crate::storage::log::LogStore;
 use crate::storage::state::Shared;
-use crate::types::{Member, TypeConfig};
+use crate::types::{Member, Outdated, TypeConfig};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;

@@ -3,10 +3,10 @@
 use super::identity::Caller;
 use super::serve::serve;
 use super::{HANDSHAKE_WITHIN, Identity, framed};
-use crate::cluster::forward::Answers;
+use crate::cluster::reporter::Reporter;
 use crate::cluster::staleness::Contact;
-use crate::cluster::status::Reporter;
 use crate::codec::{self, Unwelcome, Welcome};
+use crate::forwarded::Answers;
 use crate::leader::confirm::Confirmer;
 use crate::metrics::Metrics;
 use crate::runtime;

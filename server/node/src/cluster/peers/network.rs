@@ -6,10 +6,10 @@ use super::snapshot;
 use crate::cluster::staleness::Contact;
 use crate::codec::{self, Dating, Told};
 use crate::runtime;
-use crate::storage::state::SnapshotData;
+use crate::storage::state::{Snapshot, SnapshotData};
 use crate::types::{
-    AppendAsk, AppendTold, LogId, Member, Snapshot, TransferAsk, TransferTold, TypeConfig, Vote,
-    VoteAsk, VoteTold,
+    AppendAsk, AppendTold, LogId, Member, TransferAsk, TransferTold, TypeConfig, Vote, VoteAsk,
+    VoteTold,
 };
 use futures_util::{Stream, StreamExt as _, stream};
 use openraft::base::{BoxFuture, BoxStream};

@@ -8,8 +8,8 @@ use super::{Frames, HANDSHAKE_WITHIN};
 use crate::codec::{self, Ask, Dating, DecodeError, SnapshotAsk, StatusAsk, Told};
 use crate::runtime;
 use crate::storage::history::History;
-use crate::storage::state::StateMachine;
-use crate::types::{AppendAsk, AppendTold, LogId, Snapshot, TypeConfig, Vote};
+use crate::storage::state::{Snapshot, StateMachine};
+use crate::types::{AppendAsk, AppendTold, LogId, TypeConfig, Vote};
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::BoxStream;
 use futures_util::{SinkExt as _, StreamExt as _, stream};
@@ -179,7 +179,7 @@ impl Serving {
             Ask::Chunk(chunk) => Some(self.chunk(chunk).await),
             Ask::ReadIndex => Some(told(self.host.read_index().await, Told::ReadIndex)),
             Ask::Status(ask) => Some(self.host.status(ask)),
-            Ask::Digests => Some(Told::Digests(self.host.shared.digests.told())),
+            Ask::Digests => Some(Told::Digests(self.host.shared.digests.recent())),
             Ask::Session => Some(Told::Unable("a session begins with itself".to_owned())),
         }
     }
@@ -277,7 +277,7 @@ impl Host {
             // One that has committed nothing yet may not know of all that its predecessor did.
             let own = ask.leader_commit.filter(|id| id.leader_id.term == leader.term);
             let committed = own.zip(knows_until).map(|(id, at)| (id.index, at));
-            self.contact.heard(runtime::now(), leader, committed, applied);
+            self.contact.note_heartbeat(runtime::now(), leader, committed, applied);
         }
     }
 

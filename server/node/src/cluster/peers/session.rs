@@ -10,8 +10,8 @@
 use super::bodies::{Bodies, Place, Room, Whole, meaningless};
 use super::{Frames, Identity, Line};
 use crate::answer::Failure;
-use crate::cluster::forward::{AnswerForwarded, Forwarded, ForwardedAnswer};
 use crate::codec::{self, Carried};
+use crate::forwarded::{AnswerForwarded, Forwarded, ForwardedAnswer};
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::types::Member;

@@ -1,10 +1,10 @@
 //! What a session takes, and what becomes of the rest.
 
 use super::*;
-use crate::cluster::forward::AnswerForwarded;
 use crate::cluster::peers::framed;
 use crate::cluster::peers::tests::{Cluster, open};
 use crate::config::NodeConfig;
+use crate::forwarded::AnswerForwarded;
 use futures_util::future::BoxFuture;
 use tokio::net::{TcpListener, TcpStream};
 

@@ -30,7 +30,7 @@ pub(crate) use told::{Told, decode_told, encode_told};
 
 use super::DecodeError;
 use super::status::StatusAsk;
-use crate::storage::history::Parcel;
+use crate::codec::Parcel;
 use crate::types::{AppendAsk, TransferAsk, VoteAsk};
 use frame::{
     APPEND, CHUNK, DIGESTS, PARCEL, PRE_VOTE, READ_INDEX, SESSION, SNAPSHOT, TRANSFER, VOTE,

@@ -5,9 +5,7 @@ use crate::codec::raft::{
     StoredLogId, StoredMembers, StoredVote, log_id_in, log_id_out, members_in, members_out,
     vote_in, vote_out,
 };
-use crate::codec::{DecodeError, Format, known};
-use crate::storage::history::Parcel;
-use crate::storage::state::Totals;
+use crate::codec::{DecodeError, Format, Parcel, Totals, known};
 use crate::types::{SnapshotMeta, StoredMembership, Vote};
 use serde::{Deserialize, Serialize};
 

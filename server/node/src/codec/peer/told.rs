@@ -1,11 +1,9 @@
 //! What is answered.
 
 use super::frame::{TOLD, all, message, of_kind};
-use crate::cluster::digests::KnownDigests;
-use crate::codec::DecodeError;
 use crate::codec::raft::{StoredLogId, StoredVote, log_id_in, log_id_out, vote_in, vote_out};
 use crate::codec::status::{Report, status_in, status_out};
-use crate::storage::history::Reach;
+use crate::codec::{DecodeError, KnownDigests, Reach};
 use crate::types::{AppendTold, LogId, TransferRefusal, TransferTold, Vote, VoteTold};
 use serde::{Deserialize, Serialize};
 

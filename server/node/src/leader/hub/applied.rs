@@ -50,8 +50,6 @@ impl Sink for Hub {
             self.changed.notify_one();
         }
     }
-
-    fn replaced(&self, _table: &LockTable) {}
 }
 
 struct Step<'a> {

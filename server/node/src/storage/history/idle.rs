@@ -4,8 +4,7 @@
 //! An idle watcher learns up to which revision nothing matched its filter, and resumes there. It
 //! never reads the changes in between, so it sees no gap when they are trimmed.
 
-use crate::change::Change;
-use crate::verbs::watch::WatchFilter;
+use crate::change::{Change, WatchFilter};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::ops::Bound;

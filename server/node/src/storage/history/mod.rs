@@ -49,9 +49,8 @@ pub(crate) use outgoing::{Outgoing, Parcel, Reach};
 pub(crate) use page::Cursor;
 pub(crate) use page::Filter;
 
-use crate::change::Change;
+use crate::change::{Change, WatchFilter};
 use crate::storage::fatal::{Fatal, StorageFault};
-use crate::verbs::watch::WatchFilter;
 use file::HistoryFile;
 use leasehold_core::outcome::{Event, EventKind, GrantRecord};
 use parking_lot::Mutex;

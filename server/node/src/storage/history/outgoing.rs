@@ -13,6 +13,7 @@ use super::History;
 use super::read::{AnyError, unreadable};
 use super::tables::{Key, Partition, View};
 use crate::codec;
+pub(crate) use crate::codec::{Parcel, Reach};
 use crate::storage::fatal::StorageFault;
 use leasehold_core::row::Head;
 use redb::Range;
@@ -21,34 +22,6 @@ use redb::Range;
 const PARCEL_BYTES: usize = 192 << 10;
 /// Changes in one value of a parcel: even the longest of them are no more than a parcel together.
 const PIECE: usize = 32;
-
-/// How far a history goes without a hole.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Reach {
-    /// Grants that ended up to here are not asked for: when the last one ended, in milliseconds,
-    /// and its token.
-    pub(crate) ended: (u64, u64),
-    /// The newest change.
-    pub(crate) revision: u64,
-}
-
-/// A part of a history, its rows as they are stored.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Parcel {
-    /// Between this parcel and the one before, what ended up to this instant may be missing: it
-    /// had been dropped. 0 if nothing is missing.
-    pub(crate) dropped_ms: u64,
-    /// What ended before this instant is forgotten where this comes from.
-    pub(crate) before_ms: u64,
-    /// Ended grants, in the order of when they ended and of their tokens.
-    pub(crate) records: Vec<Vec<u8>>,
-    /// Deeds of operators, by the number of the change.
-    pub(crate) audits: Vec<(u64, Vec<u8>)>,
-    /// Blocks of changes, by the number of the first.
-    pub(crate) changes: Vec<(u64, Vec<u8>)>,
-    /// Nothing comes after this one.
-    pub(crate) last: bool,
-}
 
 /// How far a peer has been told.
 #[derive(Debug, Clone, Copy)]

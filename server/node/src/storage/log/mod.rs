@@ -36,6 +36,7 @@ mod tests;
 
 pub(crate) use reader::LogReader;
 
+use crate::metrics::Metrics;
 use crate::storage::fatal::{Fatal, StorageFault};
 use crate::types::{IoFlushed, LogId, Vote};
 use growth::Growth;
@@ -200,5 +201,15 @@ impl Drop for Core {
 impl std::fmt::Debug for Core {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Log").field("queued", &self.queue.len()).finish_non_exhaustive()
+    }
+}
+
+impl LogObserver for Metrics {
+    fn synced(&self, batch: &LogSync) {
+        self.log_queue.observe(batch.queued.as_secs_f64());
+        self.log_write.observe(batch.write.as_secs_f64());
+        self.sync.observe(batch.sync.as_secs_f64());
+        self.sync_entries.observe(batch.entries as f64);
+        self.log_bytes.inc_by(batch.bytes as u64);
     }
 }

@@ -24,11 +24,11 @@ pub(crate) mod support;
 #[cfg(test)]
 mod tests;
 
+use crate::types::Outdated;
 use directory::Barrier;
 pub(crate) use directory::DirHold;
 pub use directory::FORMAT_VERSION as DATA_FORMAT;
 
-use crate::cluster::command_level::Outdated;
 use crate::codec::SlotHead;
 use crate::storage::fatal::{Fatal, StorageFault};
 use crate::storage::history::{self, History, HistorySetup};

@@ -43,8 +43,6 @@ impl Sink for Heard {
     fn applied(&self, _: u64, _: u64, _: &Batch, applied: Applied, _: &LockTable) {
         self.0.lock().extend(applied.outcomes);
     }
-
-    fn replaced(&self, _: &LockTable) {}
 }
 
 /// Keeps the commits that it hears of.

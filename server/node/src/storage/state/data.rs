@@ -4,21 +4,11 @@ use super::chunk::Joiner;
 use super::incoming::Spool;
 use super::slots::SlotChunks;
 use crate::codec::DecodeError;
+pub(crate) use crate::codec::Totals;
 use crate::storage::fatal::StorageFault;
 use crate::storage::history::History;
 use leasehold_core::row::{Head, Row};
 use leasehold_core::{ImportError, LockTable};
-
-/// What the chunks of a snapshot amount to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Totals {
-    pub(crate) chunks: u32,
-    pub(crate) rows: u64,
-    pub(crate) bytes: u64,
-    pub(crate) digest: u128,
-    /// The version of commands that a node must know to understand it.
-    pub(crate) level: u16,
-}
 
 /// A complete snapshot. One that is in the file stays readable as it is while newer ones are
 /// written: the handle holds a read transaction, so it should not be kept for long.

@@ -5,9 +5,8 @@ use super::slots::SlotStore;
 use super::{FILE, Position, Shared, Sink, SnapshotBuilder};
 use crate::storage::fatal::{Fatal, Sentinel, StorageFault};
 use crate::storage::history::{Happened, History};
-use crate::types::{
-    Batch, LogId, Payload, Reply, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
-};
+use crate::storage::state::Snapshot;
+use crate::types::{Batch, LogId, Payload, Reply, SnapshotMeta, StoredMembership, TypeConfig};
 use futures_util::stream::TryReadyChunksError;
 use futures_util::{Stream, StreamExt, TryStreamExt};
 use leasehold_core::{Applied, EventKind, Header, LockTable};
@@ -147,7 +146,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         *current = table;
         *self.shared.position.lock() =
             Position { last: meta.last_log_id, membership: meta.last_membership.clone() };
-        self.sink.replaced(&current);
         let newest = current.revision();
         drop(current);
         // Whoever follows looks at the table first: it must be the new one.

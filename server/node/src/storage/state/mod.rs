@@ -22,6 +22,7 @@
 mod build;
 mod chunk;
 mod data;
+mod digests;
 mod incoming;
 mod machine;
 pub(crate) mod slots;
@@ -37,11 +38,13 @@ pub(crate) use data::{SnapshotData, SnapshotError, Totals};
 pub(crate) use incoming::Incoming;
 pub(crate) use machine::StateMachine;
 
-use crate::cluster::digests::Digests;
 use crate::types::{Batch, LogId, StoredMembership};
+use digests::Digests;
 use leasehold_core::{Applied, LockTable};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
+
+pub(crate) type Snapshot = openraft::alias::SnapshotOf<crate::types::TypeConfig, SnapshotData>;
 
 /// The name by which faults and errors call this file.
 pub(crate) const FILE: &str = "state.redb";
@@ -51,9 +54,6 @@ pub(crate) const FILE: &str = "state.redb";
 pub(crate) trait Sink: Send + Sync + 'static {
     /// What the entry at `index` did.
     fn applied(&self, index: u64, term: u64, batch: &Batch, applied: Applied, table: &LockTable);
-
-    /// A snapshot took the place of the whole table.
-    fn replaced(&self, table: &LockTable);
 }
 
 /// What is applied, shared between the state machine and the readers of this node.

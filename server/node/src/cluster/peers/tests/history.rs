@@ -2,12 +2,11 @@
 
 use super::compaction::purge;
 use super::{Cluster, caught_up, open, start, token, work};
-use crate::answer::Call;
-use crate::change::{Change, ChangeKind};
+use crate::change::{Change, ChangeKind, WatchFilter};
 use crate::node::Node;
 use crate::runtime;
 use crate::storage::history::{Filter, History, Next};
-use crate::verbs::watch::{WatchFilter, Watched};
+use crate::verbs::watch::Watched;
 use std::time::Duration;
 
 fn history(node: &Node) -> &History {
@@ -82,7 +81,7 @@ async fn a_node_that_follows_streams_what_it_applies() {
         runtime::sleep(Duration::from_millis(20)).await;
     }
     let filter = WatchFilter::Prefix("r/".to_owned());
-    let mut watch = other.watch(Call::now(), filter, Some(seen)).await.expect("it follows");
+    let mut watch = other.watch(filter, Some(seen)).await.expect("it follows");
     assert_eq!(watch.at(), seen);
     let second = token(node, "r/2").await;
     let Watched::Changes(changes) = watch.next().await.expect("it is read") else {

@@ -2,12 +2,13 @@
 
 use super::{Cluster, caught_up, open, runtime, start, token};
 use crate::answer::{Call, Failure};
-use crate::cluster::command_level::{Outdated, Raising, Round};
+use crate::cluster::command_level::{Raising, Round};
 use crate::cluster::peers::{Line, LineError, framed};
 use crate::codec::{self, About, Hello, Unwelcome, Welcome};
 use crate::config::NodeConfig;
 use crate::leader::hub::cell::ReplyTo;
 use crate::node::Node;
+use crate::types::Outdated;
 use bytes::Bytes;
 use futures_util::{SinkExt as _, StreamExt as _};
 use leasehold_core::command::Acquire;

@@ -1,0 +1,59 @@
+//! Builds this node's status report.
+
+use crate::cluster::membership_state::Place;
+use crate::codec::Report;
+use crate::config::Timing;
+use crate::metrics::Metrics;
+use crate::runtime;
+use crate::status::{Members, NodeStatus};
+use crate::storage::reserve::Reserve;
+use crate::storage::state::Shared;
+use openraft::async_runtime::WatchReceiver as _;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// What a node needs to know for telling how it is.
+#[derive(Clone)]
+pub(crate) struct Reporter {
+    pub(crate) raft: crate::Raft,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) reserve: Reserve,
+    pub(crate) metrics: Metrics,
+    pub(crate) place: Place,
+    pub(crate) started: Instant,
+    pub(crate) version: String,
+    pub(crate) commit: String,
+    /// The highest version of commands that it applies.
+    pub(crate) commands: u16,
+    pub(crate) timing: Timing,
+}
+
+impl Reporter {
+    pub(crate) fn report(&self) -> Report {
+        let raft = self.raft.metrics().borrow_watched().clone();
+        let status = NodeStatus {
+            version: self.version.clone(),
+            commit: self.commit.clone(),
+            commands: self.commands,
+            uptime_ms: runtime::ms(runtime::since(self.started)),
+            state: raft.state.into(),
+            term: raft.current_term,
+            leader: raft.current_leader,
+            log_index: raft.last_log_index,
+            committed_index: raft.cluster_committed.map(|id| id.index),
+            applied_index: self.shared.applied().map(|id| id.index),
+            snapshot_index: raft.snapshot.map(|id| id.index),
+            revision: self.shared.table.read().revision(),
+            disk_free_bytes: u64::try_from(self.metrics.storage_free_bytes.get()).unwrap_or(0),
+            reserve_bytes: self.reserve.bytes(),
+            storage_full: self.reserve.is_needed(),
+            wall_clock_ms: runtime::system_clock_ms(),
+            waits_for: self.place.waits_for(),
+            timing: Some(self.timing),
+        };
+        let settled = raft.membership_config.log_id() == raft.committed_membership_config.log_id();
+        // While a change is not committed nobody can tell who belongs here.
+        let members = settled.then(|| Members::of(&raft.membership_config));
+        Report { status, members: members.unwrap_or_default() }
+    }
+}

@@ -1,0 +1,94 @@
+//! What a node reports about itself to the other members.
+
+use crate::config::Timing;
+use crate::types::{LogId, StoredMembership};
+use openraft::ServerState;
+use std::collections::BTreeMap;
+
+/// A node in its own words.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodeStatus {
+    /// The version of its binary.
+    pub version: String,
+    /// The commit that it is built from; empty if that is not known.
+    pub commit: String,
+    /// The highest version of commands that it applies.
+    pub commands: u16,
+    /// For how long it has been running, in milliseconds.
+    pub uptime_ms: u64,
+    /// How it stands in Raft.
+    pub state: RaftState,
+    /// The newest term that it knows.
+    pub term: u64,
+    /// Whom it follows.
+    pub leader: Option<u64>,
+    /// Its newest log entry.
+    pub log_index: Option<u64>,
+    /// The newest one that it knows to be committed.
+    pub committed_index: Option<u64>,
+    /// The newest one that it has applied.
+    pub applied_index: Option<u64>,
+    /// The newest one that its snapshot covers.
+    pub snapshot_index: Option<u64>,
+    /// The newest change.
+    pub revision: u64,
+    /// Free space on the disk of its data.
+    pub disk_free_bytes: u64,
+    /// Disk space that it keeps for releases and expiries.
+    pub reserve_bytes: u64,
+    /// Only that reserve is left.
+    pub storage_full: bool,
+    /// Its wall clock.
+    pub wall_clock_ms: u64,
+    /// What it waits for before it serves; nothing once it does.
+    pub waits_for: Option<String>,
+    /// Its Raft timing; nothing from a release that does not tell it.
+    pub timing: Option<Timing>,
+}
+
+/// How a node stands in Raft.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RaftState {
+    /// It has no vote.
+    Learner,
+    /// It follows a leader.
+    Follower,
+    /// It stands for election.
+    Candidate,
+    /// It leads.
+    Leader,
+    /// It takes no part any more.
+    Stopped,
+}
+
+impl From<ServerState> for RaftState {
+    fn from(state: ServerState) -> Self {
+        match state {
+            ServerState::Learner => Self::Learner,
+            ServerState::Follower => Self::Follower,
+            ServerState::Candidate => Self::Candidate,
+            ServerState::Leader => Self::Leader,
+            ServerState::Shutdown => Self::Stopped,
+        }
+    }
+}
+
+/// The lives of nodes that are members, as one log entry has them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Members {
+    /// The entry.
+    pub(crate) at: Option<LogId>,
+    /// Incarnations by id.
+    pub(crate) lives: BTreeMap<u64, u128>,
+}
+
+impl Members {
+    pub(crate) fn of(stored: &StoredMembership) -> Self {
+        let lives = stored.nodes().map(|(id, member)| (*id, member.incarnation)).collect();
+        Self { at: *stored.log_id(), lives }
+    }
+
+    pub(crate) fn has(&self, id: u64, incarnation: u128) -> bool {
+        self.lives.get(&id) == Some(&incarnation)
+    }
+}
