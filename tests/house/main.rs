@@ -1,5 +1,6 @@
 //! The repository tests itself: its arrows, its documents, its language.
 
 mod arrows;
+mod circles;
 mod documents;
 mod files;

@@ -1,13 +1,17 @@
 //! What the node answers to the rim: values that carry a validity, and the few ways in which a
 //! question stays undecided.
 
+use crate::runtime;
 use leasehold_core::command::{Holding, Metadata, Mode};
 use leasehold_core::outcome::{Grant, GrantRecord, Refusal};
 use leasehold_core::row::LostGrant;
 use leasehold_core::{LeaseId, RequestId, ResourceName, Token};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// After this long, a request fails with an unknown outcome.
+pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
 /// When a request came, and until when its sender still wants an answer.
 #[derive(Debug, Clone, Copy)]
@@ -22,7 +26,7 @@ impl Call {
     /// A call received now, without a deadline.
     #[must_use]
     pub fn now() -> Self {
-        Self { received: crate::runtime::now(), deadline: None }
+        Self { received: runtime::now(), deadline: None }
     }
 }
 
@@ -39,6 +43,22 @@ pub struct Validity {
     pub valid_for_ms: u64,
     /// What is left of `valid_for_ms` now.
     pub remaining_ms: u64,
+}
+
+impl Validity {
+    /// `valid_for` counts from the sending of the request, which was before its receipt; a margin for
+    /// the difference of clock rates is taken off.
+    pub(crate) fn new(call: Call, promised: Instant, deadline: Instant) -> Self {
+        let valid = runtime::ms(promised.saturating_duration_since(call.received));
+        let margin = 20 + valid.div_ceil(100);
+        let now = runtime::now();
+        let left = |until: Instant| runtime::ms(until.saturating_duration_since(now));
+        Self {
+            expires_in_ms: left(deadline),
+            valid_for_ms: valid.saturating_sub(margin),
+            remaining_ms: left(promised).saturating_sub(margin),
+        }
+    }
 }
 
 /// A lock that was granted.
@@ -310,6 +330,9 @@ pub struct FenceStatus {
 }
 
 impl Failure {
+    /// An unknown outcome that names no request.
+    pub(crate) const UNKNOWN: Self = Self::OutcomeUnknown { request_id: None };
+
     /// Names the request whose repetition settles an unknown outcome.
     pub(crate) fn of_request(self, id: Option<&RequestId>) -> Self {
         match self {

@@ -11,39 +11,39 @@ const WAITING_MAX: usize = 65_536;
 
 /// Work whose answer is the same for all who asked before it began.
 pub(crate) trait Round<Q>: Send + 'static {
-    type Answer: Clone + Send + 'static;
+    type Output: Clone + Send + 'static;
 
     /// Does it; `newest` is the question of who came last.
-    fn make(&mut self, newest: Q) -> impl Future<Output = Self::Answer> + Send;
+    fn run(&mut self, newest: Q) -> impl Future<Output = Self::Output> + Send;
 }
 
-type Asked<Q, A> = (Q, oneshot::Sender<A>);
+type Request<Q, A> = (Q, oneshot::Sender<A>);
 
 /// The way to the task that makes the rounds.
 #[derive(Debug, Clone)]
 pub(crate) struct Rounds<Q, A> {
-    asks: mpsc::Sender<Asked<Q, A>>,
+    requests: mpsc::Sender<Request<Q, A>>,
 }
 
 impl<Q: Send + 'static, A: Clone + Send + 'static> Rounds<Q, A> {
     /// Starts the task; it ends with the last of these.
-    pub(crate) fn start(round: impl Round<Q, Answer = A>) -> Self {
-        let (asks, waiting) = mpsc::channel(WAITING_MAX);
-        runtime::spawn(make(round, waiting));
-        Self { asks }
+    pub(crate) fn start(round: impl Round<Q, Output = A>) -> Self {
+        let (requests, waiting) = mpsc::channel(WAITING_MAX);
+        runtime::spawn(run(round, waiting));
+        Self { requests }
     }
 
     /// The answer of a round that began after this call.
     pub(crate) async fn ask(&self, question: Q) -> Result<A, Failure> {
         let (ask, answer) = oneshot::channel();
-        self.asks.try_send((question, ask)).map_err(|_| Failure::Overloaded)?;
+        self.requests.try_send((question, ask)).map_err(|_| Failure::Overloaded)?;
         answer.await.map_err(|_| Failure::ShuttingDown)
     }
 }
 
-async fn make<Q, A: Clone>(
-    mut round: impl Round<Q, Answer = A>,
-    mut waiting: mpsc::Receiver<Asked<Q, A>>,
+async fn run<Q, A: Clone>(
+    mut round: impl Round<Q, Output = A>,
+    mut waiting: mpsc::Receiver<Request<Q, A>>,
 ) {
     while let Some((mut newest, first)) = waiting.recv().await {
         let mut served = vec![first];
@@ -51,7 +51,7 @@ async fn make<Q, A: Clone>(
             newest = question;
             served.push(next);
         }
-        let answer = round.make(newest).await;
+        let answer = round.run(newest).await;
         for ask in served {
             let _ = ask.send(answer.clone());
         }
@@ -68,9 +68,9 @@ mod tests {
     }
 
     impl Round<u64> for Held {
-        type Answer = u64;
+        type Output = u64;
 
-        async fn make(&mut self, newest: u64) -> u64 {
+        async fn run(&mut self, newest: u64) -> u64 {
             let (go_on, held) = oneshot::channel();
             self.begun.send(go_on).expect("the test looks");
             held.await.expect("the test lets it go");
@@ -89,7 +89,7 @@ mod tests {
         let first = ask(0);
         let held = rounds_begun.recv().await.expect("a round begins");
         let later: Vec<_> = (1..=12).map(ask).collect();
-        while rounds.asks.capacity() > WAITING_MAX - 12 {
+        while rounds.requests.capacity() > WAITING_MAX - 12 {
             tokio::task::yield_now().await;
         }
         held.send(()).expect("it is held");

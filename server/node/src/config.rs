@@ -1,10 +1,10 @@
 //! What a node is told when it starts.
 
-use crate::leader::propose::QueueSettings;
-use crate::leader::token_floor::TokenFloor;
+use crate::token_floor::TokenFloor;
 use leasehold_core::{Command, Limits};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// Settings of one node.
 #[derive(Debug, Clone)]
@@ -98,6 +98,22 @@ impl Timing {
         (limits.ttl_min_ms < least).then(raise)
     }
 
+    /// A follower that has heard nothing for less than this has not stood for election yet: first
+    /// the leader's lease runs out, then its own patience.
+    pub(crate) fn election_begins(&self) -> Duration {
+        Duration::from_millis(self.election_max_ms + self.election_min_ms)
+    }
+
+    /// An election at its longest, from the last word of the leader before.
+    pub(crate) fn election(&self) -> Duration {
+        Duration::from_millis(2 * self.election_max_ms)
+    }
+
+    /// What a process that has just been woken needs, to hear what came in the meantime.
+    pub(crate) fn awake(&self) -> Duration {
+        Duration::from_millis(2 * self.heartbeat_ms)
+    }
+
     /// The profile that this is, as it stands in the settings.
     #[must_use]
     pub fn profile(self) -> Option<&'static str> {
@@ -153,6 +169,24 @@ impl NodeConfig {
             api_batch_linger_ms: 0,
             ..openraft::Config::default()
         }
+    }
+}
+
+/// How much is queued and batched. Counts are commands.
+#[derive(Debug, Clone, Copy)]
+pub struct QueueSettings {
+    /// Commands that may wait for a batch; acquires are refused from here on.
+    pub queue_max: usize,
+    /// Commands in one batch.
+    pub batch_max: usize,
+    /// Batches that Raft has and has not applied. More than one pays where the way to the other
+    /// nodes takes longer than the sync.
+    pub in_flight_max: usize,
+}
+
+impl Default for QueueSettings {
+    fn default() -> Self {
+        Self { queue_max: 8_192, batch_max: 512, in_flight_max: 1 }
     }
 }
 

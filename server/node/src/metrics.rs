@@ -2,18 +2,10 @@
 
 use crate::runtime;
 use crate::status::RaftState;
+use leasehold_util::metrics::Maker;
 use prometheus::{
-    Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
+    Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry, exponential_buckets,
 };
-
-/// 50 µs to 13 s in steps of two: from a quick disk to one that is about to fail.
-fn seconds() -> Vec<f64> {
-    (0..19).map(|step| 0.000_05 * f64::from(1 << step)).collect()
-}
-
-fn counts() -> Vec<f64> {
-    (0..10).map(|step| f64::from(1 << step)).collect()
-}
 
 /// The node's metrics. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -90,46 +82,28 @@ pub(crate) const BOUNDS: [&str; 13] = [
 
 impl Metrics {
     /// Makes and registers them.
-    ///
-    /// # Errors
-    /// If a name is registered already.
     pub fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let make = Maker { registry };
+        let make = Maker(registry);
+        // 50 µs to 13 s: from a fast disk to a failing one.
+        let seconds =
+            |name, help| make.histogram(name, help, &exponential_buckets(0.000_05, 2.0, 19)?);
+        let counts = |name, help| make.histogram(name, help, &exponential_buckets(1.0, 2.0, 10)?);
         let metrics = Self {
-            queued: make.histogram(
-                "leasehold_propose_queue_seconds",
-                "From queued to cut into a batch",
-                seconds(),
-            )?,
-            committed: make.histogram(
-                "leasehold_commit_seconds",
-                "From cut to applied, a batch",
-                seconds(),
-            )?,
-            batch_commands: make.histogram(
-                "leasehold_batch_commands",
-                "Commands in a batch",
-                counts(),
-            )?,
-            log_queue: make.histogram(
+            queued: seconds("leasehold_propose_queue_seconds", "From queued to cut into a batch")?,
+            committed: seconds("leasehold_commit_seconds", "From cut to applied, a batch")?,
+            batch_commands: counts("leasehold_batch_commands", "Commands in a batch")?,
+            log_queue: seconds(
                 "leasehold_log_queue_seconds",
                 "Oldest write of a group, before it is begun",
-                seconds(),
             )?,
-            log_write: make.histogram(
+            log_write: seconds(
                 "leasehold_log_write_seconds",
                 "Encoding and inserting a group of log writes",
-                seconds(),
             )?,
-            sync: make.histogram(
-                "leasehold_log_sync_seconds",
-                "Making a group of log writes durable",
-                seconds(),
-            )?,
-            sync_entries: make.histogram(
+            sync: seconds("leasehold_log_sync_seconds", "Making a group of log writes durable")?,
+            sync_entries: counts(
                 "leasehold_log_sync_entries",
                 "Log entries made durable together",
-                counts(),
             )?,
             log_bytes: make
                 .counter("leasehold_log_written_bytes_total", "Bytes of log entries written")?,
@@ -160,11 +134,12 @@ impl Metrics {
                 "Bytes of requests that other nodes pass on, arriving or being answered",
             )?,
             outage_seconds: make
-                .seconds("leasehold_outage_seconds_total", "Time added to every deadline")?,
-            refusals: make.counters(
+                .counter("leasehold_outage_seconds_total", "Time added to every deadline")?,
+            refusals: make.counters_by(
                 "leasehold_bound_refusals_total",
                 "Refusals at a bound",
                 "bound",
+                BOUNDS,
             )?,
             leading: make.gauge("leasehold_leading", "1 while this node leads")?,
             locks: make.gauge("leasehold_locks", "Resources held or waited for")?,
@@ -205,11 +180,11 @@ impl Metrics {
             )?,
             voters: make.gauge("leasehold_voters", "Members that count for a quorum")?,
             learners: make.gauge("leasehold_learners", "Members without a vote")?,
-            role: make.gauges("leasehold_role", "1 for what this node is in Raft", "role")?,
+            role: make.gauges("leasehold_role", "1 for what this node is in Raft", &["role"])?,
             answered_at: make.gauges(
                 "leasehold_member_answered_timestamp_seconds",
                 "When another member last said how it is",
-                "node",
+                &["node"],
             )?,
             unreachable: make.gauge(
                 "leasehold_members_unreachable",
@@ -219,16 +194,16 @@ impl Metrics {
         for (_, role) in ROLES {
             metrics.role.with_label_values(&[role]);
         }
-        for bound in BOUNDS {
-            metrics.refusals.with_label_values(&[bound]);
-        }
         Ok(metrics)
     }
-}
 
-impl Metrics {
+    /// Counts a refusal at one of [`BOUNDS`].
+    pub(crate) fn count_refusal(&self, bound: &str) {
+        self.refusals.with_label_values(&[bound]).inc();
+    }
+
     /// Who belongs to the cluster, and what this node is in it.
-    pub(crate) fn members(&self, voters: usize, learners: usize, state: RaftState) {
+    pub(crate) fn set_members(&self, voters: usize, learners: usize, state: RaftState) {
         self.voters.set(voters as i64);
         self.learners.set(learners as i64);
         for (one, role) in ROLES {
@@ -237,7 +212,7 @@ impl Metrics {
     }
 
     /// Which other members answered just now, and which did not.
-    pub(crate) fn answered(&self, members: &[(u64, bool)]) {
+    pub(crate) fn set_reachable(&self, members: &[(u64, bool)]) {
         let now = i64::try_from(runtime::wall_clock_ms() / 1_000).unwrap_or(i64::MAX);
         for (id, _) in members.iter().filter(|(_, answered)| *answered) {
             self.answered_at.with_label_values(&[&id.to_string()]).set(now);
@@ -254,62 +229,5 @@ impl Metrics {
     pub(crate) fn forget_member(&self, id: u64) {
         // It may have none: then there is nothing to forget.
         let _ = self.answered_at.remove_label_values(&[&id.to_string()]);
-    }
-}
-
-struct Maker<'a> {
-    registry: &'a Registry,
-}
-
-impl Maker<'_> {
-    fn histogram(
-        &self,
-        name: &str,
-        help: &str,
-        buckets: Vec<f64>,
-    ) -> Result<Histogram, prometheus::Error> {
-        let metric = Histogram::with_opts(HistogramOpts::new(name, help).buckets(buckets))?;
-        self.registry.register(Box::new(metric.clone()))?;
-        Ok(metric)
-    }
-
-    fn counter(&self, name: &str, help: &str) -> Result<IntCounter, prometheus::Error> {
-        let metric = IntCounter::new(name, help)?;
-        self.registry.register(Box::new(metric.clone()))?;
-        Ok(metric)
-    }
-
-    fn counters(
-        &self,
-        name: &str,
-        help: &str,
-        label: &str,
-    ) -> Result<IntCounterVec, prometheus::Error> {
-        let metric = IntCounterVec::new(Opts::new(name, help), &[label])?;
-        self.registry.register(Box::new(metric.clone()))?;
-        Ok(metric)
-    }
-
-    fn gauges(
-        &self,
-        name: &str,
-        help: &str,
-        label: &str,
-    ) -> Result<IntGaugeVec, prometheus::Error> {
-        let metric = IntGaugeVec::new(Opts::new(name, help), &[label])?;
-        self.registry.register(Box::new(metric.clone()))?;
-        Ok(metric)
-    }
-
-    fn seconds(&self, name: &str, help: &str) -> Result<prometheus::Counter, prometheus::Error> {
-        let metric = prometheus::Counter::new(name, help)?;
-        self.registry.register(Box::new(metric.clone()))?;
-        Ok(metric)
-    }
-
-    fn gauge(&self, name: &str, help: &str) -> Result<IntGauge, prometheus::Error> {
-        let metric = IntGauge::new(name, help)?;
-        self.registry.register(Box::new(metric.clone()))?;
-        Ok(metric)
     }
 }

@@ -129,3 +129,22 @@ pub(crate) async fn yield_now() {
 pub(crate) fn ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
+
+/// A flag that is set once and can be awaited.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Latch(tokio::sync::watch::Sender<bool>);
+
+impl Latch {
+    pub(crate) fn set(&self) {
+        self.0.send_replace(true);
+    }
+
+    pub(crate) fn is_set(&self) -> bool {
+        *self.0.borrow()
+    }
+
+    pub(crate) async fn wait(&self) {
+        // Cannot fail: `self` keeps the sender alive.
+        let _ = self.0.subscribe().wait_for(|set| *set).await;
+    }
+}

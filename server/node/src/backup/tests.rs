@@ -7,10 +7,11 @@ use crate::answer::{Call, Failure};
 use crate::change::WatchFilter;
 use crate::cluster::membership::MembershipError;
 use crate::cluster::peers::tests::{self as peers, Cluster};
+use crate::cluster::start_error::StartError;
 use crate::config::NodeConfig;
 use crate::metrics::Metrics;
+use crate::node::Node;
 use crate::node::tests::acquire;
-use crate::node::{Node, StartError};
 use crate::storage::open::OpenError;
 use crate::storage::open::support::Dice;
 use crate::verbs::watch::Watched;
@@ -27,7 +28,7 @@ const JUMP: u64 = 1 << 40;
 /// A node that leads: it grants from here on.
 async fn start(dir: &Path) -> Node {
     let node = try_start(dir).await.expect("the node starts");
-    while node.check_leading().is_err() {
+    while !node.is_leading() {
         crate::runtime::sleep(std::time::Duration::from_millis(5)).await;
     }
     node

@@ -66,7 +66,7 @@ impl Node {
             term: applied.map_or(0, |id| id.leader_id.term),
             index: applied.map_or(0, |id| id.index),
             taken_at_ms: runtime::wall_clock_ms(),
-            node: self.inner.id,
+            node: self.inner.replica.id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             level: match frozen.level() {
                 Command::SECOND if first_release => Command::FIRST,

@@ -16,60 +16,26 @@
 //!
 //! Source: etcd's cluster version, Kafka's metadata.version.
 
-use crate::answer::Failure;
-use crate::cluster::peers::{Identity, Line};
+use crate::cluster::peers::Line;
+use crate::cluster::replica::Replica;
 use crate::leader::batcher::Batcher;
 use crate::leader::hub::cell::ReplyTo;
-use crate::leader::propose::Class;
-use crate::node::Node;
 use crate::runtime;
-use crate::storage::state::Shared;
-use crate::types::{CommittedLeader, Member, Outdated, StoredMembership};
+use crate::types::{CommittedLeader, Member};
 use futures_util::future::join_all;
-use leasehold_core::Command;
-use openraft::async_runtime::WatchReceiver as _;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 
 /// How often the members are asked while the leader knows more than the level.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// How long a member has for its answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-impl Node {
-    /// Returns when this node is found to be too old for its cluster. It must stop, and starts
-    /// again with a newer release.
-    pub async fn outdated(&self) -> Outdated {
-        let mut outdated = self.inner.identity.outdated();
-        let found = outdated.wait_for(Option::is_some).await.ok().and_then(|found| *found);
-        match found {
-            Some(found) => found,
-            None => std::future::pending().await,
-        }
-    }
-
-    /// Proposes a command of a version, on the way that every command goes; it changes nothing
-    /// once that version is in force. For tests of upgrades, which have no other command of a
-    /// version that no release has.
-    ///
-    /// # Errors
-    /// [`Failure::AboveLevel`] where the version is not in force.
-    #[doc(hidden)]
-    pub async fn propose_version(&self, version: u16) -> Result<(), Failure> {
-        self.check_open()?;
-        let command = Command::RaiseLevel { to: version };
-        self.ask(Class::Background, command, None).await.map(drop)
-    }
-}
-
 /// What a leader needs to raise the level.
 pub(crate) struct Raising {
-    pub(crate) raft: crate::Raft,
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) replica: Arc<Replica>,
     pub(crate) batcher: Arc<Batcher>,
-    pub(crate) identity: Arc<Identity>,
-    pub(crate) leading: watch::Receiver<Option<CommittedLeader>>,
 }
 
 /// What one round found.
@@ -83,19 +49,21 @@ pub(crate) enum Round {
 
 impl Raising {
     /// Ends when the level is all that this node knows, or somebody else leads.
-    pub(crate) async fn run(mut self, leader: CommittedLeader) {
-        let mut told = None;
-        while *self.leading.borrow() == Some(leader) && self.level() < self.identity.knows() {
+    pub(crate) async fn run(self, leader: CommittedLeader) {
+        let (mut leading, mut logged) = (self.replica.leading.clone(), None);
+        while *leading.borrow_and_update() == Some(leader)
+            && self.level() < self.replica.identity.knows()
+        {
             match self.round().await {
                 Some(Round::Raise(to)) => self.raise(to).await,
                 held => {
-                    if held != told {
-                        tell(held.as_ref(), self.level());
+                    if held != logged {
+                        log_blockers(held.as_ref(), self.level());
                     }
-                    told = held;
+                    logged = held;
                 }
             }
-            let _ = runtime::timeout_at(runtime::now() + ASK_AGAIN, self.leading.changed()).await;
+            let _ = runtime::timeout_at(runtime::now() + ASK_AGAIN, leading.changed()).await;
         }
     }
 
@@ -107,27 +75,23 @@ impl Raising {
     }
 
     fn level(&self) -> u16 {
-        self.shared.table.read().level()
-    }
-
-    fn members(&self) -> Arc<StoredMembership> {
-        self.raft.server_metrics().borrow_watched().membership_config.clone()
+        self.replica.shared.table.read().level()
     }
 
     /// Asks all members. Nothing, if they are others than when it began.
     pub(crate) async fn round(&self) -> Option<Round> {
-        let members = self.members();
+        let members = self.replica.members();
         let nodes: Vec<_> = members.membership().nodes().collect();
         let asked = join_all(nodes.iter().map(|(id, member)| self.ask(**id, member))).await;
         let answers = nodes.iter().map(|(id, _)| **id).zip(asked);
-        (self.members() == members).then(|| judge(answers, self.level()))
+        (self.replica.members() == members).then(|| judge(answers, self.level()))
     }
 
     async fn ask(&self, id: u64, member: &Member) -> Option<u16> {
-        if member.incarnation == self.identity.member().incarnation {
-            return Some(self.identity.knows());
+        if member.incarnation == self.replica.identity.member().incarnation {
+            return Some(self.replica.identity.knows());
         }
-        let mut line = Line::new(self.identity.clone(), id, member);
+        let mut line = Line::new(self.replica.identity.clone(), id, member);
         let answer = runtime::timeout_at(runtime::now() + ANSWER_WITHIN, line.greet()).await;
         answer.and_then(Result::ok).map(|(about, _)| about.commands)
     }
@@ -160,7 +124,7 @@ fn judge(answers: impl Iterator<Item = (u64, Option<u16>)>, level: u16) -> Round
     }
 }
 
-fn tell(held: Option<&Round>, level: u16) {
+fn log_blockers(held: Option<&Round>, level: u16) {
     if let Some(Round::Held { old, silent }) = held {
         tracing::info!(
             level,

@@ -8,25 +8,27 @@
 //! majority agrees, the leader's counts.
 //!
 //! Nobody is judged by what is not known: a node that does not answer, or has no digest of that
-//! entry, is asked again.
+//! entry, is peers again.
 
 use crate::cluster::peers::Line;
+use crate::cluster::replica::Replica;
 use crate::codec::{self, Told};
-use crate::node::Node;
+use crate::metrics::Metrics;
 use crate::runtime;
-use crate::storage::fatal::StorageFault;
+use crate::storage::fatal::{Fatal, StorageFault};
 use crate::storage::open::directory::Barrier;
 use crate::storage::state;
 use crate::types::Member;
 use futures_util::future::join_all;
 use leasehold_core::DIGEST_VERSION;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a peer may take to answer.
-const TOLD_WITHIN: Duration = Duration::from_secs(2);
-/// How often those are asked again whose digest is not known.
+const REPLY_WITHIN: Duration = Duration::from_secs(2);
+/// How often those are peers again whose digest is not known.
 const AGAIN: Duration = Duration::from_secs(2);
 /// How often at most.
 const AGAIN_MAX: u32 = 60;
@@ -65,24 +67,31 @@ fn judge(ours: u128, others: &[Option<u128>], is_voter: bool, leader: Option<u12
     }
 }
 
-impl Node {
+pub(crate) struct DigestCheck {
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) metrics: Metrics,
+    pub(crate) fatal: Fatal,
+    pub(crate) dir: PathBuf,
+}
+
+impl DigestCheck {
     /// Compares digests until the node stops.
-    pub(crate) async fn compare_digests(self, dir: PathBuf) {
+    pub(crate) async fn run(self) {
         tokio::select! {
-            () = self.compare_all(&dir) => {}
-            () = self.inner.hub.ended() => {}
+            () = self.compare_all() => {}
+            () = self.replica.stopped.wait() => {}
         }
     }
 
-    async fn compare_all(&self, dir: &Path) {
-        let digests = &self.inner.shared.digests;
+    async fn compare_all(&self) {
+        let digests = &self.replica.shared.digests;
         loop {
             digests.ready.notified().await;
             let Some((index, ours)) = digests.newest() else { continue };
             if let Some(theirs) = self.differs(index, ours).await {
-                self.stop_diverged(dir, index, ours, theirs);
+                self.stop_diverged(index, ours, theirs);
                 // Whoever hears of it ends the process.
-                return self.inner.hub.ended().await;
+                return self.replica.stopped.wait().await;
             }
         }
     }
@@ -92,7 +101,7 @@ impl Node {
         for _ in 0..AGAIN_MAX {
             match self.compare_at(index, ours).await {
                 Verdict::Sound => {
-                    self.inner.metrics.digests_compared.inc();
+                    self.metrics.digests_compared.inc();
                     return None;
                 }
                 Verdict::Diverged { theirs } => return Some(theirs),
@@ -100,8 +109,8 @@ impl Node {
             }
             // A newer one is better than to wait for those who have forgotten this one.
             runtime::sleep(AGAIN).await;
-            if self.inner.shared.digests.newest().is_some_and(|(newest, _)| newest > index) {
-                self.inner.shared.digests.ready.notify_one();
+            if self.replica.shared.digests.newest().is_some_and(|(newest, _)| newest > index) {
+                self.replica.shared.digests.ready.notify_one();
                 return None;
             }
         }
@@ -109,25 +118,26 @@ impl Node {
     }
 
     async fn compare_at(&self, index: u64, ours: u128) -> Verdict {
-        let us = self.inner.id;
-        let members = self.inner.shared.membership().membership().clone();
+        let us = self.replica.id;
+        let members = self.replica.shared.membership().membership().clone();
         let voters: Vec<u64> = members.voter_ids().collect();
-        let asked = voters.iter().filter(|id| **id != us);
-        let asked = asked.filter_map(|id| Some((*id, members.get_node(id)?.clone())));
-        let told = join_all(
-            asked.map(|(id, member)| async move { (id, self.digest_of(id, &member, index).await) }),
+        let peers = voters.iter().filter(|id| **id != us);
+        let peers = peers.filter_map(|id| Some((*id, members.get_node(id)?.clone())));
+        let digests = join_all(
+            peers.map(|(id, member)| async move { (id, self.digest_of(id, &member, index).await) }),
         );
-        let told: BTreeMap<u64, Option<u128>> = told.await.into_iter().collect();
-        let leader = self.leader().and_then(|leader| told.get(&leader).copied().flatten());
-        let others: Vec<Option<u128>> = told.into_values().collect();
+        let digests: BTreeMap<u64, Option<u128>> = digests.await.into_iter().collect();
+        let leader =
+            self.replica.leader().and_then(|leader| digests.get(&leader).copied().flatten());
+        let others: Vec<Option<u128>> = digests.into_values().collect();
         judge(ours, &others, voters.contains(&us), leader)
     }
 
     async fn digest_of(&self, id: u64, member: &Member, index: u64) -> Option<u128> {
-        let mut line = Line::new(self.inner.identity.clone(), id, member);
-        match line.call(codec::encode_digests_ask(), TOLD_WITHIN).await {
-            Ok(Told::Digests(told)) if told.version == DIGEST_VERSION => {
-                told.known.iter().find(|(known, _)| *known == index).map(|(_, digest)| *digest)
+        let mut line = Line::new(self.replica.identity.clone(), id, member);
+        match line.call(codec::encode_digests_ask(), REPLY_WITHIN).await {
+            Ok(Told::Digests(digests)) if digests.version == DIGEST_VERSION => {
+                digests.known.iter().find(|(known, _)| *known == index).map(|(_, digest)| *digest)
             }
             Ok(_) => None,
             Err(cause) => {
@@ -137,13 +147,13 @@ impl Node {
         }
     }
 
-    fn stop_diverged(&self, dir: &Path, index: u64, ours: u128, theirs: u128) {
-        self.inner.metrics.diverged.set(1);
+    fn stop_diverged(&self, index: u64, ours: u128, theirs: u128) {
+        self.metrics.diverged.set(1);
         let why = format!(
             "at log entry {index} the state of node {} has the digest {ours:032x}, and that of the \
              others {theirs:032x}: the same log did not give the same state. The data is kept as it \
              is. Report it, remove this node from the cluster, and join an empty one under a new id",
-            self.inner.id
+            self.replica.id
         );
         tracing::error!(
             index,
@@ -151,10 +161,10 @@ impl Node {
             theirs = format!("{theirs:032x}"),
             "the state of this node has diverged"
         );
-        if let Err(cause) = Barrier::put(dir, &why) {
+        if let Err(cause) = Barrier::put(&self.dir, &why) {
             tracing::error!(%cause, "the data directory could not be marked");
         }
-        self.report(&StorageFault::diverged(state::FILE, why));
+        self.fatal.report(&StorageFault::diverged(state::FILE, why));
     }
 }
 

@@ -5,12 +5,15 @@
 //! incarnation, which becomes part of its membership: so a node that loses its data later is not
 //! taken for the one whose votes are gone.
 
-use crate::cluster::membership::stranger;
+use crate::cluster::membership::{OwnMembership, stranger};
 use crate::cluster::peers::{Line, LineError, member_of};
+use crate::cluster::replica::Replica;
+use crate::cluster::start_error::StartError;
+use crate::cluster::status::Survey;
 use crate::codec::{About, Standing, Unwelcome};
 use crate::config::{NodeConfig, PeerConfig};
-use crate::node::{Node, StartError};
 use crate::runtime;
+use crate::token_floor::FloorWatch;
 use crate::types::Member;
 use futures_util::future::join_all;
 use leasehold_core::ClusterId;
@@ -25,15 +28,21 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 /// A founder that is silent for so long is asked again in the next round.
 const GREETED_WITHIN: Duration = Duration::from_secs(3);
 /// A recovery that takes longer than this says what it waits for, and looks again as often.
-const TELL_AFTER: Duration = Duration::from_secs(1);
+const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// How often somebody who reads the log is told that nothing has changed.
 const REMIND: Duration = Duration::from_secs(30);
 
-impl Node {
+pub(crate) struct Founding<'a> {
+    pub(crate) replica: &'a Replica,
+    pub(crate) survey: &'a Survey,
+    pub(crate) token_floor: &'a FloorWatch,
+}
+
+impl Founding<'_> {
     /// Waits for as long as there is something to wait for, and says what that is.
     pub(crate) async fn found_or_recover(&self, config: &NodeConfig) -> Result<(), StartError> {
         tokio::select! {
-            done = self.get_place(config) => done,
+            done = self.join(config) => done,
             () = self.remind() => Ok(()),
         }
     }
@@ -41,11 +50,11 @@ impl Node {
     async fn remind(&self) {
         loop {
             runtime::sleep(REMIND).await;
-            self.inner.place.remind();
+            self.replica.membership.remind();
         }
     }
 
-    async fn get_place(&self, config: &NodeConfig) -> Result<(), StartError> {
+    async fn join(&self, config: &NodeConfig) -> Result<(), StartError> {
         if !self.is_initialized().await? {
             match &config.peers {
                 None => self.initialize(BTreeMap::new()).await?,
@@ -57,17 +66,17 @@ impl Node {
     }
 
     async fn is_initialized(&self) -> Result<bool, StartError> {
-        self.inner.raft.is_initialized().await.map_err(raft_failed)
+        self.replica.raft.is_initialized().await.map_err(raft_failed)
     }
 
     /// Founds a cluster of this node and the others.
     async fn initialize(&self, mut members: BTreeMap<u64, Member>) -> Result<(), StartError> {
-        members.insert(self.inner.id, self.inner.identity.member());
-        self.inner.raft.initialize(members).await.map_err(raft_failed)
+        members.insert(self.replica.id, self.replica.identity.member());
+        self.replica.raft.initialize(members).await.map_err(raft_failed)
     }
 
     async fn wait_to_be_taken_in(&self) -> Result<(), StartError> {
-        self.inner.place.wait_for(
+        self.replica.membership.wait_for(
             "a cluster to take this empty node in: `leasehold cluster add` there, or `--join` \
              here; to found one, start it with `--peers`",
         );
@@ -80,7 +89,7 @@ impl Node {
     /// Asks the other founders until all of them are there and empty, or one of them has got this
     /// node into a cluster.
     async fn found_together(&self, peers: &PeerConfig) -> Result<(), StartError> {
-        let first = peers.founders.keys().next() == Some(&self.inner.id);
+        let first = peers.founders.keys().next() == Some(&self.replica.id);
         while !self.is_initialized().await? {
             let (members, absent) = self.ask_founders(peers).await?;
             if first && absent.is_empty() {
@@ -90,7 +99,7 @@ impl Node {
                 (true, Some((first, _))) => format!("node {first} to found the cluster"),
                 _ => format!("the other founders: {absent:?} do not answer, or are not empty"),
             };
-            self.inner.place.wait_for(&what);
+            self.replica.membership.wait_for(&what);
             runtime::sleep(ASK_AGAIN).await;
         }
         Ok(())
@@ -101,16 +110,16 @@ impl Node {
         &self,
         peers: &PeerConfig,
     ) -> Result<(BTreeMap<u64, Member>, Vec<u64>), StartError> {
-        let others = peers.founders.iter().filter(|(id, _)| **id != self.inner.id);
+        let others = peers.founders.iter().filter(|(id, _)| **id != self.replica.id);
         let asked = join_all(others.map(|(id, address)| async move {
-            let mut line = Line::unmet(self.inner.identity.clone(), *id, address.clone());
-            let told = runtime::timeout_at(runtime::now() + GREETED_WITHIN, line.greet()).await;
+            let mut line = Line::unmet(self.replica.identity.clone(), *id, address.clone());
+            let greeting = runtime::timeout_at(runtime::now() + GREETED_WITHIN, line.greet()).await;
             let silent = || LineError::Silent { address: address.clone(), within: GREETED_WITHIN };
-            (*id, address, told.unwrap_or_else(|| Err(silent())))
+            (*id, address, greeting.unwrap_or_else(|| Err(silent())))
         }));
         let (mut members, mut absent) = (BTreeMap::new(), Vec::new());
-        for (id, address, told) in asked.await {
-            match self.founder(address, told)? {
+        for (id, address, greeting) in asked.await {
+            match self.founder(address, greeting)? {
                 Some(member) => drop(members.insert(id, member)),
                 None => absent.push(id),
             }
@@ -122,9 +131,9 @@ impl Node {
     fn founder(
         &self,
         address: &str,
-        told: Result<(About, Standing), LineError>,
+        greeting: Result<(About, Standing), LineError>,
     ) -> Result<Option<Member>, StartError> {
-        match told {
+        match greeting {
             Ok((about, Standing { empty: true, .. })) => Ok(Some(member_of(&about))),
             Ok((_, Standing { cluster: Some(cluster), member: false, .. })) => {
                 Err(StartError::OtherCluster {
@@ -135,7 +144,7 @@ impl Node {
             // It will be heard of from whoever leads.
             Ok(_) => Ok(None),
             Err(LineError::Unwelcome { why: Unwelcome::OtherIncarnation(id), .. })
-                if id == self.inner.id =>
+                if id == self.replica.id =>
             {
                 Err(StartError::LostData { id })
             }
@@ -158,8 +167,8 @@ impl Node {
 
     /// Applies what was committed before the node stopped.
     async fn recover(&self) -> Result<(), StartError> {
-        let raft = &self.inner.raft;
-        if raft.voter_ids().eq([self.inner.id]) {
+        let raft = &self.replica.raft;
+        if raft.voter_ids().eq([self.replica.id]) {
             // Nobody else could be leading: there is no reason to wait for an election time-out.
             raft.trigger().elect(false).await.map_err(raft_failed)?;
         }
@@ -167,10 +176,10 @@ impl Node {
             recovered = raft.wait_for_recovery(None) => {
                 recovered.map_err(|cause| StartError::Recovery { cause: cause.to_string() })?;
             }
-            () = self.tell_what_is_missing() => {}
+            () = self.report_progress() => {}
         }
         // Whoever leads first writes the entry that founds it.
-        while self.cluster().is_none() || self.prepares_alone() {
+        while self.replica.shared.table.read().cluster().is_none() || self.prepares_alone() {
             runtime::sleep(LOOK_AGAIN).await;
         }
         Ok(())
@@ -179,35 +188,36 @@ impl Node {
     /// A node alone raises its level and its token floor before it serves. In a cluster both may
     /// have to wait for a member that is away.
     fn prepares_alone(&self) -> bool {
-        let members = self.inner.raft.server_metrics().borrow_watched().membership_config.clone();
-        let level = self.inner.shared.table.read().level();
-        members.nodes().map(|(id, _)| *id).eq([self.inner.id])
-            && (level < self.inner.identity.knows() || self.check_token_floor().is_err())
+        let members = self.replica.members();
+        let table = self.replica.shared.table.read();
+        members.nodes().map(|(id, _)| *id).eq([self.replica.id])
+            && (table.level() < self.replica.identity.knows()
+                || self.token_floor.check(&table).is_err())
     }
 
     /// Never returns.
-    async fn tell_what_is_missing(&self) {
+    async fn report_progress(&self) {
         loop {
-            runtime::sleep(TELL_AFTER).await;
-            self.inner.place.wait_for(&self.missing().await);
+            runtime::sleep(REPORT_EVERY).await;
+            self.replica.membership.wait_for(&self.missing().await);
         }
     }
 
     async fn missing(&self) -> String {
-        let metrics = self.inner.raft.metrics().borrow_watched().clone();
+        let metrics = self.replica.raft.metrics().borrow_watched().clone();
         let committed = metrics.cluster_committed.map(|id| id.index);
         if committed.is_some() && committed >= metrics.last_log_index {
             return "the log to be applied".to_owned();
         }
-        let round = self.inner.survey.round().await;
-        if let Some(leader) = self.stranger_to(&round) {
+        let round = self.survey.round().await;
+        if let Some(leader) = OwnMembership::of(self.replica).stranger_to(&round) {
             return stranger(leader);
         }
         let voters = || metrics.membership_config.voter_ids();
-        let silent = voters().filter(|id| round.get(id).is_some_and(|one| one.told.is_err()));
+        let silent = voters().filter(|id| round.get(id).is_some_and(|one| one.reply.is_err()));
         let silent: Vec<u64> = silent.collect();
         let count = voters().count();
-        if count > 1 && self.inner.identity.member().peer.is_empty() {
+        if count > 1 && self.replica.identity.member().peer.is_empty() {
             return "its cluster, which cannot reach it: it was started without `--peer-listen`, and \
                     once had peers"
                 .to_owned();
@@ -216,18 +226,6 @@ impl Node {
             return "a leader and its log".to_owned();
         }
         format!("a quorum of the {count} voters: {silent:?} do not answer")
-    }
-
-    /// Nothing was ever decided here: a cluster may take the node in.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.inner.identity.is_empty()
-    }
-
-    /// Which cluster this is; nothing before it is founded.
-    #[must_use]
-    pub fn cluster(&self) -> Option<ClusterId> {
-        self.inner.shared.table.read().cluster()
     }
 }
 

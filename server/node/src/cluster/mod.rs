@@ -3,11 +3,12 @@
 pub(crate) mod command_level;
 pub(crate) mod digests;
 pub(crate) mod follower_reads;
-pub(crate) mod forward;
 pub(crate) mod founding;
 pub(crate) mod membership;
 pub(crate) mod membership_state;
 pub(crate) mod peers;
+pub(crate) mod replica;
 pub(crate) mod reporter;
 pub(crate) mod staleness;
+pub(crate) mod start_error;
 pub(crate) mod status;

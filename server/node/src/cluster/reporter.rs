@@ -1,8 +1,8 @@
 //! Builds this node's status report.
 
-use crate::cluster::membership_state::Place;
+use crate::cluster::membership_state::MembershipState;
 use crate::codec::Report;
-use crate::config::Timing;
+use crate::config::NodeConfig;
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::status::{Members, NodeStatus};
@@ -19,22 +19,18 @@ pub(crate) struct Reporter {
     pub(crate) shared: Arc<Shared>,
     pub(crate) reserve: Reserve,
     pub(crate) metrics: Metrics,
-    pub(crate) place: Place,
+    pub(crate) membership: MembershipState,
     pub(crate) started: Instant,
-    pub(crate) version: String,
-    pub(crate) commit: String,
-    /// The highest version of commands that it applies.
-    pub(crate) commands: u16,
-    pub(crate) timing: Timing,
+    pub(crate) config: Arc<NodeConfig>,
 }
 
 impl Reporter {
     pub(crate) fn report(&self) -> Report {
         let raft = self.raft.metrics().borrow_watched().clone();
         let status = NodeStatus {
-            version: self.version.clone(),
-            commit: self.commit.clone(),
-            commands: self.commands,
+            version: self.config.version.clone(),
+            commit: self.config.commit.clone(),
+            commands: self.config.commands,
             uptime_ms: runtime::ms(runtime::since(self.started)),
             state: raft.state.into(),
             term: raft.current_term,
@@ -48,8 +44,8 @@ impl Reporter {
             reserve_bytes: self.reserve.bytes(),
             storage_full: self.reserve.is_needed(),
             wall_clock_ms: runtime::system_clock_ms(),
-            waits_for: self.place.waits_for(),
-            timing: Some(self.timing),
+            waits_for: self.membership.waits_for(),
+            timing: Some(self.config.timing),
         };
         let settled = raft.membership_config.log_id() == raft.committed_membership_config.log_id();
         // While a change is not committed nobody can tell who belongs here.

@@ -9,8 +9,6 @@
 //! heard by then, and from when a quorum followed that leader (`peers::echo`). Time in which the
 //! machine itself is suspended is not in it.
 
-use crate::config::Timing;
-use crate::node::Node;
 use crate::runtime;
 use crate::types::{DataMetrics, LeaderId};
 use openraft::async_runtime::{Instant as _, WatchReceiver as _};
@@ -96,26 +94,26 @@ impl Contact {
     }
 
     /// The same of a leader whose state holds all that earlier ones had committed.
-    pub(crate) fn acknowledged(&self, at: Instant) {
+    pub(crate) fn note_quorum(&self, at: Instant) {
         let mut heard = self.heard.lock();
         heard.touched = heard.touched.max(at);
         heard.fresh = heard.fresh.max(Some(at));
         heard.awaited = None;
     }
 
-    fn hears(&self, now: Instant, leader: u64, within: Duration) -> bool {
+    pub(crate) fn hears(&self, now: Instant, leader: u64, within: Duration) -> bool {
         let heard = self.heard.lock().leader.filter(|(of, _)| of.voted_for == leader);
         heard.is_some_and(|(_, at)| now.saturating_duration_since(at) < within)
     }
 
     /// How old the state is at most, if anything was ever heard.
-    fn age(&self, now: Instant, applied: u64) -> Option<Duration> {
+    pub(crate) fn age(&self, now: Instant, applied: u64) -> Option<Duration> {
         let mut heard = self.heard.lock();
         heard.applied(applied);
         heard.fresh.map(|at| now.saturating_duration_since(at))
     }
 
-    fn touched(&self) -> Instant {
+    pub(crate) fn touched(&self) -> Instant {
         self.heard.lock().touched
     }
 }
@@ -129,77 +127,10 @@ impl Heard {
     }
 }
 
-impl Timing {
-    /// A follower that has heard nothing for less than this has not stood for election yet: first
-    /// the leader's lease runs out, then its own patience.
-    fn election_begins(&self) -> Duration {
-        Duration::from_millis(self.election_max_ms + self.election_min_ms)
-    }
-
-    /// An election at its longest, from the last word of the leader before.
-    pub(crate) fn election(&self) -> Duration {
-        Duration::from_millis(2 * self.election_max_ms)
-    }
-
-    /// What a process that has just been woken needs, to hear what came in the meantime.
-    pub(crate) fn awake(&self) -> Duration {
-        Duration::from_millis(2 * self.heartbeat_ms)
-    }
-}
-
-impl Node {
-    /// The node that leads, as far as this one knows; nobody from the moment at which an election
-    /// may have begun until there is a leader who has confirmed that it is one.
-    #[must_use]
-    pub fn leader(&self) -> Option<u64> {
-        let inner = &self.inner;
-        if inner.hub.is_stopped() || inner.raft.metrics().borrow_watched().running_state.is_err() {
-            return None;
-        }
-        let leader = inner.raft.server_metrics().borrow_watched().current_leader?;
-        let known = if leader == inner.id {
-            inner.leading.borrow().is_some()
-        } else {
-            inner.contact.hears(runtime::now(), leader, inner.timing.election_begins())
-        };
-        known.then_some(leader)
-    }
-
-    /// How far in the past the state of this node may lie: the time since it sent what a quorum
-    /// answered, or since its leader must have said what is applied here. `None` if neither has
-    /// ever happened.
-    #[must_use]
-    pub fn age(&self) -> Option<Duration> {
-        let inner = &self.inner;
-        let leads = inner.leading.borrow().is_some();
-        if leads && inner.raft.voter_ids().eq([inner.id]) {
-            return Some(Duration::ZERO);
-        }
-        if let Some(at) = inner.contact.last_quorum_acked().filter(|_| leads) {
-            inner.contact.acknowledged(at);
-        }
-        inner.contact.age(runtime::now(), inner.shared.applied().map_or(0, |id| id.index))
-    }
-
-    /// Returns when this node has been out of touch for as long as two elections take: what it
-    /// could tell is not the present any more, and others can tell better.
-    pub(crate) async fn cut_off(&self) {
-        let timing = self.inner.timing;
-        loop {
-            let at = self.inner.contact.touched() + 2 * timing.election();
-            runtime::sleep_until(at).await;
-            // The process itself may have stood still.
-            runtime::sleep(timing.awake()).await;
-            if self.inner.contact.touched() + 2 * timing.election() <= runtime::now() {
-                return;
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Timing;
 
     const LEADER: LeaderId = LeaderId { term: 3, voted_for: 2 };
     const S: Duration = Duration::from_secs(1);
@@ -233,8 +164,8 @@ mod tests {
     #[test]
     fn the_state_of_a_leader_is_as_old_as_the_last_word_of_a_quorum() {
         let (contact, start) = (Contact::new(), Instant::now());
-        contact.acknowledged(start + S);
-        contact.acknowledged(start);
+        contact.note_quorum(start + S);
+        contact.note_quorum(start);
         assert_eq!(contact.age(start + 5 * S, 7), Some(4 * S));
         contact.touch(start + 3 * S);
         assert_eq!(contact.age(start + 5 * S, 7), Some(4 * S), "it may lack something");

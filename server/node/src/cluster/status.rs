@@ -4,15 +4,15 @@
 //! asks while a round is running waits for the next one and shares it, so a crowd that looks at a
 //! cluster costs it no more than one.
 
-use crate::cluster::peers::{Identity, Line};
+use crate::cluster::peers::Line;
+use crate::cluster::replica::Replica;
+use crate::cluster::reporter::Reporter;
 use crate::codec::{self, Report, Told};
-use crate::node::Node;
 use crate::runtime;
 use crate::status::{NodeStatus, RaftState};
 use crate::types::Member;
 use futures_util::future::join_all;
 use leasehold_core::ClusterId;
-use openraft::async_runtime::WatchReceiver as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -79,71 +79,70 @@ pub enum NodeRole {
 
 /// What one member answered, and how far its wall clock was ahead then, in milliseconds.
 #[derive(Debug, Clone)]
-pub(crate) struct Answered {
+pub(crate) struct Surveyed {
     pub(crate) member: Member,
     pub(crate) voter: bool,
-    pub(crate) told: Result<(Report, i64), String>,
+    pub(crate) reply: Result<(Report, i64), String>,
 }
 
 /// One round: all members but this node.
-type Round = BTreeMap<u64, Answered>;
+type Round = BTreeMap<u64, Surveyed>;
 
 /// The lines on which other members are asked.
 pub(crate) struct Survey {
-    us: Arc<Identity>,
-    raft: crate::Raft,
-    asking: Mutex<Asking>,
+    replica: Arc<Replica>,
+    connections: Mutex<Connections>,
 }
 
 #[derive(Default)]
-struct Asking {
+struct Connections {
     lines: BTreeMap<u64, (Member, Line)>,
     last: Option<(Instant, Arc<Round>)>,
 }
 
 impl Survey {
-    pub(crate) fn new(us: Arc<Identity>, raft: crate::Raft) -> Self {
-        Self { us, raft, asking: Mutex::new(Asking::default()) }
+    pub(crate) fn new(replica: Arc<Replica>) -> Self {
+        Self { replica, connections: Mutex::new(Connections::default()) }
     }
 
     /// Asks all other members. The round that answers began after this call.
     pub(crate) async fn round(&self) -> Arc<Round> {
         let asked = runtime::now();
-        let mut asking = self.asking.lock().await;
-        if let Some((_, round)) = asking.last.as_ref().filter(|(began, _)| *began >= asked) {
+        let mut connections = self.connections.lock().await;
+        if let Some((_, round)) = connections.last.as_ref().filter(|(began, _)| *began >= asked) {
             return Arc::clone(round);
         }
         let began = runtime::now();
-        let round = Arc::new(self.ask_all(&mut asking.lines).await);
+        let round = Arc::new(self.ask_all(&mut connections.lines).await);
         // A longer round means that this process was frozen, and the clocks in it are stale.
         if runtime::since(began) < 2 * ANSWERED_WITHIN {
-            let reports = round.values().filter_map(|answered| answered.told.as_ref().ok());
+            let reports = round.values().filter_map(|answered| answered.reply.as_ref().ok());
             let clocks = reports.map(|(report, _)| report.status.wall_clock_ms).collect();
             runtime::record_clock().compare(clocks);
         }
-        asking.last = Some((began, Arc::clone(&round)));
+        connections.last = Some((began, Arc::clone(&round)));
         round
     }
 
     async fn ask_all(&self, lines: &mut BTreeMap<u64, (Member, Line)>) -> Round {
-        let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        let members = self.replica.members();
         let voters: Vec<u64> = members.voter_ids().collect();
         let others: BTreeMap<u64, Member> = members
             .nodes()
-            .filter(|(id, _)| **id != self.us.id())
+            .filter(|(id, _)| **id != self.replica.identity.id())
             .map(|(id, member)| (*id, member.clone()))
             .collect();
         lines.retain(|id, (member, _)| others.get(id) == Some(member));
         for (id, member) in &others {
-            let line = || (member.clone(), Line::new(self.us.clone(), *id, member));
+            let line = || (member.clone(), Line::new(self.replica.identity.clone(), *id, member));
             lines.entry(*id).or_insert_with(line);
         }
-        let ask = codec::encode_status_ask(&self.us.status_ask());
+        let ask = codec::encode_status_ask(&self.replica.identity.status_ask());
         let asked = lines.iter_mut().map(|(id, (member, line))| {
             let (ask, voter) = (ask.clone(), voters.contains(id));
             async move {
-                let told = ask_one(line, ask).await;
-                (*id, Answered { member: member.clone(), voter, told })
+                let reply = ask_one(line, ask).await;
+                (*id, Surveyed { member: member.clone(), voter, reply })
             }
         });
         join_all(asked).await.into_iter().collect()
@@ -171,76 +170,50 @@ fn clock_ahead_ms(theirs: u64, took: Duration) -> i64 {
     i64::try_from(ahead).unwrap_or(if ahead < 0 { i64::MIN } else { i64::MAX })
 }
 
-impl Node {
-    /// The cluster as this node sees it now. All members are asked at once; one that does not
-    /// answer within a second is unreachable.
-    pub async fn cluster_view(&self) -> ClusterView {
-        let round = self.inner.survey.round().await;
-        let own = self.inner.reporter.report().status;
-        let mut nodes: Vec<NodeView> = round.iter().map(|(id, told)| other(*id, told)).collect();
-        nodes.push(self.own_view(&own));
+impl Survey {
+    pub(crate) async fn cluster_view(&self, reporter: &Reporter) -> ClusterView {
+        let (replica, round) = (&self.replica, self.round().await);
+        let (this_node, own) = (replica.id, reporter.report().status);
+        let mut nodes = vec![view(
+            this_node,
+            &replica.identity.member(),
+            replica.is_voter(this_node),
+            Ok(&own),
+        )];
+        nodes.extend(round.iter().map(|(id, Surveyed { member, voter, reply })| NodeView {
+            clock_ahead_ms: reply.as_ref().ok().map(|(_, ahead)| *ahead),
+            ..view(*id, member, *voter, reply.as_ref().map(|(report, _)| &report.status))
+        }));
         nodes.sort_by_key(|node| node.id);
         let statuses = || nodes.iter().filter_map(|node| Some((node.id, node.status.as_ref()?)));
         // A leader that was deposed and does not know it yet has the lower term.
         let leading = statuses().filter(|(_, status)| status.state == RaftState::Leader);
         let leader = leading.max_by_key(|(_, status)| status.term).map(|(id, _)| id);
         let term = statuses().map(|(_, status)| status.term).max().unwrap_or(own.term);
-        for node in &mut nodes {
-            if node.role == NodeRole::Leader && Some(node.id) != leader {
-                node.role = follows(node.voter);
-            }
+        if let Some(node) = nodes.iter_mut().find(|node| Some(node.id) == leader) {
+            node.role = NodeRole::Leader;
         }
-        ClusterView { cluster: self.cluster(), leader, term, this_node: self.inner.id, nodes }
-    }
-
-    fn own_view(&self, own: &NodeStatus) -> NodeView {
-        let members = self.inner.raft.server_metrics().borrow_watched().membership_config.clone();
-        let voter = members.voter_ids().any(|id| id == self.inner.id);
-        let member = self.inner.identity.member();
-        view(self.inner.id, &member, voter, own.clone())
+        let cluster = replica.shared.table.read().cluster();
+        ClusterView { cluster, leader, term, this_node, nodes }
     }
 }
 
-fn other(id: u64, answered: &Answered) -> NodeView {
-    let Answered { member, voter, told } = answered;
-    match told {
-        Ok((report, ahead)) => {
-            let seen = view(id, member, *voter, report.status.clone());
-            NodeView { clock_ahead_ms: Some(*ahead), ..seen }
-        }
-        Err(why) => NodeView {
-            id,
-            peer_addr: member.peer.clone(),
-            http_addr: member.http.clone(),
-            role: NodeRole::Unreachable,
-            voter: *voter,
-            log_index: None,
-            applied_index: None,
-            version: None,
-            status: None,
-            clock_ahead_ms: None,
-            unreachable: Some(why.clone()),
-        },
-    }
-}
-
-fn view(id: u64, member: &Member, voter: bool, status: NodeStatus) -> NodeView {
-    let leads = status.state == RaftState::Leader;
+fn view(id: u64, member: &Member, voter: bool, status: Result<&NodeStatus, &String>) -> NodeView {
     NodeView {
         id,
         peer_addr: member.peer.clone(),
         http_addr: member.http.clone(),
-        role: if leads { NodeRole::Leader } else { follows(voter) },
+        role: match status {
+            Err(_) => NodeRole::Unreachable,
+            Ok(_) if voter => NodeRole::Follower,
+            Ok(_) => NodeRole::Learner,
+        },
         voter,
-        log_index: status.log_index,
-        applied_index: status.applied_index,
-        version: Some(status.version.clone()),
-        status: Some(status),
+        log_index: status.ok().and_then(|status| status.log_index),
+        applied_index: status.ok().and_then(|status| status.applied_index),
+        version: status.ok().map(|status| status.version.clone()),
+        status: status.ok().cloned(),
         clock_ahead_ms: None,
-        unreachable: None,
+        unreachable: status.err().cloned(),
     }
-}
-
-fn follows(voter: bool) -> NodeRole {
-    if voter { NodeRole::Follower } else { NodeRole::Learner }
 }

@@ -4,21 +4,24 @@
 //! No task stands between a request and Raft. On an idle node that saves a wake-up of another
 //! thread a request, which is a good part of what a request costs beyond the sync.
 
-use crate::answer::Failure;
-use crate::leader::hub::cell::ReplyTo;
-use crate::leader::hub::{Hub, OnItsWay};
-use crate::leader::propose::{Class, Full, Proposal, Proposals};
+use crate::answer::{ANSWER_WITHIN, Failure};
+use crate::cluster::replica::Replica;
+use crate::config::QueueSettings;
+use crate::leader::hub::cell::{Committed, ReplyTo, Resolution};
+use crate::leader::hub::{Hub, InFlight, SILENT};
+use crate::leader::propose::{Class, Proposal, Proposals};
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::storage::state::Shared;
 use crate::types::{Batch, CallBack, CommittedLeader, TypeConfig};
 use futures_util::FutureExt as _;
 use leasehold_core::command::{Action, GrantRef};
-use leasehold_core::{Command, LeaseId, LockTable};
+use leasehold_core::{Command, LeaseId};
 use openraft::errors::{ClientWriteError, ForwardReason};
 use parking_lot::Mutex;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -34,8 +37,9 @@ pub(crate) struct Batcher {
     hub: Arc<Hub>,
     raft: crate::Raft,
     metrics: Metrics,
-    /// Where the level in force is read.
     shared: Arc<Shared>,
+    /// A lower bound of the command level, which never falls. It saves a read of the table.
+    level: AtomicU16,
     /// The leadership to propose under, if there is one.
     leading: watch::Receiver<Option<CommittedLeader>>,
     /// Held while a batch is cut and handed over, so that batches enter Raft in the order in
@@ -77,21 +81,6 @@ impl Drop for Held {
     }
 }
 
-/// Why a command is not queued.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum NotQueued {
-    /// The queue of its class is full.
-    Full,
-    /// Not every member knows it yet.
-    AboveLevel { needs: u16, level: u16 },
-}
-
-impl From<Full> for NotQueued {
-    fn from(_: Full) -> Self {
-        Self::Full
-    }
-}
-
 /// A batch that Raft has.
 #[derive(Clone)]
 struct Handed {
@@ -104,55 +93,92 @@ struct Handed {
 impl Batcher {
     /// Makes it. Must be called on the node's own runtime.
     pub(crate) fn new(
-        proposals: Proposals,
+        settings: QueueSettings,
         hub: Arc<Hub>,
-        raft: crate::Raft,
+        replica: &Replica,
         metrics: Metrics,
-        shared: Arc<Shared>,
-        leading: watch::Receiver<Option<CommittedLeader>>,
     ) -> Arc<Self> {
-        let spawner = runtime::Spawner::here();
-        let (waiting, settled) = (Notify::new(), Notify::new());
-        let gate = Mutex::default();
         Arc::new(Self {
-            proposals,
+            proposals: Proposals::new(settings),
             hub,
-            raft,
+            raft: replica.raft.clone(),
             metrics,
-            shared,
-            leading,
-            gate,
-            waiting,
-            settled,
-            spawner,
+            shared: replica.shared.clone(),
+            level: AtomicU16::new(0),
+            leading: replica.leading.clone(),
+            gate: Mutex::default(),
+            waiting: Notify::new(),
+            settled: Notify::new(),
+            spawner: runtime::Spawner::here(),
         })
     }
 
-    /// Queues a command. Nothing moves before [`Batcher::kick`], so that commands that belong
-    /// together can be queued together. Whoever calls this does not hold the table.
-    pub(crate) fn push(&self, class: Class, mut proposal: Proposal) -> Result<(), NotQueued> {
-        let table = self.shared.table.read();
-        // What is applied is committed, and a level never falls: what it allows stays allowed.
-        let level = table.level();
-        proposal.command.fit_to_level(level);
-        let needs = proposal.command.version();
-        if needs > level {
-            return Err(NotQueued::AboveLevel { needs, level });
+    /// Queues a client's command. Nothing moves before [`Batcher::kick`], so related commands can
+    /// share an entry. The caller must not hold the table lock.
+    pub(crate) fn push(&self, class: Class, proposal: Proposal) -> Result<(), Failure> {
+        let queued = self.proposals.push(class, self.prepare(proposal)?);
+        queued.inspect_err(|_| self.metrics.count_refusal("proposals"))
+    }
+
+    /// Proposes a client's command and waits for its outcome.
+    pub(crate) async fn commit(
+        self: &Arc<Self>,
+        class: Class,
+        command: Command,
+        deadline: Option<Instant>,
+    ) -> Result<Committed, Failure> {
+        let (reply, resolution) = oneshot::channel();
+        self.push(class, Proposal::new(command, ReplyTo::Once(reply), deadline))?;
+        self.kick();
+        await_commit(resolution, deadline).await
+    }
+
+    /// Proposes a command of the service itself. Returns `None` if it was not queued.
+    pub(crate) fn propose(
+        self: &Arc<Self>,
+        class: Class,
+        command: Command,
+    ) -> Option<oneshot::Receiver<Resolution>> {
+        let (reply, resolution) = oneshot::channel();
+        let proposal = self.prepare(Proposal::new(command, ReplyTo::Once(reply), None)).ok()?;
+        self.proposals.push(class, proposal).ok()?;
+        self.kick();
+        Some(resolution)
+    }
+
+    /// Fits the command to the command level and finds the lease whose grant it may end.
+    fn prepare(&self, mut proposal: Proposal) -> Result<Proposal, Failure> {
+        if proposal.command.version().max(Command::SECOND) > self.level.load(Ordering::Relaxed) {
+            let level = self.shared.table.read().level();
+            self.level.fetch_max(level, Ordering::Relaxed);
+            proposal.command.fit_to_level(level);
+            let needs = proposal.command.version();
+            if needs > level {
+                return Err(Failure::AboveLevel { needs, level });
+            }
         }
-        if level >= Command::SECOND {
-            let leases = ended_by(&proposal.command, &table).iter();
-            proposal.renewals =
-                leases.filter_map(|id| Some((*id, self.hub.renewed_at_ms(*id)?))).collect();
+        proposal.lease = affected_lease(&proposal.command, &self.shared);
+        Ok(proposal)
+    }
+
+    /// The last renewals of the leases whose grants this batch may end, for the history.
+    fn last_renewals(&self, proposals: &[Proposal], now_ms: u64) -> Vec<(LeaseId, u64)> {
+        if self.level.load(Ordering::Relaxed) < Command::SECOND {
+            return Vec::new();
         }
-        drop(table);
-        Ok(self.proposals.push(class, proposal)?)
+        let leases = proposals.iter().flat_map(|proposal| match &proposal.command {
+            Command::Expire { leases, .. } => leases.as_slice(),
+            _ => proposal.lease.as_slice(),
+        });
+        let memory = self.hub.memory();
+        leases.filter_map(|id| Some((*id, memory.clock.renewed_at_ms(*id, || now_ms)?))).collect()
     }
 
     /// Queues the one command that may be above the level, as it raises it. Whoever calls this has
     /// made sure that every member knows that version.
-    pub(crate) fn push_raise(&self, to: u16, reply: ReplyTo) -> Result<(), NotQueued> {
+    pub(crate) fn push_raise(&self, to: u16, reply: ReplyTo) -> Result<(), Failure> {
         let raise = Proposal::new(Command::RaiseLevel { to }, reply, None);
-        Ok(self.proposals.push(Class::End, raise)?)
+        self.proposals.push(Class::End, raise)
     }
 
     pub(crate) fn queued(&self) -> usize {
@@ -164,9 +190,11 @@ impl Batcher {
         (self.proposals.len() as u64, self.proposals.max() as u64)
     }
 
-    /// Everything that waits, when nobody will ever take it.
-    pub(crate) fn drain(&self) -> Vec<Proposal> {
-        self.proposals.drain()
+    /// Fails every queued proposal.
+    pub(crate) fn fail_queued(&self, failure: &Failure) {
+        for proposal in self.proposals.drain() {
+            proposal.reply.fail(failure.clone());
+        }
     }
 
     /// Hands over what is ready, as far as there is room in flight.
@@ -189,7 +217,7 @@ impl Batcher {
         loop {
             // Whatever Raft still has of an earlier term: without a leader nothing may wait for it.
             let Some(leader) = *self.leading.borrow() else {
-                self.refuse_all();
+                self.fail_queued(&Failure::NoLeader);
                 return None;
             };
             if gate.in_flight >= self.proposals.in_flight_max() || gate.blocked || gate.held {
@@ -210,12 +238,6 @@ impl Batcher {
         }
     }
 
-    fn refuse_all(&self) {
-        for proposal in self.proposals.drain() {
-            proposal.reply.fail(Failure::NoLeader);
-        }
-    }
-
     fn hand_over(
         self: &Arc<Self>,
         gate: &mut Gate,
@@ -228,7 +250,8 @@ impl Batcher {
         let seq = gate.seq;
         let mut commands = Vec::with_capacity(proposals.len());
         let mut replies = Vec::with_capacity(proposals.len());
-        let renewals: Vec<_> = proposals.iter().flat_map(|one| &one.renewals).copied().collect();
+        let at_ms = runtime::wall_clock_ms();
+        let renewals = self.last_renewals(&proposals, at_ms);
         if !renewals.is_empty() {
             commands.push(Command::NoteRenewals(renewals));
             replies.push(ReplyTo::Once(oneshot::channel().0));
@@ -239,10 +262,9 @@ impl Batcher {
             replies.push(proposal.reply);
         }
         self.metrics.batch_commands.observe(commands.len() as f64);
-        let at_ms = runtime::wall_clock_ms();
         let batch = Arc::new(Batch { proposer: self.hub.proposer, seq, at_ms, commands });
         // The anchor of every validity in this batch: read before Raft can have it.
-        self.hub.on_its_way(seq, OnItsWay { handed: runtime::now(), replies });
+        self.hub.memory().batches.insert(seq, InFlight { handed: runtime::now(), replies });
         let mut write = self.write(Handed { batch, leader, cut });
         if write.as_mut().now_or_never().is_none() {
             // Raft's channel is full, or this task has used up its share. The request that came
@@ -267,7 +289,7 @@ impl Batcher {
             let sent = this.raft.write(batch).with_leader(leader).responder(respond).await;
             if let Err(fatal) = sent {
                 tracing::error!(error = %fatal, "raft has stopped");
-                this.give_up(seq, &Failure::OutcomeUnknown { request_id: None });
+                this.give_up(seq, &Failure::UNKNOWN);
             }
         })
     }
@@ -277,7 +299,13 @@ impl Batcher {
     fn settle(self: &Arc<Self>, handed: Handed, written: Written) {
         let now = runtime::now();
         match written {
-            Ok(_) => self.committed(&handed, now),
+            Ok(_) => {
+                let took = now - handed.cut;
+                self.metrics.committed.observe(took.as_secs_f64());
+                if took > SILENT {
+                    self.metrics.outage_seconds.inc_by(took.as_secs_f64());
+                }
+            }
             // Not a change of leader: the quorum's last word is too old. Offer it again.
             Err(ClientWriteError::ForwardToLeader(forward))
                 if forward.reason == ForwardReason::LeaseExpired
@@ -289,20 +317,12 @@ impl Batcher {
                 self.give_up(handed.batch.seq, &Failure::NoLeader)
             }
             Err(_) => {
-                self.give_up(handed.batch.seq, &Failure::OutcomeUnknown { request_id: None });
+                self.give_up(handed.batch.seq, &Failure::UNKNOWN);
             }
         }
         self.gate.lock().in_flight -= 1;
         self.settled.notify_one();
         self.kick();
-    }
-
-    fn committed(&self, handed: &Handed, now: Instant) {
-        let took = now - handed.cut;
-        self.metrics.committed.observe(took.as_secs_f64());
-        if took > crate::leader::lease_timer::SILENT {
-            self.metrics.outage_seconds.inc_by(took.as_secs_f64());
-        }
     }
 
     fn offer_again(self: &Arc<Self>, handed: Handed) {
@@ -311,16 +331,15 @@ impl Batcher {
             runtime::sleep(RETRY_AFTER).await;
             let seq = handed.batch.seq;
             // It was refused before it was appended, so its anchor may move to now.
-            if let Some(mut on_its_way) = this.hub.take_back(seq) {
-                on_its_way.handed = runtime::now();
-                this.hub.on_its_way(seq, on_its_way);
+            if let Some(batch) = this.hub.memory().batches.get_mut(&seq) {
+                batch.handed = runtime::now();
             }
             this.write(handed).await;
         });
     }
 
     fn give_up(&self, seq: u64, failure: &Failure) {
-        let Some(batch) = self.hub.take_back(seq) else { return };
+        let Some(batch) = self.hub.memory().batches.remove(&seq) else { return };
         for reply in batch.replies {
             reply.fail(failure.clone());
         }
@@ -348,27 +367,34 @@ impl Batcher {
     }
 }
 
-/// The leases whose grants a command may end.
-fn ended_by<'a>(command: &'a Command, table: &'a LockTable) -> &'a [LeaseId] {
-    let of_grant = |token| table.grant(token).map(|grant| &grant.lease);
-    let lease = match command {
-        Command::Expire { leases, .. } => return leases,
-        Command::EndLease { lease, .. } | Command::Continue { lease } => Some(lease),
+/// Waits for the outcome of a queued command.
+pub(crate) async fn await_commit(
+    resolution: oneshot::Receiver<Resolution>,
+    deadline: Option<Instant>,
+) -> Result<Committed, Failure> {
+    let give_up_at = deadline.unwrap_or_else(|| runtime::now() + ANSWER_WITHIN);
+    match runtime::timeout_at(give_up_at, resolution).await {
+        Some(Ok(Resolution::Outcome(committed))) => Ok(committed),
+        Some(Ok(Resolution::Failed(failure))) => Err(failure),
+        Some(Ok(Resolution::Granted(_))) => {
+            Err(Failure::Internal("a grant answered another question".to_owned()))
+        }
+        Some(Err(_)) | None => Err(Failure::UNKNOWN),
+    }
+}
+
+fn affected_lease(command: &Command, shared: &Shared) -> Option<LeaseId> {
+    let of_grant = |token| shared.table.read().grant(token).map(|grant| grant.lease);
+    match command {
+        Command::EndLease { lease, .. } | Command::Continue { lease } => Some(*lease),
         Command::Release(GrantRef { token, .. })
         | Command::EndDrained { token, .. }
         | Command::PassOn { token, .. } => of_grant(*token),
         Command::Administer(order) => match &order.action {
             Action::ForceRelease { token, .. } => of_grant(*token),
-            Action::RevokeLease { lease } => Some(lease),
+            Action::RevokeLease { lease } => Some(*lease),
             _ => None,
         },
         _ => None,
-    };
-    lease.map_or(&[], std::slice::from_ref)
-}
-
-impl std::fmt::Debug for Batcher {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Batcher").field("queued", &self.queued()).finish_non_exhaustive()
     }
 }

@@ -37,25 +37,21 @@ impl Confirmer {
 struct ByQuorum(crate::Raft);
 
 impl Round<()> for ByQuorum {
-    type Answer = Confirmed;
+    type Output = Confirmed;
 
-    async fn make(&mut self, (): ()) -> Confirmed {
-        round(&self.0).await
-    }
-}
-
-async fn round(raft: &crate::Raft) -> Confirmed {
-    for _ in 0..TRIES {
-        match raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
-            Ok(read) => return Ok(read.committed_leader_id().term),
-            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))
-                if forward.reason == ForwardReason::LeaseExpired =>
-            {
-                runtime::sleep(Duration::from_millis(10)).await;
+    async fn run(&mut self, (): ()) -> Confirmed {
+        for _ in 0..TRIES {
+            match self.0.ensure_linearizable(ReadPolicy::ReadIndex).await {
+                Ok(read) => return Ok(read.committed_leader_id().term),
+                Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))
+                    if forward.reason == ForwardReason::LeaseExpired =>
+                {
+                    runtime::sleep(Duration::from_millis(10)).await;
+                }
+                Err(RaftError::APIError(_)) => return Err(Failure::NoLeader),
+                Err(RaftError::Fatal(_)) => return Err(Failure::ShuttingDown),
             }
-            Err(RaftError::APIError(_)) => return Err(Failure::NoLeader),
-            Err(RaftError::Fatal(_)) => return Err(Failure::ShuttingDown),
         }
+        Err(Failure::NoLeader)
     }
-    Err(Failure::NoLeader)
 }

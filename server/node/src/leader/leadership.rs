@@ -9,19 +9,16 @@
 //! keep the others from electing somebody who can work. Source: Ongaro's dissertation (2014),
 //! section 6.2.
 
-use crate::cluster::command_level::Raising;
-use crate::cluster::peers::Identity;
-use crate::cluster::staleness::Contact;
+use crate::cluster::replica::Replica;
 use crate::config::Timing;
 use crate::leader::batcher::Batcher;
 use crate::leader::confirm::Confirmer;
 use crate::leader::hub::Hub;
 use crate::leader::takeover::Takeover;
-use crate::leader::token_floor::TokenFloor;
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::storage::history::History;
-use crate::storage::state::Shared;
+use crate::token_floor::TokenFloor;
 use crate::types::{CommittedLeader, LeaderId, LogId, Vote, VoteAsk};
 use leasehold_core::Limits;
 use openraft::async_runtime::WatchReceiver;
@@ -34,18 +31,13 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 const STEP_DOWN_WITHIN: Duration = Duration::from_secs(10);
 
 pub(crate) struct Leadership {
-    pub(crate) id: u64,
-    pub(crate) raft: crate::Raft,
+    pub(crate) replica: Arc<Replica>,
     pub(crate) hub: Arc<Hub>,
-    pub(crate) shared: Arc<Shared>,
     pub(crate) confirmer: Confirmer,
-    pub(crate) contact: Arc<Contact>,
     pub(crate) metrics: Metrics,
-    /// Told to the batcher and to whoever asks whether this node leads.
+    /// Committed to the batcher and to whoever asks whether this node leads.
     pub(crate) leading: watch::Sender<Option<CommittedLeader>>,
     pub(crate) batcher: Arc<Batcher>,
-    pub(crate) timing: Timing,
-    pub(crate) identity: Arc<Identity>,
     pub(crate) history: History,
     /// The limits of a cluster that is founded here.
     pub(crate) seed: Limits,
@@ -65,10 +57,10 @@ struct Won {
 impl Leadership {
     /// Follows Raft until it stops.
     pub(crate) async fn run(self) {
-        let mut metrics = self.raft.server_metrics();
+        let mut metrics = self.replica.raft.server_metrics();
         let (mut won, mut over) = (None, None);
         loop {
-            self.look(&mut won, &mut over).await;
+            self.poll(&mut won, &mut over).await;
             // Raft tells of a change through one channel and of the leader through another, which
             // may lag behind: so the second is looked at again even if nothing more is told.
             let changed = tokio::select! {
@@ -83,7 +75,7 @@ impl Leadership {
     }
 
     /// `over`: the newest term that was lost here.
-    async fn look(&self, won: &mut Option<Won>, over: &mut Option<CommittedLeader>) {
+    async fn poll(&self, won: &mut Option<Won>, over: &mut Option<CommittedLeader>) {
         let now = self.leader();
         if let Some(before) = won.take_if(|won| Some(won.leader) != now) {
             *over = Some(before.leader);
@@ -93,9 +85,9 @@ impl Leadership {
         }
         let Some(leader) = now else { return };
         if *over == Some(leader) {
-            return step_down(&self.raft, self.id, leader).await;
+            return step_down(&self.replica, leader).await;
         }
-        let won_now = won.get_or_insert_with(|| Won::now(leader, self.timing));
+        let won_now = won.get_or_insert_with(|| Won::now(leader, self.replica.timing));
         if self.is_cut_off(won_now) {
             tracing::warn!(term = leader.term, "no quorum answers: stepping down");
             self.metrics.step_downs.inc();
@@ -103,7 +95,7 @@ impl Leadership {
                 self.lose();
             }
             (*won, *over) = (None, Some(leader));
-            return step_down(&self.raft, self.id, leader).await;
+            return step_down(&self.replica, leader).await;
         }
         if !won_now.began {
             won_now.began = self.gain(leader, won_now.at).await;
@@ -113,22 +105,22 @@ impl Leadership {
     /// The leadership of this node. Both are asked: a restarted node still has the vote that made
     /// it a leader once.
     fn leader(&self) -> Option<CommittedLeader> {
-        let leader = self.raft.as_leader().ok().filter(|_| self.raft.is_leader());
+        let leader = self.replica.raft.as_leader().ok().filter(|_| self.replica.raft.is_leader());
         leader.map(|leader| leader.to_committed_leader_id())
     }
 
     fn is_cut_off(&self, won: &mut Won) -> bool {
-        if self.raft.voter_ids().eq([self.id]) {
-            self.contact.acknowledged(runtime::now());
+        if self.replica.raft.voter_ids().eq([self.replica.id]) {
+            self.replica.contact.note_quorum(runtime::now());
             return false;
         }
-        let acked = self.contact.last_quorum_acked();
+        let acked = self.replica.contact.last_quorum_acked();
         if let Some(at) = acked {
             // Before it has begun the state may lack what an earlier leader had committed.
             if won.began {
-                self.contact.acknowledged(at);
+                self.replica.contact.note_quorum(at);
             } else {
-                self.contact.touch(at);
+                self.replica.contact.touch(at);
             }
         }
         won.silence.lasts(runtime::now(), acked.unwrap_or(won.at).max(won.at))
@@ -149,7 +141,7 @@ impl Leadership {
             return false;
         }
         // The table is held, so that no entry of this term is applied before its deadlines start.
-        let table = self.shared.table.read();
+        let table = self.replica.shared.table.read();
         self.hub.begin(leader.term, won_at, &table);
         let revision = table.revision();
         drop(table);
@@ -158,33 +150,22 @@ impl Leadership {
         tracing::info!(term = leader.term, "leading");
         self.leading.send_replace(Some(leader));
         let takeover = Takeover {
-            id: self.id,
+            replica: self.replica.clone(),
             leader,
-            raft: self.raft.clone(),
-            shared: self.shared.clone(),
             batcher: self.batcher.clone(),
             history: self.history.clone(),
-            leading: self.leading.subscribe(),
             revision,
             seed: self.seed.clone(),
-            timing: self.timing,
             token_floor: self.token_floor,
         };
-        let raising = Raising {
-            raft: self.raft.clone(),
-            shared: self.shared.clone(),
-            batcher: self.batcher.clone(),
-            identity: self.identity.clone(),
-            leading: self.leading.subscribe(),
-        };
-        runtime::spawn(takeover.run(raising));
+        runtime::spawn(takeover.run());
         true
     }
 
     /// The history of a state that was brought back is whole from here on, as its hold begins here.
     /// Before anything is answered and anybody joins.
     async fn begin_history(&self) -> bool {
-        let at_ms = self.shared.table.read().at_ms();
+        let at_ms = self.replica.shared.table.read().at_ms();
         let (history, now_ms) = (self.history.clone(), runtime::wall_clock_ms().max(at_ms));
         let begun = runtime::blocking(move || history.begin(now_ms)).await;
         begun.is_some_and(|begun| begun.is_ok())
@@ -194,7 +175,7 @@ impl Leadership {
         let led = self.leading.send_replace(None).is_some();
         self.metrics.leading.set(0);
         self.hub.end();
-        match (led, self.hub.is_stopped()) {
+        match (led, self.replica.stopped.is_set()) {
             (false, _) => {}
             (true, true) => tracing::info!("stopped leading"),
             (true, false) => tracing::warn!("not leading any more"),
@@ -239,8 +220,9 @@ impl Silence {
 ///
 /// openraft has no way of its own to do this: without a higher vote a leader stays one, and after a
 /// transfer that led nowhere it is one that refuses every entry.
-pub(crate) async fn step_down(raft: &crate::Raft, id: u64, of: CommittedLeader) {
-    let Some(other) = raft.voter_ids().find(|voter| *voter != id) else { return };
+pub(crate) async fn step_down(replica: &Replica, of: CommittedLeader) {
+    let raft = &replica.raft;
+    let Some(other) = raft.voter_ids().find(|voter| *voter != replica.id) else { return };
     let term = of.term.saturating_add(1);
     let ask = VoteAsk {
         vote: Vote { leader_id: LeaderId { term, voted_for: other }, committed: false },
@@ -250,7 +232,9 @@ pub(crate) async fn step_down(raft: &crate::Raft, id: u64, of: CommittedLeader) 
     };
     let voted = runtime::timeout_at(runtime::now() + STEP_DOWN_WITHIN, raft.vote(ask)).await;
     match voted {
-        Some(Ok(told)) => tracing::debug!(term, granted = told.vote_granted, "stepped down"),
+        Some(Ok(response)) => {
+            tracing::debug!(term, granted = response.vote_granted, "stepped down")
+        }
         Some(Err(error)) => tracing::warn!(%error, "raft has stopped"),
         None => tracing::warn!("stepping down waits for the disk"),
     }

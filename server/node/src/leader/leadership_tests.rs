@@ -61,17 +61,17 @@ async fn a_leader_that_no_quorum_answers_steps_down_and_says_so() {
     for id in others(&cluster, leader) {
         cluster.stop(id).await;
     }
-    let mut leading = node.inner.leading.clone();
+    let mut leading = node.inner.replica.leading.clone();
     leading.wait_for(Option::is_none).await.expect("it lives");
-    let told = waiting.await.expect("it ends");
-    assert!(matches!(told, Err(Failure::OutcomeUnknown { request_id: Some(_) })), "{told:?}");
-    let told = node.acquire(Call::now(), acquire(&node, "r/2"), 0).await;
-    assert!(matches!(told, Err(Failure::NoLeader)), "{told:?}");
+    let result = waiting.await.expect("it ends");
+    assert!(matches!(result, Err(Failure::OutcomeUnknown { request_id: Some(_) })), "{result:?}");
+    let result = node.acquire(Call::now(), acquire(&node, "r/2"), 0).await;
+    assert!(matches!(result, Err(Failure::NoLeader)), "{result:?}");
     assert_eq!(node.leader(), None);
-    assert!(node.age() >= Some(node.inner.timing.election()), "{:?}", node.age());
+    assert!(node.age() >= Some(node.inner.replica.timing.election()), "{:?}", node.age());
     until(|| term(&node) > led).await;
-    let told = watch.next().await;
-    assert!(matches!(told, Err(Failure::NoLeader)), "{told:?}");
+    let result = watch.next().await;
+    assert!(matches!(result, Err(Failure::NoLeader)), "{result:?}");
 
     cluster.start_again().await;
     let next = cluster.leader().await;
@@ -93,8 +93,8 @@ async fn a_dead_leader_is_not_named_although_nobody_else_can_be_elected() {
     until(|| node.leader().is_none()).await;
     let by_its_vote = node.inner_raft().server_metrics().borrow_watched().current_leader;
     assert_eq!(by_its_vote, Some(leader), "Raft knows no better");
-    let told = node.watch(WatchFilter::All, None).await;
-    assert!(matches!(told, Err(Failure::NoLeader)), "{told:?}");
+    let result = node.watch(WatchFilter::All, None).await;
+    assert!(matches!(result, Err(Failure::NoLeader)), "{result:?}");
     assert!(node.unready().is_none(), "an election must not empty a load balancer");
     let age = node.age().expect("it has heard of a leader");
     until(|| node.age() > Some(age)).await;
@@ -107,7 +107,7 @@ async fn a_leader_that_goes_on_may_be_asked_again_and_one_that_is_lost_may_not()
     let leader = cluster.leader().await;
     let node = cluster.nodes[&others(&cluster, leader)[0]].clone();
     assert!(node.led_again(leader, Duration::from_secs(60)).await);
-    for id in others(&cluster, node.inner.id) {
+    for id in others(&cluster, node.inner.replica.id) {
         cluster.stop(id).await;
     }
     until(|| node.leader().is_none()).await;
@@ -126,12 +126,12 @@ async fn leadership_goes_to_whom_it_is_given() {
     assert_eq!(node.transfer(Some(9)).await, Err(TransferError::Unknown { id: 9 }));
     assert_eq!(node.transfer(Some(leader)).await, Ok(leader));
     assert_eq!(term(node), led, "nothing has changed so far");
-    until(|| node.heir(Some(heir)).is_ok()).await;
+    until(|| node.transferrer().choose_target(Some(heir)).is_ok()).await;
     assert_eq!(node.transfer(Some(heir)).await, Ok(heir));
     assert_eq!(cluster.leader().await, heir);
     assert_eq!(term(&cluster.nodes[&heir]), led + 1, "the one election that was asked for");
-    let told = node.transfer(None).await;
-    assert!(matches!(told, Err(TransferError::NotLeader { .. })), "{told:?}");
+    let result = node.transfer(None).await;
+    assert!(matches!(result, Err(TransferError::NotLeader { .. })), "{result:?}");
     assert!(token(&cluster.nodes[&heir], "r/2").await > first);
     cluster.shutdown().await;
 }
@@ -145,9 +145,9 @@ async fn a_leader_whose_heir_does_not_take_over_steps_down() {
     let led = term(&node);
     let heir = others(&cluster, leader)[0];
     cluster.stop(heir).await;
-    let before = node.inner.leading.borrow().expect("it leads");
-    let told = node.transfer_to(heir, before).await;
-    assert!(matches!(told, Err(TransferError::NotDone { .. })), "{told:?}");
+    let before = node.inner.replica.leading.borrow().expect("it leads");
+    let result = node.transferrer().transfer_to(heir, before).await;
+    assert!(matches!(result, Err(TransferError::NotDone { .. })), "{result:?}");
     until(|| term(&node) > led && !node.is_leading()).await;
     assert_eq!(node.transfer(None).await, Err(TransferError::NotLeader { leader: None }));
     cluster.start_again().await;
@@ -164,10 +164,10 @@ async fn whoever_waits_at_a_leader_that_leaves_keeps_its_place() {
     let held = token(node, "r/1").await;
     let waiting = waiter(node, "r/1");
     until(|| waiters(node) == 1).await;
-    until(|| node.heir(None).is_ok()).await;
+    until(|| node.transferrer().choose_target(None).is_ok()).await;
     node.hand_over().await;
-    let told = waiting.await.expect("it ends");
-    assert!(matches!(told, Err(Failure::ShuttingDown)), "{told:?}");
+    let result = waiting.await.expect("it ends");
+    assert!(matches!(result, Err(Failure::ShuttingDown)), "{result:?}");
     let next = cluster.leader().await;
     assert_ne!(next, leader);
     let next = &cluster.nodes[&next];

@@ -4,22 +4,24 @@
 //! which nothing could be committed.
 
 use crate::answer::Failure;
+use crate::cluster::replica::Replica;
 use crate::leader::batcher::Batcher;
 use crate::leader::confirm::Confirmer;
-use crate::leader::hub::cell::{Answer, ReplyTo};
+use crate::leader::hub::cell::{Committed, Resolution};
 use crate::leader::hub::due::{Due, PassOn};
-use crate::leader::hub::{Hub, Memory};
-use crate::leader::propose::{Class, Proposal};
+use crate::leader::hub::{Hub, SILENT};
+use crate::leader::propose::Class;
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::runtime::record_clock::{ClockJump, JumpEffect};
 use crate::storage::history::{Filter, History};
 use crate::storage::log::LogStore;
 use crate::storage::reserve::Reserve;
-use crate::storage::state::{Shared, StateMachine};
+use crate::storage::state::StateMachine;
 use leasehold_core::command::LeftHow;
 use leasehold_core::outcome::{Outcome, Refusal};
 use leasehold_core::{Command, LeaseId};
+use prometheus::IntGauge;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
@@ -28,8 +30,6 @@ use tokio::sync::oneshot;
 const TICK: Duration = Duration::from_millis(100);
 /// A wake-up later than this is an outage: the process was frozen, or the machine suspended.
 const LATE: Duration = TICK.saturating_mul(2);
-/// A quorum that stays silent, or a commit that takes, longer than this is an outage.
-pub(crate) const SILENT: Duration = Duration::from_secs(1);
 /// Leases in one expiry command. A storm becomes many of them, and live traffic goes between.
 const EXPIRE_MAX: usize = 64;
 /// Looks at the clock in one pass of the keeper.
@@ -43,13 +43,12 @@ const DISK: Duration = Duration::from_millis(200);
 /// How often at most, and how seldom at least, old things are forgotten.
 const FORGET: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(10);
 
-pub(crate) struct Keeper {
+pub(crate) struct LeaseTimer {
     pub(crate) hub: Arc<Hub>,
     pub(crate) batcher: Arc<Batcher>,
     pub(crate) confirmer: Confirmer,
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) replica: Arc<Replica>,
     pub(crate) metrics: Metrics,
-    pub(crate) raft: crate::Raft,
     pub(crate) log: LogStore,
     pub(crate) machine: StateMachine,
     pub(crate) history: History,
@@ -57,14 +56,14 @@ pub(crate) struct Keeper {
     pub(crate) snapshot_log_bytes: u64,
 }
 
-impl Keeper {
+impl LeaseTimer {
     /// Keeps time until the node stops.
     pub(crate) async fn run(self) {
         let mut woke = runtime::now();
         let (mut chores_at, mut disk_at, mut forget_at) = (woke, woke, woke);
         let mut confirmed_at = woke;
         let mut logged_jump = None;
-        while !self.hub.is_stopped() {
+        while !self.replica.stopped.is_set() {
             let wake_at = self.next_wake(woke);
             tokio::select! {
                 () = runtime::sleep_until(wake_at) => {}
@@ -75,7 +74,7 @@ impl Keeper {
             // process finds nothing overdue that its clients could not have renewed.
             let lateness = now.saturating_duration_since(wake_at);
             if lateness > LATE {
-                self.outage(lateness, now);
+                self.add_outage(lateness, now);
             }
             woke = now;
             if now >= disk_at {
@@ -85,7 +84,7 @@ impl Keeper {
             if now >= chores_at {
                 chores_at = now + CHORES;
                 self.watch_clock(&mut logged_jump);
-                self.chores().await;
+                self.do_chores().await;
             }
             let Some(term) = self.hub.term() else {
                 confirmed_at = now;
@@ -111,8 +110,8 @@ impl Keeper {
         due.map_or(tick, |due| due.clamp(woke + Duration::from_millis(1), tick))
     }
 
-    fn outage(&self, length: Duration, end: Instant) {
-        self.hub.memory().clock.outage(length, end);
+    fn add_outage(&self, length: Duration, end: Instant) {
+        self.hub.memory().clock.add_outage(length, end);
         self.metrics.outage_seconds.inc_by(length.as_secs_f64());
         tracing::warn!(
             length_ms = runtime::ms(length),
@@ -128,7 +127,7 @@ impl Keeper {
             let silent = now.saturating_duration_since(*confirmed_at);
             *confirmed_at = now;
             if silent > SILENT {
-                self.outage(silent, now);
+                self.add_outage(silent, now);
             }
         }
         confirmed
@@ -149,18 +148,18 @@ impl Keeper {
             }
             let leases = expired.len() as u64;
             let command = Command::Expire { leases: expired.clone(), term };
-            match self.propose(Class::Background, command) {
+            match self.batcher.propose(Class::Background, command) {
                 Some(answer) => {
                     let (hub, metrics) = (self.hub.clone(), self.metrics.clone());
                     runtime::spawn(async move {
                         match answer.await {
-                            Ok(Answer::Outcome { .. }) => metrics.expired.inc_by(leases),
+                            Ok(Resolution::Outcome(_)) => metrics.expired.inc_by(leases),
                             // Retried until it is applied or somebody else leads.
-                            _ => not_expired(&hub, &expired, term),
+                            _ => retry_expiry(&hub, &expired, term),
                         }
                     });
                 }
-                None => return not_expired(&self.hub, &expired, term),
+                None => return retry_expiry(&self.hub, &expired, term),
             }
         }
     }
@@ -170,12 +169,10 @@ impl Keeper {
             let due = self.hub.memory().due.pop(now);
             let Some(due) = due else { return };
             let Some((class, command)) = self.command(due, term, now) else { continue };
-            match self.propose(class, command) {
+            match self.batcher.propose(class, command) {
                 Some(answer) => {
                     let (hub, metrics) = (self.hub.clone(), self.metrics.clone());
-                    runtime::spawn(
-                        async move { settle(&hub, &metrics, due, term, answer.await).await },
-                    );
+                    runtime::spawn(async move { settle(&hub, &metrics, due, term, answer.await) });
                 }
                 None => self.hub.add_due(term, now + AGAIN, due),
             }
@@ -221,16 +218,9 @@ impl Keeper {
         })
     }
 
-    fn propose(&self, class: Class, command: Command) -> Option<oneshot::Receiver<Answer>> {
-        let (reply, answer) = oneshot::channel();
-        self.batcher.push(class, Proposal::new(command, ReplyTo::Once(reply), None)).ok()?;
-        self.batcher.kick();
-        Some(answer)
-    }
-
     /// Runs on followers too, so that a new leader knows of a jump that came before its term.
     fn watch_clock(&self, logged: &mut Option<JumpEffect>) {
-        let newest = self.shared.table.read().at_ms();
+        let newest = self.replica.shared.table.read().at_ms();
         runtime::record_clock().set_newest_stamp(newest);
         let jump = runtime::record_clock().jump();
         if let Some(ClockJump { by_ms, effect }) = jump
@@ -241,9 +231,9 @@ impl Keeper {
         *logged = jump.map(|jump| jump.effect);
     }
 
-    async fn chores(&self) {
-        self.history.keep_at_most(self.shared.table.read().limits().history_max);
-        self.gauges();
+    async fn do_chores(&self) {
+        self.history.keep_at_most(self.replica.shared.table.read().limits().history_max);
+        self.update_gauges();
         let since = self.machine.snapshot_index();
         let enough = self.machine.snapshot_bytes().max(self.snapshot_log_bytes);
         // A snapshot of everything would take the space that is kept for what frees some of it.
@@ -251,45 +241,42 @@ impl Keeper {
         self.history.spare_space(short);
         if !short
             && self.log.bytes_since(since) >= enough
-            && let Err(fatal) = self.raft.trigger().snapshot().await
+            && let Err(fatal) = self.replica.raft.trigger().snapshot().await
         {
             tracing::warn!(error = %fatal, "no snapshot was started");
         }
     }
 
-    fn gauges(&self) {
-        let (counts, level) = {
-            let table = self.shared.table.read();
-            (table.counts(), table.level())
-        };
-        self.metrics.command_level.set(i64::from(level));
-        let as_i64 = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
-        self.metrics.locks.set(as_i64(counts.locks));
-        self.metrics.grants.set(as_i64(counts.grants));
-        self.metrics.waiters.set(as_i64(counts.tickets));
-        self.metrics.leases.set(as_i64(counts.leases));
-        self.metrics.clients.set(as_i64(counts.clients));
-        self.metrics.remembered.set(as_i64(counts.ended));
-        self.metrics.metadata_bytes.set(i64::try_from(counts.metadata_bytes).unwrap_or(i64::MAX));
-        self.metrics.proposals.set(as_i64(self.batcher.queued()));
-        if let Ok(records) = self.history.len() {
-            self.metrics.history_records.set(i64::try_from(records).unwrap_or(i64::MAX));
+    fn update_gauges(&self) {
+        fn set(gauge: &IntGauge, value: impl TryInto<i64>) {
+            gauge.set(value.try_into().unwrap_or(i64::MAX));
         }
-        let index = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
-        self.metrics.log_queue_operations.set(as_i64(self.log.queued()));
-        self.metrics.log_index.set(index(self.log.last_index().unwrap_or(0)));
-        self.metrics.applied_index.set(index(self.shared.applied().map_or(0, |id| id.index)));
-        self.metrics.history_durable_index.set(index(self.history.durable_index()));
-        self.metrics
-            .snapshot_bytes
-            .set(i64::try_from(self.machine.snapshot_bytes()).unwrap_or(i64::MAX));
+        let (metrics, shared) = (&self.metrics, &self.replica.shared);
+        let counts = shared.table.read().counts();
+        set(&metrics.command_level, shared.table.read().level());
+        set(&metrics.locks, counts.locks);
+        set(&metrics.grants, counts.grants);
+        set(&metrics.waiters, counts.tickets);
+        set(&metrics.leases, counts.leases);
+        set(&metrics.clients, counts.clients);
+        set(&metrics.remembered, counts.ended);
+        set(&metrics.metadata_bytes, counts.metadata_bytes);
+        set(&metrics.proposals, self.batcher.queued());
+        set(&metrics.log_queue_operations, self.log.queued());
+        set(&metrics.log_index, self.log.last_index().unwrap_or(0));
+        set(&metrics.applied_index, shared.applied().map_or(0, |id| id.index));
+        set(&metrics.history_durable_index, self.history.durable_index());
+        set(&metrics.snapshot_bytes, self.machine.snapshot_bytes());
+        if let Ok(records) = self.history.len() {
+            set(&metrics.history_records, records);
+        }
     }
 
     /// Forgets ended requests and old records; answers when to look again. Age never counts from
     /// the newest stamp, which a wrong clock may have put in the future.
     async fn forget_old(&self, term: u64) -> Duration {
         let (limits, oldest) = {
-            let table = self.shared.table.read();
+            let table = self.replica.shared.table.read();
             (table.limits().clone(), table.oldest_ended_at_ms())
         };
         let ended_before_ms = runtime::record_clock().cutoff(limits.remember_ms);
@@ -297,19 +284,13 @@ impl Keeper {
         let requests = oldest.is_some_and(|oldest| oldest < ended_before_ms);
         let records = self.has_records_before(history_before_ms).await;
         if (requests || records) && self.hub.term() == Some(term) {
-            drop(
-                self.propose(
-                    Class::Background,
-                    Command::Trim { ended_before_ms, history_before_ms },
-                ),
-            );
+            let trim = Command::Trim { ended_before_ms, history_before_ms };
+            self.batcher.propose(Class::Background, trim);
         }
         let age_ms = limits.remember_ms.min(limits.history_ms);
         Duration::from_millis(age_ms / 16).clamp(*FORGET.start(), *FORGET.end())
     }
-}
 
-impl Keeper {
     async fn has_records_before(&self, ended_before_ms: u64) -> bool {
         let history = self.history.clone();
         let until = Filter::EndedUntil(ended_before_ms.saturating_sub(1));
@@ -318,31 +299,29 @@ impl Keeper {
     }
 }
 
-fn not_expired(hub: &Hub, leases: &[LeaseId], term: u64) {
+fn retry_expiry(hub: &Hub, leases: &[LeaseId], term: u64) {
     let again_at = runtime::now() + AGAIN;
     let mut memory = hub.memory();
     if memory.term == Some(term) {
         for lease in leases {
-            memory.clock.not_expired(*lease, again_at);
+            memory.clock.retry_expiry(*lease, again_at);
         }
     }
 }
 
-async fn settle(
+fn settle(
     hub: &Hub,
     metrics: &Metrics,
     due: Due,
     term: u64,
-    answer: Result<Answer, oneshot::error::RecvError>,
+    answer: Result<Resolution, oneshot::error::RecvError>,
 ) {
     let now = runtime::now();
     let outcome = match answer {
-        Ok(Answer::Outcome { outcome, .. }) => outcome,
+        Ok(Resolution::Outcome(Committed { outcome, .. })) => outcome,
         // Not in the log, or not known: try again as long as this term lasts.
-        Ok(Answer::Failed(Failure::ShuttingDown)) => return,
-        _ => {
-            return hub.add_due(term, now + AGAIN, due);
-        }
+        Ok(Resolution::Failed(Failure::ShuttingDown)) => return,
+        _ => return hub.add_due(term, now + AGAIN, due),
     };
     match (due, outcome) {
         (Due::Detach { ticket, attachment, window_ends }, Outcome::Done { .. }) => {
@@ -353,24 +332,5 @@ async fn settle(
             hub.memory().set_passing_on(lease, false);
         }
         _ => {}
-    }
-}
-
-impl Memory {
-    /// Something was handed to Raft long ago and is not applied: nothing can be committed.
-    fn is_stalled(&self, now: Instant) -> bool {
-        self.batches.values().any(|batch| now.saturating_duration_since(batch.handed) > SILENT)
-    }
-
-    fn is_renewing(&self, lease: LeaseId) -> bool {
-        self.clock.get(lease).is_some_and(|timed| timed.renewing > 0)
-    }
-
-    /// While its only grant is on its way to somebody else, a lease is not renewed from memory:
-    /// the renewal waits for what comes of it.
-    fn set_passing_on(&mut self, lease: LeaseId, passing_on: bool) {
-        if let Some(timed) = self.clock.get_mut(lease) {
-            timed.passing_on = passing_on;
-        }
     }
 }

@@ -8,5 +8,4 @@ pub(crate) mod lease_timer;
 pub(crate) mod propose;
 pub(crate) mod quota;
 pub(crate) mod takeover;
-pub(crate) mod token_floor;
 pub(crate) mod transfer;

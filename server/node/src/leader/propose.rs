@@ -7,6 +7,7 @@
 //! of places, which at a slow disk would be seconds of latency that no bound here could see.
 
 use crate::answer::Failure;
+use crate::config::QueueSettings;
 use crate::leader::hub::cell::ReplyTo;
 use crate::runtime;
 use leasehold_core::Command;
@@ -26,7 +27,7 @@ pub(crate) enum Class {
     /// Ends: release, leave, end of a lease. They make room.
     End,
     /// Everything a client asks for.
-    Ask,
+    Request,
     /// Expiries and other work that the service finds by itself. At most one a batch while
     /// anything else waits, so that a storm of expiries leaves room for live traffic.
     Background,
@@ -40,20 +41,13 @@ pub(crate) struct Proposal {
     pub(crate) deadline: Option<Instant>,
     pub(crate) queued: Instant,
     patient: bool,
-    /// The last renewals of the leases whose grants the command may end.
-    pub(crate) renewals: Vec<(leasehold_core::LeaseId, u64)>,
+    /// The lease of the grant that the command may end.
+    pub(crate) lease: Option<leasehold_core::LeaseId>,
 }
 
 impl Proposal {
     pub(crate) fn new(command: Command, reply: ReplyTo, deadline: Option<Instant>) -> Self {
-        Self {
-            command,
-            reply,
-            deadline,
-            queued: runtime::now(),
-            patient: false,
-            renewals: Vec::new(),
-        }
+        Self { command, reply, deadline, queued: runtime::now(), patient: false, lease: None }
     }
 
     /// It does not hurry a batch along, but goes with the next one that somebody else needs.
@@ -67,28 +61,6 @@ impl Proposal {
     }
 }
 
-/// How much is queued and batched. Counts are commands.
-#[derive(Debug, Clone, Copy)]
-pub struct QueueSettings {
-    /// Commands that may wait for a batch; acquires are refused from here on.
-    pub queue_max: usize,
-    /// Commands in one batch.
-    pub batch_max: usize,
-    /// Batches that Raft has and has not applied. More than one pays where the way to the other
-    /// nodes takes longer than the sync.
-    pub in_flight_max: usize,
-}
-
-impl Default for QueueSettings {
-    fn default() -> Self {
-        Self { queue_max: 8_192, batch_max: 512, in_flight_max: 1 }
-    }
-}
-
-/// The queue of a class is full, and the proposal is dropped.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Full;
-
 /// The queue in front of Raft.
 #[derive(Debug)]
 pub(crate) struct Proposals {
@@ -99,7 +71,7 @@ pub(crate) struct Proposals {
 #[derive(Debug, Default)]
 struct Queues {
     ends: VecDeque<Proposal>,
-    asks: VecDeque<Proposal>,
+    requests: VecDeque<Proposal>,
     background: VecDeque<Proposal>,
     /// How many of all these are in a hurry.
     urgent: usize,
@@ -116,15 +88,15 @@ impl Proposals {
 
     /// Puts a command in its queue, unless that is full. Ends have twice the
     /// room: what frees locks is refused last.
-    pub(crate) fn push(&self, class: Class, proposal: Proposal) -> Result<(), Full> {
+    pub(crate) fn push(&self, class: Class, proposal: Proposal) -> Result<(), Failure> {
         let mut queues = self.queues.lock();
         let (queue, max) = match class {
             Class::End => (&mut queues.ends, self.settings.queue_max * 2),
-            Class::Ask => (&mut queues.asks, self.settings.queue_max),
+            Class::Request => (&mut queues.requests, self.settings.queue_max),
             Class::Background => (&mut queues.background, self.settings.queue_max),
         };
         if queue.len() >= max {
-            return Err(Full);
+            return Err(Failure::Overloaded);
         }
         let urgent = usize::from(!proposal.patient);
         queue.push_back(proposal);
@@ -138,21 +110,21 @@ impl Proposals {
 
     pub(crate) fn len(&self) -> usize {
         let queues = self.queues.lock();
-        queues.ends.len() + queues.asks.len() + queues.background.len()
+        queues.ends.len() + queues.requests.len() + queues.background.len()
     }
 
     /// Everything that waits, when nobody will ever take it.
     pub(crate) fn drain(&self) -> Vec<Proposal> {
         let mut queues = self.queues.lock();
-        let Queues { ends, asks, background, .. } = std::mem::take(&mut *queues);
-        ends.into_iter().chain(asks).chain(background).collect()
+        let Queues { ends, requests, background, .. } = std::mem::take(&mut *queues);
+        ends.into_iter().chain(requests).chain(background).collect()
     }
 
     /// When there is something to cut; `None` if nothing waits.
     pub(crate) fn ready_at(&self, now: Instant) -> Option<Instant> {
         let queues = self.queues.lock();
         match queues.urgent {
-            0 => queues.asks.front().map(|first| first.queued + PATIENCE),
+            0 => queues.requests.front().map(|first| first.queued + PATIENCE),
             _ => Some(now),
         }
     }
@@ -172,7 +144,7 @@ impl Proposals {
         let dead = |proposal: &Proposal| {
             proposal.deadline.is_some_and(|at| at <= now) || proposal.reply.is_abandoned()
         };
-        batch.fill(&mut queues.asks, usize::MAX, dead, &mut dropped);
+        batch.fill(&mut queues.requests, usize::MAX, dead, &mut dropped);
         batch.bytes -= kept;
         batch.max = self.settings.batch_max;
         let background_max = if batch.proposals.is_empty() { 8 } else { 1 };
@@ -225,18 +197,18 @@ fn command_bytes(command: &Command) -> usize {
     /// Numbers, tags and lengths of any one command.
     const FIXED: usize = 160;
     match command {
-        Command::Acquire(asked) => {
+        Command::Acquire(request) => {
             let holding: usize =
-                asked.holding.iter().map(|held| held.resource.as_str().len() + 16).sum();
-            let metadata = asked.metadata.iter().flat_map(|pairs| pairs.iter());
+                request.holding.iter().map(|held| held.resource.as_str().len() + 16).sum();
+            let metadata = request.metadata.iter().flat_map(|pairs| pairs.iter());
             let metadata: usize = metadata.map(|(key, value)| key.len() + value.len() + 8).sum();
-            let policies = asked.policies.iter().flat_map(|all| all.iter());
+            let policies = request.policies.iter().flat_map(|all| all.iter());
             let policies: usize =
                 policies.map(|p| p.name.len() + p.version.len() + p.verdict.len() + 12).sum();
-            let names = asked.resource.as_str().len() + owner_bytes(&asked.owner);
+            let names = request.resource.as_str().len() + owner_bytes(&request.owner);
             FIXED
                 + names
-                + asked.request_id.as_ref().map_or(0, |id| id.as_str().len())
+                + request.request_id.as_ref().map_or(0, |id| id.as_str().len())
                 + holding
                 + metadata
                 + policies

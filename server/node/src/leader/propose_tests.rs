@@ -1,13 +1,9 @@
 //! The queue in front of Raft, alone.
 
 use super::*;
-use crate::leader::hub::cell::{Acquirer, Answer, Cell};
+use crate::leader::hub::cell::{Acquirer, Cell, Resolution};
 use leasehold_core::LeaseId;
 use tokio::sync::oneshot;
-
-fn queue(settings: QueueSettings) -> Proposals {
-    Proposals::new(settings)
-}
 
 /// A command that can be told apart by its number.
 fn command(number: u64) -> Command {
@@ -29,10 +25,14 @@ fn numbers(batch: &[Proposal]) -> Vec<u64> {
 
 #[test]
 fn ends_go_first_and_the_service_itself_last() {
-    let queue = queue(QueueSettings::default());
-    for (class, number) in
-        [(Class::Background, 5), (Class::Ask, 3), (Class::End, 1), (Class::Ask, 4), (Class::End, 2)]
-    {
+    let queue = Proposals::new(QueueSettings::default());
+    for (class, number) in [
+        (Class::Background, 5),
+        (Class::Request, 3),
+        (Class::End, 1),
+        (Class::Request, 4),
+        (Class::End, 2),
+    ] {
         queue.push(class, proposal(number)).expect("there is room");
     }
     assert_eq!(numbers(&queue.cut(runtime::now())), [1, 2, 3, 4, 5]);
@@ -42,22 +42,22 @@ fn ends_go_first_and_the_service_itself_last() {
 
 #[test]
 fn a_storm_of_expiries_leaves_room_for_live_traffic() {
-    let queue = queue(QueueSettings::default());
+    let queue = Proposals::new(QueueSettings::default());
     for number in 100..120 {
         queue.push(Class::Background, proposal(number)).expect("there is room");
     }
-    queue.push(Class::Ask, proposal(1)).expect("there is room");
+    queue.push(Class::Request, proposal(1)).expect("there is room");
     assert_eq!(numbers(&queue.cut(runtime::now())), [1, 100], "one of them, beside a live request");
     assert_eq!(numbers(&queue.cut(runtime::now())).len(), 8, "more of them alone");
 }
 
 #[test]
 fn the_queue_is_bounded_and_ends_are_refused_last() {
-    let queue = queue(QueueSettings { queue_max: 4, batch_max: 512, in_flight_max: 2 });
+    let queue = Proposals::new(QueueSettings { queue_max: 4, batch_max: 512, in_flight_max: 2 });
     for number in 0..4 {
-        queue.push(Class::Ask, proposal(number)).expect("there is room");
+        queue.push(Class::Request, proposal(number)).expect("there is room");
     }
-    queue.push(Class::Ask, proposal(4)).expect_err("it is full");
+    queue.push(Class::Request, proposal(4)).expect_err("it is full");
     for number in 0..8 {
         queue.push(Class::End, proposal(number)).expect("what frees locks has room of its own");
     }
@@ -67,9 +67,9 @@ fn the_queue_is_bounded_and_ends_are_refused_last() {
 
 #[test]
 fn a_batch_is_bounded_by_count_and_by_bytes() {
-    let queue = queue(QueueSettings { queue_max: 10_000, batch_max: 3, in_flight_max: 2 });
+    let queue = Proposals::new(QueueSettings { queue_max: 10_000, batch_max: 3, in_flight_max: 2 });
     for number in 0..7 {
-        queue.push(Class::Ask, proposal(number)).expect("there is room");
+        queue.push(Class::Request, proposal(number)).expect("there is room");
     }
     assert_eq!(numbers(&queue.cut(runtime::now())), [0, 1, 2]);
     assert_eq!(numbers(&queue.cut(runtime::now())), [3, 4, 5]);
@@ -81,7 +81,7 @@ fn a_batch_is_bounded_by_count_and_by_bytes() {
         let (reply, _) = oneshot::channel();
         let expire = Command::Expire { leases: leases.clone(), term: 1 };
         queue
-            .push(Class::Ask, Proposal::new(expire, ReplyTo::Once(reply), None))
+            .push(Class::Request, Proposal::new(expire, ReplyTo::Once(reply), None))
             .expect("there is room");
     }
     let batch = queue.cut(runtime::now());
@@ -91,8 +91,8 @@ fn a_batch_is_bounded_by_count_and_by_bytes() {
 
 #[test]
 fn who_is_in_no_hurry_waits_for_company() {
-    let queue = queue(QueueSettings::default());
-    queue.push(Class::Ask, proposal(1).patient(true)).expect("there is room");
+    let queue = Proposals::new(QueueSettings::default());
+    queue.push(Class::Request, proposal(1).patient(true)).expect("there is room");
     let now = runtime::now();
     let ready_at = queue.ready_at(now).expect("it is not forgotten");
     assert!(ready_at > now && ready_at <= now + PATIENCE);
@@ -104,28 +104,28 @@ fn who_is_in_no_hurry_waits_for_company() {
 
 #[test]
 fn dead_work_is_dropped_before_it_costs_an_entry() {
-    let queue = queue(QueueSettings::default());
+    let queue = Proposals::new(QueueSettings::default());
     let now = runtime::now();
     let (late, mut answer) = oneshot::channel();
     queue
-        .push(Class::Ask, Proposal::new(command(1), ReplyTo::Once(late), Some(now)))
+        .push(Class::Request, Proposal::new(command(1), ReplyTo::Once(late), Some(now)))
         .expect("there is room");
-    let cell = Cell::new();
+    let cell = Cell::new(None);
     let (gone, _) = oneshot::channel();
     let acquirer = Acquirer { cell: cell.clone(), answer: gone, has_request_id: false };
     queue
-        .push(Class::Ask, Proposal::new(command(2), ReplyTo::Acquire(acquirer), None))
+        .push(Class::Request, Proposal::new(command(2), ReplyTo::Acquire(acquirer), None))
         .expect("there is room");
     cell.abandon(now);
-    queue.push(Class::Ask, proposal(3)).expect("there is room");
+    queue.push(Class::Request, proposal(3)).expect("there is room");
     assert_eq!(numbers(&queue.cut(now)), [3]);
-    assert!(matches!(answer.try_recv(), Ok(Answer::Failed(Failure::DeadlinePassed))));
+    assert!(matches!(answer.try_recv(), Ok(Resolution::Failed(Failure::DeadlinePassed))));
     assert_eq!(queue.ready_at(now), None, "what was dropped hurries nobody");
 }
 
 #[test]
 fn what_ends_something_is_done_even_if_nobody_waits_for_it() {
-    let queue = queue(QueueSettings::default());
+    let queue = Proposals::new(QueueSettings::default());
     let now = runtime::now();
     let (reply, _) = oneshot::channel();
     queue

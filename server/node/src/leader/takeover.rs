@@ -1,48 +1,41 @@
 //! What a new leader puts into the log by itself.
 
 use crate::cluster::command_level::Raising;
-use crate::config::Timing;
+use crate::cluster::replica::Replica;
 use crate::leader::batcher::Batcher;
-use crate::leader::hub::cell::ReplyTo;
-use crate::leader::propose::{Class, Proposal};
-use crate::leader::token_floor::TokenFloor;
+use crate::leader::propose::Class;
 use crate::runtime;
 use crate::storage::history::History;
-use crate::storage::state::Shared;
+use crate::token_floor::TokenFloor;
 use crate::types::CommittedLeader;
 use leasehold_core::command::{Action, Administer, ClusterChange, Stage};
 use leasehold_core::{ClusterId, Command, Limits, LockTable};
-use openraft::async_runtime::WatchReceiver as _;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{oneshot, watch};
 
 const OFFER_AGAIN: Duration = Duration::from_millis(50);
 /// How far back the audit is read for the last change of the cluster.
 const AUDIT_READ: usize = 16;
 
 pub(crate) struct Takeover {
-    pub(crate) id: u64,
+    pub(crate) replica: Arc<Replica>,
     pub(crate) leader: CommittedLeader,
-    pub(crate) raft: crate::Raft,
-    pub(crate) shared: Arc<Shared>,
     pub(crate) batcher: Arc<Batcher>,
     pub(crate) history: History,
-    pub(crate) leading: watch::Receiver<Option<CommittedLeader>>,
     /// The last change that earlier leaders made.
     pub(crate) revision: u64,
     /// The limits of a cluster that is founded here.
     pub(crate) seed: Limits,
-    pub(crate) timing: Timing,
     pub(crate) token_floor: TokenFloor,
 }
 
 impl Takeover {
     /// Ends when all is done or another node leads.
-    pub(crate) async fn run(self, raising: Raising) {
+    pub(crate) async fn run(self) {
+        let raising = Raising { replica: self.replica.clone(), batcher: self.batcher.clone() };
         // No node serves before the cluster is founded, so level and floor go before that. The
         // first leader founds it: the founder may be gone before its entry is committed.
-        let is_new = self.shared.table.read().cluster().is_none();
+        let is_new = self.replica.shared.table.read().cluster().is_none();
         if is_new {
             raising.try_once().await;
         }
@@ -55,10 +48,10 @@ impl Takeover {
             };
             self.offer_while(|table| table.cluster().is_none().then(|| found.clone())).await;
         }
-        if self.raft.voter_ids().count() > 1 {
+        if self.replica.raft.voter_ids().count() > 1 {
             // The shortest TTL suits the cluster, also after its elections were made longer.
             self.offer_while(|table| {
-                Some(Command::SetLimits(Box::new(self.timing.raised(table.limits())?)))
+                Some(Command::SetLimits(Box::new(self.replica.timing.raised(table.limits())?)))
             })
             .await;
         }
@@ -69,7 +62,9 @@ impl Takeover {
     }
 
     async fn raise_token_floor(&self) {
-        let Some(floor) = self.token_floor.pending(&self.shared.table.read()) else { return };
+        let Some(floor) = self.token_floor.pending(&self.replica.shared.table.read()) else {
+            return;
+        };
         tracing::info!(floor, "raising the token floor");
         self.offer_while(|table| {
             self.token_floor.pending(table).map(|floor| Command::RaiseTokenFloor { floor })
@@ -86,34 +81,30 @@ impl Takeover {
         let Action::ChangeCluster { change, stage: Stage::Begun } = order.action else {
             return None;
         };
-        let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        let members = self.replica.members();
         let is_member = |node| members.nodes().any(|(id, _)| *id == node);
         let made = match change {
             ClusterChange::Add { node } => is_member(node),
             ClusterChange::Promote { node } => members.voter_ids().any(|id| id == node),
             ClusterChange::Remove { node } => !is_member(node),
-            ClusterChange::Transfer { node } => node.is_none_or(|node| node == self.id),
+            ClusterChange::Transfer { node } => node.is_none_or(|node| node == self.replica.id),
         };
         let action = Action::ChangeCluster { change, stage: Stage::Done };
         made.then(|| Administer { action, ..order.clone() })
     }
 
     async fn offer_while(&self, needed: impl Fn(&LockTable) -> Option<Command>) {
-        while *self.leading.borrow() == Some(self.leader) {
-            let Some(command) = needed(&self.shared.table.read()) else { return };
+        while *self.replica.leading.borrow() == Some(self.leader) {
+            let Some(command) = needed(&self.replica.shared.table.read()) else { return };
             self.offer(command).await;
         }
     }
 
     /// Returns when it was answered, or when it is time to offer it again.
     async fn offer(&self, command: Command) {
-        let (reply, answer) = oneshot::channel();
-        let proposal = Proposal::new(command, ReplyTo::Once(reply), None);
-        if self.batcher.push(Class::End, proposal).is_ok() {
-            self.batcher.kick();
-            let _ = answer.await;
-        } else {
-            runtime::sleep(OFFER_AGAIN).await;
+        match self.batcher.propose(Class::End, command) {
+            Some(resolution) => drop(resolution.await),
+            None => runtime::sleep(OFFER_AGAIN).await,
         }
     }
 }

@@ -4,11 +4,13 @@
 //! answered, and only then the other one is told to stand. What comes meanwhile waits, and is
 //! told that nobody leads when the other one does: nothing was done, so it can be asked again.
 
+use crate::cluster::replica::Replica;
+use crate::leader::batcher::Batcher;
 use crate::leader::leadership::step_down;
-use crate::node::Node;
 use crate::runtime;
 use crate::types::{CommittedLeader, LogId};
 use openraft::async_runtime::{Instant as _, WatchReceiver as _};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A voter that lacks more entries than this would keep everybody waiting while it gets them.
@@ -89,21 +91,20 @@ struct Voter {
     has: Option<LogId>,
 }
 
-impl Node {
-    /// Hands leadership over to a voter, or to the one that has caught up furthest; answers who
-    /// leads then.
-    ///
-    /// # Errors
-    /// [`TransferError`] says why it could not begin; only after [`TransferError::NotDone`] and
-    /// [`TransferError::Another`] this node does not lead any more.
-    pub async fn transfer(&self, to: Option<u64>) -> Result<u64, TransferError> {
-        let inner = &self.inner;
-        let leader = *inner.leading.borrow();
-        let leader = leader.ok_or_else(|| TransferError::NotLeader { leader: self.leader() })?;
-        if to == Some(inner.id) {
-            return Ok(inner.id);
+pub(crate) struct Transfer<'a> {
+    pub(crate) replica: &'a Replica,
+    pub(crate) batcher: &'a Arc<Batcher>,
+}
+
+impl Transfer<'_> {
+    pub(crate) async fn run(&self, to: Option<u64>) -> Result<u64, TransferError> {
+        let leader = *self.replica.leading.borrow();
+        let leader =
+            leader.ok_or_else(|| TransferError::NotLeader { leader: self.replica.leader() })?;
+        if to == Some(self.replica.id) {
+            return Ok(self.replica.id);
         }
-        let leads = self.transfer_to(self.heir(to)?, leader).await?;
+        let leads = self.transfer_to(self.choose_target(to)?, leader).await?;
         match to {
             Some(id) if id != leads => Err(TransferError::Another { id, leader: leads }),
             _ => Ok(leads),
@@ -113,45 +114,34 @@ impl Node {
     /// To one that can, from the leadership of the present term.
     pub(crate) async fn transfer_to(
         &self,
-        heir: u64,
+        target: u64,
         leader: CommittedLeader,
     ) -> Result<u64, TransferError> {
-        let inner = &self.inner;
-        let held = inner.batcher.hold().ok_or(TransferError::UnderWay)?;
+        let held = self.batcher.hold().ok_or(TransferError::UnderWay)?;
         let began = runtime::now();
         // An entry that is not committed by then goes with the log all the same.
-        let election = inner.timing.election();
+        let election = self.replica.timing.election();
         let _ = runtime::timeout_at(began + election / 2, held.idle()).await;
-        inner.raft.trigger().transfer_leader(heir).await.map_err(|_| TransferError::Stopping)?;
-        tracing::info!(to = heir, "handing leadership over");
-        match runtime::timeout_at(began + election, self.leads_instead(leader)).await {
-            Some(told) => told,
+        self.replica
+            .raft
+            .trigger()
+            .transfer_leader(target)
+            .await
+            .map_err(|_| TransferError::Stopping)?;
+        tracing::info!(to = target, "handing leadership over");
+        match runtime::timeout_at(began + election, self.await_successor(leader)).await {
+            Some(result) => result,
             None => {
-                step_down(&inner.raft, inner.id, leader).await;
-                Err(TransferError::NotDone { id: heir, within_ms: runtime::ms(election) })
+                step_down(self.replica, leader).await;
+                Err(TransferError::NotDone { id: target, within_ms: runtime::ms(election) })
             }
         }
     }
 
-    /// Before the node stops: somebody else leads, if anybody can. Those who wait here are told
-    /// that the node stops, and have their place with the next leader.
-    ///
-    /// Takes no longer than an election.
-    pub async fn hand_over(&self) {
-        if self.inner.leading.borrow().is_none() || self.inner.raft.voter_ids().count() < 2 {
-            return;
-        }
-        self.inner.hub.leave();
-        match self.transfer(None).await {
-            Ok(to) => tracing::info!(to, "leadership was handed over"),
-            Err(why) => tracing::warn!(%why, "leadership was not handed over"),
-        }
-    }
-
     /// Who takes over.
-    pub(crate) fn heir(&self, to: Option<u64>) -> Result<u64, TransferError> {
+    pub(crate) fn choose_target(&self, to: Option<u64>) -> Result<u64, TransferError> {
         let voters = self.voters();
-        let newest = self.inner.raft.data_metrics().borrow_watched().last_log;
+        let newest = self.replica.raft.data_metrics().borrow_watched().last_log;
         let lacks = |voter: &Voter| lacking(newest, voter.has);
         let Some(id) = to else {
             let can = |voter: &&Voter| voter.answers && lacks(voter) <= BEHIND_MAX;
@@ -159,8 +149,7 @@ impl Node {
             return best.map(|voter| voter.id).ok_or(TransferError::Nobody);
         };
         let Some(voter) = voters.iter().find(|voter| voter.id == id) else {
-            let metrics = self.inner.raft.server_metrics();
-            return Err(match metrics.borrow_watched().membership_config.get_node(&id) {
+            return Err(match self.replica.members().get_node(&id) {
                 Some(_) => TransferError::Learner { id },
                 None => TransferError::Unknown { id },
             });
@@ -174,19 +163,19 @@ impl Node {
 
     /// The other voters.
     fn voters(&self) -> Vec<Voter> {
-        let lease = Duration::from_millis(self.inner.timing.election_max_ms);
-        let metrics = self.inner.raft.data_metrics();
+        let lease = Duration::from_millis(self.replica.timing.election_max_ms);
+        let metrics = self.replica.raft.data_metrics();
         let metrics = metrics.borrow_watched();
         let has = |id| metrics.replication.as_ref().and_then(|all| all.get(&id).copied().flatten());
         let answered = |id| metrics.heartbeat.as_ref()?.get(&id).copied().flatten();
         let answers = |id| answered(id).is_some_and(|at| at.elapsed() < lease);
-        let others = self.inner.raft.voter_ids().filter(|id| *id != self.inner.id);
+        let others = self.replica.raft.voter_ids().filter(|id| *id != self.replica.id);
         others.map(|id| Voter { id, answers: answers(id), has: has(id) }).collect()
     }
 
     /// Returns once another node leads than the one that led in `before`.
-    async fn leads_instead(&self, before: CommittedLeader) -> Result<u64, TransferError> {
-        let mut metrics = self.inner.raft.server_metrics();
+    async fn await_successor(&self, before: CommittedLeader) -> Result<u64, TransferError> {
+        let mut metrics = self.replica.raft.server_metrics();
         loop {
             {
                 let now = metrics.borrow_watched();

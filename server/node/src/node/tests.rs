@@ -55,8 +55,8 @@ async fn a_restarted_node_serves_nothing_older_than_what_it_had_acknowledged() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = start(dir.path()).await;
     for round in 0..10 {
-        let asked = acquire(&node, &format!("r/{round}"));
-        node.acquire(Call::now(), asked, 0).await.expect("a grant");
+        let request = acquire(&node, &format!("r/{round}"));
+        node.acquire(Call::now(), request, 0).await.expect("a grant");
         let image = crash_image(dir.path());
         let again = start(image.path()).await;
         let filter = LocksFilter { limit: 100, ..LocksFilter::default() };
@@ -72,14 +72,14 @@ async fn a_restarted_node_serves_nothing_older_than_what_it_had_acknowledged() {
 async fn the_latest_end_of_a_lease_counts_its_longest_ttl() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = start(dir.path()).await;
-    let asked = acquire(&node, "shortened");
-    let command::Basis::Single { lease, ttl_ms } = asked.basis else { panic!("it is") };
+    let request = acquire(&node, "shortened");
+    let command::Basis::Single { lease, ttl_ms } = request.basis else { panic!("it is") };
     let caller = Caller {
-        principal: asked.owner.principal.clone(),
-        client: Some(asked.owner.client.clone()),
+        principal: request.owner.principal.clone(),
+        client: Some(request.owner.client.clone()),
     };
-    let resource = asked.resource.clone();
-    let granted = node.acquire(Call::now(), asked, 0).await.expect("a grant");
+    let resource = request.resource.clone();
+    let granted = node.acquire(Call::now(), request, 0).await.expect("a grant");
     let grant = GrantRef { resource, token: granted.grant.token, caller };
     node.renew(Call::now(), grant, Some(2_000)).await.expect("it is ours");
     let seen = loop {
@@ -89,7 +89,7 @@ async fn the_latest_end_of_a_lease_counts_its_longest_ttl() {
         }
     };
     assert_eq!(seen.ttl_ms, 2_000);
-    let election_ms = runtime::ms(node.inner.timing.election());
+    let election_ms = runtime::ms(node.inner.replica.timing.election());
     assert_eq!(seen.latest_end_in_ms, ttl_ms + election_ms);
     node.shutdown().await;
 }
@@ -108,7 +108,7 @@ async fn an_idle_watcher_moves_past_other_changes_without_running() {
     let mine = take("mine").await.expect("a grant").revision;
     take("later").await.expect("a grant");
     assert_eq!(watch.position(), mine - 1);
-    let Ok(crate::Watched::Changes(told)) = watch.next().await else { panic!("no gap") };
-    assert_eq!(told.iter().map(|change| change.revision).collect::<Vec<_>>(), [mine]);
+    let Ok(crate::Watched::Changes(changes)) = watch.next().await else { panic!("no gap") };
+    assert_eq!(changes.iter().map(|change| change.revision).collect::<Vec<_>>(), [mine]);
     node.shutdown().await;
 }

@@ -1,8 +1,9 @@
 //! What operators do to what is not their own, and the record of it.
 
 use crate::answer::{AtRevision, Call, Failure, Page};
+use crate::leader::hub::cell::Committed;
 use crate::leader::propose::Class;
-use crate::node::{Node, Told};
+use crate::node::Node;
 use crate::runtime;
 use crate::storage::history::Audited;
 use leasehold_core::command::{
@@ -65,24 +66,25 @@ impl Node {
         token: Token,
         when: ForceWhen,
     ) -> Result<AtRevision<ForceReleased>, Failure> {
-        self.check_leading()?;
-        let lease = self.inner.shared.table.read().grant(token).map(|grant| grant.lease);
+        self.inner.replica.check_leading()?;
+        let lease = self.table().grant(token).map(|grant| grant.lease);
         // Whoever's deadline is not known here may well believe.
-        let believed = lease.and_then(|lease| self.inner.hub.deadline(lease));
+        let believed = lease.and_then(|lease| self.hub().deadline(lease));
         let overlap = believed.is_none_or(|at| at > runtime::now());
         let action = Action::ForceRelease { resource: resource.clone(), token, when };
-        let told = self.administer(call, operator.clone(), action).await?;
-        match told.outcome {
+        let entry = self.administer(call, operator.clone(), action).await?;
+        match entry.outcome {
             Outcome::Done { .. } => {}
             Outcome::Refused(Refusal::NotLive) => {
                 // An operator may know of everybody's grants.
-                let owner = self.owner_of(token).await?;
+                let record = self.record(token).await?;
+                let owner = record.map(|record| record.grant.owner.principal.clone());
                 let caller = Caller { principal: owner.unwrap_or(operator.by), client: None };
-                return Err(self.gone(&GrantRef { resource, token, caller }).await?);
+                return Err(self.explain_gone(&GrantRef { resource, token, caller }).await?);
             }
-            outcome => return Err(self.unexpected(outcome)),
+            outcome => return Err(self.explain_outcome("an operator", outcome)),
         }
-        let hub = &self.inner.hub;
+        let hub = self.hub();
         let value = match when {
             ForceWhen::Drain => ForceReleased {
                 ended: false,
@@ -93,26 +95,19 @@ impl Node {
             },
             ForceWhen::Now => ForceReleased { ended: true, expires_in_ms: 0, overlap },
         };
-        Ok(AtRevision { value, revision: told.revision })
-    }
-
-    async fn owner_of(&self, token: Token) -> Result<Option<Principal>, Failure> {
-        let record = self.record(token).await?;
-        Ok(record.map(|record| record.grant.owner.principal.clone()))
+        Ok(AtRevision { value, revision: entry.revision })
     }
 
     /// Ends a lease with all that is on it, whoever it belongs to.
-    ///
-    /// # Errors
-    /// [`Failure::Refused`] if it has ended or was never there.
     pub async fn revoke_lease(
         &self,
         call: Call,
         operator: Operator,
         lease: LeaseId,
     ) -> Result<AtRevision<()>, Failure> {
-        self.check_leading()?;
-        self.done(self.administer(call, operator, Action::RevokeLease { lease }).await?)
+        self.inner.replica.check_leading()?;
+        let entry = self.administer(call, operator, Action::RevokeLease { lease }).await?;
+        self.expect_done("an operator", entry)
     }
 
     /// Replaces, or with `None` removes, what a domain has set for itself; answers the version
@@ -128,14 +123,14 @@ impl Node {
         limits: Option<DomainLimits>,
         expected: Expected,
     ) -> Result<AtRevision<Option<Revision>>, Failure> {
-        self.check_open()?;
+        self.inner.replica.check_open()?;
         let action = Action::SetDomain { domain, limits, expected };
-        let told = self.administer(call, operator, action).await?;
-        match told.outcome {
+        let entry = self.administer(call, operator, action).await?;
+        match entry.outcome {
             Outcome::DomainSet { version } => {
-                Ok(AtRevision { value: version, revision: told.revision })
+                Ok(AtRevision { value: version, revision: entry.revision })
             }
-            outcome => Err(self.unexpected(outcome)),
+            outcome => Err(self.explain_outcome("an operator", outcome)),
         }
     }
 
@@ -150,8 +145,10 @@ impl Node {
         change: ClusterChange,
         stage: Stage,
     ) -> Result<AtRevision<()>, Failure> {
-        self.check_leading()?;
-        self.done(self.administer(call, operator, Action::ChangeCluster { change, stage }).await?)
+        self.inner.replica.check_leading()?;
+        let entry =
+            self.administer(call, operator, Action::ChangeCluster { change, stage }).await?;
+        self.expect_done("an operator", entry)
     }
 
     async fn administer(
@@ -159,50 +156,30 @@ impl Node {
         call: Call,
         operator: Operator,
         action: Action,
-    ) -> Result<Told, Failure> {
+    ) -> Result<Committed, Failure> {
         let Operator { by, source, reason } = operator;
         let order = Administer { by, source, reason, action };
-        self.ask(Class::End, Command::Administer(Box::new(order)), call.deadline).await
-    }
-
-    fn done(&self, told: Told) -> Result<AtRevision<()>, Failure> {
-        match told.outcome {
-            Outcome::Done { .. } => Ok(AtRevision { value: (), revision: told.revision }),
-            outcome => Err(self.unexpected(outcome)),
-        }
-    }
-
-    fn unexpected(&self, outcome: Outcome) -> Failure {
-        match outcome {
-            Outcome::Refused(refusal) => self.explain(refusal),
-            other => Failure::Internal(format!("no answer to an operator: {other:?}")),
-        }
+        self.batcher().commit(Class::End, Command::Administer(Box::new(order)), call.deadline).await
     }
 
     /// What a domain has set for itself.
-    ///
-    /// # Errors
-    /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn domain(
         &self,
         domain: &str,
     ) -> Result<AtRevision<Option<DomainSettings>>, Failure> {
-        self.fresh(false).await?;
-        let table = self.inner.shared.table.read();
+        self.confirm_read(false).await?;
+        let table = self.table();
         Ok(AtRevision { value: table.domain(domain), revision: table.revision() })
     }
 
     /// Domains with settings of their own, by name, a page at a time.
-    ///
-    /// # Errors
-    /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn domains(
         &self,
         after: Option<&str>,
         limit: usize,
     ) -> Result<AtRevision<Page<(Arc<str>, DomainSettings)>>, Failure> {
-        self.fresh(false).await?;
-        let table = self.inner.shared.table.read();
+        self.confirm_read(false).await?;
+        let table = self.table();
         let slice = table.domains(after, limit);
         let total = Some(table.domains_len() as u64);
         let next = slice.next.map(|name| name.to_string());
@@ -211,16 +188,13 @@ impl Node {
     }
 
     /// What operators did, newest first, before the change `before`.
-    ///
-    /// # Errors
-    /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn audit(
         &self,
         before: Option<u64>,
         limit: usize,
     ) -> Result<AtRevision<Page<AuditEntry>>, Failure> {
-        self.fresh(false).await?;
-        let revision = self.inner.shared.table.read().revision();
+        self.confirm_read(false).await?;
+        let revision = self.table().revision();
         let mut found = self.read_history(move |history| history.audit(before, limit + 1)).await?;
         let more = found.len() > limit;
         found.truncate(limit);

@@ -115,7 +115,7 @@ pub enum NoGrant {
 
 /// Where a page ended: the live grants come first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum PageEnd {
     /// After the live grant with this token.
     Live(Token),
     /// After this of what a client has.
@@ -124,7 +124,7 @@ enum Place {
     Ended(Option<Cursor>),
 }
 
-impl Place {
+impl PageEnd {
     fn parse(text: &str) -> Option<Self> {
         if text == "e" {
             return Some(Self::Ended(None));
@@ -138,9 +138,7 @@ impl Place {
         let token = u64::from_str_radix(text.strip_prefix('l')?, 16).ok()?;
         Some(Self::Live(Token(token)))
     }
-}
 
-impl Place {
     fn token(self) -> Option<Token> {
         match self {
             Self::Live(token) => Some(token),
@@ -149,7 +147,7 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for PageEnd {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Live(token) => write!(f, "l{:x}", token.0),
@@ -164,11 +162,11 @@ impl GrantsFilter {
     /// Whether [`Node::grants`] can have ended a page of this list there.
     #[must_use]
     pub fn goes_on_from(&self, text: &str) -> bool {
-        match Place::parse(text) {
-            Some(Place::Live(_)) => self.resource.is_some() || self.client.is_none(),
-            Some(Place::Of(_)) => self.resource.is_none() && self.client.is_some(),
-            Some(Place::Ended(None)) => true,
-            Some(Place::Ended(Some(cursor))) => {
+        match PageEnd::parse(text) {
+            Some(PageEnd::Live(_)) => self.resource.is_some() || self.client.is_none(),
+            Some(PageEnd::Of(_)) => self.resource.is_none() && self.client.is_some(),
+            Some(PageEnd::Ended(None)) => true,
+            Some(PageEnd::Ended(Some(cursor))) => {
                 cursor.by_time() == (self.resource.is_none() && self.client.is_none())
             }
             None => false,
@@ -179,53 +177,50 @@ impl GrantsFilter {
 impl Node {
     /// Grants, the live ones first, then those that ended, each newest first. `after` is the
     /// `next` of the page before. A short page may have a next one; an empty page is the last.
-    ///
-    /// # Errors
-    /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn grants(
         &self,
         filter: GrantsFilter,
         after: Option<&str>,
         limit: usize,
     ) -> Result<AtRevision<Page<GrantSeen>>, Failure> {
-        self.fresh(false).await?;
-        let mut place = after.and_then(Place::parse);
+        self.confirm_read(false).await?;
+        let mut end = after.and_then(PageEnd::parse);
         let mut first_revision = None;
-        let (mut items, mut next, revision) = loop {
+        let (items, mut next, revision) = loop {
             {
-                let table = self.inner.shared.table.read();
+                let table = self.table();
                 let revision = *first_revision.get_or_insert(table.revision());
-                let (live, next) = live(&table, &filter, place, limit);
+                let (live, next) = live(&table, &filter, end, limit);
                 if !live.is_empty() || next.is_none() {
                     break (live, next, revision);
                 }
-                place = next;
+                end = next;
             }
             runtime::yield_now().await;
         };
         if next.is_none() && items.len() == limit {
-            next = Some(Place::Ended(None));
+            next = Some(PageEnd::Ended(None));
         }
-        let mut seen: Vec<GrantSeen> = items.drain(..).map(|grant| self.seen(grant)).collect();
+        let mut seen: Vec<_> = items.into_iter().map(|grant| self.describe_live(grant)).collect();
         if next.is_none() {
-            let before = match place {
-                Some(Place::Ended(cursor)) => cursor,
+            let before = match end {
+                Some(PageEnd::Ended(cursor)) => cursor,
                 _ => None,
             };
-            let (ended, cursor) = self.ended(filter, before, limit - seen.len()).await?;
+            let (ended, cursor) = self.read_ended(filter, before, limit - seen.len()).await?;
             // One that ended between the two looks is in both.
             let ended = ended
                 .into_iter()
                 .filter(|record| seen.iter().all(|live| live.grant.token != record.grant.token))
                 .collect::<Vec<_>>();
             seen.extend(self.with_orders(ended).await?);
-            next = cursor.map(|cursor| Place::Ended(Some(cursor)));
+            next = cursor.map(|cursor| PageEnd::Ended(Some(cursor)));
         }
-        let next = next.map(|place| place.to_string());
+        let next = next.map(|end| end.to_string());
         Ok(AtRevision { value: Page { items: seen, next, total: None }, revision })
     }
 
-    async fn ended(
+    async fn read_ended(
         &self,
         filter: GrantsFilter,
         mut before: Option<Cursor>,
@@ -255,20 +250,17 @@ impl Node {
     }
 
     /// The grant with a token.
-    ///
-    /// # Errors
-    /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn grant(
         &self,
         token: Token,
     ) -> Result<AtRevision<Result<GrantSeen, NoGrant>>, Failure> {
-        self.fresh(false).await?;
+        self.confirm_read(false).await?;
         let (live, revision, issued) = {
-            let table = self.inner.shared.table.read();
+            let table = self.table();
             (table.grant(token).cloned(), table.revision(), table.last_token())
         };
         let value = match live {
-            Some(grant) => Ok(self.seen(grant)),
+            Some(grant) => Ok(self.describe_live(grant)),
             None => match self.record(token).await? {
                 Some(record) => {
                     self.with_orders(vec![record]).await?.pop().ok_or(NoGrant::Forgotten)
@@ -280,7 +272,7 @@ impl Node {
         Ok(AtRevision { value, revision })
     }
 
-    fn seen(&self, grant: Arc<Grant>) -> GrantSeen {
+    fn describe_live(&self, grant: Arc<Grant>) -> GrantSeen {
         let Holder { grant, expires_in_ms, renewed_at_ms, lease_metadata } = self.holder(&grant);
         GrantSeen {
             grant,
@@ -312,32 +304,32 @@ impl Node {
     }
 }
 
-/// Live grants after `place`, and where they go on.
+/// Live grants after `end`, and where they go on.
 fn live(
     table: &LockTable,
     filter: &GrantsFilter,
-    place: Option<Place>,
+    end: Option<PageEnd>,
     limit: usize,
-) -> (Vec<Arc<Grant>>, Option<Place>) {
+) -> (Vec<Arc<Grant>>, Option<PageEnd>) {
     let wanted = |grant: &Grant| filter.takes(grant);
-    match (place, &filter.resource, &filter.client) {
-        (Some(Place::Ended(_)), _, _) => (Vec::new(), None),
+    match (end, &filter.resource, &filter.client) {
+        (Some(PageEnd::Ended(_)), _, _) => (Vec::new(), None),
         (_, Some(resource), _) => {
-            let before = place.and_then(Place::token);
+            let before = end.and_then(PageEnd::token);
             let slice = table.newest_grants_on(resource, before, limit, wanted);
-            (slice.items, slice.next.map(Place::Live))
+            (slice.items, slice.next.map(PageEnd::Live))
         }
         (_, None, Some(client)) => {
-            let before = match place {
-                Some(Place::Of(piece)) => Some(piece),
+            let before = match end {
+                Some(PageEnd::Of(piece)) => Some(piece),
                 _ => None,
             };
             let slice = table.newest_grants_of(client, before, limit, wanted);
-            (slice.items, slice.next.map(Place::Of))
+            (slice.items, slice.next.map(PageEnd::Of))
         }
         (_, None, None) => {
-            let slice = table.newest_grants(place.and_then(Place::token), filter.at_ms, limit);
-            (slice.items, slice.next.map(Place::Live))
+            let slice = table.newest_grants(end.and_then(PageEnd::token), filter.at_ms, limit);
+            (slice.items, slice.next.map(PageEnd::Live))
         }
     }
 }

@@ -1,10 +1,9 @@
 //! Leases that hold many grants: opened and ended.
 
-use crate::answer::{AtRevision, Call, Failure, Opened};
+use crate::answer::{AtRevision, Call, Failure, Opened, Validity};
 use crate::leader::propose::Class;
-use crate::leader::quota::Wanted;
+use crate::leader::quota::Demand;
 use crate::node::Node;
-use crate::verbs::acquire::validity;
 use leasehold_core::command::{Caller, OpenLease};
 use leasehold_core::outcome::Outcome;
 use leasehold_core::{Command, LeaseId};
@@ -12,48 +11,45 @@ use std::time::Duration;
 
 impl Node {
     /// Opens a lease.
-    ///
-    /// # Errors
-    /// [`Failure::Refused`] names the limit that is in the way.
     pub async fn open_lease(
         &self,
         call: Call,
-        asked: OpenLease,
+        request: OpenLease,
     ) -> Result<AtRevision<Opened>, Failure> {
-        self.check_open()?;
+        self.inner.replica.check_open()?;
         self.check_storage()?;
-        let _admitted = self.admit(call, Wanted::Lease(&asked.owner)).await?;
-        let lease = asked.lease;
-        let told = self.ask(Class::Ask, Command::OpenLease(asked), call.deadline).await?;
-        match told.outcome {
+        let demand = Demand::Lease(&request.owner);
+        let check = self.inner.leader.quota.try_admit(&self.table(), demand);
+        let _admitted = self.admit(call, demand, check).await?;
+        let lease = request.lease;
+        let entry = self
+            .batcher()
+            .commit(Class::Request, Command::OpenLease(request), call.deadline)
+            .await?;
+        match entry.outcome {
             Outcome::LeaseOpened { ttl_ms } => {
-                let full = told.handed + Duration::from_millis(ttl_ms);
-                let deadline = self.inner.hub.deadline(lease).unwrap_or(full);
-                let value = Opened { validity: validity(call, full, deadline), ttl_ms };
-                Ok(AtRevision { value, revision: told.revision })
+                let full = entry.handed + Duration::from_millis(ttl_ms);
+                let deadline = self.hub().deadline(lease).unwrap_or(full);
+                let value = Opened { validity: Validity::new(call, full, deadline), ttl_ms };
+                Ok(AtRevision { value, revision: entry.revision })
             }
-            Outcome::Refused(refusal) => Err(self.explain(refusal)),
-            other => Err(Failure::Internal(format!("no answer to a new lease: {other:?}"))),
+            other => Err(self.explain_outcome("a new lease", other)),
         }
     }
 
     /// Ends a lease with all that is on it. Much of it is ended in pieces after the answer; from
     /// the answer on the lease is over.
-    ///
-    /// # Errors
-    /// [`Failure::Refused`] if the lease is not the caller's or has ended.
     pub async fn end_lease(
         &self,
         call: Call,
         caller: Caller,
         lease: LeaseId,
     ) -> Result<AtRevision<()>, Failure> {
-        self.check_leading()?;
-        let told = self.ask(Class::End, Command::EndLease { lease, caller }, call.deadline).await?;
-        match told.outcome {
-            Outcome::Done { .. } => Ok(AtRevision { value: (), revision: told.revision }),
-            Outcome::Refused(refusal) => Err(self.explain(refusal)),
-            other => Err(Failure::Internal(format!("no answer to the end of a lease: {other:?}"))),
-        }
+        self.inner.replica.check_leading()?;
+        let entry = self
+            .batcher()
+            .commit(Class::End, Command::EndLease { lease, caller }, call.deadline)
+            .await?;
+        self.expect_done("the end of a lease", entry)
     }
 }

@@ -169,22 +169,19 @@ fn read_owner(cursor: &str) -> Option<Owner> {
 impl Node {
     /// Locks, a page at a time: by name, or those of one client in the order in which it came to
     /// wait for them and to hold them. An empty page is the last.
-    ///
-    /// # Errors
-    /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn locks(
         &self,
         filter: LocksFilter,
         stale: bool,
     ) -> Result<AtRevision<Page<LockSummary>>, Failure> {
-        self.fresh(stale).await?;
+        self.confirm_read(stale).await?;
         let (limit, everything) = (filter.limit, filter.is_everything());
         let mut filter = filter.filter();
         // The oldest revision that was read, so that a watch from it misses nothing.
         let mut first_revision = None;
         let (slice, revision, total) = loop {
             {
-                let table = self.inner.shared.table.read();
+                let table = self.table();
                 let revision = *first_revision.get_or_insert(table.revision());
                 let slice = table.locks(&filter, limit);
                 if !slice.items.is_empty() || slice.next.is_none() {
@@ -209,16 +206,13 @@ impl Node {
     }
 
     /// Leases, a page at a time, without what stands on them.
-    ///
-    /// # Errors
-    /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn leases(
         &self,
         filter: LeasesFilter,
         stale: bool,
     ) -> Result<AtRevision<Page<LeaseStatus>>, Failure> {
-        self.fresh(stale).await?;
-        let table = self.inner.shared.table.read();
+        self.confirm_read(stale).await?;
+        let table = self.table();
         let slice = table.leases(filter.client.as_ref(), filter.after, filter.limit);
         let (revision, total) = (table.revision(), table.counts().leases as u64);
         drop(table);
@@ -231,8 +225,7 @@ impl Node {
     }
 
     fn client_status(&self, view: ClientView) -> ClientStatus {
-        let leases =
-            self.inner.shared.table.read().leases(Some(&view.owner.client), None, LEASES_SAMPLED);
+        let leases = self.table().leases(Some(&view.owner.client), None, LEASES_SAMPLED);
         let own = leases.items.into_iter().filter(|lease| lease.owner == view.owner);
         let lease = own
             .map(|lease| self.lease_status(lease))
@@ -241,16 +234,13 @@ impl Node {
     }
 
     /// Owners with a lease, a page at a time, by label.
-    ///
-    /// # Errors
-    /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn clients(
         &self,
         filter: ClientsFilter,
         stale: bool,
     ) -> Result<AtRevision<Page<ClientStatus>>, Failure> {
-        self.fresh(stale).await?;
-        let table = self.inner.shared.table.read();
+        self.confirm_read(stale).await?;
+        let table = self.table();
         let slice = table.clients(filter.client.as_ref(), filter.after.as_ref(), filter.limit);
         let (revision, total) = (table.revision(), table.clients_total() as u64);
         drop(table);

@@ -3,6 +3,7 @@
 pub(crate) mod acquire;
 pub(crate) mod administer;
 pub(crate) mod batch;
+pub(crate) mod cluster;
 pub(crate) mod grants;
 pub(crate) mod lease;
 pub(crate) mod lists;

@@ -47,13 +47,10 @@ pub struct Usage {
 
 impl Node {
     /// What this node knows of itself. Not linearizable: it is asked most when nobody leads.
-    ///
-    /// # Errors
-    /// [`Failure::Internal`] if the history cannot be read.
     pub async fn stats(&self) -> Result<Stats, Failure> {
         let read = |history: &History| Ok((history.oldest_change()?, history.len()?));
         let (oldest_change, records) = self.read_history(read).await?;
-        let table = self.inner.shared.table.read();
+        let table = self.table();
         let (counts, limits) = (table.counts(), table.limits().clone());
         let (revision, last_token) = (table.revision(), table.last_token());
         let (clients, hold_ms) = (table.clients_total(), table.hold_ms());
@@ -65,19 +62,19 @@ impl Node {
         drop(table);
         let mut usage = usage(&counts, &limits, last_token);
         usage.push(Usage { name: "history_max", used: records, max: limits.history_max });
-        let (queued, queue_max) = self.inner.batcher.load();
+        let (queued, queue_max) = self.batcher().load();
         usage.push(Usage { name: "propose_queue_max", used: queued, max: queue_max });
-        let storage_full = self.inner.reserve.refuses();
+        let storage_full = self.inner.leader.reserve.refuses();
         Ok(Stats {
             counts,
             clients,
             revision,
             last_token,
-            outside_token: self.inner.token_floor.highest_outside(),
+            outside_token: self.inner.leader.token_floor.highest_outside(),
             oldest_change,
             usage,
             storage_full,
-            hold_ms: self.inner.hub.hold_left_ms().unwrap_or(hold_ms),
+            hold_ms: self.hub().hold_left_ms().unwrap_or(hold_ms),
             clock_jump,
             stamps_ahead_ms,
         })

@@ -44,14 +44,11 @@ pub enum Watched {
 
 impl Node {
     /// Begins to follow after the change `from`, or after the newest one.
-    ///
-    /// # Errors
-    /// [`Failure::NoLeader`] if it could not be confirmed what the newest one is.
     pub async fn watch(&self, filter: WatchFilter, from: Option<u64>) -> Result<Watch, Failure> {
         // Before the look at the state, so that no change falls between the two.
         let news = self.inner.history.follow();
         self.caught_up().await?;
-        let newest = self.inner.shared.table.read().revision();
+        let newest = self.table().revision();
         let from = from.unwrap_or(newest);
         // What has not happened yet was seen in another cluster, or in one that was restored.
         let gap = (from > newest).then_some((from, newest));
@@ -87,7 +84,7 @@ impl Watch {
                 tokio::select! {
                     biased;
                     () = idle.woken() => {}
-                    () = self.node.cut_off() => return Err(Failure::NoLeader),
+                    () = self.node.inner.replica.cut_off() => return Err(Failure::NoLeader),
                 }
                 self.at = self.at();
                 self.idle = None;
@@ -98,7 +95,7 @@ impl Watch {
                     let from = std::mem::replace(&mut self.at, to);
                     return Ok(Watched::Gap { from, to });
                 }
-                Next::Changes(changes) => {
+                Next::Changes(mut changes) => {
                     let Some(last) = changes.last().map(|change| change.revision) else {
                         if !self.try_idle() {
                             self.more().await?;
@@ -108,10 +105,9 @@ impl Watch {
                     self.at = last;
                     // Now, because on a busy node it is behind again after any await.
                     self.try_idle();
-                    let mut told = changes;
-                    told.retain(|change| self.filter.takes(change));
-                    if !told.is_empty() {
-                        return Ok(Watched::Changes(told));
+                    changes.retain(|change| self.filter.takes(change));
+                    if !changes.is_empty() {
+                        return Ok(Watched::Changes(changes));
                     }
                     // One who looks for a needle must not keep others from the thread.
                     runtime::yield_now().await;
@@ -130,12 +126,12 @@ impl Watch {
         tokio::select! {
             biased;
             changed = self.news.changed() => changed.map_err(|_| Failure::ShuttingDown),
-            () = self.node.cut_off() => Err(Failure::NoLeader),
+            () = self.node.inner.replica.cut_off() => Err(Failure::NoLeader),
         }
     }
 
     async fn step(&self) -> Result<Next, Failure> {
-        let newest = self.node.inner.shared.table.read().revision();
+        let newest = self.node.table().revision();
         if newest <= self.at {
             return Ok(Next::Changes(Vec::new()));
         }

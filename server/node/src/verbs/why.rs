@@ -25,16 +25,13 @@ pub struct WhyStatus {
 
 impl Node {
     /// Where somebody stands with a resource, and what is in its way.
-    ///
-    /// # Errors
-    /// [`Failure::NoLeader`] if the answer could not be confirmed.
     pub async fn why(
         &self,
         resource: ResourceName,
         whom: Whom,
     ) -> Result<AtRevision<WhyStatus>, Failure> {
-        self.fresh(false).await?;
-        let table = self.inner.shared.table.read();
+        self.confirm_read(false).await?;
+        let table = self.table();
         let standing = table.standing(&resource, &whom);
         let revision = table.revision();
         drop(table);

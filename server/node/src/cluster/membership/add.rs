@@ -1,35 +1,27 @@
 //! A node becomes a learner: it gets the log, and has no vote.
 
-use super::{MEMBERS_MAX, MembershipError};
+use super::{MEMBERS_MAX, MembershipError, Reconfigurer};
 use crate::cluster::peers::{Line, LineError, member_of};
 use crate::codec::{About, Standing, Unwelcome};
-use crate::node::Node;
 use crate::runtime;
 use leasehold_core::command::{Action, ClusterChange, Stage};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A node that is to be added has so long to say who it is.
-const MET_WITHIN: Duration = Duration::from_secs(3);
+const GREETED_WITHIN: Duration = Duration::from_secs(3);
 
 /// Deeds of operators that are read at once.
 const AUDIT_PAGE: usize = 1_000;
 
-impl Node {
-    /// Makes the node at `peer_addr` a learner. It has to be there, empty, and of that id; one
-    /// that is a learner or voter already stays what it is.
-    ///
-    /// # Errors
-    /// [`MembershipError`] says what stands in the way. Nothing has changed then, save with
-    /// [`MembershipError::OutcomeUnknown`].
-    pub async fn add_learner(&self, id: u64, peer_addr: &str) -> Result<(), MembershipError> {
-        let (node, address) = (self.clone(), peer_addr.to_owned());
-        let adding = async move { node.add(id, address).await };
-        self.change(format!("adding node {id}"), adding).await
-    }
-
-    async fn add(self, id: u64, address: String) -> Result<(), MembershipError> {
+impl Reconfigurer {
+    pub(crate) async fn add(
+        self: Arc<Self>,
+        id: u64,
+        address: String,
+    ) -> Result<(), MembershipError> {
         let base = self.base()?;
-        let (about, standing) = self.met(id, &address).await?;
+        let (about, standing) = self.greet(id, &address).await?;
         if let Some(known) = base.nodes.get(&id) {
             let same = known.incarnation == about.incarnation;
             let address = known.peer.clone();
@@ -60,37 +52,37 @@ impl Node {
     /// Whether the record of what operators did has a removal of that id, for as far as it goes
     /// back. One that was refused is none.
     pub(super) async fn was_removed(&self, id: u64) -> Result<bool, MembershipError> {
+        self.replica.check_open().map_err(|_| self.not_leading())?;
+        self.confirmer.confirm().await.map_err(|_| self.not_leading())?;
         let (mut before, mut refused) = (None, 0);
         loop {
-            let page = self.audit(before, AUDIT_PAGE).await;
-            let page = page.map_err(|_| MembershipError::NotLeading { leader: self.leader() })?;
-            for deed in &page.value.items {
-                match deed.record.order.action {
-                    Action::ChangeCluster { change: ClusterChange::Remove { node }, stage }
-                        if node == id =>
-                    {
-                        match stage {
-                            Stage::Refused => refused += 1,
-                            Stage::Begun if refused > 0 => refused -= 1,
-                            Stage::Begun | Stage::Done => return Ok(true),
-                        }
+            let history = self.history.clone();
+            let page = runtime::blocking(move || history.audit(before, AUDIT_PAGE)).await;
+            let page = page.and_then(Result::ok).ok_or_else(|| self.not_leading())?;
+            for audited in &page {
+                if let Action::ChangeCluster { change, stage } = audited.record.order.action
+                    && change == (ClusterChange::Remove { node: id })
+                {
+                    match stage {
+                        Stage::Refused => refused += 1,
+                        Stage::Begun if refused > 0 => refused -= 1,
+                        Stage::Begun | Stage::Done => return Ok(true),
                     }
-                    _ => {}
                 }
             }
-            before = match (page.value.next, page.value.items.last()) {
-                (Some(_), Some(last)) => Some(last.revision),
-                _ => return Ok(false),
-            };
+            let Some(last) = page.get(AUDIT_PAGE - 1) else { return Ok(false) };
+            before = Some(last.revision);
         }
     }
 
-    async fn met(&self, id: u64, address: &str) -> Result<(About, Standing), MembershipError> {
-        let us = self.inner.identity.clone();
+    async fn greet(&self, id: u64, address: &str) -> Result<(About, Standing), MembershipError> {
+        let us = self.replica.identity.clone();
         let mut line = Line::unmet(us, id, address.to_owned());
-        let met = runtime::timeout_at(runtime::now() + MET_WITHIN, line.greet()).await;
-        let silent = || LineError::Silent { address: address.to_owned(), within: MET_WITHIN };
-        met.unwrap_or_else(|| Err(silent())).map_err(|cause| not_met(id, address, &cause))
+        let greeting = runtime::timeout_at(runtime::now() + GREETED_WITHIN, line.greet()).await;
+        let silent = || LineError::Silent { address: address.to_owned(), within: GREETED_WITHIN };
+        greeting
+            .unwrap_or_else(|| Err(silent()))
+            .map_err(|cause| greeting_error(id, address, &cause))
     }
 
     /// Where it says that peers reach it, the same node has to answer.
@@ -99,7 +91,7 @@ impl Node {
             let advertised = about.peer.clone();
             MembershipError::Advertises { id, advertised, cause }
         };
-        match self.met(id, &about.peer).await {
+        match self.greet(id, &about.peer).await {
             Ok((other, _)) if other.incarnation == about.incarnation => Ok(()),
             Ok(_) => Err(advertises("another node does".to_owned())),
             Err(cause) => Err(advertises(cause.to_string())),
@@ -107,7 +99,7 @@ impl Node {
     }
 }
 
-fn not_met(id: u64, address: &str, cause: &LineError) -> MembershipError {
+fn greeting_error(id: u64, address: &str, cause: &LineError) -> MembershipError {
     let address = address.to_owned();
     match cause {
         LineError::Unwelcome { why: Unwelcome::OtherNode(found), .. } => {

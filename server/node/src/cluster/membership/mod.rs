@@ -23,17 +23,21 @@ mod remove;
 mod upkeep;
 
 pub use refusal::MembershipError;
-pub(crate) use upkeep::{Upkeep, stranger};
+pub(crate) use upkeep::{OwnMembership, Upkeep, stranger};
 
-use crate::node::{ANSWER_WITHIN, Node};
+use crate::answer::ANSWER_WITHIN;
+use crate::cluster::replica::Replica;
+use crate::cluster::status::Survey;
+use crate::leader::batcher::Batcher;
+use crate::leader::confirm::Confirmer;
 use crate::runtime;
+use crate::storage::history::History;
 use crate::types::{Member, Membership, Payload, StoredMembership, TypeConfig};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardReason, RaftError};
 use openraft::raft::Precondition;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -44,29 +48,23 @@ pub(crate) const MEMBERS_MAX: usize = 31;
 const TRIES: u32 = 200;
 const AGAIN: Duration = Duration::from_millis(10);
 
-/// The change that is on its way, in words.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct OnItsWay {
-    change: Arc<Mutex<Option<String>>>,
+/// Changes the membership, one change at a time.
+pub(crate) struct Reconfigurer {
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) survey: Arc<Survey>,
+    pub(crate) batcher: Arc<Batcher>,
+    pub(crate) confirmer: Confirmer,
+    pub(crate) history: History,
+    /// Describes the change in progress.
+    pub(crate) current: Mutex<Option<String>>,
 }
 
-impl OnItsWay {
-    fn begin(&self, change: String) -> Result<Turn, MembershipError> {
-        let mut current = self.change.lock();
-        if let Some(change) = &*current {
-            return Err(MembershipError::InProgress { change: change.clone() });
-        }
-        *current = Some(change);
-        Ok(Turn(self.clone()))
-    }
-}
+/// Held by the change in progress.
+struct ChangeGuard(Arc<Reconfigurer>);
 
-/// Held by the one change that is on its way.
-struct Turn(OnItsWay);
-
-impl Drop for Turn {
+impl Drop for ChangeGuard {
     fn drop(&mut self) {
-        *self.0.change.lock() = None;
+        *self.0.current.lock() = None;
     }
 }
 
@@ -83,49 +81,51 @@ impl Base {
     }
 }
 
-impl Node {
-    /// Whether a node counts for the quorum, as far as this one knows.
-    #[must_use]
-    pub fn is_voter(&self, id: u64) -> bool {
-        self.inner.raft.voter_ids().any(|voter| voter == id)
+impl Reconfigurer {
+    fn begin(self: &Arc<Self>, change: String) -> Result<ChangeGuard, MembershipError> {
+        let mut current = self.current.lock();
+        if let Some(change) = &*current {
+            return Err(MembershipError::InProgress { change: change.clone() });
+        }
+        *current = Some(change);
+        Ok(ChangeGuard(self.clone()))
     }
 
-    /// Other members that did not answer when they were last asked how they are.
-    #[must_use]
-    pub fn members_unreachable(&self) -> u64 {
-        self.inner.metrics.members_unreachable()
+    fn not_leading(&self) -> MembershipError {
+        MembershipError::NotLeading { leader: self.replica.leader() }
     }
 
     /// Runs a change to its end, whether or not somebody still waits for it: it is in the log by
     /// then, and the next one has to know.
-    async fn change<F>(&self, what: String, run: F) -> Result<(), MembershipError>
-    where
-        F: Future<Output = Result<(), MembershipError>> + Send + 'static,
-    {
-        if self.check_leading().is_err() {
-            return Err(MembershipError::NotLeading { leader: self.leader() });
+    pub(crate) async fn change(
+        self: &Arc<Self>,
+        what: String,
+        run: impl Future<Output = Result<(), MembershipError>> + Send + 'static,
+    ) -> Result<(), MembershipError> {
+        if self.replica.check_leading().is_err() {
+            return Err(self.not_leading());
         }
-        if self.inner.identity.member().peer.is_empty() {
+        if self.replica.identity.member().peer.is_empty() {
             return Err(MembershipError::Alone);
         }
-        let turn = self.inner.changes.begin(what.clone())?;
-        let (tell, told) = oneshot::channel();
+        let guard = self.begin(what.clone())?;
+        let (sender, receiver) = oneshot::channel();
         runtime::spawn(async move {
             let result = run.await;
-            drop(turn);
+            drop(guard);
             match &result {
                 Ok(()) => tracing::info!(change = what, "members changed"),
                 Err(why) => tracing::warn!(change = what, %why, "members not changed"),
             }
-            let _ = tell.send(result);
+            let _ = sender.send(result);
         });
-        let told = runtime::timeout_at(runtime::now() + ANSWER_WITHIN, told).await;
-        told.and_then(Result::ok).unwrap_or(Err(MembershipError::OutcomeUnknown))
+        let result = runtime::timeout_at(runtime::now() + ANSWER_WITHIN, receiver).await;
+        result.and_then(Result::ok).unwrap_or(Err(MembershipError::OutcomeUnknown))
     }
 
     /// The members now, if their last change is committed.
     fn base(&self) -> Result<Base, MembershipError> {
-        let metrics = self.inner.raft.server_metrics().borrow_watched().clone();
+        let metrics = self.replica.raft.server_metrics().borrow_watched().clone();
         let stored = metrics.membership_config;
         if stored.log_id() != metrics.committed_membership_config.log_id() {
             let change = "an earlier change that is not committed yet".to_owned();
@@ -148,22 +148,22 @@ impl Node {
         let last_membership_log_id = *base.stored.log_id();
         for _ in 0..TRIES {
             let unchanged = Precondition::LastMembershipLogId { last_membership_log_id };
-            let raft = &self.inner.raft;
+            let raft = &self.replica.raft;
             match raft.append_membership(next.clone(), Payload::Blank, [unchanged]).await {
                 Ok(_) => return Ok(()),
-                Err(error) if is_passing(&error) => runtime::sleep(AGAIN).await,
+                Err(error) if is_transient(&error) => runtime::sleep(AGAIN).await,
                 Err(error) => return Err(error.into()),
             }
         }
-        Err(MembershipError::NotLeading { leader: self.leader() })
+        Err(self.not_leading())
     }
 
     /// Whether a quorum of `voters` is there: if not, a change to them could not be undone, since
     /// nothing would be decided any more. Answers those that are not.
     async fn check_quorum(&self, voters: &BTreeSet<u64>) -> Result<Vec<u64>, MembershipError> {
-        let round = self.inner.survey.round().await;
-        let own = self.inner.id;
-        let answers = |id: &u64| *id == own || round.get(id).is_some_and(|one| one.told.is_ok());
+        let round = self.survey.round().await;
+        let own = self.replica.id;
+        let answers = |id: &u64| *id == own || round.get(id).is_some_and(|one| one.reply.is_ok());
         let silent: Vec<u64> = voters.iter().copied().filter(|id| !answers(id)).collect();
         let needed = voters.len() / 2 + 1;
         if voters.len() - silent.len() < needed {
@@ -175,7 +175,7 @@ impl Node {
 
 /// It is not refused for good: the lease runs out when a quorum was slow, and a new leader has to
 /// commit an entry of its own first.
-fn is_passing(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> bool {
+fn is_transient(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> bool {
     use openraft::errors::ChangeMembershipError::UncommittedLeaderLog;
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {

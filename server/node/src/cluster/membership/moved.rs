@@ -3,21 +3,21 @@
 use crate::types::Member;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Members that are elsewhere than `entered` says, by what they `told`. An address that another
+/// Members that are elsewhere than `stored` says, by what they `advertised`. An address that another
 /// member has, and has not left in the same step, is entered for nobody: two that changed places
 /// are entered together.
 pub(super) fn moved(
-    entered: &BTreeMap<u64, Member>,
-    mut told: BTreeMap<u64, Member>,
+    stored: &BTreeMap<u64, Member>,
+    mut advertised: BTreeMap<u64, Member>,
 ) -> BTreeMap<u64, Member> {
-    told.retain(|id, now| entered.get(id).is_some_and(|known| is_news(known, now)));
+    advertised.retain(|id, now| stored.get(id).is_some_and(|known| is_news(known, now)));
     loop {
         // With each that is left out, its old address is taken again.
-        let taken = taken_twice(entered, &told);
+        let taken = taken_twice(stored, &advertised);
         if taken.is_empty() {
-            return told;
+            return advertised;
         }
-        told.retain(|id, _| !taken.contains(id));
+        advertised.retain(|id, _| !taken.contains(id));
     }
 }
 
@@ -28,9 +28,9 @@ fn is_news(known: &Member, now: &Member) -> bool {
 }
 
 /// Those who would move to where another member is then.
-fn taken_twice(entered: &BTreeMap<u64, Member>, moved: &BTreeMap<u64, Member>) -> BTreeSet<u64> {
-    let then = || entered.iter().map(|(id, known)| (*id, moved.get(id).unwrap_or(known)));
-    let moves = |(id, now): &(&u64, &Member)| entered.get(*id).is_some_and(|k| k.peer != now.peer);
+fn taken_twice(stored: &BTreeMap<u64, Member>, moved: &BTreeMap<u64, Member>) -> BTreeSet<u64> {
+    let then = || stored.iter().map(|(id, known)| (*id, moved.get(id).unwrap_or(known)));
+    let moves = |(id, now): &(&u64, &Member)| stored.get(*id).is_some_and(|k| k.peer != now.peer);
     let taken = |id: u64, at: &str| then().any(|(other, one)| other != id && one.peer == at);
     let moving = moved.iter().filter(moves);
     moving.filter(|(id, now)| taken(**id, &now.peer)).map(|(id, _)| *id).collect()
@@ -54,31 +54,31 @@ mod tests {
 
     #[test]
     fn those_that_changed_places_are_entered_together() {
-        let entered = at(&[(1, "a"), (2, "b"), (3, "c")]);
-        let told = at(&[(1, "b"), (2, "a"), (3, "c")]);
-        assert_eq!(ids(&moved(&entered, told)), [1, 2]);
-        let told = at(&[(1, "b"), (2, "c"), (3, "a")]);
-        assert_eq!(ids(&moved(&entered, told)), [1, 2, 3]);
-        let told = at(&[(1, "x"), (2, "y"), (3, "z")]);
-        assert_eq!(ids(&moved(&entered, told)), [1, 2, 3]);
+        let stored = at(&[(1, "a"), (2, "b"), (3, "c")]);
+        let advertised = at(&[(1, "b"), (2, "a"), (3, "c")]);
+        assert_eq!(ids(&moved(&stored, advertised)), [1, 2]);
+        let advertised = at(&[(1, "b"), (2, "c"), (3, "a")]);
+        assert_eq!(ids(&moved(&stored, advertised)), [1, 2, 3]);
+        let advertised = at(&[(1, "x"), (2, "y"), (3, "z")]);
+        assert_eq!(ids(&moved(&stored, advertised)), [1, 2, 3]);
     }
 
     #[test]
     fn a_place_that_its_owner_has_not_left_is_entered_for_nobody_else() {
-        let entered = at(&[(1, "a"), (2, "b"), (3, "c")]);
-        assert_eq!(ids(&moved(&entered, at(&[(1, "b"), (3, "z")]))), [3]);
+        let stored = at(&[(1, "a"), (2, "b"), (3, "c")]);
+        assert_eq!(ids(&moved(&stored, at(&[(1, "b"), (3, "z")]))), [3]);
         // The second waits for the third, and the first for the second.
-        assert_eq!(ids(&moved(&entered, at(&[(1, "b"), (2, "c")]))), [0; 0]);
-        assert_eq!(ids(&moved(&entered, at(&[(1, "x"), (2, "x")]))), [0; 0]);
+        assert_eq!(ids(&moved(&stored, at(&[(1, "b"), (2, "c")]))), [0; 0]);
+        assert_eq!(ids(&moved(&stored, at(&[(1, "x"), (2, "x")]))), [0; 0]);
     }
 
     #[test]
     fn only_what_is_new_is_entered_and_only_of_the_same_life() {
-        let entered = at(&[(1, "a"), (2, "b")]);
-        assert_eq!(ids(&moved(&entered, at(&[(1, "a"), (2, ""), (4, "x")]))), [0; 0]);
-        let mut told = at(&[(1, "x"), (2, "b")]);
-        told.entry(1).and_modify(|member| member.incarnation += 1);
-        told.entry(2).and_modify(|member| member.http = "elsewhere".to_owned());
-        assert_eq!(ids(&moved(&entered, told)), [2], "clients find it elsewhere");
+        let stored = at(&[(1, "a"), (2, "b")]);
+        assert_eq!(ids(&moved(&stored, at(&[(1, "a"), (2, ""), (4, "x")]))), [0; 0]);
+        let mut advertised = at(&[(1, "x"), (2, "b")]);
+        advertised.entry(1).and_modify(|member| member.incarnation += 1);
+        advertised.entry(2).and_modify(|member| member.http = "elsewhere".to_owned());
+        assert_eq!(ids(&moved(&stored, advertised)), [2], "clients find it elsewhere");
     }
 }

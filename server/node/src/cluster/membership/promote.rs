@@ -1,29 +1,18 @@
 //! A learner becomes a voter.
 
-use super::MembershipError;
+use super::{MembershipError, Reconfigurer};
 use crate::leader::propose::Class;
-use crate::node::Node;
 use leasehold_core::Command;
 use openraft::async_runtime::WatchReceiver as _;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// A learner may lack so many entries and count as caught up: under load there are always some on
 /// their way, and these come in less than an election.
 const BEHIND_MAX: u64 = 500;
 
-impl Node {
-    /// Gives a learner a vote. A voter stays one.
-    ///
-    /// # Errors
-    /// [`MembershipError::Behind`] while it has not caught up; the others say what else stands in
-    /// the way. Nothing has changed then, save with [`MembershipError::OutcomeUnknown`].
-    pub async fn promote(&self, id: u64) -> Result<(), MembershipError> {
-        let node = self.clone();
-        let promoting = async move { node.promote_learner(id).await };
-        self.change(format!("promoting node {id}"), promoting).await
-    }
-
-    async fn promote_learner(self, id: u64) -> Result<(), MembershipError> {
+impl Reconfigurer {
+    pub(crate) async fn promote(self: Arc<Self>, id: u64) -> Result<(), MembershipError> {
         let base = self.base()?;
         if !base.nodes.contains_key(&id) && self.was_removed(id).await? {
             return Err(MembershipError::Removed { id });
@@ -43,7 +32,7 @@ impl Node {
     }
 
     fn check_caught_up(&self, id: u64) -> Result<(), MembershipError> {
-        let metrics = self.inner.raft.metrics().borrow_watched().clone();
+        let metrics = self.replica.raft.metrics().borrow_watched().clone();
         let followed = metrics.replication.and_then(|followed| followed.get(&id).copied());
         let Some(Some(matched)) = followed else {
             return Err(MembershipError::NotHeardOf { id });
@@ -57,11 +46,12 @@ impl Node {
 
     /// Before there are two voters, the limits suit a cluster.
     async fn raise_ttl_min(&self, voters: &BTreeSet<u64>) -> Result<(), MembershipError> {
-        let raised = self.inner.timing.raised(&self.limits()).filter(|_| voters.len() > 1);
+        let limits = self.replica.shared.table.read().limits().clone();
+        let raised = self.replica.timing.raised(&limits).filter(|_| voters.len() > 1);
         let Some(raised) = raised else { return Ok(()) };
         let least = raised.ttl_min_ms;
         let command = Command::SetLimits(Box::new(raised));
-        match self.ask(Class::End, command, None).await {
+        match self.batcher.commit(Class::End, command, None).await {
             Ok(_) => {
                 tracing::info!(ttl_min_ms = least, "the shortest TTL is now that of a cluster");
                 Ok(())

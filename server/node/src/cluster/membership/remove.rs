@@ -1,25 +1,10 @@
 //! A node stops being a member.
 
-use super::MembershipError;
-use crate::node::Node;
+use super::{MembershipError, Reconfigurer};
+use std::sync::Arc;
 
-impl Node {
-    /// Removes a learner or a voter, reachable or not; the leader as well, which then hands over.
-    /// The node says so and stops, once it hears of it.
-    ///
-    /// There is no way to insist where a quorum would be out of reach: the removal could not be
-    /// committed, and nothing after it.
-    ///
-    /// # Errors
-    /// [`MembershipError`] says what stands in the way. Nothing has changed then, save with
-    /// [`MembershipError::OutcomeUnknown`].
-    pub async fn remove(&self, id: u64) -> Result<(), MembershipError> {
-        let node = self.clone();
-        let removing = async move { node.remove_member(id).await };
-        self.change(format!("removing node {id}"), removing).await
-    }
-
-    async fn remove_member(self, id: u64) -> Result<(), MembershipError> {
+impl Reconfigurer {
+    pub(crate) async fn remove(self: Arc<Self>, id: u64) -> Result<(), MembershipError> {
         let base = self.base()?;
         base.member(id)?;
         let mut voters = base.voters.clone();

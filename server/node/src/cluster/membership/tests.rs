@@ -109,7 +109,12 @@ async fn what_must_not_be_a_member_is_refused_and_told_why() {
     let refused = cluster.nodes[&other].remove(leader).await.expect_err("it does not lead");
     assert_eq!(refused, MembershipError::NotLeading { leader: Some(leader) });
 
-    let turn = node.inner.changes.begin("promoting node 9".to_owned()).expect("none is on its way");
+    let turn = node
+        .inner
+        .cluster
+        .reconfigurer
+        .begin("promoting node 9".to_owned())
+        .expect("none is on its way");
     let refused = node.add_learner(4, &at).await.expect_err("one at a time");
     assert_eq!(refused, MembershipError::InProgress { change: "promoting node 9".to_owned() });
     drop(turn);
@@ -136,9 +141,9 @@ async fn a_removed_follower_hears_of_it_and_the_rest_goes_on() {
     let leader = cluster.leader().await;
     let gone = *cluster.nodes.keys().find(|id| **id != leader).expect("three nodes");
     cluster.nodes[&leader].remove(gone).await.expect("two are left");
-    let told = runtime::timeout_at(runtime::now() + PATIENCE, cluster.nodes[&gone].removed());
-    let told = told.await.expect("it hears of it");
-    assert_eq!(told.id, gone);
+    let result = runtime::timeout_at(runtime::now() + PATIENCE, cluster.nodes[&gone].removed());
+    let result = result.await.expect("it hears of it");
+    assert_eq!(result.id, gone);
     let removed = cluster.nodes.remove(&gone).expect("it is one of them");
     removed.shutdown().await;
     drop(removed);
@@ -146,11 +151,11 @@ async fn a_removed_follower_hears_of_it_and_the_rest_goes_on() {
     // It is told again whenever it comes back, and has no voice.
     let config = cluster.config(gone);
     let again = open(&config).await;
-    let told = tokio::select! {
-        told = again.removed() => told,
+    let result = tokio::select! {
+        result = again.removed() => result,
         placed = again.take_part(&config) => panic!("it has no place: {placed:?}"),
     };
-    assert_eq!(told.id, gone);
+    assert_eq!(result.id, gone);
     assert!(again.waits_for().is_some_and(|what| what.contains("was removed")));
     let refused = cluster.nodes[&leader].add_learner(gone, &cluster.founders[&gone]).await;
     assert!(matches!(refused, Err(MembershipError::NotEmpty { .. })), "{refused:?}");
@@ -166,8 +171,8 @@ async fn a_removed_leader_sees_to_it_that_another_one_is_there() {
     let leader = cluster.leader().await;
     let held = token(&cluster.nodes[&leader], "r/1").await;
     cluster.nodes[&leader].remove(leader).await.expect("two are left");
-    let told = runtime::timeout_at(runtime::now() + PATIENCE, cluster.nodes[&leader].removed());
-    assert_eq!(told.await.expect("it hears of it").id, leader);
+    let result = runtime::timeout_at(runtime::now() + PATIENCE, cluster.nodes[&leader].removed());
+    assert_eq!(result.await.expect("it hears of it").id, leader);
     let old = cluster.nodes.remove(&leader).expect("it is one of them");
     let next = cluster.leader().await;
     assert!(token(&cluster.nodes[&next], "r/2").await > held);
@@ -198,8 +203,8 @@ async fn a_dead_node_is_replaced_and_no_live_one_given_up_for_it() {
     assert_eq!(voters.len(), 3);
     assert!(voters.contains(&new) && !voters.contains(&dead), "{voters:?}");
     until("what the dead one said of itself is forgotten", || async {
-        let told = node.inner.identity.told();
-        told.contains_key(&new) && !told.contains_key(&dead)
+        let result = node.inner.replica.identity.told();
+        result.contains_key(&new) && !result.contains_key(&dead)
     })
     .await;
     cluster.shutdown().await;
@@ -273,7 +278,7 @@ async fn a_node_whose_adding_was_never_decided_waits_and_was_not_removed() {
         cluster.stop(*id).await;
     }
     let gone = cluster.nodes.remove(&leader).expect("it is one of them");
-    let adding = gone.inner_raft().add_learner(4, new.inner.identity.member(), false);
+    let adding = gone.inner_raft().add_learner(4, new.inner.replica.identity.member(), false);
     let hears = until("it is told of itself", || async {
         let raft = new.inner_raft().server_metrics();
         raft.borrow_watched().membership_config.get_node(&4).is_some()
@@ -297,10 +302,14 @@ async fn a_node_whose_adding_was_never_decided_waits_and_was_not_removed() {
         removed = new.removed() => panic!("it never was a member: {removed}"),
         () = waits => {}
     }
-    let round = new.inner.survey.round().await;
-    let mut told = round.values().filter_map(|one| one.told.as_ref().ok());
-    assert!(told.clone().any(|(report, _)| !report.members.lives.contains_key(&4)), "{round:?}");
-    assert!(!told.any(|(report, _)| new.own().is_removed_by(report)), "{round:?}");
+    let round = new.inner.cluster.survey.round().await;
+    let mut result = round.values().filter_map(|one| one.reply.as_ref().ok());
+    assert!(result.clone().any(|(report, _)| !report.members.lives.contains_key(&4)), "{round:?}");
+    assert!(
+        !result
+            .any(|(report, _)| super::OwnMembership::of(&new.inner.replica).is_removed_by(report)),
+        "{round:?}"
+    );
     new.shutdown().await;
     cluster.shutdown().await;
 }

@@ -5,12 +5,14 @@
 //! member, and is missing there by an entry newer than its own, has been removed. One that never was
 //! a member waits: whoever took it in was lost before anybody else had agreed.
 
+use super::Reconfigurer;
 use super::moved::moved;
 use crate::cluster::membership_state::Removed;
-use crate::cluster::status::Answered;
+use crate::cluster::replica::Replica;
+use crate::cluster::status::Surveyed;
 use crate::codec::Report;
 use crate::config::Timing;
-use crate::node::Node;
+use crate::metrics::Metrics;
 use crate::runtime;
 use crate::status::{Members, RaftState};
 use crate::storage::reserve::Reserve;
@@ -18,6 +20,7 @@ use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::Precondition;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How often members ask each other how they are.
@@ -31,7 +34,10 @@ const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 /// The task, and what it remembers.
 pub(crate) struct Upkeep {
-    node: Node,
+    replica: Arc<Replica>,
+    reconfigurer: Arc<Reconfigurer>,
+    reserve: Reserve,
+    metrics: Metrics,
     was_member: bool,
     /// The other members when they were last asked.
     asked: Vec<u64>,
@@ -46,9 +52,12 @@ pub(crate) struct Upkeep {
 }
 
 impl Upkeep {
-    pub(crate) fn new(node: Node) -> Self {
+    pub(crate) fn new(reconfigurer: Arc<Reconfigurer>, reserve: Reserve, metrics: Metrics) -> Self {
         Self {
-            node,
+            replica: reconfigurer.replica.clone(),
+            reconfigurer,
+            reserve,
+            metrics,
             was_member: false,
             asked: Vec::new(),
             is_stranger: false,
@@ -60,12 +69,12 @@ impl Upkeep {
 
     /// Runs until the node stops.
     pub(crate) async fn run(mut self) {
-        let mut raft = self.node.inner.raft.server_metrics();
+        let mut raft = self.replica.raft.server_metrics();
         let mut ask_at = runtime::now();
-        while !self.node.inner.hub.is_stopped() {
-            self.look();
+        while !self.replica.stopped.is_set() {
+            self.check_log();
             if runtime::now() >= ask_at {
-                ask_at = runtime::now() + self.ask().await;
+                ask_at = runtime::now() + self.survey().await;
             }
             tokio::select! {
                 changed = raft.changed() => if changed.is_err() { return },
@@ -75,53 +84,52 @@ impl Upkeep {
     }
 
     /// What this node's own log says.
-    fn look(&mut self) {
-        let inner = &self.node.inner;
-        let server = inner.raft.server_metrics().borrow_watched().clone();
+    fn check_log(&mut self) {
+        let server = self.replica.raft.server_metrics().borrow_watched().clone();
         let voters = server.membership_config.voter_ids().count();
         let members = server.membership_config.nodes().count();
-        inner.metrics.members(voters, members - voters, server.state.into());
+        self.metrics.set_members(voters, members - voters, server.state.into());
         // Whether or not somebody probes.
-        self.node.note_leader();
-        let is_member = self.node.note_membership();
+        self.replica.note_leader();
+        let is_member = self.replica.note_membership();
         // A leader that is removed first sees to it that another one is there.
-        if self.was_member && !is_member && !inner.raft.is_leader() {
-            self.removed(None);
+        if self.was_member && !is_member && !self.replica.raft.is_leader() {
+            self.mark_removed(None);
         }
         self.was_member |= is_member;
     }
 
     /// What the others say, and after how long they are to be asked again.
-    async fn ask(&mut self) -> Duration {
-        let round = self.node.inner.survey.round().await;
-        let own = self.node.own();
+    async fn survey(&mut self) -> Duration {
+        let round = self.reconfigurer.survey.round().await;
+        let own = OwnMembership::of(&self.replica);
         for (id, answered) in round.iter() {
-            if let Ok((report, _)) = &answered.told {
+            if let Ok((report, _)) = &answered.reply {
                 if own.is_removed_by(report) {
-                    self.removed(Some(*id));
+                    self.mark_removed(Some(*id));
                 }
                 self.compare_timing(*id, report);
             }
         }
         let again = self.compare_space(&round);
-        self.tell_stranger(&round);
+        self.log_stranger(&round);
         self.count(&round);
-        if self.node.is_leading() {
+        if self.replica.is_leading() {
             self.update_addresses().await;
         }
         again
     }
 
     /// A write that a quorum has no space for stops those who take it for good.
-    fn compare_space(&mut self, round: &BTreeMap<u64, Answered>) -> Duration {
-        let voters: BTreeMap<u64, &Answered> =
+    fn compare_space(&mut self, round: &BTreeMap<u64, Surveyed>) -> Duration {
+        let voters: BTreeMap<u64, &Surveyed> =
             round.iter().filter(|(_, one)| one.voter).map(|(id, one)| (*id, one)).collect();
         for known in [&mut self.short, &mut self.near] {
             known.retain(|id| voters.contains_key(id));
         }
         let mut with_space = 0;
         for (id, one) in &voters {
-            let Ok((report, _)) = &one.told else { continue };
+            let Ok((report, _)) = &one.reply else { continue };
             let status = &report.status;
             note(&mut self.short, *id, status.storage_full);
             note(
@@ -131,28 +139,27 @@ impl Upkeep {
             );
             with_space += usize::from(!status.storage_full);
         }
-        let inner = &self.node.inner;
-        let is_voter = inner.raft.voter_ids().any(|id| id == inner.id);
-        let is_short = inner.reserve.is_needed();
+        let is_voter = self.replica.is_voter(self.replica.id);
+        let is_short = self.reserve.is_needed();
         with_space += usize::from(is_voter && !is_short);
         let short = self.short.len() + usize::from(is_voter && is_short);
-        inner.reserve.compare(with_space, short, inner.raft.voter_ids().count());
+        self.reserve.compare(with_space, short, self.replica.raft.voter_ids().count());
         if self.near.is_empty() { ASK_AGAIN } else { ASK_SOON }
     }
 
-    fn count(&mut self, round: &BTreeMap<u64, Answered>) {
-        let metrics = &self.node.inner.metrics;
+    fn count(&mut self, round: &BTreeMap<u64, Surveyed>) {
+        let metrics = &self.metrics;
         let answers: Vec<(u64, bool)> =
-            round.iter().map(|(id, answered)| (*id, answered.told.is_ok())).collect();
-        metrics.answered(&answers);
+            round.iter().map(|(id, answered)| (*id, answered.reply.is_ok())).collect();
+        metrics.set_reachable(&answers);
         let gone = self.asked.iter().filter(|id| !round.contains_key(id));
         gone.for_each(|id| metrics.forget_member(*id));
         self.asked = round.keys().copied().collect();
     }
 
     /// Says it once when whoever leads does not know this node.
-    fn tell_stranger(&mut self, round: &BTreeMap<u64, Answered>) {
-        let to = self.node.stranger_to(round);
+    fn log_stranger(&mut self, round: &BTreeMap<u64, Surveyed>) {
+        let to = OwnMembership::of(&self.replica).stranger_to(round);
         if let Some(id) = to.filter(|_| !self.is_stranger) {
             tracing::warn!("waiting for {}", stranger(id));
         }
@@ -161,7 +168,7 @@ impl Upkeep {
 
     /// Elections go wrong where one node is patient for less long than another is silent.
     fn compare_timing(&mut self, id: u64, report: &Report) {
-        let own = self.node.inner.timing;
+        let own = self.replica.timing;
         let Some(theirs) = report.status.timing.filter(|theirs| *theirs != own) else {
             self.other_timing.remove(&id);
             return;
@@ -176,29 +183,29 @@ impl Upkeep {
         }
     }
 
-    fn removed(&self, by: Option<u64>) {
-        let removed = Removed { id: self.node.inner.id, by };
-        if !self.node.inner.place.is_removed() {
+    fn mark_removed(&self, by: Option<u64>) {
+        let removed = Removed { id: self.replica.id, by };
+        if !self.replica.membership.is_removed() {
             tracing::warn!("{removed}");
         }
-        self.node.inner.place.remove(removed);
+        self.replica.membership.remove(removed);
     }
 
     /// Enters where members are now, if that is not where they were.
     async fn update_addresses(&self) {
-        let Ok(base) = self.node.base() else { return };
-        let mut told = self.node.inner.identity.told();
-        told.insert(self.node.inner.id, self.node.inner.identity.member());
-        let moved = moved(&base.nodes, told);
+        let Ok(base) = self.reconfigurer.base() else { return };
+        let mut advertised = self.replica.identity.told();
+        advertised.insert(self.replica.id, self.replica.identity.member());
+        let moved = moved(&base.nodes, advertised);
         if moved.is_empty() {
             return;
         }
         let what = format!("updating the addresses of {:?}", moved.keys().collect::<Vec<_>>());
-        let Ok(_turn) = self.node.inner.changes.begin(what.clone()) else { return };
+        let Ok(_guard) = self.reconfigurer.begin(what.clone()) else { return };
         let last_membership_log_id = *base.stored.log_id();
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id };
         let change = ChangeMembers::SetNodes(moved);
-        let raft = &self.node.inner.raft;
+        let raft = &self.replica.raft;
         let changing = raft.change_membership_if(change, true, [unchanged]);
         match runtime::timeout_at(runtime::now() + CHANGED_WITHIN, changing).await {
             Some(Ok(_)) => tracing::info!(change = what, "members changed"),
@@ -217,37 +224,6 @@ fn note(set: &mut BTreeSet<u64>, id: u64, holds: bool) {
     }
 }
 
-impl Node {
-    /// Whether this node is a member by what is committed. If it is, that is kept for good.
-    pub(crate) fn note_membership(&self) -> bool {
-        let life = self.inner.identity.member().incarnation;
-        let is_member = Members::of(&self.inner.shared.membership()).has(self.inner.id, life);
-        if is_member {
-            self.inner.identity.note_membership();
-        }
-        is_member
-    }
-
-    pub(super) fn own(&self) -> Own {
-        let server = self.inner.raft.server_metrics().borrow_watched().clone();
-        Own {
-            id: self.inner.id,
-            life: self.inner.identity.member().incarnation,
-            was_member: self.inner.identity.was_member(),
-            term: server.vote.leader_id.term,
-            known: Members::of(&server.membership_config),
-        }
-    }
-
-    /// The leader in whose eyes this node is no member, if it never was one.
-    pub(crate) fn stranger_to(&self, round: &BTreeMap<u64, Answered>) -> Option<u64> {
-        let own = self.own();
-        let told = round.iter().filter_map(|(id, one)| Some((id, &one.told.as_ref().ok()?.0)));
-        let mut leaders = told.filter(|(_, report)| own.is_stranger_to(report));
-        leaders.next().map(|(id, _)| *id)
-    }
-}
-
 /// What such a node waits for.
 pub(crate) fn stranger(leader: u64) -> String {
     format!(
@@ -257,9 +233,9 @@ pub(crate) fn stranger(leader: u64) -> String {
 }
 
 /// What a node knows of its own membership.
-pub(super) struct Own {
+pub(crate) struct OwnMembership {
     id: u64,
-    life: u128,
+    incarnation: u128,
     /// It has seen itself among the members, by an entry that was committed.
     was_member: bool,
     /// The newest one that it knows.
@@ -268,7 +244,25 @@ pub(super) struct Own {
     known: Members,
 }
 
-impl Own {
+impl OwnMembership {
+    pub(crate) fn of(replica: &Replica) -> Self {
+        let server = replica.raft.server_metrics().borrow_watched().clone();
+        OwnMembership {
+            id: replica.id,
+            incarnation: replica.identity.member().incarnation,
+            was_member: replica.identity.was_member(),
+            term: server.vote.leader_id.term,
+            known: Members::of(&server.membership_config),
+        }
+    }
+
+    /// The leader in whose eyes this node is no member, if it never was one.
+    pub(crate) fn stranger_to(&self, round: &BTreeMap<u64, Surveyed>) -> Option<u64> {
+        let reports = round.iter().filter_map(|(id, one)| Some((id, &one.reply.as_ref().ok()?.0)));
+        let mut leaders = reports.filter(|(_, report)| self.is_stranger_to(report));
+        leaders.next().map(|(id, _)| *id)
+    }
+
     /// Whether a member knows for certain that this node is none any more.
     ///
     /// A node that is behind may not find itself in its log, and neither may those that follow;
@@ -276,7 +270,7 @@ impl Own {
     /// than one with this node in it. What is not committed is no entry to go by: the one that
     /// added this node may have been lost with its leader.
     pub(super) fn is_removed_by(&self, report: &Report) -> bool {
-        let newer = self.known.has(self.id, self.life) && report.members.at > self.known.at;
+        let newer = self.known.has(self.id, self.incarnation) && report.members.at > self.known.at;
         self.was_member && self.is_missing_in(report) && (newer || self.is_led_by(report))
     }
 
@@ -286,7 +280,7 @@ impl Own {
     }
 
     fn is_missing_in(&self, report: &Report) -> bool {
-        report.members.at.is_some() && !report.members.has(self.id, self.life)
+        report.members.at.is_some() && !report.members.has(self.id, self.incarnation)
     }
 
     fn is_led_by(&self, report: &Report) -> bool {
@@ -299,7 +293,7 @@ mod tests {
     use super::*;
     use crate::codec::samples;
 
-    const LIFE: u128 = 4 << 100;
+    const INCARNATION: u128 = 4 << 100;
 
     fn members(index: u64, ids: &[u64]) -> Members {
         let lives = ids.iter().map(|id| (*id, u128::from(*id) << 100)).collect();
@@ -307,8 +301,8 @@ mod tests {
     }
 
     /// Node 4, with these members in its log.
-    fn own(known: Members) -> Own {
-        Own { id: 4, life: LIFE, was_member: true, term: 9, known }
+    fn own(known: Members) -> OwnMembership {
+        OwnMembership { id: 4, incarnation: INCARNATION, was_member: true, term: 9, known }
     }
 
     fn report(state: RaftState, term: u64, members: Members) -> Report {
@@ -338,8 +332,8 @@ mod tests {
 
     #[test]
     fn a_node_whose_adding_was_never_decided_is_a_stranger_and_was_not_removed() {
-        let added = Own { was_member: false, ..own(members(20, &[1, 2, 3, 4])) };
-        let waits = Own { was_member: false, ..own(members(1, &[1, 2, 3])) };
+        let added = OwnMembership { was_member: false, ..own(members(20, &[1, 2, 3, 4])) };
+        let waits = OwnMembership { was_member: false, ..own(members(1, &[1, 2, 3])) };
         for never in [added, waits] {
             let leads = report(RaftState::Leader, 10, members(30, &[1, 2, 3]));
             assert!(never.is_stranger_to(&leads) && !never.is_removed_by(&leads));
@@ -353,7 +347,7 @@ mod tests {
     #[test]
     fn another_life_of_the_node_is_not_the_node() {
         let mut replaced = members(30, &[1, 2, 3, 4]);
-        replaced.lives.insert(4, LIFE + 1);
+        replaced.lives.insert(4, INCARNATION + 1);
         let own = own(members(20, &[1, 2, 3, 4]));
         assert!(own.is_removed_by(&report(RaftState::Follower, 9, replaced)));
     }

@@ -381,9 +381,10 @@ mod tests {
             }
             frames
         });
-        let mut peer = Peers::new(node.inner.identity.clone(), node.inner.contact.clone())
-            .new_client(2, &there)
-            .await;
+        let mut peer =
+            Peers::new(node.inner.replica.identity.clone(), node.inner.replica.contact.clone())
+                .new_client(2, &there)
+                .await;
         let option = RPCOption::new(Duration::from_secs(60));
         let told = peer.stream_append(stream::iter(appends), option).await.expect("it is there");
         let told: Vec<_> = told.collect().await;
@@ -409,9 +410,10 @@ mod tests {
         let peer = port.local_addr().expect("bound").to_string();
         drop(port);
         let away = Member { peer, ..Member::default() };
-        let mut peer = Peers::new(node.inner.identity.clone(), node.inner.contact.clone())
-            .new_client(2, &away)
-            .await;
+        let mut peer =
+            Peers::new(node.inner.replica.identity.clone(), node.inner.replica.contact.clone())
+                .new_client(2, &away)
+                .await;
         let begun = runtime::now();
         for _ in 0..4 {
             let option = RPCOption::new(Duration::from_millis(1));

@@ -122,7 +122,7 @@ async fn a_crowd_tries_a_silent_leader_once() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let peer = listener.local_addr().expect("bound").to_string();
     let silent = Member { peer, ..Member::default() };
-    let forwarder = Forwarder::new(node.inner.identity.clone());
+    let forwarder = Forwarder::new(node.inner.replica.identity.clone());
     let asked = (0..50).map(|_| forwarder.forward(2, &silent, request("/v1/lock", 0)));
     for told in futures_util::future::join_all(asked).await {
         assert!(matches!(told, Err(Failure::NoLeader)), "{told:?}");
@@ -138,11 +138,11 @@ async fn a_crowd_tries_a_silent_leader_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_takes_no_session_was_sent_nothing() {
     let mut cluster = Cluster::of(1).await;
-    let leader = cluster.nodes[&1].inner.identity.member();
+    let leader = cluster.nodes[&1].inner.replica.identity.member();
     let stranger = open(&cluster.newcomer()).await;
     for node in [&stranger, &cluster.nodes[&1]] {
         // To the one it is a stranger; to the other, which is itself, one that serves nobody yet.
-        let forwarder = Forwarder::new(node.inner.identity.clone());
+        let forwarder = Forwarder::new(node.inner.replica.identity.clone());
         let told = forwarder.forward(1, &leader, request("/v1/lock", 0)).await;
         assert!(matches!(told, Err(Failure::NoLeader)), "{told:?}");
     }

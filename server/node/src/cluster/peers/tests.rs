@@ -139,7 +139,7 @@ impl Cluster {
 
     pub(crate) async fn leader(&self) -> u64 {
         loop {
-            let leading = self.nodes.iter().find(|(_, node)| node.check_leading().is_ok());
+            let leading = self.nodes.iter().find(|(_, node)| node.is_leading());
             if let Some((id, _)) = leading {
                 return *id;
             }

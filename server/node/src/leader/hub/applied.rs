@@ -1,11 +1,11 @@
-//! What an applied entry means for the leader's memory: deadlines start and stop, sleepers wake.
+//! What an applied entry means for the leader's memory: deadlines start and stop, waiters wake.
 //!
 //! Runs on the applying task, under the table's lock and in log order, so that a waiter is in
 //! its place before any later entry can grant to it.
 
-use super::cell::{Acquirer, Answer, Cell, GrantedAt, Phase, ReplyTo};
+use super::cell::{Acquirer, Committed, GrantedAt, Phase, ReplyTo, Resolution};
 use super::due::{Due, PassOn};
-use super::{Hub, Memory, OnItsWay, Sleeper};
+use super::{Hub, InFlight, Memory};
 use crate::runtime;
 use crate::storage::state::Sink;
 use crate::types::Batch;
@@ -15,7 +15,6 @@ use leasehold_core::{Applied, Command, LockTable, TicketId, Token};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::oneshot;
 
 impl Sink for Hub {
     fn applied(&self, index: u64, term: u64, batch: &Batch, applied: Applied, table: &LockTable) {
@@ -31,7 +30,7 @@ impl Sink for Hub {
         }
         let before = memory.due.next();
         let (handed, replies) = match own {
-            Some(OnItsWay { handed, replies }) => (handed, replies),
+            Some(InFlight { handed, replies }) => (handed, replies),
             None => (runtime::now(), Vec::new()),
         };
         memory.count_stall(handed);
@@ -68,49 +67,41 @@ impl Step<'_> {
         for (reply, outcome) in replies.into_iter().zip(outcomes) {
             match (reply, outcome) {
                 (ReplyTo::Acquire(acquirer), Outcome::Queued { ticket, attachment, .. }) => {
-                    self.queued(acquirer, ticket, attachment);
+                    self.enqueue(acquirer, ticket, attachment);
                 }
                 (reply, outcome) => direct.push((reply, outcome)),
             }
         }
         for event in self.events {
-            self.happened(&event.kind);
+            self.on_event(&event.kind);
         }
         for (reply, outcome) in direct {
             self.answer(reply, outcome);
         }
-        self.go_on_ending(batch);
+        self.continue_ending(batch);
         for (pass_on_at, grant) in std::mem::take(&mut self.unclaimed).into_values() {
             self.memory.due.add(pass_on_at, Due::PassOn(PassOn::of(&grant, false)));
         }
     }
 
-    fn queued(&mut self, acquirer: Acquirer, ticket: TicketId, attachment: u32) {
-        let window_ms = self.table.limits().claim_window_ms;
-        let Acquirer { cell, answer, has_request_id } = acquirer;
-        let sleeper = Sleeper { cell, answer, has_request_id };
-        if sleeper.cell.advance(Phase::Queued { ticket, attachment }) {
-            let sleepers = self.memory.waiting.entry(ticket).or_default();
-            // Earlier requests for the same place whose clients are gone.
-            sleepers.retain(|earlier| !earlier.answer.is_closed());
-            sleepers.push(sleeper);
+    fn enqueue(&mut self, waiter: Acquirer, ticket: TicketId, attachment: u32) {
+        if waiter.cell.advance(Phase::Queued { ticket, attachment }) {
+            let waiters = self.memory.waiting.entry(ticket).or_default();
+            // Drop earlier requests for this ticket whose clients are gone.
+            waiters.retain(|earlier| !earlier.answer.is_closed());
+            waiters.push(waiter);
         } else {
-            self.memory.connection_lost(
-                ticket,
-                attachment,
-                has_request_id,
-                runtime::now(),
-                window_ms,
-            );
+            let window_ms = self.table.limits().claim_window_ms;
+            self.memory.disconnect(ticket, attachment, waiter.has_request_id, window_ms);
         }
     }
 
-    fn happened(&mut self, kind: &EventKind) {
+    fn on_event(&mut self, kind: &EventKind) {
         match kind {
-            EventKind::Granted { grant, ttl_ms } => self.granted(grant, *ttl_ms),
+            EventKind::Granted { grant, ttl_ms } => self.on_granted(grant, *ttl_ms),
             EventKind::Ended(record) => {
-                self.memory.due.kept(record.grant.token);
-                self.memory.drains.ended(&record.grant);
+                self.memory.due.cancel_pass_on(record.grant.token);
+                self.memory.drains.remove(&record.grant);
                 if record.grant.single {
                     self.memory.clock.remove(record.grant.lease);
                 }
@@ -118,14 +109,14 @@ impl Step<'_> {
             EventKind::LeaseOpened { lease, ttl_ms, .. }
             | EventKind::LeaseChanged { lease, ttl_ms } => {
                 self.memory.clock.start(*lease, self.handed, *ttl_ms);
-                self.memory.due.claimed(*lease);
+                self.memory.due.claim(*lease);
             }
             EventKind::LeaseEnded { lease, .. } => {
                 self.memory.clock.remove(*lease);
                 self.memory.losses.forget(*lease);
             }
             EventKind::Draining { grant, .. } => self.memory.drain(grant),
-            EventKind::Left { ticket, how, .. } => self.left(*ticket, *how),
+            EventKind::Left { ticket, how, .. } => self.on_left(*ticket, *how),
             EventKind::Ending { lease } => {
                 if let Some(timed) = self.memory.clock.get_mut(*lease) {
                     timed.expiring = true;
@@ -136,15 +127,15 @@ impl Step<'_> {
         }
     }
 
-    fn granted(&mut self, grant: &Arc<Grant>, ttl_ms: u64) {
+    fn on_granted(&mut self, grant: &Arc<Grant>, ttl_ms: u64) {
         if grant.single {
             self.memory.clock.start(grant.lease, self.handed, ttl_ms);
         }
         let Some(ticket) = grant.ticket else { return };
-        let mut sleepers = self.memory.waiting.remove(&ticket).unwrap_or_default();
+        let mut waiters = self.memory.waiting.remove(&ticket).unwrap_or_default();
         let has_request_id = grant.request_id.is_some();
         let mut lost_at = runtime::now();
-        sleepers.retain(|sleeper| match sleeper.cell.phase() {
+        waiters.retain(|waiter| match waiter.cell.phase() {
             Phase::Abandoned { at } => {
                 lost_at = at;
                 false
@@ -152,33 +143,33 @@ impl Step<'_> {
             _ => true,
         });
         // With several, one that goes away unheard must not end what another one heard.
-        let alone = sleepers.len() == 1;
-        let mut told = false;
-        for sleeper in sleepers {
-            told |= self.tell(sleeper, grant, ttl_ms, alone);
+        let alone = waiters.len() == 1;
+        let mut delivered = false;
+        for waiter in waiters {
+            delivered |= self.deliver(waiter, grant, ttl_ms, alone);
         }
-        if !told {
+        if !delivered {
             let window = if has_request_id { self.table.limits().claim_window_ms } else { 0 };
             let pass_on_at = lost_at + Duration::from_millis(window);
             self.unclaimed.insert(grant.token, (pass_on_at, grant.clone()));
         }
     }
 
-    fn tell(&mut self, sleeper: Sleeper, grant: &Arc<Grant>, ttl_ms: u64, alone: bool) -> bool {
+    fn deliver(&mut self, waiter: Acquirer, grant: &Arc<Grant>, ttl_ms: u64, alone: bool) -> bool {
         if self.table.grant(grant.token).is_none() {
-            self.answer_ended(sleeper.cell, sleeper.answer, grant);
+            self.answer_ended(waiter, grant);
             return true;
         }
         let phase = if alone { phase_of(grant) } else { Phase::Over };
-        if !sleeper.cell.advance(phase) {
+        if !waiter.cell.advance(phase) {
             return false;
         }
-        let answer = Answer::Granted(self.granted_at(grant, ttl_ms, true));
-        sleeper.answer.send(answer).is_ok()
+        let answer = Resolution::Granted(self.start_validity(grant, ttl_ms, true));
+        waiter.answer.send(answer).is_ok()
     }
 
     /// `unclaimed`: a claim window, if the client asked for one, starts or starts again.
-    fn granted_at(&mut self, grant: &Arc<Grant>, ttl_ms: u64, unclaimed: bool) -> GrantedAt {
+    fn start_validity(&mut self, grant: &Arc<Grant>, ttl_ms: u64, unclaimed: bool) -> GrantedAt {
         let (mut promised, mut deadline) = self.ends_of(grant, ttl_ms);
         let claim = grant.claim_ms.filter(|claim_ms| unclaimed && *claim_ms < ttl_ms);
         if let Some(claim_ms) = claim {
@@ -213,9 +204,9 @@ impl Step<'_> {
         }
     }
 
-    fn left(&mut self, ticket: TicketId, how: LeftHow) {
-        let sleepers = self.memory.waiting.remove(&ticket).unwrap_or_default();
-        for sleeper in sleepers {
+    fn on_left(&mut self, ticket: TicketId, how: LeftHow) {
+        let waiters = self.memory.waiting.remove(&ticket).unwrap_or_default();
+        for waiter in waiters {
             // Who timed out asked for this and has its own answer; the others must be woken.
             let refusal = match how {
                 LeftHow::LeaseEnded => Refusal::LeaseEnded { how: None, ended_at_ms: None },
@@ -224,35 +215,25 @@ impl Step<'_> {
                     Refusal::NotWaiting
                 }
             };
-            sleeper.cell.advance(Phase::Over);
-            let _ = sleeper.answer.send(Answer::Outcome {
-                outcome: Outcome::Refused(refusal),
-                handed: self.handed,
-                revision: self.table.revision(),
-            });
+            self.answer(ReplyTo::Acquire(waiter), Outcome::Refused(refusal));
         }
     }
 
     fn answer(&mut self, reply: ReplyTo, outcome: Outcome) {
-        let revision = self.table.revision();
-        let handed = self.handed;
         match (reply, outcome) {
             (ReplyTo::Acquire(acquirer), Outcome::Granted { grant, ttl_ms, repeat }) => {
                 self.answer_grant(acquirer, &grant, ttl_ms, repeat);
             }
-            (ReplyTo::Acquire(acquirer), outcome) => {
-                acquirer.cell.advance(Phase::Over);
-                let _ = acquirer.answer.send(Answer::Outcome { outcome, handed, revision });
-            }
-            (ReplyTo::Once(answer), outcome) => {
-                let _ = answer.send(Answer::Outcome { outcome, handed, revision });
+            (reply, outcome) => {
+                let (handed, revision) = (self.handed, self.table.revision());
+                reply.finish(Resolution::Outcome(Committed { outcome, handed, revision }));
             }
         }
     }
 
     fn answer_grant(&mut self, acquirer: Acquirer, grant: &Arc<Grant>, ttl_ms: u64, repeat: bool) {
         if self.table.grant(grant.token).is_none() {
-            return self.answer_ended(acquirer.cell, acquirer.answer, grant);
+            return self.answer_ended(acquirer, grant);
         }
         let ends = self.memory.clock.get(grant.lease).is_some_and(|timed| timed.ends_soon());
         if repeat && grant.single && !grant.draining && !ends {
@@ -262,15 +243,15 @@ impl Step<'_> {
         }
         let token = grant.token;
         let passed_on_at =
-            self.memory.due.kept(token).or(self.unclaimed.get(&token).map(|(at, _)| *at));
+            self.memory.due.cancel_pass_on(token).or(self.unclaimed.get(&token).map(|(at, _)| *at));
         // A repeat whose client goes away again must not end what an earlier answer handed out.
         let phase = if repeat && passed_on_at.is_none() { Phase::Over } else { phase_of(grant) };
-        let told = acquirer.cell.advance(phase) && {
+        let delivered = acquirer.cell.advance(phase) && {
             let unclaimed = !repeat || passed_on_at.is_some();
-            let answer = Answer::Granted(self.granted_at(grant, ttl_ms, unclaimed));
+            let answer = Resolution::Granted(self.start_validity(grant, ttl_ms, unclaimed));
             acquirer.answer.send(answer).is_ok()
         };
-        if told {
+        if delivered {
             self.unclaimed.remove(&token);
         } else if !repeat || passed_on_at.is_some() {
             let window =
@@ -283,13 +264,7 @@ impl Step<'_> {
     }
 
     /// Granted and ended within one entry: answers are built from the state after it.
-    fn answer_ended(
-        &mut self,
-        cell: Arc<Cell>,
-        answer: oneshot::Sender<Answer>,
-        grant: &Arc<Grant>,
-    ) {
-        cell.advance(Phase::Over);
+    fn answer_ended(&mut self, acquirer: Acquirer, grant: &Grant) {
         let how = self.events.iter().find_map(|event| match &event.kind {
             EventKind::Ended(record) if record.grant.token == grant.token => Some(record.how),
             _ => None,
@@ -299,14 +274,10 @@ impl Step<'_> {
             how: how.unwrap_or(EndedHow::Expired),
             ended_at_ms: self.table.at_ms(),
         };
-        let _ = answer.send(Answer::Outcome {
-            outcome: Outcome::Refused(refusal),
-            handed: self.handed,
-            revision: self.table.revision(),
-        });
+        self.answer(ReplyTo::Acquire(acquirer), Outcome::Refused(refusal));
     }
 
-    fn go_on_ending(&mut self, batch: &Batch) {
+    fn continue_ending(&mut self, batch: &Batch) {
         for command in &batch.commands {
             if let Command::Continue { lease } = command
                 && self.table.ending_leases().any(|id| id == *lease)
@@ -332,17 +303,16 @@ fn phase_of(grant: &Grant) -> Phase {
 
 impl Memory {
     /// A request that stood in line is gone: its ticket leaves, or its place is kept a while.
-    pub(crate) fn connection_lost(
+    pub(crate) fn disconnect(
         &mut self,
         ticket: TicketId,
         attachment: u32,
         has_request_id: bool,
-        at: Instant,
         window_ms: u64,
     ) {
         let now = runtime::now();
         if has_request_id {
-            let window_ends = at + Duration::from_millis(window_ms);
+            let window_ends = now + Duration::from_millis(window_ms);
             self.due.add(now, Due::Detach { ticket, attachment, window_ends });
         } else {
             self.due.add(now, Due::Leave { ticket, attachment });

@@ -31,38 +31,29 @@ pub(crate) enum Phase {
 /// Shared by the request's future and the hub.
 #[derive(Debug)]
 pub(crate) struct Cell {
-    phase: Mutex<Phase>,
+    /// The request counts against its client's quota until its command has an outcome.
+    progress: Mutex<(Phase, Option<Admitted>)>,
     changed: Notify,
-    /// Counts against its client's bound until its command has an outcome.
-    admitted: Mutex<Option<Admitted>>,
 }
 
 impl Cell {
-    pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self {
-            phase: Mutex::new(Phase::Proposed),
-            changed: Notify::new(),
-            admitted: Mutex::new(None),
-        })
-    }
-
-    pub(crate) fn hold(&self, admitted: Admitted) {
-        *self.admitted.lock() = Some(admitted);
+    pub(crate) fn new(admitted: Option<Admitted>) -> Arc<Self> {
+        Arc::new(Self { progress: Mutex::new((Phase::Proposed, admitted)), changed: Notify::new() })
     }
 
     pub(crate) fn phase(&self) -> Phase {
-        *self.phase.lock()
+        self.progress.lock().0
     }
 
     /// The log got further with it; false if the client is gone.
     pub(crate) fn advance(&self, next: Phase) -> bool {
-        *self.admitted.lock() = None;
-        let mut phase = self.phase.lock();
-        if matches!(*phase, Phase::Abandoned { .. }) {
+        let mut progress = self.progress.lock();
+        progress.1 = None;
+        if matches!(progress.0, Phase::Abandoned { .. }) {
             return false;
         }
-        *phase = next;
-        drop(phase);
+        progress.0 = next;
+        drop(progress);
         self.changed.notify_one();
         true
     }
@@ -74,31 +65,31 @@ impl Cell {
 
     /// The client is gone; answers how far it had come.
     pub(crate) fn abandon(&self, at: Instant) -> Phase {
-        let mut phase = self.phase.lock();
-        match *phase {
+        match &mut self.progress.lock().0 {
             Phase::Over => Phase::Over,
-            before => {
-                *phase = Phase::Abandoned { at };
-                before
-            }
+            phase => std::mem::replace(phase, Phase::Abandoned { at }),
         }
     }
 }
 
 /// What the hub tells a request.
 #[derive(Debug)]
-pub(crate) enum Answer {
+pub(crate) enum Resolution {
     /// A grant, and the anchor of its validity.
     Granted(GrantedAt),
     /// Any other outcome of a command.
-    Outcome {
-        outcome: Outcome,
-        /// When the entry was handed to Raft.
-        handed: Instant,
-        revision: u64,
-    },
+    Outcome(Committed),
     /// There is no outcome, or none is known.
     Failed(Failure),
+}
+
+/// The outcome of a committed command.
+#[derive(Debug)]
+pub(crate) struct Committed {
+    pub(crate) outcome: Outcome,
+    /// When the entry was handed to Raft.
+    pub(crate) handed: Instant,
+    pub(crate) revision: u64,
 }
 
 #[derive(Debug)]
@@ -118,7 +109,7 @@ pub(crate) struct GrantedAt {
 #[derive(Debug)]
 pub(crate) enum ReplyTo {
     /// A request that has one answer.
-    Once(oneshot::Sender<Answer>),
+    Once(oneshot::Sender<Resolution>),
     /// An acquire, which may have to stand in line first.
     Acquire(Acquirer),
 }
@@ -127,13 +118,18 @@ pub(crate) enum ReplyTo {
 #[derive(Debug)]
 pub(crate) struct Acquirer {
     pub(crate) cell: Arc<Cell>,
-    pub(crate) answer: oneshot::Sender<Answer>,
+    pub(crate) answer: oneshot::Sender<Resolution>,
     /// With a request id its place is kept for the claim window.
     pub(crate) has_request_id: bool,
 }
 
 impl ReplyTo {
     pub(crate) fn fail(self, failure: Failure) {
+        self.finish(Resolution::Failed(failure));
+    }
+
+    /// Ends the request without a grant.
+    pub(crate) fn finish(self, resolution: Resolution) {
         let answer = match self {
             Self::Once(answer) => answer,
             Self::Acquire(acquirer) => {
@@ -142,7 +138,7 @@ impl ReplyTo {
             }
         };
         // An error means that the client is gone, which is as well.
-        let _ = answer.send(Answer::Failed(failure));
+        let _ = answer.send(resolution);
     }
 
     /// The client is gone, so that nothing need be begun for it.

@@ -69,10 +69,6 @@ pub(crate) struct LeaseClock {
 }
 
 impl LeaseClock {
-    pub(crate) fn clear(&mut self) {
-        *self = Self::default();
-    }
-
     pub(crate) fn get(&self, id: LeaseId) -> Option<&Timed> {
         self.leases.get(&id)
     }
@@ -139,9 +135,9 @@ impl LeaseClock {
     }
 
     /// The last renewal that this leader received, by its wall clock. For display only.
-    pub(crate) fn renewed_at_ms(&self, id: LeaseId) -> Option<u64> {
+    pub(crate) fn renewed_at_ms(&self, id: LeaseId, now_ms: impl Fn() -> u64) -> Option<u64> {
         let timed = self.leases.get(&id).filter(|timed| timed.renewed)?;
-        Some(runtime::wall_clock_ms().saturating_sub(runtime::ms(runtime::since(timed.base))))
+        Some(now_ms().saturating_sub(runtime::ms(runtime::since(timed.base))))
     }
 
     /// What the client may count on: outages are the service's gift, not its promise.
@@ -162,7 +158,7 @@ impl LeaseClock {
 
     /// Adds an outage that ended at `end`. Never puts a deadline beyond `end` + TTL, because the
     /// time before the outage has already been counted.
-    pub(crate) fn outage(&mut self, length: Duration, end: Instant) {
+    pub(crate) fn add_outage(&mut self, length: Duration, end: Instant) {
         let new = self
             .counted_until
             .map_or(length, |until| length.min(end.saturating_duration_since(until)));
@@ -214,7 +210,7 @@ impl LeaseClock {
     }
 
     /// The expiry did not reach the log: it is due again.
-    pub(crate) fn not_expired(&mut self, id: LeaseId, again_at: Instant) {
+    pub(crate) fn retry_expiry(&mut self, id: LeaseId, again_at: Instant) {
         if let Some(timed) = self.leases.get_mut(&id) {
             timed.expiring = false;
             timed.queued = again_at;
@@ -288,9 +284,9 @@ mod tests {
     #[test]
     fn an_outage_is_added_but_at_most_thirty_seconds_between_renewals() {
         let (mut clock, id, start) = clock(60_000);
-        clock.outage(20 * S, start + 25 * S);
+        clock.add_outage(20 * S, start + 25 * S);
         assert_eq!(clock.deadline(id), Some(start + 80 * S));
-        clock.outage(20 * S, start + 50 * S);
+        clock.add_outage(20 * S, start + 50 * S);
         assert_eq!(clock.deadline(id), Some(start + 90 * S));
         clock.renew(id, start + 55 * S);
         assert_eq!(clock.deadline(id), Some(start + 115 * S), "a renewal starts anew");
@@ -299,16 +295,16 @@ mod tests {
     #[test]
     fn two_reports_of_one_stall_count_once() {
         let (mut clock, id, start) = clock(60_000);
-        clock.outage(10 * S, start + 20 * S);
-        clock.outage(12 * S, start + 21 * S);
-        clock.outage(5 * S, start + 18 * S);
+        clock.add_outage(10 * S, start + 20 * S);
+        clock.add_outage(12 * S, start + 21 * S);
+        clock.add_outage(5 * S, start + 18 * S);
         assert_eq!(clock.deadline(id), Some(start + 71 * S));
     }
 
     #[test]
     fn after_an_outage_clients_have_a_fair_chance_to_renew() {
         let (mut clock, id, start) = clock(9_000);
-        clock.outage(30 * S, start + 100 * S);
+        clock.add_outage(30 * S, start + 100 * S);
         assert_eq!(clock.deadline(id), Some(start + 103 * S));
         assert!(clock.expired(start + 102 * S, 10).is_empty());
         assert_eq!(clock.expired(start + 103 * S, 10), [id]);
@@ -318,7 +314,7 @@ mod tests {
     fn an_expiry_that_did_not_reach_the_log_is_due_again() {
         let (mut clock, id, start) = clock(1_000);
         assert_eq!(clock.expired(start + S, 10), [id]);
-        clock.not_expired(id, start + 2 * S);
+        clock.retry_expiry(id, start + 2 * S);
         assert_eq!(clock.expired(start + 2 * S, 10), [id]);
     }
 
@@ -335,7 +331,7 @@ mod tests {
     fn a_renewal_within_an_outage_gains_no_more_than_a_ttl() {
         let (mut clock, id, start) = clock(10_000);
         clock.renew(id, start + 19 * S);
-        clock.outage(20 * S, start + 20 * S);
+        clock.add_outage(20 * S, start + 20 * S);
         assert_eq!(clock.deadline(id), Some(start + 30 * S));
     }
 

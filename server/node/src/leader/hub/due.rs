@@ -58,7 +58,7 @@ impl DueList {
     pub(crate) fn add(&mut self, at: Instant, due: Due) {
         self.seq += 1;
         if let Due::PassOn(pass_on) = due {
-            self.kept(pass_on.token);
+            self.cancel_pass_on(pass_on.token);
             self.passing_on.insert(pass_on.token, (at, self.seq));
             if pass_on.claim {
                 self.claims.entry(pass_on.lease).or_default().push(pass_on.token);
@@ -68,14 +68,14 @@ impl DueList {
     }
 
     /// The lease was renewed: what waits for a claim on it stays.
-    pub(crate) fn claimed(&mut self, lease: LeaseId) {
+    pub(crate) fn claim(&mut self, lease: LeaseId) {
         for token in self.claims.remove(&lease).unwrap_or_default() {
-            self.kept(token);
+            self.cancel_pass_on(token);
         }
     }
 
     /// The grant does not pass on; answers when it would have.
-    pub(crate) fn kept(&mut self, token: Token) -> Option<Instant> {
+    pub(crate) fn cancel_pass_on(&mut self, token: Token) -> Option<Instant> {
         let key = self.passing_on.remove(&token)?;
         if let Some(Due::PassOn(pass_on)) = self.list.remove(&key) {
             self.forget_claim(pass_on);
@@ -139,9 +139,9 @@ mod tests {
     fn a_grant_that_is_kept_does_not_pass_on() {
         let (mut list, now) = (DueList::default(), Instant::now());
         list.add(now, pass_on(1));
-        assert_eq!(list.kept(TOKEN), Some(now));
+        assert_eq!(list.cancel_pass_on(TOKEN), Some(now));
         assert_eq!(list.pop(now), None);
-        assert_eq!(list.kept(TOKEN), None);
+        assert_eq!(list.cancel_pass_on(TOKEN), None);
     }
 
     #[test]
@@ -153,7 +153,7 @@ mod tests {
         assert_eq!(list.pop(now), Some(pass_on(1)));
         assert_eq!(list.pop(now), Some(claim(40)), "one claim has run out");
         list.add(now, claim(40));
-        list.claimed(LEASE);
+        list.claim(LEASE);
         assert_eq!(list.pop(now + Duration::from_secs(9)), None, "the renewal claimed both");
         assert!(list.claims.is_empty() && list.passing_on.is_empty());
     }

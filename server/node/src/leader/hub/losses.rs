@@ -13,13 +13,13 @@ use std::time::{Duration, Instant};
 /// Losses by lease, and when each was first named.
 #[derive(Debug, Default)]
 pub(crate) struct Losses {
-    named: HashMap<LeaseId, BTreeMap<Token, Instant>>,
+    reported: HashMap<LeaseId, BTreeMap<Token, Instant>>,
 }
 
 impl Losses {
     /// These are about to be named; answers those that were named first so long ago that every
     /// belief from before is over.
-    pub(crate) fn name(
+    pub(crate) fn report(
         &mut self,
         lease: LeaseId,
         tokens: &[Token],
@@ -27,24 +27,20 @@ impl Losses {
         now: Instant,
     ) -> Vec<Token> {
         if tokens.is_empty() {
-            self.named.remove(&lease);
+            self.reported.remove(&lease);
             return Vec::new();
         }
-        let named = self.named.entry(lease).or_default();
-        named.retain(|token, _| tokens.contains(token));
+        let reported = self.reported.entry(lease).or_default();
+        reported.retain(|token, _| tokens.contains(token));
         for token in tokens {
-            named.entry(*token).or_insert(now);
+            reported.entry(*token).or_insert(now);
         }
-        let old = named.iter().filter(|(_, first)| now.saturating_duration_since(**first) > ttl);
+        let old = reported.iter().filter(|(_, first)| now.saturating_duration_since(**first) > ttl);
         old.map(|(token, _)| *token).collect()
     }
 
     pub(crate) fn forget(&mut self, lease: LeaseId) {
-        self.named.remove(&lease);
-    }
-
-    pub(crate) fn clear(&mut self) {
-        self.named.clear();
+        self.reported.remove(&lease);
     }
 }
 
@@ -72,7 +68,7 @@ impl Drains {
         self.all.insert((grant.lease, token), draining);
     }
 
-    pub(crate) fn ended(&mut self, grant: &Grant) {
+    pub(crate) fn remove(&mut self, grant: &Grant) {
         self.all.remove(&(grant.lease, grant.token));
     }
 
@@ -83,10 +79,6 @@ impl Drains {
     pub(crate) fn of(&self, lease: LeaseId) -> Vec<Draining> {
         let all = (lease, Token(0))..=(lease, Token(u64::MAX));
         self.all.range(all).map(|(_, draining)| draining.clone()).collect()
-    }
-
-    pub(crate) fn clear(&mut self) {
-        self.all.clear();
     }
 }
 
@@ -102,14 +94,14 @@ mod tests {
         let mut losses = Losses::default();
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
-        assert_eq!(losses.name(LEASE, &[Token(1)], TTL, at(0)), []);
-        assert_eq!(losses.name(LEASE, &[Token(1)], TTL, at(1)), [], "an answer may be lost");
-        assert_eq!(losses.name(LEASE, &[Token(1), Token(2)], TTL, at(3)), []);
-        assert_eq!(losses.name(LEASE, &[Token(1), Token(2)], TTL, at(4)), [Token(1)]);
+        assert_eq!(losses.report(LEASE, &[Token(1)], TTL, at(0)), []);
+        assert_eq!(losses.report(LEASE, &[Token(1)], TTL, at(1)), [], "an answer may be lost");
+        assert_eq!(losses.report(LEASE, &[Token(1), Token(2)], TTL, at(3)), []);
+        assert_eq!(losses.report(LEASE, &[Token(1), Token(2)], TTL, at(4)), [Token(1)]);
         // It is forgotten in the log a moment later; until then it is named once more.
-        assert_eq!(losses.name(LEASE, &[Token(1), Token(2)], TTL, at(5)), [Token(1)]);
-        assert_eq!(losses.name(LEASE, &[Token(2)], TTL, at(7)), [Token(2)]);
-        assert_eq!(losses.name(LEASE, &[], TTL, at(8)), []);
-        assert!(losses.named.is_empty(), "nothing is left of it");
+        assert_eq!(losses.report(LEASE, &[Token(1), Token(2)], TTL, at(5)), [Token(1)]);
+        assert_eq!(losses.report(LEASE, &[Token(2)], TTL, at(7)), [Token(2)]);
+        assert_eq!(losses.report(LEASE, &[], TTL, at(8)), []);
+        assert!(losses.reported.is_empty(), "nothing is left of it");
     }
 }

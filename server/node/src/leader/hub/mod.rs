@@ -11,9 +11,10 @@ pub(crate) mod losses;
 
 use crate::answer::Failure;
 use crate::runtime;
-use cell::{Answer, Cell, ReplyTo};
+use cell::{Acquirer, ReplyTo};
 use clock::LeaseClock;
 use due::{Due, DueList};
+use leasehold_core::row::LostGrant;
 use leasehold_core::{LeaseId, LockTable, TicketId, Token};
 use losses::{Draining, Drains, Losses};
 use parking_lot::{Mutex, MutexGuard};
@@ -21,7 +22,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::Notify;
+
+/// A quorum that stays silent, or a commit that takes, longer than this is an outage.
+pub(crate) const SILENT: Duration = Duration::from_secs(1);
 
 /// The leader's memory.
 #[derive(Debug)]
@@ -31,9 +35,7 @@ pub(crate) struct Hub {
     memory: Mutex<Memory>,
     /// Something is due earlier than the keeper knew.
     pub(crate) changed: Notify,
-    refusing: watch::Sender<bool>,
     leaving: AtomicBool,
-    stopped: watch::Sender<bool>,
 }
 
 #[derive(Debug, Default)]
@@ -41,8 +43,8 @@ pub(crate) struct Memory {
     /// The term in which this node leads and has applied everything before it.
     pub(crate) term: Option<u64>,
     pub(crate) clock: LeaseClock,
-    pub(crate) waiting: HashMap<TicketId, Vec<Sleeper>>,
-    pub(crate) batches: HashMap<u64, OnItsWay>,
+    pub(crate) waiting: HashMap<TicketId, Vec<Acquirer>>,
+    pub(crate) batches: HashMap<u64, InFlight>,
     pub(crate) due: DueList,
     pub(crate) losses: Losses,
     pub(crate) drains: Drains,
@@ -50,17 +52,9 @@ pub(crate) struct Memory {
     pub(crate) hold_ends: Option<Instant>,
 }
 
-/// A request that stands in line.
-#[derive(Debug)]
-pub(crate) struct Sleeper {
-    pub(crate) cell: Arc<Cell>,
-    pub(crate) answer: oneshot::Sender<Answer>,
-    pub(crate) has_request_id: bool,
-}
-
 /// A batch that was handed to Raft.
 #[derive(Debug)]
-pub(crate) struct OnItsWay {
+pub(crate) struct InFlight {
     pub(crate) handed: Instant,
     pub(crate) replies: Vec<ReplyTo>,
 }
@@ -93,9 +87,7 @@ impl Hub {
             proposer: runtime::random() as u64,
             memory: Mutex::default(),
             changed: Notify::new(),
-            refusing: watch::Sender::new(false),
             leaving: AtomicBool::new(false),
-            stopped: watch::Sender::new(false),
         })
     }
 
@@ -107,31 +99,9 @@ impl Hub {
         self.memory().term
     }
 
-    /// New requests are refused; what was begun goes on.
-    pub(crate) fn is_refusing(&self) -> bool {
-        *self.refusing.borrow()
-    }
-
     /// The node is about to stop: who waits when its leadership ends is told so.
     pub(crate) fn leave(&self) {
         self.leaving.store(true, Ordering::Release);
-    }
-
-    /// Nothing is proposed any more.
-    pub(crate) fn is_stopped(&self) -> bool {
-        *self.stopped.borrow()
-    }
-
-    /// Returns when nothing is proposed any more.
-    pub(crate) async fn ended(&self) {
-        let mut stopped = self.stopped.subscribe();
-        // The sender lives as long as this, so there is no other end.
-        let _ = stopped.wait_for(|stopped| *stopped).await;
-    }
-
-    pub(crate) fn stop(&self) {
-        self.stopped.send_replace(true);
-        self.changed.notify_one();
     }
 
     /// Takes over in `term`: every lease gets its full TTL from the instant at which the election
@@ -145,8 +115,8 @@ impl Hub {
             memory.clock.start(lease, won_at, ttl_ms);
         }
         let idle = now.saturating_duration_since(won_at);
-        if idle > crate::leader::lease_timer::SILENT {
-            memory.clock.outage(idle, now);
+        if idle > SILENT {
+            memory.clock.add_outage(idle, now);
         }
         for grant in table.grants().filter(|grant| grant.draining) {
             memory.drain(grant);
@@ -187,38 +157,14 @@ impl Hub {
 
     /// Leadership is lost: nothing in memory counts any more.
     pub(crate) fn end(&self) {
-        let mut memory = self.memory();
-        memory.term = None;
-        let lost = memory.forget();
-        drop(memory);
+        let lost = self.memory().forget();
         let failure = match self.leaving.load(Ordering::Acquire) {
             true => Failure::ShuttingDown,
-            false => Failure::OutcomeUnknown { request_id: None },
+            false => Failure::UNKNOWN,
         };
         for reply in lost {
             reply.fail(failure.clone());
         }
-    }
-
-    /// New requests are refused from here on, and whoever waits stops waiting.
-    pub(crate) fn refuse(&self) {
-        self.refusing.send_replace(true);
-    }
-
-    /// Returns when the node refuses new requests.
-    pub(crate) async fn refused(&self) {
-        let mut refusing = self.refusing.subscribe();
-        // The sender lives as long as this, so there is no other end.
-        let _ = refusing.wait_for(|refusing| *refusing).await;
-    }
-
-    pub(crate) fn on_its_way(&self, seq: u64, batch: OnItsWay) {
-        self.memory().batches.insert(seq, batch);
-    }
-
-    /// Raft did not take the batch: its replies come back.
-    pub(crate) fn take_back(&self, seq: u64) -> Option<OnItsWay> {
-        self.memory().batches.remove(&seq)
     }
 
     /// A renewal was received: from now until its round has ended the lease does not expire.
@@ -247,7 +193,7 @@ impl Hub {
 
     /// The last renewal of a lease, which only the leader knows.
     pub(crate) fn renewed_at_ms(&self, lease: LeaseId) -> Option<u64> {
-        self.memory().clock.renewed_at_ms(lease)
+        self.memory().clock.renewed_at_ms(lease, runtime::wall_clock_ms)
     }
 
     /// Asks the keeper to do something at `at`, if the term in which that was decided lasts.
@@ -258,18 +204,6 @@ impl Hub {
             drop(memory);
             self.changed.notify_one();
         }
-    }
-
-    /// What a renewal of this lease is about to name; answers what need not be named any more.
-    pub(crate) fn name_losses(&self, lease: LeaseId, tokens: &[Token]) -> Vec<Token> {
-        let mut memory = self.memory();
-        let Some(ttl) = memory.clock.get(lease).map(|timed| timed.ttl) else { return Vec::new() };
-        memory.losses.name(lease, tokens, ttl, runtime::now())
-    }
-
-    /// Grants of a lease that run out although it is renewed.
-    pub(crate) fn draining_on(&self, lease: LeaseId) -> Vec<Draining> {
-        self.memory().drains.of(lease)
     }
 
     /// Milliseconds until locks are granted after a restore, which only the leader knows.
@@ -287,23 +221,42 @@ impl Hub {
     }
 }
 
+/// What the leader's memory adds to the response to a renewal.
+pub(crate) struct Renewal {
+    pub(crate) promised: Instant,
+    pub(crate) deadline: Instant,
+    /// Lost grants that were reported for a full TTL and can be forgotten.
+    pub(crate) reported: Vec<Token>,
+    /// A grant that is drained later ends no earlier than `promised`.
+    pub(crate) draining: Vec<Draining>,
+}
+
 impl Renewing<'_> {
-    /// The round that began after the receipt has ended well, in the leadership of `term`. Looks
-    /// at the lease once more; answers its promise and its deadline, or `None` if it is not ours
-    /// to renew any more.
-    pub(crate) fn confirmed(self, term: u64) -> Option<(Instant, Instant)> {
-        let mut memory = self.hub.memory();
+    /// Renews the lease after a quorum confirmed `term` in a round that began after the receipt.
+    /// The response will report `lost`. Returns `None` if the term is over or the lease is ending.
+    pub(crate) fn complete(self, term: u64, lost: &[LostGrant]) -> Option<Renewal> {
+        let Self { hub, lease, received, .. } = self;
+        let mut memory = hub.memory();
         if memory.term != Some(self.term) || term != self.term {
             return None;
         }
-        let timed = memory.clock.get(self.lease)?;
+        let timed = memory.clock.get_mut(lease)?;
         if timed.ends_soon() || timed.draining {
             return None;
         }
-        memory.clock.renew(self.lease, self.received);
-        // A claim is a renewal: what would have passed on stays.
-        memory.due.claimed(self.lease);
-        Some((memory.clock.promised(self.lease)?, memory.clock.deadline(self.lease)?))
+        // The work of `drop`, without taking the lock again.
+        timed.renewing = timed.renewing.saturating_sub(1);
+        std::mem::forget(self);
+        let ttl = timed.ttl;
+        memory.clock.renew(lease, received);
+        memory.due.claim(lease);
+        let lost: Vec<_> = lost.iter().map(|lost| lost.token).collect();
+        Some(Renewal {
+            promised: memory.clock.promised(lease)?,
+            deadline: memory.clock.deadline(lease)?,
+            reported: memory.losses.report(lease, &lost, ttl, runtime::now()),
+            draining: memory.drains.of(lease),
+        })
     }
 }
 
@@ -319,23 +272,28 @@ impl Drop for Renewing<'_> {
 }
 
 impl Memory {
-    /// Drops everything of a term; answers the replies that nobody will ever send.
+    /// Drops everything of a term. Returns the requests that still need a reply.
     fn forget(&mut self) -> Vec<ReplyTo> {
-        self.clock.clear();
-        self.due = DueList::default();
-        self.losses.clear();
-        self.drains.clear();
-        self.hold_ends = None;
-        let batches = self.batches.drain().flat_map(|(_, batch)| batch.replies);
-        let mut replies: Vec<ReplyTo> = batches.collect();
-        for sleeper in self.waiting.drain().flat_map(|(_, all)| all) {
-            replies.push(ReplyTo::Acquire(cell::Acquirer {
-                cell: sleeper.cell,
-                answer: sleeper.answer,
-                has_request_id: sleeper.has_request_id,
-            }));
+        let Self { batches, waiting, .. } = std::mem::take(self);
+        let proposed = batches.into_values().flat_map(|batch| batch.replies);
+        proposed.chain(waiting.into_values().flatten().map(ReplyTo::Acquire)).collect()
+    }
+
+    /// Something was handed to Raft long ago and is not applied: nothing can be committed.
+    pub(crate) fn is_stalled(&self, now: Instant) -> bool {
+        self.batches.values().any(|batch| now.saturating_duration_since(batch.handed) > SILENT)
+    }
+
+    pub(crate) fn is_renewing(&self, lease: LeaseId) -> bool {
+        self.clock.get(lease).is_some_and(|timed| timed.renewing > 0)
+    }
+
+    /// While its only grant is on its way to somebody else, a lease is not renewed from memory:
+    /// the renewal waits for what comes of it.
+    pub(crate) fn set_passing_on(&mut self, lease: LeaseId, passing_on: bool) {
+        if let Some(timed) = self.clock.get_mut(lease) {
+            timed.passing_on = passing_on;
         }
-        replies
     }
 
     /// An entry that took this long to be applied was one that nothing could overtake: nothing
@@ -343,8 +301,8 @@ impl Memory {
     pub(crate) fn count_stall(&mut self, handed: Instant) {
         let now = runtime::now();
         let took = now.saturating_duration_since(handed);
-        if took > crate::leader::lease_timer::SILENT {
-            self.clock.outage(took, now);
+        if took > SILENT {
+            self.clock.add_outage(took, now);
         }
     }
 
@@ -372,7 +330,7 @@ mod tests {
     const LEASE: LeaseId = LeaseId(7);
     const TTL: Duration = Duration::from_secs(60);
 
-    fn taken_over(won_at: Instant) -> Instant {
+    fn leading_since(won_at: Instant) -> Arc<Hub> {
         let mut table = LockTable::new(Limits::default());
         let owner = Owner {
             principal: Principal::parse("anonymous").expect("a name"),
@@ -382,7 +340,24 @@ mod tests {
         table.apply(Header { term: 1, at_ms: 1 }, &[Command::OpenLease(open)]);
         let hub = Hub::new();
         hub.begin(2, won_at, &table);
-        hub.deadline(LEASE).expect("it is timed")
+        hub
+    }
+
+    fn taken_over(won_at: Instant) -> Instant {
+        leading_since(won_at).deadline(LEASE).expect("it is timed")
+    }
+
+    #[test]
+    fn each_renewal_holds_the_expiry_back_until_it_ends() {
+        let now = Instant::now();
+        let hub = leading_since(now);
+        let [done, deposed, dropped] =
+            [(); 3].map(|()| hub.start_renewal(LEASE, now + TTL).expect("it is timed"));
+        assert_eq!(done.complete(2, &[]).map(|renewal| renewal.promised), Some(now + 2 * TTL));
+        assert!(deposed.complete(3, &[]).is_none());
+        assert!(hub.memory().is_renewing(LEASE));
+        drop(dropped);
+        assert!(!hub.memory().is_renewing(LEASE));
     }
 
     #[test]

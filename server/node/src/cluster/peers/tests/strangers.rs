@@ -2,8 +2,9 @@
 
 use super::{Cluster, open, token};
 use crate::cluster::peers::{Line, LineError, framed};
+use crate::cluster::start_error::StartError;
 use crate::codec::{self, Dating, Told, Welcome};
-use crate::node::{Node, StartError};
+use crate::node::Node;
 use crate::runtime;
 use crate::types::{AppendAsk, CommittedLeader, LeaderId, LogId, Vote, VoteAsk};
 use bytes::Bytes;
@@ -37,19 +38,19 @@ async fn a_stranger_is_greeted_and_may_ask_for_nothing() {
         codec::encode_read_index(),
         codec::encode_session(),
     ] {
-        let us = stranger.inner.identity.clone();
+        let us = stranger.inner.replica.identity.clone();
         let mut line = Line::unmet(us, leader, cluster.founders[&leader].clone());
         let told = line.call(message, Duration::from_secs(60)).await;
         assert!(matches!(told, Err(LineError::Unable { .. })), "{told:?}");
     }
     assert_eq!(term(node), before);
     // How a node is anybody may ask; where a stranger says that it is, is not kept.
-    let us = stranger.inner.identity.clone();
+    let us = stranger.inner.replica.identity.clone();
     let ask = codec::encode_status_ask(&us.status_ask());
     let mut line = Line::unmet(us, leader, cluster.founders[&leader].clone());
     let told = line.call(ask, Duration::from_secs(60)).await;
     assert!(matches!(told, Ok(Told::Status(_))), "{told:?}");
-    assert_eq!(node.inner.identity.told().get(&4), None);
+    assert_eq!(node.inner.replica.identity.told().get(&4), None);
     token(node, "r/1").await;
     stranger.shutdown().await;
     cluster.shutdown().await;
@@ -61,7 +62,7 @@ async fn a_stranger_that_asks_nothing_keeps_no_place() {
     let stranger = open(&cluster.newcomer()).await;
     let connected = TcpStream::connect(&cluster.founders[&1]).await.expect("it listens");
     let mut frames = framed(connected).expect("tuned");
-    let hello = codec::encode_hello(&stranger.inner.identity.hello(1));
+    let hello = codec::encode_hello(&stranger.inner.replica.identity.hello(1));
     frames.send(Bytes::from(hello)).await.expect("it is there");
     let heard = frames.next().await.expect("it is greeted").expect("a frame");
     assert!(matches!(codec::decode_welcome(&heard), Ok(Welcome::Protocol { .. })));
@@ -103,7 +104,7 @@ async fn numbers_that_no_log_has_are_refused() {
         last_log_id: Some(LogId::new(CommittedLeader::new(9), index)),
         leadership_transfer: true,
     };
-    let us = cluster.nodes[&leader].inner.identity.clone();
+    let us = cluster.nodes[&leader].inner.replica.identity.clone();
     let to = *cluster.nodes.keys().find(|id| **id != leader).expect("three nodes");
     for ask in [vote(u64::MAX, 9), vote(1 << 62, 9), vote(9, u64::MAX)] {
         let mut line = Line::unmet(us.clone(), to, cluster.founders[&to].clone());
@@ -124,7 +125,7 @@ async fn whoever_asks_much_and_listens_late_is_answered() {
     let connected = TcpStream::connect(&cluster.founders[&to]).await.expect("it listens");
     let mut frames = framed(connected).expect("tuned");
     let node = &cluster.nodes[&leader];
-    let hello = codec::encode_hello(&node.inner.identity.hello(to));
+    let hello = codec::encode_hello(&node.inner.replica.identity.hello(to));
     frames.send(Bytes::from(hello)).await.expect("it is there");
     frames.next().await.expect("it is greeted").expect("a frame");
     let vote = node.inner_raft().server_metrics().borrow_watched().vote;

@@ -36,13 +36,7 @@ async fn at_level(node: &Node, wanted: u16) {
 
 async fn round(node: &Node) -> Option<Round> {
     let inner = &node.inner;
-    let raising = Raising {
-        raft: inner.raft.clone(),
-        shared: inner.shared.clone(),
-        batcher: inner.batcher.clone(),
-        identity: inner.identity.clone(),
-        leading: inner.leading.clone(),
-    };
+    let raising = Raising { replica: inner.replica.clone(), batcher: node.batcher().clone() };
     raising.round().await
 }
 
@@ -92,7 +86,7 @@ async fn a_learner_holds_the_level_as_well() {
     let config = NodeConfig { commands: 1, ..cluster.newcomer() };
     let leader = cluster.nodes[&cluster.leader().await].clone();
     let new = open(&config).await;
-    let member = new.inner.identity.member();
+    let member = new.inner.replica.identity.member();
     let adding = leader.inner_raft().add_learner(config.id, member, true);
     let (taken, added) = tokio::join!(new.take_part(&config), adding);
     taken.expect("it is taken in");
@@ -109,7 +103,7 @@ async fn a_node_that_knows_less_than_the_level_cannot_join() {
     at_level(&cluster.nodes[&1], 2).await;
     let config = NodeConfig { commands: 1, ..cluster.newcomer() };
     let new = open(&config).await;
-    let member = new.inner.identity.member();
+    let member = new.inner.replica.identity.member();
     let raft = cluster.nodes[&1].inner_raft();
     raft.add_learner(config.id, member, false).await.expect("its number is free");
     assert_eq!(new.outdated().await, Outdated { needs: 2, knows: 1 });
@@ -130,8 +124,8 @@ async fn a_node_that_meets_an_entry_it_does_not_know_stops_and_keeps_its_data() 
     caught_up(&old, &leader).await;
     let last = old.inner.shared.applied();
     let (reply, answer) = oneshot::channel();
-    leader.inner.batcher.push_raise(2, ReplyTo::Once(reply)).expect("there is room");
-    leader.inner.batcher.kick();
+    leader.inner.leader.batcher.push_raise(2, ReplyTo::Once(reply)).expect("there is room");
+    leader.inner.leader.batcher.kick();
     answer.await.expect("the other two are a quorum");
     assert_eq!(old.outdated().await, Outdated { needs: 2, knows: 1 });
     assert_eq!(old.inner.shared.applied(), last);
@@ -209,7 +203,7 @@ async fn a_protocol_that_was_not_offered_is_refused() {
         let welcome = Welcome::Protocol { version: 9, about, standing };
         frames.send(Bytes::from(codec::encode_welcome(&welcome))).await.expect("it is open");
     };
-    let mut line = Line::unmet(node.inner.identity.clone(), 7, address);
+    let mut line = Line::unmet(node.inner.replica.identity.clone(), 7, address);
     let (greeted, ()) = tokio::join!(line.greet(), answering);
     let refused = greeted.expect_err("nobody offered 9");
     let protocol = matches!(refused, LineError::Unwelcome { why: Unwelcome::Protocol(1, 1), .. });
@@ -224,7 +218,7 @@ async fn a_stranger_cannot_make_a_node_believe_that_it_is_too_old() {
     let newer = Hello { level: 9, ..hello(node) };
     let answered = answer(address, codec::encode_hello(&newer)).await;
     assert!(matches!(answered, Some(Welcome::Refused(Unwelcome::Commands(9)))), "{answered:?}");
-    assert_eq!(*node.inner.identity.outdated().borrow(), None);
+    assert_eq!(*node.inner.replica.identity.outdated().borrow(), None);
     let mut older = hello(node);
     older.caller.commands = 0;
     let answered = answer(address, codec::encode_hello(&older)).await;

@@ -1,7 +1,6 @@
 //! Tokens for storage that has seen an earlier service, and would refuse this one's as stale.
 
 use crate::answer::Failure;
-use crate::node::Node;
 use crate::runtime;
 use leasehold_core::restore::{FLOOR_MAX, JUMP};
 use leasehold_core::{Command, LockTable, Token};
@@ -78,17 +77,10 @@ impl FloorWatch {
         let asked = self.unissued.lock().filter(|(_, at)| runtime::since(*at) < REMEMBERED);
         asked.map_or(0, |(token, _)| token.0).max(self.floor.least)
     }
-}
 
-impl Node {
     /// Nothing is granted before the floor is in force.
-    pub(crate) fn check_token_floor(&self) -> Result<(), Failure> {
-        let floor = self.inner.token_floor.floor;
-        if floor.raise_to == 0 {
-            return Ok(());
-        }
-        let table = self.inner.shared.table.read();
-        match (floor.pending(&table), table.level()) {
+    pub(crate) fn check(&self, table: &LockTable) -> Result<(), Failure> {
+        match (self.floor.pending(table), table.level()) {
             (None, _) => Ok(()),
             (_, level @ ..Command::SECOND) => {
                 Err(Failure::AboveLevel { needs: Command::SECOND, level })

@@ -1,0 +1,181 @@
+//! This node as a Raft replica: which node leads, how stale the state is, whether it may serve.
+
+use crate::answer::Failure;
+use crate::cluster::membership_state::MembershipState;
+use crate::cluster::peers::Identity;
+use crate::cluster::staleness::Contact;
+use crate::config::Timing;
+use crate::runtime::{self, Latch};
+use crate::status::Members;
+use crate::storage::state::Shared;
+use crate::types::{CommittedLeader, Member, StoredMembership};
+use openraft::async_runtime::WatchReceiver as _;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+
+/// A leader that was lost on the way is asked again after this: it may have been silent for a moment
+/// only, or have come back.
+const ASK_AGAIN: Duration = Duration::from_millis(100);
+
+pub(crate) struct Replica {
+    pub(crate) id: u64,
+    pub(crate) raft: crate::Raft,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) identity: Arc<Identity>,
+    pub(crate) contact: Arc<Contact>,
+    pub(crate) timing: Timing,
+    pub(crate) membership: MembershipState,
+    /// The term in which this node serves as the leader.
+    pub(crate) leading: watch::Receiver<Option<CommittedLeader>>,
+    /// The node drains: new requests are refused and waits end.
+    pub(crate) refusing: Latch,
+    /// Nothing is proposed any more.
+    pub(crate) stopped: Latch,
+    /// When a leader was last known, and its id unless it was lost since.
+    pub(crate) last_leader: Mutex<Option<(Instant, Option<u64>)>>,
+}
+
+impl Replica {
+    /// The newest membership in the log, committed or not.
+    pub(crate) fn members(&self) -> Arc<StoredMembership> {
+        self.raft.server_metrics().borrow_watched().membership_config.clone()
+    }
+
+    pub(crate) fn is_voter(&self, id: u64) -> bool {
+        self.raft.voter_ids().any(|voter| voter == id)
+    }
+
+    pub(crate) fn is_leading(&self) -> bool {
+        self.check_leading().is_ok()
+    }
+
+    /// Whether something new may be begun.
+    pub(crate) fn check_open(&self) -> Result<(), Failure> {
+        if self.refusing.is_set() {
+            return Err(Failure::ShuttingDown);
+        }
+        self.check_leading()
+    }
+
+    /// Whether anything can be answered: what is held is renewed and given back to the last.
+    pub(crate) fn check_leading(&self) -> Result<(), Failure> {
+        if self.stopped.is_set() {
+            return Err(Failure::ShuttingDown);
+        }
+        if self.leading.borrow().is_none() {
+            return Err(Failure::NoLeader);
+        }
+        Ok(())
+    }
+
+    /// The node that leads, as far as this one knows; nobody from the moment at which an election
+    /// may have begun until there is a leader who has confirmed that it is one.
+    pub(crate) fn leader(&self) -> Option<u64> {
+        if self.stopped.is_set() || self.raft.metrics().borrow_watched().running_state.is_err() {
+            return None;
+        }
+        let leader = self.raft.server_metrics().borrow_watched().current_leader?;
+        let known = if leader == self.id {
+            self.leading.borrow().is_some()
+        } else {
+            self.contact.hears(runtime::now(), leader, self.timing.election_begins())
+        };
+        known.then_some(leader)
+    }
+
+    /// The leader, if it is known and another node.
+    pub(crate) fn leader_elsewhere(&self) -> Option<(u64, Member)> {
+        let leader = self.leader().filter(|leader| *leader != self.id)?;
+        Some((leader, self.members().get_node(&leader)?.clone()))
+    }
+
+    /// Waits until what `before` was asked in vain may be asked again: another node leads, or this
+    /// one does and can answer, or after a moment it is `before` that leads, still or again. Says
+    /// whether that came about in time.
+    pub(crate) async fn led_again(&self, before: u64, within: Duration) -> bool {
+        let mut metrics = self.raft.server_metrics();
+        let mut leading = self.leading.clone();
+        let again = async {
+            let before_counts_at = runtime::now() + ASK_AGAIN;
+            loop {
+                let counts = runtime::now() >= before_counts_at;
+                let other = |leader: &u64| *leader != self.id && (counts || *leader != before);
+                if self.is_leading() || self.leader().as_ref().is_some_and(other) {
+                    return true;
+                }
+                let goes_on = tokio::select! {
+                    changed = metrics.changed() => changed.is_ok(),
+                    changed = leading.changed() => changed.is_ok(),
+                    () = runtime::sleep(ASK_AGAIN) => true,
+                };
+                if !goes_on {
+                    return false;
+                }
+            }
+        };
+        runtime::timeout_at(runtime::now() + within, again).await.unwrap_or(false)
+    }
+
+    /// Logs each change of leader, and keeps when there last was one.
+    pub(crate) fn note_leader(&self) {
+        let mut last = self.last_leader.lock();
+        match (self.leader(), *last) {
+            (Some(leader), before) => {
+                if before.is_none_or(|(_, known)| known != Some(leader)) {
+                    let after_ms = before.map(|(at, _)| runtime::ms(runtime::since(at)));
+                    tracing::info!(leader, after_ms, "the cluster has a leader");
+                }
+                *last = Some((runtime::now(), Some(leader)));
+            }
+            (None, Some((at, Some(last_leader)))) if !self.refusing.is_set() => {
+                tracing::warn!(
+                    last_leader,
+                    "leader lost: nothing is granted or renewed until a quorum elects one"
+                );
+                *last = Some((at, None));
+            }
+            (None, _) => {}
+        }
+    }
+
+    /// How far in the past the state of this node may lie: the time since it sent what a quorum
+    /// answered, or since its leader must have said what is applied here. `None` if neither has
+    /// ever happened.
+    pub(crate) fn age(&self) -> Option<Duration> {
+        let leads = self.leading.borrow().is_some();
+        if leads && self.raft.voter_ids().eq([self.id]) {
+            return Some(Duration::ZERO);
+        }
+        if let Some(at) = self.contact.last_quorum_acked().filter(|_| leads) {
+            self.contact.note_quorum(at);
+        }
+        self.contact.age(runtime::now(), self.shared.applied().map_or(0, |id| id.index))
+    }
+
+    /// Returns when this node has been out of touch for as long as two elections take: what it
+    /// could tell is not the present any more, and others can tell better.
+    pub(crate) async fn cut_off(&self) {
+        let timing = self.timing;
+        loop {
+            let at = self.contact.touched() + 2 * timing.election();
+            runtime::sleep_until(at).await;
+            // The process itself may have stood still.
+            runtime::sleep(timing.awake()).await;
+            if self.contact.touched() + 2 * timing.election() <= runtime::now() {
+                return;
+            }
+        }
+    }
+
+    /// Whether this node is a member by what is committed. If it is, that is kept for good.
+    pub(crate) fn note_membership(&self) -> bool {
+        let incarnation = self.identity.member().incarnation;
+        let is_member = Members::of(&self.shared.membership()).has(self.id, incarnation);
+        if is_member {
+            self.identity.note_membership();
+        }
+        is_member
+    }
+}

@@ -1,0 +1,61 @@
+//! What a verb checks before it proposes or reads: leadership, disk space, quota.
+
+use super::Node;
+use crate::answer::{ANSWER_WITHIN, Call, Failure};
+use crate::leader::quota::{Admitted, Demand, QuotaCheck};
+use crate::runtime;
+
+impl Node {
+    /// Makes the next read linearizable on the leader, unless the caller accepts a `stale` one.
+    pub(crate) async fn confirm_read(&self, stale: bool) -> Result<(), Failure> {
+        if stale {
+            return Ok(());
+        }
+        self.inner.replica.check_open()?;
+        self.inner.leader.confirmer.confirm().await.map(drop)
+    }
+
+    /// Makes the next read linearizable on any node.
+    pub(crate) async fn caught_up(&self) -> Result<(), Failure> {
+        let replica = &self.inner.replica;
+        match replica.check_open() {
+            Ok(()) => self.inner.leader.confirmer.confirm().await.map(drop),
+            Err(Failure::NoLeader) => self.inner.cluster.follower_reads.catch_up(replica).await,
+            Err(failure) => Err(failure),
+        }
+    }
+
+    pub(crate) fn check_storage(&self) -> Result<(), Failure> {
+        if self.inner.leader.reserve.refuses() {
+            self.inner.metrics.count_refusal("storage");
+            return Err(Failure::StorageFull);
+        }
+        Ok(())
+    }
+
+    /// Repeats a quota `check` until it admits or refuses the request.
+    pub(crate) async fn admit(
+        &self,
+        call: Call,
+        demand: Demand<'_>,
+        mut check: QuotaCheck,
+    ) -> Result<Admitted, Failure> {
+        loop {
+            let mut settled = match check {
+                QuotaCheck::Admitted(admitted) => return Ok(admitted),
+                QuotaCheck::Full { max } => {
+                    self.inner.metrics.count_refusal("client_grants");
+                    return Err(Failure::ClientFull { max });
+                }
+                QuotaCheck::Wait(settled) => settled,
+            };
+            self.batcher().kick();
+            let give_up_at = call.deadline.unwrap_or(call.received + ANSWER_WITHIN);
+            if runtime::timeout_at(give_up_at, settled.changed()).await.is_none() {
+                return Err(Failure::Overloaded);
+            }
+            self.inner.replica.check_open()?;
+            check = self.inner.leader.quota.try_admit(&self.table(), demand);
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Adds to a response what the leader's clock and the history know. No caller may hold the table lock.
+
+use super::Node;
+use crate::answer::{AtRevision, Failure, Gone, Holder, LeaseStatus};
+use crate::leader::hub::cell::Committed;
+use crate::runtime;
+use crate::storage::fatal::StorageFault;
+use crate::storage::history::History;
+use leasehold_core::Token;
+use leasehold_core::command::{GrantRef, Holding};
+use leasehold_core::outcome::{Blockers, Bound, GrantRecord, Outcome, Refusal};
+use leasehold_core::view::LeaseView;
+use std::sync::Arc;
+
+impl Node {
+    /// The caller does not hold the table.
+    pub(crate) fn holder(&self, grant: &Arc<leasehold_core::outcome::Grant>) -> Holder {
+        let expires_in_ms = self.hub().grant_expires_in_ms(grant.lease, grant.token);
+        let renewed_at_ms = self.hub().renewed_at_ms(grant.lease);
+        let lease_metadata = self.table().lease_metadata(grant.lease);
+        Holder { grant: grant.clone(), expires_in_ms, renewed_at_ms, lease_metadata }
+    }
+
+    /// A refusal with what only the leader's clock knows, and counted if it names a bound.
+    pub(crate) fn explain(&self, refusal: Refusal) -> Failure {
+        match refusal {
+            Refusal::Held(Blockers { holders, holders_total, queue_length }) => Failure::Held {
+                holders: holders.iter().map(|grant| self.holder(grant)).collect(),
+                holders_total,
+                queue_length,
+            },
+            Refusal::Full { bound, .. } => {
+                self.inner.metrics.count_refusal(bound_name(bound));
+                Failure::Refused(refusal)
+            }
+            Refusal::OnHold { hold_ms } => {
+                let hold_ms = self.hub().hold_left_ms().unwrap_or(hold_ms);
+                Failure::Refused(Refusal::OnHold { hold_ms })
+            }
+            other => Failure::Refused(other),
+        }
+    }
+
+    /// The failure for an outcome other than the one that `what` expects.
+    pub(crate) fn explain_outcome(&self, what: &str, outcome: Outcome) -> Failure {
+        match outcome {
+            Outcome::Refused(refusal) => self.explain(refusal),
+            other => Failure::Internal(format!("no answer to {what}: {other:?}")),
+        }
+    }
+
+    pub(crate) fn expect_done(
+        &self,
+        what: &str,
+        entry: Committed,
+    ) -> Result<AtRevision<()>, Failure> {
+        match entry.outcome {
+            Outcome::Done { .. } => Ok(AtRevision { value: (), revision: entry.revision }),
+            other => Err(self.explain_outcome(what, other)),
+        }
+    }
+
+    /// What is known of a grant that is not live. The caller has seen a state that is newer than
+    /// the question.
+    pub(crate) async fn explain_gone(&self, request: &GrantRef) -> Result<Failure, Failure> {
+        // The live state first: a grant moves from there to the history, so the other order can
+        // miss it in both.
+        let ended = {
+            let table = self.table();
+            request.token <= table.last_token() && table.grant(request.token).is_none()
+        };
+        let record = self.record(request.token).await?;
+        Ok(match record {
+            Some(record)
+                if record.grant.resource == request.resource
+                    && request.caller.is(&record.grant.owner) =>
+            {
+                Failure::Gone(Gone::Known(record))
+            }
+            None if ended => Failure::Gone(Gone::Forgotten),
+            _ => self.explain_never_held(request),
+        })
+    }
+
+    fn explain_never_held(&self, request: &GrantRef) -> Failure {
+        let table = self.table();
+        let grants: Vec<_> =
+            table.holders(&request.resource).take(Blockers::SHOWN).cloned().collect();
+        drop(table);
+        Failure::Gone(Gone::Never {
+            asked: Holding { resource: request.resource.clone(), token: request.token },
+            holders: grants.iter().map(|grant| self.holder(grant)).collect(),
+        })
+    }
+
+    pub(crate) fn lease_status(&self, view: LeaseView) -> LeaseStatus {
+        // On the leader it has ended since it was seen; how much of it is over elsewhere, only the
+        // leader knows.
+        let ends = self.hub().deadline(view.id);
+        let left = ends.map_or(0, |at| runtime::ms(at.saturating_duration_since(runtime::now())));
+        LeaseStatus {
+            id: view.id,
+            client_id: view.owner.client.to_string(),
+            ttl_ms: view.ttl_ms,
+            opened_at_ms: view.opened_at_ms,
+            single: view.single,
+            address: view.address,
+            renewed_at_ms: self.hub().renewed_at_ms(view.id),
+            metadata: view.metadata,
+            earliest_end_in_ms: left,
+            // Another leader would start it anew, after an election that has yet to happen, and with
+            // the longest TTL that anybody can have been promised.
+            latest_end_in_ms: left.max(view.longest_ttl_ms)
+                + runtime::ms(self.inner.replica.timing.election()),
+            grants: view.grants,
+            grants_total: view.grants_total,
+            waiting_for: view.tickets.iter().map(|ticket| ticket.resource.clone()).collect(),
+            waiting_total: view.tickets_total,
+        }
+    }
+
+    /// Reads the history away from the tasks that must not block.
+    pub(crate) async fn read_history<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&History) -> Result<T, StorageFault> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let history = self.inner.history.clone();
+        let read = runtime::blocking(move || read(&history)).await;
+        read.ok_or(Failure::ShuttingDown)?.map_err(|fault| Failure::Internal(fault.to_string()))
+    }
+
+    /// What is on record of a grant that has ended.
+    pub(crate) async fn record(&self, token: Token) -> Result<Option<Arc<GrantRecord>>, Failure> {
+        self.read_history(move |history| history.by_token(token)).await
+    }
+}
+
+fn bound_name(bound: Bound) -> &'static str {
+    match bound {
+        Bound::Queue => "queue",
+        Bound::ClientTickets => "client_waiters",
+        Bound::Tickets => "waiters",
+        Bound::Grants => "grants",
+        Bound::Leases => "leases",
+        Bound::LeaseItems => "lease_grants",
+        Bound::Metadata => "metadata",
+        Bound::Tokens => "tokens",
+        Bound::Domains => "domains",
+    }
+}

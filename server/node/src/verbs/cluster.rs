@@ -1,0 +1,170 @@
+//! Cluster status, forwarding, membership changes and leadership transfer.
+
+use crate::answer::Failure;
+use crate::cluster::membership::MembershipError;
+use crate::cluster::membership_state::Removed;
+use crate::cluster::status::ClusterView;
+use crate::forwarded::{AnswerForwarded, Forwarded, ForwardedAnswer};
+use crate::leader::propose::Class;
+use crate::leader::transfer::{Transfer, TransferError};
+use crate::node::Node;
+use crate::types::Outdated;
+use futures_util::future::BoxFuture;
+use leasehold_core::{ClusterId, Command};
+use std::sync::Arc;
+use std::time::Duration;
+
+impl Node {
+    /// The cluster id; `None` before the cluster is founded.
+    #[must_use]
+    pub fn cluster(&self) -> Option<ClusterId> {
+        self.table().cluster()
+    }
+
+    /// Whether the node has no data yet, so that a cluster may add it.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.inner.replica.identity.is_empty()
+    }
+
+    /// Whether this node leads, as far as it knows.
+    #[must_use]
+    pub fn is_leading(&self) -> bool {
+        self.inner.replica.is_leading()
+    }
+
+    /// The leader; `None` from the possible start of an election until a leader is confirmed.
+    #[must_use]
+    pub fn leader(&self) -> Option<u64> {
+        self.inner.replica.leader()
+    }
+
+    /// An upper bound on the staleness of this node's state, if one is known.
+    #[must_use]
+    pub fn age(&self) -> Option<Duration> {
+        self.inner.replica.age()
+    }
+
+    /// Whether a node counts for the quorum, as far as this one knows.
+    #[must_use]
+    pub fn is_voter(&self, id: u64) -> bool {
+        self.inner.replica.is_voter(id)
+    }
+
+    /// How many members did not reply to the last status request.
+    #[must_use]
+    pub fn members_unreachable(&self) -> u64 {
+        self.inner.metrics.members_unreachable()
+    }
+
+    /// What the node waits for before it serves; `None` once it serves.
+    #[must_use]
+    pub fn waits_for(&self) -> Option<String> {
+        self.inner.replica.membership.waits_for()
+    }
+
+    /// Returns when the node was removed from its cluster. The process should drain and exit.
+    pub async fn removed(&self) -> Removed {
+        self.inner.replica.membership.removed().await
+    }
+
+    /// Returns when this node is found to be too old for its cluster. It must stop, and starts
+    /// again with a newer release.
+    pub async fn outdated(&self) -> Outdated {
+        let mut outdated = self.inner.replica.identity.outdated();
+        let found = outdated.wait_for(Option::is_some).await.ok().and_then(|found| *found);
+        match found {
+            Some(found) => found,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Proposes a command of a version, on the way that every command goes; it changes nothing
+    /// once that version is in force. For tests of upgrades, which have no other command of a
+    /// version that no release has.
+    ///
+    /// # Errors
+    /// [`Failure::AboveLevel`] where the version is not in force.
+    #[doc(hidden)]
+    pub async fn propose_version(&self, version: u16) -> Result<(), Failure> {
+        self.inner.replica.check_open()?;
+        let command = Command::RaiseLevel { to: version };
+        self.batcher().commit(Class::Background, command, None).await.map(drop)
+    }
+
+    /// Forwards a request to the leader. Dropping the future reports the client as gone.
+    ///
+    /// # Errors
+    /// [`Failure::NoLeader`] if nothing was sent, [`Failure::OutcomeUnknown`] if no response came.
+    pub async fn forward(&self, request: Forwarded) -> Result<ForwardedAnswer, Failure> {
+        let (leader, member) = self.inner.replica.leader_elsewhere().ok_or(Failure::NoLeader)?;
+        self.inner.cluster.forwarder.forward(leader, &member, request).await
+    }
+
+    /// Sets the handler of forwarded requests. Only the first call has an effect.
+    pub fn answer_forwarded_with(&self, answers: Arc<dyn AnswerForwarded>) {
+        let _ = self.inner.cluster.answers.set(answers);
+    }
+
+    /// Waits until a request that failed at leader `before` can be retried; false on time-out.
+    #[inline(never)]
+    pub fn led_again(&self, before: u64, within: Duration) -> BoxFuture<'_, bool> {
+        Box::pin(self.inner.replica.led_again(before, within))
+    }
+
+    /// Asks all members for their status. One that takes over a second counts as unreachable.
+    #[inline(never)]
+    pub fn cluster_view(&self) -> BoxFuture<'_, ClusterView> {
+        Box::pin(self.inner.cluster.survey.cluster_view(&self.inner.cluster.reporter))
+    }
+
+    /// Adds a learner, which must be reachable, empty and have this id. A member stays as it is.
+    #[inline(never)]
+    pub fn add_learner(&self, id: u64, peer: &str) -> BoxFuture<'_, Result<(), MembershipError>> {
+        let members = &self.inner.cluster.reconfigurer;
+        Box::pin(members.change(format!("adding node {id}"), members.clone().add(id, peer.into())))
+    }
+
+    /// Makes a learner that has caught up a voter. A voter stays one.
+    #[inline(never)]
+    pub fn promote(&self, id: u64) -> BoxFuture<'_, Result<(), MembershipError>> {
+        let members = &self.inner.cluster.reconfigurer;
+        Box::pin(members.change(format!("promoting node {id}"), members.clone().promote(id)))
+    }
+
+    /// Removes a member, reachable or not, which then stops. A leader first hands over. A removal
+    /// that leaves no reachable quorum cannot be forced: it could never commit.
+    #[inline(never)]
+    pub fn remove(&self, id: u64) -> BoxFuture<'_, Result<(), MembershipError>> {
+        let members = &self.inner.cluster.reconfigurer;
+        Box::pin(members.change(format!("removing node {id}"), members.clone().remove(id)))
+    }
+
+    /// Transfers leadership to a voter, by default the most up-to-date one. Returns the new leader.
+    /// Of the errors, only `NotDone` and `Another` mean that this node lost its leadership.
+    #[inline(never)]
+    pub fn transfer(&self, to: Option<u64>) -> BoxFuture<'_, Result<u64, TransferError>> {
+        Box::pin(async move { self.transferrer().run(to).await })
+    }
+
+    pub(crate) fn transferrer(&self) -> Transfer<'_> {
+        Transfer { replica: &self.inner.replica, batcher: self.batcher() }
+    }
+
+    /// Transfers leadership before a shutdown, within the time of one election. Waiters get
+    /// [`Failure::ShuttingDown`] and keep their tickets with the next leader.
+    #[inline(never)]
+    pub fn hand_over(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let replica = &self.inner.replica;
+            if replica.leading.borrow().is_none() || replica.raft.voter_ids().count() < 2 {
+                return;
+            }
+            self.hub().leave();
+            match self.transfer(None).await {
+                Ok(to) => tracing::info!(to, "leadership was handed over"),
+                Err(why) => tracing::warn!(%why, "leadership was not handed over"),
+            }
+        })
+    }
+}
