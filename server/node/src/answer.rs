@@ -1,5 +1,4 @@
-//! What the node answers to the rim: values that carry a validity, and the few ways in which a
-//! question stays undecided.
+//! The results and failures that the node returns to the HTTP layer.
 
 use crate::runtime;
 use leasehold_core::command::{Holding, Metadata, Mode};
@@ -13,12 +12,12 @@ use std::time::{Duration, Instant};
 /// After this long, a request fails with an unknown outcome.
 pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
-/// When a request came, and until when its sender still wants an answer.
+/// The receipt time and the deadline of a request.
 #[derive(Debug, Clone, Copy)]
 pub struct Call {
     /// Read from the monotonic clock after the first byte of the request was there.
     pub received: Instant,
-    /// Work whose time is over is not begun.
+    /// No work starts after this.
     pub deadline: Option<Instant>,
 }
 
@@ -30,11 +29,8 @@ impl Call {
     }
 }
 
-/// How long something is valid.
-///
-/// `expires_in` is what the service counts, from now. `valid_for` is for how long the client may
-/// act, counted from the instant at which it sent this request; a margin for the difference of
-/// clock rates is already taken off.
+/// How long a grant or lease is valid. The client's figures already exclude a margin for clock
+/// drift.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Validity {
     /// Milliseconds until the service may end it, from now.
@@ -46,8 +42,7 @@ pub struct Validity {
 }
 
 impl Validity {
-    /// `valid_for` counts from the sending of the request, which was before its receipt; a margin for
-    /// the difference of clock rates is taken off.
+    /// The client counts from sending, which was before the receipt. The margin covers clock drift.
     pub(crate) fn new(call: Call, promised: Instant, deadline: Instant) -> Self {
         let valid = runtime::ms(promised.saturating_duration_since(call.received));
         let margin = 20 + valid.div_ceil(100);
@@ -76,27 +71,27 @@ pub struct Granted {
     pub revision: u64,
 }
 
-/// How an acquire ended without a grant, after it had waited.
+/// An acquire whose wait timed out.
 #[derive(Debug, Clone)]
 pub struct WaitTimeout {
     /// From the receipt of this request.
     pub waited_ms: u64,
-    /// Its place in line when its time was over, from 1.
+    /// Its position in the queue at the time-out, from 1.
     pub position: usize,
     /// At most eight of the holders.
     pub holders: Vec<Holder>,
-    /// How many there are.
+    /// The total number.
     pub holders_total: usize,
-    /// How many stand in line.
+    /// The number of waiters.
     pub queue_length: usize,
 }
 
-/// A holder as others may see it: its lease's id is not in it.
+/// A holder as other clients see it.
 #[derive(Debug, Clone)]
 pub struct Holder {
     /// The grant.
     pub grant: Arc<Grant>,
-    /// Milliseconds until its lease may end, where that is known: only the leader has a clock.
+    /// Milliseconds until its lease may end. Only the leader knows this.
     pub expires_in_ms: Option<u64>,
     /// The last renewal that the leader received, by its wall clock.
     pub renewed_at_ms: Option<u64>,
@@ -110,14 +105,14 @@ impl From<Arc<Grant>> for Holder {
     }
 }
 
-/// A renewal that was answered.
+/// A successful renewal.
 #[derive(Debug, Clone)]
 pub struct Renewed {
     /// How long the lease is valid now.
     pub validity: Validity,
-    /// Grants of the lease that ended without the client's doing.
+    /// Grants of the lease that ended without a release.
     pub lost: Vec<LostGrant>,
-    /// Grants of the lease that an operator lets run out: this renewal does not keep them.
+    /// Grants that an operator drains. This renewal does not extend them.
     pub draining: Vec<DrainingGrant>,
     /// The state's revision that it reflects.
     pub revision: u64,
@@ -126,7 +121,7 @@ pub struct Renewed {
 /// A grant that is not renewed any more while its lease is.
 #[derive(Debug, Clone)]
 pub struct DrainingGrant {
-    /// What is held.
+    /// The resource.
     pub resource: ResourceName,
     /// Its token.
     pub token: Token,
@@ -143,21 +138,21 @@ pub struct Opened {
     pub ttl_ms: u64,
 }
 
-/// What became of a release.
+/// The result of a release.
 #[derive(Debug, Clone)]
 pub enum Released {
-    /// The grant was given back by this request.
+    /// This request released the grant.
     Now,
-    /// The caller had given it back before.
+    /// The caller had already released it.
     Before,
 }
 
-/// How a grant that is asked about has ended.
+/// Why a grant is not live.
 #[derive(Debug, Clone)]
 pub enum Gone {
     /// It is in the history.
     Known(Arc<GrantRecord>),
-    /// It was given out, and its record was trimmed.
+    /// It was issued, and its record was trimmed.
     Forgotten,
     /// This token was never a grant of this resource, or not of this client.
     Never {
@@ -168,18 +163,18 @@ pub enum Gone {
     },
 }
 
-/// A question that the service could not decide, or decided to refuse.
+/// Why a request was refused or stayed undecided.
 #[derive(Debug, Clone)]
 pub enum Failure {
-    /// The lock rules say no.
+    /// The lock rules refuse it.
     Refused(Refusal),
     /// Like [`Refusal::Held`], with the time that the holders have left.
     Held {
         /// At most eight of the holders.
         holders: Vec<Holder>,
-        /// How many there are.
+        /// The total number.
         holders_total: usize,
-        /// How many stand in line.
+        /// The number of waiters.
         queue_length: usize,
     },
     /// The wait is over without a grant.
@@ -188,18 +183,18 @@ pub enum Failure {
     Gone(Gone),
     /// `holding` names a grant that is not the caller's.
     NotHolding {
-        /// What it names.
+        /// The entry of `holding`.
         named: Holding,
-        /// The grant with that token; nothing if the token was never issued.
+        /// The grant with that token; `None` if the token was never issued.
         grant: Option<Arc<Grant>>,
     },
-    /// Nobody leads.
+    /// No leader is known.
     NoLeader,
-    /// The node has not applied its log yet.
+    /// The node cannot grant yet: its token floor is not in force.
     NotReady,
     /// Not every member of the cluster is new enough for it.
     AboveLevel {
-        /// The version of commands that it takes.
+        /// The command version that the request needs.
         needs: u16,
         /// The version that is in force.
         level: u16,
@@ -213,16 +208,16 @@ pub enum Failure {
     },
     /// The entry may or may not take effect.
     OutcomeUnknown {
-        /// Repeating with it settles the question.
+        /// A retry with this id reveals the outcome.
         request_id: Option<RequestId>,
     },
     /// The disk has only its reserve left.
     StorageFull,
     /// The node is stopping.
     ShuttingDown,
-    /// The time that the client gave is over.
+    /// The client's deadline has passed.
     DeadlinePassed,
-    /// The answer is longer than what one node sends to another.
+    /// The response is too large to forward.
     AnswerTooLarge,
     /// A fault of the service itself.
     Internal(String),
@@ -235,20 +230,20 @@ pub struct LockStatus {
     pub resource: ResourceName,
     /// All holders.
     pub holders: Vec<Holder>,
-    /// The line, first first, at most as many as were asked for.
+    /// The front of the queue, up to the requested length.
     pub queue: Vec<WaiterStatus>,
-    /// How many stand in line.
+    /// The number of waiters.
     pub queue_length: usize,
     /// The newest token of this resource that is still known.
     pub last_token: Option<Token>,
 }
 
-/// A place in line as a reader sees it.
+/// A ticket as a reader sees it.
 #[derive(Debug, Clone)]
 pub struct WaiterStatus {
     /// From 1.
     pub position: usize,
-    /// Who waits.
+    /// The client.
     pub client_id: String,
     /// Exclusive or shared.
     pub mode: Mode,
@@ -264,7 +259,7 @@ pub struct WaiterStatus {
     pub metadata: Option<Metadata>,
 }
 
-/// One page of something.
+/// One page of a list.
 #[derive(Debug, Clone)]
 pub struct Page<T> {
     /// Its items.
@@ -275,10 +270,10 @@ pub struct Page<T> {
     pub total: Option<u64>,
 }
 
-/// An answer that reflects the state at a revision.
+/// A value read at a revision.
 #[derive(Debug, Clone)]
 pub struct AtRevision<T> {
-    /// The answer.
+    /// The value.
     pub value: T,
     /// The revision that it reflects.
     pub revision: u64,
@@ -305,11 +300,11 @@ pub struct LeaseStatus {
     pub latest_end_in_ms: u64,
     /// Its grants (at most 1,000 are listed).
     pub grants: Vec<Arc<Grant>>,
-    /// How many there are.
+    /// The total number.
     pub grants_total: usize,
     /// The resources of its tickets (at most 1,000 are listed).
     pub waiting_for: Vec<ResourceName>,
-    /// How many there are.
+    /// The total number.
     pub waiting_total: usize,
     /// The address that the request came from.
     pub address: Option<IpAddr>,
@@ -319,13 +314,13 @@ pub struct LeaseStatus {
     pub metadata: Option<Metadata>,
 }
 
-/// Whether a token is good.
+/// The result of a fence check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FenceStatus {
     /// It is the token of a live exclusive grant.
     pub current: bool,
-    /// The highest exclusive token of the resource, if it is still known: not where a higher one
-    /// may have been lost, as before a restore.
+    /// The highest exclusive token of the resource; `None` if it is unknown or a restore may have
+    /// lost a higher one.
     pub highest_token: Option<Token>,
 }
 
@@ -333,7 +328,7 @@ impl Failure {
     /// An unknown outcome that names no request.
     pub(crate) const UNKNOWN: Self = Self::OutcomeUnknown { request_id: None };
 
-    /// Names the request whose repetition settles an unknown outcome.
+    /// Adds the request id to an unknown outcome.
     pub(crate) fn of_request(self, id: Option<&RequestId>) -> Self {
         match self {
             Self::OutcomeUnknown { request_id: None } => {

@@ -1,6 +1,6 @@
-//! One change of the state as watchers are told of it: names and numbers, no secrets.
+//! State changes as watchers see them, without secrets.
 //!
-//! Smaller than the core's event, which holds whole grants: hundreds of thousands are kept.
+//! A change is smaller than the core's event, because a node keeps hundreds of thousands.
 
 use leasehold_core::command::{Action, ClusterChange, EndedHow, ForceWhen, LeftHow, Mode};
 use leasehold_core::outcome::{AuditRecord, AuditResult, Event, EventKind};
@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// One change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
-    /// Its number.
+    /// Its revision.
     pub revision: u64,
     /// When it happened, by the proposer's wall clock.
     pub at_ms: u64,
@@ -18,12 +18,12 @@ pub struct Change {
     pub kind: ChangeKind,
 }
 
-/// What changed. The ids of leases are left out: whoever knows one can end it.
+/// What changed. Lease ids are left out: knowing one is enough to end the lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChangeKind {
     /// A lease for many grants was opened.
     LeaseOpened {
-        /// By whom.
+        /// The client.
         client: ClientId,
         /// Its TTL, in milliseconds.
         ttl_ms: u64,
@@ -37,29 +37,29 @@ pub enum ChangeKind {
     LeaseEnding,
     /// A lease for many grants ended.
     LeaseEnded {
-        /// Whose it was.
+        /// The client.
         client: ClientId,
-        /// How.
+        /// How it ended.
         how: EndedHow,
     },
-    /// Somebody stands in line.
+    /// A request joined a queue.
     Queued {
-        /// For what.
+        /// The resource.
         resource: ResourceName,
-        /// Who.
+        /// Who made the request.
         client: ClientId,
         /// Exclusive or shared.
         mode: Mode,
         /// Its priority.
         priority: u8,
     },
-    /// Somebody left the line without a grant.
+    /// A ticket left its queue without a grant.
     Left {
-        /// For what.
+        /// The resource.
         resource: ResourceName,
-        /// Who.
+        /// Who made the request.
         client: ClientId,
-        /// Why.
+        /// The reason.
         how: LeftHow,
     },
     /// A lock was granted.
@@ -78,14 +78,14 @@ pub enum ChangeKind {
         /// How it ended.
         how: EndedHow,
     },
-    /// An operator asked for the end of a grant.
+    /// An operator began to drain a grant.
     Draining {
         /// The grant.
         grant: Named,
     },
     /// An operator did something, or tried to.
     Audited {
-        /// Who.
+        /// Who made the request.
         by: Principal,
         /// What: see [`action_name`].
         action: Arc<str>,
@@ -95,16 +95,16 @@ pub enum ChangeKind {
         domain: Option<Arc<str>>,
         /// To which grant.
         token: Option<Token>,
-        /// Why.
+        /// The reason.
         reason: Arc<str>,
-        /// What came of it.
+        /// The result.
         result: AuditResult,
     },
     /// The limits changed.
     LimitsChanged,
     /// The settings of a domain changed.
     DomainChanged {
-        /// Which.
+        /// The domain.
         domain: Arc<str>,
     },
     /// Old records of the history were dropped.
@@ -114,12 +114,12 @@ pub enum ChangeKind {
     },
 }
 
-/// A grant by name and number.
+/// A grant's resource, client, token and mode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Named {
-    /// What is held.
+    /// The resource.
     pub resource: ResourceName,
-    /// By whom.
+    /// The client.
     pub client: ClientId,
     /// Its token.
     pub token: Token,
@@ -139,7 +139,6 @@ impl Named {
 }
 
 impl Change {
-    /// The change that an event of the core is.
     pub(crate) fn of(event: &Event) -> Self {
         Self { revision: event.revision.0, at_ms: event.at_ms, kind: kind_of(&event.kind) }
     }
@@ -227,7 +226,7 @@ fn audited(record: &AuditRecord) -> ChangeKind {
     }
 }
 
-/// What an operator did, in one word.
+/// The name of an operator's action in the API.
 #[must_use]
 pub fn action_name(action: &Action) -> &'static str {
     match action {

@@ -1,5 +1,5 @@
-//! Rounds: work that is done once for everybody who asked before it began, and for nobody who came
-//! after. However many ask meanwhile, nobody waits for more than two.
+//! Coalesces requests into rounds. A round serves only the requests that arrived before it began,
+//! so no request waits for more than two rounds.
 
 use crate::answer::Failure;
 use crate::runtime;
@@ -9,31 +9,31 @@ use tokio::sync::{mpsc, oneshot};
 /// Requests that may wait for a round.
 const WAITING_MAX: usize = 65_536;
 
-/// Work whose answer is the same for all who asked before it began.
+/// Work whose result serves every request that arrived before it began.
 pub(crate) trait Round<Q>: Send + 'static {
     type Output: Clone + Send + 'static;
 
-    /// Does it; `newest` is the question of who came last.
+    /// Runs one round with the input of the newest request.
     fn run(&mut self, newest: Q) -> impl Future<Output = Self::Output> + Send;
 }
 
 type Request<Q, A> = (Q, oneshot::Sender<A>);
 
-/// The way to the task that makes the rounds.
+/// A handle to the task that runs the rounds.
 #[derive(Debug, Clone)]
 pub(crate) struct Rounds<Q, A> {
     requests: mpsc::Sender<Request<Q, A>>,
 }
 
 impl<Q: Send + 'static, A: Clone + Send + 'static> Rounds<Q, A> {
-    /// Starts the task; it ends with the last of these.
+    /// Starts the task, which ends when the last handle is dropped.
     pub(crate) fn start(round: impl Round<Q, Output = A>) -> Self {
         let (requests, waiting) = mpsc::channel(WAITING_MAX);
         runtime::spawn(run(round, waiting));
         Self { requests }
     }
 
-    /// The answer of a round that began after this call.
+    /// Returns the result of a round that began after this call.
     pub(crate) async fn ask(&self, question: Q) -> Result<A, Failure> {
         let (ask, answer) = oneshot::channel();
         self.requests.try_send((question, ask)).map_err(|_| Failure::Overloaded)?;
@@ -62,7 +62,7 @@ async fn run<Q, A: Clone>(
 mod tests {
     use super::*;
 
-    /// Each round takes until it is let go, and answers what it was asked.
+    /// Each round blocks until the test releases it, then returns its input.
     struct Held {
         begun: mpsc::UnboundedSender<oneshot::Sender<()>>,
     }

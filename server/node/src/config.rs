@@ -1,4 +1,4 @@
-//! What a node is told when it starts.
+//! The settings of a node.
 
 use crate::token_floor::TokenFloor;
 use leasehold_core::{Command, Limits};
@@ -9,20 +9,19 @@ use std::time::Duration;
 /// Settings of one node.
 #[derive(Debug, Clone)]
 pub struct NodeConfig {
-    /// Which node of the cluster this is.
+    /// The node's id.
     pub id: u64,
-    /// Where its files are.
+    /// The data directory.
     pub dir: PathBuf,
-    /// The limits that a new cluster starts with. With data already there they change nothing:
-    /// limits are replicated, and later changes are log entries.
+    /// The limits of a new cluster. An existing cluster keeps its replicated limits.
     pub limits: Limits,
-    /// The address for clients, as others are told.
+    /// The advertised address for clients.
     pub http: String,
-    /// The version of the binary, as others are told.
+    /// The advertised version of the binary.
     pub version: String,
     /// The commit that it is built from; empty if that is not known.
     pub commit: String,
-    /// Other nodes, and the way to them; nothing for a node alone.
+    /// `None` for a single node.
     pub peers: Option<PeerConfig>,
     /// How much is queued and batched.
     pub queue: QueueSettings,
@@ -33,12 +32,11 @@ pub struct NodeConfig {
     /// A snapshot is written when the log since the last one is at least this long, in bytes, and
     /// at least as long as that snapshot.
     pub snapshot_log_bytes: u64,
-    /// Changes that watchers can still be told of, after which there is a gap.
+    /// Changes that are kept for watchers.
     pub events_max: u64,
-    /// Records of the audit that are kept.
+    /// Audit records that are kept.
     pub audit_max: u64,
-    /// The highest version of commands that the node says it knows. What the build knows, but in
-    /// tests of upgrades.
+    /// The highest command version that the node advertises. Only upgrade tests change it.
     #[doc(hidden)]
     pub commands: u16,
     /// Log entries from one digest of the state to the next, at which nodes compare; 0 for none.
@@ -50,19 +48,19 @@ pub struct NodeConfig {
     pub client_grants_max: Option<u64>,
 }
 
-/// Other nodes, and the way to them.
+/// The peer settings.
 #[derive(Debug, Clone)]
 pub struct PeerConfig {
-    /// Where peers are answered.
+    /// The address of the peer listener.
     pub listen: String,
-    /// The address at which this node is reached, as others are told.
+    /// The advertised address for peers.
     pub advertise: String,
-    /// The members of a new cluster, this node among them: their peer addresses by id. With data
-    /// already there they found nothing, and are further places at which members are looked for.
+    /// The peer addresses of a new cluster's members, this node included. A node with data uses
+    /// them only as fallback addresses.
     pub founders: BTreeMap<u64, String>,
 }
 
-/// Raft's timing, in milliseconds. All of it goes together, so it is chosen by profile.
+/// Raft's timing, in milliseconds. The values depend on each other, so a profile sets them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
     /// Between two heartbeats of the leader.
@@ -86,8 +84,8 @@ impl Timing {
         2 * self.election_max_ms
     }
 
-    /// What these limits have to become in a cluster, if they are too short for it. Leases that
-    /// live keep what they have.
+    /// The limits with TTLs long enough for a cluster; `None` if they already are. Live leases keep
+    /// their TTL.
     pub(crate) fn raised(&self, limits: &Limits) -> Option<Limits> {
         let least = self.ttl_min_ms();
         let raise = || Limits {
@@ -98,23 +96,22 @@ impl Timing {
         (limits.ttl_min_ms < least).then(raise)
     }
 
-    /// A follower that has heard nothing for less than this has not stood for election yet: first
-    /// the leader's lease runs out, then its own patience.
+    /// The earliest start of an election after a heartbeat: leader lease plus election time-out.
     pub(crate) fn election_begins(&self) -> Duration {
         Duration::from_millis(self.election_max_ms + self.election_min_ms)
     }
 
-    /// An election at its longest, from the last word of the leader before.
+    /// The longest election, counted from the old leader's last heartbeat.
     pub(crate) fn election(&self) -> Duration {
         Duration::from_millis(2 * self.election_max_ms)
     }
 
-    /// What a process that has just been woken needs, to hear what came in the meantime.
+    /// The time that a thawed process needs to receive pending messages.
     pub(crate) fn awake(&self) -> Duration {
         Duration::from_millis(2 * self.heartbeat_ms)
     }
 
-    /// The profile that this is, as it stands in the settings.
+    /// The name of this profile in the settings.
     #[must_use]
     pub fn profile(self) -> Option<&'static str> {
         match self {
@@ -179,8 +176,8 @@ pub struct QueueSettings {
     pub queue_max: usize,
     /// Commands in one batch.
     pub batch_max: usize,
-    /// Batches that Raft has and has not applied. More than one pays where the way to the other
-    /// nodes takes longer than the sync.
+    /// Batches in Raft that are not yet applied. More than one helps if a round trip takes longer
+    /// than a sync.
     pub in_flight_max: usize,
 }
 

@@ -1,8 +1,7 @@
-//! Requests that only the leader can answer, on their way from the node that they reached.
+//! Requests that a node forwards to the leader, and their responses.
 //!
-//! What is carried is the request as its client sent it, with what the node that it reached found
-//! out: who asks, and how long ago it came. One hop only: a node that is asked and does not lead
-//! answers that nobody does.
+//! A request travels as the client sent it, with its principal and its age. There is one hop only:
+//! a receiver that does not lead replies that there is no leader.
 
 use crate::answer::Failure;
 use bytes::Bytes;
@@ -11,36 +10,35 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// A request as it is passed on.
+/// A forwarded request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Forwarded {
     /// `GET`, `POST` …
     pub method: String,
     /// Path and query, as the client wrote them.
     pub target: String,
-    /// The headers that matter to whoever answers.
+    /// The headers that the leader needs.
     pub headers: Vec<(String, Vec<u8>)>,
     /// The whole body.
     pub body: Bytes,
-    /// Who asks, as far as the node that it reached found out.
+    /// The principal, as the first node identified it.
     pub principal: String,
-    /// What that principal may do, as one word.
+    /// The principal's role.
     pub role: String,
-    /// Where the client is.
+    /// The client's address.
     pub source: Option<SocketAddr>,
-    /// How long ago it reached the first node. Whoever answers counts validity from that receipt,
-    /// not from its own.
+    /// The time since the first node received it. Validity counts from that receipt.
     pub elapsed: Duration,
-    /// How long its client is still prepared to wait.
+    /// The time until the client's deadline.
     pub remaining: Option<Duration>,
 }
 
-/// The answer to it, as its client gets it.
+/// The response to a forwarded request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ForwardedAnswer {
-    /// The status of HTTP.
+    /// The HTTP status.
     pub status: u16,
-    /// Headers that go with it.
+    /// The headers.
     pub headers: Vec<(String, Vec<u8>)>,
     /// The whole body.
     pub body: Bytes,
@@ -49,11 +47,11 @@ pub struct ForwardedAnswer {
 /// Set once the node serves clients.
 pub(crate) type Answers = Arc<OnceLock<Arc<dyn AnswerForwarded>>>;
 
-/// Whoever answers what other nodes pass on. Dropping the future means that the client is gone.
+/// Handles forwarded requests. Dropping the future means that the client is gone.
 pub trait AnswerForwarded: Send + Sync {
-    /// Answers one request.
+    /// Handles one request.
     fn answer(&self, request: Forwarded) -> BoxFuture<'static, ForwardedAnswer>;
 
-    /// The answer to a request that is not answered, for this reason.
+    /// Builds the response for a failure.
     fn failed(&self, failure: Failure) -> ForwardedAnswer;
 }

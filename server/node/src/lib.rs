@@ -1,34 +1,16 @@
 //! One node of Leasehold: the replicated log, its storage, and the leader's clock.
 //!
-//! The one crate that names openraft and redb. Nothing of theirs is in its public face.
+//! Only this crate uses openraft, and neither openraft nor redb appears in its public API. Each
+//! layer imports only those below it, and no modules form a circle.
 //!
-//! | file | holds |
+//! | layer | holds |
 //! | --- | --- |
-//! | [`Node`] (`node`) | the handle; `acquire`, `renew`, `release`, `lease`, `batch`, `administer`: one verb a file |
-//! | `read`, `grants`, `watch` | what readers ask: how it is, how it was, what happens |
-//! | `lists`, `why` | pages of locks, leases and clients; why somebody waits |
-//! | `stats` | the node in numbers |
-//! | [`Change`] (`change`) | what watchers are told |
-//! | `found`, [`Removed`] (`place`) | how a node gets its place in a cluster, and loses it |
-//! | `membership` | members come and go |
-//! | [`ClusterView`] (`status`) | how the nodes of a cluster are |
-//! | `propose`, `batcher` | commands gather into log entries; who goes first; into Raft |
-//! | `hub` | the leader's memory: deadlines, sleeping requests, things due |
-//! | `keeper` | the task that proposes what is due, and measures outages |
-//! | [`backup`] | backups, and new clusters from them |
-//! | [`Forwarded`] (`forward`), `peers` | what is passed on to the leader; the way to other nodes |
-//! | `follower_reads` | linearizable reads on a node that does not lead |
-//! | `level` | which commands the log may hold while members run different releases |
-//! | `digests` | whether the nodes have the same state |
-//! | `rounds` | work that is done once for all who asked before it began |
-//! | `confirm`, `leadership` | the quorum's word; gaining and losing leadership |
-//! | [`TransferError`] (`transfer`) | handing leadership over |
-//! | `contact` | how lately this node was in touch with the others |
-//! | `log`, `state`, `history`, `open` | redb: the Raft log, snapshots, ended grants |
-//! | `quota` | the bound on the grants and leases of one client |
-//! | `reserve` | disk space that is kept for what frees locks |
-//! | `codec` | every stored byte, versioned and pinned |
-//! | `runtime` | the seam to clock, timers, tasks and randomness |
+//! | `verbs`, [`backup`] | the operations of a [`Node`], one per file |
+//! | `node` | the handle, its start, and the checks that verbs share |
+//! | `leader`, `cluster` | proposals, deadlines, waiters; founding, membership, peers, staleness |
+//! | `storage` | the Raft log, snapshots, the history |
+//! | `codec` | every byte that is stored or sent to a peer |
+//! | other root files | shared types, settings, metrics, the seam to clock and tasks |
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests drive the real clock"))]
 

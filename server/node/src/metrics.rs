@@ -1,4 +1,4 @@
-//! What the node measures. Names, units and help stand together here.
+//! The node's metrics, with their names and help texts.
 
 use crate::runtime;
 use crate::status::RaftState;
@@ -54,7 +54,7 @@ pub struct Metrics {
     pub(crate) command_level: IntGauge,
 }
 
-/// What a node may be in Raft, so that each exists from the start.
+/// The values of the `role` label.
 const ROLES: [(RaftState, &str); 5] = [
     (RaftState::Learner, "learner"),
     (RaftState::Follower, "follower"),
@@ -63,7 +63,7 @@ const ROLES: [(RaftState, &str); 5] = [
     (RaftState::Stopped, "stopped"),
 ];
 
-/// The bounds that a refusal may name, so that each exists from the start.
+/// The values of the `bound` label.
 pub(crate) const BOUNDS: [&str; 13] = [
     "queue",
     "client_waiters",
@@ -202,7 +202,6 @@ impl Metrics {
         self.refusals.with_label_values(&[bound]).inc();
     }
 
-    /// Who belongs to the cluster, and what this node is in it.
     pub(crate) fn set_members(&self, voters: usize, learners: usize, state: RaftState) {
         self.voters.set(voters as i64);
         self.learners.set(learners as i64);
@@ -211,7 +210,7 @@ impl Metrics {
         }
     }
 
-    /// Which other members answered just now, and which did not.
+    /// Records which members replied to the last status request.
     pub(crate) fn set_reachable(&self, members: &[(u64, bool)]) {
         let now = i64::try_from(runtime::wall_clock_ms() / 1_000).unwrap_or(i64::MAX);
         for (id, _) in members.iter().filter(|(_, answered)| *answered) {
@@ -225,9 +224,9 @@ impl Metrics {
         u64::try_from(self.unreachable.get()).unwrap_or(0)
     }
 
-    /// A node that is no member any more leaves no series behind.
+    /// Drops the series of a former member.
     pub(crate) fn forget_member(&self, id: u64) {
-        // It may have none: then there is nothing to forget.
+        // Fails only if there is no such series.
         let _ = self.answered_at.remove_label_values(&[&id.to_string()]);
     }
 }

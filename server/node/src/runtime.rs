@@ -19,7 +19,6 @@ pub(crate) fn now() -> Instant {
     tokio::time::Instant::now().into_std()
 }
 
-/// How long ago that was.
 pub(crate) fn since(then: Instant) -> Duration {
     now().saturating_duration_since(then)
 }
@@ -36,7 +35,7 @@ pub(crate) async fn sleep(duration: Duration) {
     tokio::time::sleep(duration).await;
 }
 
-/// Runs a task for itself; nobody waits for it.
+/// Spawns a detached task.
 pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
     tokio::spawn(task);
 }
@@ -61,7 +60,7 @@ impl Drop for Task {
     }
 }
 
-/// Starts tasks on the node's own runtime from threads that are not its.
+/// Spawns tasks on the node's runtime from any thread.
 #[derive(Debug, Clone)]
 pub(crate) struct Spawner(tokio::runtime::Handle);
 
@@ -76,14 +75,14 @@ impl Spawner {
     }
 }
 
-/// Runs work that blocks, away from the tasks that must not.
+/// Runs work on a blocking thread.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
     tokio::task::spawn_blocking(work).await.ok()
 }
 
-/// What is said of blocking work that ended without a result: it panicked, or the process stops.
+/// The error for blocking work that panicked or was cancelled by a shutdown.
 pub(crate) fn lost() -> std::io::Error {
     std::io::Error::other("the work on the storage was lost")
 }
@@ -120,7 +119,6 @@ pub(crate) fn random() -> u128 {
     u128::from_le_bytes(bytes)
 }
 
-/// Lets others run first.
 pub(crate) async fn yield_now() {
     tokio::task::yield_now().await;
 }

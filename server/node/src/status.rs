@@ -5,7 +5,7 @@ use crate::types::{LogId, StoredMembership};
 use openraft::ServerState;
 use std::collections::BTreeMap;
 
-/// A node in its own words.
+/// The status that a node reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeStatus {
     /// The version of its binary.
@@ -16,11 +16,11 @@ pub struct NodeStatus {
     pub commands: u16,
     /// For how long it has been running, in milliseconds.
     pub uptime_ms: u64,
-    /// How it stands in Raft.
+    /// The node's role in Raft.
     pub state: RaftState,
     /// The newest term that it knows.
     pub term: u64,
-    /// Whom it follows.
+    /// Its leader.
     pub leader: Option<u64>,
     /// Its newest log entry.
     pub log_index: Option<u64>,
@@ -30,7 +30,7 @@ pub struct NodeStatus {
     pub applied_index: Option<u64>,
     /// The newest one that its snapshot covers.
     pub snapshot_index: Option<u64>,
-    /// The newest change.
+    /// The newest revision.
     pub revision: u64,
     /// Free space on the disk of its data.
     pub disk_free_bytes: u64,
@@ -40,13 +40,13 @@ pub struct NodeStatus {
     pub storage_full: bool,
     /// Its wall clock.
     pub wall_clock_ms: u64,
-    /// What it waits for before it serves; nothing once it does.
+    /// What it waits for before it serves; `None` once it does.
     pub waits_for: Option<String>,
-    /// Its Raft timing; nothing from a release that does not tell it.
+    /// Its Raft timing; `None` from a release that does not report it.
     pub timing: Option<Timing>,
 }
 
-/// How a node stands in Raft.
+/// The node's role in Raft.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RaftState {
     /// It has no vote.
@@ -57,7 +57,7 @@ pub enum RaftState {
     Candidate,
     /// It leads.
     Leader,
-    /// It takes no part any more.
+    /// It has shut down.
     Stopped,
 }
 
@@ -73,7 +73,7 @@ impl From<ServerState> for RaftState {
     }
 }
 
-/// The lives of nodes that are members, as one log entry has them.
+/// The members' incarnations as of one log entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Members {
     /// The entry.

@@ -1,4 +1,4 @@
-//! Tokens for storage that has seen an earlier service, and would refuse this one's as stale.
+//! The token floor, for storage that has seen higher tokens from an earlier service.
 
 use crate::answer::Failure;
 use crate::runtime;
@@ -7,7 +7,7 @@ use leasehold_core::{Command, LockTable, Token};
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 
-/// How long a fence check of a token that was never issued counts as a sign. It may be a typo.
+/// How long a fence check of an unissued token is remembered. It may be a typo.
 const REMEMBERED: Duration = Duration::from_secs(600);
 
 /// An automatic floor rises with the time since 2026-01-01T00:00:00Z.
@@ -22,7 +22,7 @@ const RISE_MAX: u64 = 1 << 48;
 pub struct TokenFloor {
     /// The newest token has to be at least this.
     least: u64,
-    /// Where it is raised to otherwise; 0 only reports it.
+    /// The counter is raised to this otherwise; with 0 the node only reports the gap.
     raise_to: u64,
 }
 

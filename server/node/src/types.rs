@@ -1,4 +1,4 @@
-//! What the replicated log carries, as openraft's generics want to know it.
+//! The log's types, bound to openraft's generics.
 
 use leasehold_core::Command;
 use std::fmt;
@@ -33,8 +33,7 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type ErrorSource = openraft::impls::BoxedErrorSource;
 }
 
-/// What Raft does with a result: calls back, in place. A channel would cost a task and a wake-up
-/// for each batch.
+/// Raft delivers a result by calling this. A channel would cost a task and a wake-up per batch.
 pub(crate) struct CallBack<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> CallBack<T> {
@@ -68,7 +67,7 @@ pub(crate) type TransferAsk = openraft::raft::TransferLeaderRequest<TypeConfig>;
 pub(crate) type TransferTold = openraft::raft::TransferLeaderResponse<TypeConfig>;
 pub(crate) type TransferRefusal = openraft::raft::TransferLeaderError<TypeConfig>;
 pub(crate) type IoFlushed = openraft::storage::IOFlushed<TypeConfig>;
-/// What Raft tells of its log, as it changes.
+/// Raft's log metrics.
 pub(crate) type DataMetrics =
     openraft::alias::WatchReceiverOf<TypeConfig, openraft::metrics::RaftDataMetrics<TypeConfig>>;
 pub(crate) type LogState = openraft::LogState<TypeConfig>;
@@ -78,13 +77,13 @@ pub(crate) type LogState = openraft::LogState<TypeConfig>;
 /// Behind an `Arc`, because openraft copies every entry for each follower and for applying.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Batch {
-    /// Which run of which node proposed it: random, new at every start.
+    /// A random id of the proposing process, new at every start.
     pub proposer: u64,
     /// Its number among the batches of that proposer.
     pub seq: u64,
     /// The wall clock of the proposer, in milliseconds.
     pub at_ms: u64,
-    /// What is asked, in order.
+    /// The commands, in order.
     pub commands: Vec<Command>,
 }
 
@@ -94,8 +93,7 @@ impl fmt::Display for Batch {
     }
 }
 
-/// What Raft hands back for an applied entry. The outcomes themselves go through
-/// [`Sink`](crate::storage::state::Sink), to whoever waits for each of them.
+/// Raft's empty reply. Outcomes reach their requests through [`Sink`](crate::storage::state::Sink).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Reply;
 
@@ -106,8 +104,8 @@ pub(crate) struct Member {
     pub http: String,
     /// The address that other members use.
     pub peer: String,
-    /// Which life of the node this is: random, made with its log. A node that lost its log has
-    /// another, and is never taken for the one whose votes and entries are gone.
+    /// A random id, created with the log. A node that lost its log gets a new one, so it is never
+    /// mistaken for the node that voted.
     pub incarnation: u128,
 }
 

@@ -1,18 +1,14 @@
-//! Which commands the log may hold while members run different releases.
+//! The command level: which commands the log may hold while members run different releases.
 //!
-//! Every command has a version ([`Command::version`]), and every node knows commands up to one. The
-//! *level* is part of the replicated state: the log holds no command above it. The leader raises it
-//! once all members, learners among them, have answered in one round that they know more. A member
-//! that does not answer may come back as the older release that it was, so it holds the level.
+//! Every command has a version. The level is replicated state, and the log holds no command above
+//! it. The leader raises it once all members, learners included, report a higher version in one
+//! round. An unreachable member blocks this, since it may return with its old release.
 //!
-//! A level never falls, as the log keeps what it was raised for. So a node that knows less than the
-//! level cannot be part of the cluster. It finds out in one of four places, changes nothing, and
-//! stops: when it opens its files (`open`), when it and a peer tell each other who they are
-//! (`peers::identity`, `peers::line`), and when an entry or a snapshot comes (`codec::peer`).
+//! The level never falls. A node that knows less changes nothing and stops. It checks when it opens
+//! its files, in the peer handshake, and when it receives an entry or a snapshot.
 //!
-//! The entry that raises the level is of the version that it raises to, so an older node refuses
-//! that one already. A member that is added while it is on its way is not in the round; if it is
-//! older, it stops like any other.
+//! The entry that raises the level has the new version, so an old node already refuses that entry.
+//! This also stops an old member that was added after the round.
 //!
 //! Source: etcd's cluster version, Kafka's metadata.version.
 
@@ -27,12 +23,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How often the members are asked while the leader knows more than the level.
+/// The polling interval while the leader's version is above the level.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
-/// How long a member has for its answer.
+/// The time-out for a peer's reply.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// What a leader needs to raise the level.
 pub(crate) struct Raising {
     pub(crate) replica: Arc<Replica>,
     pub(crate) batcher: Arc<Batcher>,
@@ -43,12 +38,12 @@ pub(crate) struct Raising {
 pub(crate) enum Round {
     /// All members know commands up to this version, which is above the level.
     Raise(u16),
-    /// These know no more than the level, or do not answer.
+    /// These members are too old or unreachable.
     Held { old: Vec<u64>, silent: Vec<u64> },
 }
 
 impl Raising {
-    /// Ends when the level is all that this node knows, or somebody else leads.
+    /// Runs until the level reaches this node's version or the term ends.
     pub(crate) async fn run(self, leader: CommittedLeader) {
         let (mut leading, mut logged) = (self.replica.leading.clone(), None);
         while *leading.borrow_and_update() == Some(leader)
@@ -67,7 +62,6 @@ impl Raising {
         }
     }
 
-    /// One attempt.
     pub(crate) async fn try_once(&self) {
         if let Some(Round::Raise(to)) = self.round().await {
             self.raise(to).await;
@@ -78,7 +72,7 @@ impl Raising {
         self.replica.shared.table.read().level()
     }
 
-    /// Asks all members. Nothing, if they are others than when it began.
+    /// Asks all members for their version. Returns `None` if the membership changed meanwhile.
     pub(crate) async fn round(&self) -> Option<Round> {
         let members = self.replica.members();
         let nodes: Vec<_> = members.membership().nodes().collect();

@@ -1,14 +1,11 @@
-//! Digests of the state, compared between the nodes.
+//! Compares state digests between nodes.
 //!
-//! The same log gives the same state on every node. A node on which it does not (a fault of its
-//! memory, of its disk, or of this program) must not go on: it would grant what others have not
-//! granted. So at every so many entries each node counts the digest of its state, away from the
-//! task that applies, and asks the others for theirs at the same entry. One that differs from what a
-//! majority has stops, says so, and leaves word in its directory that nobody starts on it. Where no
-//! majority agrees, the leader's counts.
+//! The same log must give the same state. A node that diverges through a memory, disk or program
+//! fault would issue grants that the others have not. So each node compares its digest with the
+//! voters' digests at the same log index. If it differs from the majority, it stops and bars its
+//! data directory. Without a majority, the leader's digest decides.
 //!
-//! Nobody is judged by what is not known: a node that does not answer, or has no digest of that
-//! entry, is peers again.
+//! A missing digest proves nothing: the node asks again.
 
 use crate::cluster::peers::Line;
 use crate::cluster::replica::Replica;
@@ -26,23 +23,22 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a peer may take to answer.
+/// The time-out for a peer's reply.
 const REPLY_WITHIN: Duration = Duration::from_secs(2);
-/// How often those are peers again whose digest is not known.
+/// The retry interval for missing digests.
 const AGAIN: Duration = Duration::from_secs(2);
-/// How often at most.
+/// The most attempts for one log index.
 const AGAIN_MAX: u32 = 60;
 
-/// What comes of comparing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
-    /// This node has what a majority has, or the leader where there is none.
+    /// This node agrees with the majority or, without one, with the leader.
     Sound,
-    /// Somebody's is not known, and it matters.
+    /// The verdict depends on a missing digest.
     Unknown,
-    /// This node has another state than it should.
+    /// This node's state is wrong.
     Diverged {
-        /// The digest that counts.
+        /// The correct digest.
         theirs: u128,
     },
 }
@@ -90,13 +86,13 @@ impl DigestCheck {
             let Some((index, ours)) = digests.newest() else { continue };
             if let Some(theirs) = self.differs(index, ours).await {
                 self.stop_diverged(index, ours, theirs);
-                // Whoever hears of it ends the process.
+                // The receiver of the fault ends the process.
                 return self.replica.stopped.wait().await;
             }
         }
     }
 
-    /// What this node should have at an entry, if it has something else.
+    /// Returns the correct digest at `index` if ours differs.
     async fn differs(&self, index: u64, ours: u128) -> Option<u128> {
         for _ in 0..AGAIN_MAX {
             match self.compare_at(index, ours).await {
@@ -107,7 +103,7 @@ impl DigestCheck {
                 Verdict::Diverged { theirs } => return Some(theirs),
                 Verdict::Unknown => {}
             }
-            // A newer one is better than to wait for those who have forgotten this one.
+            // Prefer a newer digest: peers may have dropped this one.
             runtime::sleep(AGAIN).await;
             if self.replica.shared.digests.newest().is_some_and(|(newest, _)| newest > index) {
                 self.replica.shared.digests.ready.notify_one();
@@ -183,7 +179,7 @@ mod tests {
         // A learner has no vote in it.
         assert_eq!(judge(1, &[y, y, x], false, x), diverged);
         assert_eq!(judge(1, &[x, x, y], false, y), Verdict::Sound);
-        // Four of which two say this and two that.
+        // A tie between four voters.
         assert_eq!(judge(1, &[x, y, y], true, y), diverged, "the leader's counts");
         assert_eq!(judge(1, &[x, y, y], true, x), Verdict::Sound);
         assert_eq!(judge(1, &[x, y, y], true, None), Verdict::Sound, "this is the leader");

@@ -1,5 +1,4 @@
-//! Linearizable reads on a node that does not lead: it asks the leader up to which entry it has to
-//! be, and waits until it is there.
+//! Linearizable reads on a follower.
 //!
 //! Source: ReadIndex on followers, Ongaro's dissertation (2014), section 6.4.
 
@@ -14,22 +13,20 @@ use openraft::async_runtime::WatchReceiver as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The leader needs one round of its own for the answer.
+/// The leader needs one quorum round before it replies.
 const REPLY_WITHIN: Duration = Duration::from_secs(2);
 /// How long this node may take to catch up.
 const APPLIED_WITHIN: Duration = Duration::from_secs(10);
 
-/// Who leads, and where.
 type Leader = (u64, Member);
-/// Up to which entry to read.
 type ReadIndex = Result<u64, Failure>;
 
-/// The way to the task that asks the leader, once for all who read.
+/// Shares one read-index request between concurrent readers.
 #[derive(Debug)]
 pub(crate) struct FollowerReads(Rounds<Leader, ReadIndex>);
 
 impl FollowerReads {
-    /// Starts the task; it ends with this.
+    /// Starts the task, which ends when the last handle is dropped.
     pub(crate) fn start(us: Arc<Identity>) -> Self {
         Self(Rounds::start(AskLeader { us, line: None }))
     }

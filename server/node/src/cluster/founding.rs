@@ -1,9 +1,8 @@
-//! How a node gets its place in a cluster: it founds one, is taken in, or comes back.
+//! A starting node founds a cluster, waits to be added to one, or recovers.
 //!
-//! Of several founders the one with the lowest id founds the cluster, once all of them have
-//! answered that they are empty and were told of the same founders. Each answers with its
-//! incarnation, which becomes part of its membership: so a node that loses its data later is not
-//! taken for the one whose votes are gone.
+//! The founder with the lowest id founds the cluster once all founders report that they are empty
+//! and have the same founder list. The membership stores each node's incarnation, so a node that
+//! loses its data is never mistaken for the one that voted.
 
 use crate::cluster::membership::{OwnMembership, stranger};
 use crate::cluster::peers::{Line, LineError, member_of};
@@ -21,15 +20,15 @@ use openraft::async_runtime::WatchReceiver as _;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How often the other founders are asked while they do not all answer.
+/// The retry interval while the node waits for founders or to be added.
 const ASK_AGAIN: Duration = Duration::from_millis(300);
-/// How often it is looked whether an entry has come that founds the cluster.
+/// The polling interval for the entry that founds the cluster.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
-/// A founder that is silent for so long is asked again in the next round.
+/// The time-out of a handshake with a founder.
 const GREETED_WITHIN: Duration = Duration::from_secs(3);
-/// A recovery that takes longer than this says what it waits for, and looks again as often.
+/// How often a slow recovery updates what it waits for.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
-/// How often somebody who reads the log is told that nothing has changed.
+/// How often an unchanged wait is logged again.
 const REMIND: Duration = Duration::from_secs(30);
 
 pub(crate) struct Founding<'a> {
@@ -39,7 +38,7 @@ pub(crate) struct Founding<'a> {
 }
 
 impl Founding<'_> {
-    /// Waits for as long as there is something to wait for, and says what that is.
+    /// Waits without a time limit and reports what it waits for.
     pub(crate) async fn found_or_recover(&self, config: &NodeConfig) -> Result<(), StartError> {
         tokio::select! {
             done = self.join(config) => done,
@@ -86,8 +85,7 @@ impl Founding<'_> {
         Ok(())
     }
 
-    /// Asks the other founders until all of them are there and empty, or one of them has got this
-    /// node into a cluster.
+    /// Polls the other founders until all are reachable and empty, or one has founded the cluster.
     async fn found_together(&self, peers: &PeerConfig) -> Result<(), StartError> {
         let first = peers.founders.keys().next() == Some(&self.replica.id);
         while !self.is_initialized().await? {
@@ -105,7 +103,7 @@ impl Founding<'_> {
         Ok(())
     }
 
-    /// Those who are there and empty, and the ids of the others.
+    /// Returns the founders that are reachable and empty, and the ids of the rest.
     async fn ask_founders(
         &self,
         peers: &PeerConfig,
@@ -127,7 +125,7 @@ impl Founding<'_> {
         Ok((members, absent))
     }
 
-    /// One founder, if it is there and empty.
+    /// Returns the founder if it is reachable and empty.
     fn founder(
         &self,
         address: &str,
@@ -141,7 +139,7 @@ impl Founding<'_> {
                     cluster: ClusterId(u128::from_be_bytes(cluster)).to_string(),
                 })
             }
-            // It will be heard of from whoever leads.
+            // The cluster exists, and its leader will contact this node.
             Ok(_) => Ok(None),
             Err(LineError::Unwelcome { why: Unwelcome::OtherIncarnation(id), .. })
                 if id == self.replica.id =>
@@ -169,7 +167,7 @@ impl Founding<'_> {
     async fn recover(&self) -> Result<(), StartError> {
         let raft = &self.replica.raft;
         if raft.voter_ids().eq([self.replica.id]) {
-            // Nobody else could be leading: there is no reason to wait for an election time-out.
+            // The only voter need not wait for an election time-out.
             raft.trigger().elect(false).await.map_err(raft_failed)?;
         }
         tokio::select! {
@@ -178,7 +176,7 @@ impl Founding<'_> {
             }
             () = self.report_progress() => {}
         }
-        // Whoever leads first writes the entry that founds it.
+        // The first leader writes the entry that founds the cluster.
         while self.replica.shared.table.read().cluster().is_none() || self.prepares_alone() {
             runtime::sleep(LOOK_AGAIN).await;
         }

@@ -1,9 +1,8 @@
-//! Whether a node has its place in a cluster, what it still waits for, and whether it has lost it.
+//! Whether a node is still joining, is a member, or was removed.
 
 use std::fmt;
 use tokio::sync::watch;
 
-/// Shared by whoever changes it and whoever asks.
 #[derive(Debug, Clone)]
 pub(crate) struct MembershipState {
     state: watch::Sender<Stage>,
@@ -16,12 +15,12 @@ enum Stage {
     Removed(Removed),
 }
 
-/// A node that is no member any more.
+/// A node that was removed from its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Removed {
     /// Its id.
     pub id: u64,
-    /// Who says so: its own log, or another member.
+    /// The member that reported it; `None` for the node's own log.
     pub by: Option<u64>,
 }
 
@@ -40,7 +39,7 @@ impl MembershipState {
         Self { state: watch::Sender::new(Stage::Waiting("its start".to_owned())) }
     }
 
-    /// Says what the node waits for.
+    /// Sets and logs what the node waits for.
     pub(crate) fn wait_for(&self, what: &str) {
         let news = self.state.send_if_modified(|state| match state {
             Stage::Waiting(known) if known != what => {
@@ -54,7 +53,7 @@ impl MembershipState {
         }
     }
 
-    /// Says it again: nothing has changed for long.
+    /// Logs an unchanged wait again.
     pub(crate) fn remind(&self) {
         if let Stage::Waiting(what) = &*self.state.borrow() {
             tracing::info!("still waiting for {what}");
@@ -71,7 +70,7 @@ impl MembershipState {
         });
     }
 
-    /// For good: a node is never taken in again under what it has.
+    /// Removal is final for this data directory.
     pub(crate) fn remove(&self, removed: Removed) {
         self.state.send_if_modified(|state| {
             let news = !matches!(state, Stage::Removed(_));

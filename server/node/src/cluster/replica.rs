@@ -15,8 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// A leader that was lost on the way is asked again after this: it may have been silent for a moment
-/// only, or have come back.
+/// The delay before a request is retried at the same leader, which may have recovered.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 pub(crate) struct Replica {
@@ -51,7 +50,7 @@ impl Replica {
         self.check_leading().is_ok()
     }
 
-    /// Whether something new may be begun.
+    /// Whether new work may start.
     pub(crate) fn check_open(&self) -> Result<(), Failure> {
         if self.refusing.is_set() {
             return Err(Failure::ShuttingDown);
@@ -59,7 +58,7 @@ impl Replica {
         self.check_leading()
     }
 
-    /// Whether anything can be answered: what is held is renewed and given back to the last.
+    /// Whether this node serves as the leader. Renewals and releases go on while it drains.
     pub(crate) fn check_leading(&self) -> Result<(), Failure> {
         if self.stopped.is_set() {
             return Err(Failure::ShuttingDown);
@@ -70,8 +69,7 @@ impl Replica {
         Ok(())
     }
 
-    /// The node that leads, as far as this one knows; nobody from the moment at which an election
-    /// may have begun until there is a leader who has confirmed that it is one.
+    /// Names no leader once an election may have started.
     pub(crate) fn leader(&self) -> Option<u64> {
         if self.stopped.is_set() || self.raft.metrics().borrow_watched().running_state.is_err() {
             return None;
@@ -91,9 +89,8 @@ impl Replica {
         Some((leader, self.members().get_node(&leader)?.clone()))
     }
 
-    /// Waits until what `before` was asked in vain may be asked again: another node leads, or this
-    /// one does and can answer, or after a moment it is `before` that leads, still or again. Says
-    /// whether that came about in time.
+    /// Waits until another node leads, this one serves, or `before` still leads after a short
+    /// delay.
     pub(crate) async fn led_again(&self, before: u64, within: Duration) -> bool {
         let mut metrics = self.raft.server_metrics();
         let mut leading = self.leading.clone();
@@ -118,7 +115,7 @@ impl Replica {
         runtime::timeout_at(runtime::now() + within, again).await.unwrap_or(false)
     }
 
-    /// Logs each change of leader, and keeps when there last was one.
+    /// Logs each change of leader and records when one was last known.
     pub(crate) fn note_leader(&self) {
         let mut last = self.last_leader.lock();
         match (self.leader(), *last) {
@@ -140,9 +137,7 @@ impl Replica {
         }
     }
 
-    /// How far in the past the state of this node may lie: the time since it sent what a quorum
-    /// answered, or since its leader must have said what is applied here. `None` if neither has
-    /// ever happened.
+    /// An upper bound on the staleness of the state; `None` before the first contact.
     pub(crate) fn age(&self) -> Option<Duration> {
         let leads = self.leading.borrow().is_some();
         if leads && self.raft.voter_ids().eq([self.id]) {
@@ -154,14 +149,13 @@ impl Replica {
         self.contact.age(runtime::now(), self.shared.applied().map_or(0, |id| id.index))
     }
 
-    /// Returns when this node has been out of touch for as long as two elections take: what it
-    /// could tell is not the present any more, and others can tell better.
+    /// Returns after two elections' time without contact. Other nodes then have fresher state.
     pub(crate) async fn cut_off(&self) {
         let timing = self.timing;
         loop {
             let at = self.contact.touched() + 2 * timing.election();
             runtime::sleep_until(at).await;
-            // The process itself may have stood still.
+            // The process may have been frozen.
             runtime::sleep(timing.awake()).await;
             if self.contact.touched() + 2 * timing.election() <= runtime::now() {
                 return;
@@ -169,7 +163,7 @@ impl Replica {
         }
     }
 
-    /// Whether this node is a member by what is committed. If it is, that is kept for good.
+    /// Whether the committed membership includes this node. If so, records that durably.
     pub(crate) fn note_membership(&self) -> bool {
         let incarnation = self.identity.member().incarnation;
         let is_member = Members::of(&self.shared.membership()).has(self.id, incarnation);

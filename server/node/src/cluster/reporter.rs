@@ -12,7 +12,6 @@ use openraft::async_runtime::WatchReceiver as _;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// What a node needs to know for telling how it is.
 #[derive(Clone)]
 pub(crate) struct Reporter {
     pub(crate) raft: crate::Raft,
@@ -48,7 +47,7 @@ impl Reporter {
             timing: Some(self.config.timing),
         };
         let settled = raft.membership_config.log_id() == raft.committed_membership_config.log_id();
-        // While a change is not committed nobody can tell who belongs here.
+        // An uncommitted membership is not reported.
         let members = settled.then(|| Members::of(&raft.membership_config));
         Report { status, members: members.unwrap_or_default() }
     }

@@ -1,13 +1,11 @@
-//! How lately this node was in touch with the rest of its cluster.
+//! The last contact with the cluster, and the staleness of this node's state.
 //!
-//! A leader is in touch as of the sending of the newest heartbeat that a quorum answered; any
-//! other node as of the newest word of its leader. From this follows what is said of a leader: one
-//! that has been silent for so long that an election may have begun is not named any more.
+//! A leader's last contact is the sending of the newest heartbeat that a quorum acknowledged. A
+//! follower's is the newest message from its leader.
 //!
-//! The age of a stale answer never trusts that a word was quick: a follower counts it from an
-//! instant that certainly lies before the leader spoke, an answer of its own that the leader had
-//! heard by then, and from when a quorum followed that leader (`peers::echo`). Time in which the
-//! machine itself is suspended is not in it.
+//! The staleness bound assumes nothing about network delay. A follower counts from one of its own
+//! replies that the leader had received before it sent, and from the leader's last quorum
+//! (`peers::echo`). Time in which the machine is suspended is not counted.
 
 use crate::runtime;
 use crate::types::{DataMetrics, LeaderId};
@@ -17,22 +15,22 @@ use std::fmt;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-/// What this node last heard of the others.
+/// This node's last contact with a leader or a quorum.
 pub(crate) struct Contact {
     heard: Mutex<Heard>,
-    /// Of this node's own Raft, which begins later than this.
+    /// Set once Raft runs.
     raft: OnceLock<DataMetrics>,
 }
 
 #[derive(Debug)]
 struct Heard {
-    /// Whose word was the newest, and when it came.
+    /// The sender and the arrival of the newest heartbeat.
     leader: Option<(LeaderId, Instant)>,
-    /// When a quorum, or whoever leads one, was last known to be there.
+    /// The last contact with a quorum or its leader.
     touched: Instant,
     /// The state holds everything that was committed at this instant.
     fresh: Option<Instant>,
-    /// What the leader had committed at an instant, while it is not applied here.
+    /// The leader's commit index at an instant, until it is applied here.
     awaited: Option<(u64, Instant)>,
 }
 
@@ -53,20 +51,19 @@ impl Contact {
         self.raft.get_or_init(|| raft);
     }
 
-    /// When this node, its leader, sent the newest message that a quorum has answered.
+    /// When this leader sent the newest message that a quorum acknowledged.
     pub(crate) fn last_quorum_acked(&self) -> Option<Instant> {
-        // Read before: so it comes out a little earlier than it was rather than later.
+        // Read first, so that the result errs on the early side.
         let now = runtime::now();
         let acked = self.raft.get()?.borrow_watched().last_quorum_acked?;
         now.checked_sub(acked.elapsed())
     }
 
-    /// How long ago that was.
     pub(crate) fn quorum_age(&self) -> Option<Duration> {
         self.last_quorum_acked().map(runtime::since)
     }
 
-    /// A word of `leader` at `now`, and up to which entry it had committed at a known instant.
+    /// Records a message from `leader`, with its commit index at a known instant.
     pub(crate) fn note_heartbeat(
         &self,
         now: Instant,
@@ -87,13 +84,13 @@ impl Contact {
         }
     }
 
-    /// A quorum answered what this node sent at that instant.
+    /// Records that a quorum acknowledged a message sent at `at`.
     pub(crate) fn touch(&self, at: Instant) {
         let mut heard = self.heard.lock();
         heard.touched = heard.touched.max(at);
     }
 
-    /// The same of a leader whose state holds all that earlier ones had committed.
+    /// Like `touch`, for a leader that has applied everything from earlier terms.
     pub(crate) fn note_quorum(&self, at: Instant) {
         let mut heard = self.heard.lock();
         heard.touched = heard.touched.max(at);
@@ -106,7 +103,7 @@ impl Contact {
         heard.is_some_and(|(_, at)| now.saturating_duration_since(at) < within)
     }
 
-    /// How old the state is at most, if anything was ever heard.
+    /// An upper bound on the staleness, if there ever was contact.
     pub(crate) fn age(&self, now: Instant, applied: u64) -> Option<Duration> {
         let mut heard = self.heard.lock();
         heard.applied(applied);

@@ -5,15 +5,15 @@ use crate::storage::open::OpenError;
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Its files could not be opened. They are as they were.
+    /// Its files could not be opened. They are unchanged.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// Peers could not reach it.
+    /// The peer listener could not be bound.
     #[error("{address}: peers cannot be answered there")]
     Listen {
         /// The address.
         address: String,
-        /// What the system says.
+        /// The operating system's error.
         #[source]
         cause: std::io::Error,
     },
@@ -23,7 +23,7 @@ pub enum StartError {
     /// Raft did not start.
     #[error("raft did not start: {0}")]
     Raft(String),
-    /// Its peers know of a life of it that this data is not from.
+    /// Its peers know this id with another incarnation.
     #[error(
         "node {id} was a member of this cluster and has lost its data: what it had promised is \
          gone, so it can never come back under this id. Remove node {id} from the cluster, and \
@@ -44,13 +44,13 @@ pub enum StartError {
         /// Its cluster.
         cluster: String,
     },
-    /// Peers refuse to talk to it, for a reason that does not pass.
+    /// Peers refuse the handshake for a permanent reason.
     #[error(transparent)]
     Unwelcome(Box<dyn std::error::Error + Send + Sync>),
     /// The log could not be applied.
     #[error("the log was not applied: {cause}")]
     Recovery {
-        /// What Raft says.
+        /// Raft's error.
         cause: String,
     },
     /// A task of the runtime was lost.

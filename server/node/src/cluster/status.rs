@@ -1,8 +1,7 @@
-//! How the nodes of a cluster are: each asked by each over the lines between peers.
+//! Collects the status of all members.
 //!
-//! One round asks all members at once and waits no longer than a second for any of them. Whoever
-//! asks while a round is running waits for the next one and shares it, so a crowd that looks at a
-//! cluster costs it no more than one.
+//! A round asks all members in parallel and waits at most a second. Callers that arrive during a
+//! round share the next one, so many callers cost no more than one.
 
 use crate::cluster::peers::Line;
 use crate::cluster::replica::Replica;
@@ -18,19 +17,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
-/// A node that says nothing for so long is unreachable.
+/// A member that does not reply within this time is unreachable.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 
 /// The cluster as one of its nodes sees it.
 #[derive(Debug, Clone)]
 pub struct ClusterView {
-    /// Which cluster; nothing before it is founded.
+    /// The cluster id; `None` before it is founded.
     pub cluster: Option<ClusterId>,
-    /// Who leads, by what the nodes that answered say.
+    /// The leader, according to the reachable nodes.
     pub leader: Option<u64>,
     /// The newest term that one of them knows.
     pub term: u64,
-    /// The node that looked.
+    /// The node that collected this view.
     pub this_node: u64,
     /// All members, by id.
     pub nodes: Vec<NodeView>,
@@ -45,7 +44,7 @@ pub struct NodeView {
     pub peer_addr: String,
     /// The base address that clients use.
     pub http_addr: String,
-    /// What it does.
+    /// Its role.
     pub role: NodeRole,
     /// It counts for a quorum.
     pub voter: bool,
@@ -55,16 +54,15 @@ pub struct NodeView {
     pub applied_index: Option<u64>,
     /// The version of its binary.
     pub version: Option<String>,
-    /// All that it says of itself; nothing if it did not answer.
+    /// Its own report; `None` if it is unreachable.
     pub status: Option<NodeStatus>,
-    /// How far its wall clock is ahead of that of the node that looked, in milliseconds, give or
-    /// take half of the time that the question took. For display only: nothing counts on it.
+    /// How far its wall clock is ahead of this node's, within half a round trip. For display only.
     pub clock_ahead_ms: Option<i64>,
     /// Why it did not answer.
     pub unreachable: Option<String>,
 }
 
-/// What a member does.
+/// The role of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeRole {
     /// It leads.
@@ -77,7 +75,7 @@ pub enum NodeRole {
     Unreachable,
 }
 
-/// What one member answered, and how far its wall clock was ahead then, in milliseconds.
+/// One member's report, and how far its wall clock was ahead, in milliseconds.
 #[derive(Debug, Clone)]
 pub(crate) struct Surveyed {
     pub(crate) member: Member,
@@ -88,7 +86,7 @@ pub(crate) struct Surveyed {
 /// One round: all members but this node.
 type Round = BTreeMap<u64, Surveyed>;
 
-/// The lines on which other members are asked.
+/// Polls the other members over connections that it keeps open.
 pub(crate) struct Survey {
     replica: Arc<Replica>,
     connections: Mutex<Connections>,
@@ -105,7 +103,7 @@ impl Survey {
         Self { replica, connections: Mutex::new(Connections::default()) }
     }
 
-    /// Asks all other members. The round that answers began after this call.
+    /// Returns the result of a round that began after this call.
     pub(crate) async fn round(&self) -> Arc<Round> {
         let asked = runtime::now();
         let mut connections = self.connections.lock().await;
@@ -163,7 +161,7 @@ async fn ask_one(line: &mut Line, ask: Vec<u8>) -> Result<(Report, i64), String>
     }
 }
 
-/// How far a clock is ahead that was read half of the question's time ago.
+/// Assumes that the peer read its clock half a round trip ago.
 fn clock_ahead_ms(theirs: u64, took: Duration) -> i64 {
     let theirs = i128::from(theirs) + took.as_millis() as i128 / 2;
     let ahead = theirs - i128::from(runtime::system_clock_ms());

@@ -1,8 +1,7 @@
-//! Hands batches to Raft, from whichever thread has a reason to: the one that queued a command
-//! while there was room, or the one on which an earlier batch was applied.
+//! Hands batches to Raft, on the thread that queued a command or finished the previous batch.
 //!
-//! No task stands between a request and Raft. On an idle node that saves a wake-up of another
-//! thread a request, which is a good part of what a request costs beyond the sync.
+//! No task stands between a request and Raft. On an idle node this saves one thread wake-up per
+//! request, a large part of the cost beside the sync.
 
 use crate::answer::{ANSWER_WITHIN, Failure};
 use crate::cluster::replica::Replica;
@@ -25,13 +24,12 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, oneshot, watch};
 
-/// How long a batch is offered again while Raft says that its lease has run out.
+/// How long a batch is retried while Raft reports an expired leader lease.
 const RETRY_FOR: Duration = Duration::from_secs(5);
 const RETRY_AFTER: Duration = Duration::from_millis(10);
 
 type Written = openraft::raft::ClientWriteResult<TypeConfig>;
 
-/// The way from the queue of proposals into Raft.
 pub(crate) struct Batcher {
     proposals: Proposals,
     hub: Arc<Hub>,
@@ -45,7 +43,7 @@ pub(crate) struct Batcher {
     /// Held while a batch is cut and handed over, so that batches enter Raft in the order in
     /// which they were cut.
     gate: Mutex<Gate>,
-    /// Something waits that nobody has handed over.
+    /// Wakes the task for commands that are queued but not yet ready.
     waiting: Notify,
     /// Raft is done with a batch.
     settled: Notify,
@@ -62,11 +60,11 @@ struct Gate {
     held: bool,
 }
 
-/// While it is there, commands are queued and not handed over.
+/// While it lives, commands stay in the queue.
 pub(crate) struct Held(Arc<Batcher>);
 
 impl Held {
-    /// Returns when Raft is done with all that it has.
+    /// Returns when no batch is in flight.
     pub(crate) async fn idle(&self) {
         while self.0.gate.lock().in_flight > 0 {
             self.0.settled.notified().await;
@@ -86,12 +84,12 @@ impl Drop for Held {
 struct Handed {
     batch: Arc<Batch>,
     leader: CommittedLeader,
-    /// When it was first cut: the measure of its commit time and of how long it is offered again.
+    /// When it was cut. Commit latency and the retry limit count from here.
     cut: Instant,
 }
 
 impl Batcher {
-    /// Makes it. Must be called on the node's own runtime.
+    /// Must be called on the node's own runtime.
     pub(crate) fn new(
         settings: QueueSettings,
         hub: Arc<Hub>,
@@ -174,8 +172,7 @@ impl Batcher {
         leases.filter_map(|id| Some((*id, memory.clock.renewed_at_ms(*id, || now_ms)?))).collect()
     }
 
-    /// Queues the one command that may be above the level, as it raises it. Whoever calls this has
-    /// made sure that every member knows that version.
+    /// Queues the only command that may exceed the level. Every member must know version `to`.
     pub(crate) fn push_raise(&self, to: u16, reply: ReplyTo) -> Result<(), Failure> {
         let raise = Proposal::new(Command::RaiseLevel { to }, reply, None);
         self.proposals.push(Class::End, raise)
@@ -200,28 +197,28 @@ impl Batcher {
     /// Hands over what is ready, as far as there is room in flight.
     pub(crate) fn kick(self: &Arc<Self>) {
         if self.hand_over_ready().is_some() {
-            // Only patient commands: the task looks after them.
+            // Only patient commands are queued: the task hands them over later.
             self.waiting.notify_one();
         }
     }
 
-    /// Hands nothing over any more until the answer is dropped; `None` if somebody else does so.
+    /// Pauses hand-overs until the guard is dropped; `None` if they are already paused.
     pub(crate) fn hold(self: &Arc<Self>) -> Option<Held> {
         let was_held = std::mem::replace(&mut self.gate.lock().held, true);
         (!was_held).then(|| Held(self.clone()))
     }
 
-    /// Answers when the next command becomes ready, if that is a matter of time.
+    /// Returns when the next command becomes ready, if only time holds it back.
     fn hand_over_ready(self: &Arc<Self>) -> Option<Instant> {
         let mut gate = self.gate.lock();
         loop {
-            // Whatever Raft still has of an earlier term: without a leader nothing may wait for it.
+            // Checked first: without a leader, nothing may wait for a batch of an earlier term.
             let Some(leader) = *self.leading.borrow() else {
                 self.fail_queued(&Failure::NoLeader);
                 return None;
             };
             if gate.in_flight >= self.proposals.in_flight_max() || gate.blocked || gate.held {
-                // Whoever makes room hands over what waits for it.
+                // The thread that makes room kicks again.
                 return None;
             }
             let now = runtime::now();
@@ -267,8 +264,8 @@ impl Batcher {
         self.hub.memory().batches.insert(seq, InFlight { handed: runtime::now(), replies });
         let mut write = self.write(Handed { batch, leader, cut });
         if write.as_mut().now_or_never().is_none() {
-            // Raft's channel is full, or this task has used up its share. The request that came
-            // along may be dropped at any time; the batch, which is not its alone, must not be.
+            // Raft's channel is full, or tokio's task budget is used up. The calling request may be
+            // dropped at any time, so a task of its own finishes the write.
             gate.blocked = true;
             let this = self.clone();
             self.spawner.spawn(async move {
@@ -279,7 +276,7 @@ impl Batcher {
         }
     }
 
-    /// Gives a batch to Raft; the result comes back by itself.
+    /// Writes a batch to Raft, which calls `settle` with the result.
     fn write(self: &Arc<Self>, handed: Handed) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         let this = self.clone();
         Box::pin(async move {
@@ -294,8 +291,7 @@ impl Batcher {
         })
     }
 
-    /// Raft has the last word on a batch. Its commands were answered when it was applied; here
-    /// only those are that were not.
+    /// Handles Raft's result. The hub already resolved an applied batch; this fails the others.
     fn settle(self: &Arc<Self>, handed: Handed, written: Written) {
         let now = runtime::now();
         match written {
@@ -306,7 +302,7 @@ impl Batcher {
                     self.metrics.outage_seconds.inc_by(took.as_secs_f64());
                 }
             }
-            // Not a change of leader: the quorum's last word is too old. Offer it again.
+            // The leader is unchanged, but its last quorum is too old: retry.
             Err(ClientWriteError::ForwardToLeader(forward))
                 if forward.reason == ForwardReason::LeaseExpired
                     && now < handed.cut + RETRY_FOR =>
@@ -345,12 +341,11 @@ impl Batcher {
         }
     }
 
-    /// Looks after what nobody else hands over: commands that wait for company, and those that
-    /// were queued around a change of leader. Ends when the node stops.
+    /// Hands over patient commands and those queued around a leader change, until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut leading = self.leading.clone();
         loop {
-            // Also what became ready before this task looked: whoever queued it went by then.
+            // Includes commands that became ready since the last kick.
             let ready_at = self.hand_over_ready();
             let ready = async {
                 match ready_at {

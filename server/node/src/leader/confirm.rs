@@ -1,8 +1,7 @@
-//! Leadership confirmed by a quorum: the round behind every renewal and linearizable read.
+//! The quorum round that confirms leadership for every renewal and linearizable read.
 //!
-//! One round serves everybody who came before its first message was sent, and nobody who came
-//! after. ReadIndex, never the vote lease: openraft forgets that lease on restart, and a
-//! transfer of leadership breaks it.
+//! A round serves only requests that arrived before its first message. It uses ReadIndex, never the
+//! vote lease: openraft forgets that lease on restart, and a leadership transfer breaks it.
 
 use crate::answer::Failure;
 use crate::coalesce::{Round, Rounds};
@@ -11,13 +10,13 @@ use openraft::ReadPolicy;
 use openraft::errors::{ForwardReason, LinearizableReadError, RaftError};
 use std::time::Duration;
 
-/// How often a round is tried again while Raft says that its lease has run out.
+/// The most attempts while Raft reports an expired leader lease.
 const TRIES: u32 = 500;
 
 /// The term whose leadership was confirmed.
 type Confirmed = Result<u64, Failure>;
 
-/// The way to the task that makes the rounds.
+/// A handle to the task that runs the rounds.
 #[derive(Debug, Clone)]
 pub(crate) struct Confirmer(Rounds<(), Confirmed>);
 
@@ -27,8 +26,8 @@ impl Confirmer {
         Self(Rounds::start(ByQuorum(raft)))
     }
 
-    /// Returns once a round that began after this call was acknowledged by a quorum, and the
-    /// state is at least as new as that round. Answers the term in which this node led.
+    /// Waits until a quorum acknowledged a round that began after this call, and its read index is
+    /// applied. Returns the confirmed term.
     pub(crate) async fn confirm(&self) -> Confirmed {
         self.0.ask(()).await?
     }

@@ -1,13 +1,11 @@
-//! Gaining and losing leadership, and what must have happened before a leader answers.
+//! Gains and loses leadership.
 //!
-//! A term is led here at most once. Whoever loses it has left it in Raft as well, so that the term
-//! alone says whether what was decided from memory still counts: nothing that an earlier stint had
-//! on its way can take effect in a later one.
+//! A node leads a term at most once: when it stops serving, it leaves the term in Raft too. So the
+//! term alone says whether a decision made from memory is still valid.
 //!
-//! A leader that no quorum answers does not stay one. It could do nothing but refuse and claim what
-//! is not true any more, and where only one direction of its network is cut its heartbeats would
-//! keep the others from electing somebody who can work. Source: Ongaro's dissertation (2014),
-//! section 6.2.
+//! A leader without a quorum steps down. If only one direction of its network is cut, its
+//! heartbeats would otherwise prevent an election. Source: Ongaro's dissertation (2014), section
+//! 6.2.
 
 use crate::cluster::replica::Replica;
 use crate::config::Timing;
@@ -35,7 +33,7 @@ pub(crate) struct Leadership {
     pub(crate) hub: Arc<Hub>,
     pub(crate) confirmer: Confirmer,
     pub(crate) metrics: Metrics,
-    /// Committed to the batcher and to whoever asks whether this node leads.
+    /// Publishes the term in which this node serves.
     pub(crate) leading: watch::Sender<Option<CommittedLeader>>,
     pub(crate) batcher: Arc<Batcher>,
     pub(crate) history: History,
@@ -47,9 +45,9 @@ pub(crate) struct Leadership {
 /// An election that this node won.
 struct Won {
     leader: CommittedLeader,
-    /// When it was seen to have won: not before the last vote was in.
+    /// When the win was observed, which is after the last vote arrived.
     at: Instant,
-    /// Whether it answers as the leader.
+    /// Whether it serves as the leader.
     began: bool,
     silence: Silence,
 }
@@ -61,8 +59,8 @@ impl Leadership {
         let (mut won, mut over) = (None, None);
         loop {
             self.poll(&mut won, &mut over).await;
-            // Raft tells of a change through one channel and of the leader through another, which
-            // may lag behind: so the second is looked at again even if nothing more is told.
+            // Raft signals a change on one channel and names the leader on another, which may lag.
+            // So poll as well.
             let changed = tokio::select! {
                 changed = metrics.changed() => changed.is_ok(),
                 () = runtime::sleep(LOOK_AGAIN) => true,
@@ -102,8 +100,7 @@ impl Leadership {
         }
     }
 
-    /// The leadership of this node. Both are asked: a restarted node still has the vote that made
-    /// it a leader once.
+    /// Checks both vote and role: a restarted node still has the vote that once elected it.
     fn leader(&self) -> Option<CommittedLeader> {
         let leader = self.replica.raft.as_leader().ok().filter(|_| self.replica.raft.is_leader());
         leader.map(|leader| leader.to_committed_leader_id())
@@ -126,13 +123,12 @@ impl Leadership {
         won.silence.lasts(runtime::now(), acked.unwrap_or(won.at).max(won.at))
     }
 
-    /// Waits until an entry of the own term is applied: whatever an earlier leader had committed
-    /// is in the state by then. Only after that is anything timed or answered.
+    /// Starts to serve once an entry of this term, and so everything before it, is applied.
     ///
-    /// Deadlines count from `won_at`. That is early enough for the bound (a lease ends within its
-    /// TTL and one election after the last change of leaders, however long the round here takes),
-    /// and late enough for the promise: a validity that an earlier leader gave is anchored before
-    /// a quorum acknowledged that leader, and one of that quorum voted for this node after that.
+    /// Deadlines count from `won_at`. That is early enough: a lease ends within its TTL plus one
+    /// election after the last leader change. It is also late enough: an earlier leader anchored
+    /// each promise before a quorum acknowledged it, and one of that quorum voted for this node
+    /// later.
     async fn gain(&self, leader: CommittedLeader, won_at: Instant) -> bool {
         if self.confirmer.confirm().await.is_err() || !self.begin_history().await {
             return false;
@@ -162,8 +158,8 @@ impl Leadership {
         true
     }
 
-    /// The history of a state that was brought back is whole from here on, as its hold begins here.
-    /// Before anything is answered and anybody joins.
+    /// Marks a restored history as complete from now on, when its hold starts. This must precede
+    /// any request and any new member.
     async fn begin_history(&self) -> bool {
         let at_ms = self.replica.shared.table.read().at_ms();
         let (history, now_ms) = (self.history.clone(), runtime::wall_clock_ms().max(at_ms));
@@ -192,8 +188,8 @@ impl Won {
     }
 }
 
-/// Whether a quorum has been silent for too long. Beyond the limit only time counts in which this
-/// process ran: one that was frozen first hears what came for it meanwhile.
+/// Detects a lost quorum. Past the limit, only time in which this process ran counts, so that a
+/// thawed process first receives its pending messages.
 struct Silence {
     limit: Duration,
     grace: Duration,
@@ -215,18 +211,18 @@ impl Silence {
     }
 }
 
-/// Leaves the leadership of a term for good, by voting for another member in the next one. Nobody
-/// counts this vote unless that member stands in that term and its log is long enough.
+/// Leaves a term for good by voting for another member in the next one. The vote counts only if
+/// that member is a candidate in that term with a long enough log.
 ///
-/// openraft has no way of its own to do this: without a higher vote a leader stays one, and after a
-/// transfer that led nowhere it is one that refuses every entry.
+/// openraft has no call for this. Its leader stays until it sees a higher vote, and after a failed
+/// transfer it refuses every entry.
 pub(crate) async fn step_down(replica: &Replica, of: CommittedLeader) {
     let raft = &replica.raft;
     let Some(other) = raft.voter_ids().find(|voter| *voter != replica.id) else { return };
     let term = of.term.saturating_add(1);
     let ask = VoteAsk {
         vote: Vote { leader_id: LeaderId { term, voted_for: other }, committed: false },
-        // Longer than any log, since it is not the other one that asks.
+        // Longer than any log, so that the vote is granted.
         last_log_id: Some(LogId::new(CommittedLeader::new(term), u64::MAX)),
         leadership_transfer: true,
     };

@@ -1,4 +1,4 @@
-//! Who leads, for how long, and who then.
+//! Step-down and leadership transfer in real clusters.
 
 use super::*;
 use crate::answer::{Call, Failure, Granted};
@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 
 type Waiter = JoinHandle<Result<Granted, Failure>>;
 
-/// Stands in line, with a request id, until it is granted or told otherwise.
+/// Waits for a lock, with a request id.
 fn waiter(node: &Node, resource: &str) -> Waiter {
     let (node, mut asked) = (node.clone(), acquire(node, resource));
     asked.request_id = RequestId::parse("q1").ok();

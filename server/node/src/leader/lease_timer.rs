@@ -1,7 +1,6 @@
-//! The task that keeps time: it proposes what the leader's clock says is due.
+//! The timer task: it proposes expiries and other due commands, and does the periodic chores.
 //!
-//! It also measures what the clock must not count: time in which this process did not run, or in
-//! which nothing could be committed.
+//! It also measures outages: time in which the process was frozen or could not commit.
 
 use crate::answer::Failure;
 use crate::cluster::replica::Replica;
@@ -30,17 +29,17 @@ use tokio::sync::oneshot;
 const TICK: Duration = Duration::from_millis(100);
 /// A wake-up later than this is an outage: the process was frozen, or the machine suspended.
 const LATE: Duration = TICK.saturating_mul(2);
-/// Leases in one expiry command. A storm becomes many of them, and live traffic goes between.
+/// Leases per expiry command, so that live traffic can pass between the commands of a storm.
 const EXPIRE_MAX: usize = 64;
-/// Looks at the clock in one pass of the keeper.
+/// The most expiry steps per wake-up.
 const EXPIRE_PASS: usize = 2_000;
-/// What did not fit into the queue is tried again after this.
+/// The retry delay of a failed proposal.
 const AGAIN: Duration = Duration::from_millis(50);
-/// How often the slow things are looked at: snapshots and gauges.
+/// The interval of snapshot checks and gauge updates.
 const CHORES: Duration = Duration::from_secs(1);
-/// How often disk space is looked at. Others may fill a disk quickly.
+/// The interval of disk checks. Other processes can fill a disk quickly.
 const DISK: Duration = Duration::from_millis(200);
-/// How often at most, and how seldom at least, old things are forgotten.
+/// The bounds of the interval between trims.
 const FORGET: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(10);
 
 pub(crate) struct LeaseTimer {
@@ -57,7 +56,6 @@ pub(crate) struct LeaseTimer {
 }
 
 impl LeaseTimer {
-    /// Keeps time until the node stops.
     pub(crate) async fn run(self) {
         let mut woke = runtime::now();
         let (mut chores_at, mut disk_at, mut forget_at) = (woke, woke, woke);
@@ -70,8 +68,8 @@ impl LeaseTimer {
                 () = self.hub.changed.notified() => {}
             }
             let now = runtime::now();
-            // Deadlines are only looked at after the outage was counted, so that a thawed
-            // process finds nothing overdue that its clients could not have renewed.
+            // Count the outage first, or a thawed process would expire leases that clients could
+            // not renew.
             let lateness = now.saturating_duration_since(wake_at);
             if lateness > LATE {
                 self.add_outage(lateness, now);
@@ -119,7 +117,7 @@ impl LeaseTimer {
         );
     }
 
-    /// Nothing ends while leadership cannot be confirmed, and the time of it is added.
+    /// Nothing expires while leadership is unconfirmed, and that time counts as an outage.
     async fn confirm(&self, confirmed_at: &mut Instant) -> bool {
         let confirmed = self.confirmer.confirm().await.is_ok();
         let now = runtime::now();
@@ -140,7 +138,7 @@ impl LeaseTimer {
                 (memory.clock.expired(now, EXPIRE_MAX), memory.clock.next_due())
             };
             if expired.is_empty() {
-                // Renewed leases came up with old bounds; there may be expired ones behind them.
+                // Only stale bounds of renewed leases were popped; expired leases may follow.
                 if next.is_none_or(|next| next > now) {
                     return;
                 }
@@ -154,7 +152,7 @@ impl LeaseTimer {
                     runtime::spawn(async move {
                         match answer.await {
                             Ok(Resolution::Outcome(_)) => metrics.expired.inc_by(leases),
-                            // Retried until it is applied or somebody else leads.
+                            // Retry until it is applied or the term ends.
                             _ => retry_expiry(&hub, &expired, term),
                         }
                     });
@@ -179,7 +177,7 @@ impl LeaseTimer {
         }
     }
 
-    /// What a due thing is in the log; `None` if it has been put off.
+    /// The command for a timer; `None` if it was postponed.
     fn command(&self, due: Due, term: u64, now: Instant) -> Option<(Class, Command)> {
         Some(match due {
             Due::Leave { ticket, attachment } => (
@@ -236,7 +234,7 @@ impl LeaseTimer {
         self.update_gauges();
         let since = self.machine.snapshot_index();
         let enough = self.machine.snapshot_bytes().max(self.snapshot_log_bytes);
-        // A snapshot of everything would take the space that is kept for what frees some of it.
+        // A snapshot would use the space that is reserved for releases.
         let short = self.reserve.is_needed();
         self.history.spare_space(short);
         if !short
@@ -272,8 +270,8 @@ impl LeaseTimer {
         }
     }
 
-    /// Forgets ended requests and old records; answers when to look again. Age never counts from
-    /// the newest stamp, which a wrong clock may have put in the future.
+    /// Trims ended requests and old records. Returns the delay until the next trim. Age never
+    /// counts from the newest stamp, which a wrong clock may have put in the future.
     async fn forget_old(&self, term: u64) -> Duration {
         let (limits, oldest) = {
             let table = self.replica.shared.table.read();

@@ -1,10 +1,9 @@
-//! From single commands to log entries: a bounded queue in front of Raft, and who goes first.
+//! The bounded, prioritised proposal queue in front of Raft.
 //!
-//! While one batch is being synced the next one gathers, so the disk's own pace makes the
-//! batches and no timer is needed. Only one is under way as a rule: what is handed over behind it
-//! would wait for the same disks, and each batch costs every node a sync and a message, whatever it
-//! holds. Nothing waits inside Raft: its channel has tens of thousands
-//! of places, which at a slow disk would be seconds of latency that no bound here could see.
+//! The next batch gathers while one is synced, so the disk sets the pace without a timer. By
+//! default one batch is in flight: a second would wait for the same disks and cost every node a
+//! sync and a message. Nothing queues inside Raft, whose large channel would hide seconds of
+//! latency from the bounds here.
 
 use crate::answer::Failure;
 use crate::config::QueueSettings;
@@ -18,22 +17,22 @@ use std::time::{Duration, Instant};
 
 /// An entry stays below the bound of a Raft entry (256 KiB) with room for its frame.
 const BATCH_BYTES_MAX: usize = 192 << 10;
-/// How long a command that is in no hurry waits for company. See [`Proposal::patient`].
+/// How long a patient command waits for a batch to join.
 const PATIENCE: Duration = Duration::from_millis(1);
 
-/// Who goes first when there is more than one batch holds.
+/// The priority of a proposal, highest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Class {
     /// Ends: release, leave, end of a lease. They make room.
     End,
-    /// Everything a client asks for.
+    /// Other client requests.
     Request,
-    /// Expiries and other work that the service finds by itself. At most one a batch while
-    /// anything else waits, so that a storm of expiries leaves room for live traffic.
+    /// Expiries and other internal work. At most one per batch while anything else waits, so that a
+    /// storm of expiries leaves room for live traffic.
     Background,
 }
 
-/// A command with its way back.
+/// A command and the receiver of its outcome.
 #[derive(Debug)]
 pub(crate) struct Proposal {
     pub(crate) command: Command,
@@ -50,11 +49,10 @@ impl Proposal {
         Self { command, reply, deadline, queued: runtime::now(), patient: false, lease: None }
     }
 
-    /// It does not hurry a batch along, but goes with the next one that somebody else needs.
+    /// A patient proposal waits briefly to join a batch instead of starting one.
     ///
-    /// For a request that will stand in line: whether it does so now or a millisecond later is
-    /// the same to it, but a sync of its own would stand in the way of the release that it waits
-    /// for. On a hot lock this halves the syncs of a handover.
+    /// An acquire that will wait anyway loses nothing by this, and its own sync would delay the
+    /// release that it waits for. On a hot lock this halves the syncs per handover.
     pub(crate) fn patient(mut self, patient: bool) -> Self {
         self.patient = patient;
         self
@@ -73,7 +71,7 @@ struct Queues {
     ends: VecDeque<Proposal>,
     requests: VecDeque<Proposal>,
     background: VecDeque<Proposal>,
-    /// How many of all these are in a hurry.
+    /// How many proposals are not patient.
     urgent: usize,
 }
 
@@ -86,8 +84,7 @@ impl Proposals {
         self.settings.in_flight_max
     }
 
-    /// Puts a command in its queue, unless that is full. Ends have twice the
-    /// room: what frees locks is refused last.
+    /// Queues a proposal. Ends have twice the room, so releases are refused last.
     pub(crate) fn push(&self, class: Class, proposal: Proposal) -> Result<(), Failure> {
         let mut queues = self.queues.lock();
         let (queue, max) = match class {
@@ -113,14 +110,14 @@ impl Proposals {
         queues.ends.len() + queues.requests.len() + queues.background.len()
     }
 
-    /// Everything that waits, when nobody will ever take it.
+    /// Empties the queue.
     pub(crate) fn drain(&self) -> Vec<Proposal> {
         let mut queues = self.queues.lock();
         let Queues { ends, requests, background, .. } = std::mem::take(&mut *queues);
         ends.into_iter().chain(requests).chain(background).collect()
     }
 
-    /// When there is something to cut; `None` if nothing waits.
+    /// When the next batch is ready; `None` if the queue is empty.
     pub(crate) fn ready_at(&self, now: Instant) -> Option<Instant> {
         let queues = self.queues.lock();
         match queues.urgent {
@@ -129,14 +126,13 @@ impl Proposals {
         }
     }
 
-    /// The next batch: ends first, then what clients ask for, then the service's own work.
-    /// Work whose time is over, or whose client is gone, is dropped before it costs an entry.
+    /// Cuts the next batch in class order. Drops requests that timed out or were abandoned.
     pub(crate) fn cut(&self, now: Instant) -> Vec<Proposal> {
         let mut dropped = Vec::new();
         let mut batch = Batching { proposals: Vec::new(), bytes: 0, max: self.settings.batch_max };
         let mut guard = self.queues.lock();
         let queues = &mut *guard;
-        // Room for one of them is kept, or a busy service would never expire anything.
+        // Reserve room for one background command, or a busy service would never expire a lease.
         let kept = queues.background.front().map_or(0, |next| command_bytes(&next.command));
         batch.bytes += kept;
         batch.max -= usize::from(kept > 0 && batch.max > 1);
@@ -192,7 +188,7 @@ impl Batching {
     }
 }
 
-/// At least as many bytes as the command takes in an entry.
+/// An upper bound on the encoded size of a command.
 fn command_bytes(command: &Command) -> usize {
     /// Numbers, tags and lengths of any one command.
     const FIXED: usize = 160;

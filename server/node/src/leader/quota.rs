@@ -84,8 +84,8 @@ impl Quota {
         Self { max, hasher: RandomState::new(), in_flight: Arc::default() }
     }
 
-    /// Admits a request within its client's bound. A repeat always passes. The caller holds the table
-    /// lock, so no request moves from one count to the other.
+    /// Admits a request within its client's bound. A repeat always passes. The caller holds the
+    /// table lock, so no request moves from one count to the other.
     pub(crate) fn try_admit(&self, table: &LockTable, demand: Demand<'_>) -> QuotaCheck {
         let (room, max) = self.room(table, demand);
         if room == 0 {

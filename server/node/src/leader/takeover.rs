@@ -1,4 +1,4 @@
-//! What a new leader puts into the log by itself.
+//! The commands that a new leader proposes by itself.
 
 use crate::cluster::command_level::Raising;
 use crate::cluster::replica::Replica;
@@ -49,7 +49,7 @@ impl Takeover {
             self.offer_while(|table| table.cluster().is_none().then(|| found.clone())).await;
         }
         if self.replica.raft.voter_ids().count() > 1 {
-            // The shortest TTL suits the cluster, also after its elections were made longer.
+            // The election time-outs may have grown since the shortest TTL was set.
             self.offer_while(|table| {
                 Some(Command::SetLimits(Box::new(self.replica.timing.raised(table.limits())?)))
             })
@@ -100,7 +100,7 @@ impl Takeover {
         }
     }
 
-    /// Returns when it was answered, or when it is time to offer it again.
+    /// Waits for the outcome, or for the retry delay if the command was not queued.
     async fn offer(&self, command: Command) {
         match self.batcher.propose(Class::End, command) {
             Some(resolution) => drop(resolution.await),

@@ -1,8 +1,7 @@
-//! Handing leadership over to another voter while the cluster works.
+//! Transfers leadership to another voter under load.
 //!
-//! The order keeps clients whole: nothing more is handed to Raft, what it has is committed and
-//! answered, and only then the other one is told to stand. What comes meanwhile waits, and is
-//! told that nobody leads when the other one does: nothing was done, so it can be asked again.
+//! The leader pauses its proposals, finishes those in flight, and then triggers the target's
+//! election. Requests that queue meanwhile fail with `NoLeader`, so they are safe to retry.
 
 use crate::cluster::replica::Replica;
 use crate::leader::batcher::Batcher;
@@ -13,67 +12,67 @@ use openraft::async_runtime::{Instant as _, WatchReceiver as _};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A voter that lacks more entries than this would keep everybody waiting while it gets them.
+/// A target with more lag would stall all clients while it catches up.
 const BEHIND_MAX: u64 = 1_000;
 
 /// Why leadership was not handed over.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
-    /// Only the leader can.
+    /// This node does not lead.
     #[error("this node does not lead")]
     NotLeader {
-        /// Who does, if that is known.
+        /// The leader, if known.
         leader: Option<u64>,
     },
     /// No such node.
     #[error("node {id} is not a member of the cluster")]
     Unknown {
-        /// Which one.
+        /// The node's id.
         id: u64,
     },
     /// It has no vote.
     #[error("node {id} is a learner, and only a voter can lead: promote it first")]
     Learner {
-        /// Which one.
+        /// The node's id.
         id: u64,
     },
-    /// It has not answered for as long as a leader's lease lasts.
+    /// The target has not replied within the leader lease.
     #[error("node {id} does not answer")]
     Silent {
-        /// Which one.
+        /// The node's id.
         id: u64,
     },
-    /// It would first have to get what it lacks.
+    /// The target lags too far.
     #[error("node {id} is {entries} log entries behind: try again when it has caught up")]
     Behind {
-        /// Which one.
+        /// The node's id.
         id: u64,
-        /// How many it lacks.
+        /// Its lag.
         entries: u64,
     },
     /// There is no voter that could take over.
     #[error("no other voter answers and has caught up")]
     Nobody,
-    /// One at a time.
+    /// Another transfer is in progress.
     #[error("leadership is being handed over already")]
     UnderWay,
-    /// It was told to, and nothing came of it. This node has given leadership up all the same.
+    /// The target did not take over in time, and this node stepped down.
     #[error(
         "node {id} did not take over within {within_ms} ms: this node has stepped down, and the \
          voters elect a leader among themselves"
     )]
     NotDone {
-        /// Which one.
+        /// The node's id.
         id: u64,
         /// How long it had, in milliseconds.
         within_ms: u64,
     },
-    /// Somebody else was faster.
+    /// Another node won the election.
     #[error("node {leader} leads now, and not node {id}")]
     Another {
-        /// Who was to lead.
+        /// The target.
         id: u64,
-        /// Who does.
+        /// The new leader.
         leader: u64,
     },
     /// Raft has stopped.
@@ -85,7 +84,7 @@ pub enum TransferError {
 #[derive(Debug, Clone, Copy)]
 struct Voter {
     id: u64,
-    /// It has answered within the time of a lease.
+    /// It replied within the leader lease.
     answers: bool,
     /// The newest entry that it is known to have.
     has: Option<LogId>,
@@ -111,7 +110,7 @@ impl Transfer<'_> {
         }
     }
 
-    /// To one that can, from the leadership of the present term.
+    /// Transfers the term of `leader` to an eligible voter.
     pub(crate) async fn transfer_to(
         &self,
         target: u64,
@@ -119,7 +118,7 @@ impl Transfer<'_> {
     ) -> Result<u64, TransferError> {
         let held = self.batcher.hold().ok_or(TransferError::UnderWay)?;
         let began = runtime::now();
-        // An entry that is not committed by then goes with the log all the same.
+        // An entry that is still uncommitted then stays in the log for the next leader.
         let election = self.replica.timing.election();
         let _ = runtime::timeout_at(began + election / 2, held.idle()).await;
         self.replica
@@ -138,7 +137,6 @@ impl Transfer<'_> {
         }
     }
 
-    /// Who takes over.
     pub(crate) fn choose_target(&self, to: Option<u64>) -> Result<u64, TransferError> {
         let voters = self.voters();
         let newest = self.replica.raft.data_metrics().borrow_watched().last_log;
@@ -173,7 +171,7 @@ impl Transfer<'_> {
         others.map(|id| Voter { id, answers: answers(id), has: has(id) }).collect()
     }
 
-    /// Returns once another node leads than the one that led in `before`.
+    /// Waits for the leader of a term after `before`.
     async fn await_successor(&self, before: CommittedLeader) -> Result<u64, TransferError> {
         let mut metrics = self.replica.raft.server_metrics();
         loop {

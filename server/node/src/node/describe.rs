@@ -1,4 +1,5 @@
-//! Adds to a response what the leader's clock and the history know. No caller may hold the table lock.
+//! Adds to a response what the leader's clock and the history know. No caller may hold the table
+//! lock.
 
 use super::Node;
 use crate::answer::{AtRevision, Failure, Gone, Holder, LeaseStatus};
@@ -13,7 +14,6 @@ use leasehold_core::view::LeaseView;
 use std::sync::Arc;
 
 impl Node {
-    /// The caller does not hold the table.
     pub(crate) fn holder(&self, grant: &Arc<leasehold_core::outcome::Grant>) -> Holder {
         let expires_in_ms = self.hub().grant_expires_in_ms(grant.lease, grant.token);
         let renewed_at_ms = self.hub().renewed_at_ms(grant.lease);
@@ -21,7 +21,7 @@ impl Node {
         Holder { grant: grant.clone(), expires_in_ms, renewed_at_ms, lease_metadata }
     }
 
-    /// A refusal with what only the leader's clock knows, and counted if it names a bound.
+    /// Adds the leader's deadlines to a refusal, and counts it if it names a bound.
     pub(crate) fn explain(&self, refusal: Refusal) -> Failure {
         match refusal {
             Refusal::Held(Blockers { holders, holders_total, queue_length }) => Failure::Held {
@@ -60,8 +60,7 @@ impl Node {
         }
     }
 
-    /// What is known of a grant that is not live. The caller has seen a state that is newer than
-    /// the question.
+    /// Explains why a grant is not live. The caller has seen a state newer than the request.
     pub(crate) async fn explain_gone(&self, request: &GrantRef) -> Result<Failure, Failure> {
         // The live state first: a grant moves from there to the history, so the other order can
         // miss it in both.
@@ -94,8 +93,7 @@ impl Node {
     }
 
     pub(crate) fn lease_status(&self, view: LeaseView) -> LeaseStatus {
-        // On the leader it has ended since it was seen; how much of it is over elsewhere, only the
-        // leader knows.
+        // No deadline: the lease has just ended, or this node does not lead.
         let ends = self.hub().deadline(view.id);
         let left = ends.map_or(0, |at| runtime::ms(at.saturating_duration_since(runtime::now())));
         LeaseStatus {
@@ -108,8 +106,7 @@ impl Node {
             renewed_at_ms: self.hub().renewed_at_ms(view.id),
             metadata: view.metadata,
             earliest_end_in_ms: left,
-            // Another leader would start it anew, after an election that has yet to happen, and with
-            // the longest TTL that anybody can have been promised.
+            // A new leader would restart it after an election, with the longest TTL ever promised.
             latest_end_in_ms: left.max(view.longest_ttl_ms)
                 + runtime::ms(self.inner.replica.timing.election()),
             grants: view.grants,
@@ -119,7 +116,7 @@ impl Node {
         }
     }
 
-    /// Reads the history away from the tasks that must not block.
+    /// Reads the history on a blocking thread.
     pub(crate) async fn read_history<T: Send + 'static>(
         &self,
         read: impl FnOnce(&History) -> Result<T, StorageFault> + Send + 'static,
@@ -129,7 +126,7 @@ impl Node {
         read.ok_or(Failure::ShuttingDown)?.map_err(|fault| Failure::Internal(fault.to_string()))
     }
 
-    /// What is on record of a grant that has ended.
+    /// The record of an ended grant.
     pub(crate) async fn record(&self, token: Token) -> Result<Option<Arc<GrantRecord>>, Failure> {
         self.read_history(move |history| history.by_token(token)).await
     }

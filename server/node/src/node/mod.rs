@@ -99,13 +99,13 @@ impl Node {
         &self.inner.leader.batcher
     }
 
-    /// Which node this is.
+    /// The node's id.
     #[must_use]
     pub fn id(&self) -> u64 {
         self.inner.replica.id
     }
 
-    /// What the node waits for while a load balancer should leave it out; nothing if it is ready.
+    /// What the node waits for before it is ready; `None` if it is ready.
     #[must_use]
     pub fn unready(&self) -> Option<String> {
         if self.inner.replica.refusing.is_set() {
@@ -136,7 +136,7 @@ impl Node {
         LeaseId(runtime::random())
     }
 
-    /// The newest change.
+    /// The newest revision.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.table().revision()
@@ -148,8 +148,8 @@ impl Node {
         runtime::wall_clock_ms()
     }
 
-    /// Returns when the storage has failed for good, with what happened. The process must end:
-    /// nothing that was not durable was acknowledged, and nothing may be from here on.
+    /// Returns the first fatal storage fault. The process must exit: all acknowledged writes are
+    /// durable, and no more may be acknowledged.
     pub async fn storage_failed(&self) -> StorageFault {
         let mut fatal = self.inner.fatal.subscribe();
         loop {
@@ -162,13 +162,12 @@ impl Node {
         }
     }
 
-    /// Answers everybody who waits, so that they come back to another node or later. New
-    /// requests are refused from here on.
+    /// Starts to drain: refuses new requests and ends all waits, so that clients retry elsewhere.
     pub fn refuse(&self) {
         self.inner.replica.refusing.set();
     }
 
-    /// A number that two nodes have in common if they are at the same revision and healthy.
+    /// The digest of the state. Healthy nodes at the same revision have the same one.
     #[must_use]
     pub fn digest(&self) -> u128 {
         self.table().freeze().digest()

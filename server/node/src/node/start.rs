@@ -1,4 +1,4 @@
-//! How a node starts: its files, its tasks, and its place in a cluster.
+//! Opens a node's files, connects its parts and starts its tasks.
 
 use super::{ClusterParts, Inner, LeaderParts, Node};
 use crate::cluster::digests::DigestCheck;
@@ -51,8 +51,8 @@ impl Node {
         }
     }
 
-    /// Opens or creates the node's files and starts its tasks. It answers peers from here on, and
-    /// nobody else before [`Node::take_part`] has returned. On a full disk it waits for space.
+    /// Opens or creates the node's files and starts its tasks. The node serves only peers until
+    /// [`Node::take_part`] returns. On a full disk it waits for space.
     #[inline(never)]
     pub fn open(config: &NodeConfig, metrics: Metrics) -> BoxFuture<'_, Result<Self, StartError>> {
         Box::pin(Self::open_files(config, metrics))
@@ -104,8 +104,7 @@ impl Node {
         Ok(node)
     }
 
-    /// Founds a cluster, waits until one takes the node in, or applies what was committed before
-    /// it stopped. Nothing is served before that.
+    /// Founds a cluster, waits to be added to one, or applies the committed log.
     #[inline(never)]
     pub fn take_part<'a>(
         &'a self,
@@ -226,8 +225,7 @@ impl Node {
         self.spawn_vital("keeper", timer.run());
     }
 
-    /// Runs a task that the node cannot do without: if it ends while the node does not, so must
-    /// the node, since nothing would expire or be answered any more.
+    /// Spawns a task whose early end stops the node: without it, expiries or responses would cease.
     fn spawn_vital(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         let (stopped, fatal) = (self.inner.replica.stopped.clone(), self.inner.fatal.clone());
         runtime::spawn(async move {
@@ -272,7 +270,7 @@ async fn start_raft(
     .map_err(|cause| StartError::Raft(cause.to_string()))?;
     identity.follow(raft.server_metrics());
     contact.follow(raft.data_metrics());
-    // Only after this it has told who the members are, without whom nobody can be judged.
+    // Wait until Raft has published the membership, which the admission of peers needs.
     raft.with_raft_state(|_| ()).await.map_err(|cause| StartError::Raft(cause.to_string()))?;
     Ok(Arc::new(Replica {
         id: config.id,

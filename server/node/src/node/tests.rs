@@ -37,7 +37,7 @@ pub(crate) fn acquire(node: &Node, resource: &str) -> command::Acquire {
     }
 }
 
-/// What a node's files are like when its process is killed: nobody writes while they are copied.
+/// Copies an idle node's files, as a kill would leave them.
 pub(crate) fn crash_image(dir: &Path) -> tempfile::TempDir {
     let image = tempfile::tempdir().expect("a directory");
     for entry in std::fs::read_dir(dir).expect("the directory is there") {
@@ -47,9 +47,8 @@ pub(crate) fn crash_image(dir: &Path) -> tempfile::TempDir {
     image
 }
 
-/// How far the log is committed is written down with the entry after it, so the newest entry of a
-/// killed node is applied only once the node leads again. Whoever asks before that, and does not
-/// ask for more than what this node knows, must not be shown a past that was over already.
+/// The commit index is stored with the next entry, so a killed node applies its newest entry only
+/// when it leads again. A stale read must not see the state before that.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_node_serves_nothing_older_than_what_it_had_acknowledged() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -67,7 +66,8 @@ async fn a_restarted_node_serves_nothing_older_than_what_it_had_acknowledged() {
     node.shutdown().await;
 }
 
-/// A renewal may shorten a TTL. Whoever leads next does not know whether the longer one was believed.
+/// A renewal may shorten a TTL. The next leader must assume that the client relies on the longer
+/// one.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_latest_end_of_a_lease_counts_its_longest_ttl() {
     let dir = tempfile::tempdir().expect("a directory");

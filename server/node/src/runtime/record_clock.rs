@@ -79,7 +79,8 @@ impl RecordClock {
         let same = self.pending.take().filter(|(before, _)| before.abs_diff(by) <= TOLERANCE);
         if size > TOLERANCE {
             let since = same.map_or(self.uptime, |(_, since)| since);
-            // The record speaks for a step back that stays after it, and against a time before it.
+            // Follow at once a step back that stays after the newest stamp, and a step out of a
+            // time long before that stamp.
             let corrects = target >= self.newest_stamp && (by < 0 || self.stamps_ahead() > HOUR);
             // The larger the jump, the more harm it does if it is wrong.
             if !corrects && self.uptime - since < (size / 60).min(HOUR) {
@@ -158,7 +159,7 @@ mod tests {
         RecordClock { newest_stamp: TRUE, ..RecordClock::new(wall) }
     }
 
-    /// The wall clock and the answer are both given as of uptime 0.
+    /// `wall` and the result are both as of uptime 0.
     fn read(clock: &mut RecordClock, uptime: u64, wall: u64) -> (u64, Option<JumpEffect>) {
         clock.advance(uptime, wall + uptime);
         (clock.now() - uptime, clock.jump().map(|jump| jump.effect))

@@ -1,4 +1,4 @@
-//! Asking for a lock, and waiting for it.
+//! Acquires a lock: try once, or wait in the queue.
 
 use crate::answer::{ANSWER_WITHIN, Call, Failure, Granted, Validity, WaitTimeout};
 use crate::leader::hub::cell::{Acquirer, Cell, Phase, ReplyTo, Resolution};
@@ -136,8 +136,8 @@ impl Node {
         Ok(PendingAcquire { node: self, cell, resolution, has_request_id })
     }
 
-    /// Refuses a `holding` that the search for deadlocks would pass over. A grant of the caller
-    /// that has ended is no mistake: it may not know yet.
+    /// Refuses a `holding` entry that deadlock detection would ignore. An ended grant of the caller
+    /// passes: the caller may not know of the end yet.
     pub(crate) async fn check_holding(&self, request: &Acquire) -> Result<(), Failure> {
         for named in &request.holding {
             let look = || {
@@ -161,7 +161,7 @@ impl Node {
         Ok(())
     }
 
-    /// A repeat of what lives takes no room that is not taken already.
+    /// A repeat of a live request needs no more disk space.
     pub(crate) fn check_storage_for(&self, request: &Acquire) -> Result<(), Failure> {
         let lives = |id| self.table().request(&request.owner, id).is_some();
         if !self.inner.leader.reserve.refuses() || request.request_id.as_ref().is_some_and(lives) {
@@ -227,8 +227,8 @@ impl Node {
     }
 }
 
-/// Refusals that promise nothing are given from the leader's present state, without an entry: a
-/// crowd in front of one lock costs the log nothing. What may be a repeat goes through the log.
+/// A refusal promises nothing, so it needs no log entry, and contention costs the log nothing. A
+/// possible repeat goes through the log.
 fn refuse_from_memory(table: &LockTable, request: &Acquire) -> Option<Refusal> {
     if request.request_id.as_ref().is_some_and(|id| table.request(&request.owner, id).is_some()) {
         return None;
@@ -236,8 +236,7 @@ fn refuse_from_memory(table: &LockTable, request: &Acquire) -> Option<Refusal> {
     table.sure_refusal(request)
 }
 
-/// A request on its way. Dropped before it was answered, it tells the hub that its client is
-/// gone.
+/// A proposed acquire. Dropping it before it is answered reports the client as gone.
 pub(crate) struct PendingAcquire<'a> {
     resolution: oneshot::Receiver<Resolution>,
     node: &'a Node,
@@ -251,7 +250,7 @@ impl PendingAcquire<'_> {
         resolution.and_then(Result::ok).ok_or(Failure::UNKNOWN)
     }
 
-    /// The answer is on its way to the client: from here on the grant counts as handed out.
+    /// From here on a grant counts as delivered.
     pub(crate) fn mark_answered(&mut self) {
         self.cell.advance(Phase::Over);
     }
@@ -262,7 +261,7 @@ impl Drop for PendingAcquire<'_> {
         let now = runtime::now();
         let abandoned = self.cell.abandon(now);
         if matches!(abandoned, Phase::Over | Phase::Proposed | Phase::Abandoned { .. }) {
-            // Nobody waits, or whoever applies the command will find the client gone.
+            // The request is over, or the apply step will see that the client is gone.
             return;
         }
         let window_ms = self.node.limits().claim_window_ms;
@@ -274,7 +273,7 @@ impl Drop for PendingAcquire<'_> {
             Phase::Granted(pass_on) => {
                 let window = if self.has_request_id { window_ms } else { 0 };
                 let at = now + Duration::from_millis(window);
-                // Never earlier than what an earlier answer let its client believe.
+                // Never before the end of an earlier promise.
                 let at =
                     memory.due.cancel_pass_on(pass_on.token).map_or(at, |before| before.max(at));
                 memory.due.add(at, Due::PassOn(pass_on));

@@ -1,4 +1,4 @@
-//! What operators do to what is not their own, and the record of it.
+//! Operator actions and their audit records.
 
 use crate::answer::{AtRevision, Call, Failure, Page};
 use crate::leader::hub::cell::Committed;
@@ -14,14 +14,14 @@ use leasehold_core::outcome::{AuditRecord, Outcome, Refusal};
 use leasehold_core::{Command, LeaseId, Principal, ResourceName, Revision, Token};
 use std::sync::Arc;
 
-/// Who does something, from where and why.
+/// The origin and the reason of an operator's action.
 #[derive(Debug, Clone)]
 pub struct Operator {
-    /// Who.
+    /// Who made the request.
     pub by: Principal,
     /// The address that the request came from.
     pub source: Arc<str>,
-    /// Why, in the operator's words.
+    /// The reason.
     pub reason: Arc<str>,
 }
 
@@ -32,14 +32,14 @@ pub struct ForceReleased {
     pub ended: bool,
     /// Milliseconds until the deadline; 0 if it has ended.
     pub expires_in_ms: u64,
-    /// The old holder may still believe that it holds, although another may by now.
+    /// The old holder's validity may overlap with the next grant.
     pub overlap: bool,
 }
 
-/// One thing that an operator did.
+/// An audit record with its revision and time.
 #[derive(Debug, Clone)]
 pub struct AuditEntry {
-    /// The number of the change.
+    /// Its revision.
     pub revision: u64,
     /// When, by the proposer's wall clock.
     pub at_ms: u64,
@@ -68,7 +68,7 @@ impl Node {
     ) -> Result<AtRevision<ForceReleased>, Failure> {
         self.inner.replica.check_leading()?;
         let lease = self.table().grant(token).map(|grant| grant.lease);
-        // Whoever's deadline is not known here may well believe.
+        // Assume an overlap if the deadline is unknown.
         let believed = lease.and_then(|lease| self.hub().deadline(lease));
         let overlap = believed.is_none_or(|at| at > runtime::now());
         let action = Action::ForceRelease { resource: resource.clone(), token, when };
@@ -76,7 +76,7 @@ impl Node {
         match entry.outcome {
             Outcome::Done { .. } => {}
             Outcome::Refused(Refusal::NotLive) => {
-                // An operator may know of everybody's grants.
+                // An operator may see the grants of any principal.
                 let record = self.record(token).await?;
                 let owner = record.map(|record| record.grant.owner.principal.clone());
                 let caller = Caller { principal: owner.unwrap_or(operator.by), client: None };
@@ -98,7 +98,7 @@ impl Node {
         Ok(AtRevision { value, revision: entry.revision })
     }
 
-    /// Ends a lease with all that is on it, whoever it belongs to.
+    /// Ends any client's lease, with its grants and tickets.
     pub async fn revoke_lease(
         &self,
         call: Call,
@@ -110,11 +110,8 @@ impl Node {
         self.expect_done("an operator", entry)
     }
 
-    /// Replaces, or with `None` removes, what a domain has set for itself; answers the version
-    /// that it has from now on.
-    ///
-    /// # Errors
-    /// [`Failure::Refused`] with [`Refusal::VersionDiffers`] if it is not as expected.
+    /// Sets or, with `None`, removes a domain's limits. Returns their new version. Fails with
+    /// [`Refusal::VersionDiffers`] unless the old version is as `expected`.
     pub async fn set_domain(
         &self,
         call: Call,
@@ -134,10 +131,7 @@ impl Node {
         }
     }
 
-    /// Records that a change of the cluster is about to be made, was made, or was refused.
-    ///
-    /// # Errors
-    /// As of any change; then it must not be made.
+    /// Audits a stage of a cluster change. A change whose start was not recorded must not be made.
     pub async fn note_cluster_change(
         &self,
         call: Call,
@@ -162,7 +156,7 @@ impl Node {
         self.batcher().commit(Class::End, Command::Administer(Box::new(order)), call.deadline).await
     }
 
-    /// What a domain has set for itself.
+    /// A domain's own settings.
     pub async fn domain(
         &self,
         domain: &str,
@@ -187,7 +181,7 @@ impl Node {
         Ok(AtRevision { value, revision: table.revision() })
     }
 
-    /// What operators did, newest first, before the change `before`.
+    /// Audit records before revision `before`, newest first.
     pub async fn audit(
         &self,
         before: Option<u64>,

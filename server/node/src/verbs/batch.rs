@@ -23,14 +23,14 @@ pub enum Operation {
     Release(GrantRef),
 }
 
-/// What came of one operation.
+/// The result of one operation.
 #[derive(Debug, Clone)]
 pub enum Operated {
     /// The lock is the caller's.
     Granted(Granted),
     /// The lease is renewed.
     Renewed(Renewed),
-    /// The lock is given back.
+    /// The lock is released.
     Released(Released),
 }
 
@@ -43,11 +43,8 @@ enum Pending<'a> {
 }
 
 impl Node {
-    /// Does operations in order; each has its own result. Those that need the log are queued
-    /// together, so that they share as few entries as possible.
-    ///
-    /// # Errors
-    /// Only if nothing was begun.
+    /// Runs operations in order, in as few log entries as possible. Each has its own result; the
+    /// outer error means that none was started.
     pub async fn batch(
         &self,
         call: Call,
@@ -56,7 +53,7 @@ impl Node {
         self.inner.replica.check_open()?;
         let mut results = Vec::with_capacity(operations.len());
         let mut pending = Vec::new();
-        // Nothing is told before all of it is: a client that goes away meanwhile heard of no grant.
+        // There is one response: a client that leaves before it has received no grant.
         let mut undelivered = Vec::new();
         for operation in operations {
             let settle_first = match &operation {

@@ -68,8 +68,7 @@ impl Node {
         self.inner.replica.membership.removed().await
     }
 
-    /// Returns when this node is found to be too old for its cluster. It must stop, and starts
-    /// again with a newer release.
+    /// Returns when this node turns out to be too old for its cluster. It must stop.
     pub async fn outdated(&self) -> Outdated {
         let mut outdated = self.inner.replica.identity.outdated();
         let found = outdated.wait_for(Option::is_some).await.ok().and_then(|found| *found);
@@ -79,12 +78,8 @@ impl Node {
         }
     }
 
-    /// Proposes a command of a version, on the way that every command goes; it changes nothing
-    /// once that version is in force. For tests of upgrades, which have no other command of a
-    /// version that no release has.
-    ///
-    /// # Errors
-    /// [`Failure::AboveLevel`] where the version is not in force.
+    /// For upgrade tests: proposes a no-op of a command version. Fails with [`Failure::AboveLevel`]
+    /// unless that version is in force.
     #[doc(hidden)]
     pub async fn propose_version(&self, version: u16) -> Result<(), Failure> {
         self.inner.replica.check_open()?;

@@ -1,4 +1,4 @@
-//! How it was: every grant that is live or remembered, and whether it was valid at an instant.
+//! Queries over live and ended grants.
 
 use crate::answer::{AtRevision, Failure, Holder, Page};
 use crate::node::Node;
@@ -14,7 +14,7 @@ use std::time::Duration;
 /// After this long, a search that has found something returns a short page with a cursor.
 const FILL_TIME: Duration = Duration::from_secs(1);
 
-/// Records of the audit that are read at a time.
+/// Audit records per read.
 const AUDIT_PAGE: usize = 256;
 
 /// Which grants.
@@ -35,7 +35,6 @@ impl GrantsFilter {
             && self.at_ms.is_none_or(|at_ms| grant.granted_at_ms <= at_ms)
     }
 
-    /// The index that finds them.
     fn index(&self) -> Filter {
         match (&self.resource, &self.client, self.at_ms) {
             (Some(resource), _, _) => Filter::Resource(resource.clone()),
@@ -104,12 +103,12 @@ impl From<Arc<GrantRecord>> for GrantSeen {
     }
 }
 
-/// Why nothing is told of a token.
+/// Why a token has no grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NoGrant {
-    /// It was never given out.
+    /// It was never issued.
     NeverIssued,
-    /// It was given out and its grant has ended, so long ago that the record was dropped.
+    /// Its grant ended, and the record was trimmed.
     Forgotten,
 }
 
@@ -118,7 +117,7 @@ pub enum NoGrant {
 enum PageEnd {
     /// After the live grant with this token.
     Live(Token),
-    /// After this of what a client has.
+    /// After this entry of the client index.
     Of(Piece),
     /// After all live ones, and after this ended one.
     Ended(Option<Cursor>),
@@ -159,7 +158,7 @@ impl fmt::Display for PageEnd {
 }
 
 impl GrantsFilter {
-    /// Whether [`Node::grants`] can have ended a page of this list there.
+    /// Whether `text` is a cursor that [`Node::grants`] can return for this filter.
     #[must_use]
     pub fn goes_on_from(&self, text: &str) -> bool {
         match PageEnd::parse(text) {
@@ -208,7 +207,7 @@ impl Node {
                 _ => None,
             };
             let (ended, cursor) = self.read_ended(filter, before, limit - seen.len()).await?;
-            // One that ended between the two looks is in both.
+            // A grant that ended between the two reads appears in both.
             let ended = ended
                 .into_iter()
                 .filter(|record| seen.iter().all(|live| live.grant.token != record.grant.token))
@@ -242,8 +241,7 @@ impl Node {
         }
     }
 
-    /// The instant from which on every grant is known that was valid: what ended before it may
-    /// have been dropped.
+    /// The history is complete from this time on. Grants that ended earlier may be trimmed.
     #[must_use]
     pub fn grants_complete_since_ms(&self) -> u64 {
         self.inner.history.complete_since_ms()
@@ -304,7 +302,7 @@ impl Node {
     }
 }
 
-/// Live grants after `end`, and where they go on.
+/// Live grants after `end`, and the next cursor.
 fn live(
     table: &LockTable,
     filter: &GrantsFilter,

@@ -37,8 +37,7 @@ impl Node {
         }
     }
 
-    /// Ends a lease with all that is on it. Much of it is ended in pieces after the answer; from
-    /// the answer on the lease is over.
+    /// Ends a lease at once. The grants and tickets of a large one end in pieces afterwards.
     pub async fn end_lease(
         &self,
         call: Call,

@@ -1,7 +1,7 @@
-//! Pages of locks, leases and clients, and the cursors between them.
+//! Pages of locks, leases and clients.
 //!
-//! A cursor is opaque to clients, and one that no page of the list gave out is refused. None names
-//! a lease to somebody who may not list leases: the id of a lease is what its owner acts with.
+//! Cursors are opaque, and a list refuses those of other lists. A lease id is a credential, so only
+//! the cursors of the lease list contain one.
 
 use crate::answer::{AtRevision, Failure, Holder, LeaseStatus, Page};
 use crate::node::Node;
@@ -29,9 +29,9 @@ pub struct LocksFilter {
 /// The states that a list can ask for. A free lock leaves no trace and is never listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LockState {
-    /// Somebody holds it.
+    /// It has a holder.
     Held,
-    /// Somebody waits for it.
+    /// It has a waiter.
     Contended,
 }
 
@@ -42,9 +42,9 @@ pub struct LockSummary {
     pub resource: ResourceName,
     /// At most eight of its holders.
     pub holders: Vec<Holder>,
-    /// How many there are.
+    /// The total number.
     pub holders_total: usize,
-    /// How many stand in line.
+    /// The number of waiters.
     pub queue_length: usize,
 }
 
@@ -59,13 +59,13 @@ pub struct LeasesFilter {
     pub after: Option<LeasesAfter>,
 }
 
-/// How many leases of a client are looked at to say where it is.
+/// How many of a client's leases are sampled to find its address.
 const LEASES_SAMPLED: usize = 16;
 
 /// A client in a list.
 #[derive(Debug, Clone)]
 pub struct ClientStatus {
-    /// What it has.
+    /// Its name and counts.
     pub view: ClientView,
     /// Of its first leases, the one that was renewed or opened last.
     pub lease: Option<LeaseStatus>,
@@ -83,7 +83,7 @@ pub struct ClientsFilter {
 }
 
 impl LocksFilter {
-    /// Goes on where a page ended; nothing if no page of this list gave out such a cursor.
+    /// Continues after `cursor`; `None` if it is not a cursor of this list.
     #[must_use]
     pub fn go_on(self, cursor: &str) -> Option<Self> {
         let (kind, rest) = cursor.split_at_checked(1)?;
@@ -115,7 +115,7 @@ impl LocksFilter {
 }
 
 impl LeasesFilter {
-    /// Goes on where a page ended; nothing if no page of this list gave out such a cursor.
+    /// Continues after `cursor`; `None` if it is not a cursor of this list.
     #[must_use]
     pub fn go_on(self, cursor: &str) -> Option<Self> {
         let after = match cursor.strip_prefix('p') {
@@ -130,7 +130,7 @@ impl LeasesFilter {
 }
 
 impl ClientsFilter {
-    /// Goes on where a page ended; nothing if no page of this list gave out such a cursor.
+    /// Continues after `cursor`; `None` if it is not a cursor of this list.
     #[must_use]
     pub fn go_on(self, cursor: &str) -> Option<Self> {
         let owner = read_owner(cursor)?;
@@ -153,7 +153,7 @@ fn write_leases(after: LeasesAfter) -> String {
     }
 }
 
-/// Both names may have any letter, so the length of the first tells where the second begins.
+/// Both names may contain any character, so a length prefix separates them.
 fn write_owner(owner: &Owner) -> String {
     format!("{}.{}{}", owner.principal.as_str().len(), owner.principal, owner.client)
 }
@@ -167,8 +167,7 @@ fn read_owner(cursor: &str) -> Option<Owner> {
 }
 
 impl Node {
-    /// Locks, a page at a time: by name, or those of one client in the order in which it came to
-    /// wait for them and to hold them. An empty page is the last.
+    /// A page of locks, by name or, for one client, in request order. An empty page is the last.
     pub async fn locks(
         &self,
         filter: LocksFilter,
@@ -205,7 +204,7 @@ impl Node {
         Ok(AtRevision { value, revision })
     }
 
-    /// Leases, a page at a time, without what stands on them.
+    /// A page of leases, without their grants and tickets.
     pub async fn leases(
         &self,
         filter: LeasesFilter,

@@ -1,4 +1,4 @@
-//! Linearizable reads, and stale ones for those who say so.
+//! Reads of one lock, lease or token.
 
 use crate::answer::{AtRevision, Failure, FenceStatus, LeaseStatus, LockStatus, WaiterStatus};
 use crate::node::Node;
@@ -7,11 +7,11 @@ use leasehold_core::row::Ticket;
 use leasehold_core::{LeaseId, ResourceName, Token};
 use std::sync::Arc;
 
-/// Grants and tickets of a lease that one answer lists.
+/// The most grants and tickets that a lease status lists.
 const LEASE_SHOWN: usize = 1_000;
 
 impl Node {
-    /// A lock with at most `queue_shown` of its line.
+    /// A lock with at most `queue_shown` of its waiters.
     pub async fn lock(
         &self,
         resource: ResourceName,
@@ -45,7 +45,7 @@ impl Node {
         Ok(AtRevision { value, revision })
     }
 
-    /// A lease with what stands on it.
+    /// A lease with its grants and tickets.
     pub async fn lease(&self, lease: LeaseId) -> Result<AtRevision<LeaseStatus>, Failure> {
         self.confirm_read(false).await?;
         let table = self.table();

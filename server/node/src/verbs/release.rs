@@ -1,4 +1,4 @@
-//! Giving a lock back, and what is said of one that is gone already.
+//! Releases a lock or cancels a wait.
 
 use crate::answer::{AtRevision, Call, Failure, Gone, Released};
 use crate::leader::hub::cell::Committed;
@@ -9,10 +9,8 @@ use leasehold_core::outcome::{Outcome, Refusal};
 use leasehold_core::{Command, Owner, RequestId};
 
 impl Node {
-    /// Gives a lock back. Twice is fine: the second answer says so.
-    ///
-    /// # Errors
-    /// [`Failure::Gone`] when it ended another way or was never the caller's.
+    /// Releases a lock; a repeat returns [`Released::Before`]. Fails with [`Failure::Gone`] if the
+    /// grant ended another way or was never the caller's.
     pub async fn release(
         &self,
         call: Call,
@@ -45,7 +43,7 @@ impl Node {
         }
     }
 
-    /// Takes a waiting request out of its line; false if it did not wait.
+    /// Removes a request from its queue. Returns false if it was not waiting.
     pub async fn cancel_wait(
         &self,
         call: Call,

@@ -1,4 +1,4 @@
-//! Heartbeats: one confirmation by a quorum, no disk.
+//! Renewals: one quorum round, no disk write.
 
 use crate::answer::{Call, DrainingGrant, Failure, Renewed, Validity};
 use crate::leader::hub::{CannotRenew, Renewing};
@@ -10,10 +10,8 @@ use leasehold_core::{Command, LeaseId};
 use std::sync::Arc;
 
 impl Node {
-    /// Renews the lease that a grant stands on; with `ttl_ms` it also changes its TTL.
-    ///
-    /// # Errors
-    /// [`Failure::Gone`] when the grant has ended, which is only said from applied state.
+    /// Renews a grant's lease; with `ttl_ms` it also changes the TTL. [`Failure::Gone`] always
+    /// rests on applied state.
     pub async fn renew(
         &self,
         call: Call,
@@ -27,8 +25,8 @@ impl Node {
         }
     }
 
-    /// Through the log. Counts as a renewal from its hand-over on, so like one it holds the expiry
-    /// back from its receipt until its outcome is known.
+    /// Goes through the log and counts as a renewal from its hand-over. It holds the expiry back
+    /// until its outcome is known.
     async fn change_ttl(
         &self,
         call: Call,
@@ -54,7 +52,7 @@ impl Node {
         }
     }
 
-    /// `None` if there is nothing on the clock that could expire: the log will say why.
+    /// Returns `None` if no deadline could expire; the log then gives the reason.
     async fn hold_back_expiry(
         &self,
         call: Call,
@@ -67,7 +65,7 @@ impl Node {
             Err(CannotRenew::NotTimed | CannotRenew::Draining) => Ok(None),
             Err(CannotRenew::Expiring) => {
                 self.wait_for_end(call, lease).await?;
-                // If it lives on, its end was void, and it is on the clock again.
+                // If the lease survived, its expiry was void and it has a deadline again.
                 Ok(self.hub().start_renewal(lease, call.received).ok())
             }
         }
@@ -101,11 +99,7 @@ impl Node {
         table.grant(request.token).filter(|grant| grant.resource == request.resource).cloned()
     }
 
-    /// Renews leases; one round serves them all.
-    ///
-    /// # Errors
-    /// The outer one if nothing can be said of any of them; the inner ones say why one lease was
-    /// not renewed.
+    /// Renews leases in one shared round. Each has its own result.
     pub async fn keep_alive(
         &self,
         call: Call,
@@ -131,11 +125,11 @@ impl Node {
         }
     }
 
-    /// Renews a lease from leader memory.
+    /// Renews a lease from the leader's memory.
     ///
-    /// The order is what makes it safe: receipt, then the round, then a second look at the lease.
-    /// A renewal received before the deadline holds the expiry back until the round has ended;
-    /// one that finds the expiry on its way waits for what comes of it.
+    /// Safety needs this order: receipt, quorum round, second check of the lease. A renewal
+    /// received before the deadline holds the expiry back until the round ends. If the expiry is
+    /// already proposed, the renewal waits for its outcome.
     pub(crate) async fn renew_lease(&self, call: Call, lease: LeaseId) -> Result<Renewed, Failure> {
         let renewing = match self.hub().start_renewal(lease, call.received) {
             Ok(renewing) => renewing,
@@ -173,7 +167,7 @@ impl Node {
         })
     }
 
-    /// What confirmed state says of a lease that cannot be renewed.
+    /// Explains from confirmed state why a lease cannot be renewed.
     async fn confirmed_end(&self, lease: LeaseId) -> Result<Renewed, Failure> {
         self.inner.leader.confirmer.confirm().await?;
         match self.table().lease(lease) {
@@ -182,7 +176,7 @@ impl Node {
         }
     }
 
-    /// The expiry was handed over: an entry after it knows what came of it.
+    /// The expiry is proposed. Once a later entry is applied, its outcome is known.
     async fn after_expiry(&self, call: Call, lease: LeaseId) -> Result<Renewed, Failure> {
         self.wait_for_end(call, lease).await?;
         let ended = self.table().lease(lease).err();

@@ -10,17 +10,17 @@ use leasehold_core::{Limits, Token};
 /// The node in numbers.
 #[derive(Debug, Clone)]
 pub struct Stats {
-    /// How much there is of everything.
+    /// The sizes of the lock table.
     pub counts: Counts,
     /// Clients with a lease.
     pub clients: usize,
-    /// The newest change.
+    /// The newest revision.
     pub revision: u64,
     /// The newest token.
     pub last_token: Token,
     /// The highest token that storage or a token floor is known to have; 0 if none is known.
     pub outside_token: u64,
-    /// The oldest change that a watcher can still be told of.
+    /// The oldest revision that a watcher can still read.
     pub oldest_change: Option<u64>,
     /// Every bound.
     pub usage: Vec<Usage>,
@@ -46,7 +46,7 @@ pub struct Usage {
 }
 
 impl Node {
-    /// What this node knows of itself. Not linearizable: it is asked most when nobody leads.
+    /// This node's statistics. Not linearizable, so that they are available without a leader.
     pub async fn stats(&self) -> Result<Stats, Failure> {
         let read = |history: &History| Ok((history.oldest_change()?, history.len()?));
         let (oldest_change, records) = self.read_history(read).await?;
@@ -84,7 +84,7 @@ impl Node {
 fn usage(counts: &Counts, limits: &Limits, last_token: Token) -> Vec<Usage> {
     let one = |name, used, max| Usage { name, used, max };
     vec![
-        // Who waits has a grant coming, so both count.
+        // Each waiter will need a grant, so both count.
         one("grants_max", (counts.grants + counts.tickets) as u64, limits.grants_max),
         one("waiters_max", counts.tickets as u64, limits.tickets_max),
         one("leases_max", counts.leases as u64, limits.leases_max),

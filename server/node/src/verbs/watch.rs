@@ -1,8 +1,7 @@
-//! Following changes: from any revision that is still kept, in order, each of them once; or an
-//! explicit gap.
+//! Watches deliver each change once and in order, from any retained revision.
 //!
-//! After etcd's watch, which resumes from a revision, and Kubernetes' list-then-watch. Unlike
-//! them it says itself what is missing, and goes on.
+//! They resume like etcd's watch and Kubernetes' list-then-watch. Unlike those, they report a gap
+//! and continue.
 
 use crate::answer::Failure;
 use crate::change::{Change, WatchFilter};
@@ -11,24 +10,24 @@ use crate::runtime;
 use crate::storage::history::{Idle, Next};
 use tokio::sync::watch;
 
-/// Changes that are looked at in one go.
+/// Changes per read.
 const STEP: usize = 512;
 
-/// One who follows.
+/// A stream of changes.
 #[derive(Debug)]
 pub struct Watch {
     node: Node,
     filter: WatchFilter,
-    /// Everything up to this change was told or did not pass the filter.
+    /// Every change up to this revision was delivered or filtered out.
     at: u64,
-    /// A gap that is to be told first.
+    /// A gap to deliver first.
     gap: Option<(u64, u64)>,
     news: watch::Receiver<u64>,
     /// Set while it has nothing to read. It outlives a dropped [`Watch::next`].
     idle: Option<Idle>,
 }
 
-/// What is told next.
+/// The next item of a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Watched {
     /// At least one change that passes the filter.
@@ -43,38 +42,34 @@ pub enum Watched {
 }
 
 impl Node {
-    /// Begins to follow after the change `from`, or after the newest one.
+    /// Starts a watch after revision `from`, by default the newest.
     pub async fn watch(&self, filter: WatchFilter, from: Option<u64>) -> Result<Watch, Failure> {
-        // Before the look at the state, so that no change falls between the two.
+        // Subscribe before reading the state, so that no change is missed.
         let news = self.inner.history.follow();
         self.caught_up().await?;
         let newest = self.table().revision();
         let from = from.unwrap_or(newest);
-        // What has not happened yet was seen in another cluster, or in one that was restored.
+        // A future revision comes from another cluster or from before a restore.
         let gap = (from > newest).then_some((from, newest));
         Ok(Watch { node: self.clone(), filter, at: from.min(newest), gap, news, idle: None })
     }
 }
 
 impl Watch {
-    /// A place to go on from without missing anything: everything up to this change was told or
-    /// did not pass the filter.
+    /// The revision to resume from: every change up to it was delivered or filtered out.
     #[must_use]
     pub fn position(&self) -> u64 {
         self.gap.map_or(self.at(), |(from, _)| from)
     }
 
-    /// The change after which the next ones are told.
+    /// The revision after which the next changes start.
     #[must_use]
     pub fn at(&self) -> u64 {
         self.idle.as_ref().map_or(self.at, |idle| idle.skipped_to().max(self.at))
     }
 
-    /// Waits for the next thing to tell. May be dropped at any time without losing anything.
-    ///
-    /// # Errors
-    /// [`Failure::Internal`] if the history cannot be read; [`Failure::NoLeader`] if this node has
-    /// been out of touch for so long that whoever follows is better served elsewhere.
+    /// Waits for the next item. Cancel-safe. Fails with [`Failure::NoLeader`] once this node has
+    /// lost contact for so long that the client should move.
     pub async fn next(&mut self) -> Result<Watched, Failure> {
         if let Some((from, to)) = self.gap.take() {
             return Ok(Watched::Gap { from, to });
@@ -109,7 +104,7 @@ impl Watch {
                     if !changes.is_empty() {
                         return Ok(Watched::Changes(changes));
                     }
-                    // One who looks for a needle must not keep others from the thread.
+                    // A narrow filter must not monopolise the thread.
                     runtime::yield_now().await;
                 }
             }
@@ -121,7 +116,6 @@ impl Watch {
         self.idle.is_some()
     }
 
-    /// Waits until something new has happened.
     async fn more(&mut self) -> Result<(), Failure> {
         tokio::select! {
             biased;

@@ -1,4 +1,4 @@
-//! Why somebody waits for a resource, or would.
+//! Explains why a client waits for a resource, or would.
 
 use crate::answer::{AtRevision, Failure, Holder, WaiterStatus};
 use crate::node::Node;
@@ -6,25 +6,25 @@ use crate::verbs::read::waiter;
 use leasehold_core::ResourceName;
 use leasehold_core::standing::{Standing, Whom};
 
-/// Where somebody stands with a resource, with what only the leader's clock knows.
+/// A client's standing with a resource, with the leader's deadlines.
 #[derive(Debug, Clone)]
 pub struct WhyStatus {
     /// The resource.
     pub resource: ResourceName,
-    /// Who was asked about.
+    /// The client or request in question.
     pub whom: Whom,
-    /// Where it stands.
+    /// Its standing.
     pub standing: Standing,
-    /// Its place in line.
+    /// Its ticket.
     pub waiter: Option<WaiterStatus>,
-    /// Those before it that the standing names.
+    /// The waiters ahead of it.
     pub ahead: Vec<WaiterStatus>,
     /// The holders that the standing names.
     pub holders: Vec<Holder>,
 }
 
 impl Node {
-    /// Where somebody stands with a resource, and what is in its way.
+    /// Returns a client's standing with a resource, and what blocks it.
     pub async fn why(
         &self,
         resource: ResourceName,

@@ -1,4 +1,4 @@
-//! A node becomes a learner: it gets the log, and has no vote.
+//! Adds a learner: it receives the log and has no vote.
 
 use super::{MEMBERS_MAX, MembershipError, Reconfigurer};
 use crate::cluster::peers::{Line, LineError, member_of};
@@ -8,10 +8,10 @@ use leasehold_core::command::{Action, ClusterChange, Stage};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A node that is to be added has so long to say who it is.
+/// The time-out of the handshake with the new node.
 const GREETED_WITHIN: Duration = Duration::from_secs(3);
 
-/// Deeds of operators that are read at once.
+/// Audit records per read.
 const AUDIT_PAGE: usize = 1_000;
 
 impl Reconfigurer {
@@ -49,8 +49,7 @@ impl Reconfigurer {
         self.replace(&base, base.voters.clone(), nodes).await
     }
 
-    /// Whether the record of what operators did has a removal of that id, for as far as it goes
-    /// back. One that was refused is none.
+    /// Whether the retained audit records hold a removal of `id` that was not refused.
     pub(super) async fn was_removed(&self, id: u64) -> Result<bool, MembershipError> {
         self.replica.check_open().map_err(|_| self.not_leading())?;
         self.confirmer.confirm().await.map_err(|_| self.not_leading())?;
@@ -85,7 +84,7 @@ impl Reconfigurer {
             .map_err(|cause| greeting_error(id, address, &cause))
     }
 
-    /// Where it says that peers reach it, the same node has to answer.
+    /// The same node must reply at its advertised address.
     async fn check_advertised(&self, id: u64, about: &About) -> Result<(), MembershipError> {
         let advertises = |cause: String| {
             let advertised = about.peer.clone();

@@ -1,16 +1,8 @@
-//! Members come and go: a learner is added, promoted to a voter, removed.
+//! Membership changes: add a learner, promote it, remove a member.
 //!
-//! | file | holds |
-//! | --- | --- |
-//! | `add`, `promote`, `remove` | one change a file: what it asks for, and what it refuses |
-//! | `refusal` | why a change is not made |
-//! | `upkeep` | the task that notices what changes by itself: addresses, the own removal |
-//! | `moved` | which addresses are entered anew |
-//!
-//! Every change is one log entry that moves at most one voter, so any quorum before it and any
-//! quorum after it have a node in common, and a leader that dies in the middle leaves nothing half
-//! done. One change at a time: each is proposed on condition that the members are still those it
-//! was decided on, and that their last change is committed.
+//! Each change is one log entry that moves at most one voter. So the quorums before and after it
+//! overlap, and a leader's crash leaves nothing half done. A change is conditional: the membership
+//! that it was decided on must be committed and still current.
 //!
 //! Source: single-server changes, Ongaro's dissertation (2014), section 4.1, with the rule that a
 //! leader first commits an entry of its own term.
@@ -42,9 +34,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Members of one cluster: each is asked by each how it is, and a leader feeds all of them.
+/// Bounded because every member polls every other, and the leader replicates to all.
 pub(crate) const MEMBERS_MAX: usize = 31;
-/// How often a change is proposed anew while Raft says that its lease has run out, and how soon.
+/// The most attempts while Raft reports an expired leader lease.
 const TRIES: u32 = 200;
 const AGAIN: Duration = Duration::from_millis(10);
 
@@ -68,7 +60,7 @@ impl Drop for ChangeGuard {
     }
 }
 
-/// What the next members are decided on.
+/// The membership that a change is decided on.
 struct Base {
     stored: Arc<StoredMembership>,
     voters: BTreeSet<u64>,
@@ -95,8 +87,7 @@ impl Reconfigurer {
         MembershipError::NotLeading { leader: self.replica.leader() }
     }
 
-    /// Runs a change to its end, whether or not somebody still waits for it: it is in the log by
-    /// then, and the next one has to know.
+    /// Runs a change to its end even if the caller leaves: the next change must wait for it.
     pub(crate) async fn change(
         self: &Arc<Self>,
         what: String,
@@ -123,7 +114,7 @@ impl Reconfigurer {
         result.and_then(Result::ok).unwrap_or(Err(MembershipError::OutcomeUnknown))
     }
 
-    /// The members now, if their last change is committed.
+    /// The current membership, if it is committed.
     fn base(&self) -> Result<Base, MembershipError> {
         let metrics = self.replica.raft.server_metrics().borrow_watched().clone();
         let stored = metrics.membership_config;
@@ -136,7 +127,7 @@ impl Reconfigurer {
         Ok(Base { stored, voters, nodes })
     }
 
-    /// Makes these the members, if they are still what `base` was.
+    /// Commits a new membership, provided that `base` is still current.
     async fn replace(
         &self,
         base: &Base,
@@ -158,8 +149,8 @@ impl Reconfigurer {
         Err(self.not_leading())
     }
 
-    /// Whether a quorum of `voters` is there: if not, a change to them could not be undone, since
-    /// nothing would be decided any more. Answers those that are not.
+    /// Requires a reachable quorum of `voters`; without one the change could never be undone.
+    /// Returns the unreachable voters.
     async fn check_quorum(&self, voters: &BTreeSet<u64>) -> Result<Vec<u64>, MembershipError> {
         let round = self.survey.round().await;
         let own = self.replica.id;
@@ -173,8 +164,8 @@ impl Reconfigurer {
     }
 }
 
-/// It is not refused for good: the lease runs out when a quorum was slow, and a new leader has to
-/// commit an entry of its own first.
+/// A slow quorum lets the leader lease expire, and a new leader must first commit an entry of its
+/// own term. Both pass.
 fn is_transient(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> bool {
     use openraft::errors::ChangeMembershipError::UncommittedLeaderLog;
     match error {

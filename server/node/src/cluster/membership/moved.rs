@@ -3,16 +3,15 @@
 use crate::types::Member;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Members that are elsewhere than `stored` says, by what they `advertised`. An address that another
-/// member has, and has not left in the same step, is entered for nobody: two that changed places
-/// are entered together.
+/// Members whose advertised address differs from the stored one. A member gets another's address
+/// only if that one moves in the same step, so a swap is stored at once.
 pub(super) fn moved(
     stored: &BTreeMap<u64, Member>,
     mut advertised: BTreeMap<u64, Member>,
 ) -> BTreeMap<u64, Member> {
     advertised.retain(|id, now| stored.get(id).is_some_and(|known| is_news(known, now)));
     loop {
-        // With each that is left out, its old address is taken again.
+        // A member that is left out keeps its old address, which may block another.
         let taken = taken_twice(stored, &advertised);
         if taken.is_empty() {
             return advertised;
@@ -27,7 +26,7 @@ fn is_news(known: &Member, now: &Member) -> bool {
     known.incarnation == now.incarnation && known != now && !unknown
 }
 
-/// Those who would move to where another member is then.
+/// Members whose new address would collide with another member's.
 fn taken_twice(stored: &BTreeMap<u64, Member>, moved: &BTreeMap<u64, Member>) -> BTreeSet<u64> {
     let then = || stored.iter().map(|(id, known)| (*id, moved.get(id).unwrap_or(known)));
     let moves = |(id, now): &(&u64, &Member)| stored.get(*id).is_some_and(|k| k.peer != now.peer);

@@ -7,8 +7,8 @@ use openraft::async_runtime::WatchReceiver as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A learner may lack so many entries and count as caught up: under load there are always some on
-/// their way, and these come in less than an election.
+/// A learner with this lag counts as caught up: under load some entries are always in flight, and
+/// these arrive within one election time-out.
 const BEHIND_MAX: u64 = 500;
 
 impl Reconfigurer {
@@ -44,7 +44,7 @@ impl Reconfigurer {
         Ok(())
     }
 
-    /// Before there are two voters, the limits suit a cluster.
+    /// Raises the shortest TTL to that of a cluster before a second voter joins.
     async fn raise_ttl_min(&self, voters: &BTreeSet<u64>) -> Result<(), MembershipError> {
         let limits = self.replica.shared.table.read().limits().clone();
         let raised = self.replica.timing.raised(&limits).filter(|_| voters.len() > 1);

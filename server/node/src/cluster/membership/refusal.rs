@@ -1,21 +1,21 @@
-//! Why the members were not changed, in the words that an operator needs.
+//! Errors of membership changes, worded for operators.
 
 use crate::types::TypeConfig;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 
-/// Why the members were not changed.
+/// Why a membership change failed. Nothing changed, except perhaps with `OutcomeUnknown`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
     /// Only the leader changes members.
     #[error("this node does not lead{}", leads(leader))]
     NotLeading {
-        /// Who does, as far as it knows.
+        /// The leader, if known.
         leader: Option<u64>,
     },
     /// Other nodes cannot reach this one.
     #[error("this node answers no peers: start it with peer_listen")]
     Alone,
-    /// One change at a time.
+    /// Another change is in progress.
     #[error("{change} is on its way, and members change one at a time: try again once it is done")]
     InProgress {
         /// What is being changed.
@@ -33,7 +33,7 @@ pub enum MembershipError {
         /// The id.
         id: u64,
     },
-    /// Nobody answers where the new node should be.
+    /// The new node is unreachable.
     #[error("no node answers at {address}: {cause}. Is it running, with this as its peer_listen?")]
     Unreachable {
         /// The address.
@@ -46,22 +46,22 @@ pub enum MembershipError {
     OtherNode {
         /// The address.
         address: String,
-        /// Who was to be there.
+        /// The expected id.
         id: u64,
-        /// Who is.
+        /// The id that replied.
         found: u64,
     },
-    /// The node there does not talk to this cluster.
+    /// The handshake was refused.
     #[error("node {id} at {address} and this cluster do not talk: {cause}")]
     Unwelcome {
         /// Its address.
         address: String,
         /// Its id.
         id: u64,
-        /// Why.
+        /// The reason.
         cause: String,
     },
-    /// A node with data is not taken in: what it has could contradict what the cluster decided.
+    /// The node has data, which could contradict the cluster's log.
     #[error(
         "node {id} at {address} is not empty, and not a member: it has the data of another \
          cluster, or was removed from this one. Empty its data directory, and give it an id that \
@@ -99,10 +99,10 @@ pub enum MembershipError {
     AddressTaken {
         /// The address.
         address: String,
-        /// Whose it is.
+        /// The member that has it.
         by: u64,
     },
-    /// Peers would look for it where it is not.
+    /// The node is not reachable at its advertised address.
     #[error(
         "node {id} says that peers reach it at {advertised:?}, and there it does not answer: \
          {cause}. Set its advertise_peer"
@@ -110,15 +110,15 @@ pub enum MembershipError {
     Advertises {
         /// Its id.
         id: u64,
-        /// What it says.
+        /// What it reports.
         advertised: String,
         /// What went wrong.
         cause: String,
     },
-    /// A cluster has no place for more.
+    /// The cluster has the maximum number of members.
     #[error("a cluster has at most {max} nodes")]
     TooMany {
-        /// How many it may have.
+        /// The maximum.
         max: usize,
     },
     /// A learner that is behind would hold up every commit as a voter.
@@ -129,19 +129,19 @@ pub enum MembershipError {
         /// How many entries it lacks.
         entries: u64,
     },
-    /// A node of which nothing is known.
+    /// The leader has no contact with the learner.
     #[error("node {id} does not answer the leader: promote it once it does and has caught up")]
     NotHeardOf {
         /// Its id.
         id: u64,
     },
-    /// Somebody has to decide.
+    /// The last voter cannot be removed.
     #[error("node {id} is the only voter, and a cluster without one decides nothing")]
     LastVoter {
         /// Its id.
         id: u64,
     },
-    /// The change could not be committed, or nothing after it.
+    /// The new voters would have no reachable quorum.
     #[error(
         "of the {voters} voters that there would be, {needed} have to be reachable, and \
          {silent:?} are not: bring them back, or remove the unreachable ones first"
@@ -149,9 +149,9 @@ pub enum MembershipError {
     QuorumAtRisk {
         /// How many voters there would be.
         voters: usize,
-        /// How many of them decide.
+        /// The size of their quorum.
         needed: usize,
-        /// Those that do not answer.
+        /// The unreachable voters.
         silent: Vec<u64>,
     },
     /// The change may or may not take effect.
@@ -160,7 +160,7 @@ pub enum MembershipError {
     /// Raft refuses it.
     #[error("raft refuses the change: {cause}")]
     Refused {
-        /// What it says.
+        /// What it reports.
         cause: String,
     },
     /// The node is stopping.

@@ -1,4 +1,4 @@
-//! A node stops being a member.
+//! Removes a member.
 
 use super::{MembershipError, Reconfigurer};
 use std::sync::Arc;

@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Generous: a loaded machine takes seconds for what takes a tenth of one.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Looks until it is so.
+/// Polls until the condition holds.
 async fn until<F: Future<Output = bool>>(what: &str, mut look: impl FnMut() -> F) {
     let give_up_at = runtime::now() + PATIENCE;
     while !look().await {
@@ -148,7 +148,7 @@ async fn a_removed_follower_hears_of_it_and_the_rest_goes_on() {
     removed.shutdown().await;
     drop(removed);
 
-    // It is told again whenever it comes back, and has no voice.
+    // After a restart it learns of its removal again and cannot take part.
     let config = cluster.config(gone);
     let again = open(&config).await;
     let result = tokio::select! {
@@ -225,7 +225,7 @@ async fn a_member_that_moves_is_found_again() {
     let peers = config.peers.as_mut().expect("it has peers");
     (peers.listen, peers.advertise) = (elsewhere.clone(), elsewhere.clone());
     config.http = "10.0.0.9:7070".to_owned();
-    // It gets its place only if the leader finds out where it is.
+    // It finishes starting only if the leader finds its new address.
     let starting = runtime::timeout_at(runtime::now() + PATIENCE, start(config));
     let node = starting.await.expect("the leader finds it");
     until("the members say where it is", || async {
@@ -242,7 +242,7 @@ async fn addresses(node: &Node) -> Vec<String> {
     node.cluster_view().await.nodes.into_iter().map(|node| node.peer_addr).collect()
 }
 
-/// With all of them elsewhere, only the settings say where they are.
+/// When all members move, only the settings have their addresses.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_that_all_changed_places_find_each_other() {
     let mut cluster = Cluster::of(3).await;
@@ -264,10 +264,10 @@ async fn members_that_all_changed_places_find_each_other() {
     cluster.shutdown().await;
 }
 
-/// The leader that was adding it is lost before the others have heard of it.
+/// The leader dies before the entry that adds the node reaches the other voters.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_adding_was_never_decided_waits_and_was_not_removed() {
-    // A leader without a quorum leads for long enough to tell the new node.
+    // Long time-outs let a leader without a quorum replicate to the new node.
     let patient = |config: &mut NodeConfig| config.timing = Timing::WAN;
     let mut cluster = Cluster::adjusted(3, 262_144, patient).await;
     let leader = cluster.leader().await;

@@ -1,9 +1,8 @@
-//! What changes without an operator: addresses of members that moved, and the own membership.
+//! Polls the other members: tracks their addresses and disk space, and detects this node's removal.
 //!
-//! A removed node gets no more entries, often not even the one that removes it. So each node asks
-//! the others now and then how they are, and is told with it which members they know: one that was a
-//! member, and is missing there by an entry newer than its own, has been removed. One that never was
-//! a member waits: whoever took it in was lost before anybody else had agreed.
+//! A removed node receives no more entries, often not even the one that removes it. So each status
+//! report includes the sender's membership. A former member that is missing from a newer membership
+//! was removed. A node that never was a member waits: the entry that added it was lost.
 
 use super::Reconfigurer;
 use super::moved::moved;
@@ -23,16 +22,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often members ask each other how they are.
+/// The interval between status requests.
 const ASK_AGAIN: Duration = Duration::from_secs(2);
-/// The same while the disk of a voter may soon be full: who leads has to know before it grants more.
+/// The interval while a voter's disk is nearly full: the leader must know before it grants more.
 const ASK_SOON: Duration = Duration::from_millis(200);
-/// A change that takes longer is not waited for.
+/// The time-out of an address update.
 const CHANGED_WITHIN: Duration = Duration::from_secs(5);
-/// How often the own state is looked at.
+/// The interval between checks of the local log.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
-/// The task, and what it remembers.
 pub(crate) struct Upkeep {
     replica: Arc<Replica>,
     reconfigurer: Arc<Reconfigurer>,
@@ -41,13 +39,13 @@ pub(crate) struct Upkeep {
     was_member: bool,
     /// The other members when they were last asked.
     asked: Vec<u64>,
-    /// A leader has been heard that does not know this node.
+    /// The leader does not list this node as a member.
     is_stranger: bool,
-    /// Voters whose disk is short, and those where it may soon be, as they said last: one that does
-    /// not answer has no more space for that.
+    /// Voters whose disk is full (`short`) or nearly full. An unreachable voter keeps its last
+    /// report.
     short: BTreeSet<u64>,
     near: BTreeSet<u64>,
-    /// Those whose timing is another, as was said already.
+    /// Members whose differing timing was already logged.
     other_timing: BTreeMap<u64, Timing>,
 }
 
@@ -83,23 +81,22 @@ impl Upkeep {
         }
     }
 
-    /// What this node's own log says.
     fn check_log(&mut self) {
         let server = self.replica.raft.server_metrics().borrow_watched().clone();
         let voters = server.membership_config.voter_ids().count();
         let members = server.membership_config.nodes().count();
         self.metrics.set_members(voters, members - voters, server.state.into());
-        // Whether or not somebody probes.
+        // Also without readiness probes.
         self.replica.note_leader();
         let is_member = self.replica.note_membership();
-        // A leader that is removed first sees to it that another one is there.
+        // A removed leader first hands over.
         if self.was_member && !is_member && !self.replica.raft.is_leader() {
             self.mark_removed(None);
         }
         self.was_member |= is_member;
     }
 
-    /// What the others say, and after how long they are to be asked again.
+    /// Polls the other members. Returns the delay until the next poll.
     async fn survey(&mut self) -> Duration {
         let round = self.reconfigurer.survey.round().await;
         let own = OwnMembership::of(&self.replica);
@@ -120,7 +117,7 @@ impl Upkeep {
         again
     }
 
-    /// A write that a quorum has no space for stops those who take it for good.
+    /// A write that a quorum has no space for would stop those nodes for good.
     fn compare_space(&mut self, round: &BTreeMap<u64, Surveyed>) -> Duration {
         let voters: BTreeMap<u64, &Surveyed> =
             round.iter().filter(|(_, one)| one.voter).map(|(id, one)| (*id, one)).collect();
@@ -157,7 +154,7 @@ impl Upkeep {
         self.asked = round.keys().copied().collect();
     }
 
-    /// Says it once when whoever leads does not know this node.
+    /// Logs once that the leader does not list this node.
     fn log_stranger(&mut self, round: &BTreeMap<u64, Surveyed>) {
         let to = OwnMembership::of(&self.replica).stranger_to(round);
         if let Some(id) = to.filter(|_| !self.is_stranger) {
@@ -166,7 +163,7 @@ impl Upkeep {
         self.is_stranger = to.is_some();
     }
 
-    /// Elections go wrong where one node is patient for less long than another is silent.
+    /// Elections fail if one node's time-out is shorter than another's heartbeat interval.
     fn compare_timing(&mut self, id: u64, report: &Report) {
         let own = self.replica.timing;
         let Some(theirs) = report.status.timing.filter(|theirs| *theirs != own) else {
@@ -191,7 +188,7 @@ impl Upkeep {
         self.replica.membership.remove(removed);
     }
 
-    /// Enters where members are now, if that is not where they were.
+    /// Commits the new addresses of members that moved.
     async fn update_addresses(&self) {
         let Ok(base) = self.reconfigurer.base() else { return };
         let mut advertised = self.replica.identity.told();
@@ -209,7 +206,7 @@ impl Upkeep {
         let changing = raft.change_membership_if(change, true, [unchanged]);
         match runtime::timeout_at(runtime::now() + CHANGED_WITHIN, changing).await {
             Some(Ok(_)) => tracing::info!(change = what, "members changed"),
-            // What is not done by then is seen by the next look at the members.
+            // The next poll retries.
             Some(Err(cause)) => tracing::debug!(%cause, change = what, "members not changed"),
             None => tracing::debug!(change = what, "members not changed yet"),
         }
@@ -224,7 +221,7 @@ fn note(set: &mut BTreeSet<u64>, id: u64, holds: bool) {
     }
 }
 
-/// What such a node waits for.
+/// What a node waits for if the leader does not list it.
 pub(crate) fn stranger(leader: u64) -> String {
     format!(
         "its cluster: node {leader}, which leads, does not count it among the members. If it was \
@@ -236,11 +233,11 @@ pub(crate) fn stranger(leader: u64) -> String {
 pub(crate) struct OwnMembership {
     id: u64,
     incarnation: u128,
-    /// It has seen itself among the members, by an entry that was committed.
+    /// A committed membership has included this node.
     was_member: bool,
-    /// The newest one that it knows.
+    /// The newest term that it knows.
     term: u64,
-    /// The newest members in its log.
+    /// The newest membership in its log.
     known: Members,
 }
 
@@ -256,19 +253,18 @@ impl OwnMembership {
         }
     }
 
-    /// The leader in whose eyes this node is no member, if it never was one.
+    /// The leader that does not list this node, if this node never was a member.
     pub(crate) fn stranger_to(&self, round: &BTreeMap<u64, Surveyed>) -> Option<u64> {
         let reports = round.iter().filter_map(|(id, one)| Some((id, &one.reply.as_ref().ok()?.0)));
         let mut leaders = reports.filter(|(_, report)| self.is_stranger_to(report));
         leaders.next().map(|(id, _)| *id)
     }
 
-    /// Whether a member knows for certain that this node is none any more.
+    /// Whether the report proves that this node was removed.
     ///
-    /// A node that is behind may not find itself in its log, and neither may those that follow;
-    /// whoever leads in its term or a later one does. Otherwise only an entry counts that is newer
-    /// than one with this node in it. What is not committed is no entry to go by: the one that
-    /// added this node may have been lost with its leader.
+    /// A lagging log may lack this node, but the log of a leader of this term or a later one does
+    /// not. A follower's membership counts only if it is newer than one that includes this node. An
+    /// uncommitted entry proves nothing: the one that added this node may have been lost.
     pub(super) fn is_removed_by(&self, report: &Report) -> bool {
         let newer = self.known.has(self.id, self.incarnation) && report.members.at > self.known.at;
         self.was_member && self.is_missing_in(report) && (newer || self.is_led_by(report))

@@ -1,7 +1,7 @@
-//! What an applied entry means for the leader's memory: deadlines start and stop, waiters wake.
+//! Updates the leader's memory for each applied entry: starts and stops deadlines, wakes waiters.
 //!
-//! Runs on the applying task, under the table's lock and in log order, so that a waiter is in
-//! its place before any later entry can grant to it.
+//! It runs under the table lock and in log order, so a waiter is registered before a later entry
+//! can grant to it.
 
 use super::cell::{Acquirer, Committed, GrantedAt, Phase, ReplyTo, Resolution};
 use super::due::{Due, PassOn};
@@ -56,13 +56,13 @@ struct Step<'a> {
     handed: Instant,
     table: &'a LockTable,
     events: &'a [Event],
-    /// Grants of this entry that no live request was told of yet, and when they pass on.
+    /// Grants of this entry that reached no live request, and when they pass on.
     unclaimed: BTreeMap<Token, (Instant, Arc<Grant>)>,
 }
 
 impl Step<'_> {
     fn run(&mut self, batch: &Batch, outcomes: Vec<Outcome>, replies: Vec<ReplyTo>) {
-        // First the places in line: a later command of this entry may grant to one of them.
+        // Register tickets first: a later command of this entry may grant to one of them.
         let mut direct = Vec::with_capacity(replies.len());
         for (reply, outcome) in replies.into_iter().zip(outcomes) {
             match (reply, outcome) {
@@ -142,7 +142,7 @@ impl Step<'_> {
             }
             _ => true,
         });
-        // With several, one that goes away unheard must not end what another one heard.
+        // With several requests, one that disconnects must not end a grant that another received.
         let alone = waiters.len() == 1;
         let mut delivered = false;
         for waiter in waiters {
@@ -173,7 +173,7 @@ impl Step<'_> {
         let (mut promised, mut deadline) = self.ends_of(grant, ttl_ms);
         let claim = grant.claim_ms.filter(|claim_ms| unclaimed && *claim_ms < ttl_ms);
         if let Some(claim_ms) = claim {
-            // Whoever lets a grant pass on early must not believe in it for longer.
+            // The promise must not outlast the claim window.
             let at = self.handed + Duration::from_millis(claim_ms);
             (promised, deadline) = (promised.min(at), deadline.min(at));
             self.memory.due.add(at, Due::PassOn(PassOn::of(grant, true)));
@@ -190,15 +190,15 @@ impl Step<'_> {
 
     fn ends_of(&self, grant: &Grant, ttl_ms: u64) -> (Instant, Instant) {
         if grant.draining {
-            // What an earlier answer promised still stands; nothing is promised anew.
+            // Earlier promises stand, but there is no new one.
             return (self.handed, self.handed);
         }
         let full = self.handed + Duration::from_millis(ttl_ms);
         let clock = &self.memory.clock;
         match (clock.promised(grant.lease), clock.deadline(grant.lease)) {
             (Some(promised), Some(deadline)) => (promised, deadline),
-            // Only leaders time leases; a deposed one can promise what the entry itself carries
-            // for a lease of its own, and nothing for another.
+            // A deposed leader has no deadlines. It can promise the TTL of a lease that this entry
+            // opened, and nothing for any other.
             _ if grant.single => (full, full),
             _ => (self.handed, self.handed),
         }
@@ -207,7 +207,7 @@ impl Step<'_> {
     fn on_left(&mut self, ticket: TicketId, how: LeftHow) {
         let waiters = self.memory.waiting.remove(&ticket).unwrap_or_default();
         for waiter in waiters {
-            // Who timed out asked for this and has its own answer; the others must be woken.
+            // A request that timed out builds its own response; the others need this one.
             let refusal = match how {
                 LeftHow::LeaseEnded => Refusal::LeaseEnded { how: None, ended_at_ms: None },
                 LeftHow::Deadlock => Refusal::WouldDeadlock { cycle: Vec::new() },
@@ -237,14 +237,14 @@ impl Step<'_> {
         }
         let ends = self.memory.clock.get(grant.lease).is_some_and(|timed| timed.ends_soon());
         if repeat && grant.single && !grant.draining && !ends {
-            // The entry was committed after this request had come: that confirms it like a round.
-            // Not if an end of the lease is on its way already: then nothing is promised anew.
+            // The entry was committed after the request arrived, which confirms leadership like a
+            // quorum round. A lease whose end is already proposed is not renewed.
             self.memory.clock.renew(grant.lease, self.handed);
         }
         let token = grant.token;
         let passed_on_at =
             self.memory.due.cancel_pass_on(token).or(self.unclaimed.get(&token).map(|(at, _)| *at));
-        // A repeat whose client goes away again must not end what an earlier answer handed out.
+        // An abandoned repeat must not end a grant that an earlier response delivered.
         let phase = if repeat && passed_on_at.is_none() { Phase::Over } else { phase_of(grant) };
         let delivered = acquirer.cell.advance(phase) && {
             let unclaimed = !repeat || passed_on_at.is_some();
@@ -257,13 +257,13 @@ impl Step<'_> {
             let window =
                 if acquirer.has_request_id { self.table.limits().claim_window_ms } else { 0 };
             let pass_on_at = runtime::now() + Duration::from_millis(window);
-            // Never earlier than what an earlier answer let its client believe.
+            // Never before the end of an earlier promise.
             let pass_on_at = passed_on_at.map_or(pass_on_at, |before| before.max(pass_on_at));
             self.unclaimed.insert(token, (pass_on_at, grant.clone()));
         }
     }
 
-    /// Granted and ended within one entry: answers are built from the state after it.
+    /// The grant began and ended within one entry. Responses reflect the state after the entry.
     fn answer_ended(&mut self, acquirer: Acquirer, grant: &Grant) {
         let how = self.events.iter().find_map(|event| match &event.kind {
             EventKind::Ended(record) if record.grant.token == grant.token => Some(record.how),
@@ -302,7 +302,7 @@ fn phase_of(grant: &Grant) -> Phase {
 }
 
 impl Memory {
-    /// A request that stood in line is gone: its ticket leaves, or its place is kept a while.
+    /// A waiter disconnected. Its ticket leaves, or with a request id stays for the claim window.
     pub(crate) fn disconnect(
         &mut self,
         ticket: TicketId,

@@ -1,7 +1,7 @@
-//! One request that hangs between its client and the log.
+//! The state that a request shares with the hub.
 //!
-//! Both ends may let go at any moment: the client hangs up, or the log grants. Whoever comes
-//! second finds here what the first one did.
+//! The client may disconnect while the log grants. The side that acts second sees here what the
+//! first did.
 
 use crate::answer::Failure;
 use crate::leader::hub::due::PassOn;
@@ -18,9 +18,9 @@ use tokio::sync::{Notify, oneshot};
 pub(crate) enum Phase {
     /// Its command is in the queue of proposals or in the log.
     Proposed,
-    /// It stands in line.
+    /// It waits in the resource's queue.
     Queued { ticket: TicketId, attachment: u32 },
-    /// The log granted it, and the client has not been told. If it never is, this passes on.
+    /// Granted but not yet delivered. The grant passes on if the client leaves first.
     Granted(PassOn),
     /// It was answered.
     Over,
@@ -45,7 +45,7 @@ impl Cell {
         self.progress.lock().0
     }
 
-    /// The log got further with it; false if the client is gone.
+    /// Moves to the next phase. Returns false if the client is gone.
     pub(crate) fn advance(&self, next: Phase) -> bool {
         let mut progress = self.progress.lock();
         progress.1 = None;
@@ -58,12 +58,12 @@ impl Cell {
         true
     }
 
-    /// Returns when the log got further with it, also if that was before this call.
+    /// Waits for an advance. One before this call counts too.
     pub(crate) async fn changed(&self) {
         self.changed.notified().await;
     }
 
-    /// The client is gone; answers how far it had come.
+    /// Marks the client as gone. Returns the previous phase.
     pub(crate) fn abandon(&self, at: Instant) -> Phase {
         match &mut self.progress.lock().0 {
             Phase::Over => Phase::Over,
@@ -72,7 +72,7 @@ impl Cell {
     }
 }
 
-/// What the hub tells a request.
+/// How a proposal ended.
 #[derive(Debug)]
 pub(crate) enum Resolution {
     /// A grant, and the anchor of its validity.
@@ -100,7 +100,7 @@ pub(crate) struct GrantedAt {
     pub(crate) handed: Instant,
     /// Until when the client may count on it.
     pub(crate) promised: Instant,
-    /// Until when the service counts.
+    /// When the service may end it.
     pub(crate) deadline: Instant,
     pub(crate) revision: u64,
 }
@@ -108,9 +108,9 @@ pub(crate) struct GrantedAt {
 /// Where an outcome goes.
 #[derive(Debug)]
 pub(crate) enum ReplyTo {
-    /// A request that has one answer.
+    /// A request that ends with its command's outcome.
     Once(oneshot::Sender<Resolution>),
-    /// An acquire, which may have to stand in line first.
+    /// An acquire, which may wait in a queue first.
     Acquire(Acquirer),
 }
 
@@ -119,7 +119,7 @@ pub(crate) enum ReplyTo {
 pub(crate) struct Acquirer {
     pub(crate) cell: Arc<Cell>,
     pub(crate) answer: oneshot::Sender<Resolution>,
-    /// With a request id its place is kept for the claim window.
+    /// With a request id, its ticket stays for the claim window.
     pub(crate) has_request_id: bool,
 }
 
@@ -137,11 +137,11 @@ impl ReplyTo {
                 acquirer.answer
             }
         };
-        // An error means that the client is gone, which is as well.
+        // Fails only if the client is gone.
         let _ = answer.send(resolution);
     }
 
-    /// The client is gone, so that nothing need be begun for it.
+    /// Whether the client is gone, so that the command can be dropped.
     pub(crate) fn is_abandoned(&self) -> bool {
         match self {
             Self::Acquire(acquirer) => matches!(acquirer.cell.phase(), Phase::Abandoned { .. }),

@@ -17,13 +17,12 @@ use std::time::{Duration, Instant};
 
 /// The most that outages add to one deadline between two renewals.
 const ADDED_MAX: Duration = Duration::from_secs(30);
-/// After an outage nothing ends before a third of its TTL, but not more than this, has passed.
+/// After an outage each lease has a third of its TTL to renew, but at most this.
 const FAIR_CHANCE_MAX: Duration = Duration::from_secs(5);
-/// Shorter outages only add their length: a machine that is merely busy must not keep a dead
-/// lease alive by giving it one fair chance after the other.
+/// Shorter outages only add their length, or a busy machine could keep a dead lease alive.
 const FAIR_CHANCE_AFTER: Duration = Duration::from_secs(1);
 
-/// When a lease is looked at again whose expiry a renewal holds back.
+/// The delay before an expiry that a renewal holds back is checked again.
 const HELD_BACK: Duration = Duration::from_millis(50);
 
 /// A lease as the leader's clock sees it.
@@ -38,20 +37,20 @@ pub(crate) struct Timed {
     outages: Duration,
     /// A deadline that was promised before and is later than what `base` gives.
     floor: Instant,
-    /// Its entry in the heap: any other one is a leftover.
+    /// The key of its heap entry. Entries with other keys are stale.
     queued: Instant,
     /// Renewals received whose round has not ended: they hold the expiry back.
     pub(crate) renewing: u32,
-    /// The expiry was handed to the queue of proposals.
+    /// Its expiry is proposed.
     pub(crate) expiring: bool,
-    /// Its only grant is on its way to the next in line.
+    /// The pass-on of its only grant is proposed.
     pub(crate) passing_on: bool,
-    /// An operator asked for the end of its only grant.
+    /// An operator drains its only grant.
     pub(crate) draining: bool,
 }
 
 impl Timed {
-    /// What ends it is on its way to the log, so that no renewal is promised from memory.
+    /// Whether its end is proposed, which forbids a renewal from memory.
     pub(crate) fn ends_soon(&self) -> bool {
         self.expiring || self.passing_on
     }
@@ -77,8 +76,7 @@ impl LeaseClock {
         self.leases.get_mut(&id)
     }
 
-    /// Starts a lease at its anchor, or starts it anew with another TTL. Never makes a deadline
-    /// that was already promised earlier.
+    /// Starts a lease at its anchor, or restarts it with another TTL. Never shortens a deadline.
     pub(crate) fn start(&mut self, id: LeaseId, base: Instant, ttl_ms: u64) {
         let ttl = Duration::from_millis(ttl_ms);
         let before = self.deadline(id);
@@ -93,7 +91,7 @@ impl LeaseClock {
             floor: before.unwrap_or(base),
             queued,
             renewing: old.map_or(0, |old| old.renewing),
-            // What is on its way to the log cannot be called back.
+            // A proposal cannot be withdrawn.
             expiring: old.is_some_and(|old| old.expiring),
             passing_on: old.is_some_and(|old| old.passing_on),
             draining: old.is_some_and(|old| old.draining),
@@ -120,7 +118,7 @@ impl LeaseClock {
 
     pub(crate) fn remove(&mut self, id: LeaseId) {
         self.leases.remove(&id);
-        // Many short leases leave many entries of longer ones behind.
+        // Leases that end early leave stale heap entries.
         if self.due.len() > 1_024 && self.due.len() > 4 * self.leases.len() {
             let leases = &self.leases;
             self.due.retain(|Reverse((at, id))| {
@@ -129,7 +127,7 @@ impl LeaseClock {
         }
     }
 
-    /// What the service counts: outages included.
+    /// When the service may end the lease, outages included.
     pub(crate) fn deadline(&self, id: LeaseId) -> Option<Instant> {
         self.leases.get(&id).map(|timed| self.deadline_of(timed))
     }
@@ -140,7 +138,7 @@ impl LeaseClock {
         Some(now_ms().saturating_sub(runtime::ms(runtime::since(timed.base))))
     }
 
-    /// What the client may count on: outages are the service's gift, not its promise.
+    /// Until when the client may act. Outages do not extend this.
     pub(crate) fn promised(&self, id: LeaseId) -> Option<Instant> {
         self.leases.get(&id).map(|timed| timed.base + timed.ttl)
     }
@@ -178,8 +176,7 @@ impl LeaseClock {
         self.due.peek().map(|Reverse((at, _))| *at)
     }
 
-    /// Leases whose deadline has passed, marked as expiring; at most `at_most` heap entries are
-    /// looked at. Those with a renewal under way come up again a little later.
+    /// Marks overdue leases as expiring and returns them. Pops at most `at_most` heap entries.
     pub(crate) fn expired(&mut self, now: Instant, at_most: usize) -> Vec<LeaseId> {
         let mut expired = Vec::new();
         for _ in 0..at_most {
@@ -193,12 +190,12 @@ impl LeaseClock {
             if timed.queued != at {
                 continue;
             }
-            // A draining grant has a due entry of its own, so that its end is told as forced.
+            // A drain has its own timer, so that the end is recorded as forced.
             if timed.expiring || timed.draining {
                 continue;
             }
             if deadline > now || timed.renewing > 0 {
-                // One that a renewal holds back is looked at again a little later.
+                // Check again soon if a renewal holds the expiry back.
                 timed.queued = if deadline > now { deadline } else { now + HELD_BACK };
                 self.due.push(Reverse((timed.queued, id)));
             } else {

@@ -1,30 +1,28 @@
-//! Things to do at an instant of the leader's clock, other than ending leases.
+//! The leader's timers, other than lease expiry.
 
 use leasehold_core::outcome::Grant;
 use leasehold_core::{LeaseId, TicketId, Token};
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-/// What is to be done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Due {
-    /// The window of a ticket whose connection is lost is over.
+    /// Remove a disconnected ticket whose claim window is over.
     Leave { ticket: TicketId, attachment: u32 },
-    /// The connection of a ticket is lost and its place is kept: say so in the log.
+    /// Record that a ticket is disconnected and keeps its position.
     Detach { ticket: TicketId, attachment: u32, window_ends: Instant },
-    /// A grant that was not handed out, or not claimed in the time asked for. `attachment` is
-    /// that of the request which did not get it: a newer one keeps the grant. With `claim` it was
-    /// handed out, and a renewal of its lease keeps it.
+    /// End an undelivered or unclaimed grant, unless a newer `attachment` picked it up. With
+    /// `claim` it was delivered, and a renewal of its lease keeps it.
     PassOn(PassOn),
     /// A draining grant's deadline.
     EndDrained { token: Token, outages: Duration },
-    /// A lease that is ended in pieces.
+    /// End the next piece of a large lease.
     Continue(LeaseId),
     /// The hold after a restore is over.
     EndHold,
 }
 
-/// A grant that goes on to the next in line.
+/// A grant that passes to the next waiter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PassOn {
     pub(crate) token: Token,
@@ -48,7 +46,7 @@ type Key = (Instant, u64);
 pub(crate) struct DueList {
     list: BTreeMap<Key, Due>,
     seq: u64,
-    /// Grants that pass on, to be found when they are claimed after all.
+    /// Pass-on timers by token, for cancellation.
     passing_on: HashMap<Token, Key>,
     /// Grants with a claim window, by the lease whose renewal claims them.
     claims: HashMap<LeaseId, Vec<Token>>,
@@ -67,14 +65,14 @@ impl DueList {
         self.list.insert((at, self.seq), due);
     }
 
-    /// The lease was renewed: what waits for a claim on it stays.
+    /// Cancels the claim windows of a renewed lease.
     pub(crate) fn claim(&mut self, lease: LeaseId) {
         for token in self.claims.remove(&lease).unwrap_or_default() {
             self.cancel_pass_on(token);
         }
     }
 
-    /// The grant does not pass on; answers when it would have.
+    /// Returns when the grant would have passed on.
     pub(crate) fn cancel_pass_on(&mut self, token: Token) -> Option<Instant> {
         let key = self.passing_on.remove(&token)?;
         if let Some(Due::PassOn(pass_on)) = self.list.remove(&key) {

@@ -1,24 +1,21 @@
-//! What the owner of a lease has to be told beside its renewal: grants that have ended without its
-//! doing, and grants that an operator lets run out.
+//! The lost and draining grants that a renewal reports.
 //!
-//! An answer may be lost, and its sender does not know. So a loss is named in every answer until
-//! no belief can be left that does not know of it: whoever heard none of the answers of a whole
-//! TTL believes nothing any more.
+//! A response can get lost, so every renewal repeats a loss for one TTL. A client that received
+//! none of those responses has no validity left.
 
 use leasehold_core::outcome::Grant;
 use leasehold_core::{LeaseId, ResourceName, Token};
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-/// Losses by lease, and when each was first named.
+/// When each lost grant was first reported, by lease.
 #[derive(Debug, Default)]
 pub(crate) struct Losses {
     reported: HashMap<LeaseId, BTreeMap<Token, Instant>>,
 }
 
 impl Losses {
-    /// These are about to be named; answers those that were named first so long ago that every
-    /// belief from before is over.
+    /// Records that `tokens` are reported now. Returns those first reported over a TTL ago.
     pub(crate) fn report(
         &mut self,
         lease: LeaseId,
@@ -49,13 +46,13 @@ impl Losses {
 pub(crate) struct Draining {
     pub(crate) resource: ResourceName,
     pub(crate) token: Token,
-    /// Until when an answer from before let its holder believe.
+    /// The end of the last promise to its holder.
     pub(crate) promised: Instant,
     /// When it ends.
     pub(crate) ends: Instant,
 }
 
-/// Grants that run out, by lease.
+/// Draining grants, by lease.
 #[derive(Debug, Default)]
 pub(crate) struct Drains {
     all: BTreeMap<(LeaseId, Token), Draining>,
@@ -98,7 +95,7 @@ mod tests {
         assert_eq!(losses.report(LEASE, &[Token(1)], TTL, at(1)), [], "an answer may be lost");
         assert_eq!(losses.report(LEASE, &[Token(1), Token(2)], TTL, at(3)), []);
         assert_eq!(losses.report(LEASE, &[Token(1), Token(2)], TTL, at(4)), [Token(1)]);
-        // It is forgotten in the log a moment later; until then it is named once more.
+        // It is reported until the log forgets it.
         assert_eq!(losses.report(LEASE, &[Token(1), Token(2)], TTL, at(5)), [Token(1)]);
         assert_eq!(losses.report(LEASE, &[Token(2)], TTL, at(7)), [Token(2)]);
         assert_eq!(losses.report(LEASE, &[], TTL, at(8)), []);

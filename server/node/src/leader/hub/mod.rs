@@ -1,7 +1,7 @@
-//! What the leader keeps in memory: deadlines, sleeping requests, batches on their way.
+//! The leader's memory: deadlines, waiting requests, batches in flight.
 //!
-//! All of it belongs to one term. It is dropped when leadership is lost and made anew when it is
-//! gained, and whatever is decided from it goes into the log with that term.
+//! All of it belongs to one term and is rebuilt for the next. A command decided from it carries
+//! that term. Lock order: the table before the hub.
 
 pub(crate) mod applied;
 pub(crate) mod cell;
@@ -24,16 +24,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
-/// A quorum that stays silent, or a commit that takes, longer than this is an outage.
+/// A quorum round or a commit that takes longer than this counts as an outage.
 pub(crate) const SILENT: Duration = Duration::from_secs(1);
 
 /// The leader's memory.
 #[derive(Debug)]
 pub(crate) struct Hub {
-    /// Which run of which node this is; stands in every batch that it proposes.
+    /// A random id of this process, stored in every batch that it proposes.
     pub(crate) proposer: u64,
     memory: Mutex<Memory>,
-    /// Something is due earlier than the keeper knew.
+    /// Wakes the lease timer when something is due earlier.
     pub(crate) changed: Notify,
     leaving: AtomicBool,
 }
@@ -71,13 +71,13 @@ pub(crate) struct Renewing<'a> {
 /// Why a renewal cannot start from memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CannotRenew {
-    /// Nobody here may answer.
+    /// This node does not lead.
     NotLeading,
-    /// The lease is not on the clock: look at confirmed state.
+    /// The lease has no deadline here: check the confirmed state.
     NotTimed,
-    /// Its expiry is on its way: wait for what comes of it.
+    /// Its end is proposed: wait for the outcome.
     Expiring,
-    /// Its only grant is being ended by an operator.
+    /// An operator drains its only grant.
     Draining,
 }
 
@@ -99,14 +99,13 @@ impl Hub {
         self.memory().term
     }
 
-    /// The node is about to stop: who waits when its leadership ends is told so.
+    /// Makes waiters fail with `ShuttingDown` when the leadership ends.
     pub(crate) fn leave(&self) {
         self.leaving.store(true, Ordering::Release);
     }
 
-    /// Takes over in `term`: every lease gets its full TTL from the instant at which the election
-    /// was won. What has passed since, if it was long, is time in which nobody could renew. The
-    /// caller holds the table, so that nothing is applied meanwhile.
+    /// Starts `term`. Every lease gets its full TTL from `won_at`; a long delay since then counts
+    /// as an outage. The caller holds the table lock, so nothing is applied meanwhile.
     pub(crate) fn begin(&self, term: u64, won_at: Instant, table: &LockTable) {
         let now = runtime::now();
         let mut memory = self.memory();
@@ -133,8 +132,8 @@ impl Hub {
                 Some(at)
             }
         };
-        // No connection of an earlier leader reaches this one. Who can come back keeps its place
-        // for its TTL; meanwhile nothing is granted to it.
+        // The old leader's connections are gone. A ticket with a request id stays for its TTL, and
+        // gets no grant until its client reconnects.
         for ticket in table.tickets() {
             let (id, attachment) = (ticket.id, ticket.attachment);
             let ttl_ms = table.lease(ticket.lease).map_or(0, |(_, ttl_ms)| ttl_ms);
@@ -155,7 +154,7 @@ impl Hub {
         self.changed.notify_one();
     }
 
-    /// Leadership is lost: nothing in memory counts any more.
+    /// Ends the term and fails its open requests.
     pub(crate) fn end(&self) {
         let lost = self.memory().forget();
         let failure = match self.leaving.load(Ordering::Acquire) {
@@ -167,7 +166,7 @@ impl Hub {
         }
     }
 
-    /// A renewal was received: from now until its round has ended the lease does not expire.
+    /// Holds back the expiry of a lease until the renewal's round has ended.
     pub(crate) fn start_renewal(
         &self,
         lease: LeaseId,
@@ -186,7 +185,7 @@ impl Hub {
         Ok(Renewing { hub: self, lease, term, received })
     }
 
-    /// The deadline of a lease and until when its client may count on it.
+    /// When the service may end a lease.
     pub(crate) fn deadline(&self, lease: LeaseId) -> Option<Instant> {
         self.memory().clock.deadline(lease)
     }
@@ -196,7 +195,7 @@ impl Hub {
         self.memory().clock.renewed_at_ms(lease, runtime::wall_clock_ms)
     }
 
-    /// Asks the keeper to do something at `at`, if the term in which that was decided lasts.
+    /// Schedules `due`, unless `term` is over.
     pub(crate) fn add_due(&self, term: u64, at: Instant, due: Due) {
         let mut memory = self.memory();
         if memory.term == Some(term) {
@@ -279,7 +278,7 @@ impl Memory {
         proposed.chain(waiting.into_values().flatten().map(ReplyTo::Acquire)).collect()
     }
 
-    /// Something was handed to Raft long ago and is not applied: nothing can be committed.
+    /// Whether a batch has been in flight for so long that commits must be stalled.
     pub(crate) fn is_stalled(&self, now: Instant) -> bool {
         self.batches.values().any(|batch| now.saturating_duration_since(batch.handed) > SILENT)
     }
@@ -288,16 +287,14 @@ impl Memory {
         self.clock.get(lease).is_some_and(|timed| timed.renewing > 0)
     }
 
-    /// While its only grant is on its way to somebody else, a lease is not renewed from memory:
-    /// the renewal waits for what comes of it.
+    /// While its only grant passes on, a renewal of the lease waits for the outcome.
     pub(crate) fn set_passing_on(&mut self, lease: LeaseId, passing_on: bool) {
         if let Some(timed) = self.clock.get_mut(lease) {
             timed.passing_on = passing_on;
         }
     }
 
-    /// An entry that took this long to be applied was one that nothing could overtake: nothing
-    /// could be committed meanwhile.
+    /// Counts a slow entry as an outage: nothing else could commit meanwhile.
     pub(crate) fn count_stall(&mut self, handed: Instant) {
         let now = runtime::now();
         let took = now.saturating_duration_since(handed);
