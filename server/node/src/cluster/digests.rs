@@ -9,7 +9,7 @@
 
 use crate::cluster::peers::Line;
 use crate::cluster::replica::Replica;
-use crate::codec::{self, Told};
+use crate::codec::{self, Reply};
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::storage::fatal::{Fatal, StorageFault};
@@ -132,7 +132,7 @@ impl DigestCheck {
     async fn digest_of(&self, id: u64, member: &Member, index: u64) -> Option<u128> {
         let mut line = Line::new(self.replica.identity.clone(), id, member);
         match line.call(codec::encode_digests_ask(), REPLY_WITHIN).await {
-            Ok(Told::Digests(digests)) if digests.version == DIGEST_VERSION => {
+            Ok(Reply::Digests(digests)) if digests.version == DIGEST_VERSION => {
                 digests.known.iter().find(|(known, _)| *known == index).map(|(_, digest)| *digest)
             }
             Ok(_) => None,

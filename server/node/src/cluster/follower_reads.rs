@@ -6,7 +6,7 @@ use crate::answer::Failure;
 use crate::cluster::peers::{Identity, Line};
 use crate::cluster::replica::Replica;
 use crate::coalesce::{Round, Rounds};
-use crate::codec::{self, Told};
+use crate::codec::{self, Reply};
 use crate::runtime;
 use crate::types::Member;
 use openraft::async_runtime::WatchReceiver as _;
@@ -60,7 +60,7 @@ impl Round<Leader> for AskLeader {
         }
         let Some((_, line)) = self.line.as_mut() else { return Err(Failure::NoLeader) };
         match line.call(codec::encode_read_index(), REPLY_WITHIN).await {
-            Ok(Told::ReadIndex(index)) => Ok(index),
+            Ok(Reply::ReadIndex(index)) => Ok(index),
             Ok(_) => Err(Failure::NoLeader),
             Err(cause) => {
                 tracing::debug!(%cause, "the leader did not say up to where to read");

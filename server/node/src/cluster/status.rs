@@ -6,7 +6,7 @@
 use crate::cluster::peers::Line;
 use crate::cluster::replica::Replica;
 use crate::cluster::reporter::Reporter;
-use crate::codec::{self, Report, Told};
+use crate::codec::{self, Reply, Report};
 use crate::runtime;
 use crate::status::{NodeStatus, RaftState};
 use crate::types::Member;
@@ -152,7 +152,7 @@ async fn ask_one(line: &mut Line, ask: Vec<u8>) -> Result<(Report, i64), String>
     let call = line.call(ask, ANSWERED_WITHIN);
     match runtime::timeout_at(began + ANSWERED_WITHIN, call).await {
         None => Err(format!("no answer within {} ms", ANSWERED_WITHIN.as_millis())),
-        Some(Ok(Told::Status(report))) => {
+        Some(Ok(Reply::Status(report))) => {
             let ahead = clock_ahead_ms(report.status.wall_clock_ms, runtime::since(began));
             Ok((*report, ahead))
         }

@@ -23,17 +23,15 @@ mod carried;
 mod change;
 mod command;
 mod entry;
-#[cfg(test)]
-mod golden;
 mod payloads;
 mod peer;
 mod raft;
 mod record;
 mod row;
 mod row_parts;
-#[cfg(test)]
-pub(crate) mod samples;
 mod status;
+#[cfg(test)]
+mod testing;
 mod ticket;
 mod words;
 
@@ -49,9 +47,9 @@ pub(crate) use change::{decode_changes, encode_changes};
 pub(crate) use entry::{Peeked, decode_entry, encode_entry, peek_entry};
 pub(crate) use payloads::{BackupEnd, BackupHead, KnownDigests, Parcel, Reach, Totals};
 pub(crate) use peer::{
-    About, Ask, Dating, Hello, SnapshotAsk, Standing, Told, Unwelcome, Welcome, decode_ask,
-    decode_hello, decode_told, decode_welcome, encode_append, encode_chunk, encode_digests_ask,
-    encode_hello, encode_parcel, encode_read_index, encode_session, encode_snapshot, encode_told,
+    About, Ask, Dating, Hello, Reply, SnapshotAsk, Standing, Unwelcome, Welcome, decode_ask,
+    decode_hello, decode_reply, decode_welcome, encode_append, encode_chunk, encode_digests_ask,
+    encode_hello, encode_parcel, encode_read_index, encode_reply, encode_session, encode_snapshot,
     encode_transfer, encode_vote_ask, encode_welcome,
 };
 pub(crate) use raft::{
@@ -60,6 +58,8 @@ pub(crate) use raft::{
 pub(crate) use record::{decode_record, encode_record};
 pub(crate) use row::{ROW, decode_row, encode_row};
 pub(crate) use status::{Report, StatusAsk, encode_status_ask};
+#[cfg(test)]
+pub(crate) use testing::samples;
 
 use entry::decode_known_entry;
 use leasehold_core::name::NameError;

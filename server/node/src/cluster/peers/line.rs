@@ -2,7 +2,9 @@
 
 use super::echo::Asking;
 use super::{Frames, HANDSHAKE_WITHIN, Identity, PROTOCOLS, framed};
-use crate::codec::{self, About, Carried, Dating, DecodeError, Standing, Told, Unwelcome, Welcome};
+use crate::codec::{
+    self, About, Carried, Dating, DecodeError, Reply, Standing, Unwelcome, Welcome,
+};
 use crate::runtime;
 use crate::types::{AppendAsk, Member};
 use bytes::Bytes;
@@ -113,7 +115,7 @@ impl Line {
         &mut self,
         message: Vec<u8>,
         within: Duration,
-    ) -> Result<Told, LineError> {
+    ) -> Result<Reply, LineError> {
         let mut open = self.take(within).await?;
         let exchange = async {
             open.ask(message).await?;
@@ -258,12 +260,12 @@ impl Open {
         Ok(count)
     }
 
-    pub(super) async fn told(&mut self) -> Result<Told, LineError> {
+    pub(super) async fn told(&mut self) -> Result<Reply, LineError> {
         let bytes = self.next().await?;
-        match codec::decode_told(&bytes).map_err(|cause| self.senseless(cause))? {
-            Told::Unable(why) => Err(LineError::Unable { address: self.address.clone(), why }),
+        match codec::decode_reply(&bytes).map_err(|cause| self.senseless(cause))? {
+            Reply::Unable(why) => Err(LineError::Unable { address: self.address.clone(), why }),
             told => {
-                if matches!(told, Told::Append(_)) {
+                if matches!(told, Reply::Append(_)) {
                     self.appends.answered();
                 }
                 Ok(told)
@@ -274,9 +276,9 @@ impl Open {
     /// The first word of a session. Whoever refuses one says so in an answer.
     async fn beat(&mut self) -> Result<(), LineError> {
         let bytes = self.next().await?.freeze();
-        match (codec::decode_carried(&bytes), codec::decode_told(&bytes)) {
+        match (codec::decode_carried(&bytes), codec::decode_reply(&bytes)) {
             (Ok(Carried::Beat), _) => Ok(()),
-            (_, Ok(Told::Unable(why))) => {
+            (_, Ok(Reply::Unable(why))) => {
                 Err(LineError::Unable { address: self.address.clone(), why })
             }
             _ => Err(self.other_answer()),

@@ -4,7 +4,7 @@ use super::Identity;
 use super::line::{Line, LineError, Open};
 use super::snapshot;
 use crate::cluster::staleness::Contact;
-use crate::codec::{self, Dating, Told};
+use crate::codec::{self, Dating, Reply};
 use crate::runtime;
 use crate::storage::state::{Snapshot, SnapshotData};
 use crate::types::{
@@ -79,10 +79,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let (message, count) = codec::encode_append(&rpc, Dating::default());
         let upto = (count < rpc.entries.len()).then(|| reached(&rpc, count));
         match self.line.call(message, APPENDED_WITHIN).await.map_err(failed)? {
-            Told::Append(told) if told.is_success() => {
+            Reply::Append(told) if told.is_success() => {
                 Ok(upto.map_or(told, AppendTold::PartialSuccess))
             }
-            Told::Append(told) => Ok(told),
+            Reply::Append(told) => Ok(told),
             other => Err(unexpected(&other)),
         }
     }
@@ -161,7 +161,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> Result<TransferTold, RpcError> {
         let message = codec::encode_transfer(&req);
         match self.line.call(message, option.soft_ttl()).await.map_err(failed)? {
-            Told::Transfer(told) => Ok(told),
+            Reply::Transfer(told) => Ok(told),
             other => Err(unexpected(&other)),
         }
     }
@@ -177,7 +177,7 @@ impl Peer {
         let message = codec::encode_vote_ask(rpc, pre);
         // All of the time there is: a vote is answered after its sync.
         match self.line.call(message, option.hard_ttl()).await.map_err(failed)? {
-            Told::Vote(told) => Ok(told),
+            Reply::Vote(told) => Ok(told),
             other => Err(unexpected(&other)),
         }
     }
@@ -269,18 +269,18 @@ impl<S: Stream<Item = AppendAsk> + Unpin> Pipeline<S> {
     }
 }
 
-async fn answer(open: &mut Open, silent_since: Instant) -> Result<Told, LineError> {
+async fn answer(open: &mut Open, silent_since: Instant) -> Result<Reply, LineError> {
     let told = runtime::timeout_at(silent_since + APPENDED_WITHIN, open.told()).await;
     told.unwrap_or_else(|| Err(open.silent(APPENDED_WITHIN)))
 }
 
-fn judged(told: Told, asked: &Asked) -> Option<StreamAppendResult<TypeConfig>> {
+fn judged(told: Reply, asked: &Asked) -> Option<StreamAppendResult<TypeConfig>> {
     match told {
         // Nothing to disagree with: only a peer that is out of its mind says so, or that it has
         // what it was not sent.
-        Told::Append(AppendTold::Conflict) if asked.prev.is_none() => None,
-        Told::Append(AppendTold::PartialSuccess(upto)) if upto > asked.last => None,
-        Told::Append(told) => Some(told.into_stream_result(asked.prev, asked.last)),
+        Reply::Append(AppendTold::Conflict) if asked.prev.is_none() => None,
+        Reply::Append(AppendTold::PartialSuccess(upto)) if upto > asked.last => None,
+        Reply::Append(told) => Some(told.into_stream_result(asked.prev, asked.last)),
         _ => None,
     }
 }
@@ -311,7 +311,7 @@ fn failed_to_send(cause: snapshot::SendError) -> RpcError {
     }
 }
 
-fn unexpected(told: &Told) -> RpcError {
+fn unexpected(told: &Reply) -> RpcError {
     RPCError::Network(NetworkError::from_string(format!("an answer to another question: {told:?}")))
 }
 
@@ -376,8 +376,8 @@ mod tests {
             for ask in asked {
                 let Ask::Append(ask, _) = ask else { panic!("an append") };
                 let last = ask.entries.last().map(|entry| entry.log_id).or(ask.prev_log_id);
-                let told = Told::Append(AppendTold::PartialSuccess(last));
-                frames.send(Bytes::from(codec::encode_told(&told))).await.expect("it listens");
+                let told = Reply::Append(AppendTold::PartialSuccess(last));
+                frames.send(Bytes::from(codec::encode_reply(&told))).await.expect("it listens");
             }
             frames
         });

@@ -5,7 +5,7 @@ use super::identity::{Admission, Caller};
 use super::listener::Host;
 use super::snapshot::Arriving;
 use super::{Frames, HANDSHAKE_WITHIN};
-use crate::codec::{self, Ask, Dating, DecodeError, SnapshotAsk, StatusAsk, Told};
+use crate::codec::{self, Ask, Dating, DecodeError, Reply, SnapshotAsk, StatusAsk};
 use crate::runtime;
 use crate::storage::history::History;
 use crate::storage::state::{Snapshot, StateMachine};
@@ -66,7 +66,7 @@ pub(super) async fn serve(mut frames: Frames, host: Host, caller: Caller) -> io:
                     }
                     let ask = ask.map_err(io::Error::other)?;
                     match (serving.refuses(&ask), ask) {
-                        (Some(why), _) => Some(Told::Unable(why.to_owned())),
+                        (Some(why), _) => Some(Reply::Unable(why.to_owned())),
                         (None, Ask::Session) => return serving.host.session(frames).await,
                         (None, ask) => serving.answer(ask).await,
                     }
@@ -74,8 +74,8 @@ pub(super) async fn serve(mut frames: Frames, host: Host, caller: Caller) -> io:
             }
         };
         if let Some(told) = told {
-            let unable = matches!(told, Told::Unable(_));
-            frames.send(Bytes::from(codec::encode_told(&told))).await?;
+            let unable = matches!(told, Reply::Unable(_));
+            frames.send(Bytes::from(codec::encode_reply(&told))).await?;
             if unable {
                 return Ok(());
             }
@@ -158,29 +158,29 @@ impl Serving {
         }
     }
 
-    async fn answer(&mut self, ask: Ask) -> Option<Told> {
+    async fn answer(&mut self, ask: Ask) -> Option<Reply> {
         match ask {
             Ask::Append(ask, dating) => {
                 self.append(ask, dating);
                 None
             }
-            Ask::Vote(ask) => Some(told(self.host.raft.vote(ask).await, Told::Vote)),
-            Ask::PreVote(ask) => Some(told(self.host.raft.pre_vote(ask).await, Told::Vote)),
+            Ask::Vote(ask) => Some(told(self.host.raft.vote(ask).await, Reply::Vote)),
+            Ask::PreVote(ask) => Some(told(self.host.raft.pre_vote(ask).await, Reply::Vote)),
             Ask::Transfer(ask) => {
-                Some(told(self.host.raft.handle_transfer_leader(ask).await, Told::Transfer))
+                Some(told(self.host.raft.handle_transfer_leader(ask).await, Reply::Transfer))
             }
             Ask::Snapshot(ask) => Some(self.snapshot(ask).await),
             Ask::Parcel(parcel) => {
                 let Some(arriving) = &mut self.snapshot else {
-                    return Some(Told::Unable("a history of no snapshot".to_owned()));
+                    return Some(Reply::Unable("a history of no snapshot".to_owned()));
                 };
-                Some(told(arriving.parcel(parcel).await, |()| Told::GoOn))
+                Some(told(arriving.parcel(parcel).await, |()| Reply::GoOn))
             }
             Ask::Chunk(chunk) => Some(self.chunk(chunk).await),
-            Ask::ReadIndex => Some(told(self.host.read_index().await, Told::ReadIndex)),
+            Ask::ReadIndex => Some(told(self.host.read_index().await, Reply::ReadIndex)),
             Ask::Status(ask) => Some(self.host.status(ask)),
-            Ask::Digests => Some(Told::Digests(self.host.shared.digests.recent())),
-            Ask::Session => Some(Told::Unable("a session begins with itself".to_owned())),
+            Ask::Digests => Some(Reply::Digests(self.host.shared.digests.recent())),
+            Ask::Session => Some(Reply::Unable("a session begins with itself".to_owned())),
         }
     }
 
@@ -192,49 +192,49 @@ impl Serving {
         self.appends.get_or_insert_with(|| Appends::begin(&self.host.raft)).ask(ask);
     }
 
-    fn appended(&mut self, told: Option<Appended>) -> Option<Told> {
+    fn appended(&mut self, told: Option<Appended>) -> Option<Reply> {
         // Before it is sent: so it comes out earlier than it was rather than later.
         self.answered.answers(runtime::now());
         match told {
-            Some(Ok(Ok(upto))) => Some(Told::Append(AppendTold::PartialSuccess(upto))),
+            Some(Ok(Ok(upto))) => Some(Reply::Append(AppendTold::PartialSuccess(upto))),
             Some(Ok(Err(StreamAppendError::Conflict(_)))) => {
                 self.appends = None;
-                Some(Told::Append(AppendTold::Conflict))
+                Some(Reply::Append(AppendTold::Conflict))
             }
             Some(Ok(Err(StreamAppendError::HigherVote(vote)))) => {
                 self.appends = None;
-                Some(Told::Append(AppendTold::HigherVote(vote)))
+                Some(Reply::Append(AppendTold::HigherVote(vote)))
             }
-            Some(Err(fatal)) => Some(Told::Unable(fatal.to_string())),
-            None => Some(Told::Unable("raft has stopped".to_owned())),
+            Some(Err(fatal)) => Some(Reply::Unable(fatal.to_string())),
+            None => Some(Reply::Unable("raft has stopped".to_owned())),
         }
     }
 
-    async fn snapshot(&mut self, ask: SnapshotAsk) -> Told {
+    async fn snapshot(&mut self, ask: SnapshotAsk) -> Reply {
         let history = match self.host.history().await {
             Ok(history) => history,
-            Err(fatal) => return Told::Unable(fatal.to_string()),
+            Err(fatal) => return Reply::Unable(fatal.to_string()),
         };
         match Arriving::begin(ask, &self.host.dir, history).await {
             Ok((arriving, reach)) => {
                 self.snapshot = Some(arriving);
-                Told::Reach(reach)
+                Reply::Reach(reach)
             }
-            Err(error) => Told::Unable(error.to_string()),
+            Err(error) => Reply::Unable(error.to_string()),
         }
     }
 
-    async fn chunk(&mut self, chunk: Vec<u8>) -> Told {
+    async fn chunk(&mut self, chunk: Vec<u8>) -> Reply {
         let Some(arriving) = &mut self.snapshot else {
-            return Told::Unable("a chunk of no snapshot".to_owned());
+            return Reply::Unable("a chunk of no snapshot".to_owned());
         };
         match arriving.chunk(chunk).await {
-            Ok(None) => Told::GoOn,
+            Ok(None) => Reply::GoOn,
             Ok(Some((vote, snapshot))) => {
                 self.snapshot = None;
                 self.host.install(vote, snapshot).await
             }
-            Err(error) => Told::Unable(error.to_string()),
+            Err(error) => Reply::Unable(error.to_string()),
         }
     }
 }
@@ -297,9 +297,9 @@ impl Host {
         Ok(self.shared.applied().map_or(0, |id| id.index))
     }
 
-    fn status(&self, ask: StatusAsk) -> Told {
+    fn status(&self, ask: StatusAsk) -> Reply {
         self.us.note(ask.from, &ask.about);
-        Told::Status(Box::new(self.reporter.report()))
+        Reply::Status(Box::new(self.reporter.report()))
     }
 
     async fn history(&self) -> Result<History, Fatal<TypeConfig>> {
@@ -310,21 +310,21 @@ impl Host {
         history.await
     }
 
-    async fn install(&self, vote: Vote, snapshot: Snapshot) -> Told {
+    async fn install(&self, vote: Vote, snapshot: Snapshot) -> Reply {
         // Another transfer may have begun since. Without its history the snapshot would leave a
         // hole in this node's.
         let upto = snapshot.meta.last_log_id.map_or(0, |id| id.index);
         match self.history().await {
             Ok(history) if history.is_whole(upto) => {}
-            Ok(_) => return Told::Unable("its history is not here any more".to_owned()),
-            Err(fatal) => return Told::Unable(fatal.to_string()),
+            Ok(_) => return Reply::Unable("its history is not here any more".to_owned()),
+            Err(fatal) => return Reply::Unable(fatal.to_string()),
         }
         // openraft panics on a snapshot that no leader of this cluster could have sent.
         if let Err(why) = self.fits(&vote, snapshot.meta.last_log_id) {
-            return Told::Unable(why.to_owned());
+            return Reply::Unable(why.to_owned());
         }
         told(self.raft.install_full_snapshot(vote, snapshot).await, |response| {
-            Told::Snapshot(response.vote)
+            Reply::Snapshot(response.vote)
         })
     }
 
@@ -340,9 +340,9 @@ impl Host {
     }
 }
 
-fn told<T, E: std::fmt::Display>(result: Result<T, E>, tell: impl FnOnce(T) -> Told) -> Told {
+fn told<T, E: std::fmt::Display>(result: Result<T, E>, tell: impl FnOnce(T) -> Reply) -> Reply {
     match result {
         Ok(answer) => tell(answer),
-        Err(error) => Told::Unable(error.to_string()),
+        Err(error) => Reply::Unable(error.to_string()),
     }
 }

@@ -14,7 +14,7 @@
 //! anew, and its history is sent from where it had come to.
 
 use super::line::{Line, LineError, Open};
-use crate::codec::{self, SnapshotAsk, Told};
+use crate::codec::{self, Reply, SnapshotAsk};
 use crate::runtime;
 use crate::storage::fatal::StorageFault;
 use crate::storage::history::{History, Intake, IntakeError, Outgoing, Parcel, Reach};
@@ -55,12 +55,12 @@ pub(super) async fn send(
     let mut open = line.take(CONNECTED_WITHIN).await?;
     open.ask(codec::encode_snapshot(&SnapshotAsk { vote, meta: snapshot.meta, totals })).await?;
     let theirs = match told(&mut open, TAKEN_WITHIN).await? {
-        Told::Reach(reach) => {
+        Reply::Reach(reach) => {
             send_history(&mut open, &data, reach).await?;
             send_chunks(&mut open, &data).await?
         }
         // It may know of a newer leader before any of it has come.
-        Told::Snapshot(theirs) => theirs,
+        Reply::Snapshot(theirs) => theirs,
         _ => return Err(open.other_answer().into()),
     };
     line.put_back(open);
@@ -84,7 +84,7 @@ async fn send_history(
             continue;
         }
         match told(open, TAKEN_WITHIN).await? {
-            Told::GoOn => on_their_way -= 1,
+            Reply::GoOn => on_their_way -= 1,
             _ => return Err(open.other_answer().into()),
         }
     }
@@ -120,15 +120,15 @@ async fn send_chunks(open: &mut Open, data: &Arc<SnapshotData>) -> Result<Vote, 
         taken += 1;
         let last = taken == chunks;
         match told(open, if last { INSTALLED_WITHIN } else { TAKEN_WITHIN }).await? {
-            Told::Snapshot(theirs) if last => return Ok(theirs),
-            Told::GoOn if !last => {}
+            Reply::Snapshot(theirs) if last => return Ok(theirs),
+            Reply::GoOn if !last => {}
             _ => break,
         }
     }
     Err(open.other_answer().into())
 }
 
-async fn told(open: &mut Open, within: Duration) -> Result<Told, LineError> {
+async fn told(open: &mut Open, within: Duration) -> Result<Reply, LineError> {
     let told = runtime::timeout_at(runtime::now() + within, open.told()).await;
     told.unwrap_or_else(|| Err(open.silent(within)))
 }

@@ -11,7 +11,7 @@ pub(super) const PRE_VOTE: u8 = 3;
 pub(super) const TRANSFER: u8 = 4;
 pub(super) const SNAPSHOT: u8 = 5;
 pub(super) const CHUNK: u8 = 6;
-pub(super) const TOLD: u8 = 7;
+pub(super) const REPLY: u8 = 7;
 pub(super) const HELLO: u8 = 8;
 pub(super) const WELCOME: u8 = 9;
 // 10 to 14 are those of a session.

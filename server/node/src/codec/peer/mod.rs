@@ -11,13 +11,13 @@
 //! | `hello` | how a connection begins |
 //! | `raft` | entries, votes, transfers of leadership |
 //! | `snapshot` | a snapshot, and the history that goes along |
-//! | `told` | what is answered |
+//! | `reply` | what is answered |
 
 mod frame;
 mod hello;
 mod raft;
+mod reply;
 mod snapshot;
-mod told;
 
 pub(super) use frame::{MESSAGE, STATUS, all, message, opened};
 pub(crate) use hello::{
@@ -25,8 +25,8 @@ pub(crate) use hello::{
     encode_welcome,
 };
 pub(crate) use raft::{Dating, encode_append, encode_transfer, encode_vote_ask};
+pub(crate) use reply::{Reply, decode_reply, encode_reply};
 pub(crate) use snapshot::{SnapshotAsk, encode_chunk, encode_parcel, encode_snapshot};
-pub(crate) use told::{Told, decode_told, encode_told};
 
 use super::DecodeError;
 use super::status::StatusAsk;

@@ -3,7 +3,7 @@
 use super::{Cluster, open, token};
 use crate::cluster::peers::{Line, LineError, framed};
 use crate::cluster::start_error::StartError;
-use crate::codec::{self, Dating, Told, Welcome};
+use crate::codec::{self, Dating, Reply, Welcome};
 use crate::node::Node;
 use crate::runtime;
 use crate::types::{AppendAsk, CommittedLeader, LeaderId, LogId, Vote, VoteAsk};
@@ -49,7 +49,7 @@ async fn a_stranger_is_greeted_and_may_ask_for_nothing() {
     let ask = codec::encode_status_ask(&us.status_ask());
     let mut line = Line::unmet(us, leader, cluster.founders[&leader].clone());
     let told = line.call(ask, Duration::from_secs(60)).await;
-    assert!(matches!(told, Ok(Told::Status(_))), "{told:?}");
+    assert!(matches!(told, Ok(Reply::Status(_))), "{told:?}");
     assert_eq!(node.inner.replica.identity.told().get(&4), None);
     token(node, "r/1").await;
     stranger.shutdown().await;
@@ -136,8 +136,8 @@ async fn whoever_asks_much_and_listens_late_is_answered() {
     for nth in 0..APPENDS {
         let told = runtime::timeout_at(runtime::now() + Duration::from_secs(60), frames.next());
         let told = told.await.unwrap_or_else(|| panic!("no answer after {nth}"));
-        let told = codec::decode_told(&told.expect("it goes on").expect("a frame"));
-        assert!(matches!(told, Ok(Told::Append(_))), "{told:?}");
+        let told = codec::decode_reply(&told.expect("it goes on").expect("a frame"));
+        assert!(matches!(told, Ok(Reply::Append(_))), "{told:?}");
     }
     cluster.shutdown().await;
 }

@@ -2,7 +2,7 @@
 //! version with a way to read the old one.
 
 use super::samples;
-use super::*;
+use crate::codec::*;
 use leasehold_core::Command;
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -253,14 +253,14 @@ fn messages_between_peers_keep_their_bytes() {
         ("Snapshot", encode_snapshot(&snapshot)),
         ("Parcel", encode_parcel(&parcel)),
         ("Chunk", encode_chunk(b"a chunk")),
-        ("Reach", encode_told(&Told::Reach(reach))),
-        ("GoOn", encode_told(&Told::GoOn)),
-        ("Installed", encode_told(&Told::Snapshot(samples::vote()))),
+        ("Reach", encode_reply(&Reply::Reach(reach))),
+        ("GoOn", encode_reply(&Reply::GoOn)),
+        ("Installed", encode_reply(&Reply::Snapshot(samples::vote()))),
         ("DigestsAsk", encode_digests_ask()),
-        ("Digests", encode_told(&Told::Digests(samples::digests()))),
-        ("Unable", encode_told(&Told::Unable("it is stopping".to_owned()))),
+        ("Digests", encode_reply(&Reply::Digests(samples::digests()))),
+        ("Unable", encode_reply(&Reply::Unable("it is stopping".to_owned()))),
         ("StatusAsk", encode_status_ask(&samples::status_ask())),
-        ("Status", encode_told(&Told::Status(Box::new(samples::report())))),
+        ("Status", encode_reply(&Reply::Status(Box::new(samples::report())))),
         ("Append", encode_append(&append, dating).0),
     ];
     let encodings = encodings.map(|(name, bytes)| (name.to_owned(), bytes));
@@ -270,11 +270,11 @@ fn messages_between_peers_keep_their_bytes() {
     assert_eq!(decode_welcome(&encodings[1].1).expect("just written"), samples::welcome());
     assert!(matches!(decode_ask(&encodings[2].1, 3), Ok(Ask::Snapshot(back)) if back == snapshot));
     assert!(matches!(decode_ask(&encodings[3].1, 3), Ok(Ask::Parcel(back)) if back == parcel));
-    assert!(matches!(decode_told(&encodings[5].1), Ok(Told::Reach(back)) if back == reach));
+    assert!(matches!(decode_reply(&encodings[5].1), Ok(Reply::Reach(back)) if back == reach));
     let asked = decode_ask(&encodings[11].1, 3);
     assert!(matches!(asked, Ok(Ask::Status(back)) if back == samples::status_ask()));
-    let told = decode_told(&encodings[12].1);
-    assert!(matches!(told, Ok(Told::Status(back)) if *back == samples::report()));
+    let told = decode_reply(&encodings[12].1);
+    assert!(matches!(told, Ok(Reply::Status(back)) if *back == samples::report()));
     let back = decode_ask(&encodings[13].1, 3);
     let same = |back: &crate::types::AppendAsk| format!("{back:?}") == format!("{append:?}");
     assert!(matches!(back, Ok(Ask::Append(back, dated)) if same(&back) && dated == dating));
@@ -283,8 +283,8 @@ fn messages_between_peers_keep_their_bytes() {
             let mut damaged = bytes.clone();
             damaged[at] ^= 0x10;
             assert!(decode_ask(&damaged, 3).is_err(), "{name}: byte {at} may change unnoticed");
-            assert!(decode_told(&damaged).is_err(), "{name}: byte {at} may change unnoticed");
-            assert!(decode_ask(&bytes[..at], 3).is_err() && decode_told(&bytes[..at]).is_err());
+            assert!(decode_reply(&damaged).is_err(), "{name}: byte {at} may change unnoticed");
+            assert!(decode_ask(&bytes[..at], 3).is_err() && decode_reply(&bytes[..at]).is_err());
         }
     }
 }

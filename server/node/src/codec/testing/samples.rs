@@ -1,7 +1,7 @@
 //! One value of every kind that is stored, with nothing left at its default.
 
 use crate::change::{Change, ChangeKind, Named};
-use crate::codec::{About, Hello, SlotHead, Standing, Welcome};
+use crate::codec::{self, About, Hello, SlotHead, Standing, Welcome};
 use crate::types::{
     Batch, CommittedLeader, Entry, LeaderId, LogId, Member, Membership, Payload, SnapshotMeta,
     StoredMembership, Vote,
@@ -401,34 +401,34 @@ pub(crate) fn deeds() -> Vec<AuditRecord> {
 }
 
 /// One of each kind of row.
-pub(crate) fn parcel() -> crate::codec::Parcel {
+pub(crate) fn parcel() -> codec::Parcel {
     let bytes = |encode: &dyn Fn(&mut Vec<u8>)| {
         let mut out = Vec::new();
         encode(&mut out);
         out
     };
     let ended = record(41, "payments/invoice/42", "worker-1", AT_MS);
-    crate::codec::Parcel {
+    codec::Parcel {
         dropped_ms: AT_MS - 2,
         before_ms: AT_MS - 1,
-        records: vec![bytes(&|out| super::encode_record(&ended, out))],
-        audits: vec![(77, bytes(&|out| super::encode_audit(AT_MS, &deeds()[0], out)))],
-        changes: vec![(880, bytes(&|out| super::encode_changes(&changes()[..2], out)))],
+        records: vec![bytes(&|out| codec::encode_record(&ended, out))],
+        audits: vec![(77, bytes(&|out| codec::encode_audit(AT_MS, &deeds()[0], out)))],
+        changes: vec![(880, bytes(&|out| codec::encode_changes(&changes()[..2], out)))],
         last: true,
     }
 }
 
-pub(crate) fn status_ask() -> super::StatusAsk {
-    let about = super::About {
+pub(crate) fn status_ask() -> codec::StatusAsk {
+    let about = codec::About {
         incarnation: 2 << 100,
         commands: 1,
         http: "n2:8080".to_owned(),
         peer: "n2:8081".to_owned(),
     };
-    super::StatusAsk { from: 2, about }
+    codec::StatusAsk { from: 2, about }
 }
 
-pub(crate) fn report() -> super::Report {
+pub(crate) fn report() -> codec::Report {
     let status = crate::status::NodeStatus {
         version: "0.1.0".to_owned(),
         commit: "58a9013".to_owned(),
@@ -450,16 +450,16 @@ pub(crate) fn report() -> super::Report {
         timing: Some(crate::config::Timing::WAN),
     };
     let lives = (1..=4).map(|id| (id, u128::from(id) << 100)).collect();
-    super::Report { status, members: crate::status::Members { at: Some(log_id(9, 302)), lives } }
+    codec::Report { status, members: crate::status::Members { at: Some(log_id(9, 302)), lives } }
 }
 
-pub(crate) fn digests() -> crate::codec::KnownDigests {
+pub(crate) fn digests() -> codec::KnownDigests {
     let known = vec![(16_384, 7), (32_768, u128::MAX - 1)];
-    crate::codec::KnownDigests { version: 1, known }
+    codec::KnownDigests { version: 1, known }
 }
 
-pub(crate) fn backup_head() -> crate::codec::BackupHead {
-    crate::codec::BackupHead {
+pub(crate) fn backup_head() -> codec::BackupHead {
+    codec::BackupHead {
         cluster: Some(ClusterId(0x0123_4567_89ab_cdef_0011_2233_4455_6677)),
         revision: 900,
         last_token: 41,
@@ -472,11 +472,11 @@ pub(crate) fn backup_head() -> crate::codec::BackupHead {
     }
 }
 
-pub(crate) fn backup_end() -> crate::codec::BackupEnd {
+pub(crate) fn backup_end() -> codec::BackupEnd {
     let head = slot_head();
     let SlotHead { chunks, rows, bytes, digest, level, .. } = head;
-    crate::codec::BackupEnd {
-        state: crate::codec::Totals { chunks, rows, bytes, digest, level },
+    codec::BackupEnd {
+        state: codec::Totals { chunks, rows, bytes, digest, level },
         pieces: 1,
         history_rows: 3,
         sum: 0xdead_beef,

@@ -1,0 +1,143 @@
+//! What is answered.
+
+use super::frame::{REPLY, all, message, of_kind};
+use crate::codec::raft::{StoredLogId, StoredVote, log_id_in, log_id_out, vote_in, vote_out};
+use crate::codec::status::{Report, status_in, status_out};
+use crate::codec::{DecodeError, KnownDigests, Reach};
+use crate::types::{AppendTold, LogId, TransferRefusal, TransferTold, Vote, VoteTold};
+use serde::{Deserialize, Serialize};
+
+/// What it is reply.
+#[derive(Debug)]
+pub(crate) enum Reply {
+    Append(AppendTold),
+    Vote(VoteTold),
+    Transfer(TransferTold),
+    /// The vote of the receiver once the snapshot is in place.
+    Snapshot(Vote),
+    /// How far the history of the receiver goes: send what comes after it.
+    Reach(Reach),
+    /// Send the next parcel or chunk.
+    GoOn,
+    /// The entry up to which a reader has to wait.
+    ReadIndex(u64),
+    /// How it is.
+    Status(Box<Report>),
+    /// Digests of its state.
+    Digests(KnownDigests),
+    /// It could not: it is stopping, or has not started.
+    Unable(String),
+}
+
+#[derive(Serialize, Deserialize)]
+enum SentReply {
+    Appended,
+    AppendedTo(Option<StoredLogId>),
+    Conflict,
+    HigherVote(StoredVote),
+    Vote {
+        vote: StoredVote,
+        granted: bool,
+        last: Option<StoredLogId>,
+    },
+    Transferred,
+    VoteChanged {
+        expected: StoredVote,
+        actual: StoredVote,
+    },
+    LogNotFlushed {
+        expected: Option<StoredLogId>,
+        actual: Option<StoredLogId>,
+    },
+    Installed(StoredVote),
+    GoOn,
+    Unable(String),
+    ReadIndex(u64),
+    Reach {
+        ended_at_ms: u64,
+        token: u64,
+        revision: u64,
+    },
+    /// In bytes of their own, since they grow.
+    Status(Vec<u8>),
+    Digests {
+        version: u16,
+        known: Vec<(u64, u128)>,
+    },
+}
+
+pub(crate) fn encode_reply(reply: &Reply) -> Vec<u8> {
+    message(REPLY, &reply_out(reply), &[])
+}
+
+pub(crate) fn decode_reply(bytes: &[u8]) -> Result<Reply, DecodeError> {
+    reply_in(all(of_kind(REPLY, bytes)?)?)
+}
+
+fn reply_out(reply: &Reply) -> SentReply {
+    match reply {
+        Reply::Append(AppendTold::Success) => SentReply::Appended,
+        Reply::Append(AppendTold::PartialSuccess(to)) => SentReply::AppendedTo(to.map(log_id_out)),
+        Reply::Append(AppendTold::Conflict) => SentReply::Conflict,
+        Reply::Append(AppendTold::HigherVote(vote)) => SentReply::HigherVote(vote_out(vote)),
+        Reply::Vote(reply) => SentReply::Vote {
+            vote: vote_out(&reply.vote),
+            granted: reply.vote_granted,
+            last: reply.last_log_id.map(log_id_out),
+        },
+        Reply::Transfer(Ok(())) => SentReply::Transferred,
+        Reply::Transfer(Err(TransferRefusal::VoteChanged { expected, actual })) => {
+            SentReply::VoteChanged { expected: vote_out(expected), actual: vote_out(actual) }
+        }
+        Reply::Transfer(Err(TransferRefusal::LogNotFlushed { expected, actual })) => {
+            SentReply::LogNotFlushed {
+                expected: expected.map(log_id_out),
+                actual: actual.map(log_id_out),
+            }
+        }
+        Reply::Snapshot(vote) => SentReply::Installed(vote_out(vote)),
+        Reply::GoOn => SentReply::GoOn,
+        Reply::ReadIndex(index) => SentReply::ReadIndex(*index),
+        Reply::Digests(KnownDigests { version, known }) => {
+            SentReply::Digests { version: *version, known: known.clone() }
+        }
+        Reply::Unable(why) => SentReply::Unable(why.clone()),
+        Reply::Reach(reach) => SentReply::Reach {
+            ended_at_ms: reach.ended.0,
+            token: reach.ended.1,
+            revision: reach.revision,
+        },
+        Reply::Status(report) => SentReply::Status(status_out(report)),
+    }
+}
+
+fn reply_in(sent: SentReply) -> Result<Reply, DecodeError> {
+    let id = |id: Option<StoredLogId>| -> Option<LogId> { id.map(log_id_in) };
+    Ok(match sent {
+        SentReply::Appended => Reply::Append(AppendTold::Success),
+        SentReply::AppendedTo(to) => Reply::Append(AppendTold::PartialSuccess(id(to))),
+        SentReply::Conflict => Reply::Append(AppendTold::Conflict),
+        SentReply::HigherVote(vote) => Reply::Append(AppendTold::HigherVote(vote_in(vote))),
+        SentReply::Vote { vote, granted, last } => {
+            Reply::Vote(VoteTold::new(vote_in(vote), id(last), granted))
+        }
+        SentReply::Transferred => Reply::Transfer(Ok(())),
+        SentReply::VoteChanged { expected, actual } => {
+            let (expected, actual) = (vote_in(expected), vote_in(actual));
+            Reply::Transfer(Err(TransferRefusal::VoteChanged { expected, actual }))
+        }
+        SentReply::LogNotFlushed { expected, actual } => {
+            let (expected, actual) = (id(expected), id(actual));
+            Reply::Transfer(Err(TransferRefusal::LogNotFlushed { expected, actual }))
+        }
+        SentReply::Installed(vote) => Reply::Snapshot(vote_in(vote)),
+        SentReply::GoOn => Reply::GoOn,
+        SentReply::ReadIndex(index) => Reply::ReadIndex(index),
+        SentReply::Digests { version, known } => Reply::Digests(KnownDigests { version, known }),
+        SentReply::Unable(why) => Reply::Unable(why),
+        SentReply::Reach { ended_at_ms, token, revision } => {
+            Reply::Reach(Reach { ended: (ended_at_ms, token), revision })
+        }
+        SentReply::Status(bytes) => Reply::Status(Box::new(status_in(&bytes)?)),
+    })
+}

@@ -1,0 +1,4 @@
+//! Sample values and the golden tests.
+
+mod golden;
+pub(crate) mod samples;
