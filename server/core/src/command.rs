@@ -7,6 +7,7 @@
 use crate::ids::{ClusterId, LeaseId, Revision, TicketId, Token};
 use crate::limits::{DomainLimits, Limits};
 use crate::name::{Owner, RequestId, ResourceName};
+use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ pub struct Header {
 }
 
 /// One or many holders.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Mode {
     /// One holder, whose token fences.
     Exclusive,
@@ -32,7 +33,7 @@ pub enum Mode {
 pub type Metadata = Arc<[(Arc<str>, Arc<str>)]>;
 
 /// What one policy said about a request.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PolicyVerdict {
     /// The policy's name.
     pub name: Arc<str>,
@@ -60,7 +61,7 @@ pub enum Basis {
 }
 
 /// What a client says it already holds, so that waits for each other can be seen.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holding {
     /// The resource held.
     pub resource: ResourceName,
@@ -69,7 +70,7 @@ pub struct Holding {
 }
 
 /// Asks for a lock.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acquire {
     /// What to lock.
     pub resource: ResourceName,
@@ -98,11 +99,12 @@ pub struct Acquire {
     /// What the policies said.
     pub policies: Option<Arc<[PolicyVerdict]>>,
     /// The address that the request came from.
+    #[serde(skip)]
     pub address: Option<IpAddr>,
 }
 
 /// Opens a lease that can hold many grants.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenLease {
     /// The new lease's id.
     pub lease: LeaseId,
@@ -113,11 +115,12 @@ pub struct OpenLease {
     /// What the client attached.
     pub metadata: Option<Metadata>,
     /// The address that the request came from.
+    #[serde(skip)]
     pub address: Option<IpAddr>,
 }
 
 /// Names a grant and, as far as the caller said, who asks.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GrantRef {
     /// The resource held.
     pub resource: ResourceName,
@@ -128,7 +131,7 @@ pub struct GrantRef {
 }
 
 /// Who asks for a change of a grant or lease.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Caller {
     /// Who the service knows the caller to be.
     pub principal: crate::name::Principal,
@@ -154,7 +157,7 @@ pub enum ForceWhen {
 }
 
 /// What an operator does, and what the audit keeps of it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Administer {
     /// Who does it.
     pub by: crate::name::Principal,
@@ -167,7 +170,7 @@ pub struct Administer {
 }
 
 /// What an operator may do.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
     /// Ends a grant against its holder's will.
     ForceRelease {
@@ -203,7 +206,7 @@ pub enum Action {
 }
 
 /// A change of the nodes of a cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterChange {
     /// A node becomes a learner.
     Add {
@@ -228,7 +231,7 @@ pub enum ClusterChange {
 }
 
 /// How far a change has come that this state does not decide.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
     /// It is about to be made.
     Begun,
@@ -239,7 +242,7 @@ pub enum Stage {
 }
 
 /// What a change is conditional on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expected {
     /// Nothing.
     Any,
@@ -250,7 +253,7 @@ pub enum Expected {
 }
 
 /// Why a ticket leaves the line.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum LeftHow {
     /// Its wait is over.
     TimedOut,
@@ -265,7 +268,7 @@ pub enum LeftHow {
 }
 
 /// How a grant or lease ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum EndedHow {
     /// Its holder gave it back.
     Released,
@@ -284,7 +287,7 @@ pub enum EndedHow {
 }
 
 /// What may be asked. New variants are appended; stored entries number them.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Asks for a lock.
     Acquire(Box<Acquire>),
@@ -370,6 +373,8 @@ pub enum Command {
         /// History records that ended before this instant are dropped.
         history_before_ms: u64,
     },
+    /// Replaces the limits.
+    SetLimits(Box<Limits>),
     /// Founds the cluster, once.
     Found {
         /// Its name.
@@ -377,8 +382,6 @@ pub enum Command {
         /// The limits that it starts with.
         limits: Box<Limits>,
     },
-    /// Replaces the limits.
-    SetLimits(Box<Limits>),
     /// The owner has seen the list of grants that ended without its doing.
     ConfirmEnded {
         /// Which lease.
@@ -398,12 +401,14 @@ pub enum Command {
         term: u64,
     },
     /// Makes every later token higher than `floor`, for storage that has seen another service.
+    #[serde(skip)]
     RaiseTokenFloor {
         /// A floor at or below the newest token changes nothing.
         floor: u64,
     },
     /// When leases were last renewed, by the leader's wall clock. Renewals are not in the log, so
     /// this is how the history learns of them. It counts for the rest of its entry.
+    #[serde(skip)]
     NoteRenewals(Vec<(LeaseId, u64)>),
 }
 

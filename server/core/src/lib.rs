@@ -57,6 +57,7 @@ mod snapshot;
 mod sound;
 pub mod standing;
 mod state;
+pub mod stored;
 mod trim;
 pub mod view;
 

@@ -1,11 +1,12 @@
 //! Every number that the rules compare with. Replicated: a node's own settings only seed it.
 
 use crate::ids::Revision;
+use serde::{Deserialize, Serialize};
 
 /// Bounds and windows of the whole service.
 ///
 /// Durations in milliseconds, counts in items, sizes in bytes.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
     /// The shortest TTL of a new lease.
     pub ttl_min_ms: u64,
@@ -76,7 +77,7 @@ impl Default for Limits {
 pub const DOMAINS_MAX: usize = 4_096;
 
 /// What one domain has set for itself, and by which change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DomainSettings {
     /// Its limits.
     pub limits: DomainLimits,
@@ -85,7 +86,7 @@ pub struct DomainSettings {
 }
 
 /// What one domain may set for itself.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct DomainLimits {
     /// Tickets in line for one of its resources.
     pub queue_max: Option<u32>,

@@ -4,6 +4,7 @@
 //! rim looks again. The text is shared (`Arc`), because one name stands in a lock, its grant,
 //! its events and its history at the same time.
 
+use serde::{Deserialize, Serialize};
 use std::borrow::Borrow;
 use std::fmt;
 use std::sync::Arc;
@@ -57,8 +58,14 @@ fn checked(text: &str, max_bytes: usize) -> Result<Arc<str>, NameError> {
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident, $max:literal) => {
         $(#[$doc])*
-        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
         pub struct $name(Arc<str>);
+
+        impl<'de> Deserialize<'de> for $name {
+            fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+                Self::parse(<&str>::deserialize(from)?).map_err(serde::de::Error::custom)
+            }
+        }
 
         impl $name {
             /// The longest name of this kind, in bytes of UTF-8.
@@ -132,7 +139,7 @@ impl ResourceName {
 }
 
 /// Whom a lease belongs to: the same label under two principals is two owners.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Owner {
     /// Who the service knows the client to be.
     pub principal: Principal,

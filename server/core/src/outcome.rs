@@ -6,11 +6,13 @@
 use crate::command::{Administer, EndedHow, LeftHow, Metadata, Mode, PolicyVerdict};
 use crate::ids::{LeaseId, Revision, TicketId, Token};
 use crate::name::{Owner, RequestId, ResourceName};
+use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
 
 /// A live grant. Shared, because the state, the answer and the event all name it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Grant {
     /// Its number.
     pub token: Token,
@@ -45,6 +47,7 @@ pub struct Grant {
     /// An operator asked for its end: it is not renewed any more.
     pub draining: bool,
     /// The address that the request came from.
+    #[serde(skip)]
     pub address: Option<IpAddr>,
 }
 
@@ -64,7 +67,7 @@ pub struct GrantRecord {
 }
 
 /// What an operator did, for the audit.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditRecord {
     /// Who, from where, why and what.
     pub order: Administer,
@@ -73,7 +76,7 @@ pub struct AuditRecord {
 }
 
 /// What became of something that an operator did.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum AuditResult {
     /// It is done.
     Done,

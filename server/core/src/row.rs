@@ -9,11 +9,12 @@ use crate::ids::{ClusterId, LeaseId, TicketId, Token};
 use crate::limits::{DomainSettings, Limits};
 use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::Grant;
+use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
 
 /// One piece of the state.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Row {
     /// The counters. Always first.
     Head(Head),
@@ -52,7 +53,7 @@ impl Row {
 }
 
 /// The counters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
     /// Which cluster this is; nothing before it is founded.
     pub cluster: Option<ClusterId>,
@@ -89,7 +90,7 @@ impl Default for Head {
 }
 
 /// A lease, without what is on it: grants and tickets name their lease.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseRow {
     /// Its id.
     pub id: LeaseId,
@@ -110,11 +111,12 @@ pub struct LeaseRow {
     /// Grants that ended without the client's doing, until it confirms that it knows.
     pub lost: Vec<LostGrant>,
     /// The address that opened it. A lease for one grant has none: the grant has it.
+    #[serde(skip)]
     pub address: Option<IpAddr>,
 }
 
 /// A grant that ended without its client's doing while its lease lives on.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostGrant {
     /// What was held.
     pub resource: ResourceName,
@@ -127,7 +129,7 @@ pub struct LostGrant {
 }
 
 /// A place in a line.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ticket {
     /// Its number, which is its order of arrival.
     pub id: TicketId,
@@ -164,11 +166,12 @@ pub struct Ticket {
     /// What the policies said.
     pub policies: Option<Arc<[PolicyVerdict]>>,
     /// The address that the request came from.
+    #[serde(skip)]
     pub address: Option<IpAddr>,
 }
 
 /// The request behind a live ticket or grant.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LiveRequest {
     /// Who asked.
     pub owner: Arc<Owner>,
@@ -181,7 +184,7 @@ pub struct LiveRequest {
 }
 
 /// What a live request has become.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Got {
     /// It stands in line.
     Ticket(TicketId),
@@ -190,7 +193,7 @@ pub enum Got {
 }
 
 /// A request or lease that ended and is still remembered.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndedRow {
     /// Its number: the order in which things are forgotten.
     pub seq: u64,
@@ -203,7 +206,7 @@ pub struct EndedRow {
 }
 
 /// What ended.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EndedWhat {
     /// A request.
     Request {

@@ -1,0 +1,72 @@
+//! The stored form of the core's types, where it differs from the derived one.
+//!
+//! The node stores every type that implements `Serialize` with postcard, which writes positions
+//! and no names. **The order and types of fields and variants are the stored format.** Renaming is
+//! free. A new variant goes last. A new field gets `#[serde(skip)]`, and the node's `codec` module
+//! stores it separately, as it does `address`. Always encode through that module; its golden files
+//! pin the bytes.
+
+use crate::command::{Basis, ForceWhen};
+use crate::outcome::Grant;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// For `#[serde(with)]`: 128 random bits as 16 big-endian bytes. A varint would be longer.
+pub mod be_bytes {
+    use super::{Deserialize, Deserializer, Serialize, Serializer};
+
+    /// Writes the 16 bytes.
+    pub fn serialize<S: Serializer>(value: &u128, to: S) -> Result<S::Ok, S::Error> {
+        value.to_be_bytes().serialize(to)
+    }
+
+    /// Reads the 16 bytes.
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u128, D::Error> {
+        Deserialize::deserialize(from).map(u128::from_be_bytes)
+    }
+}
+
+impl Serialize for Basis {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        match *self {
+            Self::Single { lease, ttl_ms } => (lease, Some(ttl_ms)).serialize(to),
+            Self::Explicit { lease } => (lease, None::<u64>).serialize(to),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Basis {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        Ok(match Deserialize::deserialize(from)? {
+            (lease, Some(ttl_ms)) => Self::Single { lease, ttl_ms },
+            (lease, None) => Self::Explicit { lease },
+        })
+    }
+}
+
+impl Serialize for ForceWhen {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_bool(*self == Self::Now)
+    }
+}
+
+impl<'de> Deserialize<'de> for ForceWhen {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        Ok(if bool::deserialize(from)? { Self::Now } else { Self::Drain })
+    }
+}
+
+/// Stores `granted_at_ms` relative to `asked_at_ms`, which shortens the most numerous rows. The
+/// inner calls go to the inherent functions that `#[serde(remote = "Self")]` derives.
+impl Serialize for Grant {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let granted_at_ms = self.granted_at_ms.wrapping_sub(self.asked_at_ms);
+        Self::serialize(&Self { granted_at_ms, ..self.clone() }, to)
+    }
+}
+
+impl<'de> Deserialize<'de> for Grant {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let grant = Self::deserialize(from)?;
+        Ok(Self { granted_at_ms: grant.asked_at_ms.wrapping_add(grant.granted_at_ms), ..grant })
+    }
+}
