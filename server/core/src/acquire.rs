@@ -16,58 +16,61 @@ impl Step<'_> {
     ///
     /// Refusals are tested in this order: a repeat of an ended or different request; the hold
     /// after a restore; the lease; the service's capacity; the holders; the bounds of the line; a wait that would never end.
-    pub(crate) fn acquire(&mut self, asked: &Acquire) -> Outcome {
-        let fingerprint = fingerprint(asked);
-        let owner = self.interned(&asked.owner);
-        if let Some(id) = &asked.request_id {
+    pub(crate) fn acquire(&mut self, request: &Acquire) -> Outcome {
+        let fingerprint = fingerprint(request);
+        let owner = self.state.intern(&request.owner);
+        if let Some(id) = &request.request_id {
             let key = RequestKey { owner: owner.clone(), id: id.clone() };
-            if let Some(outcome) = self.repeat(&key, fingerprint, asked.wait) {
+            if let Some(outcome) = self.repeat(&key, fingerprint, request.wait) {
                 return outcome;
             }
         }
         if self.state.head.hold_ms > 0 {
             return Outcome::Refused(Refusal::OnHold { hold_ms: self.state.head.hold_ms });
         }
-        let checked = self.check_basis(asked).and_then(|()| self.check_capacity(asked));
+        let checked = self.check_basis(request).and_then(|()| self.check_capacity(request));
         if let Err(refusal) = checked {
             return Outcome::Refused(refusal);
         }
-        if self.free_for(asked) {
-            return self.grant_at_once(asked, owner, fingerprint);
+        if self.free_for(request) {
+            return self.grant_at_once(request, owner, fingerprint);
         }
-        if !asked.wait {
-            return Outcome::Refused(Refusal::Held(self.blockers(&asked.resource)));
+        if !request.wait {
+            return Outcome::Refused(Refusal::Held(self.blockers(&request.resource)));
         }
-        if let Err(refusal) = self.check_line(asked, &owner) {
+        if let Err(refusal) = self.check_queue(request, &owner) {
             return Outcome::Refused(refusal);
         }
-        self.enqueue(asked, owner, fingerprint)
+        self.enqueue(request, owner, fingerprint)
     }
 
-    fn check_basis(&self, asked: &Acquire) -> Result<(), Refusal> {
+    fn check_basis(&self, request: &Acquire) -> Result<(), Refusal> {
         let limits = &self.state.limits;
-        let ttl_ms = match asked.basis {
+        let ttl_ms = match request.basis {
             Basis::Single { lease, ttl_ms } => {
-                if !(limits.ttl_min_ms..=limits.ttl_max_ms).contains(&ttl_ms) {
-                    return Err(self.ttl_out_of_range());
-                }
+                self.check_ttl(ttl_ms)?;
                 if self.state.knows_lease(lease) {
                     return Err(Refusal::Void);
                 }
-                self.room(Bound::Leases, self.state.leases.len() as u64, limits.leases_max, asked)?;
+                self.check_room(
+                    Bound::Leases,
+                    self.state.leases.len() as u64,
+                    limits.leases_max,
+                    request,
+                )?;
                 ttl_ms
             }
-            Basis::Explicit { lease } => self.check_explicit(lease, asked)?,
+            Basis::Explicit { lease } => self.check_explicit(lease, request)?,
         };
-        match asked.ttl_cap_ms {
+        match request.ttl_cap_ms {
             Some(cap_ms) if ttl_ms > cap_ms => Err(Refusal::TtlAboveCap { cap_ms }),
             _ => Ok(()),
         }
     }
 
-    fn check_explicit(&self, id: LeaseId, asked: &Acquire) -> Result<u64, Refusal> {
-        let lease = self.living_lease(id)?;
-        if *lease.owner != asked.owner {
+    fn check_explicit(&self, id: LeaseId, request: &Acquire) -> Result<u64, Refusal> {
+        let lease = self.state.live_lease(id)?;
+        if *lease.owner != request.owner {
             return Err(Refusal::NotOwner);
         }
         let Content::Many { grants, tickets } = lease.content else {
@@ -77,146 +80,157 @@ impl Step<'_> {
         // A grant that was lost keeps its place until the client has confirmed it: so that list
         // is bounded too, and nothing ever drops out of it unseen.
         let lost = lease.extra.as_ref().map_or(0, |extra| extra.lost.len() as u64);
-        self.room(Bound::LeaseItems, u64::from(grants) + u64::from(tickets) + lost, max, asked)?;
+        self.check_room(
+            Bound::LeaseItems,
+            u64::from(grants) + u64::from(tickets) + lost,
+            max,
+            request,
+        )?;
         Ok(lease.ttl_ms)
     }
 
-    fn check_capacity(&self, asked: &Acquire) -> Result<(), Refusal> {
+    fn check_capacity(&self, request: &Acquire) -> Result<(), Refusal> {
         let state = &*self.state;
-        // A ticket is a grant to come, so it takes its place among the grants from the start.
-        let grants = (state.grants.len() + state.tickets.len()) as u64;
-        self.room(Bound::Grants, grants, state.limits.grants_max, asked)?;
-        if !state.has_room_for(asked.metadata.as_ref()) {
-            self.room(Bound::Metadata, u64::MAX, state.limits.metadata_bytes_max, asked)?;
+        self.check_room(Bound::Grants, state.grants_used(), state.limits.grants_max, request)?;
+        if !state.has_room_for(request.metadata.as_ref()) {
+            self.check_room(Bound::Metadata, u64::MAX, state.limits.metadata_bytes_max, request)?;
         }
         // Every ticket may still take a token, whatever comes before it.
         let promised = state.head.last_token + state.tickets.len() as u64;
-        self.room(Bound::Tokens, promised, Token::LIMIT - 1, asked)
+        self.check_room(Bound::Tokens, promised, Token::LIMIT - 1, request)
     }
 
-    fn check_line(&self, asked: &Acquire, owner: &Arc<Owner>) -> Result<(), Refusal> {
+    fn check_queue(&self, request: &Acquire, owner: &Arc<Owner>) -> Result<(), Refusal> {
         let state = &*self.state;
-        let in_line = state.locks.get(&asked.resource).map_or(0, Lock::line_len) as u64;
-        self.room(Bound::Queue, in_line, u64::from(self.queue_max(&asked.resource)), asked)?;
+        let queued = state.queue_len(&request.resource) as u64;
+        self.check_room(
+            Bound::Queue,
+            queued,
+            u64::from(self.state.queue_max(&request.resource)),
+            request,
+        )?;
         let of_client = state.clients.get(owner).map_or(0, |client| client.tickets);
         let client_max = u64::from(state.limits.client_tickets_max);
-        self.room(Bound::ClientTickets, u64::from(of_client), client_max, asked)?;
-        self.room(Bound::Tickets, state.tickets.len() as u64, state.limits.tickets_max, asked)?;
-        match self.cycle_of(asked) {
+        self.check_room(Bound::ClientTickets, u64::from(of_client), client_max, request)?;
+        self.check_room(
+            Bound::Tickets,
+            state.tickets.len() as u64,
+            state.limits.tickets_max,
+            request,
+        )?;
+        match self.cycle_of(request) {
             Some(cycle) => Err(Refusal::WouldDeadlock { cycle }),
             None => Ok(()),
         }
     }
 
-    fn room(&self, bound: Bound, used: u64, max: u64, asked: &Acquire) -> Result<(), Refusal> {
+    fn check_room(
+        &self,
+        bound: Bound,
+        used: u64,
+        max: u64,
+        request: &Acquire,
+    ) -> Result<(), Refusal> {
         if used < max {
             return Ok(());
         }
-        let queue_length = self.state.locks.get(&asked.resource).map_or(0, Lock::line_len);
+        let queue_length = self.state.queue_len(&request.resource);
         Err(Refusal::Full { bound, max, queue_length })
     }
 
     /// Nobody who holds or came first is in the way.
-    fn free_for(&self, asked: &Acquire) -> bool {
-        let Some(lock) = self.state.locks.get(&asked.resource) else { return true };
-        let first = lock.line.as_ref().and_then(|line| line.attached.first_key_value());
+    fn free_for(&self, request: &Acquire) -> bool {
+        let Some(lock) = self.state.locks.get(&request.resource) else { return true };
+        let first = lock.queue.as_ref().and_then(|queue| queue.attached.first_key_value());
         let nobody_first =
-            first.is_none_or(|((Reverse(priority), _), _)| *priority < asked.priority);
-        nobody_first && lock.admits(asked.mode)
+            first.is_none_or(|((Reverse(priority), _), _)| *priority < request.priority);
+        nobody_first && lock.admits(request.mode)
     }
 
     pub(crate) fn blockers(&self, resource: &crate::name::ResourceName) -> Blockers {
-        let Some(lock) = self.state.locks.get(resource) else {
-            return Blockers { holders: Vec::new(), holders_total: 0, queue_length: 0 };
-        };
-        let grants = lock.holders.iter().filter_map(|token| self.state.grants.get(&token).cloned());
-        Blockers {
-            holders: grants.take(Blockers::SHOWN).collect(),
-            holders_total: lock.holders.len(),
-            queue_length: lock.line_len(),
-        }
+        self.state.blockers(self.state.locks.get(resource).unwrap_or(&Lock::default()))
     }
 
-    fn grant_at_once(&mut self, asked: &Acquire, owner: Arc<Owner>, fingerprint: u64) -> Outcome {
+    fn grant_at_once(&mut self, request: &Acquire, owner: Arc<Owner>, fingerprint: u64) -> Outcome {
         let token = self.next_token();
-        self.count_metadata(asked.metadata.as_ref());
-        let (lease, ttl_ms, single) = self.put_on_lease(asked, &owner, Item::Grant(token));
+        self.count_metadata(request.metadata.as_ref());
+        let (lease, ttl_ms, single) = self.put_on_lease(request, &owner, Item::Grant(token));
         let grant = Arc::new(Grant {
             token,
-            resource: asked.resource.clone(),
+            resource: request.resource.clone(),
             owner,
             lease,
             single,
-            mode: asked.mode,
+            mode: request.mode,
             ticket: None,
             attachment: 1,
-            request_id: asked.request_id.clone(),
+            request_id: request.request_id.clone(),
             asked_at_ms: self.now_ms(),
             granted_at_ms: self.now_ms(),
-            claim_ms: asked.claim_ms,
-            ttl_cap_ms: asked.ttl_cap_ms,
-            policies: asked.policies.clone(),
-            metadata: asked.metadata.clone(),
-            address: asked.address,
+            claim_ms: request.claim_ms,
+            ttl_cap_ms: request.ttl_cap_ms,
+            policies: request.policies.clone(),
+            metadata: request.metadata.clone(),
+            address: request.address,
             draining: false,
         });
         self.remember_live(&grant.owner, grant.request_id.as_ref(), fingerprint, Got::Grant(token));
-        self.overtake(&asked.resource, asked.priority, TicketId(u64::MAX));
+        self.overtake(&request.resource, request.priority, TicketId(u64::MAX));
         self.place_grant(grant.clone(), ttl_ms);
-        if self.state.locks.get(&asked.resource).is_some_and(|lock| lock.line.is_some()) {
+        if self.state.locks.get(&request.resource).is_some_and(|lock| lock.queue.is_some()) {
             // Among those overtaken another may be first now, and fit beside the holders; or the
             // first one's lease is being ended, and it has nothing to wait for any more.
-            self.pump(&asked.resource);
+            self.grant_waiters(&request.resource);
         }
         Outcome::Granted { grant, ttl_ms, repeat: false }
     }
 
-    fn enqueue(&mut self, asked: &Acquire, owner: Arc<Owner>, fingerprint: u64) -> Outcome {
+    fn enqueue(&mut self, request: &Acquire, owner: Arc<Owner>, fingerprint: u64) -> Outcome {
         let id = self.next_ticket();
-        self.count_metadata(asked.metadata.as_ref());
-        let (lease, _, _) = self.put_on_lease(asked, &owner, Item::Ticket(id));
-        let behalf = self.behalf_of(asked);
+        self.count_metadata(request.metadata.as_ref());
+        let (lease, _, _) = self.put_on_lease(request, &owner, Item::Ticket(id));
+        let behalf = self.behalf_of(request);
         let ticket = Arc::new(Ticket {
             id,
-            resource: asked.resource.clone(),
+            resource: request.resource.clone(),
             owner: owner.clone(),
             lease,
-            mode: asked.mode,
-            priority: asked.priority,
+            mode: request.mode,
+            priority: request.priority,
             overtaken: 0,
             attached: true,
             attachment: 1,
-            request_id: asked.request_id.clone(),
+            request_id: request.request_id.clone(),
             asked_at_ms: self.now_ms(),
-            claim_ms: asked.claim_ms,
-            keep_place: asked.keep_place,
+            claim_ms: request.claim_ms,
+            keep_place: request.keep_place,
             behalf,
-            metadata: asked.metadata.clone(),
-            address: asked.address,
-            ttl_cap_ms: asked.ttl_cap_ms,
-            policies: asked.policies.clone(),
+            metadata: request.metadata.clone(),
+            address: request.address,
+            ttl_cap_ms: request.ttl_cap_ms,
+            policies: request.policies.clone(),
         });
-        self.remember_live(&owner, asked.request_id.as_ref(), fingerprint, Got::Ticket(id));
+        self.remember_live(&owner, request.request_id.as_ref(), fingerprint, Got::Ticket(id));
         self.emit(EventKind::Queued {
             ticket: id,
-            resource: asked.resource.clone(),
+            resource: request.resource.clone(),
             owner: owner.clone(),
-            mode: asked.mode,
-            priority: asked.priority,
+            mode: request.mode,
+            priority: request.priority,
         });
-        self.stand_in_line(ticket);
-        let queue_length = self.state.locks.get(&asked.resource).map_or(0, Lock::line_len);
+        self.join_queue(ticket);
+        let queue_length = self.state.queue_len(&request.resource);
         Outcome::Queued { ticket: id, attachment: 1, lease, queue_length }
     }
 
     /// Opens the lease if it is for this alone; answers its id, TTL and whether it is.
     fn put_on_lease(
         &mut self,
-        asked: &Acquire,
+        request: &Acquire,
         owner: &Arc<Owner>,
         item: Item,
     ) -> (LeaseId, u64, bool) {
-        match asked.basis {
+        match request.basis {
             Basis::Single { lease, ttl_ms } => {
                 let opened_at_ms = self.now_ms();
                 let new = Lease {
@@ -228,7 +242,7 @@ impl Step<'_> {
                     extra: None,
                 };
                 self.state.leases.insert(lease, new);
-                self.lease_came(owner, Some(item));
+                self.count_lease(owner, Some(item));
                 self.state.index.put(owner, item, true);
                 (lease, ttl_ms, true)
             }
@@ -274,32 +288,17 @@ impl Step<'_> {
             address: ticket.address,
             draining: false,
         });
-        self.request_got(&ticket.owner, ticket.request_id.as_ref(), Got::Grant(token));
+        self.update_request(&ticket.owner, ticket.request_id.as_ref(), Got::Grant(token));
         self.place_grant(grant, ttl_ms);
     }
 
     fn place_grant(&mut self, grant: Arc<Grant>, ttl_ms: u64) {
-        self.change_lock(&grant.resource, |lock| {
+        self.state.change_lock(&grant.resource, |lock| {
             lock.shared = grant.mode == crate::command::Mode::Shared;
             lock.holders.add(grant.token);
         });
         self.state.grants.insert(grant.token, grant.clone());
         self.emit(EventKind::Granted { grant, ttl_ms });
-    }
-
-    /// Changes the lock of a resource, made if it is free.
-    pub(crate) fn change_lock<R>(
-        &mut self,
-        resource: &crate::name::ResourceName,
-        change: impl FnOnce(&mut Lock) -> R,
-    ) -> R {
-        if let Some(lock) = self.state.locks.get_mut(resource) {
-            return change(lock);
-        }
-        let mut lock = Lock::default();
-        let result = change(&mut lock);
-        self.state.locks.insert(resource.clone(), lock);
-        result
     }
 
     fn count_metadata(&mut self, metadata: Option<&crate::command::Metadata>) {

@@ -33,7 +33,7 @@ impl Step<'_> {
     }
 
     fn revoke_lease(&mut self, lease: LeaseId) -> Outcome {
-        match self.living_lease(lease) {
+        match self.state.live_lease(lease) {
             Ok(_) => self.end_all(&[lease], EndedHow::Revoked),
             Err(refusal) => Outcome::Refused(refusal),
         }

@@ -424,8 +424,8 @@ impl Command {
     /// while it is upgraded.
     pub fn fit_to_level(&mut self, level: u16) {
         match self {
-            Self::Acquire(asked) if level < Self::SECOND => asked.address = None,
-            Self::OpenLease(asked) if level < Self::SECOND => asked.address = None,
+            Self::Acquire(request) if level < Self::SECOND => request.address = None,
+            Self::OpenLease(request) if level < Self::SECOND => request.address = None,
             _ => {}
         }
     }
@@ -440,8 +440,8 @@ impl Command {
         match self {
             Self::RaiseLevel { to } => *to,
             Self::RaiseTokenFloor { .. } | Self::NoteRenewals(_) => Self::SECOND,
-            Self::Acquire(asked) if asked.address.is_some() => Self::SECOND,
-            Self::OpenLease(asked) if asked.address.is_some() => Self::SECOND,
+            Self::Acquire(request) if request.address.is_some() => Self::SECOND,
+            Self::OpenLease(request) if request.address.is_some() => Self::SECOND,
             Self::Administer(order)
                 if matches!(order.action, Action::ChangeCluster { stage: Stage::Done, .. }) =>
             {

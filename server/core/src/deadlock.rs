@@ -11,9 +11,9 @@ use crate::ids::{LeaseId, TicketId};
 use crate::machine::Step;
 use crate::name::{Owner, ResourceName};
 use crate::outcome::CycleStep;
-use crate::queue::place_of;
+use crate::queue::queue_key;
 use crate::row::Ticket;
-use crate::state::{Content, Item, Lease, Place, State};
+use crate::state::{Content, Item, Lease, QueueKey, State};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -21,16 +21,21 @@ use std::sync::Arc;
 
 impl Step<'_> {
     /// The cycle that this wait would close.
-    pub(crate) fn cycle_of(&self, asked: &Acquire) -> Option<Vec<CycleStep>> {
+    pub(crate) fn cycle_of(&self, request: &Acquire) -> Option<Vec<CycleStep>> {
         let mut own: BTreeSet<LeaseId> =
-            self.behalf_of(asked).iter().flat_map(|ids| ids.iter().copied()).collect();
-        if let Basis::Explicit { lease } = asked.basis {
+            self.behalf_of(request).iter().flat_map(|ids| ids.iter().copied()).collect();
+        if let Basis::Explicit { lease } = request.basis {
             own.insert(lease);
         }
-        let owner = self.interned(&asked.owner);
-        let place = (Reverse(asked.priority), TicketId(u64::MAX));
-        let wait =
-            Wait { owner: &owner, resource: &asked.resource, mode: asked.mode, place, from: None };
+        let owner = self.state.intern(&request.owner);
+        let key = (Reverse(request.priority), TicketId(u64::MAX));
+        let wait = Wait {
+            owner: &owner,
+            resource: &request.resource,
+            mode: request.mode,
+            key,
+            from: None,
+        };
         self.state.find_cycle_of(&own, wait)
     }
 
@@ -43,10 +48,10 @@ impl Step<'_> {
     }
 
     /// The leases of what the caller says to hold; what is not its own live grant is not counted.
-    pub(crate) fn behalf_of(&self, asked: &Acquire) -> Option<Arc<[LeaseId]>> {
-        let held = asked.holding.iter().filter_map(|holding| {
+    pub(crate) fn behalf_of(&self, request: &Acquire) -> Option<Arc<[LeaseId]>> {
+        let held = request.holding.iter().filter_map(|holding| {
             let grant = self.state.grants.get(&holding.token)?;
-            (grant.resource == holding.resource && *grant.owner == asked.owner)
+            (grant.resource == holding.resource && *grant.owner == request.owner)
                 .then_some(grant.lease)
         });
         let leases: BTreeSet<LeaseId> = held.collect();
@@ -60,7 +65,7 @@ struct Wait<'a> {
     owner: &'a Arc<Owner>,
     resource: &'a ResourceName,
     mode: Mode,
-    place: Place,
+    key: QueueKey,
     from: Option<usize>,
 }
 
@@ -76,14 +81,14 @@ impl<'a> Wait<'a> {
             owner: &ticket.owner,
             resource: &ticket.resource,
             mode: ticket.mode,
-            place: place_of(ticket),
+            key: queue_key(ticket),
             from,
         }
     }
 
     /// Whether this wait stands behind `other` in one line and must let it go first.
     fn is_behind(&self, other: &Wait<'_>) -> bool {
-        self.resource == other.resource && self.place > other.place && clash(self.mode, other.mode)
+        self.resource == other.resource && self.key > other.key && clash(self.mode, other.mode)
     }
 }
 
@@ -111,8 +116,8 @@ impl State {
         resource: &ResourceName,
         ticket: Option<&Ticket>,
     ) -> Option<Vec<CycleStep>> {
-        let place = (Reverse(0), TicketId(u64::MAX));
-        let new = Wait { owner, resource, mode: Mode::Exclusive, place, from: None };
+        let key = (Reverse(0), TicketId(u64::MAX));
+        let new = Wait { owner, resource, mode: Mode::Exclusive, key, from: None };
         let wait = ticket.map_or(new, |ticket| Wait::of(ticket, None));
         // Who only stands in line elsewhere may be another thread.
         let holds = |lease: &Lease| match lease.content {
@@ -164,9 +169,9 @@ impl State {
 
     /// Only a priority lets a new wait stand before others, and make them wait for it.
     fn goes_before_others(&self, new: &Wait<'_>) -> bool {
-        let line = self.locks.get(new.resource).and_then(|lock| lock.line.as_ref());
-        line.is_some_and(|line| {
-            line.attached.range((Bound::Excluded(new.place), Bound::Unbounded)).next().is_some()
+        let queue = self.locks.get(new.resource).and_then(|lock| lock.queue.as_ref());
+        queue.is_some_and(|queue| {
+            queue.attached.range((Bound::Excluded(new.key), Bound::Unbounded)).next().is_some()
         })
     }
 
@@ -176,8 +181,8 @@ impl State {
         let lock = self.locks.get(wait.resource);
         let held = lock.filter(|lock| !lock.admits(wait.mode));
         let holders = held.into_iter().flat_map(|lock| lock.holders.iter());
-        let line = lock.and_then(|lock| lock.line.as_ref());
-        let earlier = line.into_iter().flat_map(move |line| line.attached.range(..wait.place));
+        let queue = lock.and_then(|lock| lock.queue.as_ref());
+        let earlier = queue.into_iter().flat_map(move |queue| queue.attached.range(..wait.key));
         let tickets = earlier.map(move |((_, id), other)| {
             let ticket = self.tickets.get(id).filter(|_| clash(wait.mode, *other));
             ticket.map(|ticket| ticket.lease)

@@ -3,13 +3,12 @@
 //! Every field is fed in with a length or a tag before it, so that no two different rows feed
 //! the same bytes. Two FNV-1a lanes with different bases make 128 bits.
 
-use crate::command::{Metadata, Mode, PolicyVerdict};
+use crate::command::{EndedHow, Metadata, Mode, PolicyVerdict};
 use crate::ids::{ClusterId, LeaseId};
 use crate::limits::Limits;
 use crate::name::Owner;
 use crate::outcome::Grant;
 use crate::row::{EndedRow, EndedWhat, Got, LeaseRow, LiveRequest, Row, Ticket};
-use crate::snapshot::{how_number, token_number};
 use std::net::IpAddr;
 
 const PRIME: u64 = 0x0000_0100_0000_01b3;
@@ -210,11 +209,24 @@ impl Digest {
                     .owner(owner)
                     .text(id.as_str())
                     .word(*fingerprint)
-                    .word(token_number(*token));
+                    .word(token.map_or(0, |token| token.0));
             }
             EndedWhat::Lease { id } => {
                 self.word(2).lease_id(*id);
             }
         }
+    }
+}
+
+/// Numbers for the digest; never renumbered.
+fn how_number(how: EndedHow) -> u64 {
+    match how {
+        EndedHow::Released => 1,
+        EndedHow::Expired => 2,
+        EndedHow::Forced => 3,
+        EndedHow::Revoked => 4,
+        EndedHow::PassedOn => 5,
+        EndedHow::Restored => 6,
+        EndedHow::Cancelled => 7,
     }
 }

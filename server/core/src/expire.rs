@@ -13,7 +13,7 @@ impl Step<'_> {
     pub(crate) fn expire(&mut self, leases: &[LeaseId]) -> Outcome {
         // What is ending already goes on ending as it began.
         let living: Vec<LeaseId> =
-            leases.iter().copied().filter(|id| self.living_lease(*id).is_ok()).collect();
+            leases.iter().copied().filter(|id| self.state.live_lease(*id).is_ok()).collect();
         self.end_all(&living, EndedHow::Expired)
     }
 
@@ -21,7 +21,7 @@ impl Step<'_> {
         match self.state.grants.get(&token).cloned() {
             Some(grant) if grant.draining => {
                 self.end_grant(&grant, EndedHow::Forced);
-                self.pump(&grant.resource);
+                self.grant_waiters(&grant.resource);
                 Outcome::Done { more: false }
             }
             _ => Outcome::Refused(Refusal::Void),
@@ -34,7 +34,7 @@ impl Step<'_> {
             Some(grant) if grant.attachment != attachment => Outcome::Refused(Refusal::Void),
             Some(grant) => {
                 self.end_grant(&grant, EndedHow::PassedOn);
-                self.pump(&grant.resource);
+                self.grant_waiters(&grant.resource);
                 Outcome::Done { more: false }
             }
             None => Outcome::Refused(Refusal::NotLive),

@@ -23,7 +23,7 @@ impl Step<'_> {
         match when {
             ForceWhen::Now => {
                 self.end_grant(&grant, EndedHow::Forced);
-                self.pump(resource);
+                self.grant_waiters(resource);
             }
             ForceWhen::Drain if grant.draining => {}
             ForceWhen::Drain => {

@@ -9,7 +9,7 @@ use crate::machine::LockTable;
 use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::Grant;
 use crate::row::{EndedRow, EndedWhat, Got, LeaseRow, LiveRequest, Row, Ticket};
-use crate::state::{Client, Content, Item, Lease, LeaseExtra, Request, RequestKey, State};
+use crate::state::{Content, Item, Lease, LeaseExtra, Request, RequestKey, State};
 use std::fmt;
 use std::sync::Arc;
 
@@ -131,8 +131,8 @@ impl Import {
     }
 
     fn put_lease(&mut self, row: LeaseRow) {
-        let owner = self.known(&row.owner);
-        self.count(&owner, |client| client.leases += 1);
+        let owner = self.intern(&row.owner);
+        self.state.change_client(&owner, |client| client.leases += 1);
         self.state.index.owners.insert(ByLabel(owner.clone()), ());
         if !row.single {
             self.state.index.put_lease(&owner, row.id);
@@ -193,14 +193,14 @@ impl Import {
         }
         let owner = self.put_on(ticket.lease, None, &ticket.owner, Item::Ticket(ticket.id))?;
         let ticket = Arc::new(Ticket { owner: owner.clone(), ..(**ticket).clone() });
-        self.count(&owner, |client| client.tickets += 1);
+        self.state.change_client(&owner, |client| client.tickets += 1);
         self.state.metadata_bytes += metadata_bytes(ticket.metadata.as_ref());
         self.unclaimed += usize::from(ticket.request_id.is_some());
         for lease in ticket.behalf.iter().flat_map(|leases| leases.iter()) {
             self.state.on_behalf.insert((*lease, ticket.id), ());
         }
         let mut lock = self.state.locks.remove(&ticket.resource).unwrap_or_default();
-        lock.line.get_or_insert_default().put(&ticket);
+        lock.queue.get_or_insert_default().put(&ticket);
         self.state.index.contended.insert(ticket.resource.clone(), ());
         self.state.locks.insert(ticket.resource.clone(), lock);
         self.state.tickets.insert(ticket.id, ticket);
@@ -230,7 +230,7 @@ impl Import {
         }
         self.state.index.put(&owner, item, single);
         if matches!(item, Item::Grant(_)) {
-            self.count(&owner, |client| client.grants += 1);
+            self.state.change_client(&owner, |client| client.grants += 1);
         }
         Ok(owner)
     }
@@ -251,8 +251,8 @@ impl Import {
         }
         // Rows are sorted by owner and id, so none is counted twice.
         self.unclaimed -= 1;
-        let owner = self.known(&request.owner);
-        self.count(&owner, |client| client.requests += 1);
+        let owner = self.intern(&request.owner);
+        self.state.change_client(&owner, |client| client.requests += 1);
         let live = Request::Live { fingerprint: request.fingerprint, got: request.got };
         self.state.requests.insert(RequestKey { owner, id: request.id }, live);
         Ok(())
@@ -265,9 +265,9 @@ impl Import {
         let seq = row.seq;
         let known = match &mut row.what {
             EndedWhat::Request { owner, id, .. } => {
-                *owner = self.known(owner);
+                *owner = self.intern(owner);
                 let (owner, id) = (owner.clone(), id.clone());
-                self.count(&owner, |client| client.ended.push_back(seq));
+                self.state.change_client(&owner, |client| client.ended.push_back(seq));
                 self.state.requests.insert(RequestKey { owner, id }, Request::Ended(seq)).is_some()
             }
             EndedWhat::Lease { id } => {
@@ -291,17 +291,8 @@ impl Import {
         }
     }
 
-    fn known(&self, owner: &Arc<Owner>) -> Arc<Owner> {
+    fn intern(&self, owner: &Arc<Owner>) -> Arc<Owner> {
         self.state.clients.get_key(owner).unwrap_or(owner).clone()
-    }
-
-    fn count(&mut self, owner: &Arc<Owner>, change: impl FnOnce(&mut Client)) {
-        if !self.state.clients.contains(owner) {
-            self.state.clients.insert(owner.clone(), Client::default());
-        }
-        if let Some(client) = self.state.clients.get_mut(owner) {
-            change(client);
-        }
     }
 }
 

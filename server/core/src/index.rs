@@ -17,7 +17,7 @@ use std::sync::Arc;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Index {
     /// Every ticket and grant, under its client's label.
-    things: CowMap<Labelled<Piece>, ()>,
+    items: CowMap<Labelled<Piece>, ()>,
     /// Leases that can hold many things. Those for one thing are found through it.
     leases: CowMap<Labelled<LeaseId>, ()>,
     /// Owners of at least one lease. Who is only remembered for ended requests is not here: there
@@ -153,12 +153,12 @@ impl PartialOrd for ByLabel {
 impl Index {
     pub(crate) fn put(&mut self, owner: &Arc<Owner>, item: Item, single: bool) {
         let what = Piece::new(item, single);
-        self.things.insert(Labelled { owner: owner.clone(), what }, ());
+        self.items.insert(Labelled { owner: owner.clone(), what }, ());
     }
 
     pub(crate) fn take(&mut self, owner: &Arc<Owner>, item: Item, single: bool) {
         let what = Piece::new(item, single);
-        self.things.remove(&Labelled { owner: owner.clone(), what });
+        self.items.remove(&Labelled { owner: owner.clone(), what });
     }
 
     pub(crate) fn put_lease(&mut self, owner: &Arc<Owner>, lease: LeaseId) {
@@ -170,25 +170,25 @@ impl Index {
     }
 
     /// The tickets and grants of a client after `after`.
-    pub(crate) fn things_of(
+    pub(crate) fn items_of(
         &self,
         client: &ClientId,
         after: Option<Piece>,
     ) -> impl Iterator<Item = Piece> + use<'_> {
-        of_label(&self.things, client, after, Piece(0))
+        of_label(&self.items, client, after, Piece(0))
     }
 
     /// The same downwards from `before`.
-    pub(crate) fn things_of_downwards(
+    pub(crate) fn items_of_downwards(
         &self,
         client: &ClientId,
         before: Option<Piece>,
     ) -> impl Iterator<Item = Piece> {
         let what = before.unwrap_or(Piece(u64::MAX));
         let end = Labelled { owner: Arc::new(Owner::first_of(client)), what };
-        let below = self.things.downwards_from(Some(end)).map(|(thing, ())| thing);
+        let below = self.items.downwards_from(Some(end)).map(|(item, ())| item);
         let client = client.clone();
-        below.take_while(move |thing| thing.owner.client == client).map(|thing| thing.what)
+        below.take_while(move |item| item.owner.client == client).map(|item| item.what)
     }
 
     /// The leases of a client that can hold many things, after `after`.
@@ -221,14 +221,14 @@ impl Index {
 
     /// How much there is in it: things, leases for many, owners, contended resources.
     pub(crate) fn lens(&self) -> [usize; 4] {
-        [self.things.len(), self.leases.len(), self.owners.len(), self.contended.len()]
+        [self.items.len(), self.leases.len(), self.owners.len(), self.contended.len()]
     }
 
     pub(crate) fn has(&self, owner: &Arc<Owner>, item: Item, single: bool) -> bool {
         let what = Piece::new(item, single);
         let key = Labelled { owner: owner.clone(), what };
         // The label alone decides where it stands, so whose it is has to be looked at.
-        self.things.get_key(&key).is_some_and(|found| found.owner == *owner)
+        self.items.get_key(&key).is_some_and(|found| found.owner == *owner)
     }
 
     pub(crate) fn has_lease(&self, owner: &Arc<Owner>, lease: LeaseId) -> bool {

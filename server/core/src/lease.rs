@@ -12,61 +12,49 @@ use crate::state::{Content, Item, Lease};
 use std::sync::Arc;
 
 impl Step<'_> {
-    pub(crate) fn open_lease(&mut self, asked: &OpenLease) -> Outcome {
-        if let Err(refusal) = self.check_open(asked) {
+    pub(crate) fn open_lease(&mut self, request: &OpenLease) -> Outcome {
+        if let Err(refusal) = self.check_open(request) {
             return Outcome::Refused(refusal);
         }
-        let owner = self.interned(&asked.owner);
+        let owner = self.state.intern(&request.owner);
         let mut lease = Lease {
             owner: owner.clone(),
-            ttl_ms: asked.ttl_ms,
-            longest_ttl_ms: asked.ttl_ms,
+            ttl_ms: request.ttl_ms,
+            longest_ttl_ms: request.ttl_ms,
             opened_at_ms: self.now_ms(),
             content: Content::Many { grants: 0, tickets: 0 },
             extra: None,
         };
-        if asked.metadata.is_some() || asked.address.is_some() {
-            lease.extra_mut().address = asked.address;
-            lease.extra_mut().metadata = asked.metadata.clone();
+        if request.metadata.is_some() || request.address.is_some() {
+            lease.extra_mut().address = request.address;
+            lease.extra_mut().metadata = request.metadata.clone();
         }
-        self.state.metadata_bytes += metadata_bytes(asked.metadata.as_ref());
-        self.state.leases.insert(asked.lease, lease);
-        self.lease_came(&owner, None);
-        self.state.index.put_lease(&owner, asked.lease);
-        self.emit(EventKind::LeaseOpened { lease: asked.lease, owner, ttl_ms: asked.ttl_ms });
-        Outcome::LeaseOpened { ttl_ms: asked.ttl_ms }
+        self.state.metadata_bytes += metadata_bytes(request.metadata.as_ref());
+        self.state.leases.insert(request.lease, lease);
+        self.count_lease(&owner, None);
+        self.state.index.put_lease(&owner, request.lease);
+        self.emit(EventKind::LeaseOpened { lease: request.lease, owner, ttl_ms: request.ttl_ms });
+        Outcome::LeaseOpened { ttl_ms: request.ttl_ms }
     }
 
-    fn check_open(&self, asked: &OpenLease) -> Result<(), Refusal> {
+    fn check_open(&self, request: &OpenLease) -> Result<(), Refusal> {
         let (state, limits) = (&*self.state, &self.state.limits);
         let full = |bound, max| Err(Refusal::Full { bound, max, queue_length: 0 });
-        if !(limits.ttl_min_ms..=limits.ttl_max_ms).contains(&asked.ttl_ms) {
-            return Err(self.ttl_out_of_range());
-        }
-        if state.knows_lease(asked.lease) {
+        self.check_ttl(request.ttl_ms)?;
+        if state.knows_lease(request.lease) {
             return Err(Refusal::Void);
         }
         if state.leases.len() as u64 >= limits.leases_max {
             return full(Bound::Leases, limits.leases_max);
         }
-        if !state.has_room_for(asked.metadata.as_ref()) {
+        if !state.has_room_for(request.metadata.as_ref()) {
             return full(Bound::Metadata, limits.metadata_bytes_max);
         }
         Ok(())
     }
 
-    /// A lease that has not ended, or how it ended as far as that is still known.
-    pub(crate) fn living_lease(&self, id: LeaseId) -> Result<&Lease, Refusal> {
-        let lease = self.state.leases.get(&id);
-        match lease.map(Lease::ending) {
-            Some(None) => lease.ok_or(Refusal::LeaseUnknown),
-            Some(how) => Err(Refusal::LeaseEnded { how, ended_at_ms: Some(self.now_ms()) }),
-            None => Err(self.state.lease_refusal(id)),
-        }
-    }
-
     pub(crate) fn end_lease(&mut self, id: LeaseId, caller: &Caller) -> Outcome {
-        match self.living_lease(id) {
+        match self.state.live_lease(id) {
             Ok(lease) if !caller.is(&lease.owner) => Outcome::Refused(Refusal::NotOwner),
             Ok(_) => self.end_all(&[id], EndedHow::Released),
             Err(refusal) => Outcome::Refused(refusal),
@@ -92,7 +80,7 @@ impl Step<'_> {
             more |= !self.end_within(*id, how, &mut budget, &mut touched);
         }
         for resource in &touched {
-            self.pump(resource);
+            self.grant_waiters(resource);
         }
         Outcome::Done { more }
     }
@@ -178,7 +166,7 @@ impl Step<'_> {
         let lease = self.state.leases.remove(&id)?;
         let metadata = lease.extra.as_ref().and_then(|extra| extra.metadata.as_ref());
         self.state.metadata_bytes -= metadata_bytes(metadata);
-        self.lease_went(&lease.owner, lease.content);
+        self.uncount_lease(&lease.owner, lease.content);
         match lease.content {
             Content::Single(item) => self.state.index.take(&lease.owner, item, true),
             Content::Many { .. } => self.state.index.take_lease(&lease.owner, id),
@@ -187,9 +175,9 @@ impl Step<'_> {
     }
 
     /// Counts a lease, and the grant that it was opened for.
-    pub(crate) fn lease_came(&mut self, owner: &Arc<Owner>, item: Option<Item>) {
+    pub(crate) fn count_lease(&mut self, owner: &Arc<Owner>, item: Option<Item>) {
         let granted = u32::from(matches!(item, Some(Item::Grant(_))));
-        let first = self.count(owner, |client| {
+        let first = self.state.change_client(owner, |client| {
             client.leases += 1;
             client.grants += granted;
             client.leases == 1
@@ -199,9 +187,9 @@ impl Step<'_> {
         }
     }
 
-    fn lease_went(&mut self, owner: &Arc<Owner>, content: Content) {
+    fn uncount_lease(&mut self, owner: &Arc<Owner>, content: Content) {
         let granted = u32::from(matches!(content, Content::Single(Item::Grant(_))));
-        let last = self.count(owner, |client| {
+        let last = self.state.change_client(owner, |client| {
             client.leases -= 1;
             client.grants -= granted;
             client.leases == 0
@@ -218,7 +206,7 @@ impl Step<'_> {
             self.state.on_lease.insert((id, item), ());
             self.state.index.put(&owner, item, false);
             if matches!(item, Item::Grant(_)) {
-                self.count(&owner, |client| client.grants += 1);
+                self.state.change_client(&owner, |client| client.grants += 1);
             }
         }
     }
@@ -235,7 +223,7 @@ impl Step<'_> {
             self.state.on_lease.remove(&(id, item));
             self.state.index.take(&owner, item, false);
             if matches!(item, Item::Grant(_)) {
-                self.count(&owner, |client| client.grants -= 1);
+                self.state.change_client(&owner, |client| client.grants -= 1);
             }
         }
     }
@@ -254,7 +242,7 @@ impl Step<'_> {
         }
         self.state.index.take(&owner, ticket, single);
         self.state.index.put(&owner, grant, single);
-        self.count(&owner, |client| client.grants += 1);
+        self.state.change_client(&owner, |client| client.grants += 1);
         (ttl_ms, single)
     }
 }
@@ -271,14 +259,19 @@ impl crate::state::State {
         extra.map_or(&[], |extra| &extra.lost)
     }
 
-    /// What is known of a lease that is not there.
-    pub(crate) fn lease_refusal(&self, id: LeaseId) -> Refusal {
-        let row = self.ended_leases.get(&id).and_then(|seq| self.ended.get(seq));
-        match row {
-            Some(row) => {
-                Refusal::LeaseEnded { how: Some(row.how), ended_at_ms: Some(row.ended_at_ms) }
-            }
-            None => Refusal::LeaseUnknown,
+    /// Returns the live lease, or how it ended if that is still remembered.
+    pub(crate) fn live_lease(&self, id: LeaseId) -> Result<&Lease, Refusal> {
+        let Some(lease) = self.leases.get(&id) else {
+            let row = self.ended_leases.get(&id).and_then(|seq| self.ended.get(seq));
+            let row = row.ok_or(Refusal::LeaseUnknown)?;
+            return Err(Refusal::LeaseEnded {
+                how: Some(row.how),
+                ended_at_ms: Some(row.ended_at_ms),
+            });
+        };
+        match lease.ending() {
+            None => Ok(lease),
+            how => Err(Refusal::LeaseEnded { how, ended_at_ms: Some(self.head.at_ms) }),
         }
     }
 }

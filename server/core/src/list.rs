@@ -15,9 +15,9 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 /// How many entries one page may look at.
-pub(crate) const LOOKS_MAX: usize = 10_000;
+pub(crate) const SCAN_MAX: usize = 10_000;
 /// How many looks one jump over a foreign domain counts for: it is a search of its own.
-const JUMP_LOOKS: usize = 10;
+const JUMP_COST: usize = 10;
 /// Holders of a lock that a list shows.
 const HOLDERS_SHOWN: usize = 8;
 
@@ -83,22 +83,22 @@ pub struct ClientView {
 struct Page<T, K> {
     items: Vec<T>,
     limit: usize,
-    looks: usize,
+    scanned: usize,
     last: Option<K>,
 }
 
 impl<T, K> Page<T, K> {
     fn new(limit: usize) -> Self {
-        Self { items: Vec::new(), limit, looks: 0, last: None }
+        Self { items: Vec::new(), limit, scanned: 0, last: None }
     }
 
     fn is_full(&self) -> bool {
-        self.items.len() >= self.limit || self.looks >= LOOKS_MAX
+        self.items.len() >= self.limit || self.scanned >= SCAN_MAX
     }
 
-    fn looked_at(&mut self, key: K, looks: usize) {
+    fn advance(&mut self, key: K, scanned: usize) {
         self.last = Some(key);
-        self.looks += looks;
+        self.scanned += scanned;
     }
 
     fn cut(self) -> Slice<T, K> {
@@ -133,13 +133,13 @@ impl LockTable {
         };
         let mut page = Page::new(limit);
         let mut seen = BTreeSet::new();
-        for piece in self.state.index.things_of(client, after) {
+        for piece in self.state.index.items_of(client, after) {
             if page.is_full() {
                 return page.cut();
             }
-            page.looked_at(LocksAfter::Piece(piece), 1);
+            page.advance(LocksAfter::Piece(piece), 1);
             let Some((name, lock)) = self.lock_of(piece) else { continue };
-            if seen.insert(name) && filter.takes(name, lock) {
+            if seen.insert(name) && filter.matches(name, lock) {
                 page.items.push(self.view_of(name, lock, HOLDERS_SHOWN, 0));
             }
         }
@@ -171,12 +171,12 @@ impl LockTable {
                 // All of it lies between these two; the cursor names none of its resources.
                 let (all, end) = (format!("{foreign}/"), format!("{foreign}0"));
                 names = self.names(filter.contended, Bound::Included(&end));
-                page.looks += JUMP_LOOKS;
+                page.scanned += JUMP_COST;
                 page.last = ResourceName::parse(&all).ok().map(LocksAfter::Name).or(page.last);
                 continue;
             }
-            page.looked_at(LocksAfter::Name(name.clone()), 1);
-            if filter.takes(name, lock) {
+            page.advance(LocksAfter::Name(name.clone()), 1);
+            if filter.matches(name, lock) {
                 page.items.push(self.view_of(name, lock, HOLDERS_SHOWN, 0));
             }
         }
@@ -210,7 +210,7 @@ impl LockTable {
             if page.is_full() {
                 return page.cut();
             }
-            page.looked_at(key, 1);
+            page.advance(key, 1);
             page.items.extend(self.lease_view(id, 0));
         }
         page.end()
@@ -233,7 +233,7 @@ impl LockTable {
         };
         let index = &self.state.index;
         let first = piece.is_none().then(|| index.leases_of(client, id));
-        let second = index.things_of(client, piece).take_while(|piece| piece.single());
+        let second = index.items_of(client, piece).take_while(|piece| piece.single());
         let second =
             second.filter_map(|piece| Some((LeasesAfter::Piece(piece), self.lease_of(piece)?)));
         Box::new(first.into_iter().flatten().map(by_id).chain(second))
@@ -260,7 +260,7 @@ impl LockTable {
             if page.is_full() {
                 return page.cut();
             }
-            page.looked_at((**owner).clone(), 1);
+            page.advance((**owner).clone(), 1);
             page.items.extend(self.client_view(owner));
         }
         page.end()
@@ -307,11 +307,11 @@ impl LockFilter {
         Some(name.domain()).filter(|domain| *domain != wanted)
     }
 
-    fn takes(&self, name: &ResourceName, lock: &Lock) -> bool {
+    fn matches(&self, name: &ResourceName, lock: &Lock) -> bool {
         self.prefix.as_deref().is_none_or(|prefix| name.starts_with(prefix))
             && self.domain.as_deref().is_none_or(|domain| name.domain() == domain)
             && (!self.held || !lock.holders.is_empty())
-            && (!self.contended || lock.line.is_some())
+            && (!self.contended || lock.queue.is_some())
     }
 }
 

@@ -3,7 +3,7 @@
 
 use crate::ids::Token;
 use crate::index::Piece;
-use crate::list::{LOOKS_MAX, Slice};
+use crate::list::{SCAN_MAX, Slice};
 use crate::machine::LockTable;
 use crate::name::{ClientId, ResourceName};
 use crate::outcome::Grant;
@@ -62,7 +62,7 @@ impl LockTable {
         limit: usize,
         wanted: impl Fn(&Grant) -> bool,
     ) -> Slice<Arc<Grant>, Piece> {
-        let all = self.state.index.things_of_downwards(client, before);
+        let all = self.state.index.items_of_downwards(client, before);
         let grants = all.map(|piece| match piece.item() {
             Item::Grant(token) => (piece, self.state.grants.get(&token)),
             Item::Ticket(_) => (piece, None),
@@ -78,7 +78,7 @@ fn cut<'a, K: Copy>(
 ) -> Slice<Arc<Grant>, K> {
     let (mut items, mut last) = (Vec::new(), None);
     for (looked_at, (key, grant)) in grants.enumerate() {
-        if items.len() == limit || looked_at == LOOKS_MAX {
+        if items.len() == limit || looked_at == SCAN_MAX {
             return Slice { items, next: last };
         }
         last = Some(key);

@@ -50,9 +50,7 @@ impl<'a> Step<'a> {
     pub(crate) fn new(state: &'a mut State, term: u64, events: &'a mut Vec<Event>) -> Self {
         Self { state, term, events, renewals: BTreeMap::new() }
     }
-}
 
-impl Step<'_> {
     fn run(&mut self, command: &Command) -> Outcome {
         if decided_in(command).is_some_and(|term| term != self.term) {
             return Outcome::Refused(Refusal::Void);

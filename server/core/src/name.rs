@@ -42,7 +42,7 @@ impl fmt::Display for NameError {
 
 impl std::error::Error for NameError {}
 
-fn checked(text: &str, max_bytes: usize) -> Result<Arc<str>, NameError> {
+fn validate(text: &str, max_bytes: usize) -> Result<Arc<str>, NameError> {
     if text.is_empty() {
         return Err(NameError::Empty);
     }
@@ -76,7 +76,7 @@ macro_rules! name {
             /// # Errors
             /// [`NameError`] says what is wrong with the text.
             pub fn parse(text: &str) -> Result<Self, NameError> {
-                checked(text, Self::MAX_BYTES).map(Self)
+                validate(text, Self::MAX_BYTES).map(Self)
             }
 
             /// The text, exactly as it was given.

@@ -6,11 +6,11 @@ use crate::machine::Step;
 use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::{EventKind, Outcome, Refusal};
 use crate::row::{Got, Ticket};
-use crate::state::{Item, Line, Lock, Place, Request, RequestKey};
+use crate::state::{Item, Lock, Queue, QueueKey, Request, RequestKey};
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-pub(crate) fn place_of(ticket: &Ticket) -> Place {
+pub(crate) fn queue_key(ticket: &Ticket) -> QueueKey {
     (Reverse(ticket.priority), ticket.id)
 }
 
@@ -19,14 +19,14 @@ impl Step<'_> {
     ///
     /// Called whenever a grant ends, or a ticket leaves or comes back. Only attached tickets are
     /// granted: a lock never goes to somebody who is not there.
-    pub(crate) fn pump(&mut self, resource: &ResourceName) {
-        while let Some((ticket, admitted)) = self.first_in_line(resource) {
-            if self.living_lease(ticket.lease).is_err() {
+    pub(crate) fn grant_waiters(&mut self, resource: &ResourceName) {
+        while let Some((ticket, admitted)) = self.first_in_queue(resource) {
+            if self.state.live_lease(ticket.lease).is_err() {
                 // Its lease is being ended in pieces and this one has not come up yet: it must
                 // neither be granted nor keep others waiting.
                 self.end_ticket(&ticket, LeftHow::LeaseEnded);
             } else if admitted {
-                self.leave_line(&ticket);
+                self.leave_queue(&ticket);
                 self.overtake(resource, ticket.priority, ticket.id);
                 self.grant_ticket(&ticket);
             } else {
@@ -44,27 +44,27 @@ impl Step<'_> {
     }
 
     /// The first attached ticket, and whether the holders admit it.
-    fn first_in_line(&self, resource: &ResourceName) -> Option<(Arc<Ticket>, bool)> {
+    fn first_in_queue(&self, resource: &ResourceName) -> Option<(Arc<Ticket>, bool)> {
         let lock = self.state.locks.get(resource)?;
-        let ((_, id), mode) = lock.line.as_ref()?.attached.first_key_value()?;
+        let ((_, id), mode) = lock.queue.as_ref()?.attached.first_key_value()?;
         Some((self.state.tickets.get(id)?.clone(), lock.admits(*mode)))
     }
 
     /// Whether this ticket is granted as soon as it is attached.
     pub(crate) fn would_be_next(&self, ticket: &Ticket) -> bool {
         let Some(lock) = self.state.locks.get(&ticket.resource) else { return false };
-        let first = lock.line.as_ref().and_then(|line| line.attached.first_key_value());
-        lock.admits(ticket.mode) && first.is_none_or(|(place, _)| *place > place_of(ticket))
+        let first = lock.queue.as_ref().and_then(|queue| queue.attached.first_key_value());
+        lock.admits(ticket.mode) && first.is_none_or(|(key, _)| *key > queue_key(ticket))
     }
 
-    pub(crate) fn stand_in_line(&mut self, ticket: Arc<Ticket>) {
+    pub(crate) fn join_queue(&mut self, ticket: Arc<Ticket>) {
         for lease in ticket.behalf.iter().flat_map(|leases| leases.iter()) {
             self.state.on_behalf.insert((*lease, ticket.id), ());
         }
-        self.count(&ticket.owner, |client| client.tickets += 1);
-        let first = self.change_lock(&ticket.resource, |lock| {
-            let first = lock.line.is_none();
-            lock.line.get_or_insert_default().put(&ticket);
+        self.state.change_client(&ticket.owner, |client| client.tickets += 1);
+        let first = self.state.change_lock(&ticket.resource, |lock| {
+            let first = lock.queue.is_none();
+            lock.queue.get_or_insert_default().put(&ticket);
             first
         });
         if first {
@@ -74,40 +74,41 @@ impl Step<'_> {
     }
 
     /// Takes a ticket out of its line; its lease and request still name it.
-    fn leave_line(&mut self, ticket: &Ticket) {
+    fn leave_queue(&mut self, ticket: &Ticket) {
         for lease in ticket.behalf.iter().flat_map(|leases| leases.iter()) {
             self.state.on_behalf.remove(&(*lease, ticket.id));
         }
         self.state.tickets.remove(&ticket.id);
         if let Some(lock) = self.state.locks.get_mut(&ticket.resource)
-            && let Some(line) = &mut lock.line
+            && let Some(queue) = &mut lock.queue
         {
-            line.take(ticket);
-            if line.all.is_empty() {
-                lock.line = None;
+            queue.take(ticket);
+            if queue.all.is_empty() {
+                lock.queue = None;
                 self.state.index.contended.remove(&ticket.resource);
             }
         }
-        self.count(&ticket.owner, |client| client.tickets -= 1);
+        self.state.change_client(&ticket.owner, |client| client.tickets -= 1);
     }
 
     /// Whoever of a lower priority arrived before `arrival` and still waits was overtaken.
     pub(crate) fn overtake(&mut self, resource: &ResourceName, priority: u8, arrival: TicketId) {
-        let Some(line) = self.state.locks.get(resource).and_then(|lock| lock.line.as_ref()) else {
+        let Some(queue) = self.state.locks.get(resource).and_then(|lock| lock.queue.as_ref())
+        else {
             return;
         };
-        if !line.mixed && priority == 0 {
+        if !queue.mixed && priority == 0 {
             return;
         }
         // The granted one was first of all, so who arrived earlier has a lower priority.
         let behind: Vec<TicketId> =
-            line.attached.keys().map(|(_, id)| *id).filter(|id| *id < arrival).collect();
+            queue.attached.keys().map(|(_, id)| *id).filter(|id| *id < arrival).collect();
         for id in behind {
-            self.was_overtaken(id);
+            self.age_ticket(id);
         }
     }
 
-    fn was_overtaken(&mut self, id: TicketId) {
+    fn age_ticket(&mut self, id: TicketId) {
         let overtaken_max = self.state.limits.overtaken_max;
         let Some(slot) = self.state.tickets.get_mut(&id) else { return };
         let ticket = Arc::make_mut(slot);
@@ -119,23 +120,23 @@ impl Step<'_> {
         ticket.overtaken = 0;
         ticket.priority += 1;
         let after = ticket.clone();
-        if let Some(line) =
-            self.state.locks.get_mut(&after.resource).and_then(|lock| lock.line.as_mut())
+        if let Some(queue) =
+            self.state.locks.get_mut(&after.resource).and_then(|lock| lock.queue.as_mut())
         {
-            line.take(&before);
-            line.put(&after);
+            queue.take(&before);
+            queue.put(&after);
         }
     }
 
     /// Takes a ticket out for good. The caller pumps the line.
     pub(crate) fn end_ticket(&mut self, ticket: &Arc<Ticket>, how: LeftHow) {
-        self.leave_line(ticket);
+        self.leave_queue(ticket);
         self.state.metadata_bytes -= crate::acquire::metadata_bytes(ticket.metadata.as_ref());
         self.take_off_lease(ticket.lease, Item::Ticket(ticket.id));
         if how == LeftHow::Cancelled {
             // A late copy of the cancelled request must not stand in line again.
             let id = ticket.request_id.as_ref();
-            self.request_ended(&ticket.owner, id, None, EndedHow::Cancelled);
+            self.end_request(&ticket.owner, id, None, EndedHow::Cancelled);
         } else if let Some(id) = &ticket.request_id {
             self.forget_live(&ticket.owner, id);
         }
@@ -151,7 +152,7 @@ impl Step<'_> {
         match self.attached_as(id, attachment) {
             Ok(ticket) => {
                 self.end_ticket(&ticket, how);
-                self.pump(&ticket.resource);
+                self.grant_waiters(&ticket.resource);
                 Outcome::Done { more: false }
             }
             Err(refusal) => Outcome::Refused(refusal),
@@ -162,7 +163,7 @@ impl Step<'_> {
         match self.attached_as(id, attachment) {
             Ok(ticket) => {
                 self.set_attached(&ticket, false, attachment);
-                self.pump(&ticket.resource);
+                self.grant_waiters(&ticket.resource);
                 Outcome::Done { more: false }
             }
             Err(refusal) => Outcome::Refused(refusal),
@@ -181,18 +182,18 @@ impl Step<'_> {
             && let Some(cycle) = self.cycle_of_ticket(ticket)
         {
             self.end_ticket(ticket, LeftHow::Deadlock);
-            self.pump(&ticket.resource);
+            self.grant_waiters(&ticket.resource);
             return Outcome::Refused(Refusal::WouldDeadlock { cycle });
         }
         let attachment = ticket.attachment.saturating_add(1);
         self.set_attached(ticket, true, attachment);
-        self.pump(&ticket.resource);
+        self.grant_waiters(&ticket.resource);
         match self.state.tickets.contains(&ticket.id) {
             true => Outcome::Queued {
                 ticket: ticket.id,
                 attachment,
                 lease: ticket.lease,
-                queue_length: self.state.locks.get(&ticket.resource).map_or(0, Lock::line_len),
+                queue_length: self.state.queue_len(&ticket.resource),
             },
             false => self.grant_of_ticket(ticket),
         }
@@ -221,16 +222,16 @@ impl Step<'_> {
         changed.attached = attached;
         changed.attachment = attachment;
         let changed = changed.clone();
-        if let Some(line) =
-            self.state.locks.get_mut(&ticket.resource).and_then(|lock| lock.line.as_mut())
+        if let Some(queue) =
+            self.state.locks.get_mut(&ticket.resource).and_then(|lock| lock.queue.as_mut())
         {
-            line.take(ticket);
-            line.put(&changed);
+            queue.take(ticket);
+            queue.put(&changed);
         }
     }
 
     pub(crate) fn cancel_wait(&mut self, owner: &Owner, id: &RequestId) -> Outcome {
-        let key = RequestKey { owner: self.interned(owner), id: id.clone() };
+        let key = RequestKey { owner: self.state.intern(owner), id: id.clone() };
         let Some(Request::Live { got: Got::Ticket(ticket), .. }) = self.state.requests.get(&key)
         else {
             return Outcome::Refused(Refusal::NotWaiting);
@@ -239,30 +240,24 @@ impl Step<'_> {
             return Outcome::Refused(Refusal::NotWaiting);
         };
         self.end_ticket(&ticket, LeftHow::Cancelled);
-        self.pump(&ticket.resource);
+        self.grant_waiters(&ticket.resource);
         Outcome::Done { more: false }
-    }
-
-    pub(crate) fn queue_max(&self, resource: &ResourceName) -> u32 {
-        let of_domain =
-            self.state.domains.get(resource.domain()).and_then(|own| own.limits.queue_max);
-        of_domain.unwrap_or(self.state.limits.queue_max)
     }
 }
 
-impl Line {
+impl Queue {
     pub(crate) fn put(&mut self, ticket: &Ticket) {
-        let place = place_of(ticket);
+        let key = queue_key(ticket);
         self.mixed |= ticket.priority != 0;
-        self.all.insert(place, ticket.mode);
+        self.all.insert(key, ticket.mode);
         if ticket.attached {
-            self.attached.insert(place, ticket.mode);
+            self.attached.insert(key, ticket.mode);
         }
     }
 
     fn take(&mut self, ticket: &Ticket) {
-        let place = place_of(ticket);
-        self.all.remove(&place);
-        self.attached.remove(&place);
+        let key = queue_key(ticket);
+        self.all.remove(&key);
+        self.attached.remove(&key);
     }
 }

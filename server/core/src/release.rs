@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 impl Step<'_> {
     /// Ends a grant for its holder and grants to whoever is next, in the same entry.
-    pub(crate) fn release(&mut self, asked: &GrantRef) -> Outcome {
-        match self.live_grant(asked) {
+    pub(crate) fn release(&mut self, request: &GrantRef) -> Outcome {
+        match self.live_grant(request) {
             Ok(grant) => {
                 self.end_grant(&grant, EndedHow::Released);
-                self.pump(&grant.resource);
+                self.grant_waiters(&grant.resource);
                 Outcome::Released
             }
             Err(refusal) => Outcome::Refused(refusal),
@@ -24,9 +24,9 @@ impl Step<'_> {
     }
 
     /// The live grant that the caller names, if it may act for it.
-    pub(crate) fn live_grant(&self, asked: &GrantRef) -> Result<Arc<Grant>, Refusal> {
-        let grant = self.grant_of(&asked.resource, asked.token)?;
-        if !asked.caller.is(&grant.owner) {
+    pub(crate) fn live_grant(&self, request: &GrantRef) -> Result<Arc<Grant>, Refusal> {
+        let grant = self.grant_of(&request.resource, request.token)?;
+        if !request.caller.is(&grant.owner) {
             return Err(Refusal::NotHolder);
         }
         match self.state.leases.get(&grant.lease).and_then(|lease| lease.ending()) {
@@ -60,7 +60,7 @@ impl Step<'_> {
         }
         self.take_off_lease(grant.lease, Item::Grant(grant.token));
         self.note_loss(grant, how);
-        self.request_ended(&grant.owner, grant.request_id.as_ref(), Some(grant.token), how);
+        self.end_request(&grant.owner, grant.request_id.as_ref(), Some(grant.token), how);
         // Records travel between members, and an older release could not read this one.
         let with_lease = !grant.single && self.state.head.level >= Command::SECOND;
         let lease = with_lease.then(|| self.state.leases.get(&grant.lease)).flatten();
@@ -95,7 +95,7 @@ impl Step<'_> {
     }
 
     /// Remembers how a request ended, so that a late repeat is told instead of granted anew.
-    pub(crate) fn request_ended(
+    pub(crate) fn end_request(
         &mut self,
         owner: &Arc<crate::name::Owner>,
         id: Option<&crate::name::RequestId>,

@@ -27,7 +27,7 @@ impl Step<'_> {
             Request::Live { got: Got::Grant(token), .. } => Some(self.repeat_grant(token)?),
             Request::Live { got: Got::Ticket(id), .. } => {
                 let ticket = self.state.tickets.get(&id)?.clone();
-                Some(if let Err(refusal) = self.living_lease(ticket.lease) {
+                Some(if let Err(refusal) = self.state.live_lease(ticket.lease) {
                     Outcome::Refused(refusal)
                 } else if wait || self.would_be_next(&ticket) {
                     self.attach_again(&ticket)
@@ -70,33 +70,6 @@ impl Step<'_> {
         }
     }
 
-    /// The owner as the state already knows it, so that its text is stored once.
-    pub(crate) fn interned(&self, owner: &Owner) -> Arc<Owner> {
-        self.state.clients.get_key(owner).cloned().unwrap_or_else(|| Arc::new(owner.clone()))
-    }
-
-    /// Changes what is counted of an owner. One that has nothing left is dropped.
-    pub(crate) fn count<R>(
-        &mut self,
-        owner: &Arc<Owner>,
-        change: impl FnOnce(&mut Client) -> R,
-    ) -> R {
-        let clients = &mut self.state.clients;
-        if let Some(client) = clients.get_mut(owner) {
-            let result = change(client);
-            if client.is_idle() {
-                clients.remove(owner);
-            }
-            return result;
-        }
-        let mut client = Client::default();
-        let result = change(&mut client);
-        if !client.is_idle() {
-            clients.insert(owner.clone(), client);
-        }
-        result
-    }
-
     pub(crate) fn remember_live(
         &mut self,
         owner: &Arc<Owner>,
@@ -107,11 +80,11 @@ impl Step<'_> {
         let Some(id) = id else { return };
         let key = RequestKey { owner: owner.clone(), id: id.clone() };
         self.state.requests.insert(key, Request::Live { fingerprint, got });
-        self.count(owner, |client| client.requests += 1);
+        self.state.change_client(owner, |client| client.requests += 1);
     }
 
     /// A ticket has become a grant.
-    pub(crate) fn request_got(&mut self, owner: &Arc<Owner>, id: Option<&RequestId>, now: Got) {
+    pub(crate) fn update_request(&mut self, owner: &Arc<Owner>, id: Option<&RequestId>, now: Got) {
         let Some(id) = id else { return };
         let key = RequestKey { owner: owner.clone(), id: id.clone() };
         if let Some(Request::Live { got, .. }) = self.state.requests.get_mut(&key) {
@@ -126,7 +99,7 @@ impl Step<'_> {
             return None;
         };
         self.state.requests.remove(&key);
-        self.count(owner, |client| client.requests -= 1);
+        self.state.change_client(owner, |client| client.requests -= 1);
         Some(fingerprint)
     }
 
@@ -141,7 +114,7 @@ impl Step<'_> {
             EndedWhat::Request { owner, id, .. } => {
                 let key = RequestKey { owner: owner.clone(), id: id.clone() };
                 self.state.requests.insert(key, Request::Ended(seq));
-                self.count(owner, |client| client.ended.push_back(seq));
+                self.state.change_client(owner, |client| client.ended.push_back(seq));
                 Some(owner.clone())
             }
             EndedWhat::Lease { id } => {
@@ -152,11 +125,11 @@ impl Step<'_> {
         let row = EndedRow { seq, how, ended_at_ms: self.now_ms(), what };
         self.state.ended.insert(seq, Arc::new(row));
         for _ in 0..2 {
-            self.crowd_out(owner.as_ref());
+            self.evict_oldest(owner.as_ref());
         }
     }
 
-    fn crowd_out(&mut self, owner: Option<&Arc<Owner>>) {
+    fn evict_oldest(&mut self, owner: Option<&Arc<Owner>>) {
         let limits = self.state.limits.clone();
         let of_client = owner.and_then(|owner| self.state.clients.get(owner));
         let too_many =
@@ -176,7 +149,7 @@ impl Step<'_> {
         match &row.what {
             EndedWhat::Request { owner, id, .. } => {
                 self.state.requests.remove(&RequestKey { owner: owner.clone(), id: id.clone() });
-                self.count(owner, |Client { ended, .. }| {
+                self.state.change_client(owner, |Client { ended, .. }| {
                     if let Ok(at) = ended.binary_search(&seq) {
                         ended.remove(at);
                     }
@@ -191,20 +164,20 @@ impl Step<'_> {
 
 /// Tells requests with different content apart. Not a defence: an owner who builds a collision
 /// only fools itself.
-pub(crate) fn fingerprint(asked: &Acquire) -> u64 {
+pub(crate) fn fingerprint(request: &Acquire) -> u64 {
     let mut hash = Fnv::new();
-    hash.text(asked.resource.as_str());
-    match asked.basis {
+    hash.text(request.resource.as_str());
+    match request.basis {
         Basis::Single { ttl_ms, .. } => hash.number(1).number(ttl_ms),
         Basis::Explicit { lease } => {
             hash.number(2).number(lease.0 as u64).number((lease.0 >> 64) as u64)
         }
     };
-    hash.number(match asked.mode {
+    hash.number(match request.mode {
         Mode::Exclusive => 1,
         Mode::Shared => 2,
     });
-    for (key, value) in asked.metadata.iter().flat_map(|pairs| pairs.iter()) {
+    for (key, value) in request.metadata.iter().flat_map(|pairs| pairs.iter()) {
         hash.text(key);
         hash.text(value);
     }

@@ -1,7 +1,6 @@
 //! The state as rows, and its digest.
 
-use crate::command::EndedHow;
-use crate::ids::{LeaseId, Token};
+use crate::ids::LeaseId;
 use crate::machine::LockTable;
 use crate::row::{Head, LeaseRow, LiveRequest, Row};
 use crate::state::{Lease, Request, State};
@@ -103,22 +102,4 @@ impl Lease {
             lost: extra.map(|extra| extra.lost.clone()).unwrap_or_default(),
         }
     }
-}
-
-/// Numbers for the digest; never renumbered.
-pub(crate) fn how_number(how: EndedHow) -> u64 {
-    match how {
-        EndedHow::Released => 1,
-        EndedHow::Expired => 2,
-        EndedHow::Forced => 3,
-        EndedHow::Revoked => 4,
-        EndedHow::PassedOn => 5,
-        EndedHow::Restored => 6,
-        EndedHow::Cancelled => 7,
-    }
-}
-
-/// The token of a request that ended, as the digest counts it.
-pub(crate) fn token_number(token: Option<Token>) -> u64 {
-    token.map_or(0, |token| token.0)
 }

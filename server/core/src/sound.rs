@@ -1,11 +1,12 @@
 //! The invariants as a function. Property tests, fault tests and debug builds all call it.
 
+use crate::acquire::metadata_bytes;
 use crate::command::Mode;
 use crate::ids::{LeaseId, TicketId, Token};
 use crate::index::ByLabel;
 use crate::machine::LockTable;
 use crate::name::{Owner, RequestId, ResourceName};
-use crate::queue::place_of;
+use crate::queue::queue_key;
 use crate::row::Got;
 use crate::state::{Content, Item, Lease, Lock, Request, RequestKey};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +15,7 @@ use std::sync::Arc;
 
 /// What a client has, counted by looking at everything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Counted {
+struct ClientCounts {
     leases: u32,
     grants: u32,
     tickets: u32,
@@ -41,8 +42,6 @@ pub enum Breach {
     WrongClient(String),
     /// A counter is behind what it gave out.
     Counter(&'static str),
-    /// More than a bound allows that no change of the limits can lower.
-    Bound(&'static str),
     /// An index lacks something, or has something that is not there.
     Index(&'static str),
     /// Bytes of metadata are miscounted.
@@ -90,27 +89,27 @@ impl LockTable {
                     found.push(Breach::LooseGrant(token));
                 }
             }
-            self.check_line(name, lock, found);
+            self.check_queue(name, lock, found);
         }
     }
 
-    fn check_line(&self, name: &ResourceName, lock: &Lock, found: &mut Vec<Breach>) {
-        let Some(line) = &lock.line else { return };
-        for (place, mode) in &line.all {
-            let known = self.state.tickets.get(&place.1).is_some_and(|ticket| {
-                place_of(ticket) == *place
+    fn check_queue(&self, name: &ResourceName, lock: &Lock, found: &mut Vec<Breach>) {
+        let Some(queue) = &lock.queue else { return };
+        for (key, mode) in &queue.all {
+            let known = self.state.tickets.get(&key.1).is_some_and(|ticket| {
+                queue_key(ticket) == *key
                     && ticket.mode == *mode
                     && ticket.resource == *name
-                    && ticket.attached == line.attached.contains_key(place)
+                    && ticket.attached == queue.attached.contains_key(key)
             });
             if !known {
-                found.push(Breach::LooseTicket(place.1));
+                found.push(Breach::LooseTicket(key.1));
             }
         }
-        if line.attached.keys().any(|place| !line.all.contains_key(place)) || line.all.is_empty() {
+        if queue.attached.keys().any(|key| !queue.all.contains_key(key)) || queue.all.is_empty() {
             found.push(Breach::IdleLock(name.clone()));
         }
-        if let Some(((_, id), mode)) = line.attached.first_key_value()
+        if let Some(((_, id), mode)) = queue.attached.first_key_value()
             && lock.admits(*mode)
         {
             found.push(Breach::Sleeper(*id));
@@ -125,8 +124,9 @@ impl LockTable {
                 .get(&grant.resource)
                 .is_some_and(|lock| lock.holders.contains(*token));
             let leased = self.is_on_lease(grant.lease, Item::Grant(*token), &grant.owner);
-            let asked = self.is_live(&grant.owner, grant.request_id.as_ref(), Got::Grant(*token));
-            if !held || !leased || !asked || token.0 > self.state.head.last_token {
+            let remembered =
+                self.is_live(&grant.owner, grant.request_id.as_ref(), Got::Grant(*token));
+            if !held || !leased || !remembered || token.0 > self.state.head.last_token {
                 found.push(Breach::LooseGrant(*token));
             }
         }
@@ -137,11 +137,12 @@ impl LockTable {
 
     fn check_tickets(&self, found: &mut Vec<Breach>) {
         for (id, ticket) in self.state.tickets.iter() {
-            let line = self.state.locks.get(&ticket.resource).and_then(|lock| lock.line.as_ref());
-            let in_line = line.is_some_and(|line| line.all.contains_key(&place_of(ticket)));
+            let queue = self.state.locks.get(&ticket.resource).and_then(|lock| lock.queue.as_ref());
+            let queued = queue.is_some_and(|queue| queue.all.contains_key(&queue_key(ticket)));
             let leased = self.is_on_lease(ticket.lease, Item::Ticket(*id), &ticket.owner);
-            let asked = self.is_live(&ticket.owner, ticket.request_id.as_ref(), Got::Ticket(*id));
-            if !in_line || !leased || !asked || id.0 > self.state.head.last_ticket {
+            let remembered =
+                self.is_live(&ticket.owner, ticket.request_id.as_ref(), Got::Ticket(*id));
+            if !queued || !leased || !remembered || id.0 > self.state.head.last_ticket {
                 found.push(Breach::LooseTicket(*id));
             }
         }
@@ -205,7 +206,7 @@ impl LockTable {
         let mut clients = self.recount();
         for (owner, client) in self.state.clients.iter() {
             let counted = clients.remove(owner).unwrap_or_default();
-            let stored = Counted {
+            let stored = ClientCounts {
                 leases: client.leases,
                 grants: client.grants,
                 tickets: client.tickets,
@@ -219,8 +220,8 @@ impl LockTable {
         found.extend(clients.keys().map(|owner| Breach::WrongClient(owner.client.to_string())));
     }
 
-    fn recount(&self) -> BTreeMap<Arc<Owner>, Counted> {
-        let mut clients = BTreeMap::<_, Counted>::new();
+    fn recount(&self) -> BTreeMap<Arc<Owner>, ClientCounts> {
+        let mut clients = BTreeMap::<_, ClientCounts>::new();
         for (_, lease) in self.state.leases.iter() {
             clients.entry(lease.owner.clone()).or_default().leases += 1;
         }
@@ -255,13 +256,13 @@ impl LockTable {
         let leases = many().all(|(id, lease)| index.has_lease(&lease.owner, *id));
         let owners: BTreeSet<ByLabel> =
             state.leases.iter().map(|(_, lease)| ByLabel(lease.owner.clone())).collect();
-        let lines = || state.locks.iter().filter(|(_, lock)| lock.line.is_some());
-        let contended = lines().all(|(name, _)| index.contended.contains(name));
+        let queues = || state.locks.iter().filter(|(_, lock)| lock.queue.is_some());
+        let contended = queues().all(|(name, _)| index.contended.contains(name));
         let lens = [
             state.grants.len() + state.tickets.len(),
             many().count(),
             owners.len(),
-            lines().count(),
+            queues().count(),
         ];
         let known = owners.iter().all(|owner| index.owners.contains(owner));
         let all = [grants && tickets, leases, known, contended];
@@ -274,12 +275,10 @@ impl LockTable {
 
     fn check_bounds(&self, found: &mut Vec<Breach>) {
         let state = &self.state;
-        let metadata =
-            state.grants.iter().map(|(_, g)| crate::acquire::metadata_bytes(g.metadata.as_ref()));
-        let waiting =
-            state.tickets.iter().map(|(_, t)| crate::acquire::metadata_bytes(t.metadata.as_ref()));
+        let metadata = state.grants.iter().map(|(_, g)| metadata_bytes(g.metadata.as_ref()));
+        let waiting = state.tickets.iter().map(|(_, t)| metadata_bytes(t.metadata.as_ref()));
         let leases = state.leases.iter().filter_map(|(_, lease)| lease.extra.as_ref());
-        let leases = leases.map(|extra| crate::acquire::metadata_bytes(extra.metadata.as_ref()));
+        let leases = leases.map(|extra| metadata_bytes(extra.metadata.as_ref()));
         if metadata.chain(waiting).chain(leases).sum::<u64>() != state.metadata_bytes {
             found.push(Breach::Metadata);
         }

@@ -2,7 +2,7 @@
 
 use crate::command::Mode;
 use crate::index::Piece;
-use crate::list::LOOKS_MAX;
+use crate::list::SCAN_MAX;
 use crate::machine::LockTable;
 use crate::name::{ClientId, Owner, RequestId, ResourceName};
 use crate::outcome::{Bound, CycleStep, Grant, Refusal};
@@ -72,7 +72,7 @@ pub struct Usage {
 
 /// What somebody has on one resource.
 #[derive(Default)]
-struct Found {
+struct Holdings {
     grants: Vec<Arc<Grant>>,
     ticket: Option<Arc<Ticket>>,
     complete: bool,
@@ -98,14 +98,14 @@ impl LockTable {
     #[must_use]
     pub fn standing(&self, resource: &ResourceName, whom: &Whom) -> Standing {
         let lock = self.state.locks.get(resource);
-        let found = self.found(resource, lock, whom);
+        let found = self.find(resource, lock, whom);
         let owner = self.owner_of(&found, whom);
         let before = found.ticket.as_ref().and_then(|ticket| self.position(ticket));
         let holders = self.holders(resource).take(SHOWN).cloned().collect();
-        let line = lock.and_then(|lock| lock.line.as_ref()).into_iter();
-        let line = line.flat_map(|line| line.all.keys());
-        let ahead_total = before.map_or(lock.map_or(0, Lock::line_len), |position| position - 1);
-        let ahead = line.take(ahead_total.min(SHOWN));
+        let queue = lock.and_then(|lock| lock.queue.as_ref()).into_iter();
+        let queue = queue.flat_map(|queue| queue.all.keys());
+        let ahead_total = before.map_or(lock.map_or(0, Lock::queue_len), |position| position - 1);
+        let ahead = queue.take(ahead_total.min(SHOWN));
         let asks = found.grants.is_empty().then_some(owner.as_ref()).flatten();
         Standing {
             ahead: ahead.filter_map(|(_, id)| self.ticket(*id).cloned()).collect(),
@@ -124,25 +124,25 @@ impl LockTable {
         }
     }
 
-    fn found(&self, resource: &ResourceName, lock: Option<&Lock>, whom: &Whom) -> Found {
+    fn find(&self, resource: &ResourceName, lock: Option<&Lock>, whom: &Whom) -> Holdings {
         match (&whom.client, &whom.request, lock) {
-            (_, _, None) => Found { complete: true, ..Found::default() },
-            (Some(client), Some(id), _) => self.found_by_request(resource, client, id),
-            (_, _, Some(lock)) => self.found_by_looking(resource, lock, whom),
+            (_, _, None) => Holdings { complete: true, ..Holdings::default() },
+            (Some(client), Some(id), _) => self.find_by_request(resource, client, id),
+            (_, _, Some(lock)) => self.find_by_scan(resource, lock, whom),
         }
     }
 
     /// Request ids are sorted by owner, so nothing has to be looked through.
-    fn found_by_request(
+    fn find_by_request(
         &self,
         resource: &ResourceName,
         client: &ClientId,
         id: &RequestId,
-    ) -> Found {
-        let mut looks = 0;
+    ) -> Holdings {
+        let mut scanned = 0;
         for owner in self.state.index.owners_from(Some(client), None).take(OWNERS_MAX) {
-            looks += 1;
-            let mut found = Found { complete: true, ..Found::default() };
+            scanned += 1;
+            let mut found = Holdings { complete: true, ..Holdings::default() };
             match self.request(owner, id) {
                 Some(Got::Grant(token)) => found.grants.extend(self.grant(token).cloned()),
                 Some(Got::Ticket(id)) => found.ticket = self.ticket(id).cloned(),
@@ -154,31 +154,31 @@ impl LockTable {
                 return found;
             }
         }
-        Found { complete: looks < OWNERS_MAX, ..Found::default() }
+        Holdings { complete: scanned < OWNERS_MAX, ..Holdings::default() }
     }
 
-    fn found_by_looking(&self, resource: &ResourceName, lock: &Lock, whom: &Whom) -> Found {
+    fn find_by_scan(&self, resource: &ResourceName, lock: &Lock, whom: &Whom) -> Holdings {
         let is = |grant: &Arc<Grant>| whom.is(&grant.owner, grant.request_id.as_ref());
         let (grants, all_grants) = match &whom.client {
             // There may be a million who share it; then one looks at what the client has.
-            Some(client) if lock.holders.len() > LOOKS_MAX => {
-                let mut looks = 0;
-                let pieces = self.state.index.things_of(client, None).take(LOOKS_MAX);
-                let grants = pieces.inspect(|_| looks += 1).filter_map(|p| self.grant_at(p));
+            Some(client) if lock.holders.len() > SCAN_MAX => {
+                let mut scanned = 0;
+                let pieces = self.state.index.items_of(client, None).take(SCAN_MAX);
+                let grants = pieces.inspect(|_| scanned += 1).filter_map(|p| self.grant_at(p));
                 let here = grants.filter(|grant| grant.resource == *resource && is(grant));
                 let shown: Vec<_> = here.take(SHOWN).cloned().collect();
-                (shown, looks < LOOKS_MAX)
+                (shown, scanned < SCAN_MAX)
             }
             _ => {
-                let holders = self.holders(resource).take(LOOKS_MAX).filter(|grant| is(grant));
-                (holders.take(SHOWN).cloned().collect(), lock.holders.len() <= LOOKS_MAX)
+                let holders = self.holders(resource).take(SCAN_MAX).filter(|grant| is(grant));
+                (holders.take(SHOWN).cloned().collect(), lock.holders.len() <= SCAN_MAX)
             }
         };
-        let line = lock.line.iter().flat_map(|line| line.all.keys()).take(LOOKS_MAX);
-        let mut tickets = line.filter_map(|(_, id)| self.ticket(*id));
+        let queue = lock.queue.iter().flat_map(|queue| queue.all.keys()).take(SCAN_MAX);
+        let mut tickets = queue.filter_map(|(_, id)| self.ticket(*id));
         let ticket = tickets.find(|ticket| whom.is(&ticket.owner, ticket.request_id.as_ref()));
-        let all = all_grants && (ticket.is_some() || lock.line_len() <= LOOKS_MAX);
-        Found { ticket: ticket.cloned(), complete: all || !grants.is_empty(), grants }
+        let all = all_grants && (ticket.is_some() || lock.queue_len() <= SCAN_MAX);
+        Holdings { ticket: ticket.cloned(), complete: all || !grants.is_empty(), grants }
     }
 
     fn grant_at(&self, piece: Piece) -> Option<&Arc<Grant>> {
@@ -188,7 +188,7 @@ impl LockTable {
         }
     }
 
-    fn owner_of(&self, found: &Found, whom: &Whom) -> Option<Arc<Owner>> {
+    fn owner_of(&self, found: &Holdings, whom: &Whom) -> Option<Arc<Owner>> {
         let holder = found.grants.first().map(|grant| &grant.owner);
         let here = holder.or(found.ticket.as_ref().map(|ticket| &ticket.owner));
         let label = whom.client.as_ref();
@@ -198,31 +198,26 @@ impl LockTable {
     }
 
     fn refusal_now(&self, lock: Option<&Lock>) -> Option<Refusal> {
-        let (used, max) = (self.grants_used(), self.state.limits.grants_max);
+        let (used, max) = (self.state.grants_used(), self.state.limits.grants_max);
         if used >= max {
-            let queue_length = lock.map_or(0, Lock::line_len);
+            let queue_length = lock.map_or(0, Lock::queue_len);
             return Some(Refusal::Full { bound: Bound::Grants, max, queue_length });
         }
         let lock = lock.filter(|lock| !lock.admits(Mode::Exclusive) || lock.attached())?;
-        Some(Refusal::Held(self.blockers(lock)))
-    }
-
-    /// A ticket is a grant to come.
-    fn grants_used(&self) -> u64 {
-        (self.state.grants.len() + self.state.tickets.len()) as u64
+        Some(Refusal::Held(self.state.blockers(lock)))
     }
 
     fn bounds(&self, resource: &ResourceName, owner: Option<&Owner>) -> [Usage; 4] {
         let (state, limits) = (&self.state, &self.state.limits);
-        let (in_line, queue_max) = self.line_of(resource);
+        let (queued, queue_max) = (state.queue_len(resource), state.queue_max(resource));
         let client = owner.and_then(|owner| state.clients.get(owner));
         let usage = |bound, used: usize, max| Usage { bound, used: used as u64, max };
         let tickets = client.map_or(0, |client| client.tickets as usize);
         [
-            usage(Bound::Queue, in_line, queue_max.into()),
+            usage(Bound::Queue, queued, queue_max.into()),
             usage(Bound::ClientTickets, tickets, limits.client_tickets_max.into()),
             usage(Bound::Tickets, state.tickets.len(), limits.tickets_max),
-            Usage { bound: Bound::Grants, used: self.grants_used(), max: limits.grants_max },
+            Usage { bound: Bound::Grants, used: self.state.grants_used(), max: limits.grants_max },
         ]
     }
 }
@@ -230,6 +225,6 @@ impl LockTable {
 impl Lock {
     /// Whether a live request stands in line: nobody passes it.
     fn attached(&self) -> bool {
-        self.line.as_ref().is_some_and(|line| !line.attached.is_empty())
+        self.queue.as_ref().is_some_and(|queue| !queue.attached.is_empty())
     }
 }

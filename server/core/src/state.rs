@@ -6,7 +6,7 @@ use crate::ids::{LeaseId, TicketId, Token};
 use crate::index::Index;
 use crate::limits::{DomainSettings, Limits};
 use crate::name::{Owner, RequestId, ResourceName};
-use crate::outcome::Grant;
+use crate::outcome::{Blockers, Grant};
 use crate::row::{EndedRow, Got, Head, LostGrant, Ticket};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -47,7 +47,7 @@ pub(crate) struct State {
 pub(crate) struct Lock {
     pub(crate) holders: Holders,
     pub(crate) shared: bool,
-    pub(crate) line: Option<Box<Line>>,
+    pub(crate) queue: Option<Box<Queue>>,
 }
 
 /// Nearly every lock has one holder: it should not cost an allocation.
@@ -60,16 +60,16 @@ pub(crate) enum Holders {
 }
 
 /// Sorts waiters: the highest priority first, then the earliest arrival.
-pub(crate) type Place = (Reverse<u8>, TicketId);
+pub(crate) type QueueKey = (Reverse<u8>, TicketId);
 
 /// The waiters of one resource.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Line {
+pub(crate) struct Queue {
     /// All of them.
-    pub(crate) all: BTreeMap<Place, Mode>,
+    pub(crate) all: BTreeMap<QueueKey, Mode>,
     /// Those a live request waits for. A set of its own, so that a hundred ghosts in front cost
     /// a grant nothing.
-    pub(crate) attached: BTreeMap<Place, Mode>,
+    pub(crate) attached: BTreeMap<QueueKey, Mode>,
     /// Whether any priority was ever set here: only then can anybody be overtaken.
     pub(crate) mixed: bool,
 }
@@ -143,6 +143,73 @@ pub(crate) enum Request {
     },
     /// Points into `ended`.
     Ended(u64),
+}
+
+impl State {
+    /// The owner as the state already knows it, so that its text is stored once.
+    pub(crate) fn intern(&self, owner: &Owner) -> Arc<Owner> {
+        self.clients.get_key(owner).cloned().unwrap_or_else(|| Arc::new(owner.clone()))
+    }
+
+    /// Changes what is counted of an owner. One that has nothing left is dropped.
+    pub(crate) fn change_client<R>(
+        &mut self,
+        owner: &Arc<Owner>,
+        change: impl FnOnce(&mut Client) -> R,
+    ) -> R {
+        let clients = &mut self.clients;
+        if let Some(client) = clients.get_mut(owner) {
+            let result = change(client);
+            if client.is_idle() {
+                clients.remove(owner);
+            }
+            return result;
+        }
+        let mut client = Client::default();
+        let result = change(&mut client);
+        if !client.is_idle() {
+            clients.insert(owner.clone(), client);
+        }
+        result
+    }
+
+    pub(crate) fn queue_max(&self, resource: &ResourceName) -> u32 {
+        let of_domain = self.domains.get(resource.domain()).and_then(|own| own.limits.queue_max);
+        of_domain.unwrap_or(self.limits.queue_max)
+    }
+
+    pub(crate) fn blockers(&self, lock: &Lock) -> Blockers {
+        let grants = lock.holders.iter().filter_map(|token| self.grants.get(&token).cloned());
+        Blockers {
+            holders: grants.take(Blockers::SHOWN).collect(),
+            holders_total: lock.holders.len(),
+            queue_length: lock.queue_len(),
+        }
+    }
+
+    /// Changes the lock of a resource, made if it is free.
+    pub(crate) fn change_lock<R>(
+        &mut self,
+        resource: &ResourceName,
+        change: impl FnOnce(&mut Lock) -> R,
+    ) -> R {
+        if let Some(lock) = self.locks.get_mut(resource) {
+            return change(lock);
+        }
+        let mut lock = Lock::default();
+        let result = change(&mut lock);
+        self.locks.insert(resource.clone(), lock);
+        result
+    }
+
+    pub(crate) fn queue_len(&self, resource: &ResourceName) -> usize {
+        self.locks.get(resource).map_or(0, Lock::queue_len)
+    }
+
+    /// Counts tickets too: each may become a grant.
+    pub(crate) fn grants_used(&self) -> u64 {
+        (self.grants.len() + self.tickets.len()) as u64
+    }
 }
 
 impl Holders {
@@ -222,12 +289,12 @@ impl Lock {
         self.holders.is_empty() || (self.shared && mode == Mode::Shared)
     }
 
-    pub(crate) fn line_len(&self) -> usize {
-        self.line.as_ref().map_or(0, |line| line.all.len())
+    pub(crate) fn queue_len(&self) -> usize {
+        self.queue.as_ref().map_or(0, |queue| queue.all.len())
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.holders.is_empty() && self.line.is_none()
+        self.holders.is_empty() && self.queue.is_none()
     }
 }
 

@@ -7,7 +7,7 @@ use crate::limits::{DomainSettings, Limits};
 use crate::list::Slice;
 use crate::machine::LockTable;
 use crate::name::{Owner, RequestId, ResourceName};
-use crate::outcome::{Blockers, Bound as BoundOf, Grant, Refusal};
+use crate::outcome::{Bound as BoundOf, Grant, Refusal};
 use crate::row::{Got, LostGrant, Ticket};
 use crate::state::{Content, Item, Lease, Lock, Request, RequestKey};
 use std::net::IpAddr;
@@ -146,15 +146,6 @@ impl LockTable {
         self.state.ended.first().map(|(_, row)| row.ended_at_ms)
     }
 
-    /// How many stand in line for a resource, and how many may.
-    #[must_use]
-    pub fn line_of(&self, resource: &ResourceName) -> (usize, u32) {
-        let of_domain =
-            self.state.domains.get(resource.domain()).and_then(|own| own.limits.queue_max);
-        let max = of_domain.unwrap_or(self.state.limits.queue_max);
-        (self.state.locks.get(resource).map_or(0, Lock::line_len), max)
-    }
-
     /// What a domain has set for itself.
     #[must_use]
     pub fn domain(&self, name: &str) -> Option<DomainSettings> {
@@ -187,15 +178,15 @@ impl LockTable {
     /// A refusal that applying this now would surely give, found from counters and the present
     /// holders. For requests that are no repeats; `None` says nothing.
     #[must_use]
-    pub fn sure_refusal(&self, asked: &Acquire) -> Option<Refusal> {
+    pub fn sure_refusal(&self, request: &Acquire) -> Option<Refusal> {
         let (state, limits) = (&self.state, &self.state.limits);
         if state.head.hold_ms > 0 {
             // A repeat of what has ended with the restore is told so.
             let hold_ms = state.head.hold_ms;
-            return (!self.remembers(asked)).then_some(Refusal::OnHold { hold_ms });
+            return (!self.remembers(request)).then_some(Refusal::OnHold { hold_ms });
         }
-        let lock = state.locks.get(&asked.resource);
-        let queue_length = lock.map_or(0, Lock::line_len);
+        let lock = state.locks.get(&request.resource);
+        let queue_length = lock.map_or(0, Lock::queue_len);
         let full = |bound, used: usize, max: u64| {
             (used as u64 >= max).then_some(Refusal::Full { bound, max, queue_length })
         };
@@ -204,23 +195,14 @@ impl LockTable {
         {
             return Some(refusal);
         }
-        let lock = lock.filter(|lock| !lock.admits(asked.mode))?;
-        if !asked.wait {
-            return Some(Refusal::Held(self.blockers(lock)));
+        let lock = lock.filter(|lock| !lock.admits(request.mode))?;
+        if !request.wait {
+            return Some(Refusal::Held(self.state.blockers(lock)));
         }
-        let tickets = state.clients.get(&asked.owner).map_or(0, |client| client.tickets as usize);
-        full(BoundOf::Queue, queue_length, u64::from(self.line_of(&asked.resource).1))
+        let tickets = state.clients.get(&request.owner).map_or(0, |client| client.tickets as usize);
+        full(BoundOf::Queue, queue_length, u64::from(state.queue_max(&request.resource)))
             .or_else(|| full(BoundOf::ClientTickets, tickets, u64::from(limits.client_tickets_max)))
             .or_else(|| full(BoundOf::Tickets, state.tickets.len(), limits.tickets_max))
-    }
-
-    pub(crate) fn blockers(&self, lock: &Lock) -> Blockers {
-        let grants = lock.holders.iter().filter_map(|token| self.state.grants.get(&token).cloned());
-        Blockers {
-            holders: grants.take(Blockers::SHOWN).collect(),
-            holders_total: lock.holders.len(),
-            queue_length: lock.line_len(),
-        }
     }
 
     /// Whether anybody holds a resource.
@@ -251,15 +233,15 @@ impl LockTable {
     /// Where a ticket stands, from 1.
     #[must_use]
     pub fn position(&self, ticket: &Ticket) -> Option<usize> {
-        let line = self.state.locks.get(&ticket.resource)?.line.as_ref()?;
-        Some(line.all.range(..=crate::queue::place_of(ticket)).count())
+        let queue = self.state.locks.get(&ticket.resource)?.queue.as_ref()?;
+        Some(queue.all.range(..=crate::queue::queue_key(ticket)).count())
     }
 
     /// Whether the request was made before, as far as that is known.
     #[must_use]
-    pub fn remembers(&self, asked: &Acquire) -> bool {
-        let owner = self.state.clients.get_key(&asked.owner);
-        let key = owner.zip(asked.request_id.as_ref());
+    pub fn remembers(&self, request: &Acquire) -> bool {
+        let owner = self.state.clients.get_key(&request.owner);
+        let key = owner.zip(request.request_id.as_ref());
         key.is_some_and(|(owner, id)| {
             self.state.requests.contains(&RequestKey { owner: owner.clone(), id: id.clone() })
         })
@@ -287,17 +269,17 @@ impl LockTable {
         resource: &ResourceName,
         lock: &Lock,
         holders: usize,
-        queue: usize,
+        waiters: usize,
     ) -> LockView {
         let grants = lock.holders.iter().filter_map(|token| self.state.grants.get(&token).cloned());
-        let line = lock.line.iter().flat_map(|line| line.all.keys());
-        let tickets = line.filter_map(|(_, id)| self.state.tickets.get(id).cloned());
+        let queue = lock.queue.iter().flat_map(|queue| queue.all.keys());
+        let tickets = queue.filter_map(|(_, id)| self.state.tickets.get(id).cloned());
         LockView {
             resource: resource.clone(),
             holders: grants.take(holders).collect(),
             holders_total: lock.holders.len(),
-            queue: tickets.take(queue).collect(),
-            queue_length: lock.line_len(),
+            queue: tickets.take(waiters).collect(),
+            queue_length: lock.queue_len(),
         }
     }
 
@@ -306,13 +288,7 @@ impl LockTable {
     /// # Errors
     /// [`Refusal::LeaseEnded`] or [`Refusal::LeaseUnknown`].
     pub fn lease(&self, id: LeaseId) -> Result<(&Arc<Owner>, u64), Refusal> {
-        match self.state.leases.get(&id) {
-            Some(lease) => match lease.ending() {
-                None => Ok((&lease.owner, lease.ttl_ms)),
-                how => Err(Refusal::LeaseEnded { how, ended_at_ms: Some(self.at_ms()) }),
-            },
-            None => Err(self.state.lease_refusal(id)),
-        }
+        self.state.live_lease(id).map(|lease| (&lease.owner, lease.ttl_ms))
     }
 
     /// What the client attached to a lease for many grants.
