@@ -143,7 +143,11 @@ fn what_is_to_stay_replaceable_is_named_in_its_places_only() {
 #[test]
 fn the_pure_packages_depend_on_nothing_that_has_effects() {
     let arrows = arrows();
-    assert_eq!(arrows["server/core"], BTreeSet::from(["serde".to_owned()]), "the core needs serde only");
+    assert_eq!(
+        arrows["server/core"],
+        BTreeSet::from(["serde".to_owned()]),
+        "the core needs serde only"
+    );
     let wire = BTreeSet::from(["schemars", "serde", "serde_json"].map(str::to_owned));
     assert!(
         arrows["server/wire"].is_subset(&wire),

@@ -5,12 +5,15 @@
 use leasehold_core::command::{Action, ClusterChange, EndedHow, ForceWhen, LeftHow, Mode};
 use leasehold_core::outcome::{AuditRecord, AuditResult, Event, EventKind};
 use leasehold_core::{ClientId, Principal, ResourceName, Token};
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// One change.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The order of fields is the encoded format.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
     /// Its revision.
+    #[serde(skip)]
     pub revision: u64,
     /// When it happened, by the proposer's wall clock.
     pub at_ms: u64,
@@ -19,7 +22,8 @@ pub struct Change {
 }
 
 /// What changed. Lease ids are left out: knowing one is enough to end the lease.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The order of variants is the encoded format.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChangeKind {
     /// A lease for many grants was opened.
     LeaseOpened {
@@ -115,7 +119,8 @@ pub enum ChangeKind {
 }
 
 /// A grant's resource, client, token and mode.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The order of fields is the encoded format.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Named {
     /// The resource.
     pub resource: ResourceName,

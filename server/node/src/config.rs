@@ -2,6 +2,7 @@
 
 use crate::token_floor::TokenFloor;
 use leasehold_core::{Command, Limits};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -61,7 +62,8 @@ pub struct PeerConfig {
 }
 
 /// Raft's timing, in milliseconds. The values depend on each other, so a profile sets them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The order of fields is the encoded format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timing {
     /// Between two heartbeats of the leader.
     pub heartbeat_ms: u64,

@@ -3,10 +3,12 @@
 use crate::config::Timing;
 use crate::types::{LogId, StoredMembership};
 use openraft::ServerState;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The status that a node reports.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The order of fields is the encoded format.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
     /// The version of its binary.
     pub version: String,
@@ -43,11 +45,13 @@ pub struct NodeStatus {
     /// What it waits for before it serves; `None` once it does.
     pub waits_for: Option<String>,
     /// Its Raft timing; `None` from a release that does not report it.
+    #[serde(skip)]
     pub timing: Option<Timing>,
 }
 
 /// The node's role in Raft.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The order of variants is the encoded format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RaftState {
     /// It has no vote.
     Learner,

@@ -1,6 +1,7 @@
 //! The log's types, bound to openraft's generics.
 
 use leasehold_core::Command;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
@@ -98,7 +99,8 @@ impl fmt::Display for Batch {
 pub(crate) struct Reply;
 
 /// Where a member of the cluster is reached.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+/// The order of fields is the encoded format.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Member {
     /// The base address that clients use.
     pub http: String,
@@ -106,6 +108,7 @@ pub(crate) struct Member {
     pub peer: String,
     /// A random id, created with the log. A node that lost its log gets a new one, so it is never
     /// mistaken for the node that voted.
+    #[serde(with = "leasehold_core::stored::be_bytes")]
     pub incarnation: u128,
 }
 

@@ -4,7 +4,7 @@
 //! its head follows in parts, between which messages of other requests may stand.
 
 use super::DecodeError;
-use super::peer::{MESSAGE, all, message, opened};
+use super::peer::{MESSAGE, message, open, read_all, read_head};
 use crate::forwarded::{Forwarded, ForwardedAnswer};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -71,11 +71,11 @@ pub(crate) fn encode_request(id: u64, request: &Forwarded) -> impl Iterator<Item
         principal: &request.principal,
         role: &request.role,
         source: request.source,
-        elapsed_us: us(request.elapsed),
-        remaining_us: request.remaining.map(us),
+        elapsed_us: micros(request.elapsed),
+        remaining_us: request.remaining.map(micros),
         body_bytes: request.body.len() as u64,
     };
-    let (first, rest) = cut(&request.body);
+    let (first, rest) = split_body(&request.body);
     std::iter::once(message(REQUEST, &sent, first)).chain(parts(id, rest))
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn encode_answer(id: u64, answer: &ForwardedAnswer) -> impl Iterator<
         headers: headers_out(&answer.headers),
         body_bytes: answer.body.len() as u64,
     };
-    let (first, rest) = cut(&answer.body);
+    let (first, rest) = split_body(&answer.body);
     std::iter::once(message(ANSWER, &sent, first)).chain(parts(id, rest))
 }
 
@@ -101,42 +101,34 @@ pub(crate) fn encode_beat() -> Vec<u8> {
 
 /// Bodies are views of `bytes`: whoever keeps them copies them.
 pub(crate) fn decode_carried(bytes: &Bytes) -> Result<Carried, DecodeError> {
-    let (kind, rest) = opened(bytes)?;
+    let (kind, rest) = open(bytes)?;
     Ok(match kind {
         REQUEST => {
-            let (sent, part): (SentRequest<'_>, _) = head(rest)?;
+            let (sent, part): (SentRequest<'_>, _) = read_head(rest)?;
             let body_bytes = sent.body_bytes;
-            let request = request_in(&sent, bytes.slice_ref(part));
+            let request = request_in(&sent, bytes.slice_ref(part.rest));
             Carried::Request { id: sent.id, request, body_bytes }
         }
         ANSWER => {
-            let (sent, part): (SentAnswer<'_>, _) = head(rest)?;
+            let (sent, part): (SentAnswer<'_>, _) = read_head(rest)?;
             let answer = ForwardedAnswer {
                 status: sent.status,
                 headers: headers_in(&sent.headers),
-                body: bytes.slice_ref(part),
+                body: bytes.slice_ref(part.rest),
             };
             Carried::Answer { id: sent.id, answer, body_bytes: sent.body_bytes }
         }
         PART => {
-            let (id, part) = head(rest)?;
-            Carried::Part { id, part: bytes.slice_ref(part) }
+            let (id, part) = read_head(rest)?;
+            Carried::Part { id, part: bytes.slice_ref(part.rest) }
         }
-        HANG_UP => Carried::HangUp { id: all(rest)? },
-        BEAT => {
-            let () = all(rest)?;
-            Carried::Beat
-        }
+        HANG_UP => Carried::HangUp { id: read_all(rest)? },
+        BEAT => read_all(rest).map(|()| Carried::Beat)?,
         _ => return Err(DecodeError::Unused { what: MESSAGE.what }),
     })
 }
 
-fn head<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), DecodeError> {
-    let what = MESSAGE.what;
-    postcard::take_from_bytes(bytes).map_err(|cause| DecodeError::Malformed { what, cause })
-}
-
-fn cut(body: &[u8]) -> (&[u8], &[u8]) {
+fn split_body(body: &[u8]) -> (&[u8], &[u8]) {
     body.split_at(body.len().min(PART_BYTES))
 }
 
@@ -168,7 +160,7 @@ fn headers_in(sent: &SentHeaders<'_>) -> Vec<(String, Vec<u8>)> {
 }
 
 /// Rounded down: what a request has waited is never told longer than it was.
-fn us(duration: Duration) -> u64 {
+fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
@@ -190,12 +182,12 @@ mod tests {
         }
     }
 
-    fn decoded(bytes: &[u8]) -> Result<Carried, DecodeError> {
+    fn decode(bytes: &[u8]) -> Result<Carried, DecodeError> {
         decode_carried(&Bytes::copy_from_slice(bytes))
     }
 
-    fn together(messages: impl Iterator<Item = Vec<u8>>) -> (Forwarded, u64, usize) {
-        let mut messages = messages.map(|bytes| decoded(&bytes).expect("just encoded"));
+    fn reassemble(messages: impl Iterator<Item = Vec<u8>>) -> (Forwarded, u64, usize) {
+        let mut messages = messages.map(|bytes| decode(&bytes).expect("just encoded"));
         let Some(Carried::Request { id: 9, mut request, body_bytes }) = messages.next() else {
             panic!("the first is the head");
         };
@@ -215,7 +207,7 @@ mod tests {
         for (length, parts) in [(0, 0), (1, 0), (PART_BYTES, 0), (PART_BYTES + 1, 1), (600_000, 4)]
         {
             let whole = request((0..length).map(|n| n as u8).collect());
-            let (read, body_bytes, seen) = together(encode_request(9, &whole));
+            let (read, body_bytes, seen) = reassemble(encode_request(9, &whole));
             assert_eq!((read == whole, body_bytes, seen), (true, length as u64, parts), "{length}");
         }
     }
@@ -224,15 +216,15 @@ mod tests {
     fn what_is_cut_short_or_altered_has_no_meaning() {
         let bytes = encode_request(9, &request(b"{}".to_vec())).next().expect("a message");
         for end in 0..bytes.len() {
-            assert!(decoded(&bytes[..end]).is_err(), "{end}");
+            assert!(decode(&bytes[..end]).is_err(), "{end}");
         }
         for at in 0..bytes.len() {
             let mut altered = bytes.clone();
             altered[at] ^= 0x40;
-            assert!(decoded(&altered).is_err(), "{at}");
+            assert!(decode(&altered).is_err(), "{at}");
         }
-        assert_eq!(decoded(&encode_beat()).expect("just encoded"), Carried::Beat);
-        let hang_up = decoded(&encode_hang_up(3)).expect("just encoded");
+        assert_eq!(decode(&encode_beat()).expect("just encoded"), Carried::Beat);
+        let hang_up = decode(&encode_hang_up(3)).expect("just encoded");
         assert_eq!(hang_up, Carried::HangUp { id: 3 });
     }
 }

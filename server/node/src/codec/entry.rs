@@ -7,9 +7,9 @@
 //! The version of the commands stands before them, so that a node that does not know it can say so:
 //! to its postcard they would only be malformed, or worse, something else.
 
-use super::command::{StoredCommand, command_in, command_out};
-use super::raft::{StoredLogId, StoredMembers, log_id_in, log_id_out, members_in, members_out};
-use super::{DecodeError, Format, read_bare, versioned, write_bare};
+use super::command::{read_command, write_command};
+use super::raft::{StoredMembers, log_id_in, log_id_out, members_in, members_out};
+use super::{DecodeError, Format, Reader, write_bare};
 use crate::types::{Batch, Entry, LogId, Payload};
 use leasehold_core::Command;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,6 @@ use std::sync::Arc;
 pub(super) const ENTRY: Format = Format { what: "log entry", version: 1 };
 
 const CRC_BYTES: usize = 4;
-const NEEDS_BYTES: usize = 2;
 
 /// What is known of an entry without understanding its commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,28 +27,12 @@ pub(crate) struct Peeked {
     pub(crate) needs: u16,
 }
 
+/// Follows the log id. A batch is followed by `count` commands.
 #[derive(Serialize, Deserialize)]
-struct StoredEntry<'a> {
-    log_id: StoredLogId,
-    #[serde(borrow)]
-    payload: StoredPayload<'a>,
-}
-
-#[derive(Serialize, Deserialize)]
-enum StoredPayload<'a> {
+enum StoredPayload {
     Blank,
-    #[serde(borrow)]
-    Batch(StoredBatch<'a>),
+    Batch { proposer: u64, seq: u64, at_ms: u64, count: usize },
     Members(StoredMembers),
-}
-
-#[derive(Serialize, Deserialize)]
-struct StoredBatch<'a> {
-    proposer: u64,
-    seq: u64,
-    at_ms: u64,
-    #[serde(borrow)]
-    commands: Vec<StoredCommand<'a>>,
 }
 
 /// Appends the entry to `out`.
@@ -58,7 +41,8 @@ pub(crate) fn encode_entry(entry: &Entry, out: &mut Vec<u8>) {
     let crc_at = out.len();
     out.extend_from_slice(&[0; CRC_BYTES]);
     out.extend_from_slice(&needs(entry).to_le_bytes());
-    write_bare(&entry_out(entry), out);
+    write_bare(&log_id_out(entry.log_id), out);
+    write_payload(&entry.payload, out);
     let crc = crc32fast::hash(&out[crc_at + CRC_BYTES..]);
     out[crc_at..crc_at + CRC_BYTES].copy_from_slice(&crc.to_le_bytes());
 }
@@ -70,63 +54,53 @@ fn needs(entry: &Entry) -> u16 {
 
 /// Reads one entry of a version that was found to be known.
 pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
-    let (_, body) = opened(bytes)?;
-    entry_in(read_bare(ENTRY, body)?)
+    decode_known_entry(bytes, u16::MAX)
 }
 
 /// Reads one entry if this node can apply it.
 pub(crate) fn decode_known_entry(bytes: &[u8], knows: u16) -> Result<Entry, DecodeError> {
-    let (needs, body) = opened(bytes)?;
-    super::known(ENTRY, needs, knows)?;
-    entry_in(read_bare(ENTRY, body)?)
+    let (needs, mut reader) = open(bytes)?;
+    super::check_level(ENTRY, needs, knows)?;
+    let log_id = log_id_in(reader.read()?);
+    let payload = read_payload(&mut reader)?;
+    reader.end()?;
+    Ok(Entry { log_id, payload })
 }
 
 /// Checks the checksum and reads no more than what every version has.
 pub(crate) fn peek_entry(bytes: &[u8]) -> Result<Peeked, DecodeError> {
-    let (needs, body) = opened(bytes)?;
-    let (id, _) = postcard::take_from_bytes(body)
-        .map_err(|cause| DecodeError::Malformed { what: ENTRY.what, cause })?;
-    Ok(Peeked { log_id: log_id_in(id), needs })
+    let (needs, mut reader) = open(bytes)?;
+    Ok(Peeked { log_id: log_id_in(reader.read()?), needs })
 }
 
-/// Checks version and checksum, and answers what they protect.
-fn opened(bytes: &[u8]) -> Result<(u16, &[u8]), DecodeError> {
-    let what = ENTRY.what;
-    let short = DecodeError::Checksum { what };
-    let Some((crc, body)) = versioned(ENTRY, bytes)?.split_first_chunk::<CRC_BYTES>() else {
-        return Err(short);
-    };
-    if crc32fast::hash(body) != u32::from_le_bytes(*crc) {
-        return Err(short);
+/// Checks the version and checksum. Returns the command version and the body.
+fn open(bytes: &[u8]) -> Result<(u16, Reader<'_>), DecodeError> {
+    let mut reader = Reader::checksummed(ENTRY, bytes)?;
+    let needs = reader.take(2)?;
+    Ok((u16::from_le_bytes([needs[0], needs[1]]), reader))
+}
+
+fn write_payload(payload: &Payload, out: &mut Vec<u8>) {
+    match payload {
+        Payload::Blank => write_bare(&StoredPayload::Blank, out),
+        Payload::Normal(batch) => {
+            let Batch { proposer, seq, at_ms, ref commands } = **batch;
+            write_bare(&StoredPayload::Batch { proposer, seq, at_ms, count: commands.len() }, out);
+            commands.iter().for_each(|command| write_command(command, out));
+        }
+        Payload::Membership(members) => {
+            write_bare(&StoredPayload::Members(members_out(members)), out)
+        }
     }
-    let (needs, body) = body.split_first_chunk::<NEEDS_BYTES>().ok_or(short)?;
-    Ok((u16::from_le_bytes(*needs), body))
 }
 
-fn entry_out(entry: &Entry) -> StoredEntry<'_> {
-    let payload = match &entry.payload {
-        Payload::Blank => StoredPayload::Blank,
-        Payload::Normal(batch) => StoredPayload::Batch(StoredBatch {
-            proposer: batch.proposer,
-            seq: batch.seq,
-            at_ms: batch.at_ms,
-            commands: batch.commands.iter().map(command_out).collect(),
-        }),
-        Payload::Membership(members) => StoredPayload::Members(members_out(members)),
-    };
-    StoredEntry { log_id: log_id_out(entry.log_id), payload }
-}
-
-fn entry_in(stored: StoredEntry<'_>) -> Result<Entry, DecodeError> {
-    let payload = match stored.payload {
+fn read_payload(reader: &mut Reader<'_>) -> Result<Payload, DecodeError> {
+    Ok(match reader.read()? {
         StoredPayload::Blank => Payload::Blank,
-        StoredPayload::Batch(batch) => Payload::Normal(Arc::new(Batch {
-            proposer: batch.proposer,
-            seq: batch.seq,
-            at_ms: batch.at_ms,
-            commands: batch.commands.into_iter().map(command_in).collect::<Result<_, _>>()?,
-        })),
+        StoredPayload::Batch { proposer, seq, at_ms, count } => {
+            let commands = (0..count).map(|_| read_command(reader)).collect::<Result<_, _>>()?;
+            Payload::Normal(Arc::new(Batch { proposer, seq, at_ms, commands }))
+        }
         StoredPayload::Members(members) => Payload::Membership(members_in(members)?),
-    };
-    Ok(Entry { log_id: log_id_in(stored.log_id), payload })
+    })
 }

@@ -16,26 +16,19 @@
 //! | `record`, `change` | history records; changes that watchers are told of |
 //! | `raft` | votes, log ids, memberships, the head of a snapshot |
 
-mod acquire;
-mod administer;
 mod backup;
 mod carried;
-mod change;
 mod command;
 mod entry;
+mod history;
 mod payloads;
 mod peer;
 mod raft;
-mod record;
 mod row;
-mod row_parts;
 mod status;
 #[cfg(test)]
 mod testing;
-mod ticket;
-mod words;
 
-pub(crate) use administer::{decode_audit, encode_audit};
 pub(crate) use backup::{
     decode_backup_end, decode_backup_head, decode_backup_piece, encode_backup_end,
     encode_backup_head, encode_backup_piece,
@@ -43,8 +36,10 @@ pub(crate) use backup::{
 pub(crate) use carried::{
     Carried, decode_carried, encode_answer, encode_beat, encode_hang_up, encode_request,
 };
-pub(crate) use change::{decode_changes, encode_changes};
 pub(crate) use entry::{Peeked, decode_entry, encode_entry, peek_entry};
+pub(crate) use history::{
+    decode_audit, decode_changes, decode_record, encode_audit, encode_changes, encode_record,
+};
 pub(crate) use payloads::{BackupEnd, BackupHead, KnownDigests, Parcel, Reach, Totals};
 pub(crate) use peer::{
     About, Ask, Dating, Hello, Reply, SnapshotAsk, Standing, Unwelcome, Welcome, decode_ask,
@@ -55,14 +50,12 @@ pub(crate) use peer::{
 pub(crate) use raft::{
     SlotHead, decode_log_id, decode_slot, decode_vote, encode_log_id, encode_slot, encode_vote,
 };
-pub(crate) use record::{decode_record, encode_record};
 pub(crate) use row::{ROW, decode_row, encode_row};
 pub(crate) use status::{Report, StatusAsk, encode_status_ask};
 #[cfg(test)]
 pub(crate) use testing::samples;
 
 use entry::decode_known_entry;
-use leasehold_core::name::NameError;
 use serde::{Deserialize, Serialize};
 
 /// A kind of stored value, and the version of it that this binary writes and reads.
@@ -93,8 +86,6 @@ pub(crate) enum DecodeError {
     Unused { what: &'static str },
     #[error("a {what} whose checksum does not match")]
     Checksum { what: &'static str },
-    #[error("a name that {0}")]
-    Name(NameError),
     #[error("a membership that openraft refuses: {0}")]
     Membership(String),
 }
@@ -131,7 +122,7 @@ pub(crate) fn versioned(format: Format, bytes: &[u8]) -> Result<&[u8], DecodeErr
 }
 
 /// Refuses what a node that knows commands up to a version cannot apply.
-fn known(format: Format, needs: u16, knows: u16) -> Result<(), DecodeError> {
+fn check_level(format: Format, needs: u16, knows: u16) -> Result<(), DecodeError> {
     match needs > knows {
         true => Err(DecodeError::Commands { what: format.what, needs, knows }),
         false => Ok(()),
@@ -143,12 +134,9 @@ pub(crate) fn read_bare<'a, T: Deserialize<'a>>(
     format: Format,
     bytes: &'a [u8],
 ) -> Result<T, DecodeError> {
-    let what = format.what;
-    let (value, rest) =
-        postcard::take_from_bytes(bytes).map_err(|cause| DecodeError::Malformed { what, cause })?;
-    if !rest.is_empty() {
-        return Err(DecodeError::Trailing { what, bytes: rest.len() });
-    }
+    let mut reader = Reader::new(format, bytes);
+    let value = reader.read()?;
+    reader.end()?;
     Ok(value)
 }
 
@@ -160,15 +148,53 @@ fn write_tail<T: Serialize + Default + PartialEq>(tail: &T, out: &mut Vec<u8>) {
     }
 }
 
-/// Reads what [`write_bare`] and [`write_tail`] wrote, all of it.
-fn read_with_tail<'a, V: Deserialize<'a>, T: Deserialize<'a> + Default>(
+/// Reads consecutive values of one format.
+#[derive(Clone)]
+struct Reader<'a> {
     format: Format,
-    bytes: &'a [u8],
-) -> Result<(V, T), DecodeError> {
-    let what = format.what;
-    let (value, rest) =
-        postcard::take_from_bytes(bytes).map_err(|cause| DecodeError::Malformed { what, cause })?;
-    Ok((value, if rest.is_empty() { T::default() } else { read_bare(format, rest)? }))
+    rest: &'a [u8],
+}
+
+impl<'a> Reader<'a> {
+    fn new(format: Format, bytes: &'a [u8]) -> Self {
+        Self { format, rest: bytes }
+    }
+
+    /// Checks and skips the version byte and the CRC-32 of all that follows.
+    fn checksummed(format: Format, bytes: &'a [u8]) -> Result<Self, DecodeError> {
+        match versioned(format, bytes)?.split_first_chunk() {
+            Some((crc, body)) if crc32fast::hash(body) == u32::from_le_bytes(*crc) => {
+                Ok(Self::new(format, body))
+            }
+            _ => Err(DecodeError::Checksum { what: format.what }),
+        }
+    }
+
+    fn read<T: Deserialize<'a>>(&mut self) -> Result<T, DecodeError> {
+        let (value, rest) = postcard::take_from_bytes(self.rest)
+            .map_err(|cause| DecodeError::Malformed { what: self.format.what, cause })?;
+        self.rest = rest;
+        Ok(value)
+    }
+
+    /// Takes raw bytes.
+    fn take(&mut self, length: u32) -> Result<&'a [u8], DecodeError> {
+        self.rest
+            .split_off(..length as usize)
+            .ok_or(DecodeError::Checksum { what: self.format.what })
+    }
+
+    /// Reads the output of [`write_tail`], which must be all that is left.
+    fn tail<T: Deserialize<'a> + Default>(self) -> Result<T, DecodeError> {
+        if self.rest.is_empty() { Ok(T::default()) } else { read_bare(self.format, self.rest) }
+    }
+
+    fn end(self) -> Result<(), DecodeError> {
+        match self.rest.len() {
+            0 => Ok(()),
+            bytes => Err(DecodeError::Trailing { what: self.format.what, bytes }),
+        }
+    }
 }
 
 /// A buffer of the caller, used again and again: `postcard::to_extend` would take it by value.

@@ -1,20 +1,22 @@
 //! The values that snapshots, backups and history transfers are made of.
 
 use leasehold_core::ClusterId;
+use serde::{Deserialize, Serialize};
 
 /// What the chunks of a snapshot amount to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Totals {
     pub(crate) chunks: u32,
     pub(crate) rows: u64,
     pub(crate) bytes: u64,
+    #[serde(with = "leasehold_core::stored::be_bytes")]
     pub(crate) digest: u128,
     /// The version of commands that a node must know to understand it.
     pub(crate) level: u16,
 }
 
 /// How far a history goes without a hole.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Reach {
     /// Grants that ended up to here are not asked for: when the last one ended, in milliseconds,
     /// and its token.
@@ -42,7 +44,7 @@ pub(crate) struct Parcel {
 }
 
 /// What stands first in a backup.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BackupHead {
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) revision: u64,
@@ -58,7 +60,7 @@ pub(crate) struct BackupHead {
 }
 
 /// What stands last.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct BackupEnd {
     pub(crate) state: Totals,
     /// Pieces of the history.
@@ -70,7 +72,7 @@ pub(crate) struct BackupEnd {
 }
 
 /// What a node says of its digests.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct KnownDigests {
     /// How they were counted: others say nothing about those that were counted otherwise.
     pub(crate) version: u16,

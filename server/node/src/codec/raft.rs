@@ -1,6 +1,6 @@
 //! What Raft itself keeps: votes, log ids, memberships, and the head of a snapshot.
 
-use super::{DecodeError, Format, read, write};
+use super::{DecodeError, Format, Totals, read, write};
 use crate::types::{
     CommittedLeader, LeaderId, LogId, Member, Membership, SnapshotMeta, StoredMembership, Vote,
 };
@@ -27,29 +27,15 @@ pub(super) struct StoredLogId {
 /// Joint sets of voters, then every member with its addresses.
 #[derive(Serialize, Deserialize)]
 pub(super) struct StoredMembers {
-    voters: Vec<Vec<u64>>,
-    members: Vec<StoredMember>,
+    voters: Vec<BTreeSet<u64>>,
+    members: BTreeMap<u64, Member>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct StoredMember {
-    id: u64,
-    http: String,
-    peer: String,
-    incarnation: [u8; 16],
-}
-
-#[derive(Serialize, Deserialize)]
-struct StoredSlot {
-    slot: u8,
+pub(super) struct StoredMeta {
     last: Option<StoredLogId>,
     members_at: Option<StoredLogId>,
     members: StoredMembers,
-    chunks: u32,
-    rows: u64,
-    bytes: u64,
-    digest: [u8; 16],
-    level: u16,
 }
 
 /// What is known of a complete snapshot before its first chunk is read.
@@ -89,36 +75,30 @@ pub(crate) fn decode_log_id(bytes: &[u8]) -> Result<LogId, DecodeError> {
 }
 
 pub(crate) fn encode_slot(head: &SlotHead) -> Vec<u8> {
+    let SlotHead { slot, ref meta, chunks, rows, bytes, digest, level } = *head;
     let mut out = Vec::new();
-    let stored = StoredSlot {
-        slot: head.slot,
-        last: head.meta.last_log_id.map(log_id_out),
-        members_at: head.meta.last_membership.log_id().map(log_id_out),
-        members: members_out(head.meta.last_membership.membership()),
-        chunks: head.chunks,
-        rows: head.rows,
-        bytes: head.bytes,
-        digest: head.digest.to_be_bytes(),
-        level: head.level,
-    };
-    write(SLOT, &stored, &mut out);
+    write(SLOT, &(slot, meta_out(meta), Totals { chunks, rows, bytes, digest, level }), &mut out);
     out
 }
 
 pub(crate) fn decode_slot(bytes: &[u8]) -> Result<SlotHead, DecodeError> {
-    let stored: StoredSlot = read(SLOT, bytes)?;
+    let (slot, meta, Totals { chunks, rows, bytes, digest, level }) = read(SLOT, bytes)?;
+    Ok(SlotHead { slot, meta: meta_in(meta)?, chunks, rows, bytes, digest, level })
+}
+
+pub(super) fn meta_out(meta: &SnapshotMeta) -> StoredMeta {
+    StoredMeta {
+        last: meta.last_log_id.map(log_id_out),
+        members_at: meta.last_membership.log_id().map(log_id_out),
+        members: members_out(meta.last_membership.membership()),
+    }
+}
+
+pub(super) fn meta_in(stored: StoredMeta) -> Result<SnapshotMeta, DecodeError> {
     let members = members_in(stored.members)?;
-    Ok(SlotHead {
-        slot: stored.slot,
-        meta: SnapshotMeta {
-            last_log_id: stored.last.map(log_id_in),
-            last_membership: StoredMembership::new(stored.members_at.map(log_id_in), members),
-        },
-        chunks: stored.chunks,
-        rows: stored.rows,
-        bytes: stored.bytes,
-        digest: u128::from_be_bytes(stored.digest),
-        level: stored.level,
+    Ok(SnapshotMeta {
+        last_log_id: stored.last.map(log_id_in),
+        last_membership: StoredMembership::new(stored.members_at.map(log_id_in), members),
     })
 }
 
@@ -145,30 +125,12 @@ pub(super) fn log_id_in(stored: StoredLogId) -> LogId {
 
 pub(super) fn members_out(members: &Membership) -> StoredMembers {
     StoredMembers {
-        voters: members
-            .get_joint_config()
-            .iter()
-            .map(|set| set.iter().copied().collect())
-            .collect(),
-        members: members
-            .nodes()
-            .map(|(id, member)| StoredMember {
-                id: *id,
-                http: member.http.clone(),
-                peer: member.peer.clone(),
-                incarnation: member.incarnation.to_be_bytes(),
-            })
-            .collect(),
+        voters: members.get_joint_config().clone(),
+        members: members.nodes().map(|(id, member)| (*id, member.clone())).collect(),
     }
 }
 
 pub(super) fn members_in(stored: StoredMembers) -> Result<Membership, DecodeError> {
-    let voters: Vec<BTreeSet<u64>> =
-        stored.voters.into_iter().map(|set| set.into_iter().collect()).collect();
-    let member = |stored: StoredMember| {
-        let incarnation = u128::from_be_bytes(stored.incarnation);
-        (stored.id, Member { http: stored.http, peer: stored.peer, incarnation })
-    };
-    let members: BTreeMap<u64, Member> = stored.members.into_iter().map(member).collect();
-    Membership::new(voters, members).map_err(|cause| DecodeError::Membership(cause.to_string()))
+    Membership::new(stored.voters, stored.members)
+        .map_err(|cause| DecodeError::Membership(cause.to_string()))
 }

@@ -1,6 +1,6 @@
 //! What all messages have in common: version, checksum and kind.
 
-use crate::codec::{DecodeError, Format, read_bare, versioned, write_bare};
+use crate::codec::{DecodeError, Format, Reader, read_bare, write_bare};
 use serde::{Deserialize, Serialize};
 
 pub(in crate::codec) const MESSAGE: Format = Format { what: "message between peers", version: 1 };
@@ -32,52 +32,29 @@ pub(in crate::codec) fn message<T: Serialize>(kind: u8, head: &T, rest: &[u8]) -
 }
 
 /// Checks version and checksum, and answers the kind and the content.
-pub(in crate::codec) fn opened(bytes: &[u8]) -> Result<(u8, &[u8]), DecodeError> {
-    let what = MESSAGE.what;
-    let (crc, body) = versioned(MESSAGE, bytes)?
-        .split_first_chunk::<4>()
-        .ok_or(DecodeError::Checksum { what })?;
-    if crc32fast::hash(body) != u32::from_le_bytes(*crc) {
-        return Err(DecodeError::Checksum { what });
-    }
-    let (kind, rest) = body.split_first().ok_or(DecodeError::Empty { what })?;
+pub(in crate::codec) fn open(bytes: &[u8]) -> Result<(u8, &[u8]), DecodeError> {
+    let body = Reader::checksummed(MESSAGE, bytes)?.rest;
+    let (kind, rest) = body.split_first().ok_or(DecodeError::Empty { what: MESSAGE.what })?;
     Ok((*kind, rest))
 }
 
-pub(in crate::codec) fn all<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, DecodeError> {
+pub(in crate::codec) fn read_all<'a, T: Deserialize<'a>>(
+    bytes: &'a [u8],
+) -> Result<T, DecodeError> {
     read_bare(MESSAGE, bytes)
 }
 
-pub(super) fn of_kind(wanted: u8, bytes: &[u8]) -> Result<&[u8], DecodeError> {
-    match opened(bytes)? {
+pub(super) fn open_kind(wanted: u8, bytes: &[u8]) -> Result<&[u8], DecodeError> {
+    match open(bytes)? {
         (kind, rest) if kind == wanted => Ok(rest),
         _ => Err(DecodeError::Unused { what: MESSAGE.what }),
     }
 }
 
-/// The bytes behind the head of a message, taken off piece by piece.
-pub(super) struct Rest<'a>(&'a [u8]);
-
-impl<'a> Rest<'a> {
-    pub(super) fn after<T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, Self), DecodeError> {
-        let what = MESSAGE.what;
-        let (head, rest) = postcard::take_from_bytes(bytes)
-            .map_err(|cause| DecodeError::Malformed { what, cause })?;
-        Ok((head, Self(rest)))
-    }
-
-    pub(super) fn take(&mut self, length: u32) -> Result<&'a [u8], DecodeError> {
-        let length = usize::try_from(length).unwrap_or(usize::MAX);
-        let short = DecodeError::Checksum { what: MESSAGE.what };
-        let (piece, after) = self.0.split_at_checked(length).ok_or(short)?;
-        self.0 = after;
-        Ok(piece)
-    }
-
-    pub(super) fn end(&self) -> Result<(), DecodeError> {
-        match self.0.len() {
-            0 => Ok(()),
-            bytes => Err(DecodeError::Trailing { what: MESSAGE.what, bytes }),
-        }
-    }
+/// Reads a message's head. The reader holds the bytes after it.
+pub(in crate::codec) fn read_head<'a, T: Deserialize<'a>>(
+    bytes: &'a [u8],
+) -> Result<(T, Reader<'a>), DecodeError> {
+    let mut reader = Reader::new(MESSAGE, bytes);
+    Ok((reader.read()?, reader))
 }

@@ -1,6 +1,6 @@
 //! How a connection begins: who calls whom, and what they speak.
 
-use super::frame::{HELLO, Rest, WELCOME, message, of_kind};
+use super::frame::{HELLO, WELCOME, message, open_kind, read_head};
 use crate::codec::DecodeError;
 use serde::{Deserialize, Serialize};
 
@@ -98,9 +98,9 @@ pub(crate) fn encode_welcome(welcome: &Welcome) -> Vec<u8> {
 }
 
 pub(crate) fn decode_hello(bytes: &[u8]) -> Result<Hello, DecodeError> {
-    Ok(Rest::after(of_kind(HELLO, bytes)?)?.0)
+    Ok(read_head(open_kind(HELLO, bytes)?)?.0)
 }
 
 pub(crate) fn decode_welcome(bytes: &[u8]) -> Result<Welcome, DecodeError> {
-    Ok(Rest::after(of_kind(WELCOME, bytes)?)?.0)
+    Ok(read_head(open_kind(WELCOME, bytes)?)?.0)
 }

@@ -19,7 +19,7 @@ mod raft;
 mod reply;
 mod snapshot;
 
-pub(super) use frame::{MESSAGE, STATUS, all, message, opened};
+pub(super) use frame::{MESSAGE, STATUS, message, open, read_all, read_head};
 pub(crate) use hello::{
     About, Hello, Standing, Unwelcome, Welcome, decode_hello, decode_welcome, encode_hello,
     encode_welcome,
@@ -74,31 +74,22 @@ pub(crate) fn encode_digests_ask() -> Vec<u8> {
 /// Reads what a peer asks, unless it holds commands that a node who knows them up to `knows` does
 /// not.
 pub(crate) fn decode_ask(bytes: &[u8], knows: u16) -> Result<Ask, DecodeError> {
-    let (kind, rest) = opened(bytes)?;
+    let (kind, rest) = open(bytes)?;
     Ok(match kind {
         APPEND => {
             let (ask, dating) = append_in(rest, knows)?;
             Ask::Append(ask, dating)
         }
-        VOTE => Ask::Vote(vote_ask_in(all(rest)?)),
-        PRE_VOTE => Ask::PreVote(vote_ask_in(all(rest)?)),
-        TRANSFER => Ask::Transfer(transfer_in(all(rest)?)),
+        VOTE => Ask::Vote(vote_ask_in(read_all(rest)?)),
+        PRE_VOTE => Ask::PreVote(vote_ask_in(read_all(rest)?)),
+        TRANSFER => Ask::Transfer(transfer_in(read_all(rest)?)),
         SNAPSHOT => Ask::Snapshot(snapshot_in(rest, knows)?),
         PARCEL => Ask::Parcel(parcel_in(rest)?),
         CHUNK => Ask::Chunk(rest.to_vec()),
-        SESSION => {
-            let () = all(rest)?;
-            Ask::Session
-        }
-        READ_INDEX => {
-            let () = all(rest)?;
-            Ask::ReadIndex
-        }
-        STATUS => Ask::Status(all(rest)?),
-        DIGESTS => {
-            let () = all(rest)?;
-            Ask::Digests
-        }
+        SESSION => read_all(rest).map(|()| Ask::Session)?,
+        READ_INDEX => read_all(rest).map(|()| Ask::ReadIndex)?,
+        STATUS => Ask::Status(read_all(rest)?),
+        DIGESTS => read_all(rest).map(|()| Ask::Digests)?,
         _ => return Err(DecodeError::Unused { what: MESSAGE.what }),
     })
 }

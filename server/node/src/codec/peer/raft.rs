@@ -1,6 +1,6 @@
 //! Entries, votes and transfers of leadership.
 
-use super::frame::{APPEND, PRE_VOTE, Rest, TRANSFER, VOTE, message};
+use super::frame::{APPEND, PRE_VOTE, TRANSFER, VOTE, message, read_head};
 use crate::codec::raft::{StoredLogId, StoredVote, log_id_in, log_id_out, vote_in, vote_out};
 use crate::codec::{DecodeError, decode_known_entry, encode_entry};
 use crate::types::{AppendAsk, TransferAsk, VoteAsk};
@@ -87,7 +87,7 @@ pub(crate) fn encode_transfer(ask: &TransferAsk) -> Vec<u8> {
 }
 
 pub(super) fn append_in(bytes: &[u8], knows: u16) -> Result<(AppendAsk, Dating), DecodeError> {
-    let (head, mut rest): (SentAppend, _) = Rest::after(bytes)?;
+    let (head, mut rest): (SentAppend, _) = read_head(bytes)?;
     let mut entries = Vec::with_capacity(head.entries.len().min(1_024));
     for length in head.entries {
         entries.push(decode_known_entry(rest.take(length)?, knows)?);

@@ -1,6 +1,6 @@
 //! What is answered.
 
-use super::frame::{REPLY, all, message, of_kind};
+use super::frame::{REPLY, message, open_kind, read_all};
 use crate::codec::raft::{StoredLogId, StoredVote, log_id_in, log_id_out, vote_in, vote_out};
 use crate::codec::status::{Report, status_in, status_out};
 use crate::codec::{DecodeError, KnownDigests, Reach};
@@ -53,17 +53,10 @@ enum SentReply {
     GoOn,
     Unable(String),
     ReadIndex(u64),
-    Reach {
-        ended_at_ms: u64,
-        token: u64,
-        revision: u64,
-    },
+    Reach(Reach),
     /// In bytes of their own, since they grow.
     Status(Vec<u8>),
-    Digests {
-        version: u16,
-        known: Vec<(u64, u128)>,
-    },
+    Digests(KnownDigests),
 }
 
 pub(crate) fn encode_reply(reply: &Reply) -> Vec<u8> {
@@ -71,7 +64,7 @@ pub(crate) fn encode_reply(reply: &Reply) -> Vec<u8> {
 }
 
 pub(crate) fn decode_reply(bytes: &[u8]) -> Result<Reply, DecodeError> {
-    reply_in(all(of_kind(REPLY, bytes)?)?)
+    reply_in(read_all(open_kind(REPLY, bytes)?)?)
 }
 
 fn reply_out(reply: &Reply) -> SentReply {
@@ -98,15 +91,9 @@ fn reply_out(reply: &Reply) -> SentReply {
         Reply::Snapshot(vote) => SentReply::Installed(vote_out(vote)),
         Reply::GoOn => SentReply::GoOn,
         Reply::ReadIndex(index) => SentReply::ReadIndex(*index),
-        Reply::Digests(KnownDigests { version, known }) => {
-            SentReply::Digests { version: *version, known: known.clone() }
-        }
+        Reply::Digests(digests) => SentReply::Digests(digests.clone()),
         Reply::Unable(why) => SentReply::Unable(why.clone()),
-        Reply::Reach(reach) => SentReply::Reach {
-            ended_at_ms: reach.ended.0,
-            token: reach.ended.1,
-            revision: reach.revision,
-        },
+        Reply::Reach(reach) => SentReply::Reach(*reach),
         Reply::Status(report) => SentReply::Status(status_out(report)),
     }
 }
@@ -133,11 +120,9 @@ fn reply_in(sent: SentReply) -> Result<Reply, DecodeError> {
         SentReply::Installed(vote) => Reply::Snapshot(vote_in(vote)),
         SentReply::GoOn => Reply::GoOn,
         SentReply::ReadIndex(index) => Reply::ReadIndex(index),
-        SentReply::Digests { version, known } => Reply::Digests(KnownDigests { version, known }),
+        SentReply::Digests(digests) => Reply::Digests(digests),
         SentReply::Unable(why) => Reply::Unable(why),
-        SentReply::Reach { ended_at_ms, token, revision } => {
-            Reply::Reach(Reach { ended: (ended_at_ms, token), revision })
-        }
+        SentReply::Reach(reach) => Reply::Reach(reach),
         SentReply::Status(bytes) => Reply::Status(Box::new(status_in(&bytes)?)),
     })
 }

@@ -1,12 +1,9 @@
 //! A snapshot on its way: its head, the history in parcels, and the chunks.
 
-use super::frame::{CHUNK, MESSAGE, PARCEL, Rest, SNAPSHOT, all, message};
-use crate::codec::raft::{
-    StoredLogId, StoredMembers, StoredVote, log_id_in, log_id_out, members_in, members_out,
-    vote_in, vote_out,
-};
-use crate::codec::{DecodeError, Format, Parcel, Totals, known};
-use crate::types::{SnapshotMeta, StoredMembership, Vote};
+use super::frame::{CHUNK, MESSAGE, PARCEL, SNAPSHOT, message, read_all, read_head};
+use crate::codec::raft::{meta_in, meta_out, vote_in, vote_out};
+use crate::codec::{DecodeError, Format, Parcel, Totals, check_level};
+use crate::types::{SnapshotMeta, Vote};
 use serde::{Deserialize, Serialize};
 
 /// What a snapshot will be once all of its chunks are there.
@@ -15,19 +12,6 @@ pub(crate) struct SnapshotAsk {
     pub(crate) vote: Vote,
     pub(crate) meta: SnapshotMeta,
     pub(crate) totals: Totals,
-}
-
-#[derive(Serialize, Deserialize)]
-struct SentSnapshot {
-    vote: StoredVote,
-    last: Option<StoredLogId>,
-    members_at: Option<StoredLogId>,
-    members: StoredMembers,
-    chunks: u32,
-    rows: u64,
-    bytes: u64,
-    digest: [u8; 16],
-    level: u16,
 }
 
 /// Rows of a history: the bytes of each, and the number of a change where it has one.
@@ -42,18 +26,7 @@ struct SentParcel {
 }
 
 pub(crate) fn encode_snapshot(ask: &SnapshotAsk) -> Vec<u8> {
-    let sent = SentSnapshot {
-        vote: vote_out(&ask.vote),
-        last: ask.meta.last_log_id.map(log_id_out),
-        members_at: ask.meta.last_membership.log_id().map(log_id_out),
-        members: members_out(ask.meta.last_membership.membership()),
-        chunks: ask.totals.chunks,
-        rows: ask.totals.rows,
-        bytes: ask.totals.bytes,
-        digest: ask.totals.digest.to_be_bytes(),
-        level: ask.totals.level,
-    };
-    message(SNAPSHOT, &sent, &[])
+    message(SNAPSHOT, &(vote_out(&ask.vote), meta_out(&ask.meta), ask.totals), &[])
 }
 
 pub(crate) fn encode_parcel(parcel: &Parcel) -> Vec<u8> {
@@ -79,27 +52,13 @@ pub(crate) fn encode_chunk(chunk: &[u8]) -> Vec<u8> {
 
 pub(super) fn snapshot_in(bytes: &[u8], knows: u16) -> Result<SnapshotAsk, DecodeError> {
     const SNAPSHOT: Format = Format { what: "snapshot", version: MESSAGE.version };
-    let sent: SentSnapshot = all(bytes)?;
-    known(SNAPSHOT, sent.level, knows)?;
-    let members = members_in(sent.members)?;
-    Ok(SnapshotAsk {
-        vote: vote_in(sent.vote),
-        meta: SnapshotMeta {
-            last_log_id: sent.last.map(log_id_in),
-            last_membership: StoredMembership::new(sent.members_at.map(log_id_in), members),
-        },
-        totals: Totals {
-            chunks: sent.chunks,
-            rows: sent.rows,
-            bytes: sent.bytes,
-            digest: u128::from_be_bytes(sent.digest),
-            level: sent.level,
-        },
-    })
+    let (vote, meta, totals): (_, _, Totals) = read_all(bytes)?;
+    check_level(SNAPSHOT, totals.level, knows)?;
+    Ok(SnapshotAsk { vote: vote_in(vote), meta: meta_in(meta)?, totals })
 }
 
 pub(super) fn parcel_in(bytes: &[u8]) -> Result<Parcel, DecodeError> {
-    let (head, mut rest): (SentParcel, _) = Rest::after(bytes)?;
+    let (head, mut rest): (SentParcel, _) = read_head(bytes)?;
     let mut parcel = Parcel {
         dropped_ms: head.dropped_ms,
         before_ms: head.before_ms,

@@ -40,7 +40,7 @@ fn first_word(debug: &str) -> String {
     debug.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default().to_owned()
 }
 
-fn appended(encode: impl Fn(&mut Vec<u8>)) -> Vec<u8> {
+fn encode_with(encode: impl Fn(&mut Vec<u8>)) -> Vec<u8> {
     let mut out = Vec::new();
     encode(&mut out);
     out
@@ -59,9 +59,9 @@ fn log_entries_keep_their_bytes() {
         }
         payload => payload.type_str().to_owned(),
     };
-    check("entry.hex", &each(&entries, name, |e| appended(|out| encode_entry(e, out))));
+    check("entry.hex", &each(&entries, name, |e| encode_with(|out| encode_entry(e, out))));
     for entry in entries {
-        let bytes = appended(|out| encode_entry(&entry, out));
+        let bytes = encode_with(|out| encode_entry(&entry, out));
         assert_eq!(decode_entry(&bytes).expect("it was just written"), entry);
         assert_eq!(peek_entry(&bytes).expect("it was just written").log_id, entry.log_id);
     }
@@ -71,9 +71,9 @@ fn log_entries_keep_their_bytes() {
 fn snapshot_rows_keep_their_bytes() {
     let rows = samples::rows();
     let name = |row: &_| first_word(&format!("{row:?}"));
-    check("row.hex", &each(&rows, name, |row| appended(|out| encode_row(row, out))));
+    check("row.hex", &each(&rows, name, |row| encode_with(|out| encode_row(row, out))));
     for row in rows {
-        let bytes = appended(|out| encode_row(&row, out));
+        let bytes = encode_with(|out| encode_row(&row, out));
         assert_eq!(decode_row(&bytes).expect("it was just written"), row);
     }
 }
@@ -81,7 +81,7 @@ fn snapshot_rows_keep_their_bytes() {
 #[test]
 fn history_records_keep_their_bytes() {
     let record = samples::record(41, "payments/invoice/42", "worker-1", 1_767_225_630_000);
-    let bytes = appended(|out| encode_record(&record, out));
+    let bytes = encode_with(|out| encode_record(&record, out));
     assert_eq!(decode_record(&bytes).expect("it was just written"), record);
     check("record.hex", &[("Record".into(), bytes)]);
 }
@@ -110,7 +110,7 @@ fn what_the_second_version_adds_keeps_its_bytes() {
     commands.push(Command::NoteRenewals(vec![(leasehold_core::LeaseId(7), 1_767_225_620_000)]));
     let payload = crate::types::Payload::Normal(samples::batch(commands));
     let entry = crate::types::Entry { log_id: samples::log_id(9, 301), payload };
-    let bytes = appended(|out| encode_entry(&entry, out));
+    let bytes = encode_with(|out| encode_entry(&entry, out));
     assert_eq!(decode_entry(&bytes).expect("it was just written"), entry);
     let mut encodings = vec![("Entry".to_owned(), bytes)];
 
@@ -121,7 +121,7 @@ fn what_the_second_version_adds_keeps_its_bytes() {
             Row::Ticket(ticket) => Arc::make_mut(ticket).address = v4,
             _ => continue,
         }
-        let bytes = appended(|out| encode_row(&row, out));
+        let bytes = encode_with(|out| encode_row(&row, out));
         assert_eq!(decode_row(&bytes).expect("it was just written"), row);
         encodings.push((first_word(&format!("{row:?}")), bytes));
     }
@@ -130,7 +130,7 @@ fn what_the_second_version_adds_keeps_its_bytes() {
     Arc::make_mut(&mut record.grant).address = v4;
     record.renewed_at_ms = Some(1_767_225_620_000);
     record.lease_metadata = Some([("pod".into(), "w-1".into())].into());
-    let bytes = appended(|out| encode_record(&record, out));
+    let bytes = encode_with(|out| encode_record(&record, out));
     assert_eq!(decode_record(&bytes).expect("it was just written"), record);
     encodings.push(("Record".to_owned(), bytes));
     check("second.hex", &encodings);
@@ -159,11 +159,11 @@ fn an_unknown_version_says_what_this_binary_reads() {
 #[test]
 fn no_damage_makes_a_decoder_panic() {
     let encodings = [
-        appended(|out| encode_entry(&samples::entries()[1], out)),
-        appended(|out| encode_record(&samples::record(1, "a", "b", 2), out)),
+        encode_with(|out| encode_entry(&samples::entries()[1], out)),
+        encode_with(|out| encode_record(&samples::record(1, "a", "b", 2), out)),
         encode_slot(&samples::slot_head()),
     ];
-    let rows = samples::rows().into_iter().map(|row| appended(|out| encode_row(&row, out)));
+    let rows = samples::rows().into_iter().map(|row| encode_with(|out| encode_row(&row, out)));
     for bytes in encodings.into_iter().chain(rows) {
         for cut in 0..bytes.len() {
             decode_anything(&bytes[..cut]);
@@ -188,7 +188,7 @@ fn decode_anything(bytes: &[u8]) {
 
 #[test]
 fn a_flipped_bit_in_a_log_entry_is_noticed() {
-    let bytes = appended(|out| encode_entry(&samples::entries()[1], out));
+    let bytes = encode_with(|out| encode_entry(&samples::entries()[1], out));
     for at in 0..bytes.len() {
         let mut damaged = bytes.clone();
         damaged[at] ^= 0x10;
@@ -198,19 +198,19 @@ fn a_flipped_bit_in_a_log_entry_is_noticed() {
 }
 
 #[test]
-fn changes_and_deeds_keep_their_bytes() {
+fn changes_and_audit_records_keep_their_bytes() {
     let changes = samples::changes();
     let name = |change: &crate::change::Change| first_word(&format!("{:?}", change.kind));
     let one = |change: &crate::change::Change| {
-        appended(|out| encode_changes(std::slice::from_ref(change), out))
+        encode_with(|out| encode_changes(std::slice::from_ref(change), out))
     };
     let mut encodings = each(&changes, name, one);
-    encodings.push(("Block".into(), appended(|out| encode_changes(&changes, out))));
+    encodings.push(("Block".into(), encode_with(|out| encode_changes(&changes, out))));
     let back = decode_changes(880, &encodings[changes.len()].1).expect("it was just written");
     assert_eq!(back, changes);
 
-    for record in samples::deeds() {
-        let bytes = appended(|out| encode_audit(77, &record, out));
+    for record in samples::audit_records() {
+        let bytes = encode_with(|out| encode_audit(77, &record, out));
         assert_eq!(decode_audit(&bytes).expect("it was just written"), (77, record.clone()));
         encodings.push((format!("Deed{:?}", record.result), bytes));
     }
@@ -273,8 +273,8 @@ fn messages_between_peers_keep_their_bytes() {
     assert!(matches!(decode_reply(&encodings[5].1), Ok(Reply::Reach(back)) if back == reach));
     let asked = decode_ask(&encodings[11].1, 3);
     assert!(matches!(asked, Ok(Ask::Status(back)) if back == samples::status_ask()));
-    let told = decode_reply(&encodings[12].1);
-    assert!(matches!(told, Ok(Reply::Status(back)) if *back == samples::report()));
+    let reply = decode_reply(&encodings[12].1);
+    assert!(matches!(reply, Ok(Reply::Status(back)) if *back == samples::report()));
     let back = decode_ask(&encodings[13].1, 3);
     let same = |back: &crate::types::AppendAsk| format!("{back:?}") == format!("{append:?}");
     assert!(matches!(back, Ok(Ask::Append(back, dated)) if same(&back) && dated == dating));
@@ -293,9 +293,9 @@ fn messages_between_peers_keep_their_bytes() {
 fn backups_keep_their_bytes() {
     let (head, piece, end) = (samples::backup_head(), samples::parcel(), samples::backup_end());
     let encodings = [
-        ("Head", appended(|out| encode_backup_head(&head, out))),
-        ("Piece", appended(|out| encode_backup_piece(&piece, out))),
-        ("End", appended(|out| encode_backup_end(&end, out))),
+        ("Head", encode_with(|out| encode_backup_head(&head, out))),
+        ("Piece", encode_with(|out| encode_backup_piece(&piece, out))),
+        ("End", encode_with(|out| encode_backup_end(&end, out))),
         ("Frames", samples::backup_frames()),
     ];
     assert_eq!(decode_backup_head(&encodings[0].1).expect("it was just written"), head);
@@ -319,19 +319,19 @@ fn backups_keep_their_bytes() {
 #[test]
 fn a_parcel_whose_rows_do_not_add_up_is_refused() {
     let good = encode_parcel(&samples::parcel());
-    let resealed = |mut bytes: Vec<u8>| {
+    let reseal = |mut bytes: Vec<u8>| {
         let crc = crc32fast::hash(&bytes[5..]);
         bytes[1..5].copy_from_slice(&crc.to_le_bytes());
         decode_ask(&bytes, 3)
     };
-    assert!(resealed(good.clone()).is_ok());
+    assert!(reseal(good.clone()).is_ok());
     let longer = [&good[..], b"x"].concat();
-    assert!(matches!(resealed(longer), Err(DecodeError::Trailing { bytes: 1, .. })));
-    resealed(good[..good.len() - 1].to_vec()).expect_err("a row is cut off");
+    assert!(matches!(reseal(longer), Err(DecodeError::Trailing { bytes: 1, .. })));
+    reseal(good[..good.len() - 1].to_vec()).expect_err("a row is cut off");
     for at in 6..good.len() {
         let mut other = good.clone();
         other[at] = !other[at];
-        let _ = resealed(other);
+        let _ = reseal(other);
     }
 }
 
@@ -342,7 +342,7 @@ fn what_takes_a_newer_node_says_so_before_it_is_understood() {
         log_id: samples::log_id(9, 301),
         payload: crate::types::Payload::Normal(samples::batch(vec![Command::RaiseLevel { to: 7 }])),
     };
-    let mut bytes = appended(|out| encode_entry(&raise, out));
+    let mut bytes = encode_with(|out| encode_entry(&raise, out));
     assert_eq!(peek_entry(&bytes).expect("whole").needs, 7);
     assert_eq!(decode_known_entry(&bytes, 7).expect("known"), raise);
     // As if the commands inside were none that this build has.

@@ -1,4 +1,5 @@
 //! Sample values and the golden tests.
 
 mod golden;
+mod order;
 pub(crate) mod samples;

@@ -382,7 +382,7 @@ pub(crate) fn changes() -> Vec<Change> {
 }
 
 /// Every result of a deed.
-pub(crate) fn deeds() -> Vec<AuditRecord> {
+pub(crate) fn audit_records() -> Vec<AuditRecord> {
     let action = || Action::SetDomain {
         domain: Arc::from("payments"),
         limits: None,
@@ -412,7 +412,7 @@ pub(crate) fn parcel() -> codec::Parcel {
         dropped_ms: AT_MS - 2,
         before_ms: AT_MS - 1,
         records: vec![bytes(&|out| codec::encode_record(&ended, out))],
-        audits: vec![(77, bytes(&|out| codec::encode_audit(AT_MS, &deeds()[0], out)))],
+        audits: vec![(77, bytes(&|out| codec::encode_audit(AT_MS, &audit_records()[0], out)))],
         changes: vec![(880, bytes(&|out| codec::encode_changes(&changes()[..2], out)))],
         last: true,
     }

@@ -156,7 +156,7 @@ fn whoever_follows_is_woken() {
 fn the_newest_deeds_are_kept_and_paged() {
     let disk = Disk::default();
     let mut history = History::start(database(&disk, tables::create), setup()).expect("it starts");
-    let record = Arc::new(samples::deeds().remove(0));
+    let record = Arc::new(samples::audit_records().remove(0));
     for revision in 1..=25_u64 {
         let deed = Audited { revision, at_ms: revision, record: Arc::clone(&record) };
         let happened = Happened { audits: vec![deed], ..happened(revision, revision) };

@@ -1,0 +1,47 @@
+//! The history's values: ended grants, audit records and blocks of changes.
+
+use super::{DecodeError, Format, Reader, read, versioned, write, write_tail};
+use crate::change::Change;
+use leasehold_core::outcome::{AuditRecord, Grant, GrantRecord};
+use std::sync::Arc;
+
+const RECORD: Format = Format { what: "history record", version: 1 };
+const AUDIT: Format = Format { what: "record of the audit", version: 1 };
+const CHANGES: Format = Format { what: "block of changes", version: 1 };
+
+pub(crate) fn encode_record(record: &GrantRecord, out: &mut Vec<u8>) {
+    let GrantRecord { grant, how, ended_at_ms, renewed_at_ms, lease_metadata } = record;
+    write(RECORD, &(grant, how, ended_at_ms), out);
+    write_tail(&(grant.address, *renewed_at_ms, lease_metadata.as_ref()), out);
+}
+
+pub(crate) fn decode_record(bytes: &[u8]) -> Result<GrantRecord, DecodeError> {
+    let mut reader = Reader::new(RECORD, versioned(RECORD, bytes)?);
+    let (grant, how, ended_at_ms) = reader.read()?;
+    let (address, renewed_at_ms, lease_metadata) = reader.tail()?;
+    let grant = Arc::new(Grant { address, ..grant });
+    Ok(GrantRecord { grant, how, ended_at_ms, renewed_at_ms, lease_metadata })
+}
+
+pub(crate) fn encode_audit(at_ms: u64, record: &AuditRecord, out: &mut Vec<u8>) {
+    write(AUDIT, &(at_ms, record), out);
+}
+
+/// Returns the time and the record.
+pub(crate) fn decode_audit(bytes: &[u8]) -> Result<(u64, AuditRecord), DecodeError> {
+    read(AUDIT, bytes)
+}
+
+/// The revisions must be consecutive: only the first is stored, as the block's key.
+pub(crate) fn encode_changes(changes: &[Change], out: &mut Vec<u8>) {
+    write(CHANGES, &changes, out);
+}
+
+/// Numbers the changes from revision `first`.
+pub(crate) fn decode_changes(first: u64, bytes: &[u8]) -> Result<Vec<Change>, DecodeError> {
+    let mut changes: Vec<Change> = read(CHANGES, bytes)?;
+    for (change, nth) in changes.iter_mut().zip(0..) {
+        change.revision = first.saturating_add(nth);
+    }
+    Ok(changes)
+}
