@@ -69,25 +69,26 @@ fn cycle_time(table: &mut LockTable) -> Duration {
 }
 
 #[test]
-fn a_lock_costs_the_same_among_a_thousand_and_among_two_hundred_thousand() {
+fn a_lock_costs_the_same_among_a_thousand_and_among_many() {
     let few = cycle_time(&mut table(1_000));
-    let mut big = table(200_000);
+    let locks = if crate::full_tier() { 200_000 } else { 50_000 };
+    let mut big = table(locks);
     let many = cycle_time(&mut big);
     let freeze = best_of(5, |_| drop(big.freeze()));
     let frozen = big.freeze();
     let beside_a_copy = cycle_time(&mut big);
     println!(
-        "acquire + release: {few:?} among 1,000, {many:?} among 200,000, {beside_a_copy:?} beside a frozen copy"
+        "acquire + release: {few:?} among 1,000, {many:?} among {locks}, {beside_a_copy:?} beside a frozen copy"
     );
     println!(
-        "freeze of 200,000 locks: {freeze:?}; its digest: {:?}",
+        "freeze of {locks} locks: {freeze:?}; its digest: {:?}",
         best_of(1, |_| assert_ne!(frozen.digest(), 0))
     );
-    assert!(many < few * 5, "{few:?} among 1,000 locks, {many:?} among 200,000");
+    assert!(many < few * 5, "{few:?} among 1,000 locks, {many:?} among {locks}");
     assert!(beside_a_copy < few * 5, "{few:?} alone, {beside_a_copy:?} beside a frozen copy");
     // Copying the directory must stay far below copying what it leads to.
     let copied = best_of(3, |_| drop(LockTable::import(frozen.rows())));
-    println!("import of 200,000 locks: {copied:?}");
+    println!("import of {locks} locks: {copied:?}");
     assert!(freeze * 20 < copied, "freeze {freeze:?}, import {copied:?}");
 }
 

@@ -23,3 +23,8 @@ mod replay;
 mod restored;
 mod scenarios;
 mod show;
+
+/// Whether to run the long form of a test.
+fn full_tier() -> bool {
+    std::env::var_os("LEASEHOLD_FULL").is_some()
+}

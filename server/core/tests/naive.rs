@@ -133,7 +133,7 @@ impl Naive {
                 let young = self.ended.iter().position(|row| row.at_ms >= *ended_before_ms);
                 self.ended.drain(..young.unwrap_or(self.ended.len()).max(above));
                 if *history_before_ms > 0 {
-                    self.tell(EventKind::HistoryTrimmed { before_ms: *history_before_ms });
+                    self.emit(EventKind::HistoryTrimmed { before_ms: *history_before_ms });
                 }
                 DONE
             }
@@ -145,14 +145,14 @@ impl Naive {
                 });
                 if fresh {
                     self.limits = (**limits).clone();
-                    self.tell(EventKind::LimitsChanged);
+                    self.emit(EventKind::LimitsChanged);
                 }
                 if founded == *cluster { DONE } else { Err(Refusal::Void) }
             }
             Command::SetLimits(limits) => {
                 if self.limits != **limits {
                     self.limits = (**limits).clone();
-                    self.tell(EventKind::LimitsChanged);
+                    self.emit(EventKind::LimitsChanged);
                 }
                 DONE
             }
@@ -181,7 +181,7 @@ impl Naive {
         result.unwrap_or_else(Outcome::Refused)
     }
 
-    fn tell(&mut self, kind: EventKind) {
+    fn emit(&mut self, kind: EventKind) {
         self.revision += 1;
         self.events.push(Event { revision: Revision(self.revision), at_ms: self.now_ms, kind });
     }

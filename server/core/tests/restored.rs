@@ -65,8 +65,8 @@ proptest! {
         prop_assert_eq!(copy.freeze().digest(), table.freeze().digest());
         let unhold = line::parse("unhold", 50, table.limits());
         let acquire = line::parse("acquire new by=n lease=ffffffff ttl=1000", 50, table.limits());
-        let told = table.apply(Header { term: 50, at_ms: 0 }, &[unhold, acquire]);
-        match &told.outcomes[1] {
+        let applied = table.apply(Header { term: 50, at_ms: 0 }, &[unhold, acquire]);
+        match &applied.outcomes[1] {
             Outcome::Granted { grant, .. } => {
                 prop_assert!(grant.token.0 > restore.token_floor);
             }

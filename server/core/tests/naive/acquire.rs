@@ -256,7 +256,7 @@ impl Naive {
         self.open_single(asked);
         self.last_ticket += 1;
         let ticket = self.ticket_of(asked, TicketId(self.last_ticket));
-        self.tell(EventKind::Queued {
+        self.emit(EventKind::Queued {
             ticket: ticket.id,
             resource: ticket.resource.clone(),
             owner: ticket.owner.clone(),
@@ -307,7 +307,7 @@ impl Naive {
         });
         let ttl_ms = lease.ttl_ms;
         self.grants.push(grant.clone());
-        self.tell(EventKind::Granted { grant: grant.clone(), ttl_ms });
+        self.emit(EventKind::Granted { grant: grant.clone(), ttl_ms });
         grant
     }
 

@@ -32,7 +32,7 @@ impl Naive {
             renewed_at_ms: self.renewals.get(&grant.lease).copied(),
             lease_metadata,
         };
-        self.tell(EventKind::Ended(Arc::new(record)));
+        self.emit(EventKind::Ended(Arc::new(record)));
     }
 
     pub(super) fn ticket_left(&mut self, ticket: &Ticket, how: LeftHow) {
@@ -50,7 +50,7 @@ impl Naive {
         } else if let Some(id) = &ticket.request_id {
             self.requests.remove(&((*ticket.owner).clone(), id.clone()));
         }
-        self.tell(EventKind::Left {
+        self.emit(EventKind::Left {
             ticket: ticket.id,
             resource: ticket.resource.clone(),
             owner: ticket.owner.clone(),
@@ -125,7 +125,7 @@ impl Naive {
             () => {}
         }
         self.leases.get_mut(&grant.lease).expect("a grant stands on a lease").ttl_ms = ttl_ms;
-        self.tell(EventKind::LeaseChanged { lease: grant.lease, ttl_ms });
+        self.emit(EventKind::LeaseChanged { lease: grant.lease, ttl_ms });
         Ok(Outcome::Renewed { lease: grant.lease, ttl_ms })
     }
 
@@ -156,7 +156,7 @@ impl Naive {
             lost: Vec::new(),
         };
         self.leases.insert(id, new);
-        self.tell(EventKind::LeaseOpened { lease: id, owner: Arc::new(owner.clone()), ttl_ms });
+        self.emit(EventKind::LeaseOpened { lease: id, owner: Arc::new(owner.clone()), ttl_ms });
         Ok(Outcome::LeaseOpened { ttl_ms })
     }
 
@@ -183,7 +183,7 @@ impl Naive {
             let Some(lease) = self.leases.get(id).cloned() else { continue };
             if self.on_lease(*id) > budget && lease.ending.is_none() {
                 self.leases.get_mut(id).expect("looked at above").ending = Some(how);
-                self.tell(EventKind::Ending { lease: *id });
+                self.emit(EventKind::Ending { lease: *id });
             }
             let tickets: Vec<Ticket> =
                 self.tickets.iter().filter(|one| one.lease == *id).cloned().collect();
@@ -205,7 +205,7 @@ impl Naive {
                 self.leases.remove(id);
                 self.remember(Memory::Lease(*id), how, None);
                 let owner = Arc::new(lease.owner);
-                self.tell(EventKind::LeaseEnded { lease: *id, owner, how });
+                self.emit(EventKind::LeaseEnded { lease: *id, owner, how });
             }
         }
         for resource in lines {
@@ -250,7 +250,7 @@ impl Naive {
             Err(_) => AuditResult::NoLease,
         };
         let record = AuditRecord { order: order.clone(), result };
-        self.tell(EventKind::Audited(Arc::new(record)));
+        self.emit(EventKind::Audited(Arc::new(record)));
         done.unwrap_or_else(Outcome::Refused)
     }
 
@@ -271,7 +271,7 @@ impl Naive {
             return Err(Refusal::VersionDiffers { current });
         }
         if before.map(|own| own.limits) != limits {
-            self.tell(EventKind::DomainChanged { domain: domain.clone() });
+            self.emit(EventKind::DomainChanged { domain: domain.clone() });
             let version = Revision(self.revision);
             self.domains.remove(&**domain);
             let own = limits.map(|limits| DomainSettings { limits, version });
@@ -295,7 +295,7 @@ impl Naive {
             let grant = Arc::new(Grant { draining: true, ..(*grant).clone() });
             let slot = self.grants.iter_mut().find(|one| one.token == token).expect("found above");
             *slot = grant.clone();
-            self.tell(EventKind::Draining { grant });
+            self.emit(EventKind::Draining { grant });
         }
         DONE
     }
