@@ -1,4 +1,4 @@
-//! Asking for a lock: granted, queued or refused.
+//! Acquire: a request is granted, queued or refused.
 
 use crate::command::{Acquire, Basis};
 use crate::ids::{LeaseId, TicketId, Token};
@@ -12,10 +12,8 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 impl Step<'_> {
-    /// Grants the lock, queues the caller, or says who or what stands in the way.
-    ///
-    /// Refusals are tested in this order: a repeat of an ended or different request; the hold
-    /// after a restore; the lease; the service's capacity; the holders; the bounds of the line; a wait that would never end.
+    /// Checks refusals in this order: a repeat of an ended or different request, the hold after a
+    /// restore, the lease, capacity, the holders, queue bounds, deadlock.
     pub(crate) fn acquire(&mut self, request: &Acquire) -> Outcome {
         let fingerprint = fingerprint(request);
         let owner = self.state.intern(&request.owner);
@@ -77,8 +75,8 @@ impl Step<'_> {
             return Err(Refusal::LeaseIsSingle);
         };
         let max = u64::from(self.state.limits.lease_items_max);
-        // A grant that was lost keeps its place until the client has confirmed it: so that list
-        // is bounded too, and nothing ever drops out of it unseen.
+        // A lost grant counts until the client confirms it. That bounds the list of lost grants
+        // without dropping any.
         let lost = lease.extra.as_ref().map_or(0, |extra| extra.lost.len() as u64);
         self.check_room(
             Bound::LeaseItems,
@@ -95,7 +93,7 @@ impl Step<'_> {
         if !state.has_room_for(request.metadata.as_ref()) {
             self.check_room(Bound::Metadata, u64::MAX, state.limits.metadata_bytes_max, request)?;
         }
-        // Every ticket may still take a token, whatever comes before it.
+        // Every ticket reserves a token.
         let promised = state.head.last_token + state.tickets.len() as u64;
         self.check_room(Bound::Tokens, promised, Token::LIMIT - 1, request)
     }
@@ -138,7 +136,7 @@ impl Step<'_> {
         Err(Refusal::Full { bound, max, queue_length })
     }
 
-    /// Nobody who holds or came first is in the way.
+    /// Whether no holder and no earlier waiter blocks the request.
     fn free_for(&self, request: &Acquire) -> bool {
         let Some(lock) = self.state.locks.get(&request.resource) else { return true };
         let first = lock.queue.as_ref().and_then(|queue| queue.attached.first_key_value());
@@ -178,8 +176,8 @@ impl Step<'_> {
         self.overtake(&request.resource, request.priority, TicketId(u64::MAX));
         self.place_grant(grant.clone(), ttl_ms);
         if self.state.locks.get(&request.resource).is_some_and(|lock| lock.queue.is_some()) {
-            // Among those overtaken another may be first now, and fit beside the holders; or the
-            // first one's lease is being ended, and it has nothing to wait for any more.
+            // Ageing may have moved a compatible waiter to the front, or the first waiter's lease
+            // may be ending.
             self.grant_waiters(&request.resource);
         }
         Outcome::Granted { grant, ttl_ms, repeat: false }
@@ -223,7 +221,7 @@ impl Step<'_> {
         Outcome::Queued { ticket: id, attachment: 1, lease, queue_length }
     }
 
-    /// Opens the lease if it is for this alone; answers its id, TTL and whether it is.
+    /// Opens the lease if it is a single one. Returns its id, its TTL and whether it is single.
     fn put_on_lease(
         &mut self,
         request: &Acquire,
@@ -264,7 +262,7 @@ impl Step<'_> {
         TicketId(self.state.head.last_ticket)
     }
 
-    /// Turns a ticket that has left its line into a grant.
+    /// Turns a dequeued ticket into a grant.
     pub(crate) fn grant_ticket(&mut self, ticket: &Ticket) {
         let token = self.next_token();
         let (ttl_ms, single) =
@@ -307,14 +305,14 @@ impl Step<'_> {
 }
 
 impl State {
-    /// Whoever attaches nothing is not refused because of what others attached.
+    /// A request without metadata always fits.
     pub(crate) fn has_room_for(&self, metadata: Option<&crate::command::Metadata>) -> bool {
         let bytes = metadata_bytes(metadata);
         bytes == 0 || self.metadata_bytes + bytes <= self.limits.metadata_bytes_max
     }
 }
 
-/// What metadata counts for against its bound.
+/// The size that counts against `metadata_bytes_max`.
 pub(crate) fn metadata_bytes(metadata: Option<&crate::command::Metadata>) -> u64 {
     metadata.map_or(0, |pairs| pairs.iter().map(|(k, v)| (k.len() + v.len()) as u64).sum())
 }

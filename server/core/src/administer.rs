@@ -1,4 +1,4 @@
-//! What operators do: each deed leaves a record, also where it was refused.
+//! Operator actions. Each leaves an audit record, even if it is refused.
 
 use crate::command::{Action, Administer, EndedHow, Expected, Stage};
 use crate::ids::{LeaseId, Revision};
@@ -62,7 +62,7 @@ impl Step<'_> {
         if before.map(|settings| settings.limits) == limits {
             return Ok(current);
         }
-        // That of the event which tells of it.
+        // The revision of the event below.
         let version = Revision(self.state.head.revision + 1);
         match limits {
             Some(limits) => {

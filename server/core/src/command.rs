@@ -1,8 +1,10 @@
-//! What may be asked of the lock table.
+//! Commands of the lock table.
 //!
-//! A command carries everything that its effect depends on: random ids and the wall clock come
-//! from the proposer, limits from the replicated state. Commands that a leader decides from its
-//! memory name the term of that decision and are void in an entry of any other term.
+//! A command carries every input of its effect: the proposer supplies random ids and the wall
+//! clock. Limits come from the replicated state. A command that a leader decides from its memory
+//! carries that term and is void in an entry of any other term.
+//!
+//! The order of fields and variants is the stored format: see [`crate::stored`].
 
 use crate::ids::{ClusterId, LeaseId, Revision, TicketId, Token};
 use crate::limits::{DomainLimits, Limits};
@@ -11,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// What stands around the commands of one log entry.
+/// The context that the commands of one log entry share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
     /// The Raft term in which the entry was proposed.
@@ -29,38 +31,38 @@ pub enum Mode {
     Shared,
 }
 
-/// String pairs that a client attaches; bounded at the rim, counted here.
+/// Key-value pairs from the client. The HTTP layer bounds each request, the core bounds the total.
 pub type Metadata = Arc<[(Arc<str>, Arc<str>)]>;
 
-/// What one policy said about a request.
+/// One policy's verdict on a request.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PolicyVerdict {
     /// The policy's name.
     pub name: Arc<str>,
-    /// The version that was asked.
+    /// The policy's version.
     pub version: Arc<str>,
     /// `allow`, `adjust`, ...
     pub verdict: Arc<str>,
 }
 
-/// On which lease a grant will stand.
+/// The lease that a grant will belong to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Basis {
-    /// A lease opened for this grant alone; it ends with it.
+    /// A new lease that holds only this grant and ends with it.
     Single {
         /// The new lease's id.
         lease: LeaseId,
         /// Its time to live, in milliseconds.
         ttl_ms: u64,
     },
-    /// A lease that its owner opened before.
+    /// An existing lease, which can hold many grants.
     Explicit {
         /// Its id.
         lease: LeaseId,
     },
 }
 
-/// What a client says it already holds, so that waits for each other can be seen.
+/// A grant that the client declares it holds, for deadlock detection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holding {
     /// The resource held.
@@ -72,31 +74,31 @@ pub struct Holding {
 /// Asks for a lock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acquire {
-    /// What to lock.
+    /// The resource to lock.
     pub resource: ResourceName,
-    /// For whom.
+    /// The future holder.
     pub owner: Owner,
-    /// On which lease.
+    /// The lease for the grant.
     pub basis: Basis,
     /// Exclusive or shared.
     pub mode: Mode,
-    /// Join the line if the lock is not free; a live request waits for the answer.
+    /// Queue if the lock is not free.
     pub wait: bool,
     /// Makes a repeat find the ticket or grant of the first request.
     pub request_id: Option<RequestId>,
     /// The grant passes on unless a renewal or release arrives within this many milliseconds.
     pub claim_ms: Option<u64>,
-    /// Keep the place for the claim window when the wait ends without a grant.
+    /// Keep the ticket for the claim window when the wait ends without a grant.
     pub keep_place: bool,
-    /// What the client holds already.
+    /// Grants that the client already holds.
     pub holding: Vec<Holding>,
-    /// What the client attached.
+    /// The client's metadata.
     pub metadata: Option<Metadata>,
     /// Higher goes first; 0 unless a policy set it.
     pub priority: u8,
     /// The longest TTL that the policies allow on this grant, in milliseconds.
     pub ttl_cap_ms: Option<u64>,
-    /// What the policies said.
+    /// The verdicts of the policies.
     pub policies: Option<Arc<[PolicyVerdict]>>,
     /// The address that the request came from.
     #[serde(skip)]
@@ -108,34 +110,34 @@ pub struct Acquire {
 pub struct OpenLease {
     /// The new lease's id.
     pub lease: LeaseId,
-    /// Whom it belongs to.
+    /// The lease's owner.
     pub owner: Owner,
     /// Its time to live, in milliseconds.
     pub ttl_ms: u64,
-    /// What the client attached.
+    /// The client's metadata.
     pub metadata: Option<Metadata>,
     /// The address that the request came from.
     #[serde(skip)]
     pub address: Option<IpAddr>,
 }
 
-/// Names a grant and, as far as the caller said, who asks.
+/// A grant and the caller that acts on it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GrantRef {
     /// The resource held.
     pub resource: ResourceName,
     /// The token of the grant.
     pub token: Token,
-    /// The caller: the principal always counts, the client only if it was named.
+    /// Must match the grant's owner.
     pub caller: Caller,
 }
 
-/// Who asks for a change of a grant or lease.
+/// The caller that changes a grant or lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Caller {
-    /// Who the service knows the caller to be.
+    /// The authenticated identity.
     pub principal: crate::name::Principal,
-    /// The label, if the caller gave one.
+    /// The client id. It is checked only if given.
     pub client: Option<crate::name::ClientId>,
 }
 
@@ -150,87 +152,86 @@ impl Caller {
 /// When a forced release lets the next client in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ForceWhen {
-    /// At the deadline: no renewal is accepted any more, and nobody overlaps.
+    /// At the lease's deadline. Renewals are refused, and holders never overlap.
     Drain,
-    /// At once. The holder may still believe to hold: the only allowed overlap.
+    /// At once. The holder may still act on its grant: this is the only allowed overlap.
     Now,
 }
 
-/// What an operator does, and what the audit keeps of it.
+/// An operator's action, with the context for its audit record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Administer {
-    /// Who does it.
+    /// The operator.
     pub by: crate::name::Principal,
     /// The address that the request came from.
     pub source: Arc<str>,
-    /// Why, in the operator's words.
+    /// The operator's reason.
     pub reason: Arc<str>,
-    /// What is done.
+    /// The action.
     pub action: Action,
 }
 
-/// What an operator may do.
+/// An operator's action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
     /// Ends a grant against its holder's will.
     ForceRelease {
-        /// Which resource.
+        /// The resource.
         resource: ResourceName,
-        /// The token that the operator saw: nothing happens if it is not the holder's any more.
+        /// The token that the operator saw. Nothing changes if it is no longer live.
         token: Token,
         /// When the next client is let in.
         when: ForceWhen,
     },
-    /// Ends a lease with all that is on it, whoever it belongs to.
+    /// Ends any owner's lease with its grants and tickets.
     RevokeLease {
-        /// Which lease.
+        /// The lease.
         lease: LeaseId,
     },
     /// Replaces, or with `None` removes, the limits of one domain.
     SetDomain {
-        /// Which domain.
+        /// The domain.
         domain: Arc<str>,
         /// Its limits.
         limits: Option<DomainLimits>,
-        /// What must be there before.
+        /// The precondition.
         expected: Expected,
     },
-    /// Changes which nodes there are, or which one leads. That is a matter of the log itself, not
-    /// of this state: here it is only recorded.
+    /// Records a membership or leadership change. Raft makes the change itself.
     ChangeCluster {
-        /// What is changed.
+        /// The change.
         change: ClusterChange,
-        /// How far it has come.
+        /// Its progress.
         stage: Stage,
     },
 }
 
-/// A change of the nodes of a cluster.
+/// A membership or leadership change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterChange {
     /// A node becomes a learner.
     Add {
-        /// Which one.
+        /// The node's id.
         node: u64,
     },
-    /// A learner gets a vote.
+    /// A learner becomes a voter.
     Promote {
-        /// Which one.
+        /// The node's id.
         node: u64,
     },
-    /// A node is no member any more.
+    /// A node leaves the membership.
     Remove {
-        /// Which one.
+        /// The node's id.
         node: u64,
     },
-    /// Another node leads.
+    /// Leadership moves to another node.
     Transfer {
-        /// Which one, if it was named.
+        /// The target, if the operator named one.
         node: Option<u64>,
     },
 }
 
-/// How far a change has come that this state does not decide.
+/// The progress of a [`ClusterChange`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
     /// It is about to be made.
@@ -241,44 +242,44 @@ pub enum Stage {
     Done,
 }
 
-/// What a change is conditional on.
+/// A precondition on a domain's settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expected {
-    /// Nothing.
+    /// No precondition.
     Any,
-    /// That there is none yet.
+    /// The domain has no settings.
     Absent,
-    /// That the last change is this one.
+    /// The settings have this version.
     Version(Revision),
 }
 
-/// Why a ticket leaves the line.
+/// Why a ticket leaves the queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum LeftHow {
-    /// Its wait is over.
+    /// The wait timed out.
     TimedOut,
     /// Its connection is gone.
     Disconnected,
-    /// Its client said so.
+    /// The client cancelled the wait.
     Cancelled,
     /// Its lease ended.
     LeaseEnded,
-    /// It would have waited for itself.
+    /// The wait would deadlock.
     Deadlock,
 }
 
 /// How a grant or lease ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum EndedHow {
-    /// Its holder gave it back.
+    /// The holder released it.
     Released,
     /// Its deadline passed.
     Expired,
     /// An operator ended it.
     Forced,
-    /// Its lease was ended by an operator.
+    /// An operator revoked the lease.
     Revoked,
-    /// Nobody claimed it within the window.
+    /// The client did not claim it in time.
     PassedOn,
     /// A restore or recovery ended it.
     Restored,
@@ -286,89 +287,92 @@ pub enum EndedHow {
     Cancelled,
 }
 
-/// What may be asked. New variants are appended; stored entries number them.
+/// A command in the log.
+///
+/// A variant of version 1 is stored under its position. Later variants are `#[serde(skip)]`, and
+/// the node's codec gives them their tags.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Asks for a lock.
     Acquire(Box<Acquire>),
-    /// Gives a grant back.
+    /// Releases a grant.
     Release(GrantRef),
     /// Opens a lease.
     OpenLease(OpenLease),
     /// Changes the TTL of a lease that was opened for one grant.
     Renew {
-        /// Which grant.
+        /// The grant.
         grant: GrantRef,
         /// The new TTL, in milliseconds.
         ttl_ms: u64,
     },
-    /// Ends a lease with all that is on it.
+    /// Ends a lease with its grants and tickets.
     EndLease {
-        /// Which lease.
+        /// The lease.
         lease: LeaseId,
-        /// Who asks.
+        /// Must match the lease's owner.
         caller: Caller,
     },
-    /// Leaves the line on purpose.
+    /// Cancels a wait.
     CancelWait {
-        /// Who waits.
+        /// The waiter.
         owner: Owner,
         /// The request that waits.
         request_id: RequestId,
     },
-    /// Does something to what is not the caller's own. Recorded, also where it is refused.
+    /// Runs an operator's action and records it, even if it is refused.
     Administer(Box<Administer>),
-    /// Deadlines passed on the leader's clock.
+    /// Ends leases whose deadlines passed on the leader's clock.
     Expire {
-        /// Which leases.
+        /// The leases.
         leases: Vec<LeaseId>,
         /// The term of the decision.
         term: u64,
     },
-    /// The deadline of a draining grant passed on the leader's clock.
+    /// Ends a draining grant whose deadline passed on the leader's clock.
     EndDrained {
-        /// Which grant.
+        /// The grant's token.
         token: Token,
         /// The term of the decision.
         term: u64,
     },
-    /// A grant that was never handed out, or not claimed in the time asked for, goes on.
+    /// Ends a grant that was never delivered or not claimed in time.
     PassOn {
-        /// Which grant.
+        /// The grant's token.
         token: Token,
-        /// The request that was not told of it; if a newer one was, nothing happens.
+        /// The attachment that missed the grant. A newer attachment voids the command.
         attachment: u32,
         /// The term of the decision.
         term: u64,
     },
-    /// The connection behind a ticket is gone; its place is kept for a while.
+    /// Marks a ticket as disconnected. It stays queued for the claim window.
     Detach {
-        /// Which ticket.
+        /// The ticket.
         ticket: TicketId,
-        /// The attachment that was lost; a newer one is not touched.
+        /// The lost attachment. A newer one voids the command.
         attachment: u32,
         /// The term of the decision.
         term: u64,
     },
-    /// A ticket leaves the line.
+    /// Removes a ticket from its queue.
     Leave {
-        /// Which ticket.
+        /// The ticket.
         ticket: TicketId,
-        /// The attachment that ends; a newer one is not touched.
+        /// The attachment that ends. A newer one voids the command.
         attachment: u32,
-        /// Why.
+        /// The reason.
         how: LeftHow,
         /// The term of the decision.
         term: u64,
     },
-    /// Goes on ending a lease that has more on it than one step may end.
+    /// Continues ending a lease that is too large for one step.
     Continue {
-        /// Which lease.
+        /// The lease.
         lease: LeaseId,
     },
     /// Forgets ended requests and leases older than the cut-off.
     Trim {
-        /// What ended before this wall-clock instant is forgotten.
+        /// The cut-off for requests and leases, by the wall clock.
         ended_before_ms: u64,
         /// History records that ended before this instant are dropped.
         history_before_ms: u64,
@@ -377,25 +381,24 @@ pub enum Command {
     SetLimits(Box<Limits>),
     /// Founds the cluster, once.
     Found {
-        /// Its name.
+        /// The cluster's id.
         cluster: ClusterId,
         /// The limits that it starts with.
         limits: Box<Limits>,
     },
-    /// The owner has seen the list of grants that ended without its doing.
+    /// Acknowledges lost grants, which removes them from their lease.
     ConfirmEnded {
-        /// Which lease.
+        /// The lease.
         lease: LeaseId,
-        /// The tokens of the grants that it was told of.
+        /// The tokens that were reported to the client.
         tokens: Vec<Token>,
     },
-    /// From here on the log may hold commands up to a version, as every member applies them.
+    /// Allows commands up to a version that every member supports.
     RaiseLevel {
-        /// That version. One that is not above the present level changes nothing.
+        /// The new level. The level never falls.
         to: u16,
     },
-    /// Whoever held a lock before the state was restored cannot believe in it any more, by the
-    /// leader's clock: from here on locks are granted.
+    /// Ends the hold after a restore: by the leader's clock, every earlier grant has expired.
     EndHold {
         /// The term of the decision.
         term: u64,
@@ -406,8 +409,8 @@ pub enum Command {
         /// A floor at or below the newest token changes nothing.
         floor: u64,
     },
-    /// When leases were last renewed, by the leader's wall clock. Renewals are not in the log, so
-    /// this is how the history learns of them. It counts for the rest of its entry.
+    /// The last renewal times of leases, by the leader's wall clock. Renewals bypass the log, so
+    /// this carries them into the history. It applies to the rest of its entry.
     #[serde(skip)]
     NoteRenewals(Vec<(LeaseId, u64)>),
 }
@@ -420,8 +423,8 @@ impl Command {
     /// The highest version that this build applies.
     pub const NEWEST: u16 = Self::SECOND;
 
-    /// Drops what is only for display and too new for `level`, so that a cluster goes on granting
-    /// while it is upgraded.
+    /// Drops display-only fields that are too new for `level`, so that a cluster keeps granting
+    /// during an upgrade.
     pub fn fit_to_level(&mut self, level: u16) {
         match self {
             Self::Acquire(request) if level < Self::SECOND => request.address = None,
@@ -430,11 +433,10 @@ impl Command {
         }
     }
 
-    /// The lowest version that a node must know to apply this one as it was meant.
+    /// The lowest version that a node must support to apply this command.
     ///
-    /// A command whose fields or effect change counts as a new one: what was written under the
-    /// old version keeps its effect, or nodes of two releases would disagree about one log. To
-    /// raise the level to a version takes a node that knows that version.
+    /// Changed fields or a changed effect make a new command. The old one keeps its effect, or two
+    /// releases would disagree about one log.
     #[must_use]
     pub fn version(&self) -> u16 {
         match self {

@@ -1,12 +1,10 @@
-//! A sorted map whose copies share what neither side has changed.
+//! A sorted copy-on-write map.
 //!
-//! Two levels: an ordered directory of chunks, each chunk a short sorted vector behind an `Arc`.
-//! Copying the map copies the directory alone; the first write to a chunk that a copy still
-//! shares clones that chunk. So a snapshot of a million entries is taken in well under a
-//! millisecond, and no single write after it pays for more than one chunk.
+//! An ordered directory points to chunks, each a short sorted vector behind an `Arc`. Cloning the
+//! map copies only the directory. The first write to a shared chunk clones that chunk. A snapshot
+//! of a million entries thus takes under a millisecond, and a later write copies one chunk.
 //!
-//! How entries are spread over chunks depends on the history of the map; the order of iteration
-//! does not, and nothing else can be seen from outside.
+//! The chunk boundaries depend on the map's history, but callers cannot observe them.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -21,7 +19,7 @@ type Chunk<K, V> = Vec<(K, V)>;
 
 #[derive(Debug, Clone)]
 pub(crate) struct CowMap<K, V> {
-    /// Keyed by a lower bound of what is in the chunk. No chunk is empty.
+    /// Keyed by a lower bound of the chunk's keys. No chunk is empty.
     chunks: BTreeMap<K, Arc<Chunk<K, V>>>,
     len: usize,
 }
@@ -157,7 +155,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     pub(crate) fn downwards_from(&self, before: Option<K>) -> impl Iterator<Item = (&K, &V)> {
         let end = before.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         let chunks = self.chunks.range((Bound::Unbounded, end)).rev();
-        // Only the highest of these chunks can hold keys that are not below.
+        // Only the highest chunk can hold keys at or above `before`.
         let entries = chunks.flat_map(|(_, chunk)| chunk.iter().rev()).map(|(k, v)| (k, v));
         entries.skip_while(move |(k, _)| before.as_ref().is_some_and(|before| *k >= before))
     }
@@ -184,8 +182,8 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     }
 
     fn insert_into_full(&mut self, bound: &K, at: usize, key: K, value: V) {
-        // Keys that only grow (tokens, tickets, and those of each client in an index) would leave
-        // every chunk half empty for ever if a full one were split in the middle.
+        // With ascending keys (tokens, tickets), splitting in the middle would leave every chunk
+        // half empty.
         if at == CHUNK_MAX {
             self.chunks.insert(key.clone(), Arc::new(vec![(key, value)]));
         } else {
@@ -206,10 +204,10 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         self.chunks.insert(upper[0].0.clone(), Arc::new(upper));
     }
 
-    /// Keeps the directory in proportion to the entries after many removals.
+    /// Merges a short chunk to keep the directory proportional to the entries.
     ///
-    /// Looks at both neighbours: a chunk that was thinned out beside a full one would otherwise
-    /// stay for ever once the full one is thinned out too.
+    /// It tries both neighbours: a chunk that shrank beside a full one must merge once that one
+    /// shrinks too.
     fn merge(&mut self, bound: &K) {
         if self.chunks[bound].is_empty() {
             self.chunks.remove(bound);

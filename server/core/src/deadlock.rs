@@ -1,8 +1,8 @@
-//! Waits that can never end: a cycle of owners that wait for each other's grants.
+//! Deadlock detection: finds a cycle in the wait-for graph.
 //!
-//! The nodes are leases. A waiting ticket has an edge to the lease of every incompatible holder
-//! and of every earlier incompatible ticket of its resource. A ticket waits for the lease that it
-//! stands on and for those that its owner said to hold (`behalf`).
+//! The nodes are leases. A ticket has an edge to the lease of every incompatible holder and of
+//! every earlier incompatible ticket of its resource. It blocks its own lease and the leases of the
+//! grants that its owner declared (`behalf`).
 //!
 //! Source: the wait-for graph of database lock managers (Gray and Reuter 1993).
 
@@ -39,7 +39,7 @@ impl Step<'_> {
         self.state.find_cycle_of(&own, wait)
     }
 
-    /// The same for a ticket that was detached, so that nothing counted its wait meanwhile.
+    /// The cycle that reattaching a ticket would close. Searches ignored it while it was detached.
     pub(crate) fn cycle_of_ticket(&self, ticket: &Ticket) -> Option<Vec<CycleStep>> {
         let mut own: BTreeSet<LeaseId> =
             ticket.behalf.iter().flat_map(|ids| ids.iter().copied()).collect();
@@ -47,7 +47,7 @@ impl Step<'_> {
         self.state.find_cycle_of(&own, Wait::of(ticket, None))
     }
 
-    /// The leases of what the caller says to hold; what is not its own live grant is not counted.
+    /// The leases of the declared grants. Only the caller's own live grants count.
     pub(crate) fn behalf_of(&self, request: &Acquire) -> Option<Arc<[LeaseId]>> {
         let held = request.holding.iter().filter_map(|holding| {
             let grant = self.state.grants.get(&holding.token)?;
@@ -59,7 +59,7 @@ impl Step<'_> {
     }
 }
 
-/// A wait that the search looks at, and the lease (an index of `reached`) that led to it.
+/// A wait to visit. `from` indexes the lease in `reached` that led to it.
 #[derive(Clone, Copy)]
 struct Wait<'a> {
     owner: &'a Arc<Owner>,
@@ -69,7 +69,7 @@ struct Wait<'a> {
     from: Option<usize>,
 }
 
-/// A lease that the search has reached, and through which wait.
+/// A visited lease and the wait that led to it.
 struct Reached<'a> {
     lease: LeaseId,
     through: Wait<'a>,
@@ -86,7 +86,7 @@ impl<'a> Wait<'a> {
         }
     }
 
-    /// Whether this wait stands behind `other` in one line and must let it go first.
+    /// Whether this wait is queued behind `other` and conflicts with it.
     fn is_behind(&self, other: &Wait<'_>) -> bool {
         self.resource == other.resource && self.key > other.key && clash(self.mode, other.mode)
     }
@@ -108,8 +108,8 @@ impl State {
         self.find_cycle(|lease| own.contains(&lease), new)
     }
 
-    /// The cycle that an exclusive wait of this owner would close, or that its ticket is part of,
-    /// if all that the owner holds counts.
+    /// The cycle through the owner's ticket, or through a new exclusive wait, counting all of the
+    /// owner's grants as declared.
     pub(crate) fn cycle_if_waiting(
         &self,
         owner: &Arc<Owner>,
@@ -119,7 +119,7 @@ impl State {
         let key = (Reverse(0), TicketId(u64::MAX));
         let new = Wait { owner, resource, mode: Mode::Exclusive, key, from: None };
         let wait = ticket.map_or(new, |ticket| Wait::of(ticket, None));
-        // Who only stands in line elsewhere may be another thread.
+        // A lease that only waits may belong to another thread of the client.
         let holds = |lease: &Lease| match lease.content {
             Content::Single(item) => matches!(item, Item::Grant(_)),
             Content::Many { grants, .. } => grants > 0,
@@ -129,8 +129,8 @@ impl State {
         self.find_cycle(own, wait)
     }
 
-    /// Breadth first from the new wait, so that the answer is a shortest cycle. The order is
-    /// fixed by tokens and places, and the walk ends after `walk_max` steps, whatever they found.
+    /// Searches breadth first, so it returns a shortest cycle. Tokens and queue order make the
+    /// search deterministic. It gives up after `walk_max` steps.
     fn find_cycle<'a>(
         &'a self,
         own: impl Fn(LeaseId) -> bool,
@@ -143,7 +143,7 @@ impl State {
         let mut next = 0;
         loop {
             for wait in waits.drain(..) {
-                // The new wait is in no line yet, so the edge to it is looked for by hand.
+                // The new wait is not queued yet, so check the edge to it separately.
                 if wait.from.is_some() && wait.is_behind(&new) {
                     return Some(path(&reached, wait));
                 }
@@ -167,7 +167,7 @@ impl State {
         }
     }
 
-    /// Only a priority lets a new wait stand before others, and make them wait for it.
+    /// Whether the new wait's priority puts it ahead of existing waiters.
     fn goes_before_others(&self, new: &Wait<'_>) -> bool {
         let queue = self.locks.get(new.resource).and_then(|lock| lock.queue.as_ref());
         queue.is_some_and(|queue| {
@@ -175,8 +175,8 @@ impl State {
         })
     }
 
-    /// The leases that stand before a wait. Whoever is compatible is `None`: looking at it is
-    /// work all the same.
+    /// The leases that block a wait. A compatible ticket yields `None`, since it still costs a
+    /// step.
     fn blocking<'a>(&'a self, wait: Wait<'a>) -> impl Iterator<Item = Option<LeaseId>> + use<'a> {
         let lock = self.locks.get(wait.resource);
         let held = lock.filter(|lock| !lock.admits(wait.mode));
@@ -190,7 +190,7 @@ impl State {
         holders.map(|token| self.grants.get(&token).map(|grant| grant.lease)).chain(tickets)
     }
 
-    /// The tickets that keep a lease's owner waiting, if they are attached.
+    /// The tickets that block a lease's owner while they are attached.
     fn waits_of(&self, lease: LeaseId) -> impl Iterator<Item = &Ticket> {
         let single = match self.leases.get(&lease).map(|lease| lease.content) {
             Some(Content::Single(Item::Ticket(id))) => Some(id),

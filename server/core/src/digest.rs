@@ -1,7 +1,7 @@
-//! A digest over rows that every build computes alike.
+//! A digest of rows that is stable across builds.
 //!
-//! Every field is fed in with a length or a tag before it, so that no two different rows feed
-//! the same bytes. Two FNV-1a lanes with different bases make 128 bits.
+//! Lengths and tags precede the fields, so different rows give different input. Two FNV-1a lanes
+//! with different bases make 128 bits.
 
 use crate::command::{EndedHow, Metadata, Mode, PolicyVerdict};
 use crate::ids::{ClusterId, LeaseId};
@@ -90,7 +90,6 @@ impl Digest {
                 self.word(1).word(head.revision).word(head.last_token).word(head.last_ticket);
                 self.word(head.last_ended).word(head.at_ms);
                 self.word(u64::from(head.level)).word(head.hold_ms);
-                // In two halves, and nothing at all before there is a cluster.
                 if let Some(ClusterId(id)) = head.cluster {
                     self.word((id >> 64) as u64).word(id as u64);
                 }
@@ -106,7 +105,7 @@ impl Digest {
             Row::Live(request) => self.live(request),
             Row::Ended(ended) => self.ended(ended),
         }
-        // Nothing for a row without one, so that releases without addresses agree on its digest.
+        // A missing address adds nothing, so releases without addresses compute the same digest.
         if let Some(address) = row.address() {
             let bits = match address {
                 IpAddr::V4(address) => address.to_ipv6_mapped().to_bits(),
@@ -116,7 +115,7 @@ impl Digest {
         }
     }
 
-    /// Taken apart by name, so that a new limit cannot be forgotten here.
+    /// Destructures `limits`, so that a forgotten new limit fails to compile.
     fn limits(&mut self, limits: &Limits) {
         let Limits {
             ttl_min_ms,
@@ -218,7 +217,7 @@ impl Digest {
     }
 }
 
-/// Numbers for the digest; never renumbered.
+/// These numbers are part of the digest and never change.
 fn how_number(how: EndedHow) -> u64 {
     match how {
         EndedHow::Released => 1,

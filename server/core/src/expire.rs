@@ -1,5 +1,4 @@
-//! Ends that the leader's clock decides: a lease that was not renewed, a grant that drains, a
-//! grant that nobody took.
+//! Time-outs that the leader decides: expired leases, drained grants and unclaimed grants.
 
 use crate::command::EndedHow;
 use crate::ids::{LeaseId, Token};
@@ -7,11 +6,9 @@ use crate::machine::Step;
 use crate::outcome::{Outcome, Refusal};
 
 impl Step<'_> {
-    /// Ends leases, in pieces if there is more on them than one step may end.
-    ///
-    /// All of them stop being renewable at once; what is left over is ended by `Continue`.
+    /// All leases stop being renewable at once. `Continue` ends what exceeds one step.
     pub(crate) fn expire(&mut self, leases: &[LeaseId]) -> Outcome {
-        // What is ending already goes on ending as it began.
+        // A lease that is already ending keeps its original reason.
         let living: Vec<LeaseId> =
             leases.iter().copied().filter(|id| self.state.live_lease(*id).is_ok()).collect();
         self.end_all(&living, EndedHow::Expired)
@@ -30,7 +27,7 @@ impl Step<'_> {
 
     pub(crate) fn pass_on(&mut self, token: Token, attachment: u32) -> Outcome {
         match self.state.grants.get(&token).cloned() {
-            // A repeat was told of the grant after the leader had given it up.
+            // A repeat received the grant after the leader had decided to pass it on.
             Some(grant) if grant.attachment != attachment => Outcome::Refused(Refusal::Void),
             Some(grant) => {
                 self.end_grant(&grant, EndedHow::PassedOn);

@@ -1,4 +1,4 @@
-//! An operator ends a grant against its holder's will.
+//! Forced release by an operator.
 
 use crate::command::{EndedHow, ForceWhen};
 use crate::ids::Token;
@@ -8,8 +8,7 @@ use crate::outcome::{EventKind, Outcome};
 use std::sync::Arc;
 
 impl Step<'_> {
-    /// Ends the grant now, or lets it run out without renewal. The token is a compare-and-set:
-    /// whoever holds the lock under another one is not touched.
+    /// Ends or drains the grant. The token acts as a compare-and-set: other holders are unaffected.
     pub(crate) fn force_release(
         &mut self,
         resource: &ResourceName,

@@ -1,4 +1,4 @@
-//! Numbers that the service gives out.
+//! Ids that the service issues. Their types are the stored format: see [`crate::stored`].
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -26,11 +26,11 @@ number! {
     Token(u64)
 }
 number! {
-    /// A place in a line. Increasing, so a smaller number arrived earlier.
+    /// A waiter's id. Ids rise in order of arrival.
     TicketId(u64)
 }
 number! {
-    /// Counts the changes of the state, one a change.
+    /// The number of a state change. Each change adds one.
     Revision(u64)
 }
 
@@ -40,12 +40,11 @@ impl Token {
 }
 
 impl TicketId {
-    /// No ticket reaches this, at a million a second for a hundred thousand years.
+    /// The exclusive upper bound. It lasts 100,000 years at a million tickets per second.
     pub const LIMIT: u64 = 1 << 62;
 }
 
-/// The name of a cluster: 128 random bits, made once by whoever founds or restores it. Two clusters
-/// never share one, so nothing of one is taken for something of the other.
+/// 128 random bits, drawn when a cluster is founded or restored. It keeps clusters apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClusterId(#[serde(with = "crate::stored::be_bytes")] pub u128);
 
@@ -55,7 +54,7 @@ impl fmt::Display for ClusterId {
     }
 }
 
-/// The secret name of a lease: 128 random bits, made by whoever proposes the command.
+/// A lease's secret id: 128 random bits, drawn by the proposer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LeaseId(#[serde(with = "crate::stored::be_bytes")] pub u128);
 

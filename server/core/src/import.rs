@@ -1,5 +1,5 @@
-//! Rows back into a state. Rows that contradict each other are refused as a whole: a node that
-//! served a broken state would spread it.
+//! Rebuilds the state from rows. Any contradiction fails the whole import, because a node would
+//! replicate a broken state.
 
 use crate::acquire::metadata_bytes;
 use crate::command::Mode;
@@ -13,29 +13,28 @@ use crate::state::{Content, Item, Lease, LeaseExtra, Request, RequestKey, State}
 use std::fmt;
 use std::sync::Arc;
 
-/// Why rows are not a state.
+/// Why rows do not form a valid state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ImportError {
     /// The first row is not the head, or there is none.
     NoHead,
     /// A second head.
     SecondHead,
-    /// The second row is not the limits: what a default would decide must not differ by build.
+    /// The second row is not the limits. Defaults cannot replace them: they may differ by build.
     NoLimits,
-    /// A row comes twice, or before one that belongs before it.
+    /// A row is duplicated or out of order.
     OutOfOrder,
-    /// A grant or ticket names a lease that is not there, is another owner's, or holds another
-    /// thing.
+    /// The lease of a grant or ticket is missing, has another owner or holds another item.
     NoLease(LeaseId),
-    /// A lease for one thing came without it.
+    /// A single lease has no grant or ticket.
     EmptyLease(LeaseId),
-    /// A grant beside one that it cannot stand beside.
+    /// A resource has incompatible holders.
     TwoHolders(ResourceName),
-    /// A request and the ticket or grant that it names do not name each other.
+    /// A request and its ticket or grant do not refer to each other.
     DanglingRequest,
-    /// What is remembered as ended is alive, or is remembered twice.
+    /// An ended request or lease is also live, or is listed twice.
     NotEnded,
-    /// A number is above the counter that gives such numbers out, or the counter above its end.
+    /// An id exceeds its counter, or a counter exceeds its limit.
     BeyondCounter,
 }
 
@@ -64,9 +63,6 @@ impl std::error::Error for ImportError {}
 
 impl LockTable {
     /// Rebuilds a table from rows in their canonical order.
-    ///
-    /// # Errors
-    /// [`ImportError`] if the rows contradict each other or come in another order.
     pub fn import(rows: impl IntoIterator<Item = Row>) -> Result<Self, ImportError> {
         let mut rows = rows.into_iter();
         let Some(Row::Head(head)) = rows.next() else { return Err(ImportError::NoHead) };
@@ -89,13 +85,13 @@ impl LockTable {
 /// A state being rebuilt.
 struct Import {
     state: State,
-    /// The row before.
+    /// The previous row's key.
     before: Option<Key>,
     /// Tickets and grants with a request id whose request has not been read yet.
     unclaimed: usize,
 }
 
-/// What rows are sorted by.
+/// The canonical sort key of a row.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
     Domain(Arc<str>),

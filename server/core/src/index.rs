@@ -1,8 +1,6 @@
-//! Who has what, and where somebody waits: so that a reader's page costs what it shows, however
-//! much there is beside it.
+//! Secondary indexes, so that a page's cost depends on its size and not on the table's.
 //!
-//! Nothing of this is in a snapshot. An import builds it anew from the rows, and
-//! [`sound`](crate::LockTable::sound) compares it with everything else.
+//! Snapshots omit them and an import rebuilds them. [`sound`](crate::LockTable::sound) checks them.
 
 use crate::cow_map::CowMap;
 use crate::ids::{LeaseId, TicketId, Token};
@@ -13,25 +11,23 @@ use std::fmt;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// The indexes.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Index {
-    /// Every ticket and grant, under its client's label.
+    /// Every ticket and grant, by client id.
     items: CowMap<Labelled<Piece>, ()>,
-    /// Leases that can hold many things. Those for one thing are found through it.
+    /// Explicit leases. A single lease is found through its item.
     leases: CowMap<Labelled<LeaseId>, ()>,
-    /// Owners of at least one lease. Who is only remembered for ended requests is not here: there
-    /// may be a million of them.
+    /// Owners with a lease. Owners with only ended requests are left out: there may be a million.
     pub(crate) owners: CowMap<ByLabel, ()>,
-    /// Resources with a line.
+    /// Resources with a queue.
     pub(crate) contended: CowMap<ResourceName, ()>,
 }
 
-/// A ticket or grant as the lists of a client are sorted: what stands on a lease of its own before
-/// what stands on one for many, tickets before grants, and then by number. So what becomes a grant
-/// while somebody turns the pages is seen twice at worst, and never missed.
+/// The sort key of a ticket or grant in a client's lists: single leases before explicit ones, then
+/// tickets before grants, then by number. A ticket that is granted during paging may thus appear
+/// twice, but is never missed.
 ///
-/// Eight bytes, because there is one for every lock.
+/// It is packed into eight bytes because every lock has one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Piece(u64);
 
@@ -57,7 +53,7 @@ impl Piece {
         }
     }
 
-    /// Whether it stands on a lease of its own.
+    /// Whether its lease is a single one.
     #[must_use]
     pub fn single(self) -> bool {
         self.0 & Self::ON_MANY == 0
@@ -96,8 +92,7 @@ impl fmt::Debug for Piece {
     }
 }
 
-/// Sorts by the label of its owner and then by itself. The principal plays no part: numbers and
-/// ids are unique without it, and a cursor need not name it.
+/// Sorts by client id, then by `what`. Ids are unique without the principal, so cursors omit it.
 #[derive(Debug, Clone)]
 struct Labelled<T> {
     owner: Arc<Owner>,
@@ -106,7 +101,7 @@ struct Labelled<T> {
 
 impl<T: Ord> Ord for Labelled<T> {
     fn cmp(&self, other: &Self) -> Ordering {
-        // Nearly always the same allocation, so that its text is not looked at.
+        // Owners are interned, so this nearly always avoids comparing text.
         let label = if Arc::ptr_eq(&self.owner, &other.owner) {
             Ordering::Equal
         } else {
@@ -130,7 +125,7 @@ impl<T: Ord> PartialEq for Labelled<T> {
 
 impl<T: Ord> Eq for Labelled<T> {}
 
-/// An owner, sorted by its label and then by its principal.
+/// An owner, sorted by client id and then by principal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ByLabel(pub(crate) Arc<Owner>);
 
@@ -178,7 +173,7 @@ impl Index {
         of_label(&self.items, client, after, Piece(0))
     }
 
-    /// The same downwards from `before`.
+    /// The tickets and grants of a client below `before`, descending.
     pub(crate) fn items_of_downwards(
         &self,
         client: &ClientId,
@@ -191,7 +186,7 @@ impl Index {
         below.take_while(move |item| item.owner.client == client).map(|item| item.what)
     }
 
-    /// The leases of a client that can hold many things, after `after`.
+    /// The explicit leases of a client after `after`.
     pub(crate) fn leases_of(
         &self,
         client: &ClientId,
@@ -200,7 +195,7 @@ impl Index {
         of_label(&self.leases, client, after, LeaseId(0))
     }
 
-    /// Owners after `after`, or from the first with this label on.
+    /// Owners after `after`, optionally restricted to one client id.
     pub(crate) fn owners_from(
         &self,
         client: Option<&ClientId>,
@@ -219,7 +214,7 @@ impl Index {
         owners.take_while(move |owner| label.as_ref().is_none_or(|label| owner.client == *label))
     }
 
-    /// How much there is in it: things, leases for many, owners, contended resources.
+    /// The numbers of items, explicit leases, owners and contended resources.
     pub(crate) fn lens(&self) -> [usize; 4] {
         [self.items.len(), self.leases.len(), self.owners.len(), self.contended.len()]
     }
@@ -227,7 +222,7 @@ impl Index {
     pub(crate) fn has(&self, owner: &Arc<Owner>, item: Item, single: bool) -> bool {
         let what = Piece::new(item, single);
         let key = Labelled { owner: owner.clone(), what };
-        // The label alone decides where it stands, so whose it is has to be looked at.
+        // The key ignores the principal, so compare the whole owner.
         self.items.get_key(&key).is_some_and(|found| found.owner == *owner)
     }
 

@@ -1,4 +1,4 @@
-//! Leases: opened, filled, emptied, ended.
+//! Opens and ends leases, and tracks their grants and tickets.
 
 use crate::acquire::metadata_bytes;
 use crate::command::{Caller, EndedHow, LeftHow, OpenLease};
@@ -68,10 +68,10 @@ impl Step<'_> {
         self.end_all(&[id], how)
     }
 
-    /// Ends leases and what is on them, as much as one step may end.
+    /// Ends leases with their items, up to one step's budget.
     ///
-    /// Everything is taken out before the lines are pumped, in the order of the ended tokens:
-    /// otherwise a lease could grant to itself, or to the next in this list, while it ends.
+    /// Waiters are granted only after all removals, in the order of the ended tokens. Otherwise an
+    /// ending lease could receive a grant.
     pub(crate) fn end_all(&mut self, leases: &[LeaseId], how: EndedHow) -> Outcome {
         let mut budget = self.state.limits.piece_max.max(1) as usize;
         let mut touched = Vec::new();
@@ -85,8 +85,8 @@ impl Step<'_> {
         Outcome::Done { more }
     }
 
-    /// Ends one lease as far as the budget goes; true when all is gone. From the first piece on
-    /// the lease takes nothing more, is not renewed, and its tickets are not granted.
+    /// Ends one lease within the budget and returns whether it is gone. A partly ended lease takes
+    /// no new items, renewals or grants.
     pub(crate) fn end_within(
         &mut self,
         id: LeaseId,
@@ -211,7 +211,7 @@ impl Step<'_> {
         }
     }
 
-    /// A lease opened for one thing ends with it.
+    /// A single lease ends with its item.
     pub(crate) fn take_off_lease(&mut self, id: LeaseId, item: Item) {
         let Some(lease) = self.state.leases.get_mut(&id) else { return };
         if lease.single() {
@@ -228,7 +228,7 @@ impl Step<'_> {
         }
     }
 
-    /// A ticket has become a grant; answers the lease's TTL and whether it is for this alone.
+    /// Replaces a ticket by its grant. Returns the lease's TTL and whether it is single.
     pub(crate) fn swap_on_lease(&mut self, id: LeaseId, ticket: Item, grant: Item) -> (u64, bool) {
         let Some(lease) = self.state.leases.get_mut(&id) else { return (0, false) };
         let (ttl_ms, single, owner) = (lease.ttl_ms, lease.single(), lease.owner.clone());
@@ -248,12 +248,12 @@ impl Step<'_> {
 }
 
 impl crate::state::State {
-    /// Ids are random, so a second lease under a known one is a mistake of its proposer.
+    /// Ids are random, so a reused one is a bug in the proposer.
     pub(crate) fn knows_lease(&self, id: LeaseId) -> bool {
         self.leases.contains(&id) || self.ended_leases.contains(&id)
     }
 
-    /// Grants of a lease that ended without its client's doing.
+    /// The lease's lost grants.
     pub(crate) fn lost_on(&self, id: LeaseId) -> &[LostGrant] {
         let extra = self.leases.get(&id).and_then(|lease| lease.extra.as_deref());
         extra.map_or(&[], |extra| &extra.lost)
@@ -277,7 +277,7 @@ impl crate::state::State {
 }
 
 impl Content {
-    /// Whether these items are all there is.
+    /// Whether `items` is the whole content.
     fn is_covered_by(self, items: &[Item]) -> bool {
         let all = match self {
             Self::Single(_) => 1,

@@ -2,29 +2,31 @@
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | [`name`], [`ids`], [`command`], [`outcome`] | the words: what may be asked and answered |
-//! | [`limits`] | every number that a rule compares with |
-//! | [`LockTable`] | the state and the one entrance, [`LockTable::apply`] |
-//! | `acquire`, `release`, `renew`, `lease`, `expire`, `trim` | one verb, one rule, one file |
-//! | `administer`, `force` | what operators do, and its record |
-//! | `queue`, `deadlock`, `requests` | who is next; waits that can never end; repeats |
-//! | [`row`], `snapshot`, `import` | the state as a canonical stream, its digest, and back |
-//! | [`restore`] | what becomes of a state that was brought back from a backup |
-//! | [`view`], [`list`], [`standing`] | what readers see: one thing, a page, why somebody waits |
-//! | `index` | who has what, so that a page costs what it shows |
+//! | [`name`], [`ids`], [`command`], [`outcome`] | inputs and outputs |
+//! | [`limits`] | replicated limits |
+//! | [`LockTable`] | the state and its entry point, [`LockTable::apply`] |
+//! | `acquire`, `release`, `renew`, `lease`, `expire`, `trim` | one rule per file |
+//! | `administer`, `force` | operator actions and audit records |
+//! | `queue`, `deadlock`, `requests` | queue order, deadlock detection, idempotency |
+//! | [`row`], `snapshot`, `digest`, `import` | the state as canonical rows |
+//! | [`stored`] | the rules of the stored format |
+//! | [`restore`] | how a restored state starts anew |
+//! | [`view`], [`list`], `live`, [`standing`] | reads: one item, a page, why a client waits |
+//! | `index` | secondary indexes for lists |
 //! | [`sound`](LockTable::sound) | the invariants as a function |
 //!
-//! What must stay true:
+//! A *single* lease is opened by an acquire and ends with that grant. An *explicit* lease holds
+//! many grants and tickets. A ticket is *attached* while a live request waits on it.
+//!
+//! Invariants:
 //!
 //! - **C1** `apply` is a total function of (state, header, command): no clock, randomness, I/O,
 //!   threads, floats or unordered iteration.
-//! - **C2** Time is in the header, moves only forward, and decides nothing but what is displayed
-//!   and how long ended things are remembered.
-//! - **C3** One exclusive holder a resource at most, never beside a shared one.
+//! - **C2** Time comes from the header, only moves forward, and affects only display and retention.
+//! - **C3** A resource has at most one exclusive holder, never beside a shared one.
 //! - **C4** Tokens strictly increase in log order and are never issued twice.
-//! - **C5** A lease that ended holds nothing and waits for nothing; one that is ending in pieces
-//!   gets nothing more.
-//! - **C6** The first attached ticket of a line is never compatible with the holders.
+//! - **C5** An ended lease has no grants or tickets. A partly ended lease gets no new ones.
+//! - **C6** The first attached ticket of a queue is never compatible with the holders.
 //! - **C7** A repeat with the same request id has no second effect while it is remembered.
 //! - **C8** The same log gives the same rows and digest, also through a snapshot at any index.
 //! - **C9** Work per command does not grow with the number of locks or leases.

@@ -1,4 +1,6 @@
-//! Every number that the rules compare with. Replicated: a node's own settings only seed it.
+//! Replicated limits. A node's own settings only seed them.
+//!
+//! The order of fields is the stored format: see [`crate::stored`].
 
 use crate::ids::Revision;
 use serde::{Deserialize, Serialize};
@@ -12,27 +14,27 @@ pub struct Limits {
     pub ttl_min_ms: u64,
     /// The longest TTL of a new lease.
     pub ttl_max_ms: u64,
-    /// Tickets in line for one resource, unless its domain says otherwise.
+    /// Tickets per resource, unless its domain overrides this.
     pub queue_max: u32,
     /// Tickets of one client.
     pub client_tickets_max: u32,
-    /// Tickets in all.
+    /// Total tickets.
     pub tickets_max: u64,
-    /// Grants in all.
+    /// Total grants.
     pub grants_max: u64,
-    /// Leases in all.
+    /// Total leases.
     pub leases_max: u64,
     /// Grants and tickets on one lease.
     pub lease_items_max: u32,
-    /// Bytes of metadata in all.
+    /// Total bytes of metadata.
     pub metadata_bytes_max: u64,
     /// Ended requests remembered for one client.
     pub client_ended_max: u32,
-    /// Ended requests and leases remembered in all.
+    /// Total ended requests and leases remembered.
     pub ended_max: u64,
     /// Grants and tickets that one step may end.
     pub piece_max: u32,
-    /// Edges that one search for a deadlock may look at.
+    /// Edges that one deadlock search may visit.
     pub walk_max: u32,
     /// A waiter overtaken this often rises one step of priority.
     pub overtaken_max: u32,
@@ -60,8 +62,8 @@ impl Default for Limits {
             metadata_bytes_max: 256 << 20,
             client_ended_max: 64,
             ended_max: 1_000_000,
-            // Small enough that live traffic does not feel a step, large enough that 10,000
-            // grants are gone in 40 of them.
+            // Small enough not to delay live traffic, large enough to end 10,000 grants in 40
+            // steps.
             piece_max: 256,
             walk_max: 10_000,
             overtaken_max: 64,
@@ -76,18 +78,18 @@ impl Default for Limits {
 /// How many domains may have settings of their own.
 pub const DOMAINS_MAX: usize = 4_096;
 
-/// What one domain has set for itself, and by which change.
+/// A domain's limits and their version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DomainSettings {
     /// Its limits.
     pub limits: DomainLimits,
-    /// The number of the change that set them: a version to compare with.
+    /// The revision that set them, for compare-and-set.
     pub version: Revision,
 }
 
-/// What one domain may set for itself.
+/// Limits that a domain may override.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct DomainLimits {
-    /// Tickets in line for one of its resources.
+    /// Tickets per resource.
     pub queue_max: Option<u32>,
 }

@@ -1,8 +1,7 @@
-//! Pages of locks, leases and clients: each costs what it returns, however much there is beside it.
+//! Pages of locks, leases and clients.
 //!
-//! A list goes through the index that holds least besides what is wanted. What is left over to a
-//! filter on the way is looked at, but only so much of it a page: then the page ends early, with a
-//! cursor, instead of walking a million entries under the table's lock.
+//! Each list uses the most selective index and filters the rest. A page scans a bounded number of
+//! entries and then ends early with a cursor, so it never holds the table's lock for long.
 
 use crate::ids::LeaseId;
 use crate::index::Piece;
@@ -14,68 +13,68 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// How many entries one page may look at.
+/// Entries that one page may scan.
 pub(crate) const SCAN_MAX: usize = 10_000;
-/// How many looks one jump over a foreign domain counts for: it is a search of its own.
+/// Skipping a domain takes a new search, which counts as this many scanned entries.
 const JUMP_COST: usize = 10;
 /// Holders of a lock that a list shows.
 const HOLDERS_SHOWN: usize = 8;
 
-/// Which locks are listed: those to which all of this applies.
+/// Selects the locks that meet all conditions.
 #[derive(Debug, Clone, Default)]
 pub struct LockFilter {
     /// Only names that start with this.
     pub prefix: Option<String>,
     /// Only this domain.
     pub domain: Option<String>,
-    /// Only locks that this client holds or waits for, under whatever principal.
+    /// Only locks that this client holds or waits for, under any principal.
     pub client: Option<ClientId>,
-    /// Only locks that somebody holds.
+    /// Only held locks.
     pub held: bool,
-    /// Only locks with somebody in line.
+    /// Only locks with waiters.
     pub contended: bool,
-    /// Only what comes after this.
+    /// The cursor from the previous page.
     pub after: Option<LocksAfter>,
 }
 
-/// Where a page of locks ended. A list of one client's locks takes only a [`LocksAfter::Piece`],
-/// every other one only a [`LocksAfter::Name`]; the wrong one is not looked at.
+/// A cursor into locks. A list by client takes [`LocksAfter::Piece`], every other list
+/// [`LocksAfter::Name`]. The wrong kind is ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LocksAfter {
     /// Locks are listed by name.
     Name(ResourceName),
-    /// One client's locks are listed by what it has there.
+    /// One client's locks are listed by its tickets and grants.
     Piece(Piece),
 }
 
-/// Where a page of leases ended.
+/// A cursor into leases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeasesAfter {
     /// Leases are listed by id.
     Lease(LeaseId),
-    /// One client's leases for one thing are listed after its others, by what stands on them.
+    /// One client's single leases follow its explicit ones, ordered by their item.
     Piece(Piece),
 }
 
-/// A part of a list.
+/// One page of a list.
 #[derive(Debug, Clone)]
 pub struct Slice<T, K> {
     /// The items.
     pub items: Vec<T>,
-    /// Where the list goes on, if it does. With it a slice may be shorter than was asked for.
+    /// The cursor for the next page, if any. A page with a cursor may be shorter than the limit.
     pub next: Option<K>,
 }
 
-/// What one owner has.
+/// One owner's counts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientView {
-    /// Who.
+    /// The owner.
     pub owner: Arc<Owner>,
     /// Its leases.
     pub leases: u32,
     /// Its grants.
     pub grants: u32,
-    /// Its places in lines.
+    /// Its tickets.
     pub tickets: u32,
 }
 
@@ -111,8 +110,8 @@ impl<T, K> Page<T, K> {
 }
 
 impl LockTable {
-    /// Locks by name. Those of one client instead in the order of [`Piece`]; a lock on which it
-    /// has more than one thing stands once on a page, but may stand on another page again.
+    /// Lists locks by name, or one client's locks in [`Piece`] order. A lock on which the client
+    /// has several items appears once per page, but may appear on several pages.
     #[must_use]
     pub fn locks(&self, filter: &LockFilter, limit: usize) -> Slice<LockView, LocksAfter> {
         match &filter.client {
@@ -168,7 +167,8 @@ impl LockTable {
                 return page.cut();
             }
             if let Some(foreign) = filter.foreign_domain(name) {
-                // All of it lies between these two; the cursor names none of its resources.
+                // The whole domain sorts between these two. The cursor reveals none of its
+                // resources.
                 let (all, end) = (format!("{foreign}/"), format!("{foreign}0"));
                 names = self.names(filter.contended, Bound::Included(&end));
                 page.scanned += JUMP_COST;
@@ -197,7 +197,7 @@ impl LockTable {
         }
     }
 
-    /// Leases by id; those of one client in two parts, the ones for many things before the others.
+    /// Lists leases by id. For one client, explicit leases come before single ones.
     #[must_use]
     pub fn leases(
         &self,
@@ -246,8 +246,7 @@ impl LockTable {
         }
     }
 
-    /// Owners with a lease, by label and then by principal. Whoever is only remembered for what
-    /// ended is not among them.
+    /// Lists owners that have a lease, by client id and then by principal.
     #[must_use]
     pub fn clients(
         &self,
@@ -284,11 +283,11 @@ impl LockTable {
 }
 
 impl LockFilter {
-    /// What all wanted names start with, or nothing if no name can be wanted.
+    /// The prefix of all matching names, or `None` if no name can match.
     fn common_prefix(&self) -> Option<String> {
         let prefix = self.prefix.as_deref().unwrap_or("");
         match self.domain.as_deref() {
-            // Names of this domain stand among those of all others.
+            // The default domain's names are interleaved with all others.
             None | Some(DEFAULT_DOMAIN) => Some(prefix.to_owned()),
             Some(domain) if domain.is_empty() || domain.contains('/') => None,
             Some(domain) => {
@@ -301,7 +300,7 @@ impl LockFilter {
         }
     }
 
-    /// The domain of a name, if it is another one than the wanted one.
+    /// The name's domain, if the filter excludes it.
     fn foreign_domain<'a>(&self, name: &'a ResourceName) -> Option<&'a str> {
         let wanted = self.domain.as_deref()?;
         Some(name.domain()).filter(|domain| *domain != wanted)

@@ -1,5 +1,4 @@
-//! Pages of live grants, newest first. Each looks at a bounded number of them, like the other
-//! lists.
+//! Pages of live grants, newest first. Each page scans a bounded number of them.
 
 use crate::ids::Token;
 use crate::index::Piece;
@@ -12,8 +11,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 impl LockTable {
-    /// Live grants with tokens below `before`, the highest first; with `at_ms` those only that
-    /// were granted at that instant or before.
+    /// Live grants with tokens below `before`, descending. `at_ms` excludes later grants.
     #[must_use]
     pub fn newest_grants(
         &self,
@@ -27,7 +25,7 @@ impl LockTable {
         cut(all.map(|(token, grant)| (*token, Some(grant))), limit, |_| true)
     }
 
-    /// Tokens and times of grants rise together, so one splits the other in two.
+    /// Grant times rise with tokens, which allows a binary search.
     fn first_granted_after(&self, at_ms: u64) -> Token {
         let (mut low, mut high) = (0, self.last_token().0 + 1);
         while low < high {
@@ -53,8 +51,8 @@ impl LockTable {
         cut(tokens.map(|token| (token, self.state.grants.get(&token))), limit, wanted)
     }
 
-    /// Live grants of a client before `before`: those on leases for many things first, and of
-    /// each kind the highest token first.
+    /// A client's live grants below `before`: on explicit leases first, each kind by descending
+    /// token.
     pub fn newest_grants_of(
         &self,
         client: &ClientId,
@@ -125,7 +123,7 @@ mod tests {
         }))
     }
 
-    /// Three grants at each of many instants, of which every fourth is given back again.
+    /// Makes three grants per instant and releases every fourth.
     #[test]
     fn an_instant_splits_the_live_grants_where_it_should() {
         let mut table = LockTable::new(Limits::default());

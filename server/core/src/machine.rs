@@ -1,4 +1,4 @@
-//! The one entrance: a log entry goes in, outcomes and events come out.
+//! The state machine: applies a log entry and returns outcomes and events.
 
 use crate::command::{Command, Header};
 use crate::ids::{LeaseId, Revision};
@@ -8,10 +8,10 @@ use crate::state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// All locks, leases, lines and remembered requests.
+/// All locks, leases, queues and remembered requests.
 ///
-/// Source: the replicated state machine approach (Schneider 1990); leases after Gray and
-/// Cheriton 1989; tokens as Chubby's sequencers (Burrows 2006).
+/// Source: the replicated state machine approach (Schneider 1990); leases after Gray and Cheriton
+/// 1989; tokens as Chubby's sequencers (Burrows 2006).
 #[derive(Debug, Clone, Default)]
 pub struct LockTable {
     pub(crate) state: State,
@@ -24,10 +24,8 @@ impl LockTable {
         Self { state: State { limits: Arc::new(limits), ..State::default() } }
     }
 
-    /// Applies one log entry. Commands take effect in order, each alone: a refused one neither
-    /// undoes nor stops its neighbours.
-    ///
-    /// Answers one outcome a command and one event a change. Never fails.
+    /// Applies one log entry. Commands take effect in order, and a refusal does not affect the
+    /// others. Returns one outcome per command and one event per change.
     pub fn apply(&mut self, header: Header, commands: &[Command]) -> Applied {
         self.state.head.at_ms = self.state.head.at_ms.max(header.at_ms);
         let mut events = Vec::with_capacity(commands.len() * 2);
@@ -42,7 +40,7 @@ pub(crate) struct Step<'a> {
     pub(crate) state: &'a mut State,
     term: u64,
     events: &'a mut Vec<Event>,
-    /// What [`Command::NoteRenewals`] said in this entry.
+    /// Renewal times from this entry's [`Command::NoteRenewals`].
     pub(crate) renewals: BTreeMap<LeaseId, u64>,
 }
 

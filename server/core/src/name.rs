@@ -1,8 +1,9 @@
-//! Names that clients choose, each checked once when it enters.
+//! Validated names.
 //!
-//! A value of one of these types is the proof that its text was checked, so nothing behind the
-//! rim looks again. The text is shared (`Arc`), because one name stands in a lock, its grant,
-//! its events and its history at the same time.
+//! Parsing and deserializing both validate, so no other code checks again. The text is an `Arc`
+//! because a lock, its grant, its events and its history share it.
+//!
+//! The order of fields is the stored format: see [`crate::stored`].
 
 use serde::{Deserialize, Serialize};
 use std::borrow::Borrow;
@@ -12,7 +13,7 @@ use std::sync::Arc;
 /// Why a text is not a name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NameError {
-    /// The text has no bytes at all.
+    /// The text is empty.
     Empty,
     /// The text has more bytes than the kind of name allows.
     TooLong {
@@ -71,10 +72,7 @@ macro_rules! name {
             /// The longest name of this kind, in bytes of UTF-8.
             pub const MAX_BYTES: usize = $max;
 
-            /// Checks a text once.
-            ///
-            /// # Errors
-            /// [`NameError`] says what is wrong with the text.
+            /// Validates a text.
             pub fn parse(text: &str) -> Result<Self, NameError> {
                 validate(text, Self::MAX_BYTES).map(Self)
             }
@@ -101,7 +99,7 @@ macro_rules! name {
 }
 
 name! {
-    /// What is locked, e.g. `payments/invoice/42`. Compared byte by byte; a slash is content.
+    /// The name of a resource, e.g. `payments/invoice/42`. Compared byte by byte, slashes included.
     ResourceName, 512
 }
 name! {
@@ -109,15 +107,15 @@ name! {
     ClientId, 256
 }
 name! {
-    /// Who the service knows the client to be, from its credential.
+    /// The client's identity, from its credential.
     Principal, 256
 }
 name! {
-    /// What makes a request safe to repeat.
+    /// The idempotency key of a request.
     RequestId, 128
 }
 
-/// So that a sorted map of names can be entered at any text.
+/// Allows range queries that start at any text.
 impl Borrow<str> for ResourceName {
     fn borrow(&self) -> &str {
         &self.0
@@ -128,7 +126,7 @@ impl Borrow<str> for ResourceName {
 pub const DEFAULT_DOMAIN: &str = "default";
 
 impl ResourceName {
-    /// The unit of isolation: what stands before the first slash.
+    /// The unit of isolation: the part before the first slash.
     #[must_use]
     pub fn domain(&self) -> &str {
         match self.0.split_once('/') {
@@ -138,18 +136,17 @@ impl ResourceName {
     }
 }
 
-/// Whom a lease belongs to: the same label under two principals is two owners.
+/// The owner of a lease. The same client id under two principals makes two owners.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Owner {
-    /// Who the service knows the client to be.
+    /// The authenticated identity.
     pub principal: Principal,
     /// The label the client gave itself.
     pub client: ClientId,
 }
 
 impl Owner {
-    /// Sorts before every owner with this label, since no principal is empty. Only for looking
-    /// where they begin.
+    /// A search key that sorts before every owner with this client id, since no principal is empty.
     pub(crate) fn first_of(client: &ClientId) -> Self {
         Self { principal: Principal(Arc::from("")), client: client.clone() }
     }

@@ -1,7 +1,7 @@
-//! What may be answered, and what happened meanwhile.
+//! Outcomes and events. A refusal is an ordinary outcome: applying a command never fails.
 //!
-//! A refusal is an answer, not an error: "held by another" is the service at work. The core
-//! never fails; every command has an outcome.
+//! Where a type derives `Serialize`, the order of fields and variants is the stored format: see
+//! [`crate::stored`].
 
 use crate::command::{Administer, EndedHow, LeftHow, Metadata, Mode, PolicyVerdict};
 use crate::ids::{LeaseId, Revision, TicketId, Token};
@@ -10,17 +10,17 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// A live grant. Shared, because the state, the answer and the event all name it.
+/// A live grant. The state, the outcome and the event share it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Grant {
-    /// Its number.
+    /// The fencing token.
     pub token: Token,
-    /// What is held.
+    /// The resource.
     pub resource: ResourceName,
-    /// By whom.
+    /// The holder.
     pub owner: Arc<Owner>,
-    /// On which lease.
+    /// Its lease.
     pub lease: LeaseId,
     /// Whether the lease was opened for this grant alone.
     pub single: bool,
@@ -28,7 +28,7 @@ pub struct Grant {
     pub mode: Mode,
     /// The ticket that waited for it.
     pub ticket: Option<TicketId>,
-    /// Counts the requests that have asked for it: the first, and each repeat.
+    /// Counts the first request and each repeat.
     pub attachment: u32,
     /// The request that asked for it.
     pub request_id: Option<RequestId>,
@@ -40,11 +40,11 @@ pub struct Grant {
     pub claim_ms: Option<u64>,
     /// The longest TTL that its policies allowed.
     pub ttl_cap_ms: Option<u64>,
-    /// What the policies said.
+    /// The verdicts of the policies.
     pub policies: Option<Arc<[PolicyVerdict]>>,
-    /// What the client attached.
+    /// The client's metadata.
     pub metadata: Option<Metadata>,
-    /// An operator asked for its end: it is not renewed any more.
+    /// An operator is draining it, so renewals are refused.
     pub draining: bool,
     /// The address that the request came from.
     #[serde(skip)]
@@ -58,85 +58,85 @@ pub struct GrantRecord {
     pub grant: Arc<Grant>,
     /// How it ended.
     pub how: EndedHow,
-    /// When, by the proposer's wall clock.
+    /// The time, by the proposer's wall clock.
     pub ended_at_ms: u64,
-    /// The last renewal that the leader at its end had received, by that leader's wall clock.
+    /// The last renewal known to the leader that ended it, by that leader's wall clock.
     pub renewed_at_ms: Option<u64>,
-    /// What the client attached to its lease.
+    /// The metadata of its lease.
     pub lease_metadata: Option<Metadata>,
 }
 
-/// What an operator did, for the audit.
+/// An operator's action and its result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditRecord {
-    /// Who, from where, why and what.
+    /// The action and its context.
     pub order: Administer,
-    /// What became of it.
+    /// The result.
     pub result: AuditResult,
 }
 
-/// What became of something that an operator did.
+/// The result of an operator's action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum AuditResult {
-    /// It is done.
+    /// It succeeded.
     Done,
     /// The token was not a live grant of the resource.
     NotLive,
-    /// The lease had ended, or never was.
+    /// The lease had ended or was unknown.
     NoLease,
     /// The present version was not the expected one.
     VersionDiffers,
     /// A bound was reached.
     Full,
-    /// It is about to be done, outside of this state.
+    /// A cluster change is about to start.
     Begun,
-    /// It was not done, outside of this state.
+    /// A cluster change was refused.
     Refused,
 }
 
 /// One step of a cycle of waits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CycleStep {
-    /// Who waits.
+    /// The waiter.
     pub owner: Arc<Owner>,
-    /// For what.
+    /// The awaited resource.
     pub resource: ResourceName,
 }
 
-/// Who stands in the way.
+/// The holders and waiters that block a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Blockers {
     /// At most [`Blockers::SHOWN`] of the holders.
     pub holders: Vec<Arc<Grant>>,
-    /// How many there are.
+    /// The number of holders.
     pub holders_total: usize,
-    /// How many stand in line.
+    /// The number of waiters.
     pub queue_length: usize,
 }
 
 impl Blockers {
-    /// How many holders an answer names.
+    /// The most holders that a refusal lists.
     pub const SHOWN: usize = 8;
 }
 
-/// Which bound stands in the way.
+/// A bound that a command can hit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bound {
-    /// Tickets in line for the resource.
+    /// Tickets for the resource.
     Queue,
     /// Tickets of the client.
     ClientTickets,
-    /// Tickets in all.
+    /// Total tickets.
     Tickets,
-    /// Grants in all.
+    /// Total grants.
     Grants,
-    /// Leases in all.
+    /// Total leases.
     Leases,
     /// Grants and tickets on the lease.
     LeaseItems,
-    /// Bytes of metadata in all.
+    /// Total bytes of metadata.
     Metadata,
-    /// Every number below 2^53 was given out.
+    /// All tokens below 2^53 are issued.
     Tokens,
     /// Domains with settings of their own.
     Domains,
@@ -145,104 +145,103 @@ pub enum Bound {
 /// Why a command changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
-    /// Somebody else holds the lock, or stands in line for it.
+    /// The lock has an incompatible holder or an earlier waiter.
     Held(Blockers),
     /// A bound is reached.
     Full {
-        /// Which.
+        /// The bound.
         bound: Bound,
         /// Its value.
         max: u64,
-        /// How many stand in line for the resource.
+        /// The number of waiters for the resource.
         queue_length: usize,
     },
-    /// The wait would never end.
+    /// The wait would deadlock.
     WouldDeadlock {
-        /// Who waits for whom, starting with the caller.
+        /// The waits in the cycle, starting with the caller's.
         cycle: Vec<CycleStep>,
     },
     /// The TTL is outside the limits.
     TtlOutOfRange {
-        /// The shortest.
+        /// The minimum.
         min_ms: u64,
-        /// The longest.
+        /// The maximum.
         max_ms: u64,
     },
     /// The lease's TTL is longer than the policies allow for this grant.
     TtlAboveCap {
-        /// The longest they allow.
+        /// The cap.
         cap_ms: u64,
     },
-    /// Only a lease that was opened for one grant changes its TTL this way.
+    /// Only a single lease can change its TTL.
     LeaseIsExplicit,
-    /// A lease that acquire opened for one grant takes no second one.
+    /// A single lease takes no second grant.
     LeaseIsSingle,
     /// The lease has ended.
     LeaseEnded {
-        /// How, as far as it is still known.
+        /// How it ended, if known.
         how: Option<EndedHow>,
-        /// When.
+        /// When it ended.
         ended_at_ms: Option<u64>,
     },
     /// No such lease is known.
     LeaseUnknown,
-    /// The lease belongs to somebody else.
+    /// The lease has another owner.
     NotOwner,
     /// The token is not a live grant of this resource.
     NotLive,
     /// The token is a live grant, and the caller is not its owner.
     NotHolder,
-    /// An operator asked for the grant's end: it is not renewed any more.
+    /// The grant is draining and cannot be renewed.
     Draining,
-    /// The grant that is asked about, or that this request id got before, has ended.
+    /// The named grant, or the earlier request with this id, has ended.
     RequestEnded {
         /// The token that it had, if it had one.
         token: Option<Token>,
         /// How it ended.
         how: EndedHow,
-        /// When.
+        /// When it ended.
         ended_at_ms: u64,
     },
     /// The request id was used with other content.
     RequestReused,
     /// No such ticket waits.
     NotWaiting,
-    /// The present version is not the one that the change is conditional on.
+    /// The precondition on the version failed.
     VersionDiffers {
-        /// The present one; `None` if there is none.
+        /// The current version, if any.
         current: Option<Revision>,
     },
-    /// The state was restored, and somebody may still believe in what was granted before.
+    /// The state was restored, and earlier grants may still be in use.
     OnHold {
-        /// For how long yet, in milliseconds: as the state has it from the leader's takeover on, or
-        /// as its clock says.
+        /// The whole hold from the leader's takeover, or the remainder by the leader's clock.
         hold_ms: u64,
     },
     /// The command was decided in another term, or its subject changed since.
     Void,
 }
 
-/// The answer to one command.
+/// The result of one command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// The lock is the caller's.
+    /// The caller holds the lock.
     Granted {
         /// The grant.
         grant: Arc<Grant>,
         /// The TTL of its lease, in milliseconds.
         ttl_ms: u64,
-        /// The request had been made before.
+        /// The request is a repeat.
         repeat: bool,
     },
-    /// The caller stands in line.
+    /// The caller is queued.
     Queued {
-        /// Its place.
+        /// Its ticket.
         ticket: TicketId,
-        /// Which of the connections that waited for it this is.
+        /// The number of this request among those that waited on the ticket.
         attachment: u32,
-        /// The lease that the ticket stands on.
+        /// The ticket's lease.
         lease: LeaseId,
-        /// How many stand in line.
+        /// The number of waiters.
         queue_length: usize,
     },
     /// The lease is open.
@@ -257,16 +256,16 @@ pub enum Outcome {
         /// The new TTL, in milliseconds.
         ttl_ms: u64,
     },
-    /// The grant is given back.
+    /// The grant is released.
     Released,
-    /// The lease, grant or ticket is gone, or what was asked is done.
+    /// The command succeeded.
     Done {
-        /// There is more on the lease than one step may end: propose [`crate::Command::Continue`].
+        /// Work remains after this step. For a lease, propose [`crate::Command::Continue`].
         more: bool,
     },
-    /// The domain has set this for itself.
+    /// The domain's settings are stored.
     DomainSet {
-        /// The version of its settings; `None` if there are none any more.
+        /// Their version, or `None` if they were removed.
         version: Option<Revision>,
     },
     /// Nothing changed.
@@ -278,20 +277,20 @@ pub enum Outcome {
 pub struct Event {
     /// Its number.
     pub revision: Revision,
-    /// When, by the proposer's wall clock.
+    /// The time, by the proposer's wall clock.
     pub at_ms: u64,
     /// What changed.
     pub kind: EventKind,
 }
 
-/// What changed. A lease opened for one grant is told by that grant's own events.
+/// A kind of change. A single lease opens and ends through the events of its item.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EventKind {
-    /// A lease for many grants was opened.
+    /// An explicit lease was opened.
     LeaseOpened {
         /// Its id.
         lease: LeaseId,
-        /// Whose it is.
+        /// Its owner.
         owner: Arc<Owner>,
         /// Its TTL, in milliseconds.
         ttl_ms: u64,
@@ -303,37 +302,37 @@ pub enum EventKind {
         /// The new TTL, in milliseconds.
         ttl_ms: u64,
     },
-    /// A lease for many grants ended; what was on it has events of its own.
+    /// An explicit lease ended. Its grants and tickets have their own events.
     LeaseEnded {
         /// Its id.
         lease: LeaseId,
-        /// Whose it was.
+        /// Its owner.
         owner: Arc<Owner>,
-        /// How.
+        /// How it ended.
         how: EndedHow,
     },
-    /// Somebody stands in line.
+    /// A waiter joined a queue.
     Queued {
-        /// The place.
+        /// The ticket.
         ticket: TicketId,
-        /// For what.
+        /// The awaited resource.
         resource: ResourceName,
-        /// Who.
+        /// The owner.
         owner: Arc<Owner>,
         /// Exclusive or shared.
         mode: Mode,
         /// Its priority.
         priority: u8,
     },
-    /// Somebody left the line without a grant.
+    /// A waiter left a queue without a grant.
     Left {
-        /// The place.
+        /// The ticket.
         ticket: TicketId,
-        /// For what.
+        /// The awaited resource.
         resource: ResourceName,
-        /// Who.
+        /// The owner.
         owner: Arc<Owner>,
-        /// Why.
+        /// The reason.
         how: LeftHow,
     },
     /// A lock was granted.
@@ -345,14 +344,14 @@ pub enum EventKind {
     },
     /// A grant ended.
     Ended(Arc<GrantRecord>),
-    /// An operator asked for the end of a grant.
+    /// An operator started draining a grant.
     Draining {
         /// The grant.
         grant: Arc<Grant>,
     },
-    /// An operator did something, or tried to. Comes after what it changed.
+    /// An operator's action was recorded. It follows the events that the action caused.
     Audited(Arc<AuditRecord>),
-    /// A lease has more on it than one step could end.
+    /// A lease needs more than one step to end.
     Ending {
         /// Its id.
         lease: LeaseId,
@@ -361,7 +360,7 @@ pub enum EventKind {
     LimitsChanged,
     /// The limits of a domain changed.
     DomainChanged {
-        /// Which.
+        /// The domain.
         domain: Arc<str>,
     },
     /// History records that ended before this instant are dropped.
@@ -371,11 +370,11 @@ pub enum EventKind {
     },
 }
 
-/// All that one log entry did.
+/// The result of one log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Applied {
-    /// One a command, in order.
+    /// One per command, in order.
     pub outcomes: Vec<Outcome>,
-    /// One a change, in order.
+    /// One per change, in order.
     pub events: Vec<Event>,
 }

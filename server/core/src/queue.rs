@@ -1,4 +1,4 @@
-//! The line for a resource: who stands where, who is next, who leaves.
+//! A resource's queue: joining, ageing, granting and leaving.
 
 use crate::command::{EndedHow, LeftHow};
 use crate::ids::TicketId;
@@ -15,15 +15,14 @@ pub(crate) fn queue_key(ticket: &Ticket) -> QueueKey {
 }
 
 impl Step<'_> {
-    /// Grants from the head of the line as long as the head is compatible with the holders.
+    /// Grants from the head of the queue while the head is compatible with the holders.
     ///
-    /// Called whenever a grant ends, or a ticket leaves or comes back. Only attached tickets are
-    /// granted: a lock never goes to somebody who is not there.
+    /// Call it whenever a grant ends or a ticket leaves or reattaches. It skips detached tickets,
+    /// so a lock never goes to a disconnected client.
     pub(crate) fn grant_waiters(&mut self, resource: &ResourceName) {
         while let Some((ticket, admitted)) = self.first_in_queue(resource) {
             if self.state.live_lease(ticket.lease).is_err() {
-                // Its lease is being ended in pieces and this one has not come up yet: it must
-                // neither be granted nor keep others waiting.
+                // The ticket of a partly ended lease must neither be granted nor block others.
                 self.end_ticket(&ticket, LeftHow::LeaseEnded);
             } else if admitted {
                 self.leave_queue(&ticket);
@@ -36,7 +35,7 @@ impl Step<'_> {
         self.drop_idle(resource);
     }
 
-    /// A lock that nobody holds or waits for leaves no trace.
+    /// Removes a lock without holders and waiters.
     pub(crate) fn drop_idle(&mut self, resource: &ResourceName) {
         if self.state.locks.get(resource).is_some_and(Lock::is_idle) {
             self.state.locks.remove(resource);
@@ -73,7 +72,7 @@ impl Step<'_> {
         self.state.tickets.insert(ticket.id, ticket);
     }
 
-    /// Takes a ticket out of its line; its lease and request still name it.
+    /// Dequeues a ticket. Its lease and request still refer to it.
     fn leave_queue(&mut self, ticket: &Ticket) {
         for lease in ticket.behalf.iter().flat_map(|leases| leases.iter()) {
             self.state.on_behalf.remove(&(*lease, ticket.id));
@@ -91,7 +90,7 @@ impl Step<'_> {
         self.state.change_client(&ticket.owner, |client| client.tickets -= 1);
     }
 
-    /// Whoever of a lower priority arrived before `arrival` and still waits was overtaken.
+    /// Ages the attached waiters that arrived before `arrival`.
     pub(crate) fn overtake(&mut self, resource: &ResourceName, priority: u8, arrival: TicketId) {
         let Some(queue) = self.state.locks.get(resource).and_then(|lock| lock.queue.as_ref())
         else {
@@ -100,7 +99,7 @@ impl Step<'_> {
         if !queue.mixed && priority == 0 {
             return;
         }
-        // The granted one was first of all, so who arrived earlier has a lower priority.
+        // The granted request was first in the queue, so earlier arrivals have a lower priority.
         let behind: Vec<TicketId> =
             queue.attached.keys().map(|(_, id)| *id).filter(|id| *id < arrival).collect();
         for id in behind {
@@ -128,13 +127,13 @@ impl Step<'_> {
         }
     }
 
-    /// Takes a ticket out for good. The caller pumps the line.
+    /// Ends a ticket. The caller must call `grant_waiters`.
     pub(crate) fn end_ticket(&mut self, ticket: &Arc<Ticket>, how: LeftHow) {
         self.leave_queue(ticket);
         self.state.metadata_bytes -= crate::acquire::metadata_bytes(ticket.metadata.as_ref());
         self.take_off_lease(ticket.lease, Item::Ticket(ticket.id));
         if how == LeftHow::Cancelled {
-            // A late copy of the cancelled request must not stand in line again.
+            // A late copy of the cancelled request must not queue again.
             let id = ticket.request_id.as_ref();
             self.end_request(&ticket.owner, id, None, EndedHow::Cancelled);
         } else if let Some(id) = &ticket.request_id {
@@ -176,7 +175,7 @@ impl Step<'_> {
         if ticket.attachment == attachment { Ok(ticket.clone()) } else { Err(Refusal::Void) }
     }
 
-    /// A repeated request waits for a ticket again; it may be granted at once.
+    /// Attaches a repeated request to its ticket, which may be granted at once.
     pub(crate) fn attach_again(&mut self, ticket: &Arc<Ticket>) -> Outcome {
         if !ticket.attached
             && let Some(cycle) = self.cycle_of_ticket(ticket)
@@ -199,8 +198,8 @@ impl Step<'_> {
         }
     }
 
-    /// What a ticket has become. Found through its request, because the pump that granted it may
-    /// have granted to others after it.
+    /// Finds a ticket's grant through its request. It need not be the newest grant, since
+    /// `grant_waiters` can grant several.
     fn grant_of_ticket(&self, ticket: &Ticket) -> Outcome {
         let key =
             ticket.request_id.clone().map(|id| RequestKey { owner: ticket.owner.clone(), id });

@@ -1,4 +1,4 @@
-//! Giving a grant back, and what every end of a grant has in common.
+//! Release, and the steps common to every end of a grant.
 
 use crate::acquire::metadata_bytes;
 use crate::command::{Command, EndedHow, GrantRef};
@@ -11,7 +11,7 @@ use crate::state::{Item, Lease};
 use std::sync::Arc;
 
 impl Step<'_> {
-    /// Ends a grant for its holder and grants to whoever is next, in the same entry.
+    /// Ends a grant and grants to the next waiters in the same entry.
     pub(crate) fn release(&mut self, request: &GrantRef) -> Outcome {
         match self.live_grant(request) {
             Ok(grant) => {
@@ -30,7 +30,7 @@ impl Step<'_> {
             return Err(Refusal::NotHolder);
         }
         match self.state.leases.get(&grant.lease).and_then(|lease| lease.ending()) {
-            // Its lease has ended; only the piece with this grant has not come up yet.
+            // The lease is partly ended, and a later step will remove this grant.
             Some(how) => Err(Refusal::RequestEnded {
                 token: Some(grant.token),
                 how,
@@ -51,7 +51,7 @@ impl Step<'_> {
         }
     }
 
-    /// Takes a grant out of everything that names it. The caller pumps the line.
+    /// Ends a grant. The caller must call `grant_waiters`.
     pub(crate) fn end_grant(&mut self, grant: &Arc<Grant>, how: EndedHow) {
         self.state.grants.remove(&grant.token);
         self.state.metadata_bytes -= metadata_bytes(grant.metadata.as_ref());
@@ -61,7 +61,7 @@ impl Step<'_> {
         self.take_off_lease(grant.lease, Item::Grant(grant.token));
         self.note_loss(grant, how);
         self.end_request(&grant.owner, grant.request_id.as_ref(), Some(grant.token), how);
-        // Records travel between members, and an older release could not read this one.
+        // Members exchange records, and an older release cannot read lease metadata in them.
         let with_lease = !grant.single && self.state.head.level >= Command::SECOND;
         let lease = with_lease.then(|| self.state.leases.get(&grant.lease)).flatten();
         let record = GrantRecord {
@@ -74,8 +74,8 @@ impl Step<'_> {
         self.emit(EventKind::Ended(Arc::new(record)));
     }
 
-    /// The client of a lease that lives on must learn of what it lost: its renewals go on
-    /// succeeding, and would let it believe. Other ends are those of the whole lease.
+    /// Records a grant that ended while its lease lives on. Renewals still succeed, so they must
+    /// report the loss. The other involuntary ends take the whole lease.
     fn note_loss(&mut self, grant: &Grant, how: EndedHow) {
         if !matches!(how, EndedHow::Forced | EndedHow::PassedOn) {
             return;
@@ -94,7 +94,7 @@ impl Step<'_> {
         }
     }
 
-    /// Remembers how a request ended, so that a late repeat is told instead of granted anew.
+    /// Remembers how a request ended, so that a late repeat is refused instead of granted again.
     pub(crate) fn end_request(
         &mut self,
         owner: &Arc<crate::name::Owner>,

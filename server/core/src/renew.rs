@@ -1,5 +1,5 @@
-//! Changing the TTL of a lease. Renewals with the same TTL never come here: the leader keeps
-//! deadlines in its memory, and only what the next leader must know goes through the log.
+//! TTL changes. Plain renewals bypass the log: the leader keeps deadlines in memory and replicates
+//! only what its successor needs.
 
 use crate::command::GrantRef;
 use crate::ids::{LeaseId, Token};
@@ -50,7 +50,7 @@ impl Step<'_> {
             return Outcome::Refused(refusal);
         }
         let confirmed: BTreeSet<Token> = tokens.iter().copied().collect();
-        // Looked at first: changing nothing must not copy what a snapshot shares.
+        // Check first, so that a no-op does not copy a list that a snapshot shares.
         let lost = self.state.lost_on(id).iter().any(|lost| confirmed.contains(&lost.token));
         if let Some(lease) = self.state.leases.get_mut(&id).filter(|_| lost) {
             lease.extra_mut().lost.retain(|lost| !confirmed.contains(&lost.token));

@@ -1,4 +1,4 @@
-//! Repeats: what a request id remembers, for how long, and who remembers it.
+//! Idempotency: remembers request ids and handles repeats.
 
 use crate::command::{Acquire, Basis, EndedHow, Mode};
 use crate::ids::Token;
@@ -10,9 +10,9 @@ use crate::state::{Client, Request, RequestKey};
 use std::sync::Arc;
 
 impl Step<'_> {
-    /// The answer to a request that was made before; `None` if it is new.
+    /// Returns the outcome of a repeat, or `None` for a new request.
     ///
-    /// A grant that drains is answered as it is: whoever answers the client must not renew it.
+    /// A draining grant is returned unchanged, and the node must not renew it.
     pub(crate) fn repeat(
         &mut self,
         key: &RequestKey,
@@ -32,7 +32,7 @@ impl Step<'_> {
                 } else if wait || self.would_be_next(&ticket) {
                     self.attach_again(&ticket)
                 } else {
-                    // Who tries once does not take the place of whoever still waits for it.
+                    // A repeat that does not wait must not displace the request that does.
                     Outcome::Refused(Refusal::Held(self.blockers(&ticket.resource)))
                 })
             }
@@ -83,7 +83,7 @@ impl Step<'_> {
         self.state.change_client(owner, |client| client.requests += 1);
     }
 
-    /// A ticket has become a grant.
+    /// Points a request at the grant that its ticket became.
     pub(crate) fn update_request(&mut self, owner: &Arc<Owner>, id: Option<&RequestId>, now: Got) {
         let Some(id) = id else { return };
         let key = RequestKey { owner: owner.clone(), id: id.clone() };
@@ -92,7 +92,7 @@ impl Step<'_> {
         }
     }
 
-    /// Answers the fingerprint of what was forgotten.
+    /// Returns the fingerprint of the removed request.
     pub(crate) fn forget_live(&mut self, owner: &Arc<Owner>, id: &RequestId) -> Option<u64> {
         let key = RequestKey { owner: owner.clone(), id: id.clone() };
         let Some(Request::Live { fingerprint, .. }) = self.state.requests.get(&key).copied() else {
@@ -103,10 +103,10 @@ impl Step<'_> {
         Some(fingerprint)
     }
 
-    /// Remembers what ended; beyond the bounds the oldest is forgotten.
+    /// Remembers an ended request or lease and evicts the oldest beyond the bounds.
     ///
-    /// At most two are forgotten for one that is added: after a bound was lowered the memory
-    /// shrinks step by step instead of stopping everybody for a million removals.
+    /// Each insertion runs two rounds of eviction. After a bound is lowered, memory thus shrinks
+    /// gradually and no entry pays for a million removals.
     pub(crate) fn remember_ended(&mut self, how: EndedHow, what: EndedWhat) {
         self.state.head.last_ended += 1;
         let seq = self.state.head.last_ended;
@@ -162,8 +162,8 @@ impl Step<'_> {
     }
 }
 
-/// Tells requests with different content apart. Not a defence: an owner who builds a collision
-/// only fools itself.
+/// Distinguishes requests with different content. It need not resist collisions: they affect only
+/// the owner that causes them.
 pub(crate) fn fingerprint(request: &Acquire) -> u64 {
     let mut hash = Fnv::new();
     hash.text(request.resource.as_str());

@@ -1,15 +1,14 @@
-//! What becomes of a state that was brought back: from a backup, or from one survivor of many.
+//! Restarts a state from a backup or from a cluster's last node.
 //!
-//! Nobody knows what was granted after such a state was seen last. So nothing of it goes on:
+//! Grants made after that state are unknown, so:
 //!
-//! - **Tokens** go on above a floor that the operator answers for. Nothing below it is given out.
-//! - **Leases** end, and with them grants and places in line.
-//! - **Revisions** jump, before anything else changes: the numbers after the old one have meant
-//!   other changes, which watchers may have seen.
-//! - **The cluster** has another name, so nothing of the old one is taken for something of it.
-//! - **A hold** keeps the locks for as long as somebody may still believe to have one.
+//! - **Tokens** continue above a floor that the operator vouches for.
+//! - **Leases** end, with their grants and tickets.
+//! - **Revisions** jump first: watchers may have seen other changes under the next numbers.
+//! - **The cluster** gets a new id, which keeps it apart from the old one.
+//! - **A hold** blocks new grants while old ones may still be in use.
 //!
-//! A pure function of the state and [`Restore`], so that every tool which restores does the same.
+//! This is a pure function of the state and [`Restore`], so every tool restores alike.
 
 use crate::command::{EndedHow, LeftHow};
 use crate::ids::{ClusterId, LeaseId, Token};
@@ -17,37 +16,36 @@ use crate::machine::{LockTable, Step};
 use crate::outcome::{Event, Outcome, Refusal};
 use std::fmt;
 
-/// Above every number that was given out after the state was seen last, as far as nobody knows
-/// better: at a million a second these last for twelve days.
+/// The base jump of tokens and revisions. It covers twelve days at a million per second.
 pub const JUMP: u64 = 1 << 40;
 /// The highest token floor: it leaves room for [`JUMP`] more grants.
 pub const FLOOR_MAX: u64 = Token::LIMIT - 1 - JUMP;
-/// And for each millisecond since then as many more as no service gives out: so the same state,
-/// brought back twice by a clock that goes forward, never gives the same number twice.
+/// The extra jump per millisecond of age, above any real rate. Two restores of one state thus never
+/// repeat a number, provided that the clock advances.
 const JUMP_A_MS: u64 = 1_000;
-/// The most that comes of that, after nine years: a clock that is wrong must not use up all.
+/// Caps the extra jump at nine years, so that a wrong clock cannot exhaust the tokens.
 const JUMP_BY_AGE_MAX: u64 = 1 << 48;
 /// The least by which an automatic floor exceeds an earlier one. It is smaller than [`JUMP`] since
 /// every restore drill adds it: there is room for 130,000.
 const JUMP_AGAIN: u64 = 1 << 36;
 /// No revision reaches this.
 const REVISION_LIMIT: u64 = 1 << 62;
-/// The longest hold, a year: no TTL comes near, and a clock can count it.
+/// The longest hold, one year: above any TTL, and safe to add to a clock.
 const HOLD_MS_MAX: u64 = 366 * 24 * 3_600_000;
 /// Grants, tickets and leases that one step ends.
 const PIECE: usize = 4_096;
 
-/// How a state is brought back.
+/// The parameters of a restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Restore {
-    /// The name of the cluster that begins with it.
+    /// The new cluster's id.
     pub cluster: ClusterId,
-    /// Every token from here on is above this one.
+    /// Every new token is above this.
     pub token_floor: u64,
     /// The wall clock, in milliseconds.
     pub now_ms: u64,
-    /// For how long nothing is granted, in milliseconds, a year at most; `None`: for the longest
-    /// TTL of a lease that was open.
+    /// How long grants are blocked, at most a year. The default is the longest TTL of an open
+    /// lease.
     pub hold_ms: Option<u64>,
 }
 
@@ -61,7 +59,7 @@ pub struct UsedFloor {
 }
 
 impl UsedFloor {
-    /// A floor above the tokens of the service that began there. The clock can only add to it.
+    /// A floor above all tokens issued since that restore. The clock can only raise it.
     #[must_use]
     pub fn next(self, now_ms: u64) -> u64 {
         self.floor.saturating_add(JUMP_AGAIN + jump_by_age(self.at_ms, now_ms))
@@ -72,27 +70,27 @@ fn jump_by_age(then_ms: u64, now_ms: u64) -> u64 {
     now_ms.saturating_sub(then_ms).saturating_mul(JUMP_A_MS).min(JUMP_BY_AGE_MAX)
 }
 
-/// Why a state cannot be brought back like this.
+/// Why a restore is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoreError {
-    /// The floor is below what was given out.
+    /// The floor is below an issued token.
     FloorTooLow {
-        /// The floor that was asked for.
+        /// The requested floor.
         floor: u64,
-        /// The newest token that the state gave out.
+        /// The newest token in the state.
         counter: u64,
     },
     /// The floor leaves too few tokens below 2^53.
     FloorTooHigh {
-        /// The floor that was asked for.
+        /// The requested floor.
         floor: u64,
     },
-    /// A floor that counts the age of the state has none.
+    /// The clock is behind the state, so an automatic floor cannot use the state's age.
     ClockBehind {
         /// By how much the wall clock is behind the state, in milliseconds.
         by_ms: u64,
     },
-    /// Nobody has said for how long nothing is granted, and no open lease tells.
+    /// No hold was given, and there is no open lease to derive one from.
     NothingOpen,
     /// The revisions are used up.
     NoRevision,
@@ -133,11 +131,8 @@ impl fmt::Display for RestoreError {
 impl std::error::Error for RestoreError {}
 
 impl LockTable {
-    /// A floor above whatever was given out after this state was seen last, at any rate that a
-    /// service of this kind reaches.
-    ///
-    /// # Errors
-    /// [`RestoreError::ClockBehind`] if the wall clock is behind the state: how old it is decides.
+    /// A floor above every token issued since this state, at any realistic rate. Fails if the wall
+    /// clock is behind the state.
     pub fn auto_token_floor(&self, now_ms: u64) -> Result<u64, RestoreError> {
         if now_ms < self.state.head.at_ms {
             return Err(RestoreError::ClockBehind { by_ms: self.state.head.at_ms - now_ms });
@@ -149,24 +144,21 @@ impl LockTable {
         JUMP + jump_by_age(self.state.head.at_ms, now_ms)
     }
 
-    /// The longest TTL under which a lease that is open may have been promised anything, in
-    /// milliseconds.
+    /// The longest TTL that any open lease ever had.
     #[must_use]
     pub fn longest_ttl_ms(&self) -> u64 {
         self.state.leases.iter().map(|(_, lease)| lease.longest_ttl_ms).max().unwrap_or(0)
     }
 
-    /// For how long after its takeover a leader grants nothing, in milliseconds.
+    /// How long a leader blocks grants after its takeover.
     #[must_use]
     pub fn hold_ms(&self) -> u64 {
         self.state.head.hold_ms
     }
 
-    /// Begins the life of a state that was brought back. It is one only after what this answers
-    /// has come to its end.
+    /// Starts a restore. The caller must exhaust the returned iterator to complete it.
     ///
-    /// # Errors
-    /// [`RestoreError`] if tokens could be issued twice or run out at once; nothing has changed.
+    /// Fails without changes if tokens could repeat or run out.
     pub fn restore(&mut self, restore: &Restore) -> Result<Restoring<'_>, RestoreError> {
         let Restore { cluster, token_floor, now_ms, hold_ms } = *restore;
         let counter = self.state.head.last_token;
@@ -176,7 +168,7 @@ impl LockTable {
         if token_floor > FLOOR_MAX.max(counter) {
             return Err(RestoreError::FloorTooHigh { floor: token_floor });
         }
-        // An earlier restore may not have been waited for to its end.
+        // The hold of an earlier restore may not have ended.
         let longest_ms = self.longest_ttl_ms().max(self.state.head.hold_ms);
         if hold_ms.is_none() && longest_ms == 0 {
             return Err(RestoreError::NothingOpen);
@@ -195,7 +187,7 @@ impl LockTable {
     }
 }
 
-/// The ends of what a state held, some thousands at a time, each with its events.
+/// Ends the restored tickets, grants and leases in steps, and yields each step's events.
 #[derive(Debug)]
 pub struct Restoring<'a> {
     table: &'a mut LockTable,
@@ -212,7 +204,7 @@ impl Iterator for Restoring<'_> {
 }
 
 impl Step<'_> {
-    /// Tickets first, all of them: no end of a grant may let one of them in.
+    /// Ends all tickets first, so that none is granted when a grant ends.
     fn end_some(&mut self) {
         let tickets = self.state.tickets.iter().map(|(_, ticket)| ticket.clone());
         let tickets: Vec<_> = tickets.take(PIECE).collect();
@@ -245,7 +237,6 @@ impl Step<'_> {
         Outcome::Done { more: false }
     }
 
-    /// The leader's clock says that nobody can believe any more in what was before the restore.
     pub(crate) fn end_hold(&mut self) -> Outcome {
         match std::mem::take(&mut self.state.head.hold_ms) {
             0 => Outcome::Refused(Refusal::Void),

@@ -1,8 +1,9 @@
-//! The state as a stream of plain rows, for snapshots and digests.
+//! The state as a stream of rows, for snapshots and digests.
 //!
-//! The order is canonical: [`Row::Head`], limits, domains, then leases, grants, tickets, live
-//! requests and ended ones, each by key. Two equal states give equal streams, whatever
-//! happened on the way to them.
+//! The order is canonical: [`Row::Head`], limits, domains, leases, grants, tickets, live requests
+//! and ended ones, each by key. Equal states give equal streams, whatever their history.
+//!
+//! The order of fields and variants is the stored format: see [`crate::stored`].
 
 use crate::command::{Command, EndedHow, Metadata, Mode, PolicyVerdict};
 use crate::ids::{ClusterId, LeaseId, TicketId, Token};
@@ -22,7 +23,7 @@ pub enum Row {
     Limits(Box<Limits>),
     /// The limits of one domain.
     Domain {
-        /// Which.
+        /// The domain.
         domain: Arc<str>,
         /// Its limits and their version.
         settings: DomainSettings,
@@ -31,7 +32,7 @@ pub enum Row {
     Lease(LeaseRow),
     /// A live grant.
     Grant(Arc<Grant>),
-    /// A place in a line.
+    /// A waiter's place in a queue.
     Ticket(Arc<Ticket>),
     /// The request behind a live ticket or grant.
     Live(LiveRequest),
@@ -55,22 +56,21 @@ impl Row {
 /// The counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
-    /// Which cluster this is; nothing before it is founded.
+    /// The cluster's id, or `None` before founding.
     pub cluster: Option<ClusterId>,
     /// The number of the newest change.
     pub revision: u64,
-    /// The newest token given out.
+    /// The newest token issued.
     pub last_token: u64,
-    /// The newest ticket given out.
+    /// The newest ticket issued.
     pub last_ticket: u64,
-    /// The number of the newest thing remembered as ended.
+    /// The newest [`EndedRow::seq`].
     pub last_ended: u64,
     /// The largest wall clock seen, in milliseconds.
     pub at_ms: u64,
     /// The highest version of commands that the log may hold. See [`Command::version`].
     pub level: u16,
-    /// After a restore: for how long a leader grants nothing from its takeover on, in
-    /// milliseconds.
+    /// After a restore: how long a leader blocks grants after its takeover.
     pub hold_ms: u64,
 }
 
@@ -89,55 +89,55 @@ impl Default for Head {
     }
 }
 
-/// A lease, without what is on it: grants and tickets name their lease.
+/// A lease. Its grants and tickets are separate rows that refer to it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseRow {
     /// Its id.
     pub id: LeaseId,
-    /// Whose it is.
+    /// Its owner.
     pub owner: Arc<Owner>,
     /// Its TTL, in milliseconds.
     pub ttl_ms: u64,
-    /// The longest TTL that it ever had: what a new leader grants it from its takeover on.
+    /// The longest TTL that it ever had. A new leader allows it this much from its takeover.
     pub longest_ttl_ms: u64,
     /// Opened for one grant, and ends with it.
     pub single: bool,
     /// When it was opened, by the proposer's wall clock.
     pub opened_at_ms: u64,
-    /// What the client attached.
+    /// The client's metadata.
     pub metadata: Option<Metadata>,
-    /// It is being ended in pieces.
+    /// Set while the lease is partly ended.
     pub ending: Option<EndedHow>,
-    /// Grants that ended without the client's doing, until it confirms that it knows.
+    /// Lost grants that the client has not confirmed.
     pub lost: Vec<LostGrant>,
     /// The address that opened it. A lease for one grant has none: the grant has it.
     #[serde(skip)]
     pub address: Option<IpAddr>,
 }
 
-/// A grant that ended without its client's doing while its lease lives on.
+/// A grant that was forced or passed on while its lease lives on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostGrant {
-    /// What was held.
+    /// The resource.
     pub resource: ResourceName,
     /// The token of the grant.
     pub token: Token,
     /// How it ended.
     pub how: EndedHow,
-    /// When, by the proposer's wall clock.
+    /// The time, by the proposer's wall clock.
     pub ended_at_ms: u64,
 }
 
-/// A place in a line.
+/// A waiter's place in a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ticket {
     /// Its number, which is its order of arrival.
     pub id: TicketId,
-    /// What it waits for.
+    /// The awaited resource.
     pub resource: ResourceName,
-    /// Who waits.
+    /// The waiter.
     pub owner: Arc<Owner>,
-    /// On which lease.
+    /// Its lease.
     pub lease: LeaseId,
     /// Exclusive or shared.
     pub mode: Mode,
@@ -149,21 +149,21 @@ pub struct Ticket {
     pub attached: bool,
     /// Counts the requests that have waited for it.
     pub attachment: u32,
-    /// The request that makes it findable.
+    /// The id by which a repeat finds it.
     pub request_id: Option<RequestId>,
     /// When it was asked for, by the proposer's wall clock.
     pub asked_at_ms: u64,
     /// The claim window asked for, in milliseconds.
     pub claim_ms: Option<u64>,
-    /// Keep the place when the wait ends without a grant.
+    /// Keep the ticket when the wait ends without a grant.
     pub keep_place: bool,
     /// Leases that its owner holds other grants on.
     pub behalf: Option<Arc<[LeaseId]>>,
-    /// What the client attached.
+    /// The client's metadata.
     pub metadata: Option<Metadata>,
     /// The longest TTL that the policies allow.
     pub ttl_cap_ms: Option<u64>,
-    /// What the policies said.
+    /// The verdicts of the policies.
     pub policies: Option<Arc<[PolicyVerdict]>>,
     /// The address that the request came from.
     #[serde(skip)]
@@ -173,20 +173,20 @@ pub struct Ticket {
 /// The request behind a live ticket or grant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LiveRequest {
-    /// Who asked.
+    /// The request's owner.
     pub owner: Arc<Owner>,
     /// The id that the client gave it.
     pub id: RequestId,
-    /// Tells other content under the same id.
+    /// Detects different content under the same id.
     pub fingerprint: u64,
-    /// What it has become.
+    /// Its ticket or grant.
     pub got: Got,
 }
 
-/// What a live request has become.
+/// The ticket or grant of a live request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Got {
-    /// It stands in line.
+    /// It is queued.
     Ticket(TicketId),
     /// It holds the lock.
     Grant(Token),
@@ -195,31 +195,31 @@ pub enum Got {
 /// A request or lease that ended and is still remembered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndedRow {
-    /// Its number: the order in which things are forgotten.
+    /// Its position in the eviction order.
     pub seq: u64,
     /// How it ended.
     pub how: EndedHow,
-    /// When, by the proposer's wall clock.
+    /// The time, by the proposer's wall clock.
     pub ended_at_ms: u64,
-    /// What ended.
+    /// The request or lease.
     pub what: EndedWhat,
 }
 
-/// What ended.
+/// An ended request or lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EndedWhat {
     /// A request.
     Request {
-        /// Who asked.
+        /// The request's owner.
         owner: Arc<Owner>,
         /// The id that the client gave it.
         id: RequestId,
-        /// Tells other content under the same id.
+        /// Detects different content under the same id.
         fingerprint: u64,
         /// The token it had, if it had one.
         token: Option<Token>,
     },
-    /// A lease for many grants.
+    /// An explicit lease.
     Lease {
         /// Its id.
         id: LeaseId,

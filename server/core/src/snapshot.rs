@@ -5,16 +5,16 @@ use crate::machine::LockTable;
 use crate::row::{Head, LeaseRow, LiveRequest, Row};
 use crate::state::{Lease, Request, State};
 
-/// How [`Frozen::digest`] counts. Digests of different versions say nothing about each other, so
-/// this goes up with every change of what is fed into one.
+/// The version of [`Frozen::digest`]. Raise it whenever the digest's input changes: digests of
+/// different versions are not comparable.
 pub const DIGEST_VERSION: u16 = 1;
 
-/// A copy of the state at one instant. It shares what the table has not changed since.
+/// A copy-on-write snapshot of the state.
 #[derive(Debug, Clone)]
 pub struct Frozen(State);
 
 impl LockTable {
-    /// Copies the state without stopping writers for longer than it takes to copy a directory.
+    /// Takes a snapshot. This copies only the directories of the maps.
     #[must_use]
     pub fn freeze(&self) -> Frozen {
         Frozen(self.state.clone())
@@ -52,8 +52,7 @@ impl Frozen {
             .chain(ended)
     }
 
-    /// A number that two states share only if their rows are equal, as far as 128 bits can tell.
-    /// It guards against faults, not against an adversary.
+    /// A 128-bit digest of the rows. It detects faults and is not cryptographic.
     #[must_use]
     pub fn digest(&self) -> u128 {
         digest_of(self.rows())

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-/// What a client has, counted by looking at everything.
+/// A client's counts, recomputed by a full scan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct ClientCounts {
     leases: u32,
@@ -28,21 +28,21 @@ struct ClientCounts {
 pub enum Breach {
     /// An exclusive holder beside another one.
     TwoHolders(ResourceName),
-    /// A lock without holders and line was kept.
+    /// A lock without holders and waiters was kept.
     IdleLock(ResourceName),
-    /// A lock, lease or request names a grant that is not there, or not the other way round.
+    /// A grant and its lock, lease or request do not refer to each other.
     LooseGrant(Token),
-    /// A lock, lease or request names a ticket that is not there, or not the other way round.
+    /// A ticket and its lock, lease or request do not refer to each other.
     LooseTicket(TicketId),
     /// The first attached ticket could have been granted.
     Sleeper(TicketId),
-    /// A lease's counts are wrong, or it holds what is not there.
+    /// A lease's counts or its ending mark are wrong.
     WrongLease(LeaseId),
     /// A client's counts are wrong.
     WrongClient(String),
-    /// A counter is behind what it gave out.
+    /// A counter disagrees with the state.
     Counter(&'static str),
-    /// An index lacks something, or has something that is not there.
+    /// An index has a missing or a surplus entry.
     Index(&'static str),
     /// Bytes of metadata are miscounted.
     Metadata,
@@ -55,7 +55,7 @@ impl fmt::Display for Breach {
 }
 
 impl LockTable {
-    /// Checks every invariant; empty when all hold. Looks at the whole state.
+    /// Scans the whole state and returns the broken invariants.
     #[must_use]
     pub fn sound(&self) -> Vec<Breach> {
         let mut found = Vec::new();
@@ -241,7 +241,7 @@ impl LockTable {
         clients
     }
 
-    /// Everything must be in its index, and nothing else: so the lengths decide the rest.
+    /// Checks that every item is indexed. Equal lengths then rule out surplus entries.
     fn check_index(&self, found: &mut Vec<Breach>) {
         let (state, index) = (&self.state, &self.state.index);
         let single = |lease| state.leases.get(&lease).is_some_and(Lease::single);

@@ -1,4 +1,4 @@
-//! Where a client stands with a resource, and what is in its way.
+//! Explains a client's position on a resource and what blocks it.
 
 use crate::command::Mode;
 use crate::index::Piece;
@@ -10,67 +10,64 @@ use crate::row::{Got, Ticket};
 use crate::state::{Item, Lock};
 use std::sync::Arc;
 
-/// Grants, tickets and holders that an answer names.
+/// The most grants, tickets and holders that a [`Standing`] lists.
 const SHOWN: usize = 8;
-/// Principals with the same label that a request id is looked for under.
+/// The most principals of one client id that are searched for a request id.
 const OWNERS_MAX: usize = 1_000;
 
-/// Who is asked about. Request ids belong to an owner: without a client all who hold or wait for
-/// the resource are looked through for the id.
+/// The subject of a query. Request ids are scoped by owner, so a query without a client scans the
+/// resource's holders and waiters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Whom {
-    /// A client, under whatever principal.
+    /// A client, under any principal.
     pub client: Option<ClientId>,
     /// A request.
     pub request: Option<RequestId>,
 }
 
-/// Where somebody stands with a resource.
+/// A client's position on a resource.
 #[derive(Debug, Clone)]
 pub struct Standing {
-    /// Who it is, if it has anything at all.
+    /// The matching owner, if it has any lease.
     pub owner: Option<Arc<Owner>>,
-    /// What it holds of the resource, lowest token first; at most eight.
+    /// Its grants on the resource, lowest token first; at most eight.
     pub grants: Vec<Arc<Grant>>,
-    /// Its first place in the line.
+    /// Its first ticket in the queue.
     pub ticket: Option<Arc<Ticket>>,
-    /// Those before it, nearest to the grant first, at most eight; without a place in the line all
-    /// who wait.
+    /// The first eight waiters ahead of it. Without a ticket, all waiters are ahead.
     pub ahead: Vec<Arc<Ticket>>,
-    /// How many there are.
+    /// The number of waiters ahead.
     pub ahead_total: usize,
-    /// Who holds the resource, lowest token first; at most eight.
+    /// The holders, lowest token first; at most eight.
     pub holders: Vec<Arc<Grant>>,
-    /// How many there are.
+    /// The number of holders.
     pub holders_total: usize,
-    /// What stands in the way of an exclusive request that does not wait.
+    /// The refusal that an exclusive request without a wait would get.
     pub refusal: Option<Refusal>,
-    /// The bounds that count for a wait.
+    /// The bounds that apply to a wait.
     pub bounds: [Usage; 4],
-    /// The cycle that makes a wait of its owner for this resource endless: the wait that goes on,
-    /// or an exclusive one that it might begin.
+    /// The deadlock of the owner's current wait, or of a new exclusive one.
     ///
-    /// Counted as if the request said everything that the owner holds. A request that says
-    /// nothing (no `lease_id`, no `holding`) is let into the line all the same, because two
-    /// threads may share a label; then only the end of a wait or of a lease resolves the cycle.
+    /// It counts all of the owner's grants as declared. A request that declares none (no
+    /// `lease_id`, no `holding`) is still queued, because two threads may share a client id. Then
+    /// only the end of a wait or lease breaks the cycle.
     pub cycle: Option<Vec<CycleStep>>,
-    /// So many hold the resource or wait for it that not all were looked at: somebody who seems
-    /// to have nothing here may have something.
+    /// False if the scan hit its bound and may have missed a grant or ticket.
     pub complete: bool,
 }
 
-/// A bound and how far it is used up.
+/// A bound and its usage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Usage {
-    /// Which.
+    /// The bound.
     pub bound: Bound,
-    /// How much is used.
+    /// The current usage.
     pub used: u64,
-    /// How much there may be.
+    /// The limit.
     pub max: u64,
 }
 
-/// What somebody has on one resource.
+/// A client's grants and first ticket on one resource.
 #[derive(Default)]
 struct Holdings {
     grants: Vec<Arc<Grant>>,
@@ -79,7 +76,7 @@ struct Holdings {
 }
 
 impl Standing {
-    /// The first bound that is reached, so that a wait is refused.
+    /// The first bound that would refuse a wait.
     #[must_use]
     pub fn full(&self) -> Option<Usage> {
         self.bounds.into_iter().find(|usage| usage.used >= usage.max)
@@ -94,7 +91,7 @@ impl Whom {
 }
 
 impl LockTable {
-    /// Where `whom` stands with a resource.
+    /// The position of `whom` on a resource.
     #[must_use]
     pub fn standing(&self, resource: &ResourceName, whom: &Whom) -> Standing {
         let lock = self.state.locks.get(resource);
@@ -132,7 +129,7 @@ impl LockTable {
         }
     }
 
-    /// Request ids are sorted by owner, so nothing has to be looked through.
+    /// Requests are keyed by owner, so this needs no scan.
     fn find_by_request(
         &self,
         resource: &ResourceName,
@@ -160,7 +157,7 @@ impl LockTable {
     fn find_by_scan(&self, resource: &ResourceName, lock: &Lock, whom: &Whom) -> Holdings {
         let is = |grant: &Arc<Grant>| whom.is(&grant.owner, grant.request_id.as_ref());
         let (grants, all_grants) = match &whom.client {
-            // There may be a million who share it; then one looks at what the client has.
+            // A shared lock can have a million holders, so scan the client's items instead.
             Some(client) if lock.holders.len() > SCAN_MAX => {
                 let mut scanned = 0;
                 let pieces = self.state.index.items_of(client, None).take(SCAN_MAX);
@@ -223,7 +220,7 @@ impl LockTable {
 }
 
 impl Lock {
-    /// Whether a live request stands in line: nobody passes it.
+    /// Whether an attached ticket waits.
     fn attached(&self) -> bool {
         self.queue.as_ref().is_some_and(|queue| !queue.attached.is_empty())
     }

@@ -1,4 +1,4 @@
-//! What the lock table remembers.
+//! The data of the lock table.
 
 use crate::command::{EndedHow, Mode};
 use crate::cow_map::CowMap;
@@ -12,10 +12,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// The state. Every map is copy-on-write, so that a snapshot never stops a writer.
+/// The large maps are copy-on-write, so a snapshot never blocks a writer.
 ///
-/// Grants and tickets stand once, under their numbers; `locks`, `leases` and `requests` point to
-/// them. A free resource without a line, and a client without anything, leave no trace.
+/// Grants and tickets are stored once, by number; `locks`, `leases` and `requests` refer to them.
+/// Idle resources and idle clients have no entry.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct State {
     pub(crate) head: Head,
@@ -25,24 +25,23 @@ pub(crate) struct State {
     pub(crate) grants: CowMap<Token, Arc<Grant>>,
     pub(crate) tickets: CowMap<TicketId, Arc<Ticket>>,
     pub(crate) leases: CowMap<LeaseId, Lease>,
-    /// What stands on leases that can hold many things. A set beside the leases, so that a lease
-    /// with 10,000 grants is not copied as one piece.
+    /// The items of explicit leases. They are kept apart, so that changing a lease does not copy
+    /// 10,000 grants.
     pub(crate) on_lease: CowMap<(LeaseId, Item), ()>,
-    /// Tickets whose owner said that it holds a grant on this lease too.
+    /// Tickets whose owner declared a grant on this lease.
     pub(crate) on_behalf: CowMap<(LeaseId, TicketId), ()>,
     pub(crate) clients: CowMap<Arc<Owner>, Client>,
     pub(crate) requests: CowMap<RequestKey, Request>,
-    /// Ended requests and leases in the order in which they are forgotten.
+    /// Ended requests and leases in eviction order.
     pub(crate) ended: CowMap<u64, Arc<EndedRow>>,
     pub(crate) ended_leases: CowMap<LeaseId, u64>,
     pub(crate) metadata_bytes: u64,
-    /// Leases that are being ended in pieces.
+    /// Partly ended leases.
     pub(crate) ending: BTreeSet<LeaseId>,
-    /// What lists are read from.
     pub(crate) index: Index,
 }
 
-/// Who holds a resource and who waits for it.
+/// The holders and waiters of a resource.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Lock {
     pub(crate) holders: Holders,
@@ -65,12 +64,10 @@ pub(crate) type QueueKey = (Reverse<u8>, TicketId);
 /// The waiters of one resource.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Queue {
-    /// All of them.
     pub(crate) all: BTreeMap<QueueKey, Mode>,
-    /// Those a live request waits for. A set of its own, so that a hundred ghosts in front cost
-    /// a grant nothing.
+    /// The attached tickets. They are kept apart, so that granting never scans detached ones.
     pub(crate) attached: BTreeMap<QueueKey, Mode>,
-    /// Whether any priority was ever set here: only then can anybody be overtaken.
+    /// Whether any ticket here ever had a priority. Without one, no waiter overtakes another.
     pub(crate) mixed: bool,
 }
 
@@ -78,14 +75,14 @@ pub(crate) struct Queue {
 pub(crate) struct Lease {
     pub(crate) owner: Arc<Owner>,
     pub(crate) ttl_ms: u64,
-    /// The longest that it ever was: a promise given under it may still stand.
+    /// The longest TTL so far. A validity promised under it may still be running.
     pub(crate) longest_ttl_ms: u64,
     pub(crate) opened_at_ms: u64,
     pub(crate) content: Content,
     pub(crate) extra: Option<Arc<LeaseExtra>>,
 }
 
-/// What only some leases have.
+/// Fields that few leases use.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LeaseExtra {
     pub(crate) metadata: Option<crate::command::Metadata>,
@@ -94,24 +91,24 @@ pub(crate) struct LeaseExtra {
     pub(crate) address: Option<std::net::IpAddr>,
 }
 
-/// What stands on a lease.
+/// The items of a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Content {
-    /// Opened for one thing, and this is it.
+    /// The one item of a single lease.
     Single(Item),
-    /// Counts of what `on_lease` lists.
+    /// The counts of an explicit lease's items in `on_lease`.
     Many { grants: u32, tickets: u32 },
 }
 
-/// Tickets sort before grants: a lease that ends leaves its lines before its grants go on, so it
-/// never gets a grant while it ends.
+/// Tickets sort before grants, so an ending lease leaves its queues first and never receives a
+/// grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Item {
     Ticket(TicketId),
     Grant(Token),
 }
 
-/// What one owner uses up.
+/// One owner's usage.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Client {
     pub(crate) leases: u32,
@@ -146,12 +143,12 @@ pub(crate) enum Request {
 }
 
 impl State {
-    /// The owner as the state already knows it, so that its text is stored once.
+    /// Returns the state's copy of the owner, so that its text is stored once.
     pub(crate) fn intern(&self, owner: &Owner) -> Arc<Owner> {
         self.clients.get_key(owner).cloned().unwrap_or_else(|| Arc::new(owner.clone()))
     }
 
-    /// Changes what is counted of an owner. One that has nothing left is dropped.
+    /// Changes an owner's counts and drops the owner if it is idle.
     pub(crate) fn change_client<R>(
         &mut self,
         owner: &Arc<Owner>,
@@ -187,7 +184,7 @@ impl State {
         }
     }
 
-    /// Changes the lock of a resource, made if it is free.
+    /// Changes a resource's lock, creating it if needed.
     pub(crate) fn change_lock<R>(
         &mut self,
         resource: &ResourceName,
@@ -284,7 +281,7 @@ impl Holders {
 }
 
 impl Lock {
-    /// Whether a grant of this mode can stand beside the present holders.
+    /// Whether this mode is compatible with the holders.
     pub(crate) fn admits(&self, mode: Mode) -> bool {
         self.holders.is_empty() || (self.shared && mode == Mode::Shared)
     }

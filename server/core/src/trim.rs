@@ -1,5 +1,5 @@
-//! Forgetting, the limits and the level: what is bounded by age or changed by a setting is a log
-//! entry, so that every node forgets and changes at the same one.
+//! Retention, founding, limits and the command level. Each goes through the log, so that all nodes
+//! change at the same entry.
 
 use crate::ids::ClusterId;
 use crate::limits::Limits;
@@ -7,12 +7,12 @@ use crate::machine::Step;
 use crate::outcome::{EventKind, Outcome, Refusal};
 use std::sync::Arc;
 
-/// How much one step forgets. Forgetting is cheaper than ending, so a piece may be longer.
+/// Entries that one step forgets. This exceeds `piece_max` because forgetting is cheap.
 const FORGET_MAX: usize = 4_096;
 
 impl Step<'_> {
     pub(crate) fn trim(&mut self, ended_before_ms: u64, history_before_ms: u64) -> Outcome {
-        // After the bound was lowered, what is above it goes here too.
+        // Also drop the excess over a lowered bound.
         let above = (self.state.ended.len() as u64).saturating_sub(self.state.limits.ended_max);
         let old = self.state.ended.iter().take(FORGET_MAX).zip(0..);
         let old =
@@ -27,7 +27,7 @@ impl Step<'_> {
         Outcome::Done { more: old.len() == FORGET_MAX }
     }
 
-    /// A repeat, after an answer that was lost, changes nothing; neither does a second founder.
+    /// Neither a repeat nor a second founder changes anything.
     pub(crate) fn found(&mut self, cluster: ClusterId, limits: &Limits) -> Outcome {
         match self.state.head.cluster {
             Some(founded) if founded == cluster => Outcome::Done { more: false },
@@ -49,7 +49,7 @@ impl Step<'_> {
         Outcome::Done { more: false }
     }
 
-    /// It only rises: what an earlier entry was allowed to hold is in the log for good.
+    /// The level only rises, because earlier entries stay in the log.
     ///
     /// Source: etcd's cluster version, Kafka's metadata.version.
     pub(crate) fn raise_level(&mut self, to: u16) -> Outcome {

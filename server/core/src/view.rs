@@ -1,5 +1,4 @@
-//! What readers see of one thing: copies of small parts, never more than was asked for. Lists are
-//! in [`list`](crate::list).
+//! Bounded reads of single items. Lists are in [`list`](crate::list).
 
 use crate::command::{Acquire, Metadata, Mode};
 use crate::ids::{ClusterId, LeaseId, TicketId, Token};
@@ -14,65 +13,65 @@ use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// A lock with its line.
+/// A lock with its queue.
 #[derive(Debug, Clone)]
 pub struct LockView {
-    /// What is held or waited for.
+    /// The resource.
     pub resource: ResourceName,
-    /// The holders, lowest token first, at most as many as were asked for.
+    /// The holders, lowest token first, up to the requested count.
     pub holders: Vec<Arc<Grant>>,
-    /// How many there are.
+    /// The number of holders.
     pub holders_total: usize,
-    /// The line, first first, at most as many as were asked for.
+    /// The waiters in queue order, up to the requested count.
     pub queue: Vec<Arc<Ticket>>,
-    /// How many stand in it.
+    /// The number of waiters.
     pub queue_length: usize,
 }
 
-/// A lease with what stands on it.
+/// A lease with its grants and tickets.
 #[derive(Debug, Clone)]
 pub struct LeaseView {
     /// Its id.
     pub id: LeaseId,
-    /// Whose it is.
+    /// Its owner.
     pub owner: Arc<Owner>,
     /// Its TTL, in milliseconds.
     pub ttl_ms: u64,
-    /// The longest that it ever had: a new leader gives it that much, since an older one may have
+    /// The longest TTL so far. A new leader allows this much, since an earlier one may have
     /// promised it.
     pub longest_ttl_ms: u64,
     /// Opened for one grant, and ends with it.
     pub single: bool,
     /// When it was opened, by the proposer's wall clock.
     pub opened_at_ms: u64,
-    /// Its grants, at most as many as were asked for.
+    /// Its grants, up to the requested count.
     pub grants: Vec<Arc<Grant>>,
-    /// How many there are.
+    /// The number of grants.
     pub grants_total: usize,
-    /// Its tickets, at most as many as were asked for.
+    /// Its tickets, up to the requested count.
     pub tickets: Vec<Arc<Ticket>>,
-    /// How many there are.
+    /// The number of tickets.
     pub tickets_total: usize,
-    /// Grants that ended without the client's doing.
+    /// Lost grants that the client has not confirmed.
     pub lost: Vec<LostGrant>,
     /// The address that opened it.
     pub address: Option<IpAddr>,
-    /// What the client attached to the request that opened it.
+    /// The metadata of the request that opened it.
     pub metadata: Option<Metadata>,
 }
 
-/// How much there is of everything.
+/// The table's totals.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counts {
     /// Resources that are held or waited for.
     pub locks: usize,
     /// Live grants.
     pub grants: usize,
-    /// Places in lines.
+    /// Queued tickets.
     pub tickets: usize,
     /// Live leases.
     pub leases: usize,
-    /// Clients with anything.
+    /// Owners with a lease or a remembered request.
     pub clients: usize,
     /// Ended requests and leases that are remembered.
     pub ended: usize,
@@ -87,7 +86,7 @@ impl LockTable {
         self.state.head.revision
     }
 
-    /// Which cluster this is; nothing before it is founded.
+    /// The cluster's id, or `None` before founding.
     #[must_use]
     pub fn cluster(&self) -> Option<ClusterId> {
         self.state.head.cluster
@@ -99,7 +98,7 @@ impl LockTable {
         self.state.head.level
     }
 
-    /// The newest token given out.
+    /// The newest token issued.
     #[must_use]
     pub fn last_token(&self) -> Token {
         Token(self.state.head.last_token)
@@ -117,7 +116,7 @@ impl LockTable {
         &self.state.limits
     }
 
-    /// How much there is of everything.
+    /// The table's totals.
     #[must_use]
     pub fn counts(&self) -> Counts {
         let state = &self.state;
@@ -132,7 +131,7 @@ impl LockTable {
         }
     }
 
-    /// How many grants and tickets an owner has, and how many leases.
+    /// An owner's usage: (grants + tickets, leases).
     #[must_use]
     pub fn used_by(&self, owner: &Owner) -> (u64, u64) {
         self.state.clients.get(owner).map_or((0, 0), |client| {
@@ -146,7 +145,7 @@ impl LockTable {
         self.state.ended.first().map(|(_, row)| row.ended_at_ms)
     }
 
-    /// What a domain has set for itself.
+    /// A domain's settings.
     #[must_use]
     pub fn domain(&self, name: &str) -> Option<DomainSettings> {
         self.state.domains.get(name).copied()
@@ -175,13 +174,13 @@ impl LockTable {
         self.state.domains.len()
     }
 
-    /// A refusal that applying this now would surely give, found from counters and the present
-    /// holders. For requests that are no repeats; `None` says nothing.
+    /// Predicts a refusal from the counters and holders. Valid only for requests that are not
+    /// repeats. `None` does not promise success.
     #[must_use]
     pub fn sure_refusal(&self, request: &Acquire) -> Option<Refusal> {
         let (state, limits) = (&self.state, &self.state.limits);
         if state.head.hold_ms > 0 {
-            // A repeat of what has ended with the restore is told so.
+            // A repeat must learn that the restore ended its grant.
             let hold_ms = state.head.hold_ms;
             return (!self.remembers(request)).then_some(Refusal::OnHold { hold_ms });
         }
@@ -205,7 +204,7 @@ impl LockTable {
             .or_else(|| full(BoundOf::Tickets, state.tickets.len(), limits.tickets_max))
     }
 
-    /// Whether anybody holds a resource.
+    /// Whether a resource has a holder.
     #[must_use]
     pub fn is_held(&self, resource: &ResourceName) -> bool {
         self.state.locks.get(resource).is_some_and(|lock| !lock.holders.is_empty())
@@ -224,20 +223,20 @@ impl LockTable {
         tokens.filter_map(|token| self.state.grants.get(&token))
     }
 
-    /// A place in a line.
+    /// A queued ticket.
     #[must_use]
     pub fn ticket(&self, id: TicketId) -> Option<&Arc<Ticket>> {
         self.state.tickets.get(&id)
     }
 
-    /// Where a ticket stands, from 1.
+    /// A ticket's position in its queue, from 1.
     #[must_use]
     pub fn position(&self, ticket: &Ticket) -> Option<usize> {
         let queue = self.state.locks.get(&ticket.resource)?.queue.as_ref()?;
         Some(queue.all.range(..=crate::queue::queue_key(ticket)).count())
     }
 
-    /// Whether the request was made before, as far as that is known.
+    /// Whether the request id is remembered.
     #[must_use]
     pub fn remembers(&self, request: &Acquire) -> bool {
         let owner = self.state.clients.get_key(&request.owner);
@@ -257,7 +256,7 @@ impl LockTable {
         }
     }
 
-    /// A lock with at most `shown` of its holders and of its line; `None` if it is free.
+    /// A lock with at most `shown` holders and waiters each; `None` if it is free.
     #[must_use]
     pub fn lock_view(&self, resource: &ResourceName, shown: usize) -> Option<LockView> {
         let lock = self.state.locks.get(resource)?;
@@ -283,21 +282,18 @@ impl LockTable {
         }
     }
 
-    /// The owner and TTL of a living lease, or how it ended.
-    ///
-    /// # Errors
-    /// [`Refusal::LeaseEnded`] or [`Refusal::LeaseUnknown`].
+    /// The owner and TTL of a live lease, or [`Refusal::LeaseEnded`] or [`Refusal::LeaseUnknown`].
     pub fn lease(&self, id: LeaseId) -> Result<(&Arc<Owner>, u64), Refusal> {
         self.state.live_lease(id).map(|lease| (&lease.owner, lease.ttl_ms))
     }
 
-    /// What the client attached to a lease for many grants.
+    /// The metadata of an explicit lease.
     #[must_use]
     pub fn lease_metadata(&self, id: LeaseId) -> Option<Metadata> {
         self.state.leases.get(&id)?.metadata()
     }
 
-    /// Grants of a living lease that ended without its client's doing.
+    /// The lost grants of a live lease.
     #[must_use]
     pub fn lost_on(&self, id: LeaseId) -> &[LostGrant] {
         self.state.lost_on(id)
@@ -309,9 +305,8 @@ impl LockTable {
         Some(self.lease_view_of(id, self.state.leases.get(&id)?, shown))
     }
 
-    /// Every living lease that a new leader's clock must watch: with the longest TTL that it ever
-    /// had, since an older leader may have promised it, and not only a
-    /// ticket's own.
+    /// The leases that a new leader must time, each with the longest TTL that an earlier leader may
+    /// have promised. Omits ending leases and single leases that only wait.
     pub fn watched_leases(&self) -> impl Iterator<Item = (LeaseId, u64)> {
         let watched = self.state.leases.iter().filter(|(_, lease)| {
             !matches!(lease.content, Content::Single(Item::Ticket(_))) && lease.ending().is_none()
@@ -319,12 +314,12 @@ impl LockTable {
         watched.map(|(id, lease)| (*id, lease.longest_ttl_ms))
     }
 
-    /// Leases that are being ended in pieces.
+    /// Partly ended leases.
     pub fn ending_leases(&self) -> impl Iterator<Item = LeaseId> {
         self.state.ending.iter().copied()
     }
 
-    /// Every place in a line.
+    /// Every ticket.
     pub fn tickets(&self) -> impl Iterator<Item = &Arc<Ticket>> {
         self.state.tickets.iter().map(|(_, ticket)| ticket)
     }

@@ -1,6 +1,6 @@
-//! The work of a command does not grow with the table. Only ratios and counts are asserted, with
-//! wide bounds, because the machine is shared; the numbers are printed for whoever wants them:
-//! `cargo test -p leasehold-core cost -- --nocapture`.
+//! The work of a command does not grow with the table. The tests assert only counts and wide
+//! ratios, because the machine may be shared. To see the times: `cargo test -p leasehold-core cost
+//! -- --nocapture`.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -22,7 +22,7 @@ fn command(text: &str) -> Command {
     line::parse(text, HEADER.term, &Limits::default())
 }
 
-/// A table with so many held locks, of clients with ten each.
+/// A table with `locks` held locks, ten per client.
 fn table(locks: u64) -> LockTable {
     let mut table = LockTable::new(Limits::default());
     for n in 0..locks {
@@ -43,7 +43,7 @@ fn mixed(n: u64) -> u64 {
     n.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 16
 }
 
-/// The best of some rounds: the least disturbed one says most about the work itself.
+/// The fastest round, which other load disturbed least.
 fn best_of(rounds: u32, mut work: impl FnMut(u32)) -> Duration {
     let times = (0..rounds).map(|round| {
         let start = Instant::now();
@@ -86,7 +86,7 @@ fn a_lock_costs_the_same_among_a_thousand_and_among_many() {
     );
     assert!(many < few * 5, "{few:?} among 1,000 locks, {many:?} among {locks}");
     assert!(beside_a_copy < few * 5, "{few:?} alone, {beside_a_copy:?} beside a frozen copy");
-    // Copying the directory must stay far below copying what it leads to.
+    // A freeze must be far cheaper than a full copy.
     let copied = best_of(3, |_| drop(LockTable::import(frozen.rows())));
     println!("import of {locks} locks: {copied:?}");
     assert!(freeze * 20 < copied, "freeze {freeze:?}, import {copied:?}");
@@ -172,8 +172,8 @@ fn many_remembered_requests_are_forgotten_step_by_step() {
 
 #[test]
 fn a_page_costs_what_it_shows_however_much_there_is_beside_it() {
-    // The same hundred locks of one client, twenty of them waited for, beside few and beside many;
-    // and clients of whom nothing is left but what is remembered.
+    // Adds one client's hundred locks, twenty of them contended, and clients that have only ended
+    // requests.
     let full = |locks: u64| {
         let mut table = table(locks);
         for n in 0..locks / 10 {

@@ -1,5 +1,5 @@
-//! Random histories. A seed is a few small numbers; it becomes a command by looking at the table,
-//! so that most commands name what is there, and some name what is not.
+//! Random histories. A seed becomes a command by consulting the table, so most commands refer to
+//! existing items and some do not.
 
 use crate::line::{changed, order};
 use leasehold_core::command::{
@@ -15,7 +15,7 @@ use proptest::prelude::*;
 use std::fmt;
 use std::sync::Arc;
 
-/// What a command is made from. All zeros is the simplest one.
+/// The seed of a command. All zeros gives the simplest one.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Seed {
     kind: u8,
@@ -25,7 +25,7 @@ pub(crate) struct Seed {
     flags: u16,
 }
 
-/// What an entry is made from: whether the term changes before it, how far the clock goes on.
+/// The seed of an entry, including term changes and clock steps.
 #[derive(Debug, Clone)]
 pub(crate) struct EntrySeed {
     term: bool,
@@ -33,16 +33,16 @@ pub(crate) struct EntrySeed {
     commands: Vec<Seed>,
 }
 
-/// A history to be: which limits, and the seeds of its entries.
+/// The seed of a history: its limits and entries.
 #[derive(Clone)]
 pub(crate) struct HistorySeed {
     pub(crate) tight: bool,
-    /// Without priorities everybody stands in order of arrival.
+    /// Without priorities, queues are in order of arrival.
     pub(crate) priorities: bool,
     pub(crate) entries: Vec<EntrySeed>,
 }
 
-/// A failure prints the history as a scenario; the numbers behind it would only hide that.
+/// Omits the seeds: a failure prints the history as a scenario instead.
 impl fmt::Debug for HistorySeed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
@@ -89,7 +89,7 @@ pub(crate) fn limits(tight: bool) -> Limits {
     changed(&Limits::default(), pairs)
 }
 
-/// A history as it is drawn: knows the next header and the ids that are used up.
+/// Generates a history. Tracks the next header and the used ids.
 #[derive(Debug)]
 pub(crate) struct Drawer {
     header: Header,
@@ -106,7 +106,7 @@ impl Drawer {
         }
     }
 
-    /// The next entry, drawn against what the table holds before it.
+    /// Draws the next entry from the current table.
     pub(crate) fn entry(&mut self, seed: &EntrySeed, table: &LockTable) -> (Header, Vec<Command>) {
         self.header.term += u64::from(seed.term);
         self.header.at_ms += u64::from(seed.ms);
@@ -233,7 +233,7 @@ impl Drawer {
         }
     }
 
-    /// The request behind a ticket once more.
+    /// Repeats the request of a ticket.
     fn again(&mut self, seed: Seed, ticket: &Ticket, table: &LockTable) -> Option<Acquire> {
         let lease = table.lease_view(ticket.lease, 0)?;
         let basis = match lease.single {
@@ -327,7 +327,7 @@ fn grant_ref(seed: Seed, grant: Option<&Grant>, table: &LockTable) -> GrantRef {
     }
 }
 
-/// Without any grant: the next that will be given out, perhaps in this very entry.
+/// Falls back to the next token, which this entry may issue.
 fn token(grant: Option<&Grant>, table: &LockTable) -> Token {
     grant.map_or(Token(table.last_token().0 + 1), |grant| grant.token)
 }
@@ -340,7 +340,7 @@ fn force(seed: Seed, grant: Option<&Grant>, table: &LockTable) -> Command {
     })
 }
 
-/// Which changes nothing here.
+/// A cluster change only leaves an audit record.
 fn change_cluster(seed: Seed) -> Command {
     let node = u64::from(seed.pick % 5);
     let change = match seed.flags / 2 % 4 {

@@ -1,4 +1,4 @@
-//! The words of a scenario: a line of text becomes a command.
+//! Parses a line of a scenario into a command.
 //!
 //! ```text
 //! acquire R by=A [as=P] (lease=ID ttl=N | on=ID) [shared] [wait] [req=ID] [prio=N] [claim=N]
@@ -12,8 +12,8 @@
 //! floor N                      renewed ID:MS ID:MS ..
 //! ```
 //!
-//! Whoever has no `as=` is of the principal `dev`. What a leader decides from its memory carries
-//! the present term unless `term=N` says another.
+//! The principal defaults to `dev`. A leader's decision carries the current term unless `term=N`
+//! overrides it.
 
 use leasehold_core::command::{
     Acquire, Action, Administer, Basis, Caller, ClusterChange, Command, Expected, ForceWhen,
@@ -24,7 +24,7 @@ use leasehold_core::name::{ClientId, Owner, Principal, RequestId, ResourceName};
 use leasehold_core::{ClusterId, LeaseId, Restore, Revision, TicketId, Token};
 use std::sync::Arc;
 
-/// What stands on a line: words in order, and `key=value` pairs.
+/// A parsed line: positional words and `key=value` pairs.
 struct Words<'a> {
     plain: Vec<&'a str>,
     pairs: Vec<(&'a str, &'a str)>,
@@ -203,7 +203,7 @@ fn held((name, token): (&str, &str)) -> Holding {
     Holding { resource: resource(name), token: Token(number(token)) }
 }
 
-/// What an operator of the tests does.
+/// Wraps an action of the test operator.
 pub(crate) fn order(action: Action) -> Command {
     Command::Administer(Box::new(Administer {
         by: Principal::parse("ops").expect("legal principal"),

@@ -1,16 +1,16 @@
-//! The rules of the lock table, shown five ways.
+//! Tests of the lock table's rules.
 //!
-//! | file | shows |
+//! | file | proves |
 //! | --- | --- |
-//! | `scenarios` | one rule, one text file: commands in, exact outcomes and events out |
-//! | `model` | random histories do what a second, naive table does |
-//! | `pages` | lists and standings say what looking at everything says |
+//! | `scenarios` | one rule per text file: commands in, exact outcomes and events out |
+//! | `model` | random histories agree with a naive table |
+//! | `pages` | lists and standings agree with a full scan |
 //! | `replay` | the same log gives the same state, also through a snapshot at any index |
-//! | `restored` | a state that was brought back issues no token twice, and holds nothing |
+//! | `restored` | a restored state holds nothing and issues no token twice |
 //! | `cost` | the work of a command does not grow with the table |
 //!
-//! They share the words of the scenarios: `line` reads commands, `print` writes them, `show`
-//! writes what came out. So a failure anywhere can be pasted as a scenario.
+//! All use the scenario language: `line` parses commands, `print` writes them and `show` writes
+//! results. Any failure can thus be pasted as a scenario.
 
 mod cost;
 mod draw;

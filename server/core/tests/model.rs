@@ -1,5 +1,5 @@
-//! Random histories: the table does what the naive one does, stays sound after every entry, and
-//! keeps its promises as they can be seen from outside.
+//! Random histories: after every entry the table agrees with the naive one, is sound, and keeps its
+//! observable guarantees.
 
 use crate::draw::{Drawer, HistorySeed, histories, limits};
 use crate::naive::Naive;
@@ -24,7 +24,7 @@ proptest! {
     }
 }
 
-/// The histories must be worth something: together they meet nearly everything that can come out.
+/// Checks the coverage of the generator.
 #[test]
 fn random_histories_meet_every_outcome_and_event() {
     let mut runner = TestRunner::deterministic();
@@ -92,7 +92,7 @@ fn kind_of(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_ascii_digit()).collect()
 }
 
-/// What is watched from outside while a history goes on.
+/// Observations across the entries of a history.
 #[derive(Default)]
 struct Watch {
     header: Option<Header>,
@@ -178,7 +178,7 @@ fn same_outcome(got: &Outcome, want: &Outcome) -> bool {
 }
 
 impl Watch {
-    /// Revisions count by one, tokens only grow, nothing is dated before what was.
+    /// Revisions rise by one, tokens rise, and time never goes back.
     fn events(&mut self, applied: &Applied, header: Header, before: &LockTable) -> Option<String> {
         for event in &applied.events {
             self.revision += 1;
@@ -196,7 +196,7 @@ impl Watch {
         None
     }
 
-    /// Who waited longer goes first; who is overtaken too often rises.
+    /// Earlier waiters go first, and an often overtaken waiter gains priority.
     fn line(
         &mut self,
         applied: &Applied,
@@ -239,7 +239,7 @@ impl Watch {
     }
 }
 
-/// Whatever got a lock or a place gets the same again, and nothing else happens.
+/// A repeat returns the same grant or ticket and has no other effect.
 fn repeat_changes(
     table: &LockTable,
     header: Header,
@@ -248,7 +248,7 @@ fn repeat_changes(
 ) -> Option<String> {
     let ([command @ Command::Acquire(asked)], [first]) = (commands, outcomes) else { return None };
     asked.request_id.as_ref()?;
-    // Coming back to a line clears it of tickets whose lease is ending, and so may grant.
+    // Reattaching removes the tickets of ending leases, which may cause a grant.
     if table.ending_leases().next().is_some() {
         return None;
     }

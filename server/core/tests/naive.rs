@@ -1,5 +1,5 @@
-//! A second lock table, written from the contract: plain lists, every question answered by
-//! looking at everything. Slow, and therefore easy to believe.
+//! A reference lock table, written from the contract. It uses plain lists and full scans, so it is
+//! slow but easy to check.
 
 mod acquire;
 mod deadlock;
@@ -25,7 +25,7 @@ struct Lease {
     lost: Vec<LostGrant>,
 }
 
-/// What must be equal in a repeat: resource, mode, lease or TTL, metadata.
+/// The fields that a repeat must match: resource, mode, lease or TTL, metadata.
 type Content = (ResourceName, Mode, Option<LeaseId>, u64, Vec<(Arc<str>, Arc<str>)>);
 
 #[derive(Debug, Clone)]
@@ -55,7 +55,7 @@ pub(crate) struct Naive {
     grants: Vec<Arc<Grant>>,
     tickets: Vec<Ticket>,
     leases: BTreeMap<LeaseId, Lease>,
-    /// Live requests; what they have become is found by looking at grants and tickets.
+    /// Live requests. A scan finds their grants and tickets.
     requests: BTreeMap<(Owner, RequestId), Content>,
     /// Oldest first.
     ended: Vec<Ended>,
@@ -88,12 +88,12 @@ impl Naive {
         &self.tickets
     }
 
-    /// Ids, owners, and whether they are for one thing.
+    /// Each lease's id and owner, and whether it is single.
     pub(crate) fn leases(&self) -> impl Iterator<Item = (LeaseId, &Owner, bool)> {
         self.leases.iter().map(|(id, lease)| (*id, &lease.owner, lease.single))
     }
 
-    /// What is remembered of ended things, for the bounds.
+    /// The number of remembered ended requests and leases.
     pub(crate) fn ended_len(&self) -> usize {
         self.ended.len()
     }
@@ -193,7 +193,7 @@ impl Naive {
 
 const DONE: Result<Outcome, Refusal> = Ok(Outcome::Done { more: false });
 
-// What is where.
+// Look-ups.
 impl Naive {
     pub(crate) fn holders(&self, resource: &ResourceName) -> Vec<&Arc<Grant>> {
         self.grants.iter().filter(|grant| grant.resource == *resource).collect()
@@ -205,7 +205,7 @@ impl Naive {
             .all(|grant| grant.mode == Mode::Shared && mode == Mode::Shared)
     }
 
-    /// The whole line, first first.
+    /// The whole queue, in order.
     pub(crate) fn line(&self, resource: &ResourceName) -> Vec<&Ticket> {
         let mut line: Vec<&Ticket> =
             self.tickets.iter().filter(|ticket| ticket.resource == *resource).collect();

@@ -1,5 +1,4 @@
-//! Lists and standings: each page by page, with every filter, says what one finds by looking at
-//! everything in the naive table.
+//! Lists and standings, paged and with every filter, agree with a full scan of the naive table.
 
 use crate::naive::Naive;
 use leasehold_core::list::{LeasesAfter, LockFilter, LocksAfter};
@@ -18,7 +17,7 @@ const PREFIXES: [&str; 7] = ["", "x", "x/", "d/", "d/x", "default", "\0"];
 const DOMAINS: [&str; 6] = ["default", "d", "x", "nobody", "", "d/x"];
 const CLIENTS: [&str; 4] = ["a", "b", "c", "nobody"];
 
-/// Numbers that choose what is asked, another at every revision.
+/// Chooses the queries, differently at every revision.
 struct Choice(u64);
 
 impl Choice {
@@ -48,7 +47,7 @@ fn client(text: &str) -> ClientId {
     ClientId::parse(text).expect("legal label")
 }
 
-/// What a list or a standing says wrong.
+/// The first mismatch in a list or standing.
 pub(crate) fn difference(table: &LockTable, naive: &Naive) -> Option<String> {
     let mut choice = Choice(table.revision());
     let filter = choice.filter();
@@ -60,7 +59,7 @@ pub(crate) fn difference(table: &LockTable, naive: &Naive) -> Option<String> {
         .or_else(|| standing(table, naive, &mut choice))
 }
 
-/// All pages of everything, for tables that must say the same.
+/// All pages of all lists, for comparing two tables.
 pub(crate) fn all(table: &LockTable) -> String {
     let mut said = String::new();
     for who in CLIENTS.map(client).iter().map(Some).chain([None]) {
@@ -74,7 +73,7 @@ pub(crate) fn all(table: &LockTable) -> String {
     said
 }
 
-/// Goes from page to page; none but the last may be short.
+/// Follows the cursors. Only the last page may be short.
 fn walk<T, K: Clone>(
     limit: usize,
     mut page: impl FnMut(Option<K>) -> leasehold_core::list::Slice<T, K>,
@@ -300,7 +299,7 @@ fn cycle(got: &Standing, naive: &Naive, resource: &ResourceName) -> Option<Strin
     unequal("cycle", &got.cycle.as_ref().map(Vec::len), &want)
 }
 
-/// An exclusive wait that is not there yet.
+/// A hypothetical exclusive wait.
 fn unborn(owner: &Arc<Owner>, resource: &ResourceName) -> Ticket {
     Ticket {
         id: TicketId(u64::MAX),

@@ -104,7 +104,7 @@ fn acquire(asked: &Acquire) -> String {
     text + &metadata(asked.metadata.as_ref()) + &address(asked.address)
 }
 
-/// What an operator does, as a scenario writes it.
+/// An operator's action in the scenario language.
 pub(crate) fn action(action: &Action) -> String {
     match action {
         Action::ForceRelease { resource, token, when } => {

@@ -1,5 +1,5 @@
-//! The same log gives the same state: twice, and through a snapshot at any index. What was frozen
-//! stays as it was, and rows that contradict each other are refused.
+//! The same log gives the same state, also through a snapshot at any index. Snapshots never change,
+//! and contradictory rows are refused.
 
 use crate::draw::{Drawer, HistorySeed, histories, limits};
 use crate::{line, pages};
@@ -17,7 +17,7 @@ proptest! {
     fn the_same_log_gives_the_same_state_through_a_snapshot_at_every_index(seed in histories(50)) {
         let (log, first) = record(&seed);
         let mut table = LockTable::new(limits(seed.tight));
-        // One table a snapshot: each goes on from its own index and must meet the first at the end.
+        // One table per snapshot. Each continues from its index and must end equal to the original.
         let mut restored: Vec<LockTable> = Vec::new();
         for ((header, commands), expected) in log.iter().zip(&first) {
             prop_assert_eq!(&table.apply(*header, commands), expected);
@@ -58,7 +58,7 @@ proptest! {
 
 type Log = Vec<(Header, Vec<Command>)>;
 
-/// Draws the log once; what came out then is what must come out always.
+/// Draws a log and returns it with its expected results.
 fn record(seed: &HistorySeed) -> (Log, Vec<Applied>) {
     let mut table = LockTable::new(limits(seed.tight));
     let mut drawer = Drawer::new(seed);
@@ -77,7 +77,7 @@ fn record(seed: &HistorySeed) -> (Log, Vec<Applied>) {
     (log, came_out)
 }
 
-/// A table with something of everything.
+/// A table with every kind of row.
 fn full() -> LockTable {
     let mut table = LockTable::new(Limits::default());
     for text in [
@@ -100,7 +100,7 @@ fn full() -> LockTable {
     table
 }
 
-/// Rows of a full table, changed; what the import says.
+/// Imports the rows of a full table after changing them.
 fn import(change: impl FnOnce(&mut Vec<Row>)) -> Result<(), ImportError> {
     let mut rows: Vec<Row> = full().freeze().rows().collect();
     change(&mut rows);

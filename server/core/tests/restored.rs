@@ -1,4 +1,4 @@
-//! A state that was brought back issues no token twice and holds nothing, whatever it was before.
+//! Any restored state holds nothing and issues no token twice.
 
 use crate::draw::{Drawer, histories, limits};
 use crate::line;
@@ -27,7 +27,7 @@ proptest! {
             cluster: ClusterId(99),
             token_floor: before.last_token().0 + above,
             now_ms: before.at_ms() + 10,
-            // Where nothing is open, nobody but the operator can say.
+            // Without an open lease, the operator must give the hold.
             hold_ms: (before.longest_ttl_ms() == 0).then_some(0),
         };
         let pieces: Vec<Vec<Event>> =
@@ -42,7 +42,7 @@ proptest! {
         prop_assert_eq!(table.hold_ms(), before.longest_ttl_ms());
         prop_assert_eq!(table.limits(), before.limits());
 
-        // Every live grant is told of once, and how it ended.
+        // Every live grant gets exactly one end event.
         let mut ended = BTreeSet::new();
         for event in &events {
             prop_assert!(event.revision.0 > before.revision() + (1 << 40));
@@ -59,7 +59,7 @@ proptest! {
         prop_assert_eq!(ended, live);
         prop_assert_eq!(table.revision(), before.revision() + jump(&before, restore.now_ms).max(above) + events.len() as u64);
 
-        // It is a state like any other: rows bring it back, and it grants above the floor.
+        // The result survives a snapshot and grants above the floor.
         let rows: Vec<_> = table.freeze().rows().collect();
         let copy = LockTable::import(rows).expect("own rows");
         prop_assert_eq!(copy.freeze().digest(), table.freeze().digest());
@@ -79,7 +79,7 @@ fn jump(table: &LockTable, now_ms: u64) -> u64 {
     table.auto_token_floor(now_ms).expect("the clock goes forward") - table.last_token().0
 }
 
-/// The second time comes a while after the first, and the first cluster has granted meanwhile.
+/// The first restored cluster grants for a while before the second restore.
 #[test]
 fn the_same_state_brought_back_twice_gives_other_tokens() {
     let now_ms = 1_800_000_000_000;
@@ -89,7 +89,7 @@ fn the_same_state_brought_back_twice_gives_other_tokens() {
     let (first, second) = (auto(now_ms), auto(now_ms + 1_000));
     assert_eq!(first, 1 << 40);
     assert!(second - first >= 1_000_000, "a million tokens fit into that second");
-    // However wrong a clock is, what is left lasts.
+    // A wrong clock cannot exhaust the tokens.
     assert!(auto(u64::MAX) < Token::LIMIT / 16);
 }
 

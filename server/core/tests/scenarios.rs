@@ -215,7 +215,7 @@ impl Run {
     }
 }
 
-/// What is worth counting: the kind, and why something was refused, without the numbers.
+/// The kind of an outcome and the reason for a refusal, without numbers.
 fn first_word(text: &str) -> &str {
     let words = if text.starts_with("refused: ") { 2 } else { 1 };
     let end = text.match_indices(' ').nth(words - 1).map_or(text.len(), |(at, _)| at);

@@ -6,7 +6,6 @@ use leasehold_core::outcome::{
 };
 use leasehold_core::row::Ticket;
 
-/// What one command was answered.
 pub(crate) fn outcome(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Granted { grant: given, ttl_ms, repeat } => {
@@ -84,7 +83,7 @@ fn held(blockers: &Blockers) -> String {
     )
 }
 
-/// What changed, with its revision.
+/// An event with its revision.
 pub(crate) fn event(event: &Event) -> String {
     let kind = match &event.kind {
         EventKind::LeaseOpened { lease, owner, ttl_ms } => {
@@ -145,7 +144,6 @@ fn grant(grant: &Grant) -> String {
     )
 }
 
-/// A place in a line.
 pub(crate) fn ticket(ticket: &Ticket) -> String {
     let attached = if ticket.attached { "" } else { " detached" };
     format!(

@@ -1,4 +1,4 @@
-//! Acquire, and the line.
+//! Acquire and the queue.
 
 use super::*;
 use leasehold_core::command::{Acquire, Basis, LeftHow};
@@ -65,7 +65,7 @@ impl Naive {
                     ended_at_ms: self.now_ms,
                 }));
             }
-            // Whoever gave it up for lost before this repeat must see that it is another's now.
+            // A new attachment voids a pass-on that was decided before this repeat.
             *slot = Arc::new(Grant { attachment: slot.attachment + 1, ..(**slot).clone() });
             return Some(Ok(Outcome::Granted {
                 grant: slot.clone(),
@@ -162,7 +162,7 @@ impl Naive {
         if ttl_ms < min_ms || ttl_ms > max_ms {
             return Err(Refusal::TtlOutOfRange { min_ms, max_ms });
         }
-        // An id that is known, living or not, is somebody's mistake.
+        // Reusing the id of a live or ended lease is a bug.
         match self.living(id) {
             Err(Refusal::LeaseUnknown) => Ok(()),
             _ => Err(Refusal::Void),
@@ -273,7 +273,7 @@ impl Naive {
         }
     }
 
-    /// Gives the lock to whoever asked; those who waited longer and stand behind are overtaken.
+    /// Grants the lock and ages the waiters that it overtakes.
     pub(super) fn grant(&mut self, asked: &Ticket, ticket: Option<TicketId>) -> Arc<Grant> {
         self.last_token += 1;
         self.tickets.retain(|one| one.id != asked.id);
@@ -311,7 +311,7 @@ impl Naive {
         grant
     }
 
-    /// Whoever is first gets what is free.
+    /// Grants from the head of the queue.
     pub(super) fn pump(&mut self, resource: &ResourceName) {
         while let Some(first) = self.first(resource).cloned() {
             if self.living(first.lease).is_err() {

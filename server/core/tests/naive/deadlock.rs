@@ -1,4 +1,4 @@
-//! Deadlock: from wait to wait until one of the caller's own leases is met.
+//! Deadlock detection: follows waits until it reaches one of the caller's leases.
 
 use super::*;
 use leasehold_core::command::Mode;

@@ -1,4 +1,4 @@
-//! Renewals, ends, and what operators do.
+//! Renewals, ends and operator actions.
 
 use super::*;
 use leasehold_core::command::{
@@ -71,7 +71,7 @@ impl Naive {
         self.remember(what, how, Some(owner));
     }
 
-    /// The oldest go first; at most two for one that came.
+    /// Evicts the oldest, in two rounds per insertion.
     pub(super) fn remember(&mut self, what: Memory, how: EndedHow, owner: Option<&Owner>) {
         self.ended.push(Ended { what, how, at_ms: self.now_ms });
         for _ in 0..2 {
@@ -88,7 +88,7 @@ impl Naive {
         }
     }
 
-    /// A lease whose pieces are still to come counts as ended for its client.
+    /// A partly ended lease counts as ended for its client.
     pub(super) fn callers_grant(&self, asked: &GrantRef) -> Result<Arc<Grant>, Refusal> {
         let grant = self.live(&asked.resource, asked.token)?;
         if !asked.caller.is(&grant.owner) {
@@ -173,8 +173,7 @@ impl Naive {
         self.end_pieces(&living, EndedHow::Expired)
     }
 
-    /// Tickets first, then grants, each in their order, as many as one step may end; after all
-    /// of them the lines they were in.
+    /// Ends tickets, then grants, up to one step's budget. Then grants from their queues.
     pub(super) fn end_pieces(&mut self, leases: &[LeaseId], how: EndedHow) -> Outcome {
         let mut budget = self.limits.piece_max.max(1) as usize;
         let mut lines = Vec::new();

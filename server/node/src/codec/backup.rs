@@ -1,5 +1,4 @@
-//! What a backup says of itself, and the pieces of a history in it. The frames around all of it
-//! are in `backup::frame`.
+//! A backup's head, history pieces and end. `backup::frame` frames them.
 
 use super::{DecodeError, Format, read, write};
 use crate::codec::{BackupEnd, BackupHead, Parcel};
@@ -9,7 +8,7 @@ const HEAD: Format = Format { what: "head of a backup", version: 1 };
 const PIECE: Format = Format { what: "piece of history in a backup", version: 1 };
 const END: Format = Format { what: "end of a backup", version: 1 };
 
-/// Rows as the files of a node have them: each begins with a version of its own.
+/// Holds rows in their stored form, each with its own version byte.
 #[derive(Serialize, Deserialize)]
 struct StoredPiece<'a> {
     dropped_ms: u64,

@@ -1,7 +1,7 @@
-//! What a session between two nodes carries: requests on their way to the leader, and answers.
+//! Session messages: requests forwarded to the leader, and their answers.
 //!
-//! The same envelope as other messages between peers. A body that does not fit into the message of
-//! its head follows in parts, between which messages of other requests may stand.
+//! They use the framing of all peer messages. A large body follows in parts, which may interleave
+//! with the messages of other requests.
 
 use super::DecodeError;
 use super::peer::{MESSAGE, message, open, read_all, read_head};
@@ -17,15 +17,15 @@ const PART_BYTES: usize = 128 << 10;
 /// One message of a session.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Carried {
-    /// A request with the first part of its body, and how long the whole body is.
+    /// A request with the first part of its body and the body's total length.
     Request { id: u64, request: Forwarded, body_bytes: u64 },
-    /// An answer with the first part of its body, and how long the whole body is.
+    /// An answer with the first part of its body and the body's total length.
     Answer { id: u64, answer: ForwardedAnswer, body_bytes: u64 },
     /// The next part of a body.
     Part { id: u64, part: Bytes },
-    /// The client of this request is gone.
+    /// The client of this request disconnected.
     HangUp { id: u64 },
-    /// The sender is still there.
+    /// The session's heartbeat.
     Beat,
 }
 
@@ -61,7 +61,7 @@ const PART: u8 = 12;
 const HANG_UP: u8 = 13;
 const BEAT: u8 = 14;
 
-/// The messages that a request is.
+/// Splits a request into messages.
 pub(crate) fn encode_request(id: u64, request: &Forwarded) -> impl Iterator<Item = Vec<u8>> {
     let sent = SentRequest {
         id,
@@ -79,7 +79,7 @@ pub(crate) fn encode_request(id: u64, request: &Forwarded) -> impl Iterator<Item
     std::iter::once(message(REQUEST, &sent, first)).chain(parts(id, rest))
 }
 
-/// The messages that an answer is.
+/// Splits an answer into messages.
 pub(crate) fn encode_answer(id: u64, answer: &ForwardedAnswer) -> impl Iterator<Item = Vec<u8>> {
     let sent = SentAnswer {
         id,
@@ -99,7 +99,7 @@ pub(crate) fn encode_beat() -> Vec<u8> {
     message(BEAT, &(), &[])
 }
 
-/// Bodies are views of `bytes`: whoever keeps them copies them.
+/// Bodies share the allocation of `bytes`. Copy them to keep them.
 pub(crate) fn decode_carried(bytes: &Bytes) -> Result<Carried, DecodeError> {
     let (kind, rest) = open(bytes)?;
     Ok(match kind {
@@ -159,7 +159,7 @@ fn headers_in(sent: &SentHeaders<'_>) -> Vec<(String, Vec<u8>)> {
     sent.iter().map(|(name, value)| ((*name).to_owned(), value.to_vec())).collect()
 }
 
-/// Rounded down: what a request has waited is never told longer than it was.
+/// Rounds down, so that a request's wait is never overstated.
 fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }

@@ -1,11 +1,11 @@
 //! Log entries.
 //!
 //! Layout: version byte, CRC-32 of all that follows (little endian), the highest version of the
-//! commands inside (two bytes, little endian), postcard. redb checks its pages only when it repairs
-//! a file, so a flipped bit in the log would otherwise be applied.
+//! commands inside (two bytes, little endian), postcard. redb checks its pages only during repair,
+//! so without the CRC a flipped bit would be applied.
 //!
-//! The version of the commands stands before them, so that a node that does not know it can say so:
-//! to its postcard they would only be malformed, or worse, something else.
+//! The command version comes first, so that an older node reports it instead of misreading the
+//! commands.
 
 use super::command::{read_command, write_command};
 use super::raft::{StoredMembers, log_id_in, log_id_out, members_in, members_out};
@@ -19,11 +19,11 @@ pub(super) const ENTRY: Format = Format { what: "log entry", version: 1 };
 
 const CRC_BYTES: usize = 4;
 
-/// What is known of an entry without understanding its commands.
+/// The part of an entry that every release can read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Peeked {
     pub(crate) log_id: LogId,
-    /// The version of commands that a node must know to apply it.
+    /// The command version required to apply it.
     pub(crate) needs: u16,
 }
 
@@ -52,12 +52,12 @@ fn needs(entry: &Entry) -> u16 {
     batch.commands.iter().map(Command::version).fold(Command::FIRST, u16::max)
 }
 
-/// Reads one entry of a version that was found to be known.
+/// Decodes an entry whose command version was already checked.
 pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
     decode_known_entry(bytes, u16::MAX)
 }
 
-/// Reads one entry if this node can apply it.
+/// Decodes an entry unless its command version exceeds `knows`.
 pub(crate) fn decode_known_entry(bytes: &[u8], knows: u16) -> Result<Entry, DecodeError> {
     let (needs, mut reader) = open(bytes)?;
     super::check_level(ENTRY, needs, knows)?;
@@ -67,7 +67,7 @@ pub(crate) fn decode_known_entry(bytes: &[u8], knows: u16) -> Result<Entry, Deco
     Ok(Entry { log_id, payload })
 }
 
-/// Checks the checksum and reads no more than what every version has.
+/// Verifies the checksum without decoding the commands.
 pub(crate) fn peek_entry(bytes: &[u8]) -> Result<Peeked, DecodeError> {
     let (needs, mut reader) = open(bytes)?;
     Ok(Peeked { log_id: log_id_in(reader.read()?), needs })

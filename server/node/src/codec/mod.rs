@@ -1,20 +1,19 @@
-//! Stored formats: a leading version byte, then postcard of structs that mirror the meaning.
+//! The formats on disk and between peers: a version byte, then postcard.
 //!
-//! The mirrored structs exist so that nothing on disk changes because somebody renames a field in
-//! `core` or upgrades openraft. postcard writes neither names nor tags beyond the position of an
-//! enum's variant, so fields keep their order and variants are only ever appended.
+//! postcard writes positions and no names, so fields keep their order and variants are only
+//! appended. Our own types derive their format (see [`leasehold_core::stored`]). openraft's types
+//! go through mirrors, so that an upgrade of openraft changes no byte.
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | `words` | what several formats share: owners, modes, verdicts |
-//! | `command`, `acquire`, `administer` | commands; records of the audit |
-//! | `entry` | log entries |
-//! | `row`, `row_parts`, `ticket` | rows of a snapshot |
-//! | `peer`, `carried` | messages between peers; requests on their way to the leader |
-//! | `status` | how a node is, as its peers are told |
-//! | `backup` | the parts of a backup |
-//! | `record`, `change` | history records; changes that watchers are told of |
+//! | `entry`, `command` | log entries |
+//! | `row` | snapshot rows |
 //! | `raft` | votes, log ids, memberships, the head of a snapshot |
+//! | `history` | ended grants, audit records, changes |
+//! | `backup` | the parts of a backup |
+//! | `peer`, `carried`, `status` | peer messages, forwarded requests, node status |
+//! | `payloads` | values that several formats carry |
+//! | `testing` | samples, and the tests that pin the bytes |
 
 mod backup;
 mod carried;
@@ -65,7 +64,7 @@ pub(crate) struct Format {
     pub(crate) version: u8,
 }
 
-/// Why stored bytes have no meaning here.
+/// Why bytes cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DecodeError {
     #[error("a {what} without any bytes")]
@@ -98,12 +97,12 @@ pub(crate) fn write<T: Serialize>(format: Format, value: &T, out: &mut Vec<u8>) 
 
 /// Appends the value alone, for places where one version byte stands before many values.
 pub(crate) fn write_bare<T: Serialize>(value: &T, out: &mut Vec<u8>) {
-    // An error would mean a full buffer, which a growing one never is, or a sequence of unknown
-    // length, which none of the mirrored structs has.
+    // postcard fails on a full buffer, a sequence of unknown length or a skipped variant. This
+    // buffer grows, all lengths are known, and `write_command` handles the skipped variants.
     postcard::serialize_with_flavor(value, Grow(out)).expect("a growing buffer takes every value");
 }
 
-/// Reads what [`write`] wrote, all of it.
+/// Reads the output of [`write`] and refuses trailing bytes.
 pub(crate) fn read<'a, T: Deserialize<'a>>(
     format: Format,
     bytes: &'a [u8],
@@ -111,7 +110,7 @@ pub(crate) fn read<'a, T: Deserialize<'a>>(
     read_bare(format, versioned(format, bytes)?)
 }
 
-/// Checks and takes off the version byte.
+/// Checks and skips the version byte.
 pub(crate) fn versioned(format: Format, bytes: &[u8]) -> Result<&[u8], DecodeError> {
     let what = format.what;
     let (found, rest) = bytes.split_first().ok_or(DecodeError::Empty { what })?;
@@ -121,7 +120,7 @@ pub(crate) fn versioned(format: Format, bytes: &[u8]) -> Result<&[u8], DecodeErr
     Ok(rest)
 }
 
-/// Refuses what a node that knows commands up to a version cannot apply.
+/// Refuses a command version above `knows`.
 fn check_level(format: Format, needs: u16, knows: u16) -> Result<(), DecodeError> {
     match needs > knows {
         true => Err(DecodeError::Commands { what: format.what, needs, knows }),
@@ -129,7 +128,7 @@ fn check_level(format: Format, needs: u16, knows: u16) -> Result<(), DecodeError
     }
 }
 
-/// Reads what [`write_bare`] wrote, all of it.
+/// Reads the output of [`write_bare`] and refuses trailing bytes.
 pub(crate) fn read_bare<'a, T: Deserialize<'a>>(
     format: Format,
     bytes: &'a [u8],
@@ -197,7 +196,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// A buffer of the caller, used again and again: `postcard::to_extend` would take it by value.
+/// Appends to the caller's reusable buffer. `postcard::to_extend` would take it by value.
 struct Grow<'a>(&'a mut Vec<u8>);
 
 impl postcard::ser_flavors::Flavor for Grow<'_> {

@@ -1,9 +1,11 @@
-//! The values that snapshots, backups and history transfers are made of.
+//! The values that snapshots, backups and history transfers carry.
+//!
+//! Where a type derives `Serialize`, the order of its fields is the encoded format.
 
 use leasehold_core::ClusterId;
 use serde::{Deserialize, Serialize};
 
-/// What the chunks of a snapshot amount to.
+/// The totals over a snapshot's chunks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Totals {
     pub(crate) chunks: u32,
@@ -11,71 +13,70 @@ pub(crate) struct Totals {
     pub(crate) bytes: u64,
     #[serde(with = "leasehold_core::stored::be_bytes")]
     pub(crate) digest: u128,
-    /// The version of commands that a node must know to understand it.
+    /// The command version required to read it.
     pub(crate) level: u16,
 }
 
-/// How far a history goes without a hole.
+/// The point up to which a history is complete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Reach {
-    /// Grants that ended up to here are not asked for: when the last one ended, in milliseconds,
-    /// and its token.
+    /// The end time in milliseconds and the token of the last ended grant that need not be sent.
     pub(crate) ended: (u64, u64),
     /// The newest change.
     pub(crate) revision: u64,
 }
 
-/// A part of a history, its rows as they are stored.
+/// A part of a history, with rows in their stored form.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Parcel {
-    /// Between this parcel and the one before, what ended up to this instant may be missing: it
-    /// had been dropped. 0 if nothing is missing.
+    /// Grants that ended between the previous parcel and this time may have been dropped. 0 if
+    /// there is no gap.
     pub(crate) dropped_ms: u64,
-    /// What ended before this instant is forgotten where this comes from.
+    /// The sender's retention cut-off.
     pub(crate) before_ms: u64,
-    /// Ended grants, in the order of when they ended and of their tokens.
+    /// Ended grants, by end time and token.
     pub(crate) records: Vec<Vec<u8>>,
-    /// Deeds of operators, by the number of the change.
+    /// Audit records, by revision.
     pub(crate) audits: Vec<(u64, Vec<u8>)>,
-    /// Blocks of changes, by the number of the first.
+    /// Blocks of changes, by their first revision.
     pub(crate) changes: Vec<(u64, Vec<u8>)>,
-    /// Nothing comes after this one.
+    /// Whether this is the final parcel.
     pub(crate) last: bool,
 }
 
-/// What stands first in a backup.
+/// The first frame of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BackupHead {
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) revision: u64,
     pub(crate) last_token: u64,
-    /// Of the newest log entry in it.
+    /// The term of its newest log entry.
     pub(crate) term: u64,
     pub(crate) index: u64,
     pub(crate) taken_at_ms: u64,
     pub(crate) node: u64,
     pub(crate) version: String,
-    /// The version of commands that a node must know to go on from it.
+    /// The command version required to restore it.
     pub(crate) level: u16,
 }
 
-/// What stands last.
+/// The last frame of a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct BackupEnd {
     pub(crate) state: Totals,
     /// Pieces of the history.
     pub(crate) pieces: u64,
-    /// Ended grants, deeds, and blocks of changes in them.
+    /// Ended grants, audit records and blocks of changes in those pieces.
     pub(crate) history_rows: u64,
     /// CRC-32 of everything before.
     pub(crate) sum: u32,
 }
 
-/// What a node says of its digests.
+/// The state digests that a node remembers.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct KnownDigests {
-    /// How they were counted: others say nothing about those that were counted otherwise.
+    /// The digest version. Digests of different versions are not comparable.
     pub(crate) version: u16,
-    /// By entry, the newest last.
+    /// By log index, ascending.
     pub(crate) known: Vec<(u64, u128)>,
 }

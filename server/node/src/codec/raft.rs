@@ -1,4 +1,4 @@
-//! What Raft itself keeps: votes, log ids, memberships, and the head of a snapshot.
+//! Mirrors of openraft's types: votes, log ids, memberships and snapshot metadata.
 
 use super::{DecodeError, Format, Totals, read, write};
 use crate::types::{
@@ -38,7 +38,7 @@ pub(super) struct StoredMeta {
     members: StoredMembers,
 }
 
-/// What is known of a complete snapshot before its first chunk is read.
+/// Describes a complete snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SlotHead {
     /// Which of the two slots holds the chunks.
@@ -50,7 +50,7 @@ pub(crate) struct SlotHead {
     pub(crate) bytes: u64,
     /// The digest of the table that it holds.
     pub(crate) digest: u128,
-    /// The version of commands that a node must know to understand it.
+    /// The command version required to read it.
     pub(crate) level: u16,
 }
 

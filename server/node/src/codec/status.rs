@@ -1,7 +1,7 @@
-//! What a node says of its own condition when a peer asks.
+//! The status that a node reports to its peers.
 //!
-//! The answer grows: a later version writes more behind what is known here, and that is passed
-//! over. What is known is never left out, moved or given another meaning.
+//! Later releases may append fields, which readers ignore. Existing fields never move, disappear or
+//! change their meaning.
 
 use super::peer::MESSAGE;
 use super::raft::{StoredLogId, log_id_in, log_id_out};
@@ -13,14 +13,14 @@ use serde::{Deserialize, Serialize};
 /// The longest text in a status, in bytes.
 const TEXT_BYTES_MAX: usize = 1_024;
 
-/// Who asks, as it is to be known: it may have moved since it was entered among the members.
+/// Carries the sender's current addresses, which may differ from those in the membership.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StatusAsk {
     pub(crate) from: u64,
     pub(crate) about: About,
 }
 
-/// A node in its own words, and the members if it knows of no change on its way.
+/// A node's status, and its membership if no change is pending.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Report {
     pub(crate) status: NodeStatus,
@@ -61,7 +61,6 @@ pub(super) fn status_in(bytes: &[u8]) -> Result<Report, DecodeError> {
     Ok(Report { status: truncate_texts(sent.status), members })
 }
 
-/// A question about it.
 pub(crate) fn encode_status_ask(ask: &StatusAsk) -> Vec<u8> {
     peer::message(peer::STATUS, ask, &[])
 }

@@ -1,4 +1,4 @@
-//! What all messages have in common: version, checksum and kind.
+//! The framing of every peer message: version, checksum and kind.
 
 use crate::codec::{DecodeError, Format, Reader, read_bare, write_bare};
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,7 @@ pub(super) const CHUNK: u8 = 6;
 pub(super) const REPLY: u8 = 7;
 pub(super) const HELLO: u8 = 8;
 pub(super) const WELCOME: u8 = 9;
-// 10 to 14 are those of a session.
+// `carried` uses 10 to 14.
 pub(super) const SESSION: u8 = 15;
 pub(super) const READ_INDEX: u8 = 16;
 pub(super) const PARCEL: u8 = 17;
@@ -31,7 +31,7 @@ pub(in crate::codec) fn message<T: Serialize>(kind: u8, head: &T, rest: &[u8]) -
     out
 }
 
-/// Checks version and checksum, and answers the kind and the content.
+/// Checks the version and checksum. Returns the kind and the content.
 pub(in crate::codec) fn open(bytes: &[u8]) -> Result<(u8, &[u8]), DecodeError> {
     let body = Reader::checksummed(MESSAGE, bytes)?.rest;
     let (kind, rest) = body.split_first().ok_or(DecodeError::Empty { what: MESSAGE.what })?;

@@ -1,4 +1,4 @@
-//! How a connection begins: who calls whom, and what they speak.
+//! The handshake of a peer connection.
 
 use super::frame::{HELLO, WELCOME, message, open_kind, read_head};
 use crate::codec::DecodeError;
@@ -6,31 +6,29 @@ use serde::{Deserialize, Serialize};
 
 /// The first message of a connection.
 ///
-/// It and its answer are what two releases understand of each other before anything is agreed on:
-/// they keep their version, fields are appended at the end, and what follows those that a node
-/// knows is passed over.
+/// Every release must read it and its reply before a protocol is agreed. Both therefore keep their
+/// version, new fields go last, and readers ignore trailing bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hello {
     /// The oldest and newest protocol that the caller speaks.
     pub(crate) protocols: (u16, u16),
-    /// Which cluster the caller belongs to; nothing if it belongs to none yet.
+    /// The caller's cluster, if it has one.
     pub(crate) cluster: Option<[u8; 16]>,
-    /// Who calls.
+    /// The caller's id.
     pub(crate) from: u64,
-    /// Who is meant: a node that has another's address is told so.
+    /// The intended node. Any other node refuses the connection.
     pub(crate) to: u64,
-    /// Who the caller is, beyond its number.
     pub(crate) caller: About,
-    /// The founders that the caller was told of, as one number, while it has no cluster.
+    /// A hash of the caller's configured founders, while it has no cluster.
     pub(crate) founders: Option<u32>,
-    /// The version of commands that its log may hold, as far as it knows.
+    /// The command level of the caller's log, as far as it knows.
     pub(crate) level: u16,
 }
 
-/// What a node says of itself.
+/// A node's incarnation, version and addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct About {
-    /// Which life of the node this is.
+    /// Changes when the node loses its data.
     pub(crate) incarnation: u128,
     /// The highest version of commands that it can apply.
     pub(crate) commands: u16,
@@ -40,48 +38,47 @@ pub(crate) struct About {
     pub(crate) peer: String,
 }
 
-/// How a node stands to its cluster, and its caller as far as it knows.
+/// The replying node's view of its cluster and of the caller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Standing {
-    /// It has nothing: neither entries nor a cluster.
+    /// It has neither entries nor a cluster.
     pub(crate) empty: bool,
-    /// Which cluster it belongs to.
     pub(crate) cluster: Option<[u8; 16]>,
     /// Whether the caller is a member, by the newest committed change that it knows.
     pub(crate) member: bool,
 }
 
-/// The answer to a [`Hello`].
+/// The reply to a [`Hello`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Welcome {
-    /// What is spoken from here on.
+    /// The agreed protocol.
     Protocol { version: u16, about: About, standing: Standing },
-    /// Why nothing is.
+    /// The peer refuses the connection.
     Refused(Unwelcome),
 }
 
-/// Why a peer does not talk to another.
+/// Why a peer refuses a connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum Unwelcome {
-    /// Both are there, and have no protocol in common.
+    /// The nodes share no protocol version.
     #[error("it speaks protocols {0} to {1}; upgrade the older of the two nodes")]
     Protocol(u16, u16),
-    /// An address that belongs to somebody else.
+    /// The address belongs to another node.
     #[error("it is node {0}")]
     OtherNode(u64),
-    /// It remembers another life of the caller, whose votes and entries are gone.
+    /// The peer knows an earlier incarnation of the caller, whose votes and entries are lost.
     #[error("it knows node {0} from before that node lost its data; let it join under a new id")]
     OtherIncarnation(u64),
-    /// Two nodes without a cluster that were told of different founders.
+    /// Two nodes without a cluster have different founders configured.
     #[error("it was told of other founders; `peers` must be the same on each of them")]
     OtherFounders,
-    /// Two clusters that know an address of each other.
+    /// The nodes belong to different clusters.
     #[error("it belongs to another cluster")]
     OtherCluster,
-    /// It has as many connections as it takes.
+    /// The peer is at its connection limit.
     #[error("it has too many connections")]
     Full,
-    /// One of the two is older than what is in their log.
+    /// One of the nodes is too old for the log's command level.
     #[error(
         "the log of the cluster may hold commands of version {0}, which one of the two nodes does \
          not know: upgrade that one"

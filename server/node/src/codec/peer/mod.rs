@@ -1,17 +1,16 @@
-//! What peers say to each other.
+//! Messages between peers.
 //!
-//! A message is a version byte, the CRC-32 of all that follows (little endian), one byte for its
-//! kind, and its content: postcard of a mirrored struct, and for entries, chunks and rows of the
-//! history their own stored bytes behind it, as they are in the files. Versions of messages move
-//! together with the protocol that [`Hello`] agrees on.
+//! Layout: version byte, CRC-32 of all that follows (little endian), kind byte, postcard head.
+//! Entries, chunks and history rows follow the head in their stored form. Message versions change
+//! with the protocol that [`Hello`] negotiates.
 //!
 //! | file | holds |
 //! | --- | --- |
 //! | `frame` | version, checksum and kind |
-//! | `hello` | how a connection begins |
-//! | `raft` | entries, votes, transfers of leadership |
-//! | `snapshot` | a snapshot, and the history that goes along |
-//! | `reply` | what is answered |
+//! | `hello` | the handshake |
+//! | `raft` | appends, votes, leadership transfers |
+//! | `snapshot` | a snapshot and its history |
+//! | `reply` | replies |
 
 mod frame;
 mod hello;
@@ -38,24 +37,24 @@ use frame::{
 use raft::{append_in, transfer_in, vote_ask_in};
 use snapshot::{parcel_in, snapshot_in};
 
-/// What one peer asks another.
+/// A request from a peer.
 #[derive(Debug)]
 pub(crate) enum Ask {
     Append(AppendAsk, Dating),
     Vote(VoteAsk),
     PreVote(VoteAsk),
     Transfer(TransferAsk),
-    /// The history up to there follows in parcels, then the chunks, each in a message of its own.
+    /// Starts a snapshot transfer. History parcels follow, then chunks, one per message.
     Snapshot(SnapshotAsk),
     Parcel(Parcel),
     Chunk(Vec<u8>),
-    /// From here on the connection is a session, which carries requests of clients.
+    /// Turns the connection into a session for forwarded requests.
     Session,
-    /// Up to which entry must be applied for a read to see all that was answered before it?
+    /// Requests the log index that a linearizable read must wait for.
     ReadIndex,
-    /// How are you? Whoever asks says who it is.
+    /// Requests the node's status.
     Status(StatusAsk),
-    /// Which digests of its state does it remember?
+    /// Requests the state digests that the node remembers.
     Digests,
 }
 
@@ -71,8 +70,7 @@ pub(crate) fn encode_digests_ask() -> Vec<u8> {
     message(DIGESTS, &(), &[])
 }
 
-/// Reads what a peer asks, unless it holds commands that a node who knows them up to `knows` does
-/// not.
+/// Decodes a request unless it needs a command version above `knows`.
 pub(crate) fn decode_ask(bytes: &[u8], knows: u16) -> Result<Ask, DecodeError> {
     let (kind, rest) = open(bytes)?;
     Ok(match kind {

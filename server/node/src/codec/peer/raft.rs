@@ -6,16 +6,16 @@ use crate::codec::{DecodeError, decode_known_entry, encode_entry};
 use crate::types::{AppendAsk, TransferAsk, VoteAsk};
 use serde::{Deserialize, Serialize};
 
-/// What an append says of when it is from.
+/// Timing data in an append, from which a follower bounds its staleness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Dating {
-    /// Appends on this connection that had been answered when the one before this was sent.
+    /// Appends on this connection that had been answered when the previous one was sent.
     pub(crate) answered: u64,
     /// How long ago the leader sent the newest message that a quorum has answered, rounded up.
     pub(crate) quorum_ms: Option<u64>,
 }
 
-/// Entries after which a message ends. One entry alone may be larger.
+/// The most bytes of entries in one message. A single entry may exceed it.
 const ENTRIES_BYTES: usize = 192 << 10;
 
 #[derive(Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub(super) struct SentAppend {
     commit: Option<StoredLogId>,
     answered: u64,
     quorum_ms: Option<u64>,
-    /// Bytes of each entry.
+    /// The length of each entry.
     entries: Vec<u32>,
 }
 
@@ -43,7 +43,7 @@ pub(super) struct SentTransfer {
     last: Option<StoredLogId>,
 }
 
-/// The message, and how many of the entries are in it: the rest goes into the next one.
+/// Returns the message and how many entries fit. The caller sends the rest later.
 pub(crate) fn encode_append(ask: &AppendAsk, dating: Dating) -> (Vec<u8>, usize) {
     let mut entries = Vec::new();
     let mut lengths = Vec::new();

@@ -1,4 +1,4 @@
-//! What is answered.
+//! Replies to peer requests.
 
 use super::frame::{REPLY, message, open_kind, read_all};
 use crate::codec::raft::{StoredLogId, StoredVote, log_id_in, log_id_out, vote_in, vote_out};
@@ -7,25 +7,23 @@ use crate::codec::{DecodeError, KnownDigests, Reach};
 use crate::types::{AppendTold, LogId, TransferRefusal, TransferTold, Vote, VoteTold};
 use serde::{Deserialize, Serialize};
 
-/// What it is reply.
+/// The reply to an [`Ask`](super::Ask).
 #[derive(Debug)]
 pub(crate) enum Reply {
     Append(AppendTold),
     Vote(VoteTold),
     Transfer(TransferTold),
-    /// The vote of the receiver once the snapshot is in place.
+    /// The receiver's vote after it installed the snapshot.
     Snapshot(Vote),
-    /// How far the history of the receiver goes: send what comes after it.
+    /// The extent of the receiver's history. The sender continues from there.
     Reach(Reach),
     /// Send the next parcel or chunk.
     GoOn,
-    /// The entry up to which a reader has to wait.
+    /// The log index that a reader must wait for.
     ReadIndex(u64),
-    /// How it is.
     Status(Box<Report>),
-    /// Digests of its state.
     Digests(KnownDigests),
-    /// It could not: it is stopping, or has not started.
+    /// The peer is stopping or has not started.
     Unable(String),
 }
 
@@ -54,7 +52,7 @@ enum SentReply {
     Unable(String),
     ReadIndex(u64),
     Reach(Reach),
-    /// In bytes of their own, since they grow.
+    /// Length-prefixed, so that later releases can extend it.
     Status(Vec<u8>),
     Digests(KnownDigests),
 }

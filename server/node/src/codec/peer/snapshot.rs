@@ -1,4 +1,4 @@
-//! A snapshot on its way: its head, the history in parcels, and the chunks.
+//! Snapshot transfer: the head, history parcels and chunks.
 
 use super::frame::{CHUNK, MESSAGE, PARCEL, SNAPSHOT, message, read_all, read_head};
 use crate::codec::raft::{meta_in, meta_out, vote_in, vote_out};
@@ -6,7 +6,7 @@ use crate::codec::{DecodeError, Format, Parcel, Totals, check_level};
 use crate::types::{SnapshotMeta, Vote};
 use serde::{Deserialize, Serialize};
 
-/// What a snapshot will be once all of its chunks are there.
+/// Announces a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SnapshotAsk {
     pub(crate) vote: Vote,
@@ -14,7 +14,7 @@ pub(crate) struct SnapshotAsk {
     pub(crate) totals: Totals,
 }
 
-/// Rows of a history: the bytes of each, and the number of a change where it has one.
+/// The length of each history row, with its revision if it has one. The rows follow.
 #[derive(Serialize, Deserialize)]
 struct SentParcel {
     dropped_ms: u64,

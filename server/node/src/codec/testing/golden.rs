@@ -1,5 +1,5 @@
-//! The stored bytes, pinned. A diff in `golden/` is a change of format: either a mistake, or a new
-//! version with a way to read the old one.
+//! Pins the stored bytes. A diff in `golden/` is a format change: either a mistake, or a new
+//! version that must still read the old one.
 
 use super::samples;
 use crate::codec::*;
@@ -315,7 +315,7 @@ fn backups_keep_their_bytes() {
     }
 }
 
-/// A sum that is right says nothing about what was summed.
+/// A valid checksum does not imply valid content.
 #[test]
 fn a_parcel_whose_rows_do_not_add_up_is_refused() {
     let good = encode_parcel(&samples::parcel());
@@ -335,7 +335,7 @@ fn a_parcel_whose_rows_do_not_add_up_is_refused() {
     }
 }
 
-/// Whoever is too old must be told so, not that the bytes are damaged.
+/// An older node must report the version, not corruption.
 #[test]
 fn what_takes_a_newer_node_says_so_before_it_is_understood() {
     let raise = crate::types::Entry {
@@ -345,7 +345,7 @@ fn what_takes_a_newer_node_says_so_before_it_is_understood() {
     let mut bytes = encode_with(|out| encode_entry(&raise, out));
     assert_eq!(peek_entry(&bytes).expect("whole").needs, 7);
     assert_eq!(decode_known_entry(&bytes, 7).expect("known"), raise);
-    // As if the commands inside were none that this build has.
+    // Simulate a command that this build lacks.
     let last = bytes.len() - 2;
     bytes[last] = 0xee;
     let crc = crc32fast::hash(&bytes[5..]);
@@ -365,7 +365,7 @@ fn what_takes_a_newer_node_says_so_before_it_is_understood() {
     assert!(matches!(refused, Err(DecodeError::Commands { needs: 3, knows: 2, .. })));
 }
 
-/// Newer releases may append to what is said before anything is agreed on.
+/// Newer releases may append fields to the handshake.
 #[test]
 fn a_greeting_may_end_with_what_a_newer_release_added() {
     let longer = |bytes: Vec<u8>| {

@@ -1,4 +1,4 @@
-//! One value of every kind that is stored, with nothing left at its default.
+//! A sample of every stored type, with non-default values.
 
 use crate::change::{Change, ChangeKind, Named};
 use crate::codec::{self, About, Hello, SlotHead, Standing, Welcome};
@@ -106,7 +106,7 @@ fn cluster(change: ClusterChange, stage: Stage) -> Command {
     order(Action::ChangeCluster { change, stage })
 }
 
-/// Every command, in the order of their numbers on disk.
+/// Every command of version 1, in the order of their tags.
 pub(crate) fn commands() -> Vec<Command> {
     let explicit = Acquire {
         basis: Basis::Explicit { lease: LEASE },
@@ -381,7 +381,7 @@ pub(crate) fn changes() -> Vec<Change> {
     numbered.map(|(kind, revision)| Change { revision, at_ms: AT_MS, kind }).collect()
 }
 
-/// Every result of a deed.
+/// One audit record for each result.
 pub(crate) fn audit_records() -> Vec<AuditRecord> {
     let action = || Action::SetDomain {
         domain: Arc::from("payments"),
