@@ -3,8 +3,9 @@
 use super::found::RestoreFailed;
 use crate::runtime;
 use leasehold_core::restore::UsedFloor;
+use leasehold_util::durable;
 use std::fs::{self, File};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 /// One note serves all backups of a directory: they may come from one service or its successors.
@@ -35,11 +36,6 @@ fn parse(text: &str) -> Option<UsedFloor> {
 }
 
 pub(super) fn write(path: &Path, UsedFloor { floor, at_ms }: UsedFloor) -> io::Result<()> {
-    let next = path.with_extension(format!("{:x}", runtime::random()));
-    let mut file = File::create_new(&next)?;
-    writeln!(file, "token_floor {floor}\nat_ms {at_ms}")
-        .and_then(|()| file.sync_all())
-        .and_then(|()| fs::rename(&next, path))
-        .inspect_err(|_| drop(fs::remove_file(&next)))?;
-    File::open(path.with_file_name("."))?.sync_all()
+    let temporary = path.with_extension(format!("{:x}", runtime::random()));
+    durable::write_line(path, &temporary, &format!("token_floor {floor}\nat_ms {at_ms}"))
 }

@@ -6,7 +6,7 @@
 use super::floor_note;
 use super::read::BackupError;
 use crate::runtime;
-use crate::storage::fatal::{Fatal, StorageFault};
+use crate::storage::fatal::StorageFault;
 use crate::storage::history::{self, Happened, History, HistorySetup};
 use crate::storage::log::{self, tables::Beginning};
 use crate::storage::open::{OpenError, directory};
@@ -18,7 +18,6 @@ use redb::Database;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 /// Above which number tokens go on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -132,27 +131,20 @@ pub enum RestoreFailed {
     History(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
-/// How a state is brought back, as the operator wants it.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Wanted {
-    pub(super) floor: TokenFloor,
-    /// `None`: for the longest TTL.
-    pub(super) hold_ms: Option<u64>,
-}
-
-impl Wanted {
+impl TokenFloor {
     /// Chooses the floor, checks it, and writes it to `note` before any service can start on it.
     /// Also returns warnings for the operator.
-    pub(super) fn settle(
+    pub(super) fn plan(
         self,
         table: &LockTable,
+        hold_ms: Option<u64>,
         note: &Path,
     ) -> Result<(Restore, Vec<String>), RestoreFailed> {
         let now_ms = runtime::system_clock_ms();
-        let (token_floor, used) = match self.floor {
+        let (token_floor, used) = match self {
             // A typed floor is the way past a damaged note.
-            TokenFloor::At(floor) => (floor, floor_note::read(note).unwrap_or(None)),
-            TokenFloor::Auto { seen } => {
+            Self::At(floor) => (floor, floor_note::read(note).unwrap_or(None)),
+            Self::Auto { seen } => {
                 let used = floor_note::read(note)?;
                 let above_used = used.map_or(0, |used| used.next(now_ms));
                 if above_used > FLOOR_MAX {
@@ -165,7 +157,7 @@ impl Wanted {
             }
         };
         let cluster = ClusterId(runtime::random());
-        let restore = Restore { cluster, token_floor, now_ms, hold_ms: self.hold_ms };
+        let restore = Restore { cluster, token_floor, now_ms, hold_ms };
         table.clone().restore(&restore)?;
 
         let (mut warnings, path) = (Vec::new(), note.display());
@@ -174,7 +166,7 @@ impl Wanted {
                 "the token floor {token_floor} is not above {floor}, which was used before \
                  ({path}): if that service granted locks, tokens may be issued twice"
             )),
-            None if self.floor == (TokenFloor::Auto { seen: 0 }) => warnings.push(format!(
+            None if self == (Self::Auto { seen: 0 }) => warnings.push(format!(
                 "no earlier token floor is noted in {path}. If this data was restored or recovered \
                  elsewhere, only this machine's clock keeps the floor above that service's tokens: \
                  in that case do it again with --fence-url URL or --token-floor N"
@@ -202,23 +194,13 @@ pub(super) fn unfinished(dir: &Path, file: &str) -> PathBuf {
 }
 
 /// A history that is being made, with nothing in it or with what its file holds already.
-pub(super) fn history(path: &Path, is_new: bool) -> Result<History, RestoreFailed> {
+pub(super) fn open_history(path: &Path, is_new: bool) -> Result<History, RestoreFailed> {
     let failed = |cause: redb::Error| database(path, cause);
     let db = Database::create(path).map_err(|cause| failed(cause.into()))?;
     if is_new {
         history::tables::create(&db).map_err(failed)?;
     }
-    // What is too much goes when the node runs, by settings that nobody knows here.
-    let setup = HistorySetup {
-        fatal: Fatal::new(),
-        pending_max: usize::MAX,
-        batch: 32_768,
-        settle: Duration::from_secs(5),
-        keep: u64::MAX,
-        keep_changes: u64::MAX,
-        keep_audits: u64::MAX,
-    };
-    Ok(History::start(db, setup)?)
+    Ok(History::start(db, HistorySetup::unbounded())?)
 }
 
 fn database(path: &Path, cause: redb::Error) -> RestoreFailed {
@@ -282,12 +264,11 @@ impl Beginnings<'_> {
         let incarnation = runtime::random();
         let path = unfinished(self.dir, log::FILE);
         let beginning = Beginning { incarnation, node: self.node, last };
-        let made = make_file(&path, |db| log::tables::create_after(db, beginning));
+        let made = directory::create_database(&path, |db| log::tables::create_after(db, beginning));
         made.map_err(|cause| database(&path, cause))?;
 
         let path = unfinished(self.dir, state::FILE);
-        let made = make_file(&path, slots::create);
-        made.map_err(|cause| database(&path, cause))?;
+        directory::create_database(&path, slots::create).map_err(|cause| database(&path, cause))?;
         let db = Database::open(&path).map_err(|cause| database(&path, cause.into()))?;
         let member = Member { incarnation, ..Member::default() };
         let members =
@@ -299,13 +280,4 @@ impl Beginnings<'_> {
         };
         Ok(state::write_first(db, meta, &table.freeze())?)
     }
-}
-
-fn make_file(
-    path: &Path,
-    create: impl FnOnce(&Database) -> Result<(), redb::Error>,
-) -> Result<(), redb::Error> {
-    let db = Database::create(path)?;
-    create(&db)?;
-    Ok(db.close()?)
 }

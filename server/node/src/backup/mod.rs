@@ -59,7 +59,7 @@ pub use found::{RestoreFailed, Restored, TokenFloor};
 pub(crate) use frame::Framer;
 pub use read::{BackupError, BackupSummary, check};
 pub use recover::{RecoverSettings, recover};
-pub use restore::{RestoreSettings, restore, token_counter};
+pub use restore::{RestoreSettings, restore};
 pub use write::Backup;
 
 use crate::codec::{BackupEnd, BackupHead};

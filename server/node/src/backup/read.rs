@@ -91,13 +91,8 @@ pub struct BackupSummary {
 /// [`BackupError`] says what is wrong with it.
 pub fn check(from: impl Read) -> Result<BackupSummary, BackupError> {
     let mut reader = Reader::begin(from)?;
-    let mut joiner = Joiner::default();
-    while let Some(piece) = reader.next()? {
-        if let Piece::State(chunk) = piece {
-            reader.rows_of(&mut joiner, &chunk, |_| ())?;
-        }
-    }
-    let digest = reader.compare(&joiner)?;
+    while reader.next()?.is_some() {}
+    let digest = reader.verify_totals()?;
     let BackupHead { cluster, revision, last_token, taken_at_ms, node, version, .. } = reader.head;
     Ok(BackupSummary {
         cluster: cluster.map(|cluster| cluster.to_string()),
@@ -113,9 +108,7 @@ pub fn check(from: impl Read) -> Result<BackupSummary, BackupError> {
 
 /// A part of a backup.
 pub(super) enum Piece {
-    /// A chunk of the state.
-    State(Vec<u8>),
-    /// A part of the history.
+    Row(Row),
     History(Parcel),
 }
 
@@ -123,6 +116,7 @@ pub(super) enum Piece {
 pub(super) struct Reader<R> {
     pub(super) head: BackupHead,
     frames: Frames<R>,
+    joiner: Joiner,
     counted: BackupEnd,
     end: Option<BackupEnd>,
     last: bool,
@@ -140,20 +134,32 @@ impl<R: Read> Reader<R> {
         if head.level > knows {
             return Err(Outdated { needs: head.level, knows }.into());
         }
-        Ok(Self { head, frames, counted: BackupEnd::default(), end: None, last: false })
+        let (joiner, counted) = Default::default();
+        Ok(Self { head, frames, joiner, counted, end: None, last: false })
     }
 
     /// The next piece; nothing after the last, once the end has said that all of it was there.
     pub(super) fn next(&mut self) -> Result<Option<Piece>, BackupError> {
-        if self.end.is_some() {
-            return Ok(None);
+        while self.end.is_none() {
+            if let Some(row) = self.joiner.row().map_err(part(self.frames.at()))? {
+                return Ok(Some(Piece::Row(row)));
+            }
+            if let Some(parcel) = self.read_frame()? {
+                return Ok(Some(Piece::History(parcel)));
+            }
         }
+        Ok(None)
+    }
+
+    /// Returns the parcel of a history frame. Other frames only advance the reader.
+    fn read_frame(&mut self) -> Result<Option<Parcel>, BackupError> {
         let at = self.frames.at();
         let (kind, content, before) = self.frames.next()?;
         match kind {
             STATE if self.counted.pieces == 0 => {
                 self.counted.state.chunks += 1;
-                Ok(Some(Piece::State(content)))
+                self.joiner.add(&content).map_err(part(self.frames.at()))?;
+                Ok(None)
             }
             HISTORY if self.counted.state.chunks > 0 && !self.last => {
                 let parcel = codec::decode_backup_piece(&content).map_err(part(at))?;
@@ -161,7 +167,7 @@ impl<R: Read> Reader<R> {
                 self.last = *last;
                 self.counted.pieces += 1;
                 self.counted.history_rows += (records.len() + audits.len() + changes.len()) as u64;
-                Ok(Some(Piece::History(parcel)))
+                Ok(Some(parcel))
             }
             END if self.last => {
                 let end = codec::decode_backup_end(&content).map_err(part(at))?;
@@ -179,26 +185,11 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    /// The rows that are complete with this chunk.
-    pub(super) fn rows_of(
-        &self,
-        joiner: &mut Joiner,
-        chunk: &[u8],
-        mut each: impl FnMut(Row),
-    ) -> Result<(), BackupError> {
-        let damaged = part(self.frames.at());
-        joiner.add(chunk).map_err(damaged)?;
-        while let Some(row) = joiner.row().map_err(damaged)? {
-            each(row);
-        }
-        Ok(())
-    }
-
     /// Whether the rows are those that the end speaks of; answers the digest that they should have.
-    pub(super) fn compare(&self, joiner: &Joiner) -> Result<u128, BackupError> {
+    fn verify_totals(&self) -> Result<u128, BackupError> {
         let at = self.frames.at();
         let Some(end) = &self.end else { return Err(BackupError::CutOff { at }) };
-        let found = (joiner.count, joiner.bytes, joiner.is_done());
+        let found = (self.joiner.count, self.joiner.bytes, self.joiner.is_done());
         if found != (end.state.rows, end.state.bytes, true) {
             return Err(BackupError::Damaged { at, what: "its state is not the one it promises" });
         }

@@ -4,18 +4,15 @@
 //! been told to this node as such. What only the lost nodes had is lost.
 
 use super::floor_note;
-use super::found::{Beginnings, RestoreFailed, Restored, TokenFloor, Wanted, history, unfinished};
+use super::found::{Beginnings, RestoreFailed, Restored, TokenFloor, open_history, unfinished};
 use crate::codec::SlotHead;
 use crate::runtime;
-use crate::storage::history;
-use crate::storage::history::{Happened, History};
-use crate::storage::log;
 use crate::storage::open::directory::{self, Barrier};
-use crate::storage::open::{outdated, probe};
-use crate::storage::state::{self, slots};
-use crate::types::{Entry, LogId, Payload};
+use crate::storage::open::{load_snapshot, probe};
+use crate::storage::{history, log, state};
+use crate::types::Payload;
 use leasehold_core::limits::Limits;
-use leasehold_core::{Command, EventKind, Header, LockTable};
+use leasehold_core::{Command, Header, LockTable};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -46,16 +43,7 @@ pub fn recover(settings: &RecoverSettings) -> Result<Restored, RestoreFailed> {
     directory::check(dir, &[log::FILE, state::FILE, history::FILE])?;
     let found = probe::probe(&dir.join(log::FILE), log::tables::load)?;
     let node = found.node.ok_or_else(|| RestoreFailed::Nothing { path: dir.clone() })?;
-    let knows = Command::NEWEST;
-    let outdated = |file, needs| outdated(dir.join(file), needs, knows);
-    if found.needs > knows {
-        return Err(outdated(log::FILE, found.needs).into());
-    }
-    let loaded = probe::probe(&dir.join(state::FILE), |db| slots::load_known(db, knows))?;
-    let loaded = loaded.map_err(|needs| outdated(state::FILE, needs))?;
-    let complete = probe::probe(&dir.join(history::FILE), history::tables::check)?;
-    let head = loaded.as_ref().map(|(head, _)| head);
-    crate::storage::open::check_history(&dir.join(history::FILE), complete, head)?;
+    let loaded = load_snapshot(dir, found.needs, Command::NEWEST)?;
 
     let making = fresh(dir, "recovering")?;
     let made =
@@ -77,54 +65,31 @@ fn make(
     let copy = unfinished(making, history::FILE);
     let copied = fs::copy(dir.join(history::FILE), &copy);
     copied.map_err(|cause| io(&copy, "could not copy the history", cause))?;
-    let history = history(&copy, false)?;
+    let history = open_history(&copy, false)?;
     let (head, table) = loaded.unzip();
-    let snapshot = head.and_then(|head| head.meta.last_log_id);
-    let mut replay = Replay {
-        table: table.unwrap_or_else(|| LockTable::new(Limits::default())),
-        last: snapshot,
-        history: history.clone(),
-    };
-    let from = snapshot.map_or(0, |id| id.index + 1);
+    let mut table = table.unwrap_or_else(|| LockTable::new(Limits::default()));
+    let mut last = head.and_then(|head| head.meta.last_log_id);
+    let from = last.map_or(0, |id| id.index + 1);
     probe::probe(&dir.join(log::FILE), |db| {
-        log::tables::walk(db, from, |entry| replay.apply(entry))
+        log::tables::walk(db, from, |entry| {
+            let id = entry.log_id;
+            match entry.payload {
+                Payload::Normal(batch) => {
+                    let header = Header { term: id.leader_id.term, at_ms: batch.at_ms };
+                    history.record(&table.apply(header, &batch.commands).events, id.index);
+                }
+                Payload::Membership(_) | Payload::Blank => history.record(&[], id.index),
+            }
+            last = Some(id);
+        })
     })?;
-    let Replay { table, last, .. } = replay;
     let last = last.ok_or_else(|| RestoreFailed::Nothing { path: dir.clone() })?;
     history.flush(last.index)?;
-    let wanted = Wanted { floor: settings.floor, hold_ms: settings.hold_ms };
-    let (restore, warnings) = wanted.settle(&table, &floor_note::inside(dir))?;
+    let note = floor_note::inside(dir);
+    let (restore, warnings) = settings.floor.plan(&table, settings.hold_ms, &note)?;
     let term = voted.max(last.leader_id.term);
     let beginnings = Beginnings { dir: making, node, term, index: last.index, history };
     Ok(Restored { warnings, ..beginnings.make(table, &restore)? })
-}
-
-/// The log applied once more, to a table of its own.
-struct Replay {
-    table: LockTable,
-    last: Option<LogId>,
-    history: History,
-}
-
-impl Replay {
-    fn apply(&mut self, entry: Entry) {
-        let id = entry.log_id;
-        let happened = match entry.payload {
-            Payload::Normal(batch) => {
-                let header = Header { term: id.leader_id.term, at_ms: batch.at_ms };
-                let applied = self.table.apply(header, &batch.commands);
-                for event in &applied.events {
-                    if let EventKind::HistoryTrimmed { before_ms } = &event.kind {
-                        self.history.trim_before(*before_ms);
-                    }
-                }
-                Happened::of(&applied.events)
-            }
-            Payload::Membership(_) | Payload::Blank => Happened::default(),
-        };
-        self.history.push(happened, id.index);
-        self.last = Some(id);
-    }
 }
 
 /// The new files take the place of the old ones, which go where this answers.

@@ -13,7 +13,7 @@ use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::node::tests::acquire;
 use crate::storage::open::OpenError;
-use crate::storage::open::support::Dice;
+use crate::storage::testing::Dice;
 use crate::verbs::watch::Watched;
 use leasehold_core::command::{Basis, Caller, EndedHow, GrantRef};
 use leasehold_core::outcome::Refusal;
@@ -153,7 +153,6 @@ async fn what_is_restored_holds_nothing_and_issues_no_token_twice() {
     let summary = check(bytes.as_slice()).expect("it is whole");
     assert_eq!((summary.last_token, summary.revision), (newest, at));
     assert_eq!(summary.bytes, bytes.len() as u64);
-    assert_eq!(token_counter(&file).expect("it is whole"), newest);
 
     let restored = restore(&settings(&file, &dir)).expect("the directory is new");
     assert!(restored.token_floor >= newest + JUMP);

@@ -15,7 +15,7 @@ use crate::storage::fatal::StorageFault;
 use crate::storage::history::History;
 use crate::storage::state::{Cutter, Totals};
 use leasehold_core::{Command, Frozen, digest_of};
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 
 /// Frames that wait for whoever takes them: about a megabyte.
 const WAITING: usize = 4;
@@ -51,8 +51,8 @@ impl Node {
     /// [`Failure::Overloaded`] while another backup is given out, [`Failure::NoLeader`] if this
     /// node cannot tell whether it knows everything.
     pub async fn backup(&self, first_release: bool) -> Result<Backup, Failure> {
-        let turn = self.inner.backups.clone().try_acquire_owned();
-        let turn = turn.map_err(|_| Failure::Overloaded)?;
+        let permit = self.inner.backups.clone().try_acquire_owned();
+        let permit = permit.map_err(|_| Failure::Overloaded)?;
         self.caught_up().await?;
         let (frozen, applied) = {
             let table = self.inner.shared.table.read();
@@ -74,73 +74,55 @@ impl Node {
             },
         };
         let (sender, frames) = mpsc::channel(WAITING);
-        let giving = Giving { head, frozen, history: self.inner.history.clone(), sender, turn };
+        let history = self.inner.history.clone();
+        let writing = move || {
+            let mut send = |bytes| sender.blocking_send(Ok(bytes)).map_err(|_| Stopped::Cancelled);
+            if let Err(Stopped::Failed(cause)) = write(&head, &frozen, &history, &mut send) {
+                let _ = sender.blocking_send(Err(Failure::Internal(cause)));
+            }
+            // Before the stream ends, so that the next backup can start at once.
+            drop(permit);
+        };
         runtime::spawn(async move {
             // Only a panic is lost, and then the stream ends without its end.
-            let _ = runtime::blocking(move || giving.run()).await;
+            let _ = runtime::blocking(writing).await;
         });
         Ok(Backup { frames, revision })
     }
 }
 
-/// A backup on the thread that makes it.
-struct Giving {
-    head: BackupHead,
-    frozen: Frozen,
-    history: History,
-    sender: mpsc::Sender<Result<Vec<u8>, Failure>>,
-    turn: OwnedSemaphorePermit,
-}
-
-impl Giving {
-    fn run(self) {
-        let Self { head, frozen, history, sender, turn } = self;
-        let mut give = |bytes| match sender.blocking_send(Ok(bytes)) {
-            Ok(()) => Ok(()),
-            Err(_) => Err(Stopped::Unwanted),
-        };
-        match write(&head, &frozen, &history, &mut give) {
-            Ok(()) | Err(Stopped::Unwanted) => {}
-            Err(Stopped::Unable(cause)) => {
-                let _ = sender.blocking_send(Err(Failure::Internal(cause)));
-            }
-        }
-        drop(turn);
-    }
-}
-
 /// Why a backup is not written to its end.
 #[derive(Debug)]
-pub(super) enum Stopped {
+enum Stopped {
     /// Nobody takes it any more.
-    Unwanted,
+    Cancelled,
     /// The node could not go on.
-    Unable(String),
+    Failed(String),
 }
 
 impl From<StorageFault> for Stopped {
     fn from(fault: StorageFault) -> Self {
-        Self::Unable(fault.to_string())
+        Self::Failed(fault.to_string())
     }
 }
 
 /// Writes a backup, some bytes at a time. Blocks.
-pub(super) fn write(
+fn write(
     head: &BackupHead,
     frozen: &Frozen,
     history: &History,
-    give: &mut impl FnMut(Vec<u8>) -> Result<(), Stopped>,
+    send: &mut impl FnMut(Vec<u8>) -> Result<(), Stopped>,
 ) -> Result<(), Stopped> {
     let (mut framer, start) = Framer::begin();
-    give(start)?;
-    give(whole(framer.frame(HEAD, |out| codec::encode_backup_head(head, out)))?)?;
+    send(start)?;
+    send(whole(framer.frame(HEAD, |out| codec::encode_backup_head(head, out)))?)?;
     let mut end = BackupEnd::default();
     let downgrades = head.level < frozen.level();
     let state = || frozen.rows().map(|row| if downgrades { downgrade::row(row) } else { row });
     let mut cutter = Cutter::new(state());
     for chunk in &mut cutter {
         end.state.chunks += 1;
-        give(whole(framer.frame(STATE, |out| out.extend_from_slice(&chunk)))?)?;
+        send(whole(framer.frame(STATE, |out| out.extend_from_slice(&chunk)))?)?;
     }
     let (rows, bytes, digest) = (cutter.count, cutter.bytes, digest_of(state()));
     end.state = Totals { rows, bytes, digest, level: head.level, ..end.state };
@@ -150,16 +132,16 @@ pub(super) fn write(
     while !outgoing.is_done() {
         let mut piece = outgoing.next()?;
         if downgrades {
-            downgrade::history(&mut piece).map_err(|cause| Stopped::Unable(cause.to_string()))?;
+            downgrade::history(&mut piece).map_err(|cause| Stopped::Failed(cause.to_string()))?;
         }
         end.pieces += 1;
         end.history_rows += (piece.records.len() + piece.audits.len() + piece.changes.len()) as u64;
-        give(whole(framer.frame(HISTORY, |out| codec::encode_backup_piece(&piece, out)))?)?;
+        send(whole(framer.frame(HISTORY, |out| codec::encode_backup_piece(&piece, out)))?)?;
     }
     end.sum = framer.sum();
-    give(whole(framer.frame(END, |out| codec::encode_backup_end(&end, out)))?)
+    send(whole(framer.frame(END, |out| codec::encode_backup_end(&end, out)))?)
 }
 
 fn whole(frame: Option<Vec<u8>>) -> Result<Vec<u8>, Stopped> {
-    frame.ok_or_else(|| Stopped::Unable("a row is too long for a backup".to_owned()))
+    frame.ok_or_else(|| Stopped::Failed("a row is too long for a backup".to_owned()))
 }

@@ -157,7 +157,7 @@ async fn ask_one(line: &mut Line, ask: Vec<u8>) -> Result<(Report, i64), String>
             Ok((*report, ahead))
         }
         Some(Ok(_)) => Err("it answered another question".to_owned()),
-        Some(Err(cause)) => Err(cause.with_causes()),
+        Some(Err(cause)) => Err(leasehold_util::error_chain(&cause)),
     }
 }
 

@@ -5,6 +5,8 @@ use std::io;
 use std::sync::Arc;
 use tokio::sync::watch;
 
+pub(crate) type AnyError = Box<dyn Error + Send + Sync>;
+
 const DIVERGED: &str = "hold the same state as the other nodes";
 
 /// A step of storage that failed, after which nothing about the file is certain.
@@ -18,11 +20,7 @@ pub struct StorageFault {
 }
 
 impl StorageFault {
-    pub(crate) fn new(
-        file: &'static str,
-        doing: &'static str,
-        cause: impl Into<Box<dyn Error + Send + Sync>>,
-    ) -> Self {
+    pub(crate) fn new(file: &'static str, doing: &'static str, cause: impl Into<AnyError>) -> Self {
         Self { file, doing, cause: Arc::from(cause.into()) }
     }
 
@@ -66,6 +64,18 @@ impl Fatal {
             let cause = fault.source().map(ToString::to_string).unwrap_or_default();
             tracing::error!(file = fault.file, doing = fault.doing, cause, "storage failed");
         }
+    }
+
+    /// Reports a failed step and returns its fault.
+    pub(crate) fn raise(
+        &self,
+        file: &'static str,
+        doing: &'static str,
+        cause: impl Into<AnyError>,
+    ) -> StorageFault {
+        let fault = StorageFault::new(file, doing, cause);
+        self.report(&fault);
+        fault
     }
 
     pub(crate) fn get(&self) -> Option<StorageFault> {

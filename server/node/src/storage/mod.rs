@@ -6,3 +6,5 @@ pub(crate) mod log;
 pub(crate) mod open;
 pub(crate) mod reserve;
 pub(crate) mod state;
+#[cfg(test)]
+pub(crate) mod testing;

@@ -42,14 +42,8 @@ pub(crate) struct Reserve {
 
 impl Reserve {
     pub(crate) fn new(dir: PathBuf, bytes: u64, metrics: Metrics) -> Self {
-        Self {
-            dir,
-            bytes,
-            metrics,
-            full: Arc::default(),
-            quorum_full: Arc::default(),
-            failing: Arc::default(),
-        }
+        let (full, quorum_full, failing) = Default::default();
+        Self { dir, bytes, metrics, full, quorum_full, failing }
     }
 
     /// Whether a node may soon be short that has so much free space and such a reserve.

@@ -110,6 +110,8 @@ fn greeting_error(id: u64, address: &str, cause: &LineError) -> MembershipError 
         LineError::Unwelcome { why, .. } => {
             MembershipError::Unwelcome { address, id, cause: why.to_string() }
         }
-        cause => MembershipError::Unreachable { address, cause: cause.with_causes() },
+        cause => {
+            MembershipError::Unreachable { address, cause: leasehold_util::error_chain(cause) }
+        }
     }
 }

@@ -14,7 +14,6 @@ use crate::storage::state::Shared;
 use bytes::Bytes;
 use futures_util::{SinkExt as _, StreamExt as _};
 use std::io;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,13 +51,9 @@ impl PeerListener {
         Ok(Self { listener: TcpListener::bind(address).await? })
     }
 
-    fn address(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
-    }
-
     /// Answers peers until told to stop.
     pub(crate) fn start(self, host: Host, stop: watch::Receiver<bool>) {
-        if let Ok(address) = self.address() {
+        if let Ok(address) = self.listener.local_addr() {
             tracing::info!(%address, "peers are answered");
         }
         runtime::spawn(accept(self.listener, host, stop));

@@ -318,23 +318,13 @@ fn unexpected(told: &Reply) -> RpcError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::peers::tests::open;
+    use crate::cluster::peers::tests::lone_node;
     use crate::cluster::peers::{Frames, framed};
     use crate::codec::{Ask, Standing, Welcome, samples};
-    use crate::config::NodeConfig;
-    use crate::node::Node;
     use crate::types::{Entry, Payload};
     use bytes::Bytes;
     use futures_util::SinkExt as _;
     use std::net::TcpListener;
-    use tempfile::TempDir;
-
-    async fn node() -> (TempDir, Node) {
-        let dir = tempfile::tempdir().expect("a directory");
-        let config = NodeConfig { reserve_bytes: 0, ..NodeConfig::new(1, dir.path().join("data")) };
-        let node = open(&config).await;
-        (dir, node)
-    }
 
     /// Greets whoever calls as a node that belongs to no cluster yet.
     async fn greet(listener: tokio::net::TcpListener) -> Frames {
@@ -360,7 +350,7 @@ mod tests {
 
     /// What is reported of these appends, each of which is answered when all have arrived.
     async fn reported(appends: Vec<AppendAsk>) -> Vec<u64> {
-        let (_dir, node) = node().await;
+        let (_dir, node) = lone_node().await;
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let peer = listener.local_addr().expect("bound").to_string();
         let incarnation = samples::hello().caller.incarnation;
@@ -405,7 +395,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_peer_that_stays_away_is_not_connected_to_in_a_loop() {
-        let (_dir, node) = node().await;
+        let (_dir, node) = lone_node().await;
         let port = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let peer = port.local_addr().expect("bound").to_string();
         drop(port);

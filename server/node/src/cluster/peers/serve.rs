@@ -33,7 +33,7 @@ struct Serving {
     host: Host,
     caller: Caller,
     appends: Option<Appends>,
-    answered: Answering,
+    clock: Answering,
     snapshot: Option<Arriving>,
 }
 
@@ -48,7 +48,8 @@ struct Appends {
 
 /// Answers until the peer goes away or says what has no meaning.
 pub(super) async fn serve(mut frames: Frames, host: Host, caller: Caller) -> io::Result<()> {
-    let mut serving = Serving::new(host, caller);
+    let (appends, clock, snapshot) = Default::default();
+    let mut serving = Serving { host, caller, appends, clock, snapshot };
     loop {
         let told = tokio::select! {
             biased;
@@ -134,10 +135,6 @@ impl Appends {
 }
 
 impl Serving {
-    fn new(host: Host, caller: Caller) -> Self {
-        Self { host, caller, appends: None, answered: Answering::default(), snapshot: None }
-    }
-
     /// Whether there is room for what the peer may ask next.
     fn reads(&self) -> bool {
         self.appends.as_ref().is_none_or(|appends| appends.waiting.is_none())
@@ -187,14 +184,14 @@ impl Serving {
     /// A stream that ended with a refusal is begun anew: the peer knows that what it had asked
     /// before is void.
     fn append(&mut self, ask: AppendAsk, dating: Dating) {
-        let knows_until = self.answered.knows_until(dating);
+        let knows_until = self.clock.knows_until(dating);
         self.host.heard(&ask, knows_until);
         self.appends.get_or_insert_with(|| Appends::begin(&self.host.raft)).ask(ask);
     }
 
     fn appended(&mut self, told: Option<Appended>) -> Option<Reply> {
         // Before it is sent: so it comes out earlier than it was rather than later.
-        self.answered.answers(runtime::now());
+        self.clock.answers(runtime::now());
         match told {
             Some(Ok(Ok(upto))) => Some(Reply::Append(AppendTold::PartialSuccess(upto))),
             Some(Ok(Err(StreamAppendError::Conflict(_)))) => {

@@ -86,7 +86,7 @@ impl Forwarder {
         let (mut pending, answer) = Pending::begin(session, place)?;
         pending.send(&request)?;
         let answered = answer.await;
-        pending.answered();
+        pending.needs_hang_up = false;
         answered.map_err(|_| Failure::OutcomeUnknown { request_id: None })
     }
 
@@ -134,7 +134,7 @@ impl Forwarder {
 struct Pending {
     session: Arc<Session>,
     id: u64,
-    sent: bool,
+    needs_hang_up: bool,
     _place: Place,
 }
 
@@ -155,7 +155,7 @@ impl Pending {
         let id = waiting.next;
         waiting.answers.insert(id, reply);
         drop(waiting);
-        Ok((Self { session, id, sent: false, _place: place }, answer))
+        Ok((Self { session, id, needs_hang_up: false, _place: place }, answer))
     }
 
     /// All of its messages or none: half a request would wait for its rest for ever.
@@ -167,20 +167,16 @@ impl Pending {
             mpsc::error::TrySendError::Closed(()) => Failure::NoLeader,
         })?;
         places.zip(messages).for_each(|(place, message)| place.send(message));
-        self.sent = true;
+        self.needs_hang_up = true;
         Ok(())
-    }
-
-    /// There is nothing to hang up any more.
-    fn answered(&mut self) {
-        self.sent = false;
     }
 }
 
 impl Drop for Pending {
     fn drop(&mut self) {
         self.session.waiting.lock().answers.remove(&self.id);
-        if self.sent && self.session.out.try_send(codec::encode_hang_up(self.id)).is_err() {
+        if self.needs_hang_up && self.session.out.try_send(codec::encode_hang_up(self.id)).is_err()
+        {
             // With no room for a word the leader is told by the end of the session.
             self.session.waiting.lock().over = true;
         }
@@ -193,24 +189,21 @@ fn start(frames: Frames, leader: u64) -> Session {
     let theirs = Arc::clone(&waiting);
     runtime::spawn(async move {
         let mut bodies = Bodies::new(None);
-        let ended =
-            carry(frames, messages, |carried, bytes| match bodies.take(carried, bytes)? {
+        let running = carry(frames, messages, |carried, bytes| {
+            match bodies.take(carried, bytes)? {
                 Some(Whole::Answer(id, answer)) => {
                     let reply = theirs.lock().answers.remove(&id);
-                    // Without one its client is gone, which is as well.
+                    // The client may be gone.
                     let _ = reply.map(|reply| reply.send(answer));
-                    Ok(!theirs.lock().over)
                 }
-                // Without its answer the outcome is not known.
-                Some(Whole::NoRoom(id)) => {
-                    theirs.lock().answers.remove(&id);
-                    Ok(!theirs.lock().over)
-                }
-                Some(Whole::Request(..) | Whole::HangUp(_)) => Err(meaningless()),
-                None => Ok(!theirs.lock().over),
-            })
-            .await;
-        if let Err(why) = ended {
+                // The client gets `outcome_unknown`.
+                Some(Whole::NoRoom(id)) => drop(theirs.lock().answers.remove(&id)),
+                Some(Whole::Request(..) | Whole::HangUp(_)) => return Err(meaningless()),
+                None => {}
+            }
+            Ok(!theirs.lock().over)
+        });
+        if let Err(why) = running.await {
             tracing::debug!(%why, leader, "the session with the leader ended");
         }
         let mut waiting = theirs.lock();

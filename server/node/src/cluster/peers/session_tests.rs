@@ -2,8 +2,7 @@
 
 use super::*;
 use crate::cluster::peers::framed;
-use crate::cluster::peers::tests::{Cluster, open};
-use crate::config::NodeConfig;
+use crate::cluster::peers::tests::{Cluster, lone_node, open};
 use crate::forwarded::AnswerForwarded;
 use futures_util::future::BoxFuture;
 use tokio::net::{TcpListener, TcpStream};
@@ -116,9 +115,7 @@ async fn an_answer_that_is_too_long_is_a_problem_with_words() {
 /// Its machine is gone: the kernel takes connections, and nobody speaks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_crowd_tries_a_silent_leader_once() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let config = NodeConfig { reserve_bytes: 0, ..NodeConfig::new(1, dir.path().join("data")) };
-    let node = open(&config).await;
+    let (_dir, node) = lone_node().await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let peer = listener.local_addr().expect("bound").to_string();
     let silent = Member { peer, ..Member::default() };

@@ -26,6 +26,13 @@ pub(crate) async fn open(config: &NodeConfig) -> Node {
     Node::open(config, metrics).await.expect("the node opens its files")
 }
 
+/// An opened node without peers.
+pub(crate) async fn lone_node() -> (TempDir, Node) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let config = NodeConfig { reserve_bytes: 0, ..NodeConfig::new(1, dir.path().join("data")) };
+    (dir, open(&config).await)
+}
+
 pub(crate) async fn start(config: NodeConfig) -> Node {
     let node = open(&config).await;
     node.take_part(&config).await.expect("the node has its place");
@@ -240,9 +247,7 @@ async fn a_node_whose_state_diverges_stops_and_the_others_go_on() {
         }
     };
     assert!(fault.is_divergence(), "{fault}");
-    let stopped = cluster.nodes.remove(&odd).expect("it is one of them");
-    stopped.shutdown().await;
-    drop(stopped);
+    cluster.stop(odd).await;
 
     // The others work on, agree, and nobody starts on what is left of the third.
     let upto: BTreeMap<u64, u64> =

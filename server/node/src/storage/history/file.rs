@@ -3,8 +3,8 @@
 //! Two write into it: the thread that empties memory, and whoever takes in what a peer sends. Each
 //! change is one transaction, made while the books are locked, so both see what the other did.
 
-use super::FILE;
 use super::tables::{self, Layout, View};
+use super::{FILE, HistorySetup};
 use crate::storage::fatal::{Fatal, StorageFault};
 use parking_lot::{Mutex, RwLock};
 use redb::{Database, Durability, WriteTransaction};
@@ -31,16 +31,12 @@ pub(super) struct Books {
 }
 
 impl HistoryFile {
-    pub(super) fn open(
-        db: Database,
-        fatal: Fatal,
-        keep: (u64, u64),
-    ) -> Result<(Self, Layout), redb::Error> {
+    pub(super) fn open(db: Database, setup: HistorySetup) -> Result<Self, redb::Error> {
         let layout = tables::read_layout(&db)?;
         let view = RwLock::new(Arc::new(View::open(&db)?));
         let books = Mutex::new(Books { layout, ..Books::default() });
-        let (keep_changes, keep_audits) = keep;
-        Ok((Self { db, view, books, fatal, keep_changes, keep_audits }, layout))
+        let HistorySetup { fatal, keep_changes, keep_audits, .. } = setup;
+        Ok(Self { db, view, books, fatal, keep_changes, keep_audits })
     }
 
     pub(super) fn view(&self) -> Arc<View> {
@@ -51,27 +47,23 @@ impl HistoryFile {
         *self.books.lock()
     }
 
-    /// One durable change of the file and of the books, of both or of neither.
+    /// Changes the file and the books durably and atomically. A failure stops the node.
     pub(super) fn transact<T>(
         &self,
         change: impl FnOnce(&WriteTransaction, &mut Books) -> Result<T, redb::Error>,
-    ) -> Result<T, redb::Error> {
-        let mut books = self.books.lock();
-        let mut changed = *books;
-        let mut txn = self.db.begin_write()?;
-        txn.set_durability(Durability::Immediate)?;
-        let answer = change(&txn, &mut changed)?;
-        tables::write_layout(&txn, changed.layout)?;
-        txn.commit()?;
-        *books = changed;
-        *self.view.write() = Arc::new(View::open(&self.db)?);
-        Ok(answer)
-    }
-
-    /// After this the node ends: nothing about the file is certain.
-    pub(super) fn broken(&self, cause: redb::Error) -> StorageFault {
-        let fault = StorageFault::new(FILE, "write and sync", cause);
-        self.fatal.report(&fault);
-        fault
+    ) -> Result<T, StorageFault> {
+        let run = || -> Result<T, redb::Error> {
+            let mut books = self.books.lock();
+            let mut changed = *books;
+            let mut txn = self.db.begin_write()?;
+            txn.set_durability(Durability::Immediate)?;
+            let result = change(&txn, &mut changed)?;
+            tables::write_layout(&txn, changed.layout)?;
+            txn.commit()?;
+            *books = changed;
+            *self.view.write() = Arc::new(View::open(&self.db)?);
+            Ok(result)
+        };
+        run().map_err(|cause| self.fatal.raise(FILE, "write and sync", cause))
     }
 }

@@ -152,7 +152,7 @@ impl Drop for Idle {
 mod tests {
     use super::*;
     use crate::change::ChangeKind;
-    use crate::storage::open::support::Dice;
+    use crate::storage::testing::Dice;
     use leasehold_core::command::LeftHow;
     use leasehold_core::{ClientId, ResourceName};
 

@@ -71,8 +71,7 @@ impl History {
     pub(crate) fn take_in(&self, upto: u64) -> Result<(Intake, Reach), StorageFault> {
         // What this node knows by itself need not come again.
         self.flush(u64::MAX)?;
-        let file = &self.core.file;
-        let begun = file.transact(|txn, books| {
+        let (turn, at) = self.core.file.transact(|txn, books| {
             books.turn += 1;
             books.whole = None;
             let layout = &mut books.layout;
@@ -84,8 +83,7 @@ impl History {
             let ended = resume(txn, &mut layout.staged, from_ms)?;
             let revision = writer::newest_change(&txn.open_table(tables::CHANGES)?)?;
             Ok((books.turn, Reach { ended, revision }))
-        });
-        let (turn, at) = begun.map_err(|cause| file.broken(cause))?;
+        })?;
         let (history, batch) = (self.clone(), Batch::default());
         let batch_bytes = BATCH_BYTES;
         Ok((Intake { history, turn, upto, at, batch, batch_bytes, is_whole: false }, at))
@@ -107,8 +105,7 @@ impl History {
     pub(crate) fn adopt(&self, upto: u64, table: &LockTable) -> Result<(), StorageFault> {
         self.flush(u64::MAX)?;
         let retention = self.core.pending.retention();
-        let file = &self.core.file;
-        let adopted = file.transact(|txn, books| {
+        let before_ms = self.core.file.transact(|txn, books| {
             let layout = &mut books.layout;
             let whole = books.whole.take() == Some(upto);
             books.turn += 1;
@@ -125,8 +122,7 @@ impl History {
             let before_ms = layout.before_ms.max(retention.before_ms);
             trim::trim(txn, layout, Retention { before_ms, ..retention })?;
             Ok(before_ms)
-        });
-        let before_ms = adopted.map_err(|cause| file.broken(cause))?;
+        })?;
         self.core.pending.jump(upto, before_ms);
         Ok(())
     }
@@ -198,28 +194,24 @@ impl Intake {
         let batch = std::mem::take(&mut self.batch);
         let retention = self.history.core.pending.retention();
         let file = &self.history.core.file;
-        let ours = file.transact(|txn, books| {
+        file.transact(|txn, books| {
             if books.turn != self.turn {
-                return Ok(false);
+                return Ok(Err(IntakeError::Superseded));
             }
             let staged = &mut books.layout.staged;
             staged.dropped_ms = staged.dropped_ms.max(batch.dropped_ms);
             staged.before_ms = staged.before_ms.max(batch.before_ms);
             stage(txn, staged, &batch.generation, retention)?;
-            let mut scratch = Vec::new();
-            writer::insert_audits(txn, &batch.audits, &mut scratch)?;
-            writer::append_changes(txn, batch.changes.iter(), &mut scratch)?;
+            writer::insert_audits(txn, &batch.audits)?;
+            writer::append_changes(txn, batch.changes.iter())?;
             trim::trim_changes(txn, file.keep_changes)?;
             trim::trim_audits(txn, file.keep_audits)?;
             if last {
                 books.whole = Some(self.upto);
             }
-            Ok(true)
-        });
-        match ours.map_err(|cause| file.broken(cause))? {
-            true => self.is_whole = last,
-            false => return Err(IntakeError::Superseded),
-        }
+            Ok(Ok(()))
+        })??;
+        self.is_whole = last;
         Ok(())
     }
 }
@@ -264,9 +256,7 @@ fn stage(
         None => true,
     };
     staged.count += u64::from(full);
-    let mut filling = Filling::open(txn, Shelf::Staged, staged.count - 1)?;
-    writer::insert_records(&mut filling, generation, &mut Vec::new())?;
-    writer::insert_indexes(&mut filling, generation)
+    writer::insert_records(Filling::open(txn, Shelf::Staged, staged.count - 1)?, generation)
 }
 
 /// What a transfer left that broke off, and that the log has outrun since, is in the way of nobody

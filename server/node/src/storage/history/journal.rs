@@ -4,10 +4,10 @@
 //! was away for longer than that is told of a gap.
 
 use super::History;
-use super::read::{AnyError, unreadable};
+use super::read::unreadable;
 use crate::change::Change;
 use crate::codec;
-use crate::storage::fatal::StorageFault;
+use crate::storage::fatal::{AnyError, StorageFault};
 use leasehold_core::outcome::AuditRecord;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -116,7 +116,7 @@ impl History {
         if let Some(changes) = self.recent(after, limit) {
             return Ok(Next::Changes(changes));
         }
-        let kept = self.kept(after, limit).map_err(unreadable)?;
+        let kept = self.read_changes(after, limit).map_err(unreadable)?;
         if kept.first().is_some_and(|change| change.revision == after + 1) {
             return Ok(Next::Changes(kept));
         }
@@ -132,7 +132,7 @@ impl History {
     }
 
     /// Changes of the file after `after`, without a hole among them.
-    fn kept(&self, after: u64, limit: usize) -> Result<Vec<Change>, AnyError> {
+    fn read_changes(&self, after: u64, limit: usize) -> Result<Vec<Change>, AnyError> {
         let view = self.view();
         let mut kept: Vec<Change> = Vec::new();
         let Some(blocks) = &view.changes else { return Ok(kept) };

@@ -4,25 +4,20 @@ use super::journal::BLOCK;
 use super::{Audited, Happened, History, HistorySetup, Next, tables};
 use crate::change::{Change, ChangeKind};
 use crate::codec::samples;
-use crate::storage::fatal::Fatal;
-use crate::storage::open::disk::Disk;
-use crate::storage::open::support::{Dice, database, reopen};
+use crate::storage::testing::{Dice, Disk, all_changes, database, history_setup, reopen};
 use std::sync::Arc;
-use std::time::Duration;
 
 const KEEP: u64 = 2_000;
 const KEEP_AUDITS: u64 = 10;
 
 fn setup() -> HistorySetup {
-    HistorySetup {
-        fatal: Fatal::new(),
-        pending_max: 10_000,
-        batch: 5_000,
-        settle: Duration::from_secs(3600),
-        keep: 1_000,
-        keep_changes: KEEP,
-        keep_audits: KEEP_AUDITS,
-    }
+    HistorySetup { keep: 1_000, keep_changes: KEEP, keep_audits: KEEP_AUDITS, ..history_setup() }
+}
+
+fn restart(history: History, disk: &Disk) -> History {
+    history.close().expect("nothing failed");
+    drop(history);
+    History::start(reopen(disk), setup()).expect("it starts again")
 }
 
 fn change(revision: u64) -> Change {
@@ -34,26 +29,17 @@ fn happened(from: u64, to: u64) -> Happened {
 }
 
 /// Everything after `after`, as a watcher reads it: changes in order, or gaps.
-fn told(history: &History, after: u64, newest: u64, limit: usize) -> Vec<Result<u64, (u64, u64)>> {
-    let (mut at, mut told) = (after, Vec::new());
-    loop {
-        match history.changes(at, newest, limit).expect("readable") {
-            Next::Changes(changes) if changes.is_empty() => return told,
-            Next::Changes(changes) => {
-                assert!(changes.len() <= limit);
-                for one in changes {
-                    assert_eq!(one, change(one.revision), "it is what happened");
-                    told.push(Ok(one.revision));
-                    at = one.revision;
-                }
-            }
-            Next::Gap { to } => {
-                assert!(to > at, "a gap leads forward");
-                told.push(Err((at, to)));
-                at = to;
-            }
-        }
-    }
+fn watched(
+    history: &History,
+    after: u64,
+    newest: u64,
+    limit: usize,
+) -> Vec<Result<u64, (u64, u64)>> {
+    let beyond = history.changes(newest, newest, limit).expect("readable");
+    assert_eq!(beyond, Next::Changes(Vec::new()));
+    let all = all_changes(history, after, newest, limit);
+    all.iter().flatten().for_each(|one| assert_eq!(*one, change(one.revision)));
+    all.into_iter().map(|one| one.map(|change| change.revision)).collect()
 }
 
 fn all(from: u64, to: u64) -> Vec<Result<u64, (u64, u64)>> {
@@ -74,14 +60,12 @@ fn every_change_is_told_once_and_in_order_from_wherever_it_is() {
             history.flush(entry).expect("nothing failed");
         }
         if dice.below(60) == 0 {
-            history.close().expect("nothing failed");
-            drop(history);
-            history = History::start(reopen(&disk), setup()).expect("it starts again");
+            history = restart(history, &disk);
         }
         for _ in 0..4 {
             let after = dice.below(newest + 1);
             let limit = 1 + usize::try_from(dice.below(600)).expect("small");
-            assert_eq!(told(&history, after, newest, limit), all(after + 1, newest));
+            assert_eq!(watched(&history, after, newest, limit), all(after + 1, newest));
         }
     }
     assert!(newest < KEEP, "nothing was dropped in this test");
@@ -98,13 +82,11 @@ fn what_is_not_kept_any_more_is_told_as_a_gap() {
             history.flush(entry).expect("nothing failed");
         }
     }
-    history.close().expect("nothing failed");
-    drop(history);
-    let history = History::start(reopen(&disk), setup()).expect("it starts again");
+    let history = restart(history, &disk);
     let oldest = history.oldest_change().expect("readable").expect("some are kept");
     let kept = newest - oldest + 1;
     assert!((KEEP..=KEEP + 2 * BLOCK as u64).contains(&kept), "{kept} are kept");
-    let told = told(&history, 5, newest, 512);
+    let told = watched(&history, 5, newest, 512);
     assert_eq!(told[0], Err((5, oldest - 1)));
     assert_eq!(told[1..], all(oldest, newest));
 }
@@ -118,13 +100,11 @@ fn a_snapshot_in_the_place_of_entries_leaves_a_gap() {
     history.push(happened(100, 110), 51);
     let expected: Vec<_> =
         all(4, 10).into_iter().chain([Err((10, 99))]).chain(all(100, 110)).collect();
-    assert_eq!(told(&history, 3, 110, 512), expected, "from memory");
-    history.close().expect("nothing failed");
-    drop(history);
-    let history = History::start(reopen(&disk), setup()).expect("it starts again");
-    assert_eq!(told(&history, 3, 110, 512), expected, "from the file");
-    assert_eq!(told(&history, 110, 120, 512), [Err((110, 120))], "the newest are missing");
-    assert_eq!(told(&history, 110, 110, 512), []);
+    assert_eq!(watched(&history, 3, 110, 512), expected, "from memory");
+    let history = restart(history, &disk);
+    assert_eq!(watched(&history, 3, 110, 512), expected, "from the file");
+    assert_eq!(watched(&history, 110, 120, 512), [Err((110, 120))], "the newest are missing");
+    assert_eq!(watched(&history, 110, 110, 512), []);
 }
 
 #[test]
@@ -133,7 +113,7 @@ fn an_entry_that_comes_again_tells_nothing_twice() {
     let history = History::start(database(&disk, tables::create), setup()).expect("it starts");
     history.push(happened(1, 10), 1);
     history.push(happened(1, 10), 1);
-    assert_eq!(told(&history, 0, 10, 512), all(1, 10));
+    assert_eq!(watched(&history, 0, 10, 512), all(1, 10));
 }
 
 #[test]
@@ -165,9 +145,7 @@ fn the_newest_deeds_are_kept_and_paged() {
             history.flush(revision).expect("nothing failed");
         }
         if revision == 18 {
-            history.close().expect("nothing failed");
-            drop(history);
-            history = History::start(reopen(&disk), setup()).expect("it starts again");
+            history = restart(history, &disk);
         }
     }
     let page = |before, limit| -> Vec<u64> {

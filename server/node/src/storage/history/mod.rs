@@ -27,6 +27,7 @@ mod generation;
 mod idle;
 mod intake;
 mod journal;
+mod merge;
 mod outgoing;
 mod page;
 mod pending;
@@ -36,8 +37,6 @@ mod trim;
 mod writer;
 
 #[cfg(test)]
-mod bench;
-#[cfg(test)]
 mod journal_tests;
 #[cfg(test)]
 mod tests;
@@ -46,8 +45,7 @@ pub(crate) use idle::Idle;
 pub(crate) use intake::{Intake, IntakeError};
 pub(crate) use journal::{Audited, Next};
 pub(crate) use outgoing::{Outgoing, Parcel, Reach};
-pub(crate) use page::Cursor;
-pub(crate) use page::Filter;
+pub(crate) use page::{Cursor, Filter};
 
 use crate::change::{Change, WatchFilter};
 use crate::storage::fatal::{Fatal, StorageFault};
@@ -84,6 +82,21 @@ pub(crate) struct HistorySetup {
     pub(crate) keep_changes: u64,
     /// Deeds of operators kept in the file.
     pub(crate) keep_audits: u64,
+}
+
+impl HistorySetup {
+    /// Trims nothing and never makes a push wait.
+    pub(crate) fn unbounded() -> Self {
+        Self {
+            fatal: Fatal::new(),
+            pending_max: usize::MAX,
+            batch: 32_768,
+            settle: Duration::from_secs(5),
+            keep: u64::MAX,
+            keep_changes: u64::MAX,
+            keep_audits: u64::MAX,
+        }
+    }
 }
 
 /// What one log entry did, as far as the history keeps it.
@@ -127,14 +140,13 @@ struct Core {
 impl History {
     /// Starts the writer on a file that was opened and checked.
     pub(crate) fn start(db: Database, setup: HistorySetup) -> Result<Self, StorageFault> {
-        let keep = (setup.keep_changes, setup.keep_audits);
-        let (file, layout) = HistoryFile::open(db, setup.fatal.clone(), keep)
+        let file = HistoryFile::open(db, setup.clone())
             .map_err(|cause| StorageFault::new(FILE, "start", cause))?;
-        let (file, pending) = (Arc::new(file), Arc::new(Pending::new(layout, &setup)));
-        let writer = writer::Writer::new(Arc::clone(&file), Arc::clone(&pending), setup.fatal);
+        let (pending, file) = (Arc::new(Pending::new(file.books().layout, &setup)), Arc::new(file));
+        let (source, target) = (Arc::clone(&pending), Arc::clone(&file));
         let thread = std::thread::Builder::new()
             .name("history-writer".into())
-            .spawn(move || writer.run())
+            .spawn(move || writer::run(&source, &target, setup.fatal))
             .map_err(|cause| StorageFault::new(FILE, "start", cause))?;
         Ok(Self { core: Arc::new(Core { file, pending, writer: Mutex::new(Some(thread)) }) })
     }
@@ -149,6 +161,16 @@ impl History {
     /// that the file has already: a replay of the log changes nothing.
     pub(crate) fn push(&self, happened: Happened, applied: u64) {
         self.core.pending.push(happened, applied);
+    }
+
+    /// Pushes the events of the log entry at `index`, after any trim that they order.
+    pub(crate) fn record(&self, events: &[Event], index: u64) {
+        for event in events {
+            if let EventKind::HistoryTrimmed { before_ms } = &event.kind {
+                self.trim_before(*before_ms);
+            }
+        }
+        self.push(Happened::of(events), index);
     }
 
     /// Wakes with every change.
@@ -184,12 +206,10 @@ impl History {
 
     /// What ended up to this instant may have been lost: others knew of it, and are gone. Blocks.
     pub(crate) fn lost_until(&self, ms: u64) -> Result<(), StorageFault> {
-        let file = &self.core.file;
-        let told = file.transact(|_, books| {
+        self.core.file.transact(|_, books| {
             books.layout.dropped_ms = books.layout.dropped_ms.max(ms);
             Ok(())
-        });
-        told.map_err(|cause| file.broken(cause))
+        })
     }
 
     /// The state that this belongs to begins its life at this instant, if it was brought back and
@@ -198,12 +218,10 @@ impl History {
         if self.view().dropped_ms != UNTIL_IT_BEGINS {
             return Ok(());
         }
-        let file = &self.core.file;
-        let begun = file.transact(|_, books| {
+        self.core.file.transact(|_, books| {
             books.layout.dropped_ms = ms;
             Ok(())
-        });
-        begun.map_err(|cause| file.broken(cause))
+        })
     }
 
     /// Keeps this many records, forgetting those that ended first in parts of about a sixteenth.
@@ -228,9 +246,7 @@ impl History {
         self.core.stop();
         self.core.pending.fault().map_or(Ok(()), Err)
     }
-}
 
-impl History {
     fn view(&self) -> Arc<View> {
         self.core.file.view()
     }

@@ -10,13 +10,13 @@
 //! those that are sent: the receiver knows from the table whether it had ended.
 
 use super::History;
-use super::read::{AnyError, unreadable};
-use super::tables::{Key, Partition, View};
+use super::merge::{Merged, Order};
+use super::read::unreadable;
+use super::tables::{Key, View};
 use crate::codec;
 pub(crate) use crate::codec::{Parcel, Reach};
-use crate::storage::fatal::StorageFault;
+use crate::storage::fatal::{AnyError, StorageFault};
 use leasehold_core::row::Head;
-use redb::Range;
 
 /// Bytes of rows after which a parcel ends. One row alone may be larger.
 const PARCEL_BYTES: usize = 192 << 10;
@@ -68,53 +68,30 @@ impl Outgoing {
 
     /// The next parcel. There is at least one.
     pub(crate) fn next(&mut self) -> Result<Parcel, StorageFault> {
-        let view = self.history.view();
+        self.read_parcel().map_err(unreadable)
+    }
+
+    /// Each kind of row either fills the parcel or runs out and lets the next kind begin.
+    fn read_parcel(&mut self) -> Result<Parcel, AnyError> {
+        let view = &self.history.view();
         let mut parcel = Parcel { before_ms: view.before_ms, ..Parcel::default() };
-        let mut room = Room { left: self.parcel_bytes, begun: false };
-        loop {
-            let next = self.fill(&view, &mut parcel, &mut room).map_err(unreadable)?;
-            let Some(next) = next else { break };
-            self.at = next;
-            if self.is_done() {
-                parcel.last = true;
-                break;
+        let room = &mut Room { left: self.parcel_bytes, begun: false };
+        if let At::Records(after) = self.at {
+            if view.dropped_ms >= after.0 {
+                parcel.dropped_ms = view.dropped_ms;
             }
+            let full_at = add_records(view, after, &self.upto, &mut parcel, room)?;
+            self.at = full_at.map_or(At::Audits(self.from.revision), At::Records);
         }
-        Ok(parcel)
-    }
-
-    /// Adds rows of one kind; answers what comes next, or nothing once the parcel is full.
-    fn fill(
-        &mut self,
-        view: &View,
-        parcel: &mut Parcel,
-        room: &mut Room,
-    ) -> Result<Option<At>, AnyError> {
-        Ok(match self.at {
-            At::Records(after) => {
-                if view.dropped_ms >= after.0 {
-                    parcel.dropped_ms = view.dropped_ms;
-                }
-                match records(view, after, &self.upto, parcel, room)? {
-                    Some(last) => self.pause(At::Records(last)),
-                    None => Some(At::Audits(self.from.revision)),
-                }
-            }
-            At::Audits(after) => match audits(view, after, self.upto.revision, parcel, room)? {
-                Some(last) => self.pause(At::Audits(last)),
-                None => Some(At::Changes(self.from.revision)),
-            },
-            At::Changes(after) => match changes(view, after, self.upto.revision, parcel, room)? {
-                Some(last) => self.pause(At::Changes(last)),
-                None => Some(At::Done),
-            },
-            At::Done => Some(At::Done),
-        })
-    }
-
-    fn pause(&mut self, at: At) -> Option<At> {
-        self.at = at;
-        None
+        if let At::Audits(after) = self.at {
+            let full_at = add_audits(view, after, self.upto.revision, &mut parcel, room)?;
+            self.at = full_at.map_or(At::Changes(self.from.revision), At::Audits);
+        }
+        if let At::Changes(after) = self.at {
+            let full_at = add_changes(view, after, self.upto.revision, &mut parcel, room)?;
+            self.at = full_at.map_or(At::Done, At::Changes);
+        }
+        Ok(Parcel { last: self.is_done(), ..parcel })
     }
 }
 
@@ -136,15 +113,18 @@ impl Room {
 }
 
 /// Adds grants that ended after `after`; answers the last one that fitted, if not all did.
-fn records(
+fn add_records(
     view: &View,
     mut after: Key,
     upto: &Head,
     parcel: &mut Parcel,
     room: &mut Room,
 ) -> Result<Option<Key>, AnyError> {
-    let mut rows = Ascending::new(view, after, upto.at_ms)?;
-    while let Some((partition, key)) = rows.next()? {
+    let (start, end) = ((after.0, after.1.saturating_add(1)), (upto.at_ms, u64::MAX));
+    let partitions = view.partitions.iter().filter(|_| start <= end);
+    let ranges = partitions.map(|p| Ok((p, p.by_time.range(start..=end)?)));
+    let mut rows = Merged::new(Order::Ascending, ranges)?;
+    while let Some((partition, key, ())) = rows.next()? {
         // What was granted after the snapshot.
         if key.1 <= upto.last_token
             && let Some(row) = partition.records.get(key.1)?
@@ -159,7 +139,7 @@ fn records(
     Ok(None)
 }
 
-fn audits(
+fn add_audits(
     view: &View,
     mut after: u64,
     upto: u64,
@@ -178,7 +158,7 @@ fn audits(
     Ok(None)
 }
 
-fn changes(
+fn add_changes(
     view: &View,
     mut after: u64,
     upto: u64,
@@ -203,40 +183,4 @@ fn changes(
         }
     }
     Ok(None)
-}
-
-/// When grants ended, over all partitions, the earliest first.
-struct Ascending<'v> {
-    sources: Vec<(&'v Partition, Range<'static, Key, ()>, Key)>,
-}
-
-impl<'v> Ascending<'v> {
-    fn new(view: &'v View, after: Key, until_ms: u64) -> Result<Self, AnyError> {
-        let (start, end) = ((after.0, after.1.saturating_add(1)), (until_ms, u64::MAX));
-        let mut sources = Vec::new();
-        for partition in view.partitions.iter().filter(|_| start <= end) {
-            let mut rows = partition.by_time.range(start..=end)?;
-            if let Some(head) = advance(&mut rows)? {
-                sources.push((partition, rows, head));
-            }
-        }
-        Ok(Self { sources })
-    }
-
-    fn next(&mut self) -> Result<Option<(&'v Partition, Key)>, AnyError> {
-        let earliest = (0..self.sources.len()).min_by_key(|at| self.sources[*at].2);
-        let Some(at) = earliest else { return Ok(None) };
-        let (partition, rows, head) = &mut self.sources[at];
-        let found = (*partition, *head);
-        match advance(rows)? {
-            Some(next) => *head = next,
-            None => drop(self.sources.swap_remove(at)),
-        }
-        Ok(Some(found))
-    }
-}
-
-fn advance(rows: &mut Range<'static, Key, ()>) -> Result<Option<Key>, AnyError> {
-    let next = rows.next().transpose()?;
-    Ok(next.map(|(key, _)| key.value()))
 }

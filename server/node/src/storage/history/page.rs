@@ -3,16 +3,15 @@
 mod narrow;
 
 use super::History;
-use super::read::{AnyError, record_in, unreadable};
-use super::tables::{Key, Partition, client_key, resource_key};
-use crate::storage::fatal::StorageFault;
+use super::merge::{IndexValue, Merged, Order::Descending};
+use super::read::{record_in, unreadable};
+use super::tables::{client_key, resource_key};
+use crate::storage::fatal::{AnyError, StorageFault};
 use leasehold_core::command::Mode;
 use leasehold_core::outcome::GrantRecord;
 use leasehold_core::{ClientId, Principal, ResourceName};
 use narrow::Narrow;
-use redb::{Range, Value};
 use std::fmt;
-use std::iter::Rev;
 use std::sync::Arc;
 
 /// Records that one page reads and rejects before it ends early, so that it frees its thread.
@@ -203,14 +202,14 @@ impl History {
                 let rows = partitions.map(|(p, tokens)| {
                     Ok((p, p.by_resource.range((hash, tokens.start)..(hash, tokens.end))?))
                 });
-                self.collect(filter, Merged::new(rows)?, ceiling, limit, narrow)
+                self.collect(filter, Merged::new(Descending, rows)?, ceiling, limit, narrow)
             }
             Filter::Client { client, .. } => {
                 let hash = client_key(client);
                 let rows = partitions.map(|(p, tokens)| {
                     Ok((p, p.by_client.range((hash, tokens.start)..(hash, tokens.end))?))
                 });
-                self.collect(filter, Merged::new(rows)?, ceiling, limit, narrow)
+                self.collect(filter, Merged::new(Descending, rows)?, ceiling, limit, narrow)
             }
             Filter::EndedUntil(_) | Filter::EndedAfter(_) => {
                 let (after, until) = match filter {
@@ -222,13 +221,13 @@ impl History {
                 let end = end.min((until, u64::MAX));
                 let start = (self.core.pending.before_ms().max(after), 0).min(end);
                 let rows = partitions.map(|(p, _)| Ok((p, p.by_time.range(start..end)?)));
-                self.collect(filter, Merged::new(rows)?, ceiling, limit, narrow)
+                self.collect(filter, Merged::new(Descending, rows)?, ceiling, limit, narrow)
             }
         }
     }
 
     /// Reads the records behind the rows of an index whose tokens are below `ceiling`.
-    fn collect<V: Copying>(
+    fn collect<V: IndexValue>(
         &self,
         filter: &Filter,
         mut rows: Merged<'_, V>,
@@ -281,56 +280,4 @@ fn newest<'a>(
         newest.push(Arc::clone(record));
     }
     newest
-}
-
-/// A value of an index that is read by copying it.
-pub(super) trait Copying: for<'a> Value<SelfType<'a> = Self> + 'static {}
-
-impl<V: for<'a> Value<SelfType<'a> = V> + 'static> Copying for V {}
-
-/// Rows of one index over all partitions, the highest key first.
-pub(super) struct Merged<'p, V: Copying> {
-    sources: Vec<Source<'p, V>>,
-}
-
-struct Source<'p, V: Copying> {
-    partition: &'p Partition,
-    rows: Rev<Range<'static, Key, V>>,
-    head: (Key, V),
-}
-
-impl<'p, V: Copying> Merged<'p, V> {
-    pub(super) fn new(
-        parts: impl Iterator<Item = Result<(&'p Partition, Range<'static, Key, V>), redb::StorageError>>,
-    ) -> Result<Self, redb::StorageError> {
-        let mut sources = Vec::new();
-        for part in parts {
-            let (partition, rows) = part?;
-            let mut rows = rows.rev();
-            if let Some(head) = advance(&mut rows)? {
-                sources.push(Source { partition, rows, head });
-            }
-        }
-        Ok(Self { sources })
-    }
-
-    pub(super) fn next(&mut self) -> Result<Option<(&'p Partition, Key, V)>, redb::StorageError> {
-        let highest = (0..self.sources.len()).max_by_key(|at| self.sources[*at].head.0);
-        let Some(at) = highest else { return Ok(None) };
-        let source = &mut self.sources[at];
-        let partition = source.partition;
-        let (key, value) = match advance(&mut source.rows)? {
-            Some(next) => std::mem::replace(&mut source.head, next),
-            None => self.sources.swap_remove(at).head,
-        };
-        Ok(Some((partition, key, value)))
-    }
-}
-
-fn advance<V: Copying>(
-    rows: &mut Rev<Range<'static, Key, V>>,
-) -> Result<Option<(Key, V)>, redb::StorageError> {
-    let Some(row) = rows.next() else { return Ok(None) };
-    let (key, value) = row?;
-    Ok(Some((key.value(), value.value())))
 }

@@ -17,12 +17,13 @@ use tokio::sync::{Notify, watch};
 const SPARE_FACTOR: u32 = 12;
 
 /// What is to be forgotten.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Retention {
     pub(super) keep: u64,
     pub(super) before_ms: u64,
 }
 
+#[derive(Default)]
 pub(super) struct Pending {
     state: Mutex<State>,
     /// Wakes the writer.
@@ -46,6 +47,7 @@ pub(super) struct Pending {
     spare: AtomicBool,
 }
 
+#[derive(Default)]
 struct State {
     current: Generation,
     /// Being written; readable until it is in the file.
@@ -74,35 +76,16 @@ pub(super) struct Job {
 
 impl Pending {
     pub(super) fn new(layout: Layout, setup: &HistorySetup) -> Self {
-        let applied = layout.applied;
-        let state = State {
-            current: Generation::default(),
-            writing: None,
-            since: None,
-            applied,
-            changes: Vec::new(),
-            changes_len: 0,
-            audits: Vec::new(),
-            flush: false,
-            closed: false,
-            retention: Retention { keep: setup.keep, before_ms: layout.before_ms },
-            fault: None,
-        };
+        let Layout { applied, before_ms, .. } = layout;
+        let retention = Retention { keep: setup.keep, before_ms };
         Self {
-            state: Mutex::new(state),
-            work: Condvar::new(),
-            settled: Condvar::new(),
-            room: Notify::new(),
+            state: Mutex::new(State { applied, retention, ..State::default() }),
             durable: AtomicU64::new(applied),
-            before_ms: AtomicU64::new(layout.before_ms),
-            tail: Mutex::new(Tail::default()),
-            told: watch::channel(0).0,
-            idle: IdleWatchers::default(),
-            len: AtomicUsize::new(0),
+            before_ms: AtomicU64::new(before_ms),
             max: setup.pending_max,
             batch: setup.batch,
             settle: setup.settle,
-            spare: AtomicBool::new(false),
+            ..Self::default()
         }
     }
 

@@ -1,17 +1,15 @@
 //! Single look-ups, in memory first and then in the file.
 
-use super::page::Merged;
+use super::merge::{Merged, Order};
 use super::tables::{Partition, resource_key};
 use super::{FILE, History};
 use crate::codec;
-use crate::storage::fatal::StorageFault;
+use crate::storage::fatal::{AnyError, StorageFault};
 use leasehold_core::command::Mode;
 use leasehold_core::outcome::GrantRecord;
 use leasehold_core::{ResourceName, Token};
 use redb::ReadableTableMetadata;
 use std::sync::Arc;
-
-pub(super) type AnyError = Box<dyn std::error::Error + Send + Sync>;
 
 impl History {
     /// The record of a grant that ended, if it is kept.
@@ -83,7 +81,8 @@ impl History {
         let view = self.view();
         let range =
             |partition: &Partition| partition.by_resource.range((hash, 0)..=(hash, u64::MAX));
-        let mut rows = Merged::new(view.partitions.iter().map(|p| Ok((p, range(p)?))))?;
+        let ranges = view.partitions.iter().map(|p| Ok((p, range(p)?)));
+        let mut rows = Merged::new(Order::Descending, ranges)?;
         while let Some((partition, (_, token), exclusive)) = rows.next()? {
             if exclusive_only && !exclusive {
                 continue;

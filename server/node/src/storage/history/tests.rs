@@ -3,9 +3,7 @@
 use super::page::MISSES_MAX;
 use super::{Cursor, FILE, Filter, Happened, History, HistorySetup, tables};
 use crate::codec::samples::{self, owner, resource};
-use crate::storage::fatal::Fatal;
-use crate::storage::open::disk::Disk;
-use crate::storage::open::support::{Dice, database, reopen};
+use crate::storage::testing::{Dice, Disk, database, history_setup, reopen};
 use leasehold_core::ClientId;
 use leasehold_core::command::Mode;
 use leasehold_core::outcome::GrantRecord;
@@ -17,15 +15,7 @@ use std::time::Duration;
 const NEVER: Duration = Duration::from_secs(3600);
 
 fn setup(settle: Duration, keep: u64) -> HistorySetup {
-    HistorySetup {
-        fatal: Fatal::new(),
-        pending_max: 10_000,
-        batch: 5_000,
-        settle,
-        keep,
-        keep_changes: 1_000,
-        keep_audits: 10,
-    }
+    HistorySetup { settle, keep, keep_changes: 1_000, keep_audits: 10, ..history_setup() }
 }
 
 fn start(disk: &Disk, settle: Duration, keep: u64) -> History {

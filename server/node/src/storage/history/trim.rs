@@ -32,7 +32,8 @@ pub(super) fn trim(
     }
     for len in lens {
         let ended = span_ms(&Filling::open(txn, Shelf::Kept, layout.first)?)?;
-        if total - len < retention.keep && !is_over(txn, layout.first, retention)? {
+        let expired = ended.is_none_or(|(_, last)| last < retention.before_ms);
+        if total - len < retention.keep && !expired {
             break;
         }
         layout.dropped_ms = layout.dropped_ms.max(ended.map_or(0, |(_, last)| last));
@@ -48,16 +49,6 @@ pub(super) fn is_full(filling: &Filling<'_>, retention: Retention) -> Result<boo
     let span = span_ms(filling)?;
     Ok(len >= (retention.keep / PARTITIONS).clamp(1, PARTITION_MAX)
         || span.is_some_and(|(first, last)| last - first > SPAN_MS || last < retention.before_ms))
-}
-
-/// Whether all of it ended too long ago.
-fn is_over(
-    txn: &WriteTransaction,
-    partition: u64,
-    retention: Retention,
-) -> Result<bool, redb::Error> {
-    let span = span_ms(&Filling::open(txn, Shelf::Kept, partition)?)?;
-    Ok(span.is_none_or(|(_, last)| last < retention.before_ms))
 }
 
 /// When the first and the last of its grants ended.

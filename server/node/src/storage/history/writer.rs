@@ -12,64 +12,43 @@ use super::tables::{self, Filling, Key, Shelf, client_key, resource_key};
 use super::{Audited, FILE, trim};
 use crate::change::Change;
 use crate::codec;
-use crate::storage::fatal::{Fatal, Sentinel};
+use crate::storage::fatal::{Fatal, Sentinel, StorageFault};
 use leasehold_core::command::Mode;
 use redb::{ReadableTable, WriteTransaction};
-use std::sync::Arc;
 
-pub(super) struct Writer {
-    file: Arc<HistoryFile>,
-    pending: Arc<Pending>,
-    fatal: Fatal,
-    scratch: Vec<u8>,
-}
-
-impl Writer {
-    pub(super) fn new(file: Arc<HistoryFile>, pending: Arc<Pending>, fatal: Fatal) -> Self {
-        Self { file, pending, fatal, scratch: Vec::new() }
-    }
-
-    pub(super) fn run(mut self) {
-        let sentinel = Sentinel { fatal: self.fatal.clone(), file: FILE };
-        loop {
-            let job = self.pending.next();
-            if let Err(cause) = self.write(&job) {
-                self.pending.fail(&self.file.broken(cause));
-                break;
-            }
-            self.pending.done(&job);
-            if job.last {
-                break;
-            }
+pub(super) fn run(pending: &Pending, file: &HistoryFile, fatal: Fatal) {
+    let _sentinel = Sentinel { fatal, file: FILE };
+    loop {
+        let job = pending.next();
+        if let Err(fault) = write(file, &job) {
+            return pending.fail(&fault);
         }
-        drop(sentinel);
-    }
-
-    fn write(&mut self, job: &Job) -> Result<(), redb::Error> {
-        let (file, scratch) = (&self.file, &mut self.scratch);
-        file.transact(|txn, books| {
-            books.layout.applied = books.layout.applied.max(job.applied);
-            {
-                let mut filling = Filling::open(txn, Shelf::Kept, books.layout.current)?;
-                insert_records(&mut filling, &job.generation, scratch)?;
-                insert_indexes(&mut filling, &job.generation)?;
-            }
-            let changes = job.changes.iter().flat_map(|batch| batch.iter());
-            append_changes(txn, changes, scratch)?;
-            insert_audits(txn, &job.audits, scratch)?;
-            drop_outrun(txn, books)?;
-            trim::trim(txn, &mut books.layout, job.retention)?;
-            trim::trim_changes(txn, file.keep_changes)?;
-            trim::trim_audits(txn, file.keep_audits)
-        })
+        pending.done(&job);
+        if job.last {
+            return;
+        }
     }
 }
 
+fn write(file: &HistoryFile, job: &Job) -> Result<(), StorageFault> {
+    file.transact(|txn, books| {
+        books.layout.applied = books.layout.applied.max(job.applied);
+        insert_records(Filling::open(txn, Shelf::Kept, books.layout.current)?, &job.generation)?;
+        append_changes(txn, job.changes.iter().flat_map(|batch| batch.iter()))?;
+        insert_audits(txn, &job.audits)?;
+        drop_outrun(txn, books)?;
+        trim::trim(txn, &mut books.layout, job.retention)?;
+        trim::trim_changes(txn, file.keep_changes)?;
+        trim::trim_audits(txn, file.keep_audits)
+    })
+}
+
+/// Inserts the records and their rows in the three indexes.
 pub(super) fn insert_records(
-    filling: &mut Filling<'_>,
+    mut filling: Filling<'_>,
     generation: &Generation,
-    scratch: &mut Vec<u8>,
 ) -> Result<(), redb::Error> {
+    let scratch = &mut Vec::new();
     let mut records: Vec<_> = generation.records().iter().collect();
     // Nearly sorted already: tokens are given out in order, and most locks are held for about as
     // long as each other.
@@ -79,13 +58,6 @@ pub(super) fn insert_records(
         codec::encode_record(record, scratch);
         filling.records.insert(record.grant.token.0, scratch.as_slice())?;
     }
-    Ok(())
-}
-
-pub(super) fn insert_indexes(
-    filling: &mut Filling<'_>,
-    generation: &Generation,
-) -> Result<(), redb::Error> {
     let records = generation.records();
     for (key, at) in sorted(generation, |at| resource_key(&records[at].grant.resource)) {
         filling.by_resource.insert(key, records[at].grant.mode == Mode::Exclusive)?;
@@ -103,8 +75,8 @@ pub(super) fn insert_indexes(
 pub(super) fn append_changes<'a>(
     txn: &WriteTransaction,
     changes: impl Iterator<Item = &'a Change>,
-    scratch: &mut Vec<u8>,
 ) -> Result<(), redb::Error> {
+    let scratch = &mut Vec::new();
     let mut table = txn.open_table(tables::CHANGES)?;
     let newest = newest_change(&table)?;
     let new: Vec<_> = changes.filter(|change| change.revision > newest).cloned().collect();
@@ -128,11 +100,8 @@ pub(super) fn newest_change(
     Ok(block.last().map_or(first.value(), |change| change.revision))
 }
 
-pub(super) fn insert_audits(
-    txn: &WriteTransaction,
-    audits: &[Audited],
-    scratch: &mut Vec<u8>,
-) -> Result<(), redb::Error> {
+pub(super) fn insert_audits(txn: &WriteTransaction, audits: &[Audited]) -> Result<(), redb::Error> {
+    let scratch = &mut Vec::new();
     let mut table = txn.open_table(tables::AUDIT)?;
     for audited in audits {
         scratch.clear();

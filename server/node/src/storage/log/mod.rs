@@ -38,7 +38,7 @@ pub(crate) use reader::LogReader;
 
 use crate::metrics::Metrics;
 use crate::storage::fatal::{Fatal, StorageFault};
-use crate::types::{IoFlushed, LogId, Vote};
+use crate::types::{LogId, Vote};
 use growth::Growth;
 use parking_lot::Mutex;
 use queue::{Op, Queue};
@@ -123,13 +123,7 @@ impl LogStore {
             was_member: AtomicBool::new(found.was_member),
         });
         let fatal = setup.fatal.clone();
-        let writer = Writer::new(
-            Arc::clone(&db),
-            Arc::clone(&queue),
-            Arc::clone(&view),
-            setup,
-            found.durable,
-        );
+        let writer = Writer::new(db.clone(), queue.clone(), view.clone(), setup, found.durable);
         let thread =
             std::thread::Builder::new().name("log-writer".into()).spawn(move || writer.run())?;
         let writer = Mutex::new(Some(thread));
@@ -172,13 +166,6 @@ impl LogStore {
 
     fn submit(&self, op: Op) -> std::io::Result<()> {
         self.core.queue.push(op).map_err(|fault| fault.to_io())
-    }
-
-    fn append_op(&self, entries: Vec<crate::types::Entry>, done: IoFlushed) -> std::io::Result<()> {
-        // The tail first: an entry must be readable when this returns, and the writer looks for
-        // it there when it is durable.
-        self.core.view.tail.lock().append(&entries)?;
-        self.submit(Op::Append { entries, done })
     }
 }
 

@@ -60,14 +60,6 @@ struct State {
     fault: Option<StorageFault>,
 }
 
-/// Why the writer was woken.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Woken {
-    Work,
-    /// Write what is there, and end.
-    Closed,
-}
-
 impl Queue {
     pub(super) fn push(&self, op: Op) -> Result<(), StorageFault> {
         let mut state = self.state.lock();
@@ -93,14 +85,14 @@ impl Queue {
 
     /// Moves all that waits to `into`. Sleeps until there is something, unless `busy`: then the
     /// writer has work of its own left.
-    pub(super) fn take(&self, into: &mut VecDeque<Queued>, busy: bool) -> Woken {
+    pub(super) fn take(&self, into: &mut VecDeque<Queued>, busy: bool) -> bool {
         let mut state = self.state.lock();
         while state.urgent == 0 && !state.closed && !busy && into.is_empty() {
             self.ready.wait(&mut state);
         }
         state.urgent = 0;
         into.append(&mut state.ops);
-        if state.closed { Woken::Closed } else { Woken::Work }
+        state.closed
     }
 
     pub(super) fn len(&self) -> usize {

@@ -4,7 +4,7 @@ use super::tables::LOG;
 use super::tail::Plan;
 use super::{FILE, View};
 use crate::codec;
-use crate::storage::fatal::{Fatal, StorageFault};
+use crate::storage::fatal::{AnyError, Fatal};
 use crate::types::{Entry, TypeConfig, Vote};
 use futures_util::{Stream, StreamExt, stream};
 use openraft::storage::RaftLogReader;
@@ -25,9 +25,9 @@ const TRIES: usize = 8;
 /// Reads the log beside the writer. Clones are independent.
 #[derive(Clone)]
 pub(crate) struct LogReader {
-    db: Arc<Database>,
-    view: Arc<View>,
-    fatal: Fatal,
+    pub(super) db: Arc<Database>,
+    pub(super) view: Arc<View>,
+    pub(super) fatal: Fatal,
 }
 
 impl RaftLogReader<TypeConfig> for LogReader {
@@ -79,10 +79,6 @@ impl RaftLogReader<TypeConfig> for LogReader {
 }
 
 impl LogReader {
-    pub(super) fn new(db: Arc<Database>, view: Arc<View>, fatal: Fatal) -> Self {
-        Self { db, view, fatal }
-    }
-
     async fn read(&self, start: u64, end: u64, count_max: usize) -> io::Result<Vec<Entry>> {
         for _ in 0..TRIES {
             let plan = self.view.tail.lock().plan(start, end, count_max);
@@ -97,20 +93,19 @@ impl LogReader {
             }
         }
         let cause = format!("entries {start} to before {end} are not all there");
-        Err(self.broken(StorageFault::new(FILE, "read", cause)))
+        Err(self.fail(cause.into()))
     }
 
     async fn read_file(&self, from: u64, to: u64, count_max: usize) -> io::Result<Vec<Entry>> {
         let db = Arc::clone(&self.db);
         let reading = crate::runtime::blocking(move || read_range(&db, from, to, count_max));
         let read = reading.await.ok_or_else(crate::runtime::lost)?;
-        read.map_err(|fault| self.broken(fault))
+        read.map_err(|cause| self.fail(cause))
     }
 
     /// What cannot be read cannot be replicated or applied either.
-    fn broken(&self, fault: StorageFault) -> io::Error {
-        self.fatal.report(&fault);
-        fault.to_io()
+    fn fail(&self, cause: AnyError) -> io::Error {
+        self.fatal.raise(FILE, "read", cause).to_io()
     }
 }
 
@@ -121,22 +116,15 @@ fn is_whole(entries: &[Entry], from: u64, to: u64, count_max: usize) -> bool {
     in_order && (next == to || (count_max != usize::MAX && next > from))
 }
 
-fn read_range(
-    db: &Database,
-    from: u64,
-    to: u64,
-    count_max: usize,
-) -> Result<Vec<Entry>, StorageFault> {
-    let fault = |cause: redb::Error| StorageFault::new(FILE, "read", cause);
-    let txn = db.begin_read().map_err(|cause| fault(cause.into()))?;
-    let log = txn.open_table(LOG).map_err(|cause| fault(cause.into()))?;
+fn read_range(db: &Database, from: u64, to: u64, count_max: usize) -> Result<Vec<Entry>, AnyError> {
+    let txn = db.begin_read().map_err(redb::Error::from)?;
+    let log = txn.open_table(LOG).map_err(redb::Error::from)?;
     let mut entries = Vec::new();
     let mut bytes = 0;
-    for item in log.range(from..to).map_err(|cause| fault(cause.into()))? {
-        let (_, value) = item.map_err(|cause| fault(cause.into()))?;
+    for item in log.range(from..to).map_err(redb::Error::from)? {
+        let (_, value) = item.map_err(redb::Error::from)?;
         bytes += value.value().len();
-        let entry = codec::decode_entry(value.value());
-        entries.push(entry.map_err(|cause| StorageFault::new(FILE, "read", cause))?);
+        entries.push(codec::decode_entry(value.value())?);
         if count_max != usize::MAX && (entries.len() >= count_max || bytes >= PIECE_BYTES) {
             break;
         }

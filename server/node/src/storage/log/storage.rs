@@ -7,7 +7,6 @@ use crate::types::{Entry, IoFlushed, LogId, LogState, TypeConfig, Vote};
 use openraft::OptionalSend;
 use openraft::storage::RaftLogStorage;
 use std::io;
-use std::sync::Arc;
 use tokio::sync::oneshot;
 
 impl RaftLogStorage<TypeConfig> for LogStore {
@@ -19,17 +18,18 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn get_log_reader(&mut self) -> LogReader {
-        LogReader::new(
-            Arc::clone(&self.core.db),
-            Arc::clone(&self.core.view),
-            self.core.fatal.clone(),
-        )
+        let core = &self.core;
+        LogReader { db: core.db.clone(), view: core.view.clone(), fatal: core.fatal.clone() }
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let (done, durable) = oneshot::channel();
         self.submit(Op::Vote { vote: *vote, done })?;
-        durable.await.unwrap_or_else(|_| Err(self.gone()))
+        durable.await.unwrap_or_else(|_| {
+            // The writer ended before it reached the vote.
+            let closed = || StorageFault::new(super::FILE, "write", "the log is closed");
+            Err(self.core.queue.fault().unwrap_or_else(closed).to_io())
+        })
     }
 
     /// Kept in line and written with the next batch: a commit of its own would double the syncs.
@@ -48,7 +48,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        self.append_op(entries.into_iter().collect(), callback)
+        let entries: Vec<Entry> = entries.into_iter().collect();
+        // The tail first: an entry must be readable when this returns, and the writer marks it
+        // there as durable.
+        self.core.view.tail.lock().append(&entries)?;
+        self.submit(Op::Append { entries, done: callback })
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
@@ -59,15 +63,5 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         self.core.view.tail.lock().purge(log_id);
         self.submit(Op::Purge(log_id))
-    }
-}
-
-impl LogStore {
-    /// The writer ended without an answer.
-    fn gone(&self) -> io::Error {
-        let fault = self.core.queue.fault();
-        fault
-            .unwrap_or_else(|| StorageFault::new(super::FILE, "write", "the log is closed"))
-            .to_io()
     }
 }

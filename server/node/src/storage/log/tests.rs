@@ -2,9 +2,11 @@
 
 use super::{LogStore, tables};
 use crate::codec::samples::{log_id, vote};
-use crate::storage::open::support::{Syncs, append, busy_entry, log_state, open_dir, setup};
 use crate::storage::open::{Opened, open};
 use crate::storage::state::StateMachine;
+use crate::storage::testing::{
+    Syncs, append, busy_entry, entries, log_state, open_dir, restart, setup,
+};
 use crate::types::{Entry, TypeConfig};
 use futures_util::TryStreamExt;
 use openraft::storage::{RaftLogReader, RaftLogStorage};
@@ -35,10 +37,6 @@ async fn openraft_finds_nothing_wrong_with_the_storage() {
     Suite::test_all(Builder).await.expect("the suite passes");
 }
 
-fn entries(indexes: std::ops::Range<u64>) -> Vec<Entry> {
-    indexes.map(|index| busy_entry(1, index)).collect()
-}
-
 async fn read(log: &mut LogStore, range: std::ops::Range<u64>) -> Vec<Entry> {
     let mut reader = log.get_log_reader().await;
     reader.try_get_log_entries(range).await.expect("the log is readable")
@@ -53,10 +51,7 @@ async fn what_was_acknowledged_is_there_after_a_restart() {
     opened.log.save_vote(&vote()).await.expect("votes are saved");
     append(&mut opened.log, entries(1..200)).await.expect("entries are saved");
     opened.log.save_committed(Some(log_id(1, 150))).await.expect("kept in line");
-    opened.close().expect("nothing failed");
-    drop(opened);
-
-    let mut opened = open_dir(dir.path());
+    let mut opened = restart(opened, dir.path());
     let mut reader = opened.log.get_log_reader().await;
     assert!(opened.log.was_member());
     assert_eq!(reader.read_vote().await.expect("readable"), Some(vote()));
@@ -71,20 +66,14 @@ async fn a_committed_id_beyond_the_log_is_not_kept() {
     let mut opened = open_dir(dir.path());
     append(&mut opened.log, entries(1..10)).await.expect("entries are saved");
     opened.log.save_committed(Some(log_id(1, 7))).await.expect("kept in line");
-    opened.close().expect("nothing failed");
-    drop(opened);
-    let mut opened = open_dir(dir.path());
+    let mut opened = restart(opened, dir.path());
     append(&mut opened.log, entries(10..11)).await.expect("entries are saved");
     // Others have synced it, this node has not. And one that was replaced here.
     opened.log.save_committed(Some(log_id(1, 50))).await.expect("kept in line");
-    opened.close().expect("nothing failed");
-    drop(opened);
-    let mut opened = open_dir(dir.path());
+    let mut opened = restart(opened, dir.path());
     assert_eq!(opened.log.read_committed().await.expect("readable"), Some(log_id(1, 7)));
     opened.log.save_committed(Some(log_id(2, 8))).await.expect("kept in line");
-    opened.close().expect("nothing failed");
-    drop(opened);
-    let mut opened = open_dir(dir.path());
+    let mut opened = restart(opened, dir.path());
     assert_eq!(opened.log.read_committed().await.expect("readable"), Some(log_id(1, 7)));
 }
 
@@ -144,9 +133,7 @@ async fn a_purge_removes_everything_and_counts_what_is_left() {
     opened.log.purge(log_id(1, 9_990)).await.expect("queued");
     assert_eq!(read(&mut opened.log, 1..10_001).await, entries(9_991..10_001));
     append(&mut opened.log, entries(10_001..10_002)).await.expect("entries are saved");
-    opened.close().expect("nothing failed");
-    drop(opened);
-    let mut opened = open_dir(dir.path());
+    let mut opened = restart(opened, dir.path());
     let state = log_state(&mut opened.log).await;
     assert_eq!(state.last_purged_log_id, Some(log_id(1, 9_990)));
     assert_eq!(read(&mut opened.log, 0..20_000).await, entries(9_991..10_002));

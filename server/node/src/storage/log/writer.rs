@@ -3,7 +3,7 @@
 //! No timer collects a batch: while one sync runs, the next batch gathers by itself.
 
 use super::cut::{Cut, Waiting};
-use super::queue::{Op, Queue, Queued, Woken};
+use super::queue::{Op, Queue, Queued};
 use super::runs::Durable;
 use super::tables::{COMMITTED, LOG, MEMBER, META, PURGED, VOTE};
 use super::{FILE, LogSetup, View};
@@ -55,8 +55,7 @@ impl Writer {
         let sentinel = Sentinel { fatal: self.setup.fatal.clone(), file: FILE };
         loop {
             let busy = self.durable.garbage_below().is_some();
-            let woken = self.queue.take(&mut self.backlog, busy);
-            self.closing = woken == Woken::Closed;
+            self.closing = self.queue.take(&mut self.backlog, busy);
             if self.closing && self.backlog.is_empty() {
                 break;
             }
@@ -73,17 +72,10 @@ impl Writer {
         let started = crate::runtime::now();
         let mut cut = Cut::default();
         let result = self.commit(&mut cut, started);
-        match result {
-            Ok(()) => cut.answer(Ok(())),
-            Err(cause) => {
-                let fault = StorageFault::new(FILE, "write and sync", cause);
-                // The node must know before openraft does: it is to end, and say why.
-                self.setup.fatal.report(&fault);
-                cut.answer(Err(&fault));
-                return Err(fault);
-            }
-        }
-        Ok(())
+        // Before openraft sees the error, so that the node stops with this cause.
+        let result = result.map_err(|cause| self.setup.fatal.raise(FILE, "write and sync", cause));
+        cut.answer(result.as_ref().copied());
+        result
     }
 
     fn commit(&mut self, cut: &mut Cut, started: Instant) -> Result<(), redb::Error> {

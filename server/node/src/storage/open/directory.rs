@@ -1,9 +1,10 @@
 //! The directory itself: who uses it, which format it has, which files are in it.
 
 use super::{OpenError, io_error, probe};
+use leasehold_util::durable;
 use redb::Database;
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 const LOCK: &str = "lock";
@@ -55,22 +56,13 @@ impl Barrier {
     /// Puts it up, durably.
     pub(crate) fn put(dir: &Path, why: &str) -> Result<Self, OpenError> {
         let path = dir.join(BARRED);
-        let put = || -> io::Result<()> {
-            let unfinished = unfinished(&path);
-            let mut file = File::create(&unfinished)?;
-            writeln!(file, "{why}")?;
-            file.sync_all()?;
-            fs::rename(&unfinished, &path)?;
-            sync_dir(dir)
-        };
-        put().map_err(|cause| io_error(&path, "could not write", cause))?;
+        write_line(&path, why)?;
         Ok(Self { path })
     }
 
     /// Takes it away.
     pub(crate) fn lift(self) -> Result<(), OpenError> {
-        let dir = self.path.parent().unwrap_or(&self.path);
-        let lifted = fs::remove_file(&self.path).and_then(|()| sync_dir(dir));
+        let lifted = fs::remove_file(&self.path).and_then(|()| durable::sync_parent(&self.path));
         lifted.map_err(|cause| io_error(&self.path, "could not remove", cause))
     }
 
@@ -104,21 +96,21 @@ pub(crate) fn check(dir: &Path, files: &[&str]) -> Result<(), OpenError> {
 /// Gives files their names that were made under unfinished ones, in this order.
 pub(crate) fn complete(dir: &Path, files: &[&str]) -> Result<(), OpenError> {
     let format = dir.join(FORMAT);
-    write_format(&format).map_err(|cause| io_error(&format, "could not write", cause))?;
+    write_format(&format)?;
     for file in files {
         let path = dir.join(file);
         fs::rename(unfinished(&path), &path)
             .map_err(|cause| io_error(&path, "could not name the file", cause))?;
     }
-    sync_dir(dir).map_err(|cause| io_error(dir, "could not sync the directory", cause))
+    durable::sync_parent(&format)
+        .map_err(|cause| io_error(dir, "could not sync the directory", cause))
 }
 
-/// Removes what stands beside the files; answers whether nothing of it is left.
-pub(crate) fn clear(dir: &Path) -> bool {
-    [FORMAT, BARRED, LOCK].into_iter().all(|file| {
-        let path = dir.join(file);
-        fs::remove_file(&path).is_ok() || !path.exists()
-    })
+/// Removes `files`, finished or not, and only then the barrier. Returns whether all are gone.
+pub(crate) fn clear(dir: &Path, files: &[&str]) -> bool {
+    let data = files.iter().flat_map(|file| [dir.join(file), unfinished(&dir.join(file))]);
+    let mut all = data.chain([FORMAT, BARRED, LOCK].map(|file| dir.join(file)));
+    all.all(|path| fs::remove_file(&path).is_ok() || !path.exists())
 }
 
 /// Checks format and presence of the files, or makes them in a directory that has none.
@@ -138,9 +130,7 @@ pub(super) fn ensure_files(
             if all().any(|(name, _)| dir.join(name).exists()) {
                 return Err(OpenError::NoFormat { path: format });
             }
-            write_format(&format)
-                .and_then(|()| sync_dir(dir))
-                .map_err(|cause| io_error(&format, "could not write", cause))?;
+            write_format(&format)?;
         }
         Err(cause) => return Err(io_error(&format, "could not read", cause)),
     }
@@ -163,12 +153,13 @@ fn check_format(path: &Path, text: &str) -> Result<(), OpenError> {
     Err(OpenError::Format { path: path.to_owned(), found, reads: FORMAT_VERSION })
 }
 
-fn write_format(path: &Path) -> io::Result<()> {
-    let unfinished = unfinished(path);
-    let mut file = File::create(&unfinished)?;
-    writeln!(file, "{FORMAT_PREFIX}{FORMAT_VERSION}")?;
-    file.sync_all()?;
-    fs::rename(&unfinished, path)
+fn write_format(path: &Path) -> Result<(), OpenError> {
+    write_line(path, &format!("{FORMAT_PREFIX}{FORMAT_VERSION}"))
+}
+
+fn write_line(path: &Path, text: &str) -> Result<(), OpenError> {
+    durable::write_line(path, &unfinished(path), text)
+        .map_err(|cause| io_error(path, "could not write", cause))
 }
 
 /// Whoever lost the last file must not get an empty one beside files with content.
@@ -190,13 +181,15 @@ fn make(dir: &Path, name: &str, create: Create) -> Result<(), OpenError> {
         }
         _ => {}
     }
-    build(&unfinished, create).map_err(|cause| io_error(&path, doing, io::Error::other(cause)))?;
-    fs::rename(&unfinished, &path)
-        .and_then(|()| sync_dir(dir))
-        .map_err(|cause| io_error(&path, doing, cause))
+    create_database(&unfinished, create)
+        .map_err(|cause| io_error(&path, doing, io::Error::other(cause)))?;
+    durable::rename(&unfinished, &path).map_err(|cause| io_error(&path, doing, cause))
 }
 
-fn build(path: &Path, create: Create) -> Result<(), redb::Error> {
+pub(crate) fn create_database(
+    path: &Path,
+    create: impl FnOnce(&Database) -> Result<(), redb::Error>,
+) -> Result<(), redb::Error> {
     let db = Database::create(path)?;
     create(&db)?;
     Ok(db.close()?)
@@ -206,9 +199,4 @@ pub(crate) fn unfinished(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(UNFINISHED);
     PathBuf::from(name)
-}
-
-/// A new name is durable only with its directory.
-fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
 }

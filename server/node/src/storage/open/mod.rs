@@ -18,10 +18,6 @@ mod overlay;
 pub(crate) mod probe;
 
 #[cfg(test)]
-pub(crate) mod disk;
-#[cfg(test)]
-pub(crate) mod support;
-#[cfg(test)]
 mod tests;
 
 use crate::types::Outdated;
@@ -237,14 +233,7 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
             asked: setup.node,
         });
     }
-    let outdated = |file, needs| outdated(path(file), needs, setup.commands);
-    if found.needs > setup.commands {
-        return Err(outdated(log::FILE, found.needs));
-    }
-    let loaded = probe::probe(&path(state::FILE), |db| slots::load_known(db, setup.commands))?
-        .map_err(|needs| outdated(state::FILE, needs))?;
-    let complete_upto = probe::probe(&path(history::FILE), history::tables::check)?;
-    check_history(&path(history::FILE), complete_upto, loaded.as_ref().map(|(head, _)| head))?;
+    let loaded = load_snapshot(&setup.dir, found.needs, setup.commands)?;
 
     let sizes = &setup.sizes;
     let history =
@@ -264,35 +253,40 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
         .map_err(|cause| io_error(&path(log::FILE), "could not start its writer", cause))?;
     let slots = open_file(&path(state::FILE), sizes.state_cache_bytes)?;
     let (shared, slots) = state_store(&setup, slots, loaded);
-    let machine = StateMachine::new(
-        Arc::clone(&shared),
-        slots,
-        history.clone(),
-        Arc::clone(&setup.sink),
-        setup.fatal.clone(),
-    );
+    let Setup { sink, fatal, .. } = setup;
+    let machine = StateMachine::new(Arc::clone(&shared), slots, history.clone(), sink, fatal);
     Ok(Opened { incarnation, log, machine, shared, history, _hold: hold })
 }
 
-pub(crate) fn outdated(path: PathBuf, needs: u16, knows: u16) -> OpenError {
-    OpenError::Outdated { path, outdated: Outdated { needs, knows } }
-}
-
-/// A snapshot is valid only after the history was durable up to it, and the log before it may be
-/// purged: a history that ends earlier is damaged or older, and nothing could complete it.
-pub(crate) fn check_history(
-    path: &Path,
-    complete_upto: u64,
-    head: Option<&SlotHead>,
-) -> Result<(), OpenError> {
-    let snapshot = head.and_then(|head| head.meta.last_log_id).map_or(0, |id| id.index);
+/// Loads the snapshot, if any, without changing a file. Refuses a log or snapshot with commands
+/// above version `knows`, and a history that does not match the snapshot.
+pub(crate) fn load_snapshot(
+    dir: &Path,
+    log_needs: u16,
+    knows: u16,
+) -> Result<Option<(SlotHead, LockTable)>, OpenError> {
+    let outdated = |file, needs| OpenError::Outdated {
+        path: dir.join(file),
+        outdated: Outdated { needs, knows },
+    };
+    if log_needs > knows {
+        return Err(outdated(log::FILE, log_needs));
+    }
+    let loaded = probe::probe(&dir.join(state::FILE), |db| slots::load_known(db, knows))?
+        .map_err(|needs| outdated(state::FILE, needs))?;
+    let path = dir.join(history::FILE);
+    let complete_upto = probe::probe(&path, history::tables::check)?;
+    let last = loaded.as_ref().and_then(|(head, _)| head.meta.last_log_id);
+    let snapshot = last.map_or(0, |id| id.index);
+    // A snapshot becomes valid only after the history is durable up to it. The log before it may
+    // be purged, so nothing could complete a shorter history.
     if complete_upto >= snapshot {
-        return Ok(());
+        return Ok(loaded);
     }
     let what = format!(
         "it ends at log entry {complete_upto}, and the snapshot at {snapshot}: it is damaged, or older than the other files"
     );
-    Err(OpenError::Refused { path: path.to_owned(), what, cause: None })
+    Err(OpenError::Refused { path, what, cause: None })
 }
 
 fn history_store(setup: &Setup, db: Database) -> Result<History, StorageFault> {

@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use redb::{BackendError, StorageBackend};
-use std::collections::BTreeMap;
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::fs::File;
 use std::io;
 use std::ops::{Bound, Range};
@@ -102,10 +102,8 @@ impl StorageBackend for Overlay {
         let file_len = state.file_len;
         for (number, of_block, of_range) in parts(offset, data.len()) {
             let block = match state.written.entry(number) {
-                std::collections::btree_map::Entry::Occupied(block) => block.into_mut(),
-                std::collections::btree_map::Entry::Vacant(free) => {
-                    free.insert(self.load(number, file_len)?)
-                }
+                Entry::Occupied(block) => block.into_mut(),
+                Entry::Vacant(free) => free.insert(self.load(number, file_len)?),
             };
             block[of_block].copy_from_slice(&data[of_range]);
         }

@@ -2,8 +2,8 @@
 
 use super::overlay::Overlay;
 use super::{OpenError, io_error};
+use crate::storage::fatal::AnyError;
 use redb::{Database, ReadableDatabase, ReadableTableMetadata};
-use std::error::Error;
 use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -13,16 +13,13 @@ const CACHE_BYTES: usize = 32 << 20;
 
 /// Opens the file through an overlay, verifies the checksum of every page, and answers what
 /// `look` finds.
-pub(crate) fn probe<T, E>(
+pub(crate) fn probe<T, E: Into<AnyError>>(
     path: &Path,
     look: impl FnOnce(&Database) -> Result<T, E>,
-) -> Result<T, OpenError>
-where
-    E: Into<Box<dyn Error + Send + Sync>>,
-{
+) -> Result<T, OpenError> {
     let file = File::open(path).map_err(|cause| io_error(path, "could not open", cause))?;
     let overlay = Overlay::new(file).map_err(|cause| io_error(path, "could not read", cause))?;
-    let run = || -> Result<T, Box<dyn Error + Send + Sync>> {
+    let run = || -> Result<T, AnyError> {
         let db = Database::builder()
             .set_cache_size(CACHE_BYTES)
             .set_check_integrity_on_open(true)
@@ -53,10 +50,6 @@ pub(super) fn is_empty(db: &Database) -> Result<bool, redb::Error> {
     Ok(true)
 }
 
-pub(super) fn refused(
-    path: &Path,
-    what: &str,
-    cause: impl Into<Box<dyn Error + Send + Sync>>,
-) -> OpenError {
+pub(super) fn refused(path: &Path, what: &str, cause: impl Into<AnyError>) -> OpenError {
     OpenError::Refused { path: path.to_owned(), what: what.to_owned(), cause: Some(cause.into()) }
 }

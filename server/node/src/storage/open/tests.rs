@@ -1,9 +1,11 @@
 //! What opens, what is refused, and that a refusal changes nothing.
 
 use super::directory::{Create, ensure_files};
-use super::support::{append, apply, busy_entry, entry, log_state, open_dir, setup};
 use super::{OpenError, Setup, open};
 use crate::codec::samples::log_id;
+use crate::storage::testing::{
+    append, apply, busy_entry, entries, entry, log_state, open_dir, setup,
+};
 use crate::storage::{history, log, state};
 use leasehold_core::Command;
 use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
@@ -18,9 +20,8 @@ const FILES: [&str; 3] = [log::FILE, state::FILE, history::FILE];
 async fn used() -> TempDir {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut opened = open_dir(dir.path());
-    let entries: Vec<_> = (1..200).map(|index| busy_entry(1, index)).collect();
-    append(&mut opened.log, entries.clone()).await.expect("synced");
-    super::support::apply(&mut opened.machine, entries).await;
+    append(&mut opened.log, entries(1..200)).await.expect("synced");
+    apply(&mut opened.machine, entries(1..200)).await;
     let mut builder = opened.machine.get_snapshot_builder().await;
     drop(builder.build_snapshot().await.expect("written"));
     opened.close().expect("nothing failed");
@@ -41,13 +42,7 @@ fn refused(dir: &Path) -> String {
     let before = contents(dir);
     let error = open(setup(dir)).err().expect("it is refused");
     assert!(contents(dir) == before, "a refusal changed a file");
-    let mut text = error.to_string();
-    let mut cause = std::error::Error::source(&error);
-    while let Some(error) = cause {
-        text = format!("{text}: {error}");
-        cause = error.source();
-    }
-    text
+    leasehold_util::error_chain(&error)
 }
 
 #[tokio::test]
@@ -164,8 +159,7 @@ async fn a_file_that_only_needs_its_repair_after_a_crash_opens() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let crashed = tempfile::tempdir().expect("a temporary directory");
     let mut opened = open_dir(dir.path());
-    let entries: Vec<_> = (1..200).map(|index| busy_entry(1, index)).collect();
-    append(&mut opened.log, entries).await.expect("synced");
+    append(&mut opened.log, entries(1..200)).await.expect("synced");
     // As it stands on the disk while the node runs.
     for file in FILES.iter().chain(&["format"]) {
         fs::copy(dir.path().join(file), crashed.path().join(file)).expect("copied");

@@ -17,21 +17,10 @@ use std::sync::Arc;
 
 /// The state at one log entry, ready to be written.
 pub(crate) struct SnapshotBuilder {
-    frozen: Arc<Frozen>,
-    position: Position,
-    slots: Arc<SlotStore>,
-    history: History,
-}
-
-impl SnapshotBuilder {
-    pub(super) fn new(
-        frozen: Frozen,
-        position: Position,
-        slots: Arc<SlotStore>,
-        history: History,
-    ) -> Self {
-        Self { frozen: Arc::new(frozen), position, slots, history }
-    }
+    pub(super) frozen: Arc<Frozen>,
+    pub(super) position: Position,
+    pub(super) slots: Arc<SlotStore>,
+    pub(super) history: History,
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {

@@ -6,6 +6,7 @@
 
 use crate::codec::{self, DecodeError, ROW};
 use leasehold_core::row::Row;
+use leasehold_core::{ImportError, LockTable};
 
 /// Bytes of the stream in one chunk: what may travel in one frame between peers.
 pub(super) const CHUNK_BYTES: usize = (256 << 10) - HEAD_BYTES;
@@ -114,4 +115,15 @@ impl Joiner {
     pub(crate) fn is_done(&self) -> bool {
         self.at == self.stream.len()
     }
+}
+
+/// Builds a table from a fallible source of rows. An error of the source takes precedence, because
+/// it cuts the rows short.
+pub(crate) fn import_rows<E>(
+    mut next: impl FnMut() -> Result<Option<Row>, E>,
+) -> Result<Result<LockTable, ImportError>, E> {
+    let mut failed = None;
+    let rows = std::iter::from_fn(|| next().map_err(|cause| failed = Some(cause)).ok()?);
+    let table = LockTable::import(rows.fuse());
+    failed.map_or(Ok(table), Err)
 }

@@ -1,6 +1,6 @@
 //! A snapshot as openraft passes it around: a handle that is read chunk by chunk.
 
-use super::chunk::Joiner;
+use super::chunk::{Joiner, import_rows};
 use super::incoming::Spool;
 use super::slots::SlotChunks;
 use crate::codec::DecodeError;
@@ -74,7 +74,7 @@ impl SnapshotData {
 
     /// The counters that it begins with. Blocks like [`Self::chunk`].
     pub(crate) fn head(&self) -> Result<Head, SnapshotError> {
-        let mut rows = Rows { data: self, joiner: Joiner::default(), next: 0, failed: None };
+        let mut rows = Rows { data: self, joiner: Joiner::default(), next: 0 };
         match rows.advance()? {
             Some(Row::Head(head)) => Ok(head),
             _ => Err(SnapshotError::NoHead),
@@ -101,12 +101,8 @@ impl SnapshotData {
 
     /// Rebuilds the table and compares it with what the snapshot promises.
     pub(super) fn table(&self) -> Result<LockTable, SnapshotError> {
-        let mut rows = Rows { data: self, joiner: Joiner::default(), next: 0, failed: None };
-        let table = LockTable::import(&mut rows);
-        if let Some(cause) = rows.failed {
-            return Err(cause);
-        }
-        let table = table.map_err(SnapshotError::Import)?;
+        let mut rows = Rows { data: self, joiner: Joiner::default(), next: 0 };
+        let table = import_rows(|| rows.advance())?.map_err(SnapshotError::Import)?;
         let found = Totals {
             chunks: rows.next,
             rows: rows.joiner.count,
@@ -121,12 +117,10 @@ impl SnapshotData {
     }
 }
 
-/// The rows of a snapshot. They end early when a chunk is damaged, and `failed` says why.
 struct Rows<'a> {
     data: &'a SnapshotData,
     joiner: Joiner,
     next: u32,
-    failed: Option<SnapshotError>,
 }
 
 impl Rows<'_> {
@@ -143,19 +137,5 @@ impl Rows<'_> {
             self.joiner.add(&self.data.chunk(number)?).map_err(damaged)?;
             self.next += 1;
         }
-    }
-}
-
-impl Iterator for Rows<'_> {
-    type Item = Row;
-
-    fn next(&mut self) -> Option<Row> {
-        if self.failed.is_some() {
-            return None;
-        }
-        self.advance().unwrap_or_else(|cause| {
-            self.failed = Some(cause);
-            None
-        })
     }
 }

@@ -2,14 +2,15 @@
 //! broke off, they know the same afterwards, or say what is missing.
 
 use super::slots;
-use super::tests::{Node, build, chunks, history_setup, new_node, node_with, received};
+use super::tests::{Node, build, chunks, new_node, node_with, received};
 use crate::codec::samples::{administer, log_id, resource};
 use crate::codec::{Ask, decode_ask, encode_parcel};
 use crate::storage::history::{
-    self, Cursor, Filter, History, HistorySetup, IntakeError, Next, Parcel, Reach, UNTIL_IT_BEGINS,
+    self, Filter, History, HistorySetup, IntakeError, Parcel, Reach, UNTIL_IT_BEGINS,
 };
-use crate::storage::open::disk::Disk;
-use crate::storage::open::support::{Dice, apply, database, give_back, reopen, take};
+use crate::storage::testing::{
+    Dice, Disk, all_changes, all_records, apply, database, give_back, history_setup, reopen, take,
+};
 use crate::types::{Batch, Entry, Payload, SnapshotMeta};
 use leasehold_core::command::{Action, ForceWhen};
 use leasehold_core::outcome::GrantRecord;
@@ -65,38 +66,13 @@ async fn node_at(story: &[Entry], upto: u64) -> Node {
 }
 
 fn records(history: &History) -> Vec<Arc<GrantRecord>> {
-    pages(history, &Filter::EndedUntil(u64::MAX))
-}
-
-fn pages(history: &History, filter: &Filter) -> Vec<Arc<GrantRecord>> {
-    let (mut all, mut before): (Vec<_>, Option<Cursor>) = (Vec::new(), None);
-    loop {
-        let page = history.page(filter, before, 9).expect("readable");
-        all.extend(page.records);
-        before = page.next;
-        if before.is_none() {
-            return all;
-        }
-    }
+    all_records(history, &Filter::EndedUntil(u64::MAX))
 }
 
 /// What a watcher is told: changes by their numbers, and gaps.
-fn told(history: &History, after: u64, newest: u64) -> Vec<Result<u64, (u64, u64)>> {
-    let (mut at, mut told) = (after, Vec::new());
-    while at < newest {
-        match history.changes(at, newest, 100).expect("readable") {
-            Next::Changes(changes) => {
-                assert!(!changes.is_empty(), "nothing after {at} of {newest}, and no gap");
-                told.extend(changes.iter().map(|change| Ok(change.revision)));
-                at = changes.last().map_or(at, |change| change.revision);
-            }
-            Next::Gap { to } => {
-                told.push(Err((at, to)));
-                at = to;
-            }
-        }
-    }
-    told
+fn watched(history: &History, after: u64, newest: u64) -> Vec<Result<u64, (u64, u64)>> {
+    let all = all_changes(history, after, newest, 100).into_iter();
+    all.map(|one| one.map(|change| change.revision)).collect()
 }
 
 fn assert_same(ours: &Node, theirs: &Node) {
@@ -113,14 +89,14 @@ fn assert_same_history(ours: &History, node: &Node) {
         Filter::Resource(resource("r3")),
         Filter::Client { client, principal: None },
     ] {
-        assert_eq!(pages(ours, &filter), pages(theirs, &filter), "{filter:?}");
+        assert_eq!(all_records(ours, &filter), all_records(theirs, &filter), "{filter:?}");
     }
     let deeds = |history: &History| -> Vec<_> {
         let deeds = history.audit(None, 10_000).expect("readable");
         deeds.into_iter().map(|deed| (deed.revision, deed.at_ms, deed.record)).collect()
     };
     assert_eq!(deeds(ours), deeds(theirs));
-    assert_eq!(told(ours, 0, newest), told(theirs, 0, newest));
+    assert_eq!(watched(ours, 0, newest), watched(theirs, 0, newest));
     assert_eq!(ours.complete_since_ms(), theirs.complete_since_ms());
 }
 
@@ -307,11 +283,8 @@ fn forgetful() -> HistorySetup {
 #[tokio::test]
 async fn what_the_sender_has_dropped_is_a_gap_that_is_told() {
     let story = story(&mut Dice::new(31), 1_500);
-    let files = || {
-        let (state, history) = (Disk::default(), Disk::default());
-        (database(&state, slots::create), database(&history, history::tables::create))
-    };
-    let (state, file) = files();
+    let state = database(&Disk::default(), slots::create);
+    let file = database(&Disk::default(), history::tables::create);
     let mut leader = node_with(state, file, forgetful());
     for start in (0..1_500).step_by(100) {
         apply(&mut leader.machine, part(&story, start, start + 100)).await;
@@ -328,7 +301,7 @@ async fn what_the_sender_has_dropped_is_a_gap_that_is_told() {
     assert!(oldest > known + 1, "{oldest} and {known}");
     let expected = (known - 3..=known).map(Ok).chain([Err((known, oldest - 1))]);
     let expected: Vec<_> = expected.chain((oldest..=newest).map(Ok)).collect();
-    assert_eq!(told(&follower.history, known - 4, newest), expected);
+    assert_eq!(watched(&follower.history, known - 4, newest), expected);
 
     let since = leader.history.complete_since_ms();
     assert!(since > 0);
@@ -352,7 +325,7 @@ async fn a_snapshot_without_its_history_leaves_a_gap_that_is_told() {
     assert_eq!(records(&follower.history), records(&node_at(&story, 60).await.history));
     assert_eq!(follower.history.complete_since_ms(), leader.shared.table.read().at_ms());
     assert_eq!(
-        told(&follower.history, known, made.head.revision),
+        watched(&follower.history, known, made.head.revision),
         [Err((known, made.head.revision))]
     );
 }
@@ -392,7 +365,7 @@ async fn whoever_follows_is_woken_by_a_snapshot_and_misses_nothing() {
     let newest = follower.shared.table.read().revision();
     assert_eq!(newest, made.head.revision);
     let all: Vec<_> = (known..=newest).skip(1).map(Ok).collect();
-    assert_eq!(told(&follower.history, known, newest), all);
+    assert_eq!(watched(&follower.history, known, newest), all);
 }
 
 #[tokio::test]

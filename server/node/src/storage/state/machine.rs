@@ -9,7 +9,7 @@ use crate::storage::state::Snapshot;
 use crate::types::{Batch, LogId, Payload, Reply, SnapshotMeta, StoredMembership, TypeConfig};
 use futures_util::stream::TryReadyChunksError;
 use futures_util::{Stream, StreamExt, TryStreamExt};
-use leasehold_core::{Applied, EventKind, Header, LockTable};
+use leasehold_core::{Header, LockTable};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use std::io;
@@ -84,17 +84,8 @@ impl StateMachine {
         let term = id.leader_id.term;
         let applied = table.apply(Header { term, at_ms: batch.at_ms }, &batch.commands);
         // Before the sink: whoever it wakes may ask at once how a grant ended.
-        self.remember(&applied, id.index);
+        self.history.record(&applied.events, id.index);
         self.sink.applied(id.index, term, batch, applied, table);
-    }
-
-    fn remember(&self, applied: &Applied, index: u64) {
-        for event in &applied.events {
-            if let EventKind::HistoryTrimmed { before_ms } = &event.kind {
-                self.history.trim_before(*before_ms);
-            }
-        }
-        self.history.push(Happened::of(&applied.events), index);
     }
 }
 
@@ -128,7 +119,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let table = self.shared.table.read();
         let position = self.shared.position.lock().clone();
         let (slots, history) = (Arc::clone(&self.slots), self.history.clone());
-        SnapshotBuilder::new(table.freeze(), position, slots, history)
+        SnapshotBuilder { frozen: Arc::new(table.freeze()), position, slots, history }
     }
 
     async fn install_snapshot(

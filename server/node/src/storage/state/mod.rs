@@ -33,7 +33,7 @@ mod handover_tests;
 mod tests;
 
 pub(crate) use build::{SnapshotBuilder, write_first};
-pub(crate) use chunk::{Cutter, Joiner};
+pub(crate) use chunk::{Cutter, Joiner, import_rows};
 pub(crate) use data::{SnapshotData, SnapshotError, Totals};
 pub(crate) use incoming::Incoming;
 pub(crate) use machine::StateMachine;

@@ -4,13 +4,12 @@ use super::FILE;
 use super::data::{SnapshotData, SnapshotError, Totals};
 use crate::codec::{self, DecodeError, SlotHead};
 use crate::storage::fatal::{Fatal, StorageFault};
-use crate::types::{LogId, SnapshotMeta};
+use crate::types::SnapshotMeta;
 use leasehold_core::LockTable;
 use parking_lot::Mutex;
 use redb::{
     Database, Durability, ReadOnlyTable, ReadableDatabase, TableDefinition, WriteTransaction,
 };
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Chunks by number, for each of the slots.
@@ -87,12 +86,9 @@ pub(crate) fn load(
 
 fn data(db: &impl ReadableDatabase, head: &SlotHead) -> Result<SnapshotData, redb::Error> {
     let chunks = db.begin_read()?.open_table(SLOTS[usize::from(head.slot) % SLOTS.len()])?;
-    Ok(SnapshotData::in_slot(SlotChunks(chunks), totals(head)))
-}
-
-fn totals(head: &SlotHead) -> Totals {
+    let source = SlotChunks(chunks);
     let SlotHead { chunks, rows, bytes, digest, level, .. } = *head;
-    Totals { chunks, rows, bytes, digest, level }
+    Ok(SnapshotData::in_slot(source, Totals { chunks, rows, bytes, digest, level }))
 }
 
 /// The chunks of one slot as they were when this was made.
@@ -115,7 +111,7 @@ impl std::fmt::Debug for SlotChunks {
 /// The file, its valid snapshot, and the right to write the next one.
 #[derive(Debug)]
 pub(crate) struct SlotStore {
-    db: Arc<Database>,
+    db: Database,
     active: Mutex<Option<SlotHead>>,
     /// Held for as long as a slot is being written.
     writing: Mutex<()>,
@@ -124,7 +120,7 @@ pub(crate) struct SlotStore {
 
 impl SlotStore {
     pub(crate) fn new(db: Database, active: Option<SlotHead>, fatal: Fatal) -> Self {
-        Self { db: Arc::new(db), active: Mutex::new(active), writing: Mutex::new(()), fatal }
+        Self { db, active: Mutex::new(active), writing: Mutex::new(()), fatal }
     }
 
     pub(crate) fn active(&self) -> Option<SlotHead> {
@@ -134,7 +130,7 @@ impl SlotStore {
     /// The valid snapshot, if there is one.
     pub(super) fn current(&self) -> Result<Option<(SnapshotMeta, SnapshotData)>, StorageFault> {
         let Some(head) = self.active() else { return Ok(None) };
-        let data = data(&*self.db, &head).map_err(|cause| self.broken("read", cause))?;
+        let data = data(&self.db, &head).map_err(|cause| self.fatal.raise(FILE, "read", cause))?;
         Ok(Some((head.meta, data)))
     }
 
@@ -153,7 +149,7 @@ impl SlotStore {
     ) -> Result<(), StorageFault> {
         let _writing = self.writing.lock();
         let active = self.active();
-        if active.as_ref().is_some_and(|head| is_as_new(head, meta.last_log_id)) {
+        if active.as_ref().is_some_and(|head| head.meta.last_log_id >= meta.last_log_id) {
             return Ok(());
         }
         let slot = active.map_or(0, |head| 1 - head.slot.min(1));
@@ -173,13 +169,22 @@ impl SlotStore {
         let mut number = 0;
         loop {
             let started = crate::runtime::now();
-            let piece = take_piece(chunks)
+            let piece = std::iter::from_fn(|| chunks().transpose())
+                .take(PIECE_CHUNKS)
+                .collect::<Result<Vec<_>, _>>()
                 .map_err(|cause| StorageFault::new(FILE, "take over a snapshot", cause))?;
             if piece.is_empty() && number > 0 {
                 return Ok(number);
             }
             let full = piece.len() == PIECE_CHUNKS;
-            self.transact(|txn| insert(txn, definition, &piece, &mut number))?;
+            self.transact(|txn| {
+                let mut table = txn.open_table(definition)?;
+                for chunk in &piece {
+                    table.insert(number, chunk.as_slice())?;
+                    number += 1;
+                }
+                Ok(())
+            })?;
             if !full {
                 return Ok(number);
             }
@@ -209,42 +214,6 @@ impl SlotStore {
             change(&mut txn)?;
             Ok(txn.commit()?)
         };
-        run().map_err(|cause| self.broken("write and sync", cause))
+        run().map_err(|cause| self.fatal.raise(FILE, "write and sync", cause))
     }
-
-    fn broken(&self, doing: &'static str, cause: redb::Error) -> StorageFault {
-        let fault = StorageFault::new(FILE, doing, cause);
-        self.fatal.report(&fault);
-        fault
-    }
-}
-
-fn is_as_new(head: &SlotHead, last: Option<LogId>) -> bool {
-    head.meta.last_log_id >= last
-}
-
-fn take_piece(
-    chunks: &mut impl FnMut() -> Result<Option<Vec<u8>>, SnapshotError>,
-) -> Result<Vec<Vec<u8>>, SnapshotError> {
-    let mut piece = Vec::new();
-    while piece.len() < PIECE_CHUNKS
-        && let Some(chunk) = chunks()?
-    {
-        piece.push(chunk);
-    }
-    Ok(piece)
-}
-
-fn insert(
-    txn: &WriteTransaction,
-    slot: TableDefinition<'_, u32, &'static [u8]>,
-    piece: &[Vec<u8>],
-    number: &mut u32,
-) -> Result<(), redb::Error> {
-    let mut table = txn.open_table(slot)?;
-    for chunk in piece {
-        table.insert(*number, chunk.as_slice())?;
-        *number += 1;
-    }
-    Ok(())
 }

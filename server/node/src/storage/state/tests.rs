@@ -5,11 +5,10 @@ use super::incoming::Incoming;
 use super::slots::{self, SlotStore, StateFileError};
 use super::{Position, Shared, SnapshotData, StateMachine};
 use crate::codec::samples::{self, log_id};
-use crate::storage::fatal::Fatal;
 use crate::storage::history::{self, History, HistorySetup};
-use crate::storage::open::disk::Disk;
-use crate::storage::open::support::{
-    Heard, append, apply, busy_entry, database, entry, open_dir, reopen,
+use crate::storage::testing::{
+    Dice, Disk, Heard, append, apply, database, entries, entry, history_setup, open_dir, reopen,
+    restart,
 };
 use crate::types::{Entry, Payload, SnapshotMeta, TypeConfig};
 use leasehold_core::row::Row;
@@ -17,7 +16,6 @@ use leasehold_core::{Limits, LockTable, Token};
 use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use redb::{Database, ReadableTable};
 use std::sync::Arc;
-use std::time::Duration;
 
 pub(super) struct Node {
     pub(super) machine: StateMachine,
@@ -27,20 +25,9 @@ pub(super) struct Node {
     heard: Arc<Heard>,
 }
 
-pub(super) fn history_setup() -> HistorySetup {
-    HistorySetup {
-        fatal: Fatal::new(),
-        pending_max: 10_000,
-        batch: 5_000,
-        settle: Duration::from_secs(3600),
-        keep: 1_000_000,
-        keep_changes: 262_144,
-        keep_audits: 1_000,
-    }
-}
-
-fn node(state: Database, history: Database) -> Node {
-    node_with(state, history, history_setup())
+fn node_on(state: &Disk) -> Node {
+    let history = database(&Disk::default(), history::tables::create);
+    node_with(database(state, slots::create), history, history_setup())
 }
 
 pub(super) fn node_with(state: Database, history: Database, setup: HistorySetup) -> Node {
@@ -55,27 +42,17 @@ pub(super) fn node_with(state: Database, history: Database, setup: HistorySetup)
     let table = table.unwrap_or_else(|| LockTable::new(Limits::default()));
     let (shared, heard) = (Arc::new(Shared::new(table, position)), Arc::new(Heard::default()));
     let slots = Arc::new(SlotStore::new(state, head, fatal.clone()));
-    let machine = StateMachine::new(
-        Arc::clone(&shared),
-        Arc::clone(&slots),
-        history.clone(),
-        Arc::clone(&heard) as _,
-        fatal,
-    );
+    let machine =
+        StateMachine::new(shared.clone(), slots.clone(), history.clone(), heard.clone(), fatal);
     Node { machine, shared, slots, history, heard }
 }
 
 pub(super) fn new_node() -> Node {
-    let (state, history) = (Disk::default(), Disk::default());
-    node(database(&state, slots::create), database(&history, history::tables::create))
+    node_on(&Disk::default())
 }
 
 fn digest(shared: &Shared) -> u128 {
     shared.table.read().freeze().digest()
-}
-
-fn entries(indexes: std::ops::Range<u64>) -> Vec<Entry> {
-    indexes.map(|index| busy_entry(1, index)).collect()
 }
 
 pub(super) async fn build(machine: &mut StateMachine) -> (SnapshotMeta, SnapshotData) {
@@ -129,10 +106,7 @@ async fn a_snapshot_brings_back_the_same_table() {
     assert_eq!(opened.machine.snapshot_index(), meta.last_log_id.map(|id| id.index));
     assert!(opened.history.durable_index() >= 30_001, "the history was flushed first");
     drop(data);
-    opened.close().expect("nothing failed");
-    drop(opened);
-
-    let mut opened = open_dir(dir.path());
+    let mut opened = restart(opened, dir.path());
     assert_eq!(digest(&opened.shared), before);
     assert_eq!(opened.shared.applied(), meta.last_log_id);
     assert_eq!(opened.shared.membership(), meta.last_membership);
@@ -146,9 +120,7 @@ async fn a_snapshot_brings_back_the_same_table() {
     }
     let after = digest(&opened.shared);
     assert_ne!(before, after);
-    opened.close().expect("nothing failed");
-    drop(opened);
-    assert_eq!(digest(&open_dir(dir.path()).shared), after);
+    assert_eq!(digest(&restart(opened, dir.path()).shared), after);
 }
 
 #[tokio::test]
@@ -175,9 +147,8 @@ async fn another_node_takes_a_snapshot_over() {
     let mut leader = new_node();
     apply(&mut leader.machine, entries(1..2000)).await;
     let (meta, data) = build(&mut leader.machine).await;
-    let (state, history) = (Disk::default(), Disk::default());
-    let mut follower =
-        node(database(&state, slots::create), database(&history, history::tables::create));
+    let state = Disk::default();
+    let mut follower = node_on(&state);
     let sent = received(data.totals(), &chunks(&data)).expect("undamaged");
     follower.machine.install_snapshot(&meta, sent).await.expect("it is taken over");
     assert_eq!(digest(&follower.shared), digest(&leader.shared));
@@ -234,9 +205,8 @@ fn damage(db: &Database, slot: &'static str) {
 
 #[tokio::test]
 async fn a_damaged_slot_is_refused_and_a_valid_one_loads_beside_it() {
-    let (state, history) = (Disk::default(), Disk::default());
-    let mut first =
-        node(database(&state, slots::create), database(&history, history::tables::create));
+    let state = Disk::default();
+    let mut first = node_on(&state);
     apply(&mut first.machine, entries(1..100)).await;
     build(&mut first.machine).await;
     drop(first);
@@ -257,9 +227,8 @@ fn damage_other(db: &Database) {
 
 #[test]
 fn a_crash_at_any_sync_leaves_a_whole_snapshot_and_its_history() {
-    let (state, history_disk) = (Disk::default(), Disk::default());
-    let mut node =
-        node(database(&state, slots::create), database(&history_disk, history::tables::create));
+    let state = Disk::default();
+    let mut node = node_on(&state);
     let first = state.syncs();
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let mut digests = vec![digest(&node.shared)];
@@ -270,7 +239,7 @@ fn a_crash_at_any_sync_leaves_a_whole_snapshot_and_its_history() {
         state.mark(n as usize);
     }
     drop(node);
-    let mut dice = crate::storage::open::support::Dice::new(11);
+    let mut dice = Dice::new(11);
     for percent in [0, 50, 100] {
         state.crashes(
             first,

@@ -7,8 +7,8 @@
 use super::compaction::purge;
 use super::{Cluster, caught_up, token, work};
 use crate::storage::history::Filter;
-use crate::storage::open::support::{apply, setup};
 use crate::storage::open::{Opened, Setup, open};
+use crate::storage::testing::{apply, setup};
 use leasehold_core::Limits;
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
 use std::fmt::Write as _;

@@ -5,7 +5,8 @@ use super::{Cluster, caught_up, open, start, token, work};
 use crate::change::{Change, ChangeKind, WatchFilter};
 use crate::node::Node;
 use crate::runtime;
-use crate::storage::history::{Filter, History, Next};
+use crate::storage::history::{Filter, History};
+use crate::storage::testing::{all_changes, all_records};
 use crate::verbs::watch::Watched;
 use std::time::Duration;
 
@@ -15,16 +16,8 @@ fn history(node: &Node) -> &History {
 
 /// Tokens of all grants on record, in the order of a list.
 fn ended(node: &Node) -> Vec<u64> {
-    let (mut tokens, mut before) = (Vec::new(), None);
-    loop {
-        let page = history(node).page(&Filter::EndedUntil(u64::MAX), before, 100);
-        let page = page.expect("readable");
-        tokens.extend(page.records.iter().map(|record| record.grant.token.0));
-        before = page.next;
-        if before.is_none() {
-            return tokens;
-        }
-    }
+    let records = all_records(history(node), &Filter::EndedUntil(u64::MAX));
+    records.iter().map(|record| record.grant.token.0).collect()
 }
 
 fn deeds(node: &Node) -> Vec<u64> {
@@ -33,21 +26,8 @@ fn deeds(node: &Node) -> Vec<u64> {
 }
 
 /// What a watcher is told after a change: changes, or the end of a gap.
-fn told(node: &Node, after: u64) -> Vec<Result<Change, u64>> {
-    let (mut at, mut told) = (after, Vec::new());
-    while at < node.revision() {
-        match history(node).changes(at, node.revision(), 512).expect("readable") {
-            Next::Changes(changes) => {
-                at = changes.last().expect("there is more").revision;
-                told.extend(changes.into_iter().map(Ok));
-            }
-            Next::Gap { to } => {
-                told.push(Err(to));
-                at = to;
-            }
-        }
-    }
-    told
+fn watched(node: &Node, after: u64) -> Vec<Result<Change, (u64, u64)>> {
+    all_changes(history(node), after, node.revision(), 512)
 }
 
 /// A cluster of which one node was away for long, and who leads.
@@ -92,9 +72,7 @@ async fn a_node_that_follows_streams_what_it_applies() {
         matches!(kinds[..], [ChangeKind::Granted { grant, .. }] if grant.token.0 == second),
         "{kinds:?}"
     );
-    for (_, node) in cluster.nodes {
-        node.shutdown().await;
-    }
+    cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -108,10 +86,10 @@ async fn a_node_that_was_away_for_long_gets_a_snapshot_and_its_history() {
     assert_eq!(ended(&again).len(), 440);
     assert_eq!(deeds(&again), deeds(node));
     assert!(deeds(&again).len() > 8);
-    let missed = told(&again, seen);
+    let missed = watched(&again, seen);
     assert!(missed.iter().all(Result::is_ok), "nothing is missing");
-    assert_eq!(missed, told(node, seen));
-    assert_eq!(told(&again, 0), told(node, 0));
+    assert_eq!(missed, watched(node, seen));
+    assert_eq!(watched(&again, 0), watched(node, 0));
     assert_eq!(history(&again).complete_since_ms(), 0);
     cluster.nodes.insert(away, again);
     cluster.shutdown().await;
@@ -123,8 +101,8 @@ async fn a_watcher_hears_of_a_gap_where_the_leader_had_dropped_changes() {
     let again = start(cluster.config(away)).await;
     let node = &cluster.nodes[&leader];
     caught_up(&again, node).await;
-    let told = told(&again, seen);
-    let Err(missing) = told[0] else { panic!("what is missing is told first: {told:?}") };
+    let told = watched(&again, seen);
+    let Err((_, missing)) = told[0] else { panic!("the gap comes first: {told:?}") };
     // The leader may have dropped more since.
     let kept = history(node).oldest_change().expect("readable").expect("some are kept");
     assert!(missing > seen && missing < kept, "{missing}, {seen} and {kept}");
@@ -151,7 +129,7 @@ async fn a_new_node_gets_all_of_the_history() {
     joined.expect("it may learn");
     caught_up(&new, node).await;
     assert_eq!((ended(&new), deeds(&new)), (ended(node), deeds(node)));
-    assert_eq!(told(&new, 0), told(node, 0));
+    assert_eq!(watched(&new, 0), watched(node, 0));
     cluster.nodes.insert(4, new);
     cluster.shutdown().await;
 }

@@ -4,7 +4,7 @@
 //! that were valid at an instant are the lowest tokens of the partitions that end after it.
 
 use crate::codec;
-use crate::storage::history::read::AnyError;
+use crate::storage::fatal::AnyError;
 use crate::storage::history::tables::{Partition, client_key};
 use leasehold_core::ClientId;
 use leasehold_core::outcome::GrantRecord;

@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 use redb::StorageBackend;
 use std::io;
-use std::ops::Range;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 /// What happened to the disk, in order.
@@ -136,19 +136,11 @@ impl StorageBackend for Disk {
         Ok(())
     }
 
-    fn try_lock_range(
-        &self,
-        _: std::ops::Bound<u64>,
-        _: std::ops::Bound<u64>,
-    ) -> Result<bool, redb::BackendError> {
+    fn try_lock_range(&self, _: Bound<u64>, _: Bound<u64>) -> Result<bool, redb::BackendError> {
         Ok(true)
     }
 
-    fn unlock_range(
-        &self,
-        _: std::ops::Bound<u64>,
-        _: std::ops::Bound<u64>,
-    ) -> Result<(), redb::BackendError> {
+    fn unlock_range(&self, _: Bound<u64>, _: Bound<u64>) -> Result<(), redb::BackendError> {
         Ok(())
     }
 }

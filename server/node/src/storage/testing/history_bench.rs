@@ -1,10 +1,9 @@
 //! What a record costs. A second's worth of records by default; for figures that mean something:
 //! `LEASEHOLD_BENCH_SECONDS=100 cargo test --release -p leasehold-node --lib history::bench -- --nocapture`
 
-use super::{Happened, History, HistorySetup, tables};
+use super::{Dice, history_setup};
 use crate::codec::samples;
-use crate::storage::fatal::Fatal;
-use crate::storage::open::support::Dice;
+use crate::storage::history::{Happened, History, HistorySetup, tables};
 use leasehold_core::command::Header;
 use leasehold_core::outcome::{Grant, GrantRecord};
 use leasehold_core::row::Head;
@@ -67,14 +66,12 @@ fn run(label: &str, resources: u64, clients: u64, keep: u64) {
     tables::create(&db).expect("tables");
     let sizes = crate::storage::open::Sizes::default();
     let setup = HistorySetup {
-        fatal: Fatal::new(),
         // Batches as large as they are at the rate in question, and not larger.
         pending_max: sizes.history_batch,
         batch: sizes.history_batch,
         settle: sizes.history_settle,
         keep,
-        keep_changes: 262_144,
-        keep_audits: 1_000,
+        ..history_setup()
     };
     let history = History::start(db, setup).expect("it starts");
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
@@ -110,15 +107,7 @@ fn run(label: &str, resources: u64, clients: u64, keep: u64) {
 fn filled(dir: &std::path::Path, name: &str, records: u64) -> History {
     let db = Database::builder().set_cache_size(64 << 20).create(dir.join(name)).expect("a file");
     tables::create(&db).expect("tables");
-    let setup = HistorySetup {
-        fatal: Fatal::new(),
-        pending_max: usize::MAX,
-        batch: 32_768,
-        settle: Duration::from_secs(3600),
-        keep: 1_000_000,
-        keep_changes: 262_144,
-        keep_audits: 1_000,
-    };
+    let setup = HistorySetup { pending_max: usize::MAX, batch: 32_768, ..history_setup() };
     let history = History::start(db, setup).expect("it starts");
     let mut dice = Dice::new(9);
     for first in (1..=records).step_by(20_000) {

@@ -1,11 +1,20 @@
 //! What the tests of storage share.
 
-use super::{Opened, Setup, Sizes, open};
+mod disk;
+mod history_bench;
+
+pub(crate) use disk::Disk;
+
+use crate::change::Change;
+use crate::codec::samples;
 use crate::storage::fatal::Fatal;
+use crate::storage::history::{Filter, History, HistorySetup, Next};
 use crate::storage::log::{LogObserver, LogSync};
+use crate::storage::open::{Opened, Setup, Sizes, open};
 use crate::storage::state::Sink;
 use crate::types::{Batch, Entry, LogState, Payload, TypeConfig};
 use leasehold_core::command::{Acquire, Basis, Caller, GrantRef, Mode};
+use leasehold_core::outcome::GrantRecord;
 use leasehold_core::{Applied, Command, LeaseId, Limits, LockTable, Outcome, Token};
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::type_config::TypeConfigExt;
@@ -14,9 +23,6 @@ use redb::Database;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-
-use super::disk::Disk;
-use crate::codec::samples;
 
 /// A sequence that looks random and is the same for the same seed.
 #[derive(Debug, Clone)]
@@ -75,6 +81,56 @@ pub(crate) fn open_dir(dir: &Path) -> Opened {
     open(setup(dir)).expect("the directory opens")
 }
 
+pub(crate) fn restart(opened: Opened, dir: &Path) -> Opened {
+    opened.close().expect("nothing failed");
+    drop(opened);
+    open_dir(dir)
+}
+
+/// A history that writes only on a flush or a full batch.
+pub(crate) fn history_setup() -> HistorySetup {
+    HistorySetup {
+        fatal: Fatal::new(),
+        pending_max: 10_000,
+        batch: 5_000,
+        settle: Duration::from_secs(3600),
+        keep: 1_000_000,
+        keep_changes: 262_144,
+        keep_audits: 1_000,
+    }
+}
+
+pub(crate) fn all_records(history: &History, filter: &Filter) -> Vec<Arc<GrantRecord>> {
+    let page = |before| history.page(filter, before, 9).expect("readable");
+    let pages = std::iter::successors(Some(page(None)), |last| Some(page(Some(last.next?))));
+    pages.flat_map(|page| page.records).collect()
+}
+
+/// What a watcher reads after the revision `at`: changes, and gaps with their bounds.
+pub(crate) fn all_changes(
+    history: &History,
+    mut at: u64,
+    newest: u64,
+    limit: usize,
+) -> Vec<Result<Change, (u64, u64)>> {
+    let mut all = Vec::new();
+    while at < newest {
+        match history.changes(at, newest, limit).expect("readable") {
+            Next::Changes(changes) => {
+                assert!(changes.len() <= limit);
+                at = changes.last().expect("a change or a gap follows").revision;
+                all.extend(changes.into_iter().map(Ok));
+            }
+            Next::Gap { to } => {
+                assert!(to > at, "a gap leads forward");
+                all.push(Err((at, to)));
+                at = to;
+            }
+        }
+    }
+    all
+}
+
 /// A database on a disk of its own, with the tables that `create` makes.
 pub(crate) fn database(disk: &Disk, create: fn(&Database) -> Result<(), redb::Error>) -> Database {
     let db = reopen(disk);
@@ -124,6 +180,10 @@ pub(crate) fn busy_entry(term: u64, index: u64) -> Entry {
         commands.push(give_back(&name, index));
     }
     entry(term, index, commands)
+}
+
+pub(crate) fn entries(indexes: std::ops::Range<u64>) -> Vec<Entry> {
+    indexes.map(|index| busy_entry(1, index)).collect()
 }
 
 /// Appends and waits for the sync.

@@ -1,0 +1,69 @@
+//! Merges the rows of one index over all partitions.
+
+use super::tables::{Key, Partition};
+use redb::{Range, StorageError, Value};
+
+/// A value of an index, which is read by copy.
+pub(super) trait IndexValue: for<'a> Value<SelfType<'a> = Self> + 'static {}
+
+impl<V: for<'a> Value<SelfType<'a> = V> + 'static> IndexValue for V {}
+
+#[derive(Clone, Copy)]
+pub(super) enum Order {
+    Ascending,
+    Descending,
+}
+
+pub(super) struct Merged<'p, V: IndexValue> {
+    order: Order,
+    sources: Vec<Source<'p, V>>,
+}
+
+struct Source<'p, V: IndexValue> {
+    partition: &'p Partition,
+    rows: Range<'static, Key, V>,
+    head: (Key, V),
+}
+
+impl<'p, V: IndexValue> Merged<'p, V> {
+    pub(super) fn new(
+        order: Order,
+        ranges: impl Iterator<Item = Result<(&'p Partition, Range<'static, Key, V>), StorageError>>,
+    ) -> Result<Self, StorageError> {
+        let mut sources = Vec::new();
+        for range in ranges {
+            let (partition, mut rows) = range?;
+            if let Some(head) = advance(&mut rows, order)? {
+                sources.push(Source { partition, rows, head });
+            }
+        }
+        Ok(Self { order, sources })
+    }
+
+    pub(super) fn next(&mut self) -> Result<Option<(&'p Partition, Key, V)>, StorageError> {
+        let heads = self.sources.iter().enumerate().map(|(at, source)| (source.head.0, at));
+        let first = match self.order {
+            Order::Ascending => heads.min(),
+            Order::Descending => heads.max(),
+        };
+        let Some((_, at)) = first else { return Ok(None) };
+        let source = &mut self.sources[at];
+        let partition = source.partition;
+        let (key, value) = match advance(&mut source.rows, self.order)? {
+            Some(next) => std::mem::replace(&mut source.head, next),
+            None => self.sources.swap_remove(at).head,
+        };
+        Ok(Some((partition, key, value)))
+    }
+}
+
+fn advance<V: IndexValue>(
+    rows: &mut Range<'static, Key, V>,
+    order: Order,
+) -> Result<Option<(Key, V)>, StorageError> {
+    let row = match order {
+        Order::Ascending => rows.next(),
+        Order::Descending => rows.next_back(),
+    };
+    Ok(row.transpose()?.map(|(key, value)| (key.value(), value.value())))
+}
