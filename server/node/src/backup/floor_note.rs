@@ -1,6 +1,6 @@
 //! A file with the highest token floor that was used, so that the next one is higher by any clock.
 
-use super::found::RestoreFailed;
+use super::new_directory::RestoreFailed;
 use crate::runtime;
 use leasehold_core::restore::UsedFloor;
 use leasehold_util::durable;

@@ -45,8 +45,8 @@
 
 mod downgrade;
 mod floor_note;
-mod found;
 mod frame;
+mod new_directory;
 mod read;
 mod recover;
 mod restore;
@@ -54,9 +54,9 @@ mod restore;
 mod tests;
 mod write;
 
-pub use found::{RestoreFailed, Restored, TokenFloor};
 #[cfg(test)]
 pub(crate) use frame::Framer;
+pub use new_directory::{RestoreFailed, Restored, TokenFloor};
 pub use read::{BackupError, BackupSummary, check};
 pub use recover::{RecoverSettings, recover};
 pub use restore::{RestoreSettings, restore};

@@ -4,7 +4,9 @@
 //! been told to this node as such. What only the lost nodes had is lost.
 
 use super::floor_note;
-use super::found::{Beginnings, RestoreFailed, Restored, TokenFloor, open_history, unfinished};
+use super::new_directory::{
+    NewDirectory, RestoreFailed, Restored, TokenFloor, open_history, unfinished,
+};
 use crate::codec::SlotHead;
 use crate::runtime;
 use crate::storage::open::directory::{self, Barrier};
@@ -45,7 +47,7 @@ pub fn recover(settings: &RecoverSettings) -> Result<Restored, RestoreFailed> {
     let node = found.node.ok_or_else(|| RestoreFailed::Nothing { path: dir.clone() })?;
     let loaded = load_snapshot(dir, found.needs, Command::NEWEST)?;
 
-    let making = fresh(dir, "recovering")?;
+    let making = create_stamped_dir(dir, "recovering")?;
     let made =
         make(settings, &making, node, loaded, found.vote.map_or(0, |vote| vote.leader_id.term));
     let restored = made.inspect_err(|_| drop(fs::remove_dir_all(&making)))?;
@@ -88,13 +90,13 @@ fn make(
     let note = floor_note::inside(dir);
     let (restore, warnings) = settings.floor.plan(&table, settings.hold_ms, &note)?;
     let term = voted.max(last.leader_id.term);
-    let beginnings = Beginnings { dir: making, node, term, index: last.index, history };
-    Ok(Restored { warnings, ..beginnings.make(table, &restore)? })
+    let new_directory = NewDirectory { dir: making, node, term, index: last.index, history };
+    Ok(Restored { warnings, ..new_directory.make(table, &restore)? })
 }
 
 /// The new files take the place of the old ones, which go where this answers.
 fn swap(dir: &Path, making: &Path) -> Result<PathBuf, RestoreFailed> {
-    let kept = fresh(dir, "before-recovery")?;
+    let kept = create_stamped_dir(dir, "before-recovery")?;
     let why = format!(
         "a recovery of it was interrupted. Its own files are in {} or still here, and the recovered \
          ones in {} or already here: move its own back, remove this file, and recover again",
@@ -117,7 +119,7 @@ fn swap(dir: &Path, making: &Path) -> Result<PathBuf, RestoreFailed> {
 }
 
 /// A directory that nobody has used, with the time in its name.
-fn fresh(dir: &Path, what: &str) -> Result<PathBuf, RestoreFailed> {
+fn create_stamped_dir(dir: &Path, what: &str) -> Result<PathBuf, RestoreFailed> {
     let path = dir.join(format!("{what}-{}", runtime::wall_clock_ms()));
     fs::create_dir(&path).map_err(|cause| io(&path, "could not make the directory", cause))?;
     Ok(path)

@@ -1,7 +1,9 @@
 //! A data directory from a backup.
 
 use super::floor_note;
-use super::found::{Beginnings, RestoreFailed, Restored, TokenFloor, open_history, unfinished};
+use super::new_directory::{
+    NewDirectory, RestoreFailed, Restored, TokenFloor, open_history, unfinished,
+};
 use super::read::{self, BackupError, Piece, Reader};
 use crate::storage::open::directory::{self, Barrier};
 use crate::storage::{history, log, state};
@@ -54,27 +56,27 @@ fn fill(settings: &RestoreSettings, digest: u128) -> Result<Restored, RestoreFai
     let refused = |cause| RestoreFailed::Backup { path: file.clone(), cause };
     let barrier = Barrier::put(dir, UNFINISHED)?;
     let mut reader = open(file).and_then(Reader::begin).map_err(refused)?;
-    let (table, first) = state_of(&mut reader, digest).map_err(refused)?;
+    let (table, first) = read_state(&mut reader, digest).map_err(refused)?;
     // Refused now, before the long part.
     let (restore, warnings) = floor.plan(&table, *hold_ms, &floor_note::beside(file))?;
     let (term, index) = (reader.head.term, reader.head.index);
     let history = open_history(&unfinished(dir, history::FILE), true)?;
-    let (mut intake, _) = history.take_in(index)?;
+    let (mut intake, _) = history.begin_intake(index)?;
     let mut next = first;
     while let Some(Piece::History(parcel)) = next {
         intake.add(parcel).map_err(|cause| RestoreFailed::History(Box::new(cause)))?;
         next = reader.next().map_err(refused)?;
     }
     history.adopt(index, &table)?;
-    let beginnings = Beginnings { dir, node: *node, term, index, history };
-    let restored = beginnings.make(table, &restore)?;
+    let new_directory = NewDirectory { dir, node: *node, term, index, history };
+    let restored = new_directory.make(table, &restore)?;
     directory::complete(dir, &[history::FILE, state::FILE, log::FILE])?;
     barrier.lift()?;
     Ok(Restored { warnings, ..restored })
 }
 
 /// The state of a backup, and the first piece after it.
-fn state_of<R: Read>(
+fn read_state<R: Read>(
     reader: &mut Reader<R>,
     digest: u128,
 ) -> Result<(LockTable, Option<Piece>), BackupError> {

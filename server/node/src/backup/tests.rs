@@ -48,14 +48,14 @@ async fn try_start(dir: &Path) -> Result<Node, StartError> {
 /// Takes a lock for `ttl_ms`; answers its token.
 async fn take(node: &Node, resource: &str, ttl_ms: u64) -> Result<u64, Failure> {
     let basis = Basis::Single { lease: node.new_lease_id(), ttl_ms };
-    let asked = leasehold_core::command::Acquire { basis, ..acquire(node, resource) };
-    node.acquire(Call::now(), asked, 0).await.map(|granted| granted.grant.token.0)
+    let request = leasehold_core::command::Acquire { basis, ..acquire(node, resource) };
+    node.acquire(Call::now(), request, 0).await.map(|granted| granted.grant.token.0)
 }
 
 async fn give_back(node: &Node, resource: &str, token: u64) {
-    let asked = acquire(node, resource);
-    let caller = Caller { principal: asked.owner.principal, client: Some(asked.owner.client) };
-    let grant = GrantRef { resource: asked.resource, token: Token(token), caller };
+    let request = acquire(node, resource);
+    let caller = Caller { principal: request.owner.principal, client: Some(request.owner.client) };
+    let grant = GrantRef { resource: request.resource, token: Token(token), caller };
     node.release(Call::now(), grant).await.expect("it is ours");
 }
 
@@ -171,12 +171,15 @@ async fn what_is_restored_holds_nothing_and_issues_no_token_twice() {
     // Whoever watched before hears of a gap, also from a place that the backup does not know.
     for from in [at - 1, at, past] {
         let mut watch = node.watch(WatchFilter::All, Some(from)).await.expect("any");
-        let mut told = watch.next().await.expect("it can be told");
-        if let Watched::Changes(changes) = &told {
+        let mut watched = watch.next().await.expect("it can be told");
+        if let Watched::Changes(changes) = &watched {
             assert!(changes.iter().all(|change| change.revision == from + 1 && from < at));
-            told = watch.next().await.expect("it can be told");
+            watched = watch.next().await.expect("it can be told");
         }
-        assert!(matches!(told, Watched::Gap { to, .. } if to > at + JUMP), "{from}: {told:?}");
+        assert!(
+            matches!(watched, Watched::Gap { to, .. } if to > at + JUMP),
+            "{from}: {watched:?}"
+        );
     }
 
     // It is a node like any other: it comes back, and can be backed up.
@@ -320,7 +323,7 @@ async fn a_file_that_is_not_as_it_was_written_is_refused() {
     crate::codec::encode_backup_head(&head, &mut later[0].1);
     // What stands behind it may be in a form that nobody here can read.
     later[1].1.truncate(9);
-    let error = check(sealed(&later).as_slice()).expect_err("of a later release");
+    let error = check(seal(&later).as_slice()).expect_err("of a later release");
     assert!(error.to_string().contains("start a newer release"), "{error}");
     assert!(matches!(check(&b"something else entirely"[..]), Err(BackupError::NoBackup)));
 
@@ -342,7 +345,7 @@ fn frames(bytes: &[u8]) -> Vec<(u8, Vec<u8>)> {
 }
 
 /// The same with right sums around whatever is in them.
-fn sealed(frames: &[(u8, Vec<u8>)]) -> Vec<u8> {
+fn seal(frames: &[(u8, Vec<u8>)]) -> Vec<u8> {
     let (mut framer, mut bytes) = Framer::begin();
     for (kind, content) in frames {
         let mut content = content.clone();
@@ -364,7 +367,7 @@ async fn whatever_is_in_a_file_nothing_panics_and_nothing_is_left() {
     let home = TempDir::new().expect("a directory");
     let (file, bytes, _) = small_backup(home.path()).await;
     let whole = frames(&bytes);
-    assert_eq!(sealed(&whole), bytes);
+    assert_eq!(seal(&whole), bytes);
     let mut dice = Dice::new(7);
     let (mut refused, mut taken) = (0, 0);
     for round in 0..400 {
@@ -391,7 +394,7 @@ async fn whatever_is_in_a_file_nothing_panics_and_nothing_is_left() {
                 break;
             }
         }
-        let other = sealed(&other);
+        let other = seal(&other);
         let read = check(other.as_slice());
         // What the reading lets through goes further than that, as far as it can.
         if read.is_ok() || round % 10 == 0 {
@@ -543,15 +546,15 @@ async fn a_repeat_is_told_what_became_of_it() {
     let home = TempDir::new().expect("a directory");
     let node = start(&home.path().join("first")).await;
     let request_id = Some(RequestId::parse("once").expect("an id"));
-    let asked = leasehold_core::command::Acquire { request_id, ..acquire(&node, "r") };
-    let token = node.acquire(Call::now(), asked.clone(), 0).await.expect("free").grant.token;
+    let request = leasehold_core::command::Acquire { request_id, ..acquire(&node, "r") };
+    let token = node.acquire(Call::now(), request.clone(), 0).await.expect("free").grant.token;
     let file = home.path().join("backup");
     fs::write(&file, bytes_of(&node).await).expect("writable");
     stop(node).await;
     let dir = home.path().join("second");
     restore(&RestoreSettings { hold_ms: None, ..settings(&file, &dir) }).expect("new");
     let node = start(&dir).await;
-    match node.acquire(Call::now(), asked, 0).await {
+    match node.acquire(Call::now(), request, 0).await {
         Err(Failure::Refused(Refusal::RequestEnded { token: had, how, .. })) => {
             assert_eq!((had, how), (Some(token), EndedHow::Restored));
         }

@@ -12,7 +12,7 @@
 //!
 //! Source: etcd's cluster version, Kafka's metadata.version.
 
-use crate::cluster::peers::Line;
+use crate::cluster::peers::PeerClient;
 use crate::cluster::replica::Replica;
 use crate::leader::batcher::Batcher;
 use crate::leader::hub::cell::ReplyTo;
@@ -85,7 +85,7 @@ impl Raising {
         if member.incarnation == self.replica.identity.member().incarnation {
             return Some(self.replica.identity.knows());
         }
-        let mut line = Line::new(self.replica.identity.clone(), id, member);
+        let mut line = PeerClient::new(self.replica.identity.clone(), id, member);
         let answer = runtime::timeout_at(runtime::now() + ANSWER_WITHIN, line.greet()).await;
         answer.and_then(Result::ok).map(|(about, _)| about.commands)
     }

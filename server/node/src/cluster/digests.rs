@@ -7,7 +7,7 @@
 //!
 //! A missing digest proves nothing: the node asks again.
 
-use crate::cluster::peers::Line;
+use crate::cluster::peers::PeerClient;
 use crate::cluster::replica::Replica;
 use crate::codec::{self, Reply};
 use crate::metrics::Metrics;
@@ -130,7 +130,7 @@ impl DigestCheck {
     }
 
     async fn digest_of(&self, id: u64, member: &Member, index: u64) -> Option<u128> {
-        let mut line = Line::new(self.replica.identity.clone(), id, member);
+        let mut line = PeerClient::new(self.replica.identity.clone(), id, member);
         match line.call(codec::encode_digests_ask(), REPLY_WITHIN).await {
             Ok(Reply::Digests(digests)) if digests.version == DIGEST_VERSION => {
                 digests.known.iter().find(|(known, _)| *known == index).map(|(_, digest)| *digest)

@@ -3,7 +3,7 @@
 //! Source: ReadIndex on followers, Ongaro's dissertation (2014), section 6.4.
 
 use crate::answer::Failure;
-use crate::cluster::peers::{Identity, Line};
+use crate::cluster::peers::{Identity, PeerClient};
 use crate::cluster::replica::Replica;
 use crate::coalesce::{Round, Rounds};
 use crate::codec::{self, Reply};
@@ -47,7 +47,7 @@ impl FollowerReads {
 
 struct AskLeader {
     us: Arc<Identity>,
-    line: Option<(Leader, Line)>,
+    line: Option<(Leader, PeerClient)>,
 }
 
 impl Round<Leader> for AskLeader {
@@ -55,7 +55,7 @@ impl Round<Leader> for AskLeader {
 
     async fn run(&mut self, leader: Leader) -> ReadIndex {
         if self.line.as_ref().is_none_or(|(to, _)| *to != leader) {
-            let line = Line::new(self.us.clone(), leader.0, &leader.1);
+            let line = PeerClient::new(self.us.clone(), leader.0, &leader.1);
             self.line = Some((leader, line));
         }
         let Some((_, line)) = self.line.as_mut() else { return Err(Failure::NoLeader) };

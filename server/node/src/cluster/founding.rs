@@ -5,7 +5,7 @@
 //! loses its data is never mistaken for the one that voted.
 
 use crate::cluster::membership::{OwnMembership, stranger};
-use crate::cluster::peers::{Line, LineError, member_of};
+use crate::cluster::peers::{PeerClient, PeerError, member_of};
 use crate::cluster::replica::Replica;
 use crate::cluster::start_error::StartError;
 use crate::cluster::status::Survey;
@@ -110,9 +110,10 @@ impl Founding<'_> {
     ) -> Result<(BTreeMap<u64, Member>, Vec<u64>), StartError> {
         let others = peers.founders.iter().filter(|(id, _)| **id != self.replica.id);
         let asked = join_all(others.map(|(id, address)| async move {
-            let mut line = Line::unmet(self.replica.identity.clone(), *id, address.clone());
+            let mut line =
+                PeerClient::by_address(self.replica.identity.clone(), *id, address.clone());
             let greeting = runtime::timeout_at(runtime::now() + GREETED_WITHIN, line.greet()).await;
-            let silent = || LineError::Silent { address: address.clone(), within: GREETED_WITHIN };
+            let silent = || PeerError::Silent { address: address.clone(), within: GREETED_WITHIN };
             (*id, address, greeting.unwrap_or_else(|| Err(silent())))
         }));
         let (mut members, mut absent) = (BTreeMap::new(), Vec::new());
@@ -129,7 +130,7 @@ impl Founding<'_> {
     fn founder(
         &self,
         address: &str,
-        greeting: Result<(About, Standing), LineError>,
+        greeting: Result<(About, Standing), PeerError>,
     ) -> Result<Option<Member>, StartError> {
         match greeting {
             Ok((about, Standing { empty: true, .. })) => Ok(Some(member_of(&about))),
@@ -141,13 +142,13 @@ impl Founding<'_> {
             }
             // The cluster exists, and its leader will contact this node.
             Ok(_) => Ok(None),
-            Err(LineError::Unwelcome { why: Unwelcome::OtherIncarnation(id), .. })
+            Err(PeerError::Unwelcome { why: Unwelcome::OtherIncarnation(id), .. })
                 if id == self.replica.id =>
             {
                 Err(StartError::LostData { id })
             }
             Err(
-                cause @ LineError::Unwelcome {
+                cause @ PeerError::Unwelcome {
                     why:
                         Unwelcome::OtherFounders
                         | Unwelcome::OtherNode(_)

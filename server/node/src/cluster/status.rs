@@ -3,7 +3,7 @@
 //! A round asks all members in parallel and waits at most a second. Callers that arrive during a
 //! round share the next one, so many callers cost no more than one.
 
-use crate::cluster::peers::Line;
+use crate::cluster::peers::PeerClient;
 use crate::cluster::replica::Replica;
 use crate::cluster::reporter::Reporter;
 use crate::codec::{self, Reply, Report};
@@ -94,7 +94,7 @@ pub(crate) struct Survey {
 
 #[derive(Default)]
 struct Connections {
-    lines: BTreeMap<u64, (Member, Line)>,
+    lines: BTreeMap<u64, (Member, PeerClient)>,
     last: Option<(Instant, Arc<Round>)>,
 }
 
@@ -122,7 +122,7 @@ impl Survey {
         round
     }
 
-    async fn ask_all(&self, lines: &mut BTreeMap<u64, (Member, Line)>) -> Round {
+    async fn ask_all(&self, lines: &mut BTreeMap<u64, (Member, PeerClient)>) -> Round {
         let members = self.replica.members();
         let voters: Vec<u64> = members.voter_ids().collect();
         let others: BTreeMap<u64, Member> = members
@@ -132,7 +132,8 @@ impl Survey {
             .collect();
         lines.retain(|id, (member, _)| others.get(id) == Some(member));
         for (id, member) in &others {
-            let line = || (member.clone(), Line::new(self.replica.identity.clone(), *id, member));
+            let line =
+                || (member.clone(), PeerClient::new(self.replica.identity.clone(), *id, member));
             lines.entry(*id).or_insert_with(line);
         }
         let ask = codec::encode_status_ask(&self.replica.identity.status_ask());
@@ -147,7 +148,7 @@ impl Survey {
     }
 }
 
-async fn ask_one(line: &mut Line, ask: Vec<u8>) -> Result<(Report, i64), String> {
+async fn ask_one(line: &mut PeerClient, ask: Vec<u8>) -> Result<(Report, i64), String> {
     let began = runtime::now();
     let call = line.call(ask, ANSWERED_WITHIN);
     match runtime::timeout_at(began + ANSWERED_WITHIN, call).await {

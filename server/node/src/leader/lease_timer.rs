@@ -77,7 +77,7 @@ impl LeaseTimer {
             woke = now;
             if now >= disk_at {
                 disk_at = now + DISK;
-                self.reserve.look().await;
+                self.reserve.refresh().await;
             }
             if now >= chores_at {
                 chores_at = now + CHORES;

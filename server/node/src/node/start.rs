@@ -83,7 +83,7 @@ impl Node {
         let (leading, led) = watch::channel(None);
         let replica = start_raft(config, &opened, led).await?;
         // Before a peer can ask for the free space.
-        reserve.look().await;
+        reserve.refresh().await;
         let leader = LeaderParts::new(config, &replica, hub, reserve, &metrics);
         let cluster = ClusterParts::new(config, &replica, &leader, &opened.history, &metrics);
         let (log, machine) = (opened.log.clone(), opened.machine.clone());

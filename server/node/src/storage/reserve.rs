@@ -87,7 +87,7 @@ impl Reserve {
     }
 
     /// Compares the free space with the reserve.
-    pub(crate) async fn look(&self) {
+    pub(crate) async fn refresh(&self) {
         let this = self.clone();
         let Some(measured) = runtime::blocking(move || this.measure()).await else { return };
         let failed_before = self.failing.swap(measured.is_err(), Ordering::AcqRel);
@@ -147,7 +147,7 @@ impl Reserve {
     fn measure(&self) -> io::Result<()> {
         let free = self.free()?;
         // First, because a file system without `fallocate` fails below.
-        self.tell(free, free < self.bytes);
+        self.publish(free, free < self.bytes);
         if free < self.bytes / 2 {
             // Others take what is left: from here on only this space is sure.
             self.shrink(self.for_start())?;
@@ -176,7 +176,7 @@ impl Reserve {
         Ok(())
     }
 
-    fn tell(&self, free: u64, needed: bool) {
+    fn publish(&self, free: u64, needed: bool) {
         self.metrics.storage_full.set(i64::from(needed));
         self.metrics.storage_free_bytes.set(i64::try_from(free).unwrap_or(i64::MAX));
         let was_needed = self.full.swap(needed, Ordering::AcqRel);

@@ -1,7 +1,7 @@
 //! Adds a learner: it receives the log and has no vote.
 
 use super::{MEMBERS_MAX, MembershipError, Reconfigurer};
-use crate::cluster::peers::{Line, LineError, member_of};
+use crate::cluster::peers::{PeerClient, PeerError, member_of};
 use crate::codec::{About, Standing, Unwelcome};
 use crate::runtime;
 use leasehold_core::command::{Action, ClusterChange, Stage};
@@ -76,9 +76,9 @@ impl Reconfigurer {
 
     async fn greet(&self, id: u64, address: &str) -> Result<(About, Standing), MembershipError> {
         let us = self.replica.identity.clone();
-        let mut line = Line::unmet(us, id, address.to_owned());
+        let mut line = PeerClient::by_address(us, id, address.to_owned());
         let greeting = runtime::timeout_at(runtime::now() + GREETED_WITHIN, line.greet()).await;
-        let silent = || LineError::Silent { address: address.to_owned(), within: GREETED_WITHIN };
+        let silent = || PeerError::Silent { address: address.to_owned(), within: GREETED_WITHIN };
         greeting
             .unwrap_or_else(|| Err(silent()))
             .map_err(|cause| greeting_error(id, address, &cause))
@@ -98,16 +98,16 @@ impl Reconfigurer {
     }
 }
 
-fn greeting_error(id: u64, address: &str, cause: &LineError) -> MembershipError {
+fn greeting_error(id: u64, address: &str, cause: &PeerError) -> MembershipError {
     let address = address.to_owned();
     match cause {
-        LineError::Unwelcome { why: Unwelcome::OtherNode(found), .. } => {
+        PeerError::Unwelcome { why: Unwelcome::OtherNode(found), .. } => {
             MembershipError::OtherNode { address, id, found: *found }
         }
-        LineError::Unwelcome { why: Unwelcome::OtherCluster, .. } => {
+        PeerError::Unwelcome { why: Unwelcome::OtherCluster, .. } => {
             MembershipError::NotEmpty { address, id }
         }
-        LineError::Unwelcome { why, .. } => {
+        PeerError::Unwelcome { why, .. } => {
             MembershipError::Unwelcome { address, id, cause: why.to_string() }
         }
         cause => {

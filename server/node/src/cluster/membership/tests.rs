@@ -203,7 +203,7 @@ async fn a_dead_node_is_replaced_and_no_live_one_given_up_for_it() {
     assert_eq!(voters.len(), 3);
     assert!(voters.contains(&new) && !voters.contains(&dead), "{voters:?}");
     until("what the dead one said of itself is forgotten", || async {
-        let result = node.inner.replica.identity.told();
+        let result = node.inner.replica.identity.announced();
         result.contains_key(&new) && !result.contains_key(&dead)
     })
     .await;

@@ -191,7 +191,7 @@ impl Upkeep {
     /// Commits the new addresses of members that moved.
     async fn update_addresses(&self) {
         let Ok(base) = self.reconfigurer.base() else { return };
-        let mut advertised = self.replica.identity.told();
+        let mut advertised = self.replica.identity.announced();
         advertised.insert(self.replica.id, self.replica.identity.member());
         let moved = moved(&base.nodes, advertised);
         if moved.is_empty() {

@@ -19,8 +19,8 @@ pub(super) const SESSION_BYTES_MAX: u64 = 64 << 20;
 const AT_FIRST_MAX: u64 = 1 << 20;
 
 /// A message that is there with all of its body.
-pub(super) enum Whole {
-    Request(u64, Forwarded, Place),
+pub(super) enum Assembled {
+    Request(u64, Forwarded, Reservation),
     Answer(u64, ForwardedAnswer),
     HangUp(u64),
     /// A request or an answer for which there is no room: it is forgotten.
@@ -37,7 +37,7 @@ struct Arriving {
     head: Head,
     body: BytesMut,
     body_bytes: u64,
-    place: Place,
+    reservation: Reservation,
 }
 
 enum Head {
@@ -54,12 +54,12 @@ pub(super) struct Room {
 
 /// The room that one request or answer takes. Dropping it makes room again.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct Reservation {
     room: Room,
     bytes: u64,
 }
 
-pub(super) fn meaningless() -> io::Error {
+pub(super) fn protocol_violation() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "what was sent has no place in this session")
 }
 
@@ -70,12 +70,12 @@ impl Bodies {
     }
 
     /// A message of so many `bytes`; answers what is whole with it.
-    pub(super) fn take(&mut self, carried: Carried, bytes: u64) -> io::Result<Option<Whole>> {
+    pub(super) fn take(&mut self, carried: Carried, bytes: u64) -> io::Result<Option<Assembled>> {
         match carried {
             Carried::Beat => Ok(None),
             Carried::HangUp { id } => {
                 self.arriving.remove(&id);
-                Ok(Some(Whole::HangUp(id)))
+                Ok(Some(Assembled::HangUp(id)))
             }
             Carried::Request { id, mut request, body_bytes } => {
                 let part = std::mem::take(&mut request.body);
@@ -85,7 +85,7 @@ impl Bodies {
                 let part = std::mem::take(&mut answer.body);
                 self.begin(id, Head::Answer(answer), &part, body_bytes, bytes)
             }
-            Carried::Part { id, part } => self.go_on(id, &part),
+            Carried::Part { id, part } => self.add_part(id, &part),
         }
     }
 
@@ -96,62 +96,64 @@ impl Bodies {
         part: &[u8],
         body_bytes: u64,
         bytes: u64,
-    ) -> io::Result<Option<Whole>> {
-        let missing = body_bytes.checked_sub(part.len() as u64).ok_or_else(meaningless)?;
+    ) -> io::Result<Option<Assembled>> {
+        let missing = body_bytes.checked_sub(part.len() as u64).ok_or_else(protocol_violation)?;
         if body_bytes > BODY_BYTES_MAX || self.arriving.contains_key(&id) {
-            return Err(meaningless());
+            return Err(protocol_violation());
         }
-        let place = self.room.take(bytes + missing);
-        let Some(place) = place.filter(|_| self.arriving.len() < FORWARDED_MAX) else {
-            return Ok(Some(Whole::NoRoom(id)));
+        let reservation = self.room.take(bytes + missing);
+        let Some(reservation) = reservation.filter(|_| self.arriving.len() < FORWARDED_MAX) else {
+            return Ok(Some(Assembled::NoRoom(id)));
         };
         if missing == 0 {
-            return Ok(Some(head.with(id, Bytes::copy_from_slice(part), place)));
+            return Ok(Some(head.with(id, Bytes::copy_from_slice(part), reservation)));
         }
         let mut body = BytesMut::with_capacity(body_bytes.min(AT_FIRST_MAX) as usize);
         body.extend_from_slice(part);
-        self.arriving.insert(id, Arriving { head, body, body_bytes, place });
+        self.arriving.insert(id, Arriving { head, body, body_bytes, reservation });
         Ok(None)
     }
 
-    fn go_on(&mut self, id: u64, part: &[u8]) -> io::Result<Option<Whole>> {
+    fn add_part(&mut self, id: u64, part: &[u8]) -> io::Result<Option<Assembled>> {
         // Parts of what was hung up on, or had no room, may still be on their way.
         let Some(arriving) = self.arriving.get_mut(&id) else { return Ok(None) };
         arriving.body.extend_from_slice(part);
         match (arriving.body.len() as u64).cmp(&arriving.body_bytes) {
             Ordering::Less => Ok(None),
-            Ordering::Greater => Err(meaningless()),
+            Ordering::Greater => Err(protocol_violation()),
             Ordering::Equal => Ok(self.arriving.remove(&id).map(|whole| {
-                let Arriving { head, body, place, .. } = whole;
-                head.with(id, body.freeze(), place)
+                let Arriving { head, body, reservation, .. } = whole;
+                head.with(id, body.freeze(), reservation)
             })),
         }
     }
 }
 
 impl Head {
-    fn with(self, id: u64, body: Bytes, place: Place) -> Whole {
+    fn with(self, id: u64, body: Bytes, reservation: Reservation) -> Assembled {
         match self {
-            Self::Request(request) => Whole::Request(id, Forwarded { body, ..request }, place),
+            Self::Request(request) => {
+                Assembled::Request(id, Forwarded { body, ..request }, reservation)
+            }
             // Whoever waits for it has it at once.
-            Self::Answer(answer) => Whole::Answer(id, ForwardedAnswer { body, ..answer }),
+            Self::Answer(answer) => Assembled::Answer(id, ForwardedAnswer { body, ..answer }),
         }
     }
 }
 
 impl Room {
     /// `None` if there is not enough.
-    pub(super) fn take(&self, bytes: u64) -> Option<Place> {
+    pub(super) fn take(&self, bytes: u64) -> Option<Reservation> {
         let taken = self.taken.fetch_add(bytes, Relaxed);
         if let Some(gauge) = &self.gauge {
             gauge.add(bytes as i64);
         }
-        let place = Place { room: self.clone(), bytes };
-        (taken + bytes <= SESSION_BYTES_MAX).then_some(place)
+        let reservation = Reservation { room: self.clone(), bytes };
+        (taken + bytes <= SESSION_BYTES_MAX).then_some(reservation)
     }
 }
 
-impl Drop for Place {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.room.taken.fetch_sub(self.bytes, Relaxed);
         if let Some(gauge) = &self.room.gauge {

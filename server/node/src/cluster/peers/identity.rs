@@ -18,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 
 /// What Raft tells of itself.
-type Told = WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
+type RaftMetrics = WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
 
 /// This node in the eyes of others, and the others in its own.
 pub(crate) struct Identity {
@@ -26,13 +26,13 @@ pub(crate) struct Identity {
     about: RwLock<About>,
     founders: Option<u32>,
     /// Where nodes may be found, as the settings say, by id.
-    places: BTreeMap<u64, String>,
+    addresses: BTreeMap<u64, String>,
     shared: Arc<Shared>,
     log: LogStore,
     /// Where members say that they are, by id.
-    told: Mutex<BTreeMap<u64, Member>>,
+    announced: Mutex<BTreeMap<u64, Member>>,
     /// Set once Raft runs.
-    raft: OnceLock<Told>,
+    raft: OnceLock<RaftMetrics>,
     /// Set once this node is found to be too old for its cluster.
     outdated: watch::Sender<Option<Outdated>>,
 }
@@ -83,22 +83,22 @@ impl Identity {
             http: config.http.clone(),
             peer: peers.map(|peers| peers.advertise.clone()).unwrap_or_default(),
         };
-        let founders = peers.and_then(founders_number);
+        let founders = peers.and_then(founders_checksum);
         Self {
             id: config.id,
             about: RwLock::new(about),
             founders,
-            places: peers.map(|peers| peers.founders.clone()).unwrap_or_default(),
+            addresses: peers.map(|peers| peers.founders.clone()).unwrap_or_default(),
             shared,
             log,
-            told: Mutex::default(),
+            announced: Mutex::default(),
             raft: OnceLock::new(),
             outdated: watch::Sender::new(None),
         }
     }
 
     /// From here on members are those that Raft has.
-    pub(crate) fn follow(&self, raft: Told) {
+    pub(crate) fn follow(&self, raft: RaftMetrics) {
         let _ = self.raft.set(raft);
     }
 
@@ -118,7 +118,7 @@ impl Identity {
 
     /// Takes note of a version of commands that the cluster may use. A node that does not know it
     /// has to stop.
-    pub(super) fn meet(&self, needs: u16) {
+    pub(super) fn require_version(&self, needs: u16) {
         let knows = self.knows();
         if needs > knows {
             self.outdated.send_if_modified(|outdated| {
@@ -145,45 +145,48 @@ impl Identity {
 
     /// Keeps where a member is, as its greeting says: one that has just started greets before it
     /// knows where clients reach it.
-    pub(super) fn note_place(&self, id: u64, about: &About) {
-        let told = self.told.lock().get(&id).cloned();
-        let Some(Member { http, .. }) = told.or_else(|| self.known(id)) else { return };
+    pub(super) fn note_address(&self, id: u64, about: &About) {
+        let announced = self.announced.lock().get(&id).cloned();
+        let Some(Member { http, .. }) = announced.or_else(|| self.known(id)) else { return };
         self.keep(id, Member { http, ..member_of(about) });
     }
 
     /// For members alone, each in its present life: so there are never more of them, and what was
     /// said of one that is none any more goes.
     fn keep(&self, id: u64, member: Member) {
-        let is_member = |id: u64, told: &Member| self.member_life(id) == Some(told.incarnation);
+        let is_member = |id: u64, announced: &Member| {
+            self.member_incarnation(id) == Some(announced.incarnation)
+        };
         if member.peer.is_empty() || !is_member(id, &member) {
             return;
         }
-        let mut told = self.told.lock();
-        told.retain(|id, known| is_member(*id, known));
-        told.insert(id, member);
+        let mut announced = self.announced.lock();
+        announced.retain(|id, known| is_member(*id, known));
+        announced.insert(id, member);
     }
 
     /// Where members say that they are.
-    pub(crate) fn told(&self) -> BTreeMap<u64, Member> {
-        self.told.lock().clone()
+    pub(crate) fn announced(&self) -> BTreeMap<u64, Member> {
+        self.announced.lock().clone()
     }
 
     /// Where that life of a peer may be, the likeliest place first: where it says that it is, which
     /// may not stand among the members yet, as to enter it there may take the very node that moved;
     /// where it is as a member; and where the settings have it, if most members moved at once. A
     /// wrong place does no harm, since whoever is there says who it is.
-    pub(super) fn places(&self, peer: u64, incarnation: u128, entered: &str) -> Vec<String> {
-        let told = self.told.lock().get(&peer).cloned();
-        let told = told.filter(|member| member.incarnation == incarnation);
-        let mut places: Vec<String> = Vec::with_capacity(3);
+    pub(super) fn addresses(&self, peer: u64, incarnation: u128, entered: &str) -> Vec<String> {
+        let announced = self.announced.lock().get(&peer).cloned();
+        let announced = announced.filter(|member| member.incarnation == incarnation);
+        let mut addresses: Vec<String> = Vec::with_capacity(3);
         let entered = Some(entered.to_owned());
-        let all = [told.map(|member| member.peer), entered, self.places.get(&peer).cloned()];
-        for place in all.into_iter().flatten() {
-            if !place.is_empty() && !places.contains(&place) {
-                places.push(place);
+        let all =
+            [announced.map(|member| member.peer), entered, self.addresses.get(&peer).cloned()];
+        for address in all.into_iter().flatten() {
+            if !address.is_empty() && !addresses.contains(&address) {
+                addresses.push(address);
             }
         }
-        places
+        addresses
     }
 
     /// Keeps for good that this node is a member: one that never was cannot have been removed.
@@ -227,7 +230,7 @@ impl Identity {
     }
 
     /// Which life of a node is a member.
-    fn member_life(&self, id: u64) -> Option<u128> {
+    fn member_incarnation(&self, id: u64) -> Option<u128> {
         self.known(id).map(|member| member.incarnation)
     }
 
@@ -249,7 +252,7 @@ impl Identity {
     ///
     /// Source: Ongaro's dissertation (2014), section 4.1.
     pub(super) fn admits(&self, caller: &Caller) -> Admission {
-        if let Some(known) = self.member_life(caller.id) {
+        if let Some(known) = self.member_incarnation(caller.id) {
             let same = known == caller.incarnation;
             return if same { Admission::Everything } else { Admission::Nothing };
         }
@@ -265,7 +268,7 @@ impl Identity {
         Standing {
             empty: self.is_empty(),
             cluster: self.cluster(),
-            member: self.member_life(caller).is_some(),
+            member: self.member_incarnation(caller).is_some(),
         }
     }
 
@@ -281,7 +284,7 @@ impl Identity {
         if !self.same_cluster(hello.cluster) {
             return Err(Unwelcome::OtherCluster);
         }
-        if self.is_another_life(hello.from, hello.caller.incarnation) {
+        if self.is_other_incarnation(hello.from, hello.caller.incarnation) {
             return Err(Unwelcome::OtherIncarnation(hello.from));
         }
         self.same_commands(hello)?;
@@ -309,14 +312,14 @@ impl Identity {
             return Ok(());
         }
         // A stranger is not believed, unless this node is about to get its first peers.
-        if self.is_empty() || self.member_life(hello.from).is_some() {
-            self.meet(hello.level);
+        if self.is_empty() || self.member_incarnation(hello.from).is_some() {
+            self.require_version(hello.level);
         }
         Err(Unwelcome::Commands(hello.level))
     }
 
-    fn is_another_life(&self, peer: u64, incarnation: u128) -> bool {
-        self.member_life(peer).is_some_and(|known| known != incarnation)
+    fn is_other_incarnation(&self, peer: u64, incarnation: u128) -> bool {
+        self.member_incarnation(peer).is_some_and(|known| known != incarnation)
     }
 }
 
@@ -325,7 +328,7 @@ pub(crate) fn member_of(about: &About) -> Member {
 }
 
 /// The same for those who were told of the same founders.
-fn founders_number(peers: &PeerConfig) -> Option<u32> {
+fn founders_checksum(peers: &PeerConfig) -> Option<u32> {
     let text: Vec<String> =
         peers.founders.iter().map(|(id, address)| format!("{id}={address}")).collect();
     (!text.is_empty()).then(|| crc32fast::hash(text.join(",").as_bytes()))

@@ -103,7 +103,7 @@ async fn connection(stream: TcpStream, host: Host, full: bool) -> io::Result<()>
     let judged = if full { Err(Unwelcome::Full) } else { host.us.judge(&hello) };
     let welcome = match &judged {
         Ok(version) => {
-            host.us.note_place(hello.from, &hello.caller);
+            host.us.note_address(hello.from, &hello.caller);
             Welcome::Protocol {
                 version: *version,
                 about: host.us.about(),

@@ -20,18 +20,18 @@
 //!   of clients and reads are for members.
 //! - A node that lost its data is not taken for the one that had it: its votes are gone.
 
+mod append_age;
 mod bodies;
-mod echo;
+mod client;
 mod identity;
-mod line;
 mod listener;
 mod network;
 mod serve;
 mod session;
 mod snapshot;
 
+pub(crate) use client::{PeerClient, PeerError};
 pub(crate) use identity::{Identity, member_of};
-pub(crate) use line::{Line, LineError};
 pub(crate) use listener::{Host, PeerListener};
 pub(crate) use network::Peers;
 pub(crate) use session::Forwarder;

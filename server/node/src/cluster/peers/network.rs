@@ -1,7 +1,7 @@
 //! What openraft asks of a network.
 
 use super::Identity;
-use super::line::{Line, LineError, Open};
+use super::client::{Connection, PeerClient, PeerError};
 use super::snapshot;
 use crate::cluster::staleness::Contact;
 use crate::codec::{self, Dating, Reply};
@@ -51,8 +51,8 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, node: &Member) -> Peer {
-        let line = Line::new(self.us.clone(), target, node);
-        Peer { line, contact: self.contact.clone(), not_before: None }
+        let client = PeerClient::new(self.us.clone(), target, node);
+        Peer { client, contact: self.contact.clone(), not_before: None }
     }
 }
 
@@ -60,7 +60,7 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
 /// never stands in the way of a heartbeat.
 #[derive(Debug)]
 pub(crate) struct Peer {
-    line: Line,
+    client: PeerClient,
     contact: Arc<Contact>,
     /// After a connection that failed. openraft waits between requests of a stream, which it does
     /// not get to where there is no connection to ask them on.
@@ -77,12 +77,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> Result<AppendTold, RpcError> {
         // openraft asks in streams, so nothing is gained by saying when this is from.
         let (message, count) = codec::encode_append(&rpc, Dating::default());
-        let upto = (count < rpc.entries.len()).then(|| reached(&rpc, count));
-        match self.line.call(message, APPENDED_WITHIN).await.map_err(failed)? {
-            Reply::Append(told) if told.is_success() => {
-                Ok(upto.map_or(told, AppendTold::PartialSuccess))
+        let upto = (count < rpc.entries.len()).then(|| last_of(&rpc, count));
+        match self.client.call(message, APPENDED_WITHIN).await.map_err(rpc_error)? {
+            Reply::Append(response) if response.is_success() => {
+                Ok(upto.map_or(response, AppendTold::PartialSuccess))
             }
-            Reply::Append(told) => Ok(told),
+            Reply::Append(response) => Ok(response),
             other => Err(unexpected(&other)),
         }
     }
@@ -103,30 +103,30 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             if let Some(at) = self.not_before.take() {
                 runtime::sleep_until(at).await;
             }
-            let open = match self.line.take(CONNECTED_WITHIN).await {
-                Ok(open) => open,
+            let connection = match self.client.take(CONNECTED_WITHIN).await {
+                Ok(connection) => connection,
                 Err(cause) => {
                     self.not_before = Some(runtime::now() + CONNECT_AGAIN);
-                    return Err(failed(cause));
+                    return Err(rpc_error(cause));
                 }
             };
             let contact = self.contact.clone();
-            let pipeline = Pipeline::new(open, contact, input);
-            let state = Some((pipeline, &mut self.line));
-            let told = stream::unfold(state, |state| async move {
-                let (mut pipeline, line) = state?;
+            let pipeline = Pipeline::new(connection, contact, input);
+            let state = Some((pipeline, &mut self.client));
+            let response = stream::unfold(state, |state| async move {
+                let (mut pipeline, client) = state?;
                 match pipeline.next().await {
-                    Some(Ok(told @ Ok(_))) => Some((Ok(told), Some((pipeline, line)))),
+                    Some(Ok(response @ Ok(_))) => Some((Ok(response), Some((pipeline, client)))),
                     // After these nothing more may be asked, and what was asked is void.
-                    Some(last) => Some((last.map_err(failed), None)),
+                    Some(last) => Some((last.map_err(rpc_error), None)),
                     None => {
-                        line.put_back(pipeline.open);
+                        client.put_back(pipeline.connection);
                         None
                     }
                 }
             });
-            let told: BoxStream<'s, _> = Box::pin(told);
-            Ok(told)
+            let response: BoxStream<'s, _> = Box::pin(response);
+            Ok(response)
         })
     }
 
@@ -145,7 +145,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let sending = snapshot::send(&mut self.line, vote, snapshot);
+        let sending = snapshot::send(&mut self.client, vote, snapshot);
         tokio::select! {
             sent = sending => sent
                 .map(SnapshotResponse::new)
@@ -160,8 +160,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<TransferTold, RpcError> {
         let message = codec::encode_transfer(&req);
-        match self.line.call(message, option.soft_ttl()).await.map_err(failed)? {
-            Reply::Transfer(told) => Ok(told),
+        match self.client.call(message, option.soft_ttl()).await.map_err(rpc_error)? {
+            Reply::Transfer(response) => Ok(response),
             other => Err(unexpected(&other)),
         }
     }
@@ -176,15 +176,15 @@ impl Peer {
     ) -> Result<VoteTold, RpcError> {
         let message = codec::encode_vote_ask(rpc, pre);
         // All of the time there is: a vote is answered after its sync.
-        match self.line.call(message, option.hard_ttl()).await.map_err(failed)? {
-            Reply::Vote(told) => Ok(told),
+        match self.client.call(message, option.hard_ttl()).await.map_err(rpc_error)? {
+            Reply::Vote(response) => Ok(response),
             other => Err(unexpected(&other)),
         }
     }
 }
 
 /// What one append amounts to, and whether its answer completes the request it is a piece of.
-struct Asked {
+struct SentAppend {
     prev: Option<LogId>,
     last: Option<LogId>,
     completes: bool,
@@ -192,11 +192,11 @@ struct Asked {
 
 /// Appends on their way.
 struct Pipeline<S> {
-    open: Open,
+    connection: Connection,
     contact: Arc<Contact>,
     input: S,
     more: bool,
-    asked: VecDeque<Asked>,
+    sent: VecDeque<SentAppend>,
     /// Since when the peer could have answered and has not.
     silent_since: Instant,
     /// What is left of a request of which some pieces were sent, and when it is from.
@@ -204,39 +204,39 @@ struct Pipeline<S> {
 }
 
 impl<S: Stream<Item = AppendAsk> + Unpin> Pipeline<S> {
-    fn new(open: Open, contact: Arc<Contact>, input: S) -> Self {
-        let (asked, silent_since) = (VecDeque::new(), runtime::now());
-        Self { open, contact, input, more: true, asked, silent_since, rest: None }
+    fn new(connection: Connection, contact: Arc<Contact>, input: S) -> Self {
+        let (sent, silent_since) = (VecDeque::new(), runtime::now());
+        Self { connection, contact, input, more: true, sent, silent_since, rest: None }
     }
 
-    async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, LineError>> {
+    async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, PeerError>> {
         loop {
-            let may_ask = self.asked.len() < WINDOW;
+            let may_ask = self.sent.len() < WINDOW;
             if let Some((rest, dating)) = self.rest.take_if(|_| may_ask) {
-                match self.ask(rest, dating).await {
+                match self.send(rest, dating).await {
                     Ok(()) => continue,
                     Err(cause) => return Some(Err(cause)),
                 }
             }
-            if self.asked.is_empty() && !self.more {
+            if self.sent.is_empty() && !self.more {
                 return None;
             }
             tokio::select! {
                 biased;
                 ask = self.input.next(), if may_ask && self.more => match ask {
                     Some(ask) => {
-                        let dating = self.open.date(self.contact.quorum_age());
+                        let dating = self.connection.date(self.contact.quorum_age());
                         self.rest = Some((ask, dating));
                     }
                     None => self.more = false,
                 },
-                told = answer(&mut self.open, self.silent_since), if !self.asked.is_empty() => {
+                response = receive(&mut self.connection, self.silent_since), if !self.sent.is_empty() => {
                     self.silent_since = runtime::now();
-                    let asked = self.asked.pop_front()?;
-                    match told.map(|told| judged(told, &asked)) {
-                        Ok(Some(Ok(_))) if !asked.completes || self.is_asked_again(&asked) => {}
+                    let sent = self.sent.pop_front()?;
+                    match response.map(|response| interpret(response, &sent)) {
+                        Ok(Some(Ok(_))) if !sent.completes || self.is_covered_by_next(&sent) => {}
                         Ok(Some(result)) => return Some(Ok(result)),
-                        Ok(None) => return Some(Err(self.open.other_answer())),
+                        Ok(None) => return Some(Err(self.connection.other_answer())),
                         Err(cause) => return Some(Err(cause)),
                     }
                 }
@@ -248,20 +248,20 @@ impl<S: Stream<Item = AppendAsk> + Unpin> Pipeline<S> {
     /// leader has committed. openraft would take this answer for one to both, and so believe that
     /// the follower had heard the later one: a read could be confirmed by what was said before it.
     /// What that one is answered covers this one.
-    fn is_asked_again(&self, answered: &Asked) -> bool {
-        self.asked.front().is_some_and(|next| next.last == answered.last)
+    fn is_covered_by_next(&self, answered: &SentAppend) -> bool {
+        self.sent.front().is_some_and(|next| next.last == answered.last)
     }
 
     /// Sends as much of it as fits into a frame.
-    async fn ask(&mut self, mut ask: AppendAsk, dating: Dating) -> Result<(), LineError> {
-        if self.asked.is_empty() {
+    async fn send(&mut self, mut ask: AppendAsk, dating: Dating) -> Result<(), PeerError> {
+        if self.sent.is_empty() {
             self.silent_since = runtime::now();
         }
-        let count = self.open.append(&ask, dating).await?;
-        let last = reached(&ask, count);
+        let count = self.connection.append(&ask, dating).await?;
+        let last = last_of(&ask, count);
         let rest = ask.entries.split_off(count);
         let completes = rest.is_empty();
-        self.asked.push_back(Asked { prev: ask.prev_log_id, last, completes });
+        self.sent.push_back(SentAppend { prev: ask.prev_log_id, last, completes });
         if !completes {
             self.rest = Some((AppendAsk { prev_log_id: last, entries: rest, ..ask }, dating));
         }
@@ -269,24 +269,24 @@ impl<S: Stream<Item = AppendAsk> + Unpin> Pipeline<S> {
     }
 }
 
-async fn answer(open: &mut Open, silent_since: Instant) -> Result<Reply, LineError> {
-    let told = runtime::timeout_at(silent_since + APPENDED_WITHIN, open.told()).await;
-    told.unwrap_or_else(|| Err(open.silent(APPENDED_WITHIN)))
+async fn receive(connection: &mut Connection, silent_since: Instant) -> Result<Reply, PeerError> {
+    let response = runtime::timeout_at(silent_since + APPENDED_WITHIN, connection.receive()).await;
+    response.unwrap_or_else(|| Err(connection.silent(APPENDED_WITHIN)))
 }
 
-fn judged(told: Reply, asked: &Asked) -> Option<StreamAppendResult<TypeConfig>> {
-    match told {
+fn interpret(response: Reply, sent: &SentAppend) -> Option<StreamAppendResult<TypeConfig>> {
+    match response {
         // Nothing to disagree with: only a peer that is out of its mind says so, or that it has
         // what it was not sent.
-        Reply::Append(AppendTold::Conflict) if asked.prev.is_none() => None,
-        Reply::Append(AppendTold::PartialSuccess(upto)) if upto > asked.last => None,
-        Reply::Append(told) => Some(told.into_stream_result(asked.prev, asked.last)),
+        Reply::Append(AppendTold::Conflict) if sent.prev.is_none() => None,
+        Reply::Append(AppendTold::PartialSuccess(upto)) if upto > sent.last => None,
+        Reply::Append(response) => Some(response.into_stream_result(sent.prev, sent.last)),
         _ => None,
     }
 }
 
 /// The last entry among the first `count`.
-fn reached(ask: &AppendAsk, count: usize) -> Option<LogId> {
+fn last_of(ask: &AppendAsk, count: usize) -> Option<LogId> {
     match count.checked_sub(1).and_then(|last| ask.entries.get(last)) {
         Some(entry) => Some(entry.log_id),
         None => ask.prev_log_id,
@@ -294,25 +294,27 @@ fn reached(ask: &AppendAsk, count: usize) -> Option<LogId> {
 }
 
 /// Whether trying again at once is worth it.
-fn failed(cause: LineError) -> RpcError {
+fn rpc_error(cause: PeerError) -> RpcError {
     match cause {
-        LineError::Connect { .. }
-        | LineError::Silent { .. }
-        | LineError::Unwelcome { .. }
-        | LineError::Unable { .. } => RPCError::Unreachable(Unreachable::new(&cause)),
+        PeerError::Connect { .. }
+        | PeerError::Silent { .. }
+        | PeerError::Unwelcome { .. }
+        | PeerError::Unable { .. } => RPCError::Unreachable(Unreachable::new(&cause)),
         cause => RPCError::Network(NetworkError::new(&cause)),
     }
 }
 
 fn failed_to_send(cause: snapshot::SendError) -> RpcError {
     match cause {
-        snapshot::SendError::Line(cause) => failed(cause),
+        snapshot::SendError::Peer(cause) => rpc_error(cause),
         cause => RPCError::Network(NetworkError::new(&cause)),
     }
 }
 
-fn unexpected(told: &Reply) -> RpcError {
-    RPCError::Network(NetworkError::from_string(format!("an answer to another question: {told:?}")))
+fn unexpected(response: &Reply) -> RpcError {
+    RPCError::Network(NetworkError::from_string(format!(
+        "an answer to another question: {response:?}"
+    )))
 }
 
 #[cfg(test)]
@@ -358,16 +360,16 @@ mod tests {
         let count = appends.len();
         let answering = tokio::spawn(async move {
             let mut frames = greet(listener).await;
-            let mut asked = Vec::new();
-            while asked.len() < count {
+            let mut sent = Vec::new();
+            while sent.len() < count {
                 let frame = frames.next().await.expect("it asks").expect("a frame");
-                asked.push(codec::decode_ask(&frame, 3).expect("it makes sense"));
+                sent.push(codec::decode_ask(&frame, 3).expect("it makes sense"));
             }
-            for ask in asked {
+            for ask in sent {
                 let Ask::Append(ask, _) = ask else { panic!("an append") };
                 let last = ask.entries.last().map(|entry| entry.log_id).or(ask.prev_log_id);
-                let told = Reply::Append(AppendTold::PartialSuccess(last));
-                frames.send(Bytes::from(codec::encode_reply(&told))).await.expect("it listens");
+                let response = Reply::Append(AppendTold::PartialSuccess(last));
+                frames.send(Bytes::from(codec::encode_reply(&response))).await.expect("it listens");
             }
             frames
         });
@@ -376,14 +378,15 @@ mod tests {
                 .new_client(2, &there)
                 .await;
         let option = RPCOption::new(Duration::from_secs(60));
-        let told = peer.stream_append(stream::iter(appends), option).await.expect("it is there");
-        let told: Vec<_> = told.collect().await;
+        let response =
+            peer.stream_append(stream::iter(appends), option).await.expect("it is there");
+        let response: Vec<_> = response.collect().await;
         answering.await.expect("it answers");
         node.shutdown().await;
-        let index = |told: Result<StreamAppendResult<TypeConfig>, RpcError>| {
-            told.expect("answered").expect("taken").expect("an entry").index
+        let index = |response: Result<StreamAppendResult<TypeConfig>, RpcError>| {
+            response.expect("answered").expect("taken").expect("an entry").index
         };
-        told.into_iter().map(index).collect()
+        response.into_iter().map(index).collect()
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -407,8 +410,8 @@ mod tests {
         let begun = runtime::now();
         for _ in 0..4 {
             let option = RPCOption::new(Duration::from_millis(1));
-            let asked = peer.stream_append(stream::pending(), option).await;
-            assert!(matches!(asked, Err(RPCError::Unreachable(_))));
+            let sent = peer.stream_append(stream::pending(), option).await;
+            assert!(matches!(sent, Err(RPCError::Unreachable(_))));
         }
         assert!(runtime::since(begun) >= 3 * CONNECT_AGAIN);
         node.shutdown().await;

@@ -1,6 +1,6 @@
 //! Answering one peer: questions are handed to Raft in the order in which they come.
 
-use super::echo::Answering;
+use super::append_age::FollowerSide;
 use super::identity::{Admission, Caller};
 use super::listener::Host;
 use super::snapshot::Arriving;
@@ -33,14 +33,14 @@ struct Serving {
     host: Host,
     caller: Caller,
     appends: Option<Appends>,
-    clock: Answering,
+    clock: FollowerSide,
     snapshot: Option<Arriving>,
 }
 
 /// Appends on their way through Raft.
 struct Appends {
     asks: mpsc::Sender<AppendAsk>,
-    told: BoxStream<'static, Appended>,
+    results: BoxStream<'static, Appended>,
     /// One for which there is no room yet. Nothing more is read meanwhile, but what is answered
     /// goes out: room comes from nothing else.
     waiting: Option<AppendAsk>,
@@ -51,9 +51,9 @@ pub(super) async fn serve(mut frames: Frames, host: Host, caller: Caller) -> io:
     let (appends, clock, snapshot) = Default::default();
     let mut serving = Serving { host, caller, appends, clock, snapshot };
     loop {
-        let told = tokio::select! {
+        let response = tokio::select! {
             biased;
-            told = next_appended(&mut serving.appends) => serving.appended(told),
+            response = next_appended(&mut serving.appends) => serving.finish_append(response),
             frame = next_frame(&serving.host, &serving.caller, &mut frames), if serving.reads() => match frame {
                 None => return Ok(()),
                 Some(frame) => {
@@ -63,7 +63,7 @@ pub(super) async fn serve(mut frames: Frames, host: Host, caller: Caller) -> io:
                     if let Err(DecodeError::Commands { needs, .. }) = ask
                         && us.admits(&serving.caller) != Admission::Nothing
                     {
-                        us.meet(needs);
+                        us.require_version(needs);
                     }
                     let ask = ask.map_err(io::Error::other)?;
                     match (serving.refuses(&ask), ask) {
@@ -74,9 +74,9 @@ pub(super) async fn serve(mut frames: Frames, host: Host, caller: Caller) -> io:
                 }
             }
         };
-        if let Some(told) = told {
-            let unable = matches!(told, Reply::Unable(_));
-            frames.send(Bytes::from(codec::encode_reply(&told))).await?;
+        if let Some(response) = response {
+            let unable = matches!(response, Reply::Unable(_));
+            frames.send(Bytes::from(codec::encode_reply(&response))).await?;
             if unable {
                 return Ok(());
             }
@@ -109,7 +109,7 @@ impl Appends {
         let (asks, taken) = mpsc::channel(WINDOW);
         let taken =
             stream::unfold(taken, |mut taken| async move { Some((taken.recv().await?, taken)) });
-        Self { asks, told: raft.stream_append(taken).boxed(), waiting: None }
+        Self { asks, results: raft.stream_append(taken).boxed(), waiting: None }
     }
 
     fn ask(&mut self, ask: AppendAsk) {
@@ -123,7 +123,7 @@ impl Appends {
         loop {
             tokio::select! {
                 biased;
-                told = self.told.next() => return told,
+                response = self.results.next() => return response,
                 room = self.asks.reserve(), if self.waiting.is_some() => {
                     if let (Ok(room), Some(ask)) = (room, self.waiting.take()) {
                         room.send(ask);
@@ -161,20 +161,20 @@ impl Serving {
                 self.append(ask, dating);
                 None
             }
-            Ask::Vote(ask) => Some(told(self.host.raft.vote(ask).await, Reply::Vote)),
-            Ask::PreVote(ask) => Some(told(self.host.raft.pre_vote(ask).await, Reply::Vote)),
+            Ask::Vote(ask) => Some(respond(self.host.raft.vote(ask).await, Reply::Vote)),
+            Ask::PreVote(ask) => Some(respond(self.host.raft.pre_vote(ask).await, Reply::Vote)),
             Ask::Transfer(ask) => {
-                Some(told(self.host.raft.handle_transfer_leader(ask).await, Reply::Transfer))
+                Some(respond(self.host.raft.handle_transfer_leader(ask).await, Reply::Transfer))
             }
             Ask::Snapshot(ask) => Some(self.snapshot(ask).await),
             Ask::Parcel(parcel) => {
                 let Some(arriving) = &mut self.snapshot else {
                     return Some(Reply::Unable("a history of no snapshot".to_owned()));
                 };
-                Some(told(arriving.parcel(parcel).await, |()| Reply::GoOn))
+                Some(respond(arriving.add_parcel(parcel).await, |()| Reply::GoOn))
             }
             Ask::Chunk(chunk) => Some(self.chunk(chunk).await),
-            Ask::ReadIndex => Some(told(self.host.read_index().await, Reply::ReadIndex)),
+            Ask::ReadIndex => Some(respond(self.host.read_index().await, Reply::ReadIndex)),
             Ask::Status(ask) => Some(self.host.status(ask)),
             Ask::Digests => Some(Reply::Digests(self.host.shared.digests.recent())),
             Ask::Session => Some(Reply::Unable("a session begins with itself".to_owned())),
@@ -184,15 +184,15 @@ impl Serving {
     /// A stream that ended with a refusal is begun anew: the peer knows that what it had asked
     /// before is void.
     fn append(&mut self, ask: AppendAsk, dating: Dating) {
-        let knows_until = self.clock.knows_until(dating);
-        self.host.heard(&ask, knows_until);
+        let current_as_of = self.clock.current_as_of(dating);
+        self.host.note_leader(&ask, current_as_of);
         self.appends.get_or_insert_with(|| Appends::begin(&self.host.raft)).ask(ask);
     }
 
-    fn appended(&mut self, told: Option<Appended>) -> Option<Reply> {
+    fn finish_append(&mut self, response: Option<Appended>) -> Option<Reply> {
         // Before it is sent: so it comes out earlier than it was rather than later.
-        self.clock.answers(runtime::now());
-        match told {
+        self.clock.record_response(runtime::now());
+        match response {
             Some(Ok(Ok(upto))) => Some(Reply::Append(AppendTold::PartialSuccess(upto))),
             Some(Ok(Err(StreamAppendError::Conflict(_)))) => {
                 self.appends = None;
@@ -225,7 +225,7 @@ impl Serving {
         let Some(arriving) = &mut self.snapshot else {
             return Reply::Unable("a chunk of no snapshot".to_owned());
         };
-        match arriving.chunk(chunk).await {
+        match arriving.add_chunk(chunk).await {
             Ok(None) => Reply::GoOn,
             Ok(Some((vote, snapshot))) => {
                 self.snapshot = None;
@@ -264,7 +264,7 @@ impl Host {
     /// Only the word of a leader that this node follows counts, or will follow once it has taken
     /// this in; and that at its receipt, as the answer may have to wait for the disk. It knows
     /// of all that was committed at `knows_until`.
-    fn heard(&self, ask: &AppendAsk, knows_until: Option<Instant>) {
+    fn note_leader(&self, ask: &AppendAsk, current_as_of: Option<Instant>) {
         let leader = ask.vote.leader_id;
         let ours = self.raft.server_metrics().borrow_watched().vote;
         let later = leader.term > ours.leader_id.term;
@@ -273,7 +273,7 @@ impl Host {
             let applied = self.shared.applied().map_or(0, |id| id.index);
             // One that has committed nothing yet may not know of all that its predecessor did.
             let own = ask.leader_commit.filter(|id| id.leader_id.term == leader.term);
-            let committed = own.zip(knows_until).map(|(id, at)| (id.index, at));
+            let committed = own.zip(current_as_of).map(|(id, at)| (id.index, at));
             self.contact.note_heartbeat(runtime::now(), leader, committed, applied);
         }
     }
@@ -317,15 +317,15 @@ impl Host {
             Err(fatal) => return Reply::Unable(fatal.to_string()),
         }
         // openraft panics on a snapshot that no leader of this cluster could have sent.
-        if let Err(why) = self.fits(&vote, snapshot.meta.last_log_id) {
+        if let Err(why) = self.check_snapshot(&vote, snapshot.meta.last_log_id) {
             return Reply::Unable(why.to_owned());
         }
-        told(self.raft.install_full_snapshot(vote, snapshot).await, |response| {
+        respond(self.raft.install_full_snapshot(vote, snapshot).await, |response| {
             Reply::Snapshot(response.vote)
         })
     }
 
-    fn fits(&self, vote: &Vote, last: Option<LogId>) -> Result<(), &'static str> {
+    fn check_snapshot(&self, vote: &Vote, last: Option<LogId>) -> Result<(), &'static str> {
         let Some(last) = last else { return Err("a snapshot of nothing") };
         if last.leader_id.term > vote.leader_id.term {
             return Err("a snapshot that is newer than its leader");
@@ -337,9 +337,9 @@ impl Host {
     }
 }
 
-fn told<T, E: std::fmt::Display>(result: Result<T, E>, tell: impl FnOnce(T) -> Reply) -> Reply {
+fn respond<T, E: std::fmt::Display>(result: Result<T, E>, wrap: impl FnOnce(T) -> Reply) -> Reply {
     match result {
-        Ok(answer) => tell(answer),
+        Ok(answer) => wrap(answer),
         Err(error) => Reply::Unable(error.to_string()),
     }
 }

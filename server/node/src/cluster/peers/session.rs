@@ -7,8 +7,8 @@
 //! What a session may hold is bounded at both ends: requests in number and in bytes (`bodies`). One
 //! more is refused as `overloaded`, and the session goes on.
 
-use super::bodies::{Bodies, Place, Room, Whole, meaningless};
-use super::{Frames, Identity, Line};
+use super::bodies::{Assembled, Bodies, Reservation, Room, protocol_violation};
+use super::{Frames, Identity, PeerClient};
 use crate::answer::Failure;
 use crate::codec::{self, Carried};
 use crate::forwarded::{AnswerForwarded, Forwarded, ForwardedAnswer};
@@ -25,9 +25,9 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 
 /// How often either end says that it is there.
-const BEAT: Duration = Duration::from_millis(250);
+const HEARTBEAT: Duration = Duration::from_millis(250);
 /// A session without a word for this long is over.
-const SILENT: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 const CONNECTED_WITHIN: Duration = Duration::from_secs(1);
 /// Messages that wait for the connection.
 const OUT_MAX: usize = 4_096;
@@ -44,12 +44,12 @@ pub(crate) struct Forwarder {
     us: Arc<Identity>,
     session: Mutex<Option<Arc<Session>>>,
     /// Who is being connected to.
-    beginning: Mutex<(u64, Arc<Beginning>)>,
+    dialing: Mutex<(u64, Arc<Dialing>)>,
 }
 
 /// Held while a session with one leader is begun, so that a crowd begins one. In it: when it was
 /// known that the last attempt came to nothing, so that a crowd tries once.
-type Beginning = tokio::sync::Mutex<Option<Instant>>;
+type Dialing = tokio::sync::Mutex<Option<Instant>>;
 
 #[derive(Debug)]
 struct Session {
@@ -69,7 +69,7 @@ struct Waiting {
 
 impl Forwarder {
     pub(crate) fn new(us: Arc<Identity>) -> Self {
-        Self { us, session: Mutex::new(None), beginning: Mutex::default() }
+        Self { us, session: Mutex::new(None), dialing: Mutex::default() }
     }
 
     /// Passes a request on to `leader`. Dropping the future tells it that the client is gone.
@@ -82,8 +82,9 @@ impl Forwarder {
         let began = runtime::now();
         let session = self.session(leader, member).await?;
         request.elapsed += runtime::since(began);
-        let place = session.room.take(request.body.len() as u64).ok_or(Failure::Overloaded)?;
-        let (mut pending, answer) = Pending::begin(session, place)?;
+        let reservation =
+            session.room.take(request.body.len() as u64).ok_or(Failure::Overloaded)?;
+        let (mut pending, answer) = Pending::begin(session, reservation)?;
         pending.send(&request)?;
         let answered = answer.await;
         pending.needs_hang_up = false;
@@ -95,16 +96,16 @@ impl Forwarder {
             return Ok(session);
         }
         let asked = runtime::now();
-        let beginning = self.beginning(leader);
-        let mut failed = beginning.lock().await;
+        let dialing = self.dialing(leader);
+        let mut failed = dialing.lock().await;
         if let Some(session) = self.live(leader) {
             return Ok(session);
         }
         if failed.is_some_and(|at| at >= asked) {
             return Err(Failure::NoLeader);
         }
-        let mut line = Line::new(self.us.clone(), leader, member);
-        let frames = line.begin_session(CONNECTED_WITHIN).await.map_err(|cause| {
+        let mut client = PeerClient::new(self.us.clone(), leader, member);
+        let frames = client.begin_session(CONNECTED_WITHIN).await.map_err(|cause| {
             tracing::debug!(%cause, "the leader is not reached");
             *failed = Some(runtime::now());
             Failure::NoLeader
@@ -115,12 +116,12 @@ impl Forwarder {
     }
 
     /// Nobody waits for an attempt to reach another leader.
-    fn beginning(&self, leader: u64) -> Arc<Beginning> {
-        let mut beginning = self.beginning.lock();
-        if beginning.0 != leader {
-            *beginning = (leader, Arc::default());
+    fn dialing(&self, leader: u64) -> Arc<Dialing> {
+        let mut dialing = self.dialing.lock();
+        if dialing.0 != leader {
+            *dialing = (leader, Arc::default());
         }
-        Arc::clone(&beginning.1)
+        Arc::clone(&dialing.1)
     }
 
     fn live(&self, leader: u64) -> Option<Arc<Session>> {
@@ -135,13 +136,13 @@ struct Pending {
     session: Arc<Session>,
     id: u64,
     needs_hang_up: bool,
-    _place: Place,
+    _reservation: Reservation,
 }
 
 impl Pending {
     fn begin(
         session: Arc<Session>,
-        place: Place,
+        reservation: Reservation,
     ) -> Result<(Self, oneshot::Receiver<ForwardedAnswer>), Failure> {
         let (reply, answer) = oneshot::channel();
         let mut waiting = session.waiting.lock();
@@ -155,18 +156,18 @@ impl Pending {
         let id = waiting.next;
         waiting.answers.insert(id, reply);
         drop(waiting);
-        Ok((Self { session, id, needs_hang_up: false, _place: place }, answer))
+        Ok((Self { session, id, needs_hang_up: false, _reservation: reservation }, answer))
     }
 
     /// All of its messages or none: half a request would wait for its rest for ever.
     fn send(&mut self, request: &Forwarded) -> Result<(), Failure> {
         let messages: Vec<Message> = codec::encode_request(self.id, request).collect();
-        let places = self.session.out.try_reserve_many(messages.len());
-        let places = places.map_err(|full| match full {
+        let permits = self.session.out.try_reserve_many(messages.len());
+        let permits = permits.map_err(|full| match full {
             mpsc::error::TrySendError::Full(()) => Failure::Overloaded,
             mpsc::error::TrySendError::Closed(()) => Failure::NoLeader,
         })?;
-        places.zip(messages).for_each(|(place, message)| place.send(message));
+        permits.zip(messages).for_each(|(permit, message)| permit.send(message));
         self.needs_hang_up = true;
         Ok(())
     }
@@ -189,16 +190,18 @@ fn start(frames: Frames, leader: u64) -> Session {
     let theirs = Arc::clone(&waiting);
     runtime::spawn(async move {
         let mut bodies = Bodies::new(None);
-        let running = carry(frames, messages, |carried, bytes| {
+        let running = run(frames, messages, |carried, bytes| {
             match bodies.take(carried, bytes)? {
-                Some(Whole::Answer(id, answer)) => {
+                Some(Assembled::Answer(id, answer)) => {
                     let reply = theirs.lock().answers.remove(&id);
                     // The client may be gone.
                     let _ = reply.map(|reply| reply.send(answer));
                 }
                 // The client gets `outcome_unknown`.
-                Some(Whole::NoRoom(id)) => drop(theirs.lock().answers.remove(&id)),
-                Some(Whole::Request(..) | Whole::HangUp(_)) => return Err(meaningless()),
+                Some(Assembled::NoRoom(id)) => drop(theirs.lock().answers.remove(&id)),
+                Some(Assembled::Request(..) | Assembled::HangUp(_)) => {
+                    return Err(protocol_violation());
+                }
                 None => {}
             }
             Ok(!theirs.lock().over)
@@ -223,15 +226,15 @@ pub(super) async fn serve(
     frames.send(Bytes::from(codec::encode_beat())).await?;
     let (out, messages) = mpsc::channel(OUT_MAX);
     let mut bodies = Bodies::new(Some(metrics.passed_on_bytes.clone()));
-    let mut answering = Answering { answers, metrics, out, tasks: HashMap::new(), sweep_at: 64 };
-    carry(frames, messages, |carried, bytes| {
+    let mut handlers = Handlers { answers, metrics, out, tasks: HashMap::new(), sweep_at: 64 };
+    run(frames, messages, |carried, bytes| {
         match bodies.take(carried, bytes)? {
-            Some(Whole::Request(id, request, place)) if answering.has_room() => {
-                answering.begin(id, request, place);
+            Some(Assembled::Request(id, request, reservation)) if handlers.has_room() => {
+                handlers.begin(id, request, reservation);
             }
-            Some(Whole::Request(id, ..) | Whole::NoRoom(id)) => answering.refuse(id)?,
-            Some(Whole::HangUp(id)) => answering.hang_up(id),
-            Some(Whole::Answer(..)) => return Err(meaningless()),
+            Some(Assembled::Request(id, ..) | Assembled::NoRoom(id)) => handlers.refuse(id)?,
+            Some(Assembled::HangUp(id)) => handlers.hang_up(id),
+            Some(Assembled::Answer(..)) => return Err(protocol_violation()),
             None => {}
         }
         Ok(true)
@@ -240,7 +243,7 @@ pub(super) async fn serve(
 }
 
 /// Requests of one session that are being answered.
-struct Answering {
+struct Handlers {
     answers: Arc<dyn AnswerForwarded>,
     metrics: Metrics,
     out: mpsc::Sender<Message>,
@@ -249,7 +252,7 @@ struct Answering {
     sweep_at: usize,
 }
 
-impl Answering {
+impl Handlers {
     fn has_room(&mut self) -> bool {
         if self.tasks.len() >= self.sweep_at {
             self.tasks.retain(|_, task| !task.is_over());
@@ -258,14 +261,14 @@ impl Answering {
         self.tasks.len() < FORWARDED_MAX
     }
 
-    fn begin(&mut self, id: u64, request: Forwarded, place: Place) {
+    fn begin(&mut self, id: u64, request: Forwarded, reservation: Reservation) {
         let (answers, out) = (Arc::clone(&self.answers), self.out.clone());
         let task = runtime::Task::spawn(async move {
             let mut answer = answers.answer(request).await;
             if answer.body.len() as u64 > BODY_BYTES_MAX {
                 answer = answers.failed(Failure::AnswerTooLarge);
             }
-            drop(place);
+            drop(reservation);
             for message in codec::encode_answer(id, &answer) {
                 if out.send(message).await.is_err() {
                     return;
@@ -290,25 +293,25 @@ impl Answering {
 }
 
 /// Runs one end until the other is gone, silent or senseless, or until `take` says so.
-async fn carry(
+async fn run(
     frames: Frames,
     messages: mpsc::Receiver<Message>,
     take: impl FnMut(Carried, u64) -> io::Result<bool>,
 ) -> io::Result<()> {
     let (sink, stream) = frames.split();
     tokio::select! {
-        ended = hear(stream, take) => ended,
-        ended = speak(sink, messages) => ended,
+        ended = read_loop(stream, take) => ended,
+        ended = write_loop(sink, messages) => ended,
     }
 }
 
-async fn hear(
+async fn read_loop(
     mut stream: impl Stream<Item = io::Result<BytesMut>> + Unpin,
     mut take: impl FnMut(Carried, u64) -> io::Result<bool>,
 ) -> io::Result<()> {
     loop {
-        let heard = runtime::timeout_at(runtime::now() + SILENT, stream.next()).await;
-        let bytes = match heard {
+        let received = runtime::timeout_at(runtime::now() + IDLE_TIMEOUT, stream.next()).await;
+        let bytes = match received {
             None => return Err(io::ErrorKind::TimedOut.into()),
             Some(None) => return Ok(()),
             Some(Some(bytes)) => bytes?.freeze(),
@@ -320,12 +323,12 @@ async fn hear(
     }
 }
 
-async fn speak(
+async fn write_loop(
     mut sink: impl Sink<Bytes, Error = io::Error> + Unpin,
     mut messages: mpsc::Receiver<Message>,
 ) -> io::Result<()> {
     loop {
-        let next = runtime::timeout_at(runtime::now() + BEAT, messages.recv()).await;
+        let next = runtime::timeout_at(runtime::now() + HEARTBEAT, messages.recv()).await;
         match next {
             None => sink.feed(codec::encode_beat().into()).await?,
             Some(None) => return Ok(()),

@@ -41,12 +41,12 @@ fn request(target: &str, body: usize) -> Forwarded {
     }
 }
 
-struct Asking {
+struct Follower {
     frames: Frames,
     metrics: Metrics,
 }
 
-impl Asking {
+impl Follower {
     async fn begin() -> Self {
         let metrics = Metrics::new(&prometheus::Registry::new()).expect("a fresh registry");
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
@@ -59,7 +59,7 @@ impl Asking {
         Self { frames, metrics }
     }
 
-    async fn say(&mut self, message: Message) {
+    async fn send(&mut self, message: Message) {
         self.frames.send(Bytes::from(message)).await.expect("the session goes on");
     }
 
@@ -87,29 +87,29 @@ async fn a_session_has_room_for_so_many_bytes_and_refuses_what_comes_on_top() {
     let long = request("/", BODY_BYTES_MAX as usize - 4_096);
     let heads = [head(1, &long), head(2, &long)];
     let short = request("/", 16 << 10);
-    let mut asking = Asking::begin().await;
+    let mut follower = Follower::begin().await;
     for begun in heads {
-        asking.say(begun).await;
+        follower.send(begun).await;
     }
-    asking.say(head(3, &short)).await;
-    assert_eq!(asking.answer().await, (3, 503, 0), "the rest of both was promised room");
-    let refused = asking.metrics.refusals.with_label_values(&["passed_on"]);
+    follower.send(head(3, &short)).await;
+    assert_eq!(follower.answer().await, (3, 503, 0), "the rest of both was promised room");
+    let refused = follower.metrics.refusals.with_label_values(&["passed_on"]);
     assert_eq!(refused.get(), 1);
-    assert!(asking.metrics.passed_on_bytes.get() as u64 > 2 * BODY_BYTES_MAX - 16_384);
-    asking.say(codec::encode_hang_up(1)).await;
-    asking.say(head(4, &short)).await;
-    assert_eq!(asking.answer().await, (4, 200, 16 << 10), "there is room again");
-    asking.say(codec::encode_hang_up(2)).await;
-    asking.say(head(5, &request("/", 0))).await;
-    assert_eq!(asking.answer().await, (5, 200, 0));
-    assert_eq!(asking.metrics.passed_on_bytes.get(), 0);
+    assert!(follower.metrics.passed_on_bytes.get() as u64 > 2 * BODY_BYTES_MAX - 16_384);
+    follower.send(codec::encode_hang_up(1)).await;
+    follower.send(head(4, &short)).await;
+    assert_eq!(follower.answer().await, (4, 200, 16 << 10), "there is room again");
+    follower.send(codec::encode_hang_up(2)).await;
+    follower.send(head(5, &request("/", 0))).await;
+    assert_eq!(follower.answer().await, (5, 200, 0));
+    assert_eq!(follower.metrics.passed_on_bytes.get(), 0);
 }
 
 #[tokio::test]
 async fn an_answer_that_is_too_long_is_a_problem_with_words() {
-    let mut asking = Asking::begin().await;
-    asking.say(head(1, &request("/long", 0))).await;
-    assert_eq!(asking.answer().await, (1, 400, 0));
+    let mut follower = Follower::begin().await;
+    follower.send(head(1, &request("/long", 0))).await;
+    assert_eq!(follower.answer().await, (1, 400, 0));
 }
 
 /// Its machine is gone: the kernel takes connections, and nobody speaks.
@@ -121,8 +121,8 @@ async fn a_crowd_tries_a_silent_leader_once() {
     let silent = Member { peer, ..Member::default() };
     let forwarder = Forwarder::new(node.inner.replica.identity.clone());
     let asked = (0..50).map(|_| forwarder.forward(2, &silent, request("/v1/lock", 0)));
-    for told in futures_util::future::join_all(asked).await {
-        assert!(matches!(told, Err(Failure::NoLeader)), "{told:?}");
+    for result in futures_util::future::join_all(asked).await {
+        assert!(matches!(result, Err(Failure::NoLeader)), "{result:?}");
     }
     listener.accept().await.expect("one has tried");
     let another =
@@ -140,8 +140,8 @@ async fn a_leader_that_takes_no_session_was_sent_nothing() {
     for node in [&stranger, &cluster.nodes[&1]] {
         // To the one it is a stranger; to the other, which is itself, one that serves nobody yet.
         let forwarder = Forwarder::new(node.inner.replica.identity.clone());
-        let told = forwarder.forward(1, &leader, request("/v1/lock", 0)).await;
-        assert!(matches!(told, Err(Failure::NoLeader)), "{told:?}");
+        let result = forwarder.forward(1, &leader, request("/v1/lock", 0)).await;
+        assert!(matches!(result, Err(Failure::NoLeader)), "{result:?}");
     }
     stranger.shutdown().await;
     cluster.shutdown().await;

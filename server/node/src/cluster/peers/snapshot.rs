@@ -13,7 +13,7 @@
 //! The history comes first and stays if the rest does not: a transfer that breaks off is begun
 //! anew, and its history is sent from where it had come to.
 
-use super::line::{Line, LineError, Open};
+use super::client::{Connection, PeerClient, PeerError};
 use crate::codec::{self, Reply, SnapshotAsk};
 use crate::runtime;
 use crate::storage::fatal::StorageFault;
@@ -35,7 +35,7 @@ const INSTALLED_WITHIN: Duration = Duration::from_secs(300);
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SendError {
     #[error(transparent)]
-    Line(#[from] LineError),
+    Peer(#[from] PeerError),
     #[error("the snapshot could not be read")]
     Read(#[from] SnapshotError),
     #[error("the history of the snapshot could not be read")]
@@ -46,46 +46,48 @@ pub(super) enum SendError {
 
 /// Sends all of it, and answers the vote of the receiver once it is in place there.
 pub(super) async fn send(
-    line: &mut Line,
+    client: &mut PeerClient,
     vote: Vote,
     snapshot: Snapshot,
 ) -> Result<Vote, SendError> {
     let data = Arc::new(snapshot.snapshot);
     let totals = data.totals();
-    let mut open = line.take(CONNECTED_WITHIN).await?;
-    open.ask(codec::encode_snapshot(&SnapshotAsk { vote, meta: snapshot.meta, totals })).await?;
-    let theirs = match told(&mut open, TAKEN_WITHIN).await? {
+    let mut connection = client.take(CONNECTED_WITHIN).await?;
+    connection
+        .send(codec::encode_snapshot(&SnapshotAsk { vote, meta: snapshot.meta, totals }))
+        .await?;
+    let theirs = match receive_within(&mut connection, TAKEN_WITHIN).await? {
         Reply::Reach(reach) => {
-            send_history(&mut open, &data, reach).await?;
-            send_chunks(&mut open, &data).await?
+            send_history(&mut connection, &data, reach).await?;
+            send_chunks(&mut connection, &data).await?
         }
         // It may know of a newer leader before any of it has come.
         Reply::Snapshot(theirs) => theirs,
-        _ => return Err(open.other_answer().into()),
+        _ => return Err(connection.other_answer().into()),
     };
-    line.put_back(open);
+    client.put_back(connection);
     Ok(theirs)
 }
 
 async fn send_history(
-    open: &mut Open,
+    connection: &mut Connection,
     data: &Arc<SnapshotData>,
     reach: Reach,
 ) -> Result<(), SendError> {
     let mut outgoing = outgoing(data, reach).await?;
-    let (mut more, mut on_their_way) = (true, 0);
-    while more || on_their_way > 0 {
-        if more && on_their_way < WINDOW {
+    let (mut more, mut in_flight) = (true, 0);
+    while more || in_flight > 0 {
+        if more && in_flight < WINDOW {
             let parcel;
             (outgoing, parcel) = next_parcel(outgoing).await?;
             more = outgoing.as_ref().is_some_and(|outgoing| !outgoing.is_done());
-            open.ask(codec::encode_parcel(&parcel)).await?;
-            on_their_way += 1;
+            connection.send(codec::encode_parcel(&parcel)).await?;
+            in_flight += 1;
             continue;
         }
-        match told(open, TAKEN_WITHIN).await? {
-            Reply::GoOn => on_their_way -= 1,
-            _ => return Err(open.other_answer().into()),
+        match receive_within(connection, TAKEN_WITHIN).await? {
+            Reply::GoOn => in_flight -= 1,
+            _ => return Err(connection.other_answer().into()),
         }
     }
     Ok(())
@@ -107,30 +109,34 @@ async fn next_parcel(outgoing: Option<Outgoing>) -> Result<(Option<Outgoing>, Pa
     Ok(read.await.ok_or(SendError::Lost)??)
 }
 
-async fn send_chunks(open: &mut Open, data: &Arc<SnapshotData>) -> Result<Vote, SendError> {
+async fn send_chunks(
+    connection: &mut Connection,
+    data: &Arc<SnapshotData>,
+) -> Result<Vote, SendError> {
     let chunks = data.totals().chunks;
     let (mut sent, mut taken) = (0, 0);
     // One answer for each chunk: the last of them is the vote.
     while taken < chunks {
         while sent < chunks && sent < taken + WINDOW {
             let chunk = read(data, sent).await?;
-            open.ask(codec::encode_chunk(&chunk)).await?;
+            connection.send(codec::encode_chunk(&chunk)).await?;
             sent += 1;
         }
         taken += 1;
         let last = taken == chunks;
-        match told(open, if last { INSTALLED_WITHIN } else { TAKEN_WITHIN }).await? {
+        match receive_within(connection, if last { INSTALLED_WITHIN } else { TAKEN_WITHIN }).await?
+        {
             Reply::Snapshot(theirs) if last => return Ok(theirs),
             Reply::GoOn if !last => {}
             _ => break,
         }
     }
-    Err(open.other_answer().into())
+    Err(connection.other_answer().into())
 }
 
-async fn told(open: &mut Open, within: Duration) -> Result<Reply, LineError> {
-    let told = runtime::timeout_at(runtime::now() + within, open.told()).await;
-    told.unwrap_or_else(|| Err(open.silent(within)))
+async fn receive_within(connection: &mut Connection, within: Duration) -> Result<Reply, PeerError> {
+    let response = runtime::timeout_at(runtime::now() + within, connection.receive()).await;
+    response.unwrap_or_else(|| Err(connection.silent(within)))
 }
 
 async fn read(data: &Arc<SnapshotData>, number: u32) -> Result<Vec<u8>, SendError> {
@@ -175,13 +181,13 @@ impl Arriving {
         }
         let spool = Some(Incoming::create(dir, ask.totals)?);
         let upto = ask.meta.last_log_id.map_or(0, |id| id.index);
-        let begun = runtime::blocking(move || history.take_in(upto)).await;
+        let begun = runtime::blocking(move || history.begin_intake(upto)).await;
         let (intake, reach) = begun.ok_or(ArriveError::Lost)?.map_err(IntakeError::from)?;
         Ok((Self { ask, intake: Some(intake), spool }, reach))
     }
 
     /// Keeps a part of the history.
-    pub(super) async fn parcel(&mut self, parcel: Parcel) -> Result<(), ArriveError> {
+    pub(super) async fn add_parcel(&mut self, parcel: Parcel) -> Result<(), ArriveError> {
         let Some(mut intake) = self.intake.take() else { return Err(ArriveError::TooLate) };
         let kept = runtime::blocking(move || intake.add(parcel).map(|()| intake)).await;
         let intake = kept.ok_or(ArriveError::Lost)??;
@@ -190,7 +196,7 @@ impl Arriving {
     }
 
     /// Keeps a chunk; answers the whole snapshot once this was the last one.
-    pub(super) async fn chunk(
+    pub(super) async fn add_chunk(
         &mut self,
         chunk: Vec<u8>,
     ) -> Result<Option<(Vote, Snapshot)>, ArriveError> {

@@ -14,7 +14,7 @@ pub(super) struct HistoryFile {
     db: Database,
     view: RwLock<Arc<View>>,
     /// Held for as long as a transaction takes.
-    books: Mutex<Books>,
+    books: Mutex<Bookkeeping>,
     fatal: Fatal,
     pub(super) keep_changes: u64,
     pub(super) keep_audits: u64,
@@ -22,10 +22,10 @@ pub(super) struct HistoryFile {
 
 /// What is known of the file without reading it.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Books {
+pub(super) struct Bookkeeping {
     pub(super) layout: Layout,
     /// Which of those who took in a peer's history is the newest: the others write no more.
-    pub(super) turn: u64,
+    pub(super) epoch: u64,
     /// What a peer sent is all there, up to the snapshot of this log entry.
     pub(super) whole: Option<u64>,
 }
@@ -34,7 +34,7 @@ impl HistoryFile {
     pub(super) fn open(db: Database, setup: HistorySetup) -> Result<Self, redb::Error> {
         let layout = tables::read_layout(&db)?;
         let view = RwLock::new(Arc::new(View::open(&db)?));
-        let books = Mutex::new(Books { layout, ..Books::default() });
+        let books = Mutex::new(Bookkeeping { layout, ..Bookkeeping::default() });
         let HistorySetup { fatal, keep_changes, keep_audits, .. } = setup;
         Ok(Self { db, view, books, fatal, keep_changes, keep_audits })
     }
@@ -43,14 +43,14 @@ impl HistoryFile {
         Arc::clone(&self.view.read())
     }
 
-    pub(super) fn books(&self) -> Books {
+    pub(super) fn books(&self) -> Bookkeeping {
         *self.books.lock()
     }
 
     /// Changes the file and the books durably and atomically. A failure stops the node.
     pub(super) fn transact<T>(
         &self,
-        change: impl FnOnce(&WriteTransaction, &mut Books) -> Result<T, redb::Error>,
+        change: impl FnOnce(&WriteTransaction, &mut Bookkeeping) -> Result<T, redb::Error>,
     ) -> Result<T, StorageFault> {
         let run = || -> Result<T, redb::Error> {
             let mut books = self.books.lock();

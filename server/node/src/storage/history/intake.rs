@@ -12,12 +12,12 @@
 //! Of two transfers at once the later one goes on. A snapshot whose history did not come leaves a
 //! hole that is told: watchers hear of a gap, and [`History::complete_since_ms`] rises.
 
-use super::file::Books;
+use super::file::Bookkeeping;
 use super::generation::Generation;
 use super::journal::Audited;
 use super::outgoing::{Parcel, Reach};
 use super::pending::Retention;
-use super::tables::{self, Filling, Key, Shelf, Staged, client_key, resource_key};
+use super::tables::{self, Key, PartitionMut, Shelf, Staged, client_key, resource_key};
 use super::{History, trim, writer};
 use crate::change::Change;
 use crate::codec::{self, DecodeError};
@@ -45,7 +45,7 @@ pub(crate) enum IntakeError {
 /// A history that is arriving. Its methods block on the disk.
 pub(crate) struct Intake {
     history: History,
-    turn: u64,
+    epoch: u64,
     /// The log entry of the snapshot that it comes with.
     upto: u64,
     at: Reach,
@@ -68,25 +68,25 @@ struct Batch {
 impl History {
     /// Begins to take in what this history lacks of a snapshot's at the log entry `upto`; answers
     /// how far it goes. Whoever was taking in before is turned away from here on. Blocks.
-    pub(crate) fn take_in(&self, upto: u64) -> Result<(Intake, Reach), StorageFault> {
+    pub(crate) fn begin_intake(&self, upto: u64) -> Result<(Intake, Reach), StorageFault> {
         // What this node knows by itself need not come again.
         self.flush(u64::MAX)?;
-        let (turn, at) = self.core.file.transact(|txn, books| {
-            books.turn += 1;
+        let (epoch, at) = self.core.file.transact(|txn, books| {
+            books.epoch += 1;
             books.whole = None;
             let layout = &mut books.layout;
             let mut from_ms = layout.before_ms.max(layout.dropped_ms);
             for partition in layout.first..=layout.current {
-                let filling = Filling::open(txn, Shelf::Kept, partition)?;
-                from_ms = from_ms.max(last_ended(&filling)?.map_or(0, |(ms, _)| ms));
+                let target = PartitionMut::open(txn, Shelf::Kept, partition)?;
+                from_ms = from_ms.max(last_ended(&target)?.map_or(0, |(ms, _)| ms));
             }
             let ended = resume(txn, &mut layout.staged, from_ms)?;
             let revision = writer::newest_change(&txn.open_table(tables::CHANGES)?)?;
-            Ok((books.turn, Reach { ended, revision }))
+            Ok((books.epoch, Reach { ended, revision }))
         })?;
         let (history, batch) = (self.clone(), Batch::default());
         let batch_bytes = BATCH_BYTES;
-        Ok((Intake { history, turn, upto, at, batch, batch_bytes, is_whole: false }, at))
+        Ok((Intake { history, epoch, upto, at, batch, batch_bytes, is_whole: false }, at))
     }
 
     /// Whether the history up to the snapshot at this log entry is here.
@@ -108,15 +108,15 @@ impl History {
         let before_ms = self.core.file.transact(|txn, books| {
             let layout = &mut books.layout;
             let whole = books.whole.take() == Some(upto);
-            books.turn += 1;
+            books.epoch += 1;
             if whole {
                 forget_known(txn, layout)?;
                 forget_later(txn, layout.staged, table)?;
-                unveil(txn, layout)?;
+                publish(txn, layout)?;
             } else if layout.applied < upto {
-                let told_ms = layout.staged.dropped_ms;
+                let peer_dropped_ms = layout.staged.dropped_ms;
                 discard(txn, &mut layout.staged)?;
-                layout.dropped_ms = layout.dropped_ms.max(told_ms).max(table.at_ms());
+                layout.dropped_ms = layout.dropped_ms.max(peer_dropped_ms).max(table.at_ms());
             }
             layout.applied = layout.applied.max(upto);
             let before_ms = layout.before_ms.max(retention.before_ms);
@@ -195,7 +195,7 @@ impl Intake {
         let retention = self.history.core.pending.retention();
         let file = &self.history.core.file;
         file.transact(|txn, books| {
-            if books.turn != self.turn {
+            if books.epoch != self.epoch {
                 return Ok(Err(IntakeError::Superseded));
             }
             let staged = &mut books.layout.staged;
@@ -219,7 +219,7 @@ impl Intake {
 /// Where to go on: after what is staged, or, if that ends before what is known by now, anew.
 fn resume(txn: &WriteTransaction, staged: &mut Staged, from_ms: u64) -> Result<Key, redb::Error> {
     let end = match staged.count.checked_sub(1) {
-        Some(last) => last_ended(&Filling::open(txn, Shelf::Staged, last)?)?,
+        Some(last) => last_ended(&PartitionMut::open(txn, Shelf::Staged, last)?)?,
         None => None,
     };
     if let Some(end) = end.filter(|(ms, _)| *ms >= from_ms) {
@@ -230,8 +230,8 @@ fn resume(txn: &WriteTransaction, staged: &mut Staged, from_ms: u64) -> Result<K
     Ok((from_ms, 0))
 }
 
-fn last_ended(filling: &Filling<'_>) -> Result<Option<Key>, redb::Error> {
-    Ok(filling.by_time.last()?.map(|(key, _)| key.value()))
+fn last_ended(target: &PartitionMut<'_>) -> Result<Option<Key>, redb::Error> {
+    Ok(target.by_time.last()?.map(|(key, _)| key.value()))
 }
 
 fn discard(txn: &WriteTransaction, staged: &mut Staged) -> Result<(), redb::Error> {
@@ -252,23 +252,26 @@ fn stage(
         return Ok(());
     }
     let full = match staged.count.checked_sub(1) {
-        Some(last) => trim::is_full(&Filling::open(txn, Shelf::Staged, last)?, retention)?,
+        Some(last) => trim::is_full(&PartitionMut::open(txn, Shelf::Staged, last)?, retention)?,
         None => true,
     };
     staged.count += u64::from(full);
-    writer::insert_records(Filling::open(txn, Shelf::Staged, staged.count - 1)?, generation)
+    writer::insert_records(PartitionMut::open(txn, Shelf::Staged, staged.count - 1)?, generation)
 }
 
 /// What a transfer left that broke off, and that the log has outrun since, is in the way of nobody
 /// but the disk.
-pub(super) fn drop_outrun(txn: &WriteTransaction, books: &mut Books) -> Result<(), redb::Error> {
+pub(super) fn drop_outrun(
+    txn: &WriteTransaction,
+    books: &mut Bookkeeping,
+) -> Result<(), redb::Error> {
     let layout = &mut books.layout;
     let Some(last) = layout.staged.count.checked_sub(1) else { return Ok(()) };
-    let staged = last_ended(&Filling::open(txn, Shelf::Staged, last)?)?;
-    let known = last_ended(&Filling::open(txn, Shelf::Kept, layout.current)?)?;
+    let staged = last_ended(&PartitionMut::open(txn, Shelf::Staged, last)?)?;
+    let known = last_ended(&PartitionMut::open(txn, Shelf::Kept, layout.current)?)?;
     if known.map(|(ms, _)| ms) > staged.map(|(ms, _)| ms) {
         discard(txn, &mut layout.staged)?;
-        books.turn += 1;
+        books.epoch += 1;
         books.whole = None;
     }
     Ok(())
@@ -279,14 +282,14 @@ pub(super) fn drop_outrun(txn: &WriteTransaction, books: &mut Books) -> Result<(
 fn forget_known(txn: &WriteTransaction, layout: &tables::Layout) -> Result<(), redb::Error> {
     let mut known = Vec::new();
     for partition in layout.first..=layout.current {
-        let filling = Filling::open(txn, Shelf::Kept, partition)?;
-        for row in filling.by_time.range((layout.staged.from_ms, 0)..)? {
+        let target = PartitionMut::open(txn, Shelf::Kept, partition)?;
+        for row in target.by_time.range((layout.staged.from_ms, 0)..)? {
             known.push(row?.0.value().1);
         }
     }
     for partition in 0..layout.staged.count {
-        let mut filling = Filling::open(txn, Shelf::Staged, partition)?;
-        known.iter().try_for_each(|token| remove(&mut filling, *token))?;
+        let mut target = PartitionMut::open(txn, Shelf::Staged, partition)?;
+        known.iter().try_for_each(|token| remove(&mut target, *token))?;
     }
     Ok(())
 }
@@ -302,33 +305,33 @@ fn forget_later(
         ms > at_ms || token > table.last_token().0 || table.grant(Token(token)).is_some()
     };
     for partition in 0..staged.count {
-        let mut filling = Filling::open(txn, Shelf::Staged, partition)?;
+        let mut target = PartitionMut::open(txn, Shelf::Staged, partition)?;
         let mut later = Vec::new();
-        for row in filling.by_time.range((at_ms, 0)..)? {
+        for row in target.by_time.range((at_ms, 0)..)? {
             later.extend(Some(row?.0.value()).filter(|key| is_later(*key)));
         }
-        later.into_iter().try_for_each(|(_, token)| remove(&mut filling, token))?;
+        later.into_iter().try_for_each(|(_, token)| remove(&mut target, token))?;
     }
     Ok(())
 }
 
-fn remove(filling: &mut Filling<'_>, token: u64) -> Result<(), redb::Error> {
-    let Some(row) = filling.records.remove(token)?.map(|row| row.value().to_vec()) else {
+fn remove(target: &mut PartitionMut<'_>, token: u64) -> Result<(), redb::Error> {
+    let Some(row) = target.records.remove(token)?.map(|row| row.value().to_vec()) else {
         return Ok(());
     };
     let record = codec::decode_record(&row).map_err(damaged)?;
-    filling.by_resource.remove((resource_key(&record.grant.resource), token))?;
-    filling.by_client.remove((client_key(&record.grant.owner.client), token))?;
-    filling.by_time.remove((record.ended_at_ms, token))?;
+    target.by_resource.remove((resource_key(&record.grant.resource), token))?;
+    target.by_client.remove((client_key(&record.grant.owner.client), token))?;
+    target.by_time.remove((record.ended_at_ms, token))?;
     Ok(())
 }
 
 /// The staged partitions become the newest ones.
-fn unveil(txn: &WriteTransaction, layout: &mut tables::Layout) -> Result<(), redb::Error> {
+fn publish(txn: &WriteTransaction, layout: &mut tables::Layout) -> Result<(), redb::Error> {
     let staged = std::mem::take(&mut layout.staged);
     for partition in 0..staged.count {
         layout.current += 1;
-        tables::unveil(txn, partition, layout.current)?;
+        tables::publish(txn, partition, layout.current)?;
     }
     layout.dropped_ms = layout.dropped_ms.max(staged.dropped_ms);
     layout.before_ms = layout.before_ms.max(staged.before_ms);

@@ -41,7 +41,7 @@ impl Tail {
     }
 
     /// The file has everything up to this change.
-    pub(super) fn written(&mut self, upto: u64) {
+    pub(super) fn mark_written(&mut self, upto: u64) {
         while self.len > TAIL
             && let Some(front) = self.batches.front()
             && front.last().is_none_or(|last| last.revision <= upto)
@@ -173,14 +173,14 @@ impl History {
             let tail = self.core.pending.tail();
             tail.audits.iter().filter(|audited| audited.revision < before).cloned().collect()
         };
-        found.extend(self.kept_audits(before, limit).map_err(unreadable)?);
+        found.extend(self.read_audits(before, limit).map_err(unreadable)?);
         found.sort_by_key(|audited| std::cmp::Reverse(audited.revision));
         found.dedup_by_key(|audited| audited.revision);
         found.truncate(limit);
         Ok(found)
     }
 
-    fn kept_audits(&self, before: u64, limit: usize) -> Result<Vec<Audited>, AnyError> {
+    fn read_audits(&self, before: u64, limit: usize) -> Result<Vec<Audited>, AnyError> {
         let view = self.view();
         let Some(rows) = &view.audit else { return Ok(Vec::new()) };
         let mut found = Vec::new();

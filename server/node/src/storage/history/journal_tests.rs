@@ -1,7 +1,7 @@
 //! Changes and deeds against lists that are searched from end to end.
 
 use super::journal::BLOCK;
-use super::{Audited, Happened, History, HistorySetup, Next, tables};
+use super::{Audited, Effects, History, HistorySetup, Next, tables};
 use crate::change::{Change, ChangeKind};
 use crate::codec::samples;
 use crate::storage::testing::{Dice, Disk, all_changes, database, history_setup, reopen};
@@ -24,8 +24,8 @@ fn change(revision: u64) -> Change {
     Change { revision, at_ms: revision * 7, kind: ChangeKind::LeaseChanged { ttl_ms: revision } }
 }
 
-fn happened(from: u64, to: u64) -> Happened {
-    Happened { changes: (from..=to).map(change).collect(), ..Happened::default() }
+fn effects(from: u64, to: u64) -> Effects {
+    Effects { changes: (from..=to).map(change).collect(), ..Effects::default() }
 }
 
 /// Everything after `after`, as a watcher reads it: changes in order, or gaps.
@@ -54,7 +54,7 @@ fn every_change_is_told_once_and_in_order_from_wherever_it_is() {
     let mut newest = 0;
     for entry in 1..=300 {
         let count = dice.below(12);
-        history.push(happened(newest + 1, newest + count), entry);
+        history.push(effects(newest + 1, newest + count), entry);
         newest += count;
         if dice.below(20) == 0 {
             history.flush(entry).expect("nothing failed");
@@ -77,7 +77,7 @@ fn what_is_not_kept_any_more_is_told_as_a_gap() {
     let history = History::start(database(&disk, tables::create), setup()).expect("it starts");
     let newest = 3 * KEEP;
     for entry in 1..=newest / 10 {
-        history.push(happened(entry * 10 - 9, entry * 10), entry);
+        history.push(effects(entry * 10 - 9, entry * 10), entry);
         if entry % 50 == 0 {
             history.flush(entry).expect("nothing failed");
         }
@@ -86,18 +86,18 @@ fn what_is_not_kept_any_more_is_told_as_a_gap() {
     let oldest = history.oldest_change().expect("readable").expect("some are kept");
     let kept = newest - oldest + 1;
     assert!((KEEP..=KEEP + 2 * BLOCK as u64).contains(&kept), "{kept} are kept");
-    let told = watched(&history, 5, newest, 512);
-    assert_eq!(told[0], Err((5, oldest - 1)));
-    assert_eq!(told[1..], all(oldest, newest));
+    let seen = watched(&history, 5, newest, 512);
+    assert_eq!(seen[0], Err((5, oldest - 1)));
+    assert_eq!(seen[1..], all(oldest, newest));
 }
 
 #[test]
 fn a_snapshot_in_the_place_of_entries_leaves_a_gap() {
     let disk = Disk::default();
     let history = History::start(database(&disk, tables::create), setup()).expect("it starts");
-    history.push(happened(1, 10), 1);
-    history.push(Happened::default(), 50);
-    history.push(happened(100, 110), 51);
+    history.push(effects(1, 10), 1);
+    history.push(Effects::default(), 50);
+    history.push(effects(100, 110), 51);
     let expected: Vec<_> =
         all(4, 10).into_iter().chain([Err((10, 99))]).chain(all(100, 110)).collect();
     assert_eq!(watched(&history, 3, 110, 512), expected, "from memory");
@@ -111,8 +111,8 @@ fn a_snapshot_in_the_place_of_entries_leaves_a_gap() {
 fn an_entry_that_comes_again_tells_nothing_twice() {
     let disk = Disk::default();
     let history = History::start(database(&disk, tables::create), setup()).expect("it starts");
-    history.push(happened(1, 10), 1);
-    history.push(happened(1, 10), 1);
+    history.push(effects(1, 10), 1);
+    history.push(effects(1, 10), 1);
     assert_eq!(watched(&history, 0, 10, 512), all(1, 10));
 }
 
@@ -123,24 +123,24 @@ fn whoever_follows_is_woken() {
     let mut news = history.follow();
     news.borrow_and_update();
     assert!(!news.has_changed().expect("it lives"));
-    history.push(Happened::default(), 1);
+    history.push(Effects::default(), 1);
     assert!(!news.has_changed().expect("it lives"), "nothing happened");
-    history.push(happened(1, 2), 2);
+    history.push(effects(1, 2), 2);
     assert!(news.has_changed().expect("it lives"));
     news.borrow_and_update();
-    history.push(happened(1, 2), 2);
+    history.push(effects(1, 2), 2);
     assert!(news.has_changed().expect("it lives"), "the state has it only now");
 }
 
 #[test]
-fn the_newest_deeds_are_kept_and_paged() {
+fn the_newest_audit_records_are_kept_and_paged() {
     let disk = Disk::default();
     let mut history = History::start(database(&disk, tables::create), setup()).expect("it starts");
     let record = Arc::new(samples::audit_records().remove(0));
     for revision in 1..=25_u64 {
-        let deed = Audited { revision, at_ms: revision, record: Arc::clone(&record) };
-        let happened = Happened { audits: vec![deed], ..happened(revision, revision) };
-        history.push(happened, revision);
+        let audit = Audited { revision, at_ms: revision, record: Arc::clone(&record) };
+        let effects = Effects { audits: vec![audit], ..effects(revision, revision) };
+        history.push(effects, revision);
         if revision == 12 {
             history.flush(revision).expect("nothing failed");
         }
@@ -149,13 +149,13 @@ fn the_newest_deeds_are_kept_and_paged() {
         }
     }
     let page = |before, limit| -> Vec<u64> {
-        let deeds = history.audit(before, limit).expect("readable");
-        deeds.iter().map(|deed| deed.revision).collect()
+        let audits = history.audit(before, limit).expect("readable");
+        audits.iter().map(|audit| audit.revision).collect()
     };
     assert_eq!(page(None, 3), [25, 24, 23]);
     assert_eq!(page(Some(23), 8), [22, 21, 20, 19, 18, 17, 16, 15]);
     history.flush(25).expect("nothing failed");
     assert_eq!(page(Some(20), 100), [19, 18, 17, 16], "the newest {KEEP_AUDITS} are kept");
-    let deed = history.audit(None, 1).expect("readable").remove(0);
-    assert_eq!((&*deed.record, deed.at_ms), (&*record, 25));
+    let audit = history.audit(None, 1).expect("readable").remove(0);
+    assert_eq!((&*audit.record, audit.at_ms), (&*record, 25));
 }

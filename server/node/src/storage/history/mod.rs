@@ -64,7 +64,7 @@ use tokio::sync::watch;
 pub(crate) const FILE: &str = "history.redb";
 
 /// For [`History::lost_until`]: until whoever has it leads for the first time.
-pub(crate) const UNTIL_IT_BEGINS: u64 = u64::MAX;
+pub(crate) const UNTIL_FIRST_LEADER: u64 = u64::MAX;
 
 /// How the history is kept.
 #[derive(Clone)]
@@ -101,13 +101,13 @@ impl HistorySetup {
 
 /// What one log entry did, as far as the history keeps it.
 #[derive(Default)]
-pub(crate) struct Happened {
+pub(crate) struct Effects {
     pub(crate) records: Vec<Arc<GrantRecord>>,
     pub(crate) changes: Arc<[Change]>,
     pub(crate) audits: Vec<Audited>,
 }
 
-impl Happened {
+impl Effects {
     pub(crate) fn of(events: &[Event]) -> Self {
         let (mut records, mut audits) = (Vec::new(), Vec::new());
         for event in events {
@@ -159,8 +159,8 @@ impl History {
 
     /// Takes over what happened in log entries up to and with `applied`, and nothing for entries
     /// that the file has already: a replay of the log changes nothing.
-    pub(crate) fn push(&self, happened: Happened, applied: u64) {
-        self.core.pending.push(happened, applied);
+    pub(crate) fn push(&self, effects: Effects, applied: u64) {
+        self.core.pending.push(effects, applied);
     }
 
     /// Pushes the events of the log entry at `index`, after any trim that they order.
@@ -170,7 +170,7 @@ impl History {
                 self.trim_before(*before_ms);
             }
         }
-        self.push(Happened::of(events), index);
+        self.push(Effects::of(events), index);
     }
 
     /// Wakes with every change.
@@ -205,7 +205,7 @@ impl History {
     }
 
     /// What ended up to this instant may have been lost: others knew of it, and are gone. Blocks.
-    pub(crate) fn lost_until(&self, ms: u64) -> Result<(), StorageFault> {
+    pub(crate) fn mark_lost_until(&self, ms: u64) -> Result<(), StorageFault> {
         self.core.file.transact(|_, books| {
             books.layout.dropped_ms = books.layout.dropped_ms.max(ms);
             Ok(())
@@ -215,7 +215,7 @@ impl History {
     /// The state that this belongs to begins its life at this instant, if it was brought back and
     /// has not begun yet: until now others may have gone on with what it was made of. Blocks.
     pub(crate) fn begin(&self, ms: u64) -> Result<(), StorageFault> {
-        if self.view().dropped_ms != UNTIL_IT_BEGINS {
+        if self.view().dropped_ms != UNTIL_FIRST_LEADER {
             return Ok(());
         }
         self.core.file.transact(|_, books| {

@@ -83,7 +83,7 @@ impl Filter {
         }
     }
 
-    pub(super) fn place(&self, record: &GrantRecord) -> Cursor {
+    pub(super) fn cursor(&self, record: &GrantRecord) -> Cursor {
         let major = if self.by_time() { record.ended_at_ms } else { 0 };
         Cursor { major, token: record.grant.token.0 }
     }
@@ -134,14 +134,14 @@ impl History {
         let mut records = self.pending_matches(filter, before, limit, narrow);
         let slice = self.slice(filter, before, limit, narrow).map_err(unreadable)?;
         records.extend(slice.records);
-        records.sort_by_key(|record| std::cmp::Reverse(filter.place(record)));
+        records.sort_by_key(|record| std::cmp::Reverse(filter.cursor(record)));
         records.dedup_by_key(|record| record.grant.token);
         if let Some(down_to) = slice.down_to {
-            records.retain(|record| filter.place(record) >= down_to);
+            records.retain(|record| filter.cursor(record) >= down_to);
         }
         let more = records.len() > limit;
         records.truncate(limit);
-        let last = records.last().filter(|_| more).map(|record| filter.place(record));
+        let last = records.last().filter(|_| more).map(|record| filter.cursor(record));
         Ok(HistoryPage { records, next: last.or(slice.down_to) })
     }
 
@@ -157,7 +157,7 @@ impl History {
             filter.matches(record)
                 && narrow.matches(record)
                 && record.ended_at_ms >= before_ms
-                && before.is_none_or(|before| filter.place(record) < before)
+                && before.is_none_or(|before| filter.cursor(record) < before)
         };
         let (mut newer, older) = self.core.pending.read(|generation| -> Vec<_> {
             match filter {
@@ -248,10 +248,10 @@ impl History {
             if record.as_ref().is_some_and(|record| filter.ends_at(record, narrow)) {
                 break;
             }
-            let shown = |r: &GrantRecord| {
+            let matches = |r: &GrantRecord| {
                 filter.matches(r) && r.ended_at_ms >= before_ms && narrow.matches(r)
             };
-            match record.filter(shown) {
+            match record.filter(matches) {
                 Some(record) => slice.records.push(Arc::new(record)),
                 None => misses += 1,
             }

@@ -4,7 +4,7 @@ use super::generation::Generation;
 use super::idle::IdleWatchers;
 use super::journal::{Audited, Tail};
 use super::tables::Layout;
-use super::{FILE, Happened, HistorySetup};
+use super::{Effects, FILE, HistorySetup};
 use crate::change::Change;
 use crate::storage::fatal::StorageFault;
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -25,7 +25,7 @@ pub(super) struct Retention {
 
 #[derive(Default)]
 pub(super) struct Pending {
-    state: Mutex<State>,
+    state: Mutex<Unwritten>,
     /// Wakes the writer.
     work: Condvar,
     /// Wakes those who wait for a flush.
@@ -37,7 +37,7 @@ pub(super) struct Pending {
     before_ms: AtomicU64,
     /// Not behind the state's lock: watchers ask, and must not hold up applying.
     tail: Mutex<Tail>,
-    told: watch::Sender<u64>,
+    newest: watch::Sender<u64>,
     pub(super) idle: IdleWatchers,
     len: AtomicUsize,
     max: usize,
@@ -48,7 +48,7 @@ pub(super) struct Pending {
 }
 
 #[derive(Default)]
-struct State {
+struct Unwritten {
     current: Generation,
     /// Being written; readable until it is in the file.
     writing: Option<Arc<Generation>>,
@@ -79,7 +79,7 @@ impl Pending {
         let Layout { applied, before_ms, .. } = layout;
         let retention = Retention { keep: setup.keep, before_ms };
         Self {
-            state: Mutex::new(State { applied, retention, ..State::default() }),
+            state: Mutex::new(Unwritten { applied, retention, ..Unwritten::default() }),
             durable: AtomicU64::new(applied),
             before_ms: AtomicU64::new(before_ms),
             max: setup.pending_max,
@@ -105,20 +105,20 @@ impl Pending {
     }
 
     pub(super) fn follow(&self) -> watch::Receiver<u64> {
-        self.told.subscribe()
+        self.newest.subscribe()
     }
 
-    pub(super) fn push(&self, happened: Happened, applied: u64) {
+    pub(super) fn push(&self, effects: Effects, applied: u64) {
         let mut state = self.state.lock();
         // What comes again is in memory or in the file. (No record is missed at 0: the first
         // entry of a log is its members.) The state was behind it, and so were those who follow.
         if applied <= state.applied {
             drop(state);
-            self.announce(&happened.changes);
+            self.announce(&effects.changes);
             return;
         }
         state.applied = applied;
-        let Happened { records, changes, audits } = happened;
+        let Effects { records, changes, audits } = effects;
         let count = records.len() + changes.len();
         if count == 0 {
             return;
@@ -141,13 +141,13 @@ impl Pending {
     fn announce(&self, changes: &[Change]) {
         if let Some(last) = changes.last() {
             self.idle.announce(changes);
-            self.told.send_replace(last.revision);
+            self.newest.send_replace(last.revision);
         }
     }
 
     pub(super) fn wake(&self, newest: u64) {
         self.idle.jump(newest);
-        self.told.send_replace(newest);
+        self.newest.send_replace(newest);
     }
 
     /// The file has everything up to this entry: it came from a peer.
@@ -181,7 +181,7 @@ impl Pending {
         self.spare.store(spare, Ordering::Relaxed);
     }
 
-    fn patience(&self) -> Duration {
+    fn write_delay(&self) -> Duration {
         if self.spare.load(Ordering::Relaxed) { self.settle * SPARE_FACTOR } else { self.settle }
     }
 
@@ -213,7 +213,7 @@ impl Pending {
     /// Sleeps until there is something to write or to forget.
     pub(super) fn next(&self) -> Job {
         let mut state = self.state.lock();
-        while !state.is_due(self.batch, self.patience()) {
+        while !state.is_due(self.batch, self.write_delay()) {
             self.work.wait_for(&mut state, self.settle.max(Duration::from_millis(1)));
         }
         let generation = Arc::new(std::mem::take(&mut state.current));
@@ -239,7 +239,7 @@ impl Pending {
         };
         let last = job.changes.iter().rev().find_map(|batch| batch.last());
         if let Some(last) = last {
-            self.tail.lock().written(last.revision);
+            self.tail.lock().mark_written(last.revision);
         }
         let changes: usize = job.changes.iter().map(|batch| batch.len()).sum();
         self.len.fetch_sub(job.generation.records().len() + changes, Ordering::AcqRel);
@@ -274,7 +274,7 @@ impl Pending {
     }
 }
 
-impl State {
+impl Unwritten {
     fn is_full(&self, batch: usize) -> bool {
         // A grant makes two changes and one record.
         self.current.records().len() >= batch || self.changes_len >= 4 * batch

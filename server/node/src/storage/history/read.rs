@@ -18,7 +18,7 @@ impl History {
             self.core.pending.read(|generation| generation.by_token(token).cloned());
         let record = match newer.or(older.flatten()) {
             Some(record) => Some(record),
-            None => self.stored(token).map_err(unreadable)?,
+            None => self.read_record(token).map_err(unreadable)?,
         };
         Ok(record.filter(|record| record.ended_at_ms >= self.core.pending.before_ms()))
     }
@@ -40,7 +40,7 @@ impl History {
             let found = generation.by_resource(hash).filter(|record| wanted(record));
             found.map(|record| record.grant.token).max()
         });
-        let stored = self.last_stored(hash, exclusive_only, wanted).map_err(unreadable)?;
+        let stored = self.read_last_token(hash, exclusive_only, wanted).map_err(unreadable)?;
         Ok(newer.max(older.flatten()).max(stored))
     }
 
@@ -63,7 +63,7 @@ impl History {
         lens.sum::<Result<u64, _>>().map_err(|cause| unreadable(cause.into()))
     }
 
-    fn stored(&self, token: Token) -> Result<Option<Arc<GrantRecord>>, AnyError> {
+    fn read_record(&self, token: Token) -> Result<Option<Arc<GrantRecord>>, AnyError> {
         for partition in &self.view().partitions {
             if let Some(record) = record_in(partition, token.0)? {
                 return Ok(Some(Arc::new(record)));
@@ -72,7 +72,7 @@ impl History {
         Ok(None)
     }
 
-    fn last_stored(
+    fn read_last_token(
         &self,
         hash: u64,
         exclusive_only: bool,

@@ -77,7 +77,7 @@ pub(super) enum Shelf {
 }
 
 /// The tables of one partition, for writing.
-pub(super) struct Filling<'t> {
+pub(super) struct PartitionMut<'t> {
     /// By token. Values: see `codec::record`.
     pub(super) records: Table<'t, u64, &'static [u8]>,
     /// Hash of the resource, token; the value says whether the grant was exclusive.
@@ -138,7 +138,7 @@ fn table<K: redb::Key + 'static, V: Value + 'static>(name: &str) -> TableDefinit
     TableDefinition::new(name)
 }
 
-impl<'t> Filling<'t> {
+impl<'t> PartitionMut<'t> {
     pub(super) fn open(
         txn: &'t WriteTransaction,
         shelf: Shelf,
@@ -169,7 +169,7 @@ pub(super) fn delete(
 }
 
 /// A staged partition becomes one of those that are read.
-pub(super) fn unveil(txn: &WriteTransaction, staged: u64, kept: u64) -> Result<(), TableError> {
+pub(super) fn publish(txn: &WriteTransaction, staged: u64, kept: u64) -> Result<(), TableError> {
     let (from, to) = (Names::new(Shelf::Staged, staged), Names::new(Shelf::Kept, kept));
     txn.rename_table(table::<u64, &[u8]>(&from.records), table::<u64, &[u8]>(&to.records))?;
     txn.rename_table(table::<Key, bool>(&from.by_resource), table::<Key, bool>(&to.by_resource))?;

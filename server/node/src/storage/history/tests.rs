@@ -1,7 +1,7 @@
 //! The history against a list that is searched from end to end.
 
 use super::page::MISSES_MAX;
-use super::{Cursor, FILE, Filter, Happened, History, HistorySetup, tables};
+use super::{Cursor, Effects, FILE, Filter, History, HistorySetup, tables};
 use crate::codec::samples::{self, owner, resource};
 use crate::storage::testing::{Dice, Disk, database, history_setup, reopen};
 use leasehold_core::ClientId;
@@ -39,8 +39,8 @@ fn records(dice: &mut Dice, count: u64) -> Vec<Arc<GrantRecord>> {
     (0..count).map(one).collect()
 }
 
-fn ended(records: &[Arc<GrantRecord>]) -> Happened {
-    Happened { records: records.to_vec(), ..Happened::default() }
+fn ended(records: &[Arc<GrantRecord>]) -> Effects {
+    Effects { records: records.to_vec(), ..Effects::default() }
 }
 
 fn all_pages(
@@ -65,7 +65,7 @@ fn all_pages(
 
 fn expected(records: &[Arc<GrantRecord>], filter: &Filter) -> Vec<u64> {
     let mut found: Vec<_> = records.iter().filter(|record| filter.matches(record)).collect();
-    found.sort_by_key(|record| Reverse(filter.place(record)));
+    found.sort_by_key(|record| Reverse(filter.cursor(record)));
     found.iter().map(|record| record.grant.token.0).collect()
 }
 
@@ -217,7 +217,7 @@ fn fill(history: &History, index: &mut u64, records: &[Arc<GrantRecord>]) {
 }
 
 /// Those that are kept, which must be the last ones.
-fn kept<'a>(history: &History, all: &'a [Arc<GrantRecord>]) -> &'a [Arc<GrantRecord>] {
+fn retained<'a>(history: &History, all: &'a [Arc<GrantRecord>]) -> &'a [Arc<GrantRecord>] {
     let len = usize::try_from(history.len().expect("readable")).expect("a count");
     &all[all.len() - len..]
 }
@@ -229,7 +229,7 @@ fn what_ended_first_is_forgotten_first() {
     let history = start(&disk, NEVER, 2_000);
     let mut index = 0;
     fill(&history, &mut index, &all);
-    let rest = kept(&history, &all);
+    let rest = retained(&history, &all);
     assert!((2_000..=2_300).contains(&rest.len()), "{} are kept", rest.len());
     check(&history, rest);
     assert_eq!(history.by_token(all[6_600].grant.token).expect("readable"), None);
@@ -240,7 +240,7 @@ fn what_ended_first_is_forgotten_first() {
 
     history.keep_at_most(500);
     fill(&history, &mut index, &[]);
-    let rest = kept(&history, &all);
+    let rest = retained(&history, &all);
     assert!((500..=700).contains(&rest.len()), "{} are kept", rest.len());
     check(&history, rest);
     drop(history);

@@ -1,7 +1,7 @@
 //! When a partition is full, and which ones are forgotten.
 
 use super::pending::Retention;
-use super::tables::{self, Filling, Layout, Shelf};
+use super::tables::{self, Layout, PartitionMut, Shelf};
 use redb::{ReadableTable, ReadableTableMetadata, WriteTransaction};
 
 /// Partitions that the bound is spread over: the file holds what it must, and at most about a
@@ -19,19 +19,19 @@ pub(super) fn trim(
     retention: Retention,
 ) -> Result<(), redb::Error> {
     layout.before_ms = layout.before_ms.max(retention.before_ms);
-    if is_full(&Filling::open(txn, Shelf::Kept, layout.current)?, retention)? {
+    if is_full(&PartitionMut::open(txn, Shelf::Kept, layout.current)?, retention)? {
         layout.current += 1;
     }
     let mut lens = Vec::new();
     for partition in layout.first..layout.current {
-        lens.push(Filling::open(txn, Shelf::Kept, partition)?.records.len()?);
+        lens.push(PartitionMut::open(txn, Shelf::Kept, partition)?.records.len()?);
     }
     let mut total = lens.iter().sum::<u64>();
     if layout.first <= layout.current {
-        total += Filling::open(txn, Shelf::Kept, layout.current)?.records.len()?;
+        total += PartitionMut::open(txn, Shelf::Kept, layout.current)?.records.len()?;
     }
     for len in lens {
-        let ended = span_ms(&Filling::open(txn, Shelf::Kept, layout.first)?)?;
+        let ended = span_ms(&PartitionMut::open(txn, Shelf::Kept, layout.first)?)?;
         let expired = ended.is_none_or(|(_, last)| last < retention.before_ms);
         if total - len < retention.keep && !expired {
             break;
@@ -44,17 +44,20 @@ pub(super) fn trim(
     Ok(())
 }
 
-pub(super) fn is_full(filling: &Filling<'_>, retention: Retention) -> Result<bool, redb::Error> {
-    let len = filling.records.len()?;
-    let span = span_ms(filling)?;
+pub(super) fn is_full(
+    target: &PartitionMut<'_>,
+    retention: Retention,
+) -> Result<bool, redb::Error> {
+    let len = target.records.len()?;
+    let span = span_ms(target)?;
     Ok(len >= (retention.keep / PARTITIONS).clamp(1, PARTITION_MAX)
         || span.is_some_and(|(first, last)| last - first > SPAN_MS || last < retention.before_ms))
 }
 
 /// When the first and the last of its grants ended.
-fn span_ms(filling: &Filling<'_>) -> Result<Option<(u64, u64)>, redb::Error> {
-    let first = filling.by_time.first()?.map(|(key, _)| key.value().0);
-    let last = filling.by_time.last()?.map(|(key, _)| key.value().0);
+fn span_ms(target: &PartitionMut<'_>) -> Result<Option<(u64, u64)>, redb::Error> {
+    let first = target.by_time.first()?.map(|(key, _)| key.value().0);
+    let last = target.by_time.last()?.map(|(key, _)| key.value().0);
     Ok(first.zip(last))
 }
 

@@ -8,7 +8,7 @@ use super::generation::Generation;
 use super::intake::{damaged, drop_outrun};
 use super::journal::BLOCK;
 use super::pending::{Job, Pending};
-use super::tables::{self, Filling, Key, Shelf, client_key, resource_key};
+use super::tables::{self, Key, PartitionMut, Shelf, client_key, resource_key};
 use super::{Audited, FILE, trim};
 use crate::change::Change;
 use crate::codec;
@@ -33,7 +33,10 @@ pub(super) fn run(pending: &Pending, file: &HistoryFile, fatal: Fatal) {
 fn write(file: &HistoryFile, job: &Job) -> Result<(), StorageFault> {
     file.transact(|txn, books| {
         books.layout.applied = books.layout.applied.max(job.applied);
-        insert_records(Filling::open(txn, Shelf::Kept, books.layout.current)?, &job.generation)?;
+        insert_records(
+            PartitionMut::open(txn, Shelf::Kept, books.layout.current)?,
+            &job.generation,
+        )?;
         append_changes(txn, job.changes.iter().flat_map(|batch| batch.iter()))?;
         insert_audits(txn, &job.audits)?;
         drop_outrun(txn, books)?;
@@ -45,7 +48,7 @@ fn write(file: &HistoryFile, job: &Job) -> Result<(), StorageFault> {
 
 /// Inserts the records and their rows in the three indexes.
 pub(super) fn insert_records(
-    mut filling: Filling<'_>,
+    mut target: PartitionMut<'_>,
     generation: &Generation,
 ) -> Result<(), redb::Error> {
     let scratch = &mut Vec::new();
@@ -56,17 +59,17 @@ pub(super) fn insert_records(
     for record in records {
         scratch.clear();
         codec::encode_record(record, scratch);
-        filling.records.insert(record.grant.token.0, scratch.as_slice())?;
+        target.records.insert(record.grant.token.0, scratch.as_slice())?;
     }
     let records = generation.records();
     for (key, at) in sorted(generation, |at| resource_key(&records[at].grant.resource)) {
-        filling.by_resource.insert(key, records[at].grant.mode == Mode::Exclusive)?;
+        target.by_resource.insert(key, records[at].grant.mode == Mode::Exclusive)?;
     }
     for (key, _) in sorted(generation, |at| client_key(&records[at].grant.owner.client)) {
-        filling.by_client.insert(key, ())?;
+        target.by_client.insert(key, ())?;
     }
     for (key, _) in sorted(generation, |at| records[at].ended_at_ms) {
-        filling.by_time.insert(key, ())?;
+        target.by_time.insert(key, ())?;
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ pub(crate) struct Growth {
 }
 
 impl Growth {
-    pub(super) fn wrote(&mut self, index: u64, bytes: usize) {
+    pub(super) fn add_entry(&mut self, index: u64, bytes: usize) {
         self.total += bytes as u64;
         self.last = Some(index);
         if self.marks.back().is_none_or(|(_, total)| self.total - total >= STEP) {
@@ -34,14 +34,14 @@ impl Growth {
         self.total - before.map_or(first, |(_, total)| *total)
     }
 
-    pub(super) fn truncated(&mut self, next: u64) {
+    pub(super) fn truncate(&mut self, next: u64) {
         while self.marks.back().is_some_and(|(at, _)| *at >= next) {
             self.marks.pop_back();
         }
         self.last = next.checked_sub(1).min(self.last);
     }
 
-    pub(super) fn purged(&mut self, upto: u64) {
+    pub(super) fn purge(&mut self, upto: u64) {
         while self.marks.get(1).is_some_and(|(at, _)| *at <= upto) {
             self.marks.pop_front();
         }

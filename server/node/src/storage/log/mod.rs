@@ -19,14 +19,14 @@
 //! - **L3** The stored `committed` names an entry that the file holds, or one before them all.
 //! - **L4** An entry is in memory or in the file at any moment between its append and its purge.
 
-mod cut;
+mod batch;
 mod growth;
 mod queue;
 mod reader;
-mod runs;
 mod storage;
 pub(crate) mod tables;
 mod tail;
+mod terms;
 mod writer;
 
 #[cfg(test)]

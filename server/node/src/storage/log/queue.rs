@@ -48,12 +48,12 @@ pub(super) struct Queued {
 
 #[derive(Default)]
 pub(super) struct Queue {
-    state: Mutex<State>,
+    state: Mutex<Backlog>,
     ready: Condvar,
 }
 
 #[derive(Default)]
-struct State {
+struct Backlog {
     ops: VecDeque<Queued>,
     urgent: usize,
     closed: bool,

@@ -1,7 +1,7 @@
 //! The layout of `log.redb`, and what is read and checked when it is opened.
 
 use super::growth::Growth;
-use super::runs::Durable;
+use super::terms::Durable;
 use crate::codec::{self, DecodeError};
 use crate::runtime;
 use crate::types::{Entry, LeaderId, LogId, Vote};
@@ -85,7 +85,7 @@ pub(crate) fn create(db: &redb::Database) -> Result<(), redb::Error> {
 
 /// What a log begins after.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Beginning {
+pub(crate) struct LogStart {
     pub(crate) incarnation: u128,
     pub(crate) node: u64,
     /// The newest entry that is in the state.
@@ -93,7 +93,7 @@ pub(crate) struct Beginning {
 }
 
 /// Makes the tables of a log whose entries up to one are in the state, and were purged.
-pub(crate) fn create_after(db: &redb::Database, begin: Beginning) -> Result<(), redb::Error> {
+pub(crate) fn create_after(db: &redb::Database, begin: LogStart) -> Result<(), redb::Error> {
     let leader_id = LeaderId { term: begin.last.leader_id.term, voted_for: begin.node };
     let vote = codec::encode_vote(&Vote { leader_id, committed: false });
     let last = codec::encode_log_id(begin.last);
@@ -199,8 +199,8 @@ fn scan(
         if found.durable.last().is_none() {
             found.origin = index;
         }
-        found.durable.appended(id);
-        found.growth.wrote(index, value.value().len());
+        found.durable.append(id);
+        found.growth.add_entry(index, value.value().len());
     }
     Ok(())
 }

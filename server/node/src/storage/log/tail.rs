@@ -103,7 +103,7 @@ impl Tail {
     }
 
     /// These are in the file now. An entry that was replaced meanwhile is another entry.
-    pub(super) fn durable(&mut self, written: &[(LogId, usize)]) {
+    pub(super) fn mark_durable(&mut self, written: &[(LogId, usize)]) {
         for (id, bytes) in written {
             let Some(at) = id.index.checked_sub(self.first_in_memory()) else { continue };
             let slot = usize::try_from(at).ok().and_then(|at| self.slots.get_mut(at));

@@ -2,10 +2,10 @@
 //!
 //! No timer collects a batch: while one sync runs, the next batch gathers by itself.
 
-use super::cut::{Cut, Waiting};
+use super::batch::{Waiting, WriteBatch};
 use super::queue::{Op, Queue, Queued};
-use super::runs::Durable;
 use super::tables::{COMMITTED, LOG, MEMBER, META, PURGED, VOTE};
+use super::terms::Durable;
 use super::{FILE, LogSetup, View};
 use crate::codec;
 use crate::storage::fatal::{Sentinel, StorageFault};
@@ -70,67 +70,67 @@ impl Writer {
     /// One transaction, from the first thing in line to the acknowledgements.
     fn write(&mut self) -> Result<(), StorageFault> {
         let started = crate::runtime::now();
-        let mut cut = Cut::default();
-        let result = self.commit(&mut cut, started);
+        let mut batch = WriteBatch::default();
+        let result = self.commit(&mut batch, started);
         // Before openraft sees the error, so that the node stops with this cause.
         let result = result.map_err(|cause| self.setup.fatal.raise(FILE, "write and sync", cause));
-        cut.answer(result.as_ref().copied());
+        batch.acknowledge(result.as_ref().copied());
         result
     }
 
-    fn commit(&mut self, cut: &mut Cut, started: Instant) -> Result<(), redb::Error> {
+    fn commit(&mut self, batch: &mut WriteBatch, started: Instant) -> Result<(), redb::Error> {
         let db = Arc::clone(&self.db);
         let mut txn = db.begin_write()?;
         txn.set_durability(Durability::Immediate)?;
         {
             let mut log = txn.open_table(LOG)?;
             let mut meta = txn.open_table(META)?;
-            while !cut.is_full()
+            while !batch.is_full()
                 && let Some(queued) = self.backlog.pop_front()
             {
-                cut.took(&queued);
-                self.take_up(queued.op, cut, &mut log, &mut meta)?;
+                batch.count_op(&queued);
+                self.take_up(queued.op, batch, &mut log, &mut meta)?;
             }
             self.remove_garbage(&mut log)?;
-            self.put_committed(cut, &mut meta)?;
+            self.put_committed(batch, &mut meta)?;
         }
         let write = crate::runtime::since(started);
         txn.commit()?;
-        self.publish(cut, started, write);
+        self.publish(batch, started, write);
         Ok(())
     }
 
     fn take_up(
         &mut self,
         op: Op,
-        cut: &mut Cut,
+        batch: &mut WriteBatch,
         log: &mut Log<'_>,
         meta: &mut Meta<'_>,
     ) -> Result<(), redb::Error> {
         match op {
             Op::Append { entries, done } => {
                 // Before anything can fail: whoever waits must hear of it.
-                cut.waiting.push(Waiting::Append(done));
-                entries.iter().try_for_each(|entry| self.append(entry, cut, log))?;
+                batch.waiting.push(Waiting::Append(done));
+                entries.iter().try_for_each(|entry| self.append(entry, batch, log))?;
             }
             Op::Vote { vote, done } => {
-                cut.waiting.push(Waiting::Vote(done));
-                cut.vote = Some(vote);
+                batch.waiting.push(Waiting::Vote(done));
+                batch.vote = Some(vote);
                 meta.insert(VOTE, codec::encode_vote(&vote).as_slice())?;
             }
-            Op::Committed(id) => cut.committed = Some(id),
+            Op::Committed(id) => batch.committed = Some(id),
             Op::Member => drop(meta.insert(MEMBER, [].as_slice())?),
             Op::TruncateAfter(keep) => {
                 let next = keep.map_or(0, |id| id.index + 1);
                 log.retain_in(next.., |_, _| false)?;
-                self.durable.truncated_after(keep);
-                cut.truncated(next);
-                self.view.growth.lock().truncated(next);
+                self.durable.truncate_after(keep);
+                batch.truncate(next);
+                self.view.growth.lock().truncate(next);
             }
             Op::Purge(upto) => {
                 meta.insert(PURGED, codec::encode_log_id(upto).as_slice())?;
-                self.durable.purged_upto(upto);
-                self.view.growth.lock().purged(upto.index);
+                self.durable.purge(upto);
+                self.view.growth.lock().purge(upto.index);
             }
         }
         Ok(())
@@ -139,14 +139,14 @@ impl Writer {
     fn append(
         &mut self,
         entry: &Entry,
-        cut: &mut Cut,
+        batch: &mut WriteBatch,
         log: &mut Log<'_>,
     ) -> Result<(), redb::Error> {
         self.scratch.clear();
         codec::encode_entry(entry, &mut self.scratch);
         log.insert(entry.log_id.index, self.scratch.as_slice())?;
-        self.durable.appended(entry.log_id);
-        cut.wrote(entry.log_id, self.scratch.len());
+        self.durable.append(entry.log_id);
+        batch.add_entry(entry.log_id, self.scratch.len());
         Ok(())
     }
 
@@ -166,25 +166,29 @@ impl Writer {
     ///
     /// It is a hint that spares a restart some replay, and its page is one more of eight that a
     /// small commit writes: so it goes along only now and then.
-    fn put_committed(&mut self, cut: &Cut, meta: &mut Meta<'_>) -> Result<(), redb::Error> {
-        let alone = cut.written.is_empty() || self.closing;
+    fn put_committed(
+        &mut self,
+        batch: &WriteBatch,
+        meta: &mut Meta<'_>,
+    ) -> Result<(), redb::Error> {
+        let alone = batch.written.is_empty() || self.closing;
         let due = |id: &LogId| alone || id.index >= self.committed + COMMITTED_EVERY;
-        if let Some(id) = cut.committed.filter(due).filter(|id| self.durable.holds(*id)) {
+        if let Some(id) = batch.committed.filter(due).filter(|id| self.durable.holds(*id)) {
             meta.insert(COMMITTED, codec::encode_log_id(id).as_slice())?;
             self.committed = id.index;
         }
         Ok(())
     }
 
-    fn publish(&self, cut: &Cut, started: Instant, write: std::time::Duration) {
-        self.view.tail.lock().durable(&cut.written);
+    fn publish(&self, batch: &WriteBatch, started: Instant, write: std::time::Duration) {
+        self.view.tail.lock().mark_durable(&batch.written);
         let mut growth = self.view.growth.lock();
-        cut.written.iter().for_each(|(id, bytes)| growth.wrote(id.index, *bytes));
+        batch.written.iter().for_each(|(id, bytes)| growth.add_entry(id.index, *bytes));
         drop(growth);
-        if cut.vote.is_some() {
-            *self.view.vote.lock() = cut.vote;
+        if batch.vote.is_some() {
+            *self.view.vote.lock() = batch.vote;
         }
-        self.setup.observer.synced(&cut.summary(started, write));
+        self.setup.observer.synced(&batch.summary(started, write));
     }
 
     fn fail(&mut self, fault: &StorageFault) {

@@ -16,11 +16,11 @@ type Block = Box<[u8; BLOCK as usize]>;
 #[derive(Debug)]
 pub(super) struct Overlay {
     file: File,
-    state: Mutex<State>,
+    state: Mutex<Changes>,
 }
 
 #[derive(Debug)]
-struct State {
+struct Changes {
     len: u64,
     /// Of the file, what may still be read: shrinking and growing again gives zeroes.
     file_len: u64,
@@ -30,7 +30,7 @@ struct State {
 impl Overlay {
     pub(super) fn new(file: File) -> io::Result<Self> {
         let len = file.metadata()?.len();
-        let state = State { len, file_len: len, written: BTreeMap::new() };
+        let state = Changes { len, file_len: len, written: BTreeMap::new() };
         Ok(Self { file, state: Mutex::new(state) })
     }
 

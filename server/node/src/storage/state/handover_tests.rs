@@ -6,7 +6,7 @@ use super::tests::{Node, build, chunks, new_node, node_with, received};
 use crate::codec::samples::{administer, log_id, resource};
 use crate::codec::{Ask, decode_ask, encode_parcel};
 use crate::storage::history::{
-    self, Filter, History, HistorySetup, IntakeError, Parcel, Reach, UNTIL_IT_BEGINS,
+    self, Filter, History, HistorySetup, IntakeError, Parcel, Reach, UNTIL_FIRST_LEADER,
 };
 use crate::storage::testing::{
     Dice, Disk, all_changes, all_records, apply, database, give_back, history_setup, reopen, take,
@@ -91,11 +91,11 @@ fn assert_same_history(ours: &History, node: &Node) {
     ] {
         assert_eq!(all_records(ours, &filter), all_records(theirs, &filter), "{filter:?}");
     }
-    let deeds = |history: &History| -> Vec<_> {
-        let deeds = history.audit(None, 10_000).expect("readable");
-        deeds.into_iter().map(|deed| (deed.revision, deed.at_ms, deed.record)).collect()
+    let audits = |history: &History| -> Vec<_> {
+        let audits = history.audit(None, 10_000).expect("readable");
+        audits.into_iter().map(|audit| (audit.revision, audit.at_ms, audit.record)).collect()
     };
-    assert_eq!(deeds(ours), deeds(theirs));
+    assert_eq!(audits(ours), audits(theirs));
     assert_eq!(watched(ours, 0, newest), watched(theirs, 0, newest));
     assert_eq!(ours.complete_since_ms(), theirs.complete_since_ms());
 }
@@ -122,7 +122,7 @@ impl Made {
 
     /// Sends at most so many parcels; answers whether that was all.
     fn send(&self, to: &History, parcels: u64) -> bool {
-        let (intake, reach) = to.take_in(self.index()).expect("writable");
+        let (intake, reach) = to.begin_intake(self.index()).expect("writable");
         let mut intake = intake.in_batches_of(2_000);
         let mut outgoing = self.history.outgoing(reach, self.head).in_parcels_of(700);
         for _ in 0..parcels {
@@ -337,8 +337,8 @@ async fn what_others_may_have_lost_is_told_although_their_history_does_not_come(
     let made = Made::by(&mut leader).await;
     // As where a state was brought back, and began its life later.
     let begun_ms = leader.shared.table.read().at_ms() + 60_000;
-    leader.history.lost_until(UNTIL_IT_BEGINS).expect("nothing failed");
-    assert_eq!(leader.history.complete_since_ms(), UNTIL_IT_BEGINS);
+    leader.history.mark_lost_until(UNTIL_FIRST_LEADER).expect("nothing failed");
+    assert_eq!(leader.history.complete_since_ms(), UNTIL_FIRST_LEADER);
     for ms in [begun_ms, begun_ms + 1] {
         leader.history.begin(ms).expect("nothing failed");
         assert_eq!(leader.history.complete_since_ms(), begun_ms);
@@ -374,15 +374,15 @@ async fn of_two_transfers_the_later_goes_on_and_nonsense_is_refused() {
     let mut leader = node_at(&story, 200).await;
     let made = Made::by(&mut leader).await;
     let follower = new_node();
-    let (mut early, reach) = follower.history.take_in(200).expect("writable");
+    let (mut early, reach) = follower.history.begin_intake(200).expect("writable");
     assert_eq!(reach, Reach::default());
     let all = leader.history.outgoing(reach, made.head).next().expect("readable");
     assert!(all.last && !all.records.is_empty() && !all.changes.is_empty());
-    let (mut late, _) = follower.history.take_in(200).expect("writable");
+    let (mut late, _) = follower.history.begin_intake(200).expect("writable");
     assert!(matches!(early.add(all.clone()), Err(IntakeError::Superseded)));
     assert!(!follower.history.is_whole(200));
 
-    let nonsense = |bad: Parcel| follower.history.take_in(200).expect("writable").0.add(bad);
+    let nonsense = |bad: Parcel| follower.history.begin_intake(200).expect("writable").0.add(bad);
     let cut = |row: &Vec<u8>| row[..row.len() - 1].to_vec();
     let records = vec![cut(&all.records[0])];
     let damaged = nonsense(Parcel { records, ..Parcel::default() });
@@ -392,7 +392,7 @@ async fn of_two_transfers_the_later_goes_on_and_nonsense_is_refused() {
     assert!(matches!(backwards, Err(IntakeError::Order)));
     assert!(matches!(late.add(all.clone()), Err(IntakeError::Superseded)));
 
-    let (mut last, _) = follower.history.take_in(200).expect("writable");
+    let (mut last, _) = follower.history.begin_intake(200).expect("writable");
     last.add(all.clone()).expect("it is taken in");
     assert!(matches!(last.add(all), Err(IntakeError::Order)), "nothing comes after the last");
     assert!(follower.history.is_whole(200));

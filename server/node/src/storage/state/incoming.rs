@@ -22,7 +22,7 @@ pub(crate) struct Incoming {
 impl Incoming {
     /// In the directory of the node's files: where the snapshot is going to be kept.
     pub(crate) fn create(dir: &Path, totals: Totals) -> Result<Self, SnapshotError> {
-        let file = tempfile::tempfile_in(dir).map_err(|cause| kept(0, cause))?;
+        let file = tempfile::tempfile_in(dir).map_err(|cause| spool_error(0, cause))?;
         Ok(Self { spool: Spool { file, ends: Vec::new() }, totals })
     }
 
@@ -32,7 +32,7 @@ impl Incoming {
             return Err(SnapshotError::Surplus { of: self.totals.chunks });
         }
         chunk::open(bytes).map_err(|cause| SnapshotError::Chunk { number, cause })?;
-        self.spool.add(bytes).map_err(|cause| kept(number, cause))
+        self.spool.add(bytes).map_err(|cause| spool_error(number, cause))
     }
 
     pub(crate) fn is_complete(&self) -> bool {
@@ -44,7 +44,7 @@ impl Incoming {
     }
 }
 
-fn kept(number: u32, cause: io::Error) -> SnapshotError {
+fn spool_error(number: u32, cause: io::Error) -> SnapshotError {
     let cause = StorageFault::new("incoming snapshot", "keep a chunk", cause);
     SnapshotError::Read { number, cause }
 }

@@ -4,7 +4,7 @@ use super::data::{SnapshotData, Totals};
 use super::slots::SlotStore;
 use super::{FILE, Position, Shared, Sink, SnapshotBuilder};
 use crate::storage::fatal::{Fatal, Sentinel, StorageFault};
-use crate::storage::history::{Happened, History};
+use crate::storage::history::{Effects, History};
 use crate::storage::state::Snapshot;
 use crate::types::{Batch, LogId, Payload, Reply, SnapshotMeta, StoredMembership, TypeConfig};
 use futures_util::stream::TryReadyChunksError;
@@ -68,9 +68,9 @@ impl StateMachine {
                     Payload::Membership(members) => {
                         let members = StoredMembership::new(Some(id), members);
                         self.shared.position.lock().membership = members;
-                        self.history.push(Happened::default(), id.index);
+                        self.history.push(Effects::default(), id.index);
                     }
-                    Payload::Blank => self.history.push(Happened::default(), id.index),
+                    Payload::Blank => self.history.push(Effects::default(), id.index),
                 }
                 self.shared.position.lock().last = Some(id);
                 self.shared.digests.applied(id.index, &table);

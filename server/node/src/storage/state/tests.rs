@@ -7,7 +7,7 @@ use super::{Position, Shared, SnapshotData, StateMachine};
 use crate::codec::samples::{self, log_id};
 use crate::storage::history::{self, History, HistorySetup};
 use crate::storage::testing::{
-    Dice, Disk, Heard, append, apply, database, entries, entry, history_setup, open_dir, reopen,
+    Dice, Disk, Outcomes, append, apply, database, entries, entry, history_setup, open_dir, reopen,
     restart,
 };
 use crate::types::{Entry, Payload, SnapshotMeta, TypeConfig};
@@ -22,7 +22,7 @@ pub(super) struct Node {
     pub(super) shared: Arc<Shared>,
     slots: Arc<SlotStore>,
     pub(super) history: History,
-    heard: Arc<Heard>,
+    outcomes: Arc<Outcomes>,
 }
 
 fn node_on(state: &Disk) -> Node {
@@ -40,11 +40,12 @@ pub(super) fn node_with(state: Database, history: Database, setup: HistorySetup)
         membership: head.meta.last_membership.clone(),
     });
     let table = table.unwrap_or_else(|| LockTable::new(Limits::default()));
-    let (shared, heard) = (Arc::new(Shared::new(table, position)), Arc::new(Heard::default()));
+    let (shared, outcomes) =
+        (Arc::new(Shared::new(table, position)), Arc::new(Outcomes::default()));
     let slots = Arc::new(SlotStore::new(state, head, fatal.clone()));
     let machine =
-        StateMachine::new(shared.clone(), slots.clone(), history.clone(), heard.clone(), fatal);
-    Node { machine, shared, slots, history, heard }
+        StateMachine::new(shared.clone(), slots.clone(), history.clone(), outcomes.clone(), fatal);
+    Node { machine, shared, slots, history, outcomes }
 }
 
 pub(super) fn new_node() -> Node {
@@ -77,7 +78,7 @@ pub(super) fn received(totals: Totals, chunks: &[Vec<u8>]) -> Result<SnapshotDat
 async fn applying_tells_the_sink_and_the_history() {
     let mut node = new_node();
     apply(&mut node.machine, entries(1..101)).await;
-    assert_eq!(node.heard.0.lock().len(), 150);
+    assert_eq!(node.outcomes.0.lock().len(), 150);
     assert_eq!(node.shared.applied(), Some(log_id(1, 100)));
     for token in 1..=100 {
         let ended = node.history.by_token(Token(token)).expect("readable").is_some();

@@ -17,7 +17,7 @@ enum Step {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct Recording {
     image: Vec<u8>,
     steps: Vec<Step>,
     syncs: usize,
@@ -28,7 +28,7 @@ struct State {
 /// A handle to the disk; clones share it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Disk {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<Recording>>,
 }
 
 /// What a crash left.
@@ -54,7 +54,7 @@ impl Disk {
     }
 
     fn holding(image: Vec<u8>) -> Self {
-        Self { state: Arc::new(Mutex::new(State { image, ..State::default() })) }
+        Self { state: Arc::new(Mutex::new(Recording { image, ..Recording::default() })) }
     }
 
     /// Every crash in the middle of a sync: of what was written since the sync before, an

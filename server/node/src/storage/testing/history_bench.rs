@@ -3,7 +3,7 @@
 
 use super::{Dice, history_setup};
 use crate::codec::samples;
-use crate::storage::history::{Happened, History, HistorySetup, tables};
+use crate::storage::history::{Effects, History, HistorySetup, tables};
 use leasehold_core::command::Header;
 use leasehold_core::outcome::{Grant, GrantRecord};
 use leasehold_core::row::Head;
@@ -84,7 +84,7 @@ fn run(label: &str, resources: u64, clients: u64, keep: u64) {
             (first..first + count).map(|n| record(&mut dice, n, resources, clients)).collect();
         runtime.block_on(history.room());
         let started = Instant::now();
-        history.push(Happened { records, ..Happened::default() }, n + 1);
+        history.push(Effects { records, ..Effects::default() }, n + 1);
         push_time += started.elapsed();
         if n == seconds * 20 {
             history.flush(n + 1).expect("nothing failed");
@@ -113,7 +113,7 @@ fn filled(dir: &std::path::Path, name: &str, records: u64) -> History {
     for first in (1..=records).step_by(20_000) {
         let part = first..(first + 20_000).min(records + 1);
         let records = part.map(|n| record(&mut dice, n, 100_000, 1_000)).collect();
-        history.push(Happened { records, ..Happened::default() }, first);
+        history.push(Effects { records, ..Effects::default() }, first);
         history.flush(first).expect("nothing failed");
     }
     history
@@ -128,7 +128,7 @@ fn a_transfer_costs() {
     let (from, to) = (filled(dir.path(), "from", records), filled(dir.path(), "to", 0));
     let (upto, at_ms) = (records + 1, u64::MAX);
     let started = Instant::now();
-    let (mut intake, reach) = to.take_in(upto).expect("writable");
+    let (mut intake, reach) = to.begin_intake(upto).expect("writable");
     let mut outgoing = from.outgoing(reach, Head { last_token: records, at_ms, ..Head::default() });
     let (mut reading, mut parcels) = (Duration::ZERO, 0);
     while !outgoing.is_done() {

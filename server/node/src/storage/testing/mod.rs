@@ -43,9 +43,9 @@ impl Dice {
 
 /// Keeps the outcomes that it hears of.
 #[derive(Debug, Default)]
-pub(crate) struct Heard(pub(crate) Mutex<Vec<Outcome>>);
+pub(crate) struct Outcomes(pub(crate) Mutex<Vec<Outcome>>);
 
-impl Sink for Heard {
+impl Sink for Outcomes {
     fn applied(&self, _: u64, _: u64, _: &Batch, applied: Applied, _: &LockTable) {
         self.0.lock().extend(applied.outcomes);
     }
@@ -67,7 +67,7 @@ pub(crate) fn setup(dir: &Path) -> Setup {
         node: 1,
         commands: Command::NEWEST,
         seed: Limits::default(),
-        sink: Arc::new(Heard::default()),
+        sink: Arc::new(Outcomes::default()),
         observer: Arc::new(Syncs::default()),
         fatal: Fatal::new(),
         sizes: Sizes { history_settle: Duration::from_millis(50), ..Sizes::default() },

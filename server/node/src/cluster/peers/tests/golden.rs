@@ -59,8 +59,8 @@ async fn rewrite() {
         fs::copy(from.join(name), to.join(name)).expect("it is there");
     }
     let copy = copy_of(&to);
-    let said = say(&mut open_member(copy.path())).await;
-    fs::write(to.join(EXPECTED), said).expect("the repository is writable");
+    let text = describe(&mut open_member(copy.path())).await;
+    fs::write(to.join(EXPECTED), text).expect("the repository is writable");
 }
 
 fn copy_of(dir: &Path) -> TempDir {
@@ -76,43 +76,43 @@ fn open_member(dir: &Path) -> Opened {
 }
 
 /// What is in it, in words: first of the snapshot, then after the rest of the log.
-async fn say(opened: &mut Opened) -> String {
-    let mut said = String::new();
+async fn describe(opened: &mut Opened) -> String {
+    let mut text = String::new();
     let members = opened.shared.membership();
-    writeln!(said, "incarnation {:032x}", opened.incarnation).expect("a string grows");
+    writeln!(text, "incarnation {:032x}", opened.incarnation).expect("a string grows");
     for (id, member) in members.membership().nodes() {
-        writeln!(said, "member {id} {:032x}", member.incarnation).expect("a string grows");
+        writeln!(text, "member {id} {:032x}", member.incarnation).expect("a string grows");
     }
     let voters: Vec<u64> = members.membership().voter_ids().collect();
-    writeln!(said, "voters {voters:?}").expect("a string grows");
-    say_table(opened, &mut said);
+    writeln!(text, "voters {voters:?}").expect("a string grows");
+    describe_table(opened, &mut text);
     let first = opened.shared.applied().expect("a snapshot of something").index + 1;
     let last = opened.log.last_index().expect("a log");
     let mut reader = opened.log.get_log_reader().await;
     let entries = reader.try_get_log_entries(first..=last).await.expect("they are all there");
-    writeln!(said, "log {first} to {last}").expect("a string grows");
+    writeln!(text, "log {first} to {last}").expect("a string grows");
     apply(&mut opened.machine, entries).await;
-    say_table(opened, &mut said);
-    said
+    describe_table(opened, &mut text);
+    text
 }
 
-fn say_table(opened: &Opened, said: &mut String) {
+fn describe_table(opened: &Opened, text: &mut String) {
     let table = opened.shared.table.read();
     let sound = table.sound();
     assert!(sound.is_empty(), "{sound:?}");
     let index = opened.shared.applied().expect("something is applied").index;
-    writeln!(said, "at {index}").expect("a string grows");
-    writeln!(said, "revision {}, token {}", table.revision(), table.last_token().0)
+    writeln!(text, "at {index}").expect("a string grows");
+    writeln!(text, "revision {}, token {}", table.revision(), table.last_token().0)
         .expect("a string grows");
     for grant in table.grants() {
-        writeln!(said, "held {} {}", grant.resource.as_str(), grant.token.0)
+        writeln!(text, "held {} {}", grant.resource.as_str(), grant.token.0)
             .expect("a string grows");
     }
     drop(table);
     let page = opened.history.page(&Filter::EndedUntil(u64::MAX), None, 1_000).expect("readable");
     let mut ended: Vec<u64> = page.records.iter().map(|record| record.grant.token.0).collect();
     ended.sort_unstable();
-    writeln!(said, "ended {ended:?}").expect("a string grows");
+    writeln!(text, "ended {ended:?}").expect("a string grows");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -126,7 +126,12 @@ async fn golden_directories_of_members_are_read() {
         if dir.file_name().is_some_and(|name| name.to_string_lossy().contains("-member")) {
             let expected = fs::read_to_string(dir.join(EXPECTED)).expect("it is kept");
             let copy = copy_of(&dir);
-            assert_eq!(say(&mut open_member(copy.path())).await, expected, "{}", dir.display());
+            assert_eq!(
+                describe(&mut open_member(copy.path())).await,
+                expected,
+                "{}",
+                dir.display()
+            );
             read += 1;
         }
     }

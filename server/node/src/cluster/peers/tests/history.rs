@@ -20,9 +20,9 @@ fn ended(node: &Node) -> Vec<u64> {
     records.iter().map(|record| record.grant.token.0).collect()
 }
 
-fn deeds(node: &Node) -> Vec<u64> {
-    let deeds = history(node).audit(None, 10_000).expect("readable");
-    deeds.into_iter().map(|deed| deed.revision).collect()
+fn audits(node: &Node) -> Vec<u64> {
+    let audits = history(node).audit(None, 10_000).expect("readable");
+    audits.into_iter().map(|audit| audit.revision).collect()
 }
 
 /// What a watcher is told after a change: changes, or the end of a gap.
@@ -84,8 +84,8 @@ async fn a_node_that_was_away_for_long_gets_a_snapshot_and_its_history() {
     assert_eq!(again.digest(), node.digest());
     assert_eq!(ended(&again), ended(node));
     assert_eq!(ended(&again).len(), 440);
-    assert_eq!(deeds(&again), deeds(node));
-    assert!(deeds(&again).len() > 8);
+    assert_eq!(audits(&again), audits(node));
+    assert!(audits(&again).len() > 8);
     let missed = watched(&again, seen);
     assert!(missed.iter().all(Result::is_ok), "nothing is missing");
     assert_eq!(missed, watched(node, seen));
@@ -101,13 +101,13 @@ async fn a_watcher_hears_of_a_gap_where_the_leader_had_dropped_changes() {
     let again = start(cluster.config(away)).await;
     let node = &cluster.nodes[&leader];
     caught_up(&again, node).await;
-    let told = watched(&again, seen);
-    let Err((_, missing)) = told[0] else { panic!("the gap comes first: {told:?}") };
+    let read = watched(&again, seen);
+    let Err((_, missing)) = read[0] else { panic!("the gap comes first: {read:?}") };
     // The leader may have dropped more since.
     let kept = history(node).oldest_change().expect("readable").expect("some are kept");
     assert!(missing > seen && missing < kept, "{missing}, {seen} and {kept}");
     let oldest = missing + 1;
-    let rest: Vec<u64> = told[1..].iter().flatten().map(|change| change.revision).collect();
+    let rest: Vec<u64> = read[1..].iter().flatten().map(|change| change.revision).collect();
     assert_eq!(rest, (oldest..=node.revision()).collect::<Vec<_>>());
     assert_eq!(ended(&again), ended(node), "grants are kept for longer");
     cluster.nodes.insert(away, again);
@@ -128,7 +128,7 @@ async fn a_new_node_gets_all_of_the_history() {
     taken.expect("it is taken in");
     joined.expect("it may learn");
     caught_up(&new, node).await;
-    assert_eq!((ended(&new), deeds(&new)), (ended(node), deeds(node)));
+    assert_eq!((ended(&new), audits(&new)), (ended(node), audits(node)));
     assert_eq!(watched(&new, 0), watched(node, 0));
     cluster.nodes.insert(4, new);
     cluster.shutdown().await;

@@ -1,7 +1,7 @@
 //! Who is no member, and what no member would say.
 
 use super::{Cluster, open, token};
-use crate::cluster::peers::{Line, LineError, framed};
+use crate::cluster::peers::{PeerClient, PeerError, framed};
 use crate::cluster::start_error::StartError;
 use crate::codec::{self, Dating, Reply, Welcome};
 use crate::node::Node;
@@ -39,18 +39,18 @@ async fn a_stranger_is_greeted_and_may_ask_for_nothing() {
         codec::encode_session(),
     ] {
         let us = stranger.inner.replica.identity.clone();
-        let mut line = Line::unmet(us, leader, cluster.founders[&leader].clone());
-        let told = line.call(message, Duration::from_secs(60)).await;
-        assert!(matches!(told, Err(LineError::Unable { .. })), "{told:?}");
+        let mut client = PeerClient::by_address(us, leader, cluster.founders[&leader].clone());
+        let response = client.call(message, Duration::from_secs(60)).await;
+        assert!(matches!(response, Err(PeerError::Unable { .. })), "{response:?}");
     }
     assert_eq!(term(node), before);
     // How a node is anybody may ask; where a stranger says that it is, is not kept.
     let us = stranger.inner.replica.identity.clone();
     let ask = codec::encode_status_ask(&us.status_ask());
-    let mut line = Line::unmet(us, leader, cluster.founders[&leader].clone());
-    let told = line.call(ask, Duration::from_secs(60)).await;
-    assert!(matches!(told, Ok(Reply::Status(_))), "{told:?}");
-    assert_eq!(node.inner.replica.identity.told().get(&4), None);
+    let mut client = PeerClient::by_address(us, leader, cluster.founders[&leader].clone());
+    let response = client.call(ask, Duration::from_secs(60)).await;
+    assert!(matches!(response, Ok(Reply::Status(_))), "{response:?}");
+    assert_eq!(node.inner.replica.identity.announced().get(&4), None);
     token(node, "r/1").await;
     stranger.shutdown().await;
     cluster.shutdown().await;
@@ -107,9 +107,10 @@ async fn numbers_that_no_log_has_are_refused() {
     let us = cluster.nodes[&leader].inner.replica.identity.clone();
     let to = *cluster.nodes.keys().find(|id| **id != leader).expect("three nodes");
     for ask in [vote(u64::MAX, 9), vote(1 << 62, 9), vote(9, u64::MAX)] {
-        let mut line = Line::unmet(us.clone(), to, cluster.founders[&to].clone());
-        let told = line.call(codec::encode_vote_ask(&ask, false), Duration::from_secs(60)).await;
-        assert!(matches!(told, Err(LineError::Unable { .. })), "{told:?}");
+        let mut client = PeerClient::by_address(us.clone(), to, cluster.founders[&to].clone());
+        let response =
+            client.call(codec::encode_vote_ask(&ask, false), Duration::from_secs(60)).await;
+        assert!(matches!(response, Err(PeerError::Unable { .. })), "{response:?}");
     }
     assert_eq!(term_of(&cluster.nodes[&to]), before);
     cluster.shutdown().await;
@@ -134,10 +135,10 @@ async fn whoever_asks_much_and_listens_late_is_answered() {
     let mut messages = stream::iter((0..APPENDS).map(|_| Ok(message.clone())));
     frames.send_all(&mut messages).await.expect("it takes them");
     for nth in 0..APPENDS {
-        let told = runtime::timeout_at(runtime::now() + Duration::from_secs(60), frames.next());
-        let told = told.await.unwrap_or_else(|| panic!("no answer after {nth}"));
-        let told = codec::decode_reply(&told.expect("it goes on").expect("a frame"));
-        assert!(matches!(told, Ok(Reply::Append(_))), "{told:?}");
+        let response = runtime::timeout_at(runtime::now() + Duration::from_secs(60), frames.next());
+        let response = response.await.unwrap_or_else(|| panic!("no answer after {nth}"));
+        let response = codec::decode_reply(&response.expect("it goes on").expect("a frame"));
+        assert!(matches!(response, Ok(Reply::Append(_))), "{response:?}");
     }
     cluster.shutdown().await;
 }

@@ -3,7 +3,7 @@
 use super::{Cluster, caught_up, open, runtime, start, token};
 use crate::answer::{Call, Failure};
 use crate::cluster::command_level::{Raising, Round};
-use crate::cluster::peers::{Line, LineError, framed};
+use crate::cluster::peers::{PeerClient, PeerError, framed};
 use crate::codec::{self, About, Hello, Unwelcome, Welcome};
 use crate::config::NodeConfig;
 use crate::leader::hub::cell::ReplyTo;
@@ -135,11 +135,11 @@ async fn a_node_that_meets_an_entry_it_does_not_know_stops_and_keeps_its_data() 
     // With nothing newer in its files it starts, and is told by its peers.
     let config = NodeConfig { commands: 1, ..cluster.config(3) };
     let again = open(&config).await;
-    let told = tokio::select! {
-        told = again.outdated() => told,
+    let outdated = tokio::select! {
+        outdated = again.outdated() => outdated,
         _ = again.take_part(&config) => panic!("it has no place any more"),
     };
-    assert_eq!(told, Outdated { needs: 2, knows: 1 });
+    assert_eq!(outdated, Outdated { needs: 2, knows: 1 });
     again.shutdown().await;
     drop(again);
     // A newer release goes on where the older one stood.
@@ -203,10 +203,10 @@ async fn a_protocol_that_was_not_offered_is_refused() {
         let welcome = Welcome::Protocol { version: 9, about, standing };
         frames.send(Bytes::from(codec::encode_welcome(&welcome))).await.expect("it is open");
     };
-    let mut line = Line::unmet(node.inner.replica.identity.clone(), 7, address);
-    let (greeted, ()) = tokio::join!(line.greet(), answering);
+    let mut client = PeerClient::by_address(node.inner.replica.identity.clone(), 7, address);
+    let (greeted, ()) = tokio::join!(client.greet(), answering);
     let refused = greeted.expect_err("nobody offered 9");
-    let protocol = matches!(refused, LineError::Unwelcome { why: Unwelcome::Protocol(1, 1), .. });
+    let protocol = matches!(refused, PeerError::Unwelcome { why: Unwelcome::Protocol(1, 1), .. });
     assert!(protocol, "{refused}");
     cluster.shutdown().await;
 }

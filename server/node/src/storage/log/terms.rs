@@ -28,7 +28,7 @@ impl Durable {
         self.last.map_or(0, |id| id.index + 1)
     }
 
-    pub(super) fn appended(&mut self, id: LogId) {
+    pub(super) fn append(&mut self, id: LogId) {
         let term = id.leader_id.term;
         if self.runs.last().is_none_or(|(_, last)| *last != term) {
             self.runs.push((id.index, term));
@@ -36,7 +36,7 @@ impl Durable {
         self.last = Some(id);
     }
 
-    pub(super) fn truncated_after(&mut self, keep: Option<LogId>) {
+    pub(super) fn truncate_after(&mut self, keep: Option<LogId>) {
         let next = keep.map_or(0, |id| id.index + 1);
         if next >= self.next_index() {
             return;
@@ -47,7 +47,7 @@ impl Durable {
         self.last = keep.max(self.purged);
     }
 
-    pub(super) fn purged_upto(&mut self, upto: LogId) {
+    pub(super) fn purge(&mut self, upto: LogId) {
         self.purged = self.purged.max(Some(upto));
         self.garbage = true;
         if self.next_index() <= upto.index + 1 {

@@ -7,8 +7,8 @@ use super::floor_note;
 use super::read::BackupError;
 use crate::runtime;
 use crate::storage::fatal::StorageFault;
-use crate::storage::history::{self, Happened, History, HistorySetup};
-use crate::storage::log::{self, tables::Beginning};
+use crate::storage::history::{self, Effects, History, HistorySetup};
+use crate::storage::log::{self, tables::LogStart};
 use crate::storage::open::{OpenError, directory};
 use crate::storage::state::{self, slots};
 use crate::types::{CommittedLeader, LogId, Member, Membership, SnapshotMeta, StoredMembership};
@@ -208,7 +208,7 @@ fn database(path: &Path, cause: redb::Error) -> RestoreFailed {
 }
 
 /// What a directory begins with.
-pub(super) struct Beginnings<'a> {
+pub(super) struct NewDirectory<'a> {
     /// Where the files are made, under unfinished names.
     pub(super) dir: &'a Path,
     pub(super) node: u64,
@@ -219,7 +219,7 @@ pub(super) struct Beginnings<'a> {
     pub(super) history: History,
 }
 
-impl Beginnings<'_> {
+impl NewDirectory<'_> {
     /// Ends what the state holds and makes the files of a node that begins with what is left.
     pub(super) fn make(
         self,
@@ -231,16 +231,16 @@ impl Beginnings<'_> {
         let mut index = self.index;
         for events in table.restore(restore)? {
             index += 1;
-            self.history.push(Happened::of(&events), index);
+            self.history.push(Effects::of(&events), index);
             self.history.flush(index)?;
         }
         // The place of the members, and one at least that no entry of the old cluster has.
         index += 1;
-        self.history.push(Happened::default(), index);
+        self.history.push(Effects::default(), index);
         self.history.flush(index)?;
         // Whatever came after this state is in nobody's history any more, and more may come until
         // somebody starts on it: what it was taken from goes on, perhaps.
-        self.history.lost_until(history::UNTIL_IT_BEGINS)?;
+        self.history.mark_lost_until(history::UNTIL_FIRST_LEADER)?;
         self.history.close()?;
         let last = LogId::new(CommittedLeader::new(self.term + 1), index);
         self.make_state(&table, last)?;
@@ -263,8 +263,8 @@ impl Beginnings<'_> {
     fn make_state(&self, table: &LockTable, last: LogId) -> Result<(), RestoreFailed> {
         let incarnation = runtime::random();
         let path = unfinished(self.dir, log::FILE);
-        let beginning = Beginning { incarnation, node: self.node, last };
-        let made = directory::create_database(&path, |db| log::tables::create_after(db, beginning));
+        let start = LogStart { incarnation, node: self.node, last };
+        let made = directory::create_database(&path, |db| log::tables::create_after(db, start));
         made.map_err(|cause| database(&path, cause))?;
 
         let path = unfinished(self.dir, state::FILE);

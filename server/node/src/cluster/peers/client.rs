@@ -1,6 +1,6 @@
 //! One connection to one peer. It is made when it is first needed, and again after a failure.
 
-use super::echo::Asking;
+use super::append_age::LeaderSide;
 use super::{Frames, HANDSHAKE_WITHIN, Identity, PROTOCOLS, framed};
 use crate::codec::{
     self, About, Carried, Dating, DecodeError, Reply, Standing, Unwelcome, Welcome,
@@ -22,11 +22,11 @@ const HEAD_START: Duration = Duration::from_millis(100);
 const SENT_WITHIN: Duration = Duration::from_secs(10);
 
 /// What was found at a place.
-type Opened = (Open, About, Standing);
+type Greeted = (Connection, About, Standing);
 
 /// Why a peer could not be asked.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum LineError {
+pub(crate) enum PeerError {
     #[error("no connection to {address}")]
     Connect {
         address: String,
@@ -57,7 +57,7 @@ pub(crate) enum LineError {
 
 /// The way to one peer.
 #[derive(Debug)]
-pub(crate) struct Line {
+pub(crate) struct PeerClient {
     us: Arc<Identity>,
     peer: u64,
     /// Where it should be.
@@ -66,40 +66,40 @@ pub(crate) struct Line {
     address: String,
     /// Which life of the peer is meant, once it is a member.
     incarnation: Option<u128>,
-    open: Option<Open>,
+    connection: Option<Connection>,
 }
 
-impl Line {
+impl PeerClient {
     /// To a member.
     pub(crate) fn new(us: Arc<Identity>, peer: u64, member: &Member) -> Self {
-        let line = Self::unmet(us, peer, member.peer.clone());
-        Self { incarnation: Some(member.incarnation), ..line }
+        let client = Self::by_address(us, peer, member.peer.clone());
+        Self { incarnation: Some(member.incarnation), ..client }
     }
 
     /// To a node of which only the address is known.
-    pub(crate) fn unmet(us: Arc<Identity>, peer: u64, address: String) -> Self {
-        Self { us, peer, entered: address.clone(), address, incarnation: None, open: None }
+    pub(crate) fn by_address(us: Arc<Identity>, peer: u64, address: String) -> Self {
+        Self { us, peer, entered: address.clone(), address, incarnation: None, connection: None }
     }
 
     /// Connects and answers who is there.
-    pub(crate) async fn greet(&mut self) -> Result<(About, Standing), LineError> {
-        let (open, about, standing) = self.connect().await?;
-        self.put_back(open);
+    pub(crate) async fn greet(&mut self) -> Result<(About, Standing), PeerError> {
+        let (connection, about, standing) = self.connect().await?;
+        self.put_back(connection);
         Ok((about, standing))
     }
 
     /// Takes the connection out, and makes it if there is none. Whoever has it puts it back with
     /// [`Line::put_back`] once every question is answered; else it closes.
-    pub(super) async fn take(&mut self, within: Duration) -> Result<Open, LineError> {
-        if let Some(open) = self.open.take() {
-            return Ok(open);
+    pub(super) async fn take(&mut self, within: Duration) -> Result<Connection, PeerError> {
+        if let Some(connection) = self.connection.take() {
+            return Ok(connection);
         }
         let opened = runtime::timeout_at(runtime::now() + within, self.connect()).await;
         Ok(opened.ok_or_else(|| self.silent(within))??.0)
     }
 
-    pub(super) fn put_back(&mut self, open: Open) {
-        self.open = Some(open);
+    pub(super) fn put_back(&mut self, connection: Connection) {
+        self.connection = Some(connection);
     }
 
     /// One question and its answer.
@@ -107,47 +107,47 @@ impl Line {
         &mut self,
         message: Vec<u8>,
         within: Duration,
-    ) -> Result<Reply, LineError> {
-        let mut open = self.take(within).await?;
+    ) -> Result<Reply, PeerError> {
+        let mut connection = self.take(within).await?;
         let exchange = async {
-            open.ask(message).await?;
-            open.told().await
+            connection.send(message).await?;
+            connection.receive().await
         };
-        let told = runtime::timeout_at(runtime::now() + within, exchange).await;
-        let told = told.ok_or_else(|| self.silent(within))??;
-        self.put_back(open);
-        Ok(told)
+        let response = runtime::timeout_at(runtime::now() + within, exchange).await;
+        let response = response.ok_or_else(|| self.silent(within))??;
+        self.put_back(connection);
+        Ok(response)
     }
 
     /// A connection that carries requests of clients from here on. Nothing is sent on it before
     /// the peer has said that it takes them.
-    pub(super) async fn begin_session(&mut self, within: Duration) -> Result<Frames, LineError> {
-        let mut open = self.take(within).await?;
+    pub(super) async fn begin_session(&mut self, within: Duration) -> Result<Frames, PeerError> {
+        let mut connection = self.take(within).await?;
         let taken = async {
-            open.ask(codec::encode_session()).await?;
-            open.beat().await
+            connection.send(codec::encode_session()).await?;
+            connection.receive_heartbeat().await
         };
         let taken = runtime::timeout_at(runtime::now() + within, taken).await;
         taken.ok_or_else(|| self.silent(within))??;
-        Ok(open.frames)
+        Ok(connection.frames)
     }
 
-    fn silent(&self, within: Duration) -> LineError {
-        LineError::Silent { address: self.address.clone(), within }
+    fn silent(&self, within: Duration) -> PeerError {
+        PeerError::Silent { address: self.address.clone(), within }
     }
 
     /// Connects to the peer wherever it may be, and takes the first place at which it answers. If
     /// there is none, what is said is said of the likeliest.
-    async fn connect(&mut self) -> Result<Opened, LineError> {
+    async fn connect(&mut self) -> Result<Greeted, PeerError> {
         let (us, peer) = (Arc::clone(&self.us), self.peer);
-        let trying = self.places().into_iter().zip(0_u32..).map(async |(address, nth)| {
+        let trying = self.addresses().into_iter().zip(0_u32..).map(async |(address, nth)| {
             if nth > 0 {
                 runtime::sleep(nth * HEAD_START).await;
             }
             (nth, self.connect_at(address).await)
         });
         let mut trying: FuturesUnordered<_> = trying.collect();
-        let mut failed: Option<(u32, LineError)> = None;
+        let mut failed: Option<(u32, PeerError)> = None;
         let opened = loop {
             match trying.next().await {
                 Some((_, Ok(opened))) => break opened,
@@ -159,47 +159,47 @@ impl Line {
             }
         };
         drop(trying);
-        us.note_place(peer, &opened.1);
+        us.note_address(peer, &opened.1);
         self.address.clone_from(&opened.0.address);
         Ok(opened)
     }
 
-    fn places(&self) -> Vec<String> {
+    fn addresses(&self) -> Vec<String> {
         match self.incarnation {
-            Some(life) => self.us.places(self.peer, life, &self.entered),
+            Some(incarnation) => self.us.addresses(self.peer, incarnation, &self.entered),
             None => vec![self.entered.clone()],
         }
     }
 
-    fn nowhere(&self) -> LineError {
+    fn nowhere(&self) -> PeerError {
         let cause = io::Error::new(io::ErrorKind::NotFound, "it answers no peers");
-        LineError::Connect { address: format!("node {}", self.peer), cause }
+        PeerError::Connect { address: format!("node {}", self.peer), cause }
     }
 
     /// The name is looked up at every attempt: the peer may have moved.
-    async fn connect_at(&self, address: String) -> Result<Opened, LineError> {
+    async fn connect_at(&self, address: String) -> Result<Greeted, PeerError> {
         let frames = match TcpStream::connect(&address).await.and_then(framed) {
             Ok(frames) => frames,
-            Err(cause) => return Err(LineError::Connect { address, cause }),
+            Err(cause) => return Err(PeerError::Connect { address, cause }),
         };
-        let mut open = Open { frames, address, appends: Asking::default() };
+        let mut connection = Connection { frames, address, appends: LeaderSide::default() };
         let greeting = async {
-            open.ask(codec::encode_hello(&self.us.hello(self.peer))).await?;
-            let bytes = open.next().await?;
-            codec::decode_welcome(&bytes).map_err(|cause| open.senseless(cause))
+            connection.send(codec::encode_hello(&self.us.hello(self.peer))).await?;
+            let bytes = connection.next().await?;
+            codec::decode_welcome(&bytes).map_err(|cause| connection.undecodable(cause))
         };
         let welcome = runtime::timeout_at(runtime::now() + HANDSHAKE_WITHIN, greeting).await;
-        match welcome.ok_or_else(|| open.silent(HANDSHAKE_WITHIN))?? {
+        match welcome.ok_or_else(|| connection.silent(HANDSHAKE_WITHIN))?? {
             Welcome::Refused(why) => {
                 if let Unwelcome::Commands(level) = why {
-                    self.us.meet(level);
+                    self.us.require_version(level);
                 }
-                Err(open.unwelcome(why))
+                Err(connection.unwelcome(why))
             }
             Welcome::Protocol { version, about, standing } => {
                 match self.judge(version, &about, &standing) {
-                    Ok(()) => Ok((open, about, standing)),
-                    Err(why) => Err(open.unwelcome(why)),
+                    Ok(()) => Ok((connection, about, standing)),
+                    Err(why) => Err(connection.unwelcome(why)),
                 }
             }
         }
@@ -221,14 +221,14 @@ impl Line {
 
 /// A connection that is being used.
 #[derive(Debug)]
-pub(super) struct Open {
+pub(super) struct Connection {
     frames: Frames,
     address: String,
-    appends: Asking,
+    appends: LeaderSide,
 }
 
-impl Open {
-    pub(super) async fn ask(&mut self, message: Vec<u8>) -> Result<(), LineError> {
+impl Connection {
+    pub(super) async fn send(&mut self, message: Vec<u8>) -> Result<(), PeerError> {
         let sending = self.frames.send(Bytes::from(message));
         match runtime::timeout_at(runtime::now() + SENT_WITHIN, sending).await {
             Some(sent) => sent.map_err(|cause| self.broken(cause)),
@@ -238,7 +238,7 @@ impl Open {
 
     /// When the next request is from, of a leader that had a quorum so long ago.
     pub(super) fn date(&mut self, quorum_age: Option<Duration>) -> Dating {
-        self.appends.asks(quorum_age)
+        self.appends.date_append(quorum_age)
     }
 
     /// Sends as many of the entries as fit into a frame, and answers how many those were.
@@ -246,46 +246,46 @@ impl Open {
         &mut self,
         ask: &AppendAsk,
         dating: Dating,
-    ) -> Result<usize, LineError> {
+    ) -> Result<usize, PeerError> {
         let (message, count) = codec::encode_append(ask, dating);
-        self.ask(message).await?;
+        self.send(message).await?;
         Ok(count)
     }
 
-    pub(super) async fn told(&mut self) -> Result<Reply, LineError> {
+    pub(super) async fn receive(&mut self) -> Result<Reply, PeerError> {
         let bytes = self.next().await?;
-        match codec::decode_reply(&bytes).map_err(|cause| self.senseless(cause))? {
-            Reply::Unable(why) => Err(LineError::Unable { address: self.address.clone(), why }),
-            told => {
-                if matches!(told, Reply::Append(_)) {
-                    self.appends.answered();
+        match codec::decode_reply(&bytes).map_err(|cause| self.undecodable(cause))? {
+            Reply::Unable(why) => Err(PeerError::Unable { address: self.address.clone(), why }),
+            response => {
+                if matches!(response, Reply::Append(_)) {
+                    self.appends.count_response();
                 }
-                Ok(told)
+                Ok(response)
             }
         }
     }
 
     /// The first word of a session. Whoever refuses one says so in an answer.
-    async fn beat(&mut self) -> Result<(), LineError> {
+    async fn receive_heartbeat(&mut self) -> Result<(), PeerError> {
         let bytes = self.next().await?.freeze();
         match (codec::decode_carried(&bytes), codec::decode_reply(&bytes)) {
             (Ok(Carried::Beat), _) => Ok(()),
             (_, Ok(Reply::Unable(why))) => {
-                Err(LineError::Unable { address: self.address.clone(), why })
+                Err(PeerError::Unable { address: self.address.clone(), why })
             }
             _ => Err(self.other_answer()),
         }
     }
 
-    pub(super) fn other_answer(&self) -> LineError {
-        LineError::OtherAnswer { address: self.address.clone() }
+    pub(super) fn other_answer(&self) -> PeerError {
+        PeerError::OtherAnswer { address: self.address.clone() }
     }
 
-    pub(super) fn silent(&self, within: Duration) -> LineError {
-        LineError::Silent { address: self.address.clone(), within }
+    pub(super) fn silent(&self, within: Duration) -> PeerError {
+        PeerError::Silent { address: self.address.clone(), within }
     }
 
-    async fn next(&mut self) -> Result<bytes::BytesMut, LineError> {
+    async fn next(&mut self) -> Result<bytes::BytesMut, PeerError> {
         match self.frames.next().await {
             Some(Ok(bytes)) => Ok(bytes),
             Some(Err(cause)) => Err(self.broken(cause)),
@@ -293,15 +293,15 @@ impl Open {
         }
     }
 
-    fn senseless(&self, cause: DecodeError) -> LineError {
-        LineError::Decode { address: self.address.clone(), cause }
+    fn undecodable(&self, cause: DecodeError) -> PeerError {
+        PeerError::Decode { address: self.address.clone(), cause }
     }
 
-    fn unwelcome(&self, why: Unwelcome) -> LineError {
-        LineError::Unwelcome { address: self.address.clone(), why }
+    fn unwelcome(&self, why: Unwelcome) -> PeerError {
+        PeerError::Unwelcome { address: self.address.clone(), why }
     }
 
-    fn broken(&self, cause: io::Error) -> LineError {
-        LineError::Broken { address: self.address.clone(), cause }
+    fn broken(&self, cause: io::Error) -> PeerError {
+        PeerError::Broken { address: self.address.clone(), cause }
     }
 }

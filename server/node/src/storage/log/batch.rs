@@ -19,7 +19,7 @@ pub(super) enum Waiting {
 }
 
 impl Waiting {
-    fn answer(self, result: Result<(), &StorageFault>) {
+    fn acknowledge(self, result: Result<(), &StorageFault>) {
         let result = result.map_err(StorageFault::to_io);
         match self {
             Self::Append(done) => done.io_completed(result),
@@ -29,7 +29,7 @@ impl Waiting {
 }
 
 #[derive(Default)]
-pub(super) struct Cut {
+pub(super) struct WriteBatch {
     pub(super) waiting: Vec<Waiting>,
     pub(super) written: Vec<(LogId, usize)>,
     pub(super) vote: Option<Vote>,
@@ -40,25 +40,25 @@ pub(super) struct Cut {
     oldest: Option<Instant>,
 }
 
-impl Cut {
+impl WriteBatch {
     pub(super) fn is_full(&self) -> bool {
         self.ops >= OPS_MAX || self.bytes >= BYTES_MAX
     }
 
-    pub(super) fn took(&mut self, queued: &Queued) {
+    pub(super) fn count_op(&mut self, queued: &Queued) {
         self.ops += 1;
         if queued.op.is_urgent() {
             self.oldest.get_or_insert(queued.since);
         }
     }
 
-    pub(super) fn wrote(&mut self, id: LogId, bytes: usize) {
+    pub(super) fn add_entry(&mut self, id: LogId, bytes: usize) {
         self.bytes += bytes;
         self.written.push((id, bytes));
     }
 
     /// Entries of this very transaction can go again before it commits.
-    pub(super) fn truncated(&mut self, next: u64) {
+    pub(super) fn truncate(&mut self, next: u64) {
         self.written.retain(|(id, _)| id.index < next);
     }
 
@@ -72,9 +72,9 @@ impl Cut {
         }
     }
 
-    pub(super) fn answer(self, result: Result<(), &StorageFault>) {
+    pub(super) fn acknowledge(self, result: Result<(), &StorageFault>) {
         for waiting in self.waiting {
-            waiting.answer(result);
+            waiting.acknowledge(result);
         }
     }
 }
