@@ -1,4 +1,4 @@
-//! A file in frames, each with a checksum. See the module above for the bytes.
+//! The checksummed frames of a backup. The parent module describes the format.
 
 use super::read::BackupError;
 use std::io::{ErrorKind, Read};
@@ -6,7 +6,7 @@ use std::io::{ErrorKind, Read};
 const MAGIC: &[u8; 16] = b"leasehold backup";
 /// Raised when an older binary could not read what a newer one writes.
 const VERSION: u32 = 1;
-/// Kind and content of one frame, in bytes.
+/// The limit for kind plus content.
 const FRAME_BYTES_MAX: usize = 1 << 20;
 
 pub(super) const HEAD: u8 = 1;
@@ -14,13 +14,13 @@ pub(super) const STATE: u8 = 2;
 pub(super) const HISTORY: u8 = 3;
 pub(super) const END: u8 = 4;
 
-/// Makes frames.
+/// Writes frames.
 pub(crate) struct Framer {
     sum: crc32fast::Hasher,
 }
 
 impl Framer {
-    /// Answers what stands before the first frame as well.
+    /// Also returns the file header.
     pub(crate) fn begin() -> (Self, Vec<u8>) {
         let mut start = MAGIC.to_vec();
         start.extend_from_slice(&VERSION.to_le_bytes());
@@ -29,7 +29,7 @@ impl Framer {
         (framer, start)
     }
 
-    /// One frame, its content written by `content`. Nothing if it is too long for one.
+    /// Builds a frame around what `content` writes. Returns `None` if it is too long.
     pub(crate) fn frame(
         &mut self,
         kind: u8,
@@ -76,8 +76,7 @@ impl<R: Read> Frames<R> {
         Ok(frames)
     }
 
-    /// The next frame: its kind and content, and the CRC-32 of everything before it. There is one,
-    /// or the file is cut off.
+    /// Returns the next frame's kind and content, and the CRC-32 of all bytes before it.
     pub(super) fn next(&mut self) -> Result<(u8, Vec<u8>, u32), BackupError> {
         let (at, before) = (self.at, self.sum.clone().finalize());
         let len = usize::try_from(u32::from_le_bytes(self.take()?)).unwrap_or(usize::MAX);
@@ -94,12 +93,12 @@ impl<R: Read> Frames<R> {
         Ok((kind, frame, before))
     }
 
-    /// Where the next frame begins, in bytes.
+    /// The offset of the next frame.
     pub(super) fn at(&self) -> u64 {
         self.at
     }
 
-    /// Whether nothing follows.
+    /// Whether the file ends here.
     pub(super) fn is_over(&mut self) -> Result<bool, BackupError> {
         match self.take::<1>() {
             Err(BackupError::CutOff { .. }) => Ok(true),

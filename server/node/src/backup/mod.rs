@@ -1,15 +1,5 @@
 //! Backups of a live cluster, and new clusters from them.
 //!
-//! | file | holds |
-//! | --- | --- |
-//! | `frame` | a file in checked frames |
-//! | `write` | what a node gives out, and how a stream of it is fed |
-//! | `read` | a backup read and checked, piece by piece |
-//! | `found` | a data directory that begins with a state, and its parts |
-//! | `floor_note` | the highest token floor that was used before |
-//! | `restore` | a directory from a backup |
-//! | `recover` | a directory from the one node that is left |
-//!
 //! # The file
 //!
 //! ```text
@@ -23,25 +13,22 @@
 //!
 //! | kind | content | how many |
 //! | --- | --- | --- |
-//! | 1 | head: cluster, revision, newest token, log entry, when, by which node and version, which commands it takes | 1 |
+//! | 1 | head: cluster, revision, newest token, log id, time, node, release, command level | 1 |
 //! | 2 | a chunk of the state, as a snapshot has it, 256 KiB at most | 1 or more |
-//! | 3 | a piece of the history: ended grants, deeds of operators, changes | 1 or more |
+//! | 3 | a piece of the history: ended grants, audit records, changes | 1 or more |
 //! | 4 | end: counts, the digest of the state, CRC-32 of all bytes before this frame | 1 |
 //!
-//! Numbers inside frames are postcard's, and each content begins with a version byte of its own; the
-//! golden bytes of all of them are in `server/node/golden/backup.hex`. A frame has 1 MiB at most, so
-//! whoever writes or reads a backup needs no more memory than that, besides the state itself.
+//! Each content is a version byte and postcard; `server/node/golden/backup.hex` pins the bytes. A
+//! frame is at most 1 MiB, which bounds the memory needed beside the state itself.
 //!
-//! What must stay true:
+//! Invariants:
 //!
-//! - **B1** A backup holds everything that was answered before it was asked for.
-//! - **B2** A file that is cut off, damaged anywhere, or newer than this binary is refused before
-//!   anything is made of it.
-//! - **B3** Nothing that is restored or recovered grants a token that may have been granted before:
-//!   see `leasehold_core::restore`.
-//!   Nor does its history claim to be whole before: what came after the state was seen is lost.
-//! - **B4** Data that is there is never changed: a restore wants an empty directory, a recovery
-//!   keeps the old files. A directory that is not complete is refused by whoever would start on it.
+//! - **B1** A backup holds every write that was acknowledged before it was requested.
+//! - **B2** A truncated, damaged or too new file is refused before anything is written.
+//! - **B3** A restored or recovered node never reissues a token (`leasehold_core::restore`). It
+//!   reports its history as incomplete for the time before its first start.
+//! - **B4** Existing data is never changed: a restore needs an empty directory, and a recovery
+//!   keeps the old files. No node starts on an incomplete directory.
 
 mod downgrade;
 mod floor_note;

@@ -1,7 +1,7 @@
-//! A data directory that begins with a state instead of nothing.
+//! Builds a data directory that starts from an existing state.
 //!
-//! Its log is empty and says that everything up to the state was in it. Its one member is the node
-//! itself, in a life of its own, so it leads as soon as it starts and nobody else is asked.
+//! Its log is empty and marked as purged up to that state. The node is its only member and has a
+//! new incarnation, so it leads as soon as it starts.
 
 use super::floor_note;
 use super::read::BackupError;
@@ -19,45 +19,44 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Above which number tokens go on.
+/// How a restore chooses the token floor. New tokens are above the floor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TokenFloor {
-    /// This one.
+    /// Exactly this floor.
     At(u64),
-    /// Above whatever a service can have given out since, and above this one, which somebody has
-    /// seen.
+    /// Above `seen`, and above any token that the old cluster can have issued since.
     Auto {
         /// The highest token that any storage has seen.
         seen: u64,
     },
 }
 
-/// What was made.
+/// The result of a restore or recovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restored {
     /// The new cluster, as 32 hexadecimal digits.
     pub cluster: String,
-    /// The node that it consists of.
+    /// The id of its only node.
     pub node: u64,
-    /// Every token from here on is above this one.
+    /// Every new token is above this one.
     pub token_floor: u64,
     /// The newest token that was on record.
     pub last_token: u64,
-    /// The newest change on record before it was brought back.
+    /// The revision before the restore.
     pub before: u64,
-    /// The newest change now.
+    /// The revision after it.
     pub revision: u64,
-    /// For how long nothing is granted after it starts, in milliseconds.
+    /// How long the node grants nothing after its start, in milliseconds.
     pub hold_ms: u64,
     /// Grants that were live and have ended.
     pub grants: usize,
     /// Leases that were open and have ended.
     pub leases: usize,
-    /// Places in line that are gone.
+    /// Tickets that were dropped.
     pub waiters: usize,
-    /// Where the files of before are, if there were any.
+    /// Where a recovery moved the old files.
     pub kept: Option<PathBuf>,
-    /// What the operator has to know about the floor.
+    /// Warnings about the floor, for the operator.
     pub warnings: Vec<String>,
 }
 
@@ -73,7 +72,7 @@ pub enum RestoreFailed {
         #[source]
         cause: BackupError,
     },
-    /// There is something in the directory already.
+    /// The target directory is not empty.
     #[error(
         "{}: the directory is not empty. A restore changes no data that is there: name a new one",
         path.display()
@@ -82,7 +81,7 @@ pub enum RestoreFailed {
         /// The directory.
         path: PathBuf,
     },
-    /// There is nothing in the directory.
+    /// The directory has no data to recover.
     #[error("{}: no node has run on this data directory, so there is nothing to recover", path.display())]
     Nothing {
         /// The directory.
@@ -97,36 +96,36 @@ pub enum RestoreFailed {
         #[source]
         cause: io::Error,
     },
-    /// The tokens or revisions do not allow it.
+    /// The token floor or the revision is out of range.
     #[error(transparent)]
     Rule(#[from] RestoreError),
     /// The directory cannot be used.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The disk fails.
+    /// A file operation failed.
     #[error("{}: {doing}", path.display())]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What was tried.
+        /// The operation.
         doing: &'static str,
-        /// What the system says.
+        /// The system's error.
         #[source]
         cause: io::Error,
     },
-    /// A file that is being made cannot be written.
+    /// A new file cannot be written.
     #[error(transparent)]
     Storage(#[from] StorageFault),
-    /// A file that is being made is refused by the database.
+    /// The database cannot create a file.
     #[error("{}: it could not be made", path.display())]
     Database {
         /// The file.
         path: PathBuf,
-        /// What the database says.
+        /// The database's error.
         #[source]
         cause: Box<redb::Error>,
     },
-    /// A part of the history is not what it should be.
+    /// The backup's history is invalid.
     #[error("its history cannot be taken over")]
     History(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
@@ -188,12 +187,12 @@ impl TokenFloor {
     }
 }
 
-/// Where a file is while it is made.
+/// The temporary path of a file under construction.
 pub(super) fn unfinished(dir: &Path, file: &str) -> PathBuf {
     directory::unfinished(&dir.join(file))
 }
 
-/// A history that is being made, with nothing in it or with what its file holds already.
+/// Opens the new directory's history. The node trims it later, by its own settings.
 pub(super) fn open_history(path: &Path, is_new: bool) -> Result<History, RestoreFailed> {
     let failed = |cause: redb::Error| database(path, cause);
     let db = Database::create(path).map_err(|cause| failed(cause.into()))?;
@@ -207,20 +206,19 @@ fn database(path: &Path, cause: redb::Error) -> RestoreFailed {
     RestoreFailed::Database { path: path.to_owned(), cause: Box::new(cause) }
 }
 
-/// What a directory begins with.
 pub(super) struct NewDirectory<'a> {
-    /// Where the files are made, under unfinished names.
+    /// The files are written here, under temporary names.
     pub(super) dir: &'a Path,
     pub(super) node: u64,
     /// The newest log entry that is in the state.
     pub(super) term: u64,
     pub(super) index: u64,
-    /// Up to that entry.
+    /// Complete up to that entry.
     pub(super) history: History,
 }
 
 impl NewDirectory<'_> {
-    /// Ends what the state holds and makes the files of a node that begins with what is left.
+    /// Ends every grant, lease and ticket, and writes the node's files.
     pub(super) fn make(
         self,
         mut table: LockTable,
@@ -234,12 +232,11 @@ impl NewDirectory<'_> {
             self.history.push(Effects::of(&events), index);
             self.history.flush(index)?;
         }
-        // The place of the members, and one at least that no entry of the old cluster has.
+        // One more index for the new membership, so the last log id is new even without events.
         index += 1;
         self.history.push(Effects::default(), index);
         self.history.flush(index)?;
-        // Whatever came after this state is in nobody's history any more, and more may come until
-        // somebody starts on it: what it was taken from goes on, perhaps.
+        // Later history is lost, and the old cluster may keep running until this node starts.
         self.history.mark_lost_until(history::UNTIL_FIRST_LEADER)?;
         self.history.close()?;
         let last = LogId::new(CommittedLeader::new(self.term + 1), index);

@@ -1,4 +1,4 @@
-//! A backup read and checked, piece by piece.
+//! Reads and verifies a backup as a stream.
 
 use super::frame::{END, Frames, HEAD, HISTORY, STATE};
 use super::{BackupEnd, BackupHead};
@@ -10,85 +10,82 @@ use leasehold_core::row::Row;
 use leasehold_core::{Command, ImportError};
 use std::io::{self, Read};
 
-/// Why a file is not a backup that can be used.
+/// Why a backup cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// The system refuses to read it.
+    /// Reading the file failed.
     #[error("it could not be read")]
     Read(#[source] io::Error),
-    /// It begins otherwise.
+    /// The magic bytes are missing.
     #[error("it is not a backup of Leasehold")]
     NoBackup,
-    /// Another version wrote it.
+    /// The format version is unknown.
     #[error(
         "it is a backup of format {found}, and this binary reads format {reads}: use the version \
          that wrote it, or a later one"
     )]
     Version {
-        /// The format that it has.
+        /// The file's format.
         found: u32,
         /// The format that this binary reads.
         reads: u32,
     },
-    /// A later release wrote it, for commands that this one does not know.
+    /// The backup needs a newer command version.
     #[error(transparent)]
     Outdated(#[from] Outdated),
-    /// It ends too early.
+    /// The file is truncated.
     #[error(
         "it is cut off after {at} bytes: the backup was not completed or not copied whole, or the \
          length of its last part is damaged"
     )]
     CutOff {
-        /// How far it goes.
+        /// The offset of the incomplete read.
         at: u64,
     },
-    /// Its bytes are not what was written.
+    /// A checksum, a length or the structure is wrong.
     #[error("it is damaged at byte {at}: {what}")]
     Damaged {
-        /// Where.
+        /// The byte offset.
         at: u64,
         /// What is wrong there.
         what: &'static str,
     },
-    /// A part of it has no meaning.
+    /// A frame cannot be decoded.
     #[error("it is damaged at byte {at}")]
     Part {
-        /// Where.
+        /// The byte offset.
         at: u64,
-        /// What the part says.
+        /// The decoder's error.
         #[source]
         cause: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// Its state contradicts itself.
+    /// The state is inconsistent.
     #[error("its state is no state of a lock service")]
     State(#[from] ImportError),
 }
 
-/// What is in a backup, for whoever looks.
+/// Describes a verified backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackupSummary {
     /// The cluster it was taken from, as 32 hexadecimal digits.
     pub cluster: Option<String>,
-    /// The newest change in it.
+    /// Its revision.
     pub revision: u64,
     /// The newest token in it.
     pub last_token: u64,
-    /// When it was taken, by the wall clock of the node that gave it out, in milliseconds.
+    /// When it was taken, in milliseconds by the node's wall clock.
     pub taken_at_ms: u64,
-    /// The node that gave it out.
+    /// The node that wrote it.
     pub node: u64,
     /// The version of that node.
     pub version: String,
     /// Its length in bytes.
     pub bytes: u64,
-    /// The digest of its state, as its end says.
+    /// The state digest from the last frame.
     pub digest: u128,
 }
 
-/// Reads a whole backup and checks all that can be checked without building its state.
-///
-/// # Errors
-/// [`BackupError`] says what is wrong with it.
+/// Reads a whole backup and verifies it as far as possible without building its state.
 pub fn check(from: impl Read) -> Result<BackupSummary, BackupError> {
     let mut reader = Reader::begin(from)?;
     while reader.next()?.is_some() {}
@@ -106,13 +103,12 @@ pub fn check(from: impl Read) -> Result<BackupSummary, BackupError> {
     })
 }
 
-/// A part of a backup.
 pub(super) enum Piece {
     Row(Row),
     History(Parcel),
 }
 
-/// A backup being read: first the state, then the history, then nothing.
+/// Yields the rows of the state, then the parcels of the history.
 pub(super) struct Reader<R> {
     pub(super) head: BackupHead,
     frames: Frames<R>,
@@ -138,7 +134,7 @@ impl<R: Read> Reader<R> {
         Ok(Self { head, frames, joiner, counted, end: None, last: false })
     }
 
-    /// The next piece; nothing after the last, once the end has said that all of it was there.
+    /// Returns `None` once the last frame is read and verified.
     pub(super) fn next(&mut self) -> Result<Option<Piece>, BackupError> {
         while self.end.is_none() {
             if let Some(row) = self.joiner.row().map_err(part(self.frames.at()))? {
@@ -185,7 +181,7 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    /// Whether the rows are those that the end speaks of; answers the digest that they should have.
+    /// Compares the rows read with the last frame's totals. Returns the expected digest.
     fn verify_totals(&self) -> Result<u128, BackupError> {
         let at = self.frames.at();
         let Some(end) = &self.end else { return Err(BackupError::CutOff { at }) };

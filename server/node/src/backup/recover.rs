@@ -1,7 +1,7 @@
-//! A data directory from that of the one node that is left of a cluster.
+//! Turns the data directory of the last surviving node into a new cluster.
 //!
-//! Everything that the node has counts, committed or not: an entry that a majority had may not have
-//! been told to this node as such. What only the lost nodes had is lost.
+//! The whole log is applied, committed or not: this node may not have learned of the latest
+//! commits. Entries that only the lost nodes had are lost.
 
 use super::floor_note;
 use super::new_directory::{
@@ -18,24 +18,21 @@ use leasehold_core::{Command, Header, LockTable};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Whose data to recover, and how.
+/// The arguments of [`recover`].
 #[derive(Debug, Clone)]
 pub struct RecoverSettings {
-    /// The data directory of the node that is left. The node does not run.
+    /// The data directory of the surviving node, which must be stopped.
     pub dir: PathBuf,
-    /// Above which number tokens go on.
+    /// The token floor.
     pub floor: TokenFloor,
-    /// For how long nothing is granted, in milliseconds; `None`: for the longest TTL of a lease
-    /// that was open.
+    /// How long to grant nothing, in milliseconds. The default is the longest TTL of an open lease.
     pub hold_ms: Option<u64>,
 }
 
-/// Makes the data of a node the beginning of another cluster, of itself alone. The files of before
-/// are kept beside. Blocks.
+/// Starts a new single-node cluster from a node's data, and keeps the old files. Blocks.
 ///
-/// # Errors
-/// [`RestoreFailed`] says what stands in the way. Until all is made nothing is changed; what comes
-/// after is a change of names, and an interruption there is told to whoever starts the node.
+/// The data files do not change until the new ones are complete. If the final renames are
+/// interrupted, the node refuses to start and explains how to continue.
 pub fn recover(settings: &RecoverSettings) -> Result<Restored, RestoreFailed> {
     let dir = &settings.dir;
     if !dir.join(log::FILE).exists() {
@@ -94,7 +91,7 @@ fn make(
     Ok(Restored { warnings, ..new_directory.make(table, &restore)? })
 }
 
-/// The new files take the place of the old ones, which go where this answers.
+/// Replaces the old files with the new ones. Returns the directory that holds the old ones.
 fn swap(dir: &Path, making: &Path) -> Result<PathBuf, RestoreFailed> {
     let kept = create_stamped_dir(dir, "before-recovery")?;
     let why = format!(
@@ -112,13 +109,12 @@ fn swap(dir: &Path, making: &Path) -> Result<PathBuf, RestoreFailed> {
         rename(&unfinished(making, file), &directory::unfinished(&dir.join(file)))?;
     }
     directory::complete(dir, &[history::FILE, state::FILE, log::FILE])?;
-    // Empty by now, and in nobody's way if it stays.
+    // It is empty, and harmless if it stays.
     let _ = fs::remove_dir(making);
     barrier.lift()?;
     Ok(kept)
 }
 
-/// A directory that nobody has used, with the time in its name.
 fn create_stamped_dir(dir: &Path, what: &str) -> Result<PathBuf, RestoreFailed> {
     let path = dir.join(format!("{what}-{}", runtime::wall_clock_ms()));
     fs::create_dir(&path).map_err(|cause| io(&path, "could not make the directory", cause))?;

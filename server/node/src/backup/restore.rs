@@ -1,4 +1,4 @@
-//! A data directory from a backup.
+//! Creates a data directory from a backup.
 
 use super::floor_note;
 use super::new_directory::{
@@ -14,31 +14,28 @@ use std::path::{Path, PathBuf};
 
 const UNFINISHED: &str = "a restore into it was not completed. Empty it, and restore again";
 
-/// What to restore, and how.
+/// The arguments of [`restore`].
 #[derive(Debug, Clone)]
 pub struct RestoreSettings {
     /// The backup.
     pub file: PathBuf,
-    /// Where the new node's data is going to be; empty, or not there.
+    /// The new data directory. It must be empty or absent.
     pub dir: PathBuf,
     /// The new node's id.
     pub node: u64,
-    /// Above which number tokens go on.
+    /// The token floor.
     pub floor: TokenFloor,
-    /// For how long nothing is granted, in milliseconds; `None`: for the longest TTL of a lease in
-    /// the backup.
+    /// How long to grant nothing, in milliseconds. The default is the longest TTL in the backup.
     pub hold_ms: Option<u64>,
 }
 
-/// Makes the data directory of a single node that begins with what is in a backup. Blocks.
+/// Creates the data directory of a single node from a backup. Blocks.
 ///
-/// # Errors
-/// [`RestoreFailed`] says what stands in the way. Nothing is left behind, other than after a fault
-/// of the disk, and then nobody starts on it.
+/// A failure leaves nothing behind. If the clean-up fails too, the directory stays barred.
 pub fn restore(settings: &RestoreSettings) -> Result<Restored, RestoreFailed> {
     let RestoreSettings { file, dir, .. } = settings;
     let refused = |cause| RestoreFailed::Backup { path: file.clone(), cause };
-    // All of it is read once before anything is made of it.
+    // Verify the whole file before writing anything (B2).
     let checked = open(file).and_then(read::check).map_err(refused)?;
     refuse_content(dir)?;
     let made = !dir.exists();
@@ -57,7 +54,7 @@ fn fill(settings: &RestoreSettings, digest: u128) -> Result<Restored, RestoreFai
     let barrier = Barrier::put(dir, UNFINISHED)?;
     let mut reader = open(file).and_then(Reader::begin).map_err(refused)?;
     let (table, first) = read_state(&mut reader, digest).map_err(refused)?;
-    // Refused now, before the long part.
+    // Refuse a bad floor before the slow import of the history.
     let (restore, warnings) = floor.plan(&table, *hold_ms, &floor_note::beside(file))?;
     let (term, index) = (reader.head.term, reader.head.index);
     let history = open_history(&unfinished(dir, history::FILE), true)?;
@@ -75,7 +72,7 @@ fn fill(settings: &RestoreSettings, digest: u128) -> Result<Restored, RestoreFai
     Ok(Restored { warnings, ..restored })
 }
 
-/// The state of a backup, and the first piece after it.
+/// Returns the state and the first piece after it.
 fn read_state<R: Read>(
     reader: &mut Reader<R>,
     digest: u128,
@@ -101,7 +98,7 @@ fn open(file: &Path) -> Result<BufReader<File>, BackupError> {
     Ok(BufReader::with_capacity(1 << 20, opened))
 }
 
-/// What a file system brings along does not count.
+/// A freshly made file system contains this entry.
 const NO_CONTENT: &str = "lost+found";
 
 fn refuse_content(dir: &Path) -> Result<(), RestoreFailed> {
@@ -123,10 +120,10 @@ fn refuse_content(dir: &Path) -> Result<(), RestoreFailed> {
     Ok(())
 }
 
-/// Takes away what this made. The barrier goes last, so that nobody starts on a part of it.
+/// Undoes a failed restore. `made`: the restore created the directory.
 fn clear(dir: &Path, made: bool) {
     if directory::clear(dir, &[log::FILE, state::FILE, history::FILE]) && made {
-        // It stays if somebody has put something there.
+        // Fails if another process has added a file.
         let _ = fs::remove_dir(dir);
     }
 }

@@ -1,4 +1,4 @@
-//! A node, its backup, and what becomes of both.
+//! Backup, restore and recovery with real nodes.
 
 use super::frame::Framer;
 use super::read::{BackupError, check};
@@ -25,7 +25,7 @@ use tempfile::TempDir;
 
 const JUMP: u64 = 1 << 40;
 
-/// A node that leads: it grants from here on.
+/// Starts a node and waits until it leads.
 async fn start(dir: &Path) -> Node {
     let node = try_start(dir).await.expect("the node starts");
     while !node.is_leading() {
@@ -34,7 +34,7 @@ async fn start(dir: &Path) -> Node {
     node
 }
 
-/// Stops it and lets go of its files.
+/// Also drops the node, which unlocks its directory.
 async fn stop(node: Node) {
     node.shutdown().await;
 }
@@ -45,7 +45,7 @@ async fn try_start(dir: &Path) -> Result<Node, StartError> {
     Node::start(config, metrics).await
 }
 
-/// Takes a lock for `ttl_ms`; answers its token.
+/// Acquires a lock and returns its token.
 async fn take(node: &Node, resource: &str, ttl_ms: u64) -> Result<u64, Failure> {
     let basis = Basis::Single { lease: node.new_lease_id(), ttl_ms };
     let request = leasehold_core::command::Acquire { basis, ..acquire(node, resource) };
@@ -59,7 +59,7 @@ async fn give_back(node: &Node, resource: &str, token: u64) {
     node.release(Call::now(), grant).await.expect("it is ours");
 }
 
-/// Some locks, of which every third is given back.
+/// Acquires locks and releases every third. Returns the last token.
 async fn work(node: &Node, locks: u64) -> u64 {
     let mut newest = 0;
     for n in 0..locks {
@@ -102,8 +102,7 @@ async fn small_backup(home: &Path) -> (PathBuf, Vec<u8>, u64) {
     (file, bytes, newest)
 }
 
-/// A later instant of the wall clock: what it was taken from may go on between a restore and the
-/// first start.
+/// Waits for the wall clock to advance, and returns it.
 async fn later_ms() -> u64 {
     let before = crate::runtime::wall_clock_ms();
     while crate::runtime::wall_clock_ms() <= before {
@@ -112,8 +111,7 @@ async fn later_ms() -> u64 {
     crate::runtime::wall_clock_ms()
 }
 
-/// What a state that was brought back can say of the time before its first start: not that nothing
-/// is missing.
+/// A restored node must not claim a complete history for the time before its first start.
 async fn tells_nothing_whole_of_before(node: &Node, started_ms: u64) {
     let since_ms = node.grants_complete_since_ms();
     assert!((started_ms..=crate::runtime::wall_clock_ms()).contains(&since_ms), "{since_ms}");
@@ -122,7 +120,7 @@ async fn tells_nothing_whole_of_before(node: &Node, started_ms: u64) {
         let checked = node.fence_check(name, Token(1)).await.expect("it leads");
         checked.value.highest_token.map(|token| token.0)
     };
-    // One was given back, and one was live. Of either, a newer holder may be forgotten.
+    // One was released and one was live. Either may have had a later holder.
     assert_eq!((highest("busy/0").await, highest("busy/1").await), (None, None));
     let token = take(node, "busy/0", 60_000).await.expect("nobody holds it");
     assert_eq!(highest("busy/0").await, Some(token));
@@ -143,7 +141,7 @@ async fn what_is_restored_holds_nothing_and_issues_no_token_twice() {
     let newest = work(&node, 20).await;
     let (cluster, at) = (node.cluster(), node.revision());
     let bytes = bytes_of(&node).await;
-    // What comes after the backup is lost, but never comes again.
+    // A token issued after the backup is lost, and must not be reissued.
     let lost = take(&node, "late", 60_000).await.expect("it is free");
     let past = node.revision();
     stop(node).await;
@@ -168,7 +166,7 @@ async fn what_is_restored_holds_nothing_and_issues_no_token_twice() {
     let token = take(&node, "busy/1", 60_000).await.expect("nobody holds it");
     assert!(token > restored.token_floor && token > lost);
 
-    // Whoever watched before hears of a gap, also from a place that the backup does not know.
+    // An old watcher sees a gap, even from a revision beyond the backup.
     for from in [at - 1, at, past] {
         let mut watch = node.watch(WatchFilter::All, Some(from)).await.expect("any");
         let mut watched = watch.next().await.expect("it can be told");
@@ -182,7 +180,7 @@ async fn what_is_restored_holds_nothing_and_issues_no_token_twice() {
         );
     }
 
-    // It is a node like any other: it comes back, and can be backed up.
+    // The restored node can restart and be backed up.
     let (upto, since_ms) = (node.revision(), node.grants_complete_since_ms());
     stop(node).await;
     later_ms().await;
@@ -205,7 +203,7 @@ async fn nothing_is_granted_while_somebody_may_still_believe() {
     let dir = home.path().join("second");
     let held = RestoreSettings { hold_ms: None, ..settings(&file, &dir) };
     assert_eq!(restore(&held).expect("the directory is new").hold_ms, 700);
-    // Whoever leads next begins anew: nobody knows how much of it was over.
+    // A new leader restarts the hold: it cannot know how much has elapsed.
     let node = start(&dir).await;
     take(&node, "c", 60_000).await.expect_err("the hold has begun");
     stop(node).await;
@@ -224,9 +222,9 @@ async fn nothing_is_granted_while_somebody_may_still_believe() {
             Err(other) => panic!("{other:?}"),
         }
     }
-    // It began with the takeover, which came after this start.
+    // The hold began with the takeover, after `before`.
     assert!(crate::runtime::since(before).as_millis() >= 700 && refused > 0);
-    // The end is in the log: whoever starts again does not wait again.
+    // The end of the hold is in the log, so a restart does not repeat it.
     stop(node).await;
     let node = start(&dir).await;
     take(&node, "d", 60_000).await.expect("the hold is over");
@@ -252,7 +250,7 @@ async fn who_joins_what_was_restored_claims_no_more_than_it() {
     let config = cluster.newcomer();
     let (id, new) = (config.id, peers::open(&config).await);
     let (first, address) = (&cluster.nodes[&1], cluster.founders[&id].clone());
-    // It makes its own address known first.
+    // The restored node first commits its own address.
     let adding = async {
         while let Err(why) = first.add_learner(id, &address).await {
             assert!(matches!(why, MembershipError::InProgress { .. }), "{why}");
@@ -321,7 +319,7 @@ async fn a_file_that_is_not_as_it_was_written_is_refused() {
     head.level = leasehold_core::Command::NEWEST + 1;
     later[0].1.clear();
     crate::codec::encode_backup_head(&head, &mut later[0].1);
-    // What stands behind it may be in a form that nobody here can read.
+    // The frames after such a head may be unreadable.
     later[1].1.truncate(9);
     let error = check(seal(&later).as_slice()).expect_err("of a later release");
     assert!(error.to_string().contains("start a newer release"), "{error}");
@@ -344,7 +342,7 @@ fn frames(bytes: &[u8]) -> Vec<(u8, Vec<u8>)> {
     all
 }
 
-/// The same with right sums around whatever is in them.
+/// Builds a file with valid checksums from arbitrary frames.
 fn seal(frames: &[(u8, Vec<u8>)]) -> Vec<u8> {
     let (mut framer, mut bytes) = Framer::begin();
     for (kind, content) in frames {
@@ -361,7 +359,7 @@ fn seal(frames: &[(u8, Vec<u8>)]) -> Vec<u8> {
     bytes
 }
 
-/// A sum that is right says nothing about what was summed.
+/// Valid checksums do not imply valid content.
 #[tokio::test(flavor = "multi_thread")]
 async fn whatever_is_in_a_file_nothing_panics_and_nothing_is_left() {
     let home = TempDir::new().expect("a directory");
@@ -396,7 +394,7 @@ async fn whatever_is_in_a_file_nothing_panics_and_nothing_is_left() {
         }
         let other = seal(&other);
         let read = check(other.as_slice());
-        // What the reading lets through goes further than that, as far as it can.
+        // Restore every file that passes the check, and some that do not.
         if read.is_ok() || round % 10 == 0 {
             fs::write(&file, &other).expect("writable");
             let dir = home.path().join(format!("round-{round}"));
@@ -443,7 +441,7 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
     snapshot(&node).await;
     let newest = work(&node, 20).await;
     let cluster = node.cluster();
-    // As after a crash: much of it is in the log alone.
+    // In a crash image, the recent entries are only in the log.
     let image = crate::node::tests::crash_image(&dir);
     stop(node).await;
     let dir = image.path();
@@ -500,14 +498,14 @@ async fn one_backup_at_a_time_and_one_that_nobody_takes_ends() {
     let second = node.backup(false).await;
     assert!(matches!(second, Err(Failure::Overloaded)), "{second:?}");
     drop(first);
-    // Its thread finds out with the next frame.
+    // The writer notices the drop at its next frame.
     while node.backup(false).await.is_err() {
         crate::runtime::yield_now().await;
     }
     stop(node).await;
 }
 
-/// More than one chunk and one piece can hold, and more than may be on its way at once.
+/// Needs several chunks and parcels, and more frames than the channel holds.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_state_comes_back_whole() {
     let home = TempDir::new().expect("a directory");
@@ -540,7 +538,7 @@ async fn a_large_state_comes_back_whole() {
     stop(node).await;
 }
 
-/// A request that was answered before the backup is told so afterwards.
+/// Request ids survive a restore.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeat_is_told_what_became_of_it() {
     let home = TempDir::new().expect("a directory");

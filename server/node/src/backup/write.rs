@@ -1,9 +1,8 @@
-//! What a node gives out as a backup.
+//! Streams a backup from a running node.
 //!
-//! The state is frozen at one entry, which stops nobody, and what the history has up to there is
-//! read from its file. A thread that may block makes the frames and waits whenever whoever takes
-//! them is slower. There is one backup at a time: each keeps a copy of what the table changes
-//! meanwhile.
+//! The state is frozen at one entry without blocking writers. The history up to that entry comes
+//! from its file. A blocking thread builds the frames at the consumer's pace. Only one backup runs
+//! at a time, because each keeps alive the old copy of every row that changes meanwhile.
 
 use super::frame::{END, Framer, HEAD, HISTORY, STATE};
 use super::{BackupEnd, BackupHead, downgrade};
@@ -17,10 +16,10 @@ use crate::storage::state::{Cutter, Totals};
 use leasehold_core::{Command, Frozen, digest_of};
 use tokio::sync::mpsc;
 
-/// Frames that wait for whoever takes them: about a megabyte.
+/// Frames buffered for the consumer: about a megabyte.
 const WAITING: usize = 4;
 
-/// A backup that is being given out. Dropping it ends it.
+/// A running backup. Dropping it cancels it.
 #[derive(Debug)]
 pub struct Backup {
     frames: mpsc::Receiver<Result<Vec<u8>, Failure>>,
@@ -28,15 +27,12 @@ pub struct Backup {
 }
 
 impl Backup {
-    /// The next bytes of the file; nothing after the last.
-    ///
-    /// # Errors
-    /// [`Failure::Internal`] if the node cannot go on. What came before is no backup.
+    /// Returns the next bytes, or `None` at the end. After an error the file is unusable.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Failure> {
         self.frames.recv().await.transpose()
     }
 
-    /// The newest change in it.
+    /// The revision of the backup.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.revision
@@ -44,12 +40,11 @@ impl Backup {
 }
 
 impl Node {
-    /// Begins a backup of everything that was answered before this call. Any node gives one.
-    /// With `first_release` it leaves out what release 0.1.0 cannot read, if that is possible.
+    /// Starts a backup of every write acknowledged before this call. Works on any node. With
+    /// `first_release` it leaves out what release 0.1.0 cannot read, if that is possible.
     ///
-    /// # Errors
-    /// [`Failure::Overloaded`] while another backup is given out, [`Failure::NoLeader`] if this
-    /// node cannot tell whether it knows everything.
+    /// Fails with [`Failure::Overloaded`] while another backup runs, and with [`Failure::NoLeader`]
+    /// if this node cannot confirm that it is up to date.
     pub async fn backup(&self, first_release: bool) -> Result<Backup, Failure> {
         let permit = self.inner.backups.clone().try_acquire_owned();
         let permit = permit.map_err(|_| Failure::Overloaded)?;
@@ -84,19 +79,19 @@ impl Node {
             drop(permit);
         };
         runtime::spawn(async move {
-            // Only a panic is lost, and then the stream ends without its end.
+            // After a panic the stream lacks its last frame, which readers detect.
             let _ = runtime::blocking(writing).await;
         });
         Ok(Backup { frames, revision })
     }
 }
 
-/// Why a backup is not written to its end.
+/// Why a backup ends early.
 #[derive(Debug)]
 enum Stopped {
-    /// Nobody takes it any more.
+    /// The consumer is gone.
     Cancelled,
-    /// The node could not go on.
+    /// The node failed.
     Failed(String),
 }
 
@@ -106,7 +101,7 @@ impl From<StorageFault> for Stopped {
     }
 }
 
-/// Writes a backup, some bytes at a time. Blocks.
+/// Writes a backup frame by frame. Blocks.
 fn write(
     head: &BackupHead,
     frozen: &Frozen,
@@ -126,7 +121,7 @@ fn write(
     }
     let (rows, bytes, digest) = (cutter.count, cutter.bytes, digest_of(state()));
     end.state = Totals { rows, bytes, digest, level: head.level, ..end.state };
-    // What ended up to here is in the file then, and not in memory alone.
+    // Parcels are read from the file only.
     history.flush(head.index)?;
     let mut outgoing = history.everything(frozen.head());
     while !outgoing.is_done() {

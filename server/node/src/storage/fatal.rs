@@ -1,4 +1,4 @@
-//! The one way in which storage tells the node that it must stop.
+//! Storage faults, and the signal that stops the node after one.
 
 use std::error::Error;
 use std::io;
@@ -9,7 +9,7 @@ pub(crate) type AnyError = Box<dyn Error + Send + Sync>;
 
 const DIVERGED: &str = "hold the same state as the other nodes";
 
-/// A step of storage that failed, after which nothing about the file is certain.
+/// A failed storage operation. The state of the file is unknown afterwards.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{file}: could not {doing}")]
 pub struct StorageFault {
@@ -24,7 +24,7 @@ impl StorageFault {
         Self { file, doing, cause: Arc::from(cause.into()) }
     }
 
-    /// The state of this node is not the one that its log should have given.
+    /// This node's state differs from the majority's at the same log entry.
     pub(crate) fn diverged(file: &'static str, why: String) -> Self {
         Self::new(file, DIVERGED, why)
     }
@@ -35,14 +35,14 @@ impl StorageFault {
         self.doing == DIVERGED
     }
 
-    /// For the interfaces of openraft, which speak `io::Error`.
+    /// openraft's traits return `io::Error`.
     pub(crate) fn to_io(&self) -> io::Error {
         io::Error::other(self.clone())
     }
 }
 
-/// Holds the first fault. A node that sees one ends: after a failed sync the kernel may have
-/// dropped the very pages that it could not write, so a second try would succeed without them.
+/// Holds the first fault, which stops the node. A retry is unsafe: after a failed sync the kernel
+/// may drop the dirty pages, and the next sync would succeed without them.
 #[derive(Debug, Clone)]
 pub(crate) struct Fatal {
     first: watch::Sender<Option<StorageFault>>,
@@ -53,7 +53,7 @@ impl Fatal {
         Self { first: watch::Sender::new(None) }
     }
 
-    /// Keeps the first fault; later ones are usually its echoes.
+    /// Keeps only the first fault; later ones usually follow from it.
     pub(crate) fn report(&self, fault: &StorageFault) {
         let is_first = self.first.send_if_modified(|first| {
             let empty = first.is_none();
@@ -88,7 +88,7 @@ impl Fatal {
     }
 }
 
-/// Reports the end by panic of a thread that others wait for: without it they would wait for ever.
+/// Reports a panic as a fault, so that nothing waits for a dead thread.
 #[derive(Debug)]
 pub(crate) struct Sentinel {
     pub(crate) fatal: Fatal,

@@ -1,10 +1,9 @@
-//! Disk space that is kept for what frees locks.
+//! Disk space reserved for commands that free locks.
 //!
-//! While there is little left, acquires are refused and everything that ends something goes on.
-//! A file holds the reserve, because free space that is only counted belongs to whoever takes it
-//! first: when others go on filling the disk, the file shrinks, and its space is what releases
-//! and expiries are written to. A last part is freed only by a start, which must write a vote and a
-//! log entry before the node can serve even a read.
+//! When space is low, acquires are refused while releases and expiries continue. A file holds the
+//! reserve, because other programs can take space that is merely counted. If they keep filling the
+//! disk, the file shrinks to make room. Only a start frees the last part: it must write a vote and
+//! a log entry before the node can serve even a read.
 
 use crate::metrics::Metrics;
 use crate::runtime;
@@ -19,7 +18,7 @@ use std::time::Duration;
 
 const FILE: &str = "reserve";
 
-/// Free space of so many reserves is little: those who write may use it up in a moment.
+/// With less free space than this many reserves, the disk may fill at any moment.
 const LITTLE: u64 = 4;
 
 /// With less free space a node does not start: its first writes would fail.
@@ -27,16 +26,15 @@ const START_MIN_BYTES: u64 = 256 << 10;
 /// How often a start that waits for space measures it.
 const START_POLL: Duration = Duration::from_millis(250);
 
-/// What is kept, and whether it is needed.
 #[derive(Debug, Clone)]
 pub(crate) struct Reserve {
     dir: PathBuf,
     bytes: u64,
     metrics: Metrics,
     full: Arc<AtomicBool>,
-    /// So many voters are short that no quorum could go on.
+    /// No quorum of voters has space.
     quorum_full: Arc<AtomicBool>,
-    /// The last look failed, and the log has said so.
+    /// The last measurement failed, and that was logged.
     failing: Arc<AtomicBool>,
 }
 
@@ -46,12 +44,11 @@ impl Reserve {
         Self { dir, bytes, metrics, full, quorum_full, failing }
     }
 
-    /// Whether a node may soon be short that has so much free space and such a reserve.
+    /// Whether a node with these figures may soon run short.
     pub(crate) fn is_near(free: u64, reserve: u64) -> bool {
         free < reserve.saturating_mul(LITTLE)
     }
 
-    /// How much is kept.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -61,16 +58,14 @@ impl Reserve {
         self.full.load(Ordering::Acquire)
     }
 
-    /// Only what ends something may be written: this node is short of space, or so many others that
-    /// no quorum would be left.
+    /// Whether acquires are refused: this node is short of space, or no quorum has any.
     pub(crate) fn refuses(&self) -> bool {
         self.is_needed() || self.quorum_full.load(Ordering::Acquire)
     }
 
-    /// What the voters say of themselves, this node among them: how many have space, how many have
-    /// not, and how many there are.
+    /// Takes the numbers of voters that report space and shortage, this node included.
     pub(crate) fn compare(&self, with_space: usize, short: usize, voters: usize) {
-        // Who says nothing is no reason by itself: that is for elections.
+        // Silent voters alone are no reason to refuse; elections handle them.
         let needed = short > 0 && with_space < voters / 2 + 1;
         if self.quorum_full.swap(needed, Ordering::AcqRel) != needed {
             if needed {
@@ -86,7 +81,7 @@ impl Reserve {
         }
     }
 
-    /// Compares the free space with the reserve.
+    /// Measures the free space and resizes the reserve file.
     pub(crate) async fn refresh(&self) {
         let this = self.clone();
         let Some(measured) = runtime::blocking(move || this.measure()).await else { return };
@@ -123,7 +118,7 @@ impl Reserve {
         }
     }
 
-    /// What the file holds on top of the reserve.
+    /// The extra bytes that the file holds for a start.
     fn for_start(&self) -> u64 {
         self.bytes / 4
     }
@@ -149,10 +144,10 @@ impl Reserve {
         // First, because a file system without `fallocate` fails below.
         self.publish(free, free < self.bytes);
         if free < self.bytes / 2 {
-            // Others take what is left: from here on only this space is sure.
+            // Something else is filling the disk: release the reserve.
             self.shrink(self.for_start())?;
         } else if free >= self.bytes.saturating_mul(3) {
-            // Not before there is so much that taking it does not make the node short again.
+            // Refill only when that cannot make the node short again.
             self.hold(self.bytes.saturating_add(self.for_start()))?;
         }
         Ok(())

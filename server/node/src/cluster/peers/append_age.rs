@@ -1,23 +1,20 @@
-//! What a follower may conclude of when its leader sent something.
+//! An upper bound on the age of an append, without assumptions about network delay.
 //!
-//! How long a message was on its way nobody knows: it may have lain in a socket while either end
-//! stood still, or been lost and sent again. But a leader that says which answers it had heard
-//! spoke after those were given, by the follower's own clock. The leader makes up a heartbeat
-//! before it sends it, and may do so while the one before is not answered: so it says what it had
-//! heard when it sent the append before, which is certainly earlier than what this one tells.
+//! Each append carries the number of responses that the leader had received. It was therefore made
+//! after the follower sent the last of them, an instant on the follower's own clock. openraft may
+//! build an append some time before it is sent, so the leader uses its count from when it sent the
+//! previous append.
 //!
-//! And a leader may be one of the past, and not know it yet. So it says as well how long ago a
-//! quorum followed it: what was committed until then it knows of, whoever leads by now.
+//! The leader may be deposed without knowing it. So each append also says how long ago a quorum
+//! acknowledged the leader: it knows every commit up to then.
 
 use crate::codec::Dating;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// Answers whose time is remembered: more than a leader lets stand. Beyond it the oldest goes,
-/// and the state counts as older than it is.
+/// Response times to keep: more than a leader has in flight. An overflow overestimates staleness.
 const ANSWERS_MAX: usize = 1_024;
 
-/// The end of a connection at which the leader is.
 #[derive(Debug, Default)]
 pub(super) struct LeaderSide {
     answered: u64,
@@ -25,7 +22,7 @@ pub(super) struct LeaderSide {
 }
 
 impl LeaderSide {
-    /// An append is sent now, by a leader that had a quorum so long ago.
+    /// Dates an append that is sent now. `quorum_age` is the time since the last quorum.
     pub(super) fn date_append(&mut self, quorum_age: Option<Duration>) -> Dating {
         let answered = std::mem::replace(&mut self.before, self.answered);
         let quorum_ms = quorum_age.map(|age| age.as_micros().div_ceil(1_000));
@@ -38,7 +35,6 @@ impl LeaderSide {
     }
 }
 
-/// The end at which the follower is.
 #[derive(Debug, Default)]
 pub(super) struct FollowerSide {
     answered: u64,
@@ -54,7 +50,7 @@ impl FollowerSide {
         self.at.push_back((self.answered, now));
     }
 
-    /// A leader that dates so what it tells knows of all that was committed until then.
+    /// An instant up to which the sender of this append knows every commit.
     pub(super) fn current_as_of(&mut self, dating: Dating) -> Option<Instant> {
         while self.at.front().is_some_and(|(nth, _)| *nth < dating.answered) {
             self.at.pop_front();

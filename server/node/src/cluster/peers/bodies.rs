@@ -1,4 +1,4 @@
-//! Bodies that arrive in parts, and the room that a session has for them.
+//! Reassembles the bodies of a session within a memory budget.
 
 use super::session::{BODY_BYTES_MAX, FORWARDED_MAX};
 use crate::codec::Carried;
@@ -11,19 +11,18 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Bytes that the requests, or answers, of one session may take at this end, heads included: from
-/// the first part until whoever handles them is done. Two of the longest, or thousands of the
-/// usual ones.
+/// The budget of one end of a session, heads included. A message counts from its first part until
+/// its handler is done. It fits two of the largest messages or thousands of typical ones.
 pub(super) const SESSION_BYTES_MAX: u64 = 64 << 20;
-/// Room that is made for a body before any of it is there.
+/// The largest buffer allocated before a body arrives.
 const AT_FIRST_MAX: u64 = 1 << 20;
 
-/// A message that is there with all of its body.
+/// A message with its complete body.
 pub(super) enum Assembled {
     Request(u64, Forwarded, Reservation),
     Answer(u64, ForwardedAnswer),
     HangUp(u64),
-    /// A request or an answer for which there is no room: it is forgotten.
+    /// The message exceeded the budget and was dropped.
     NoRoom(u64),
 }
 
@@ -45,14 +44,14 @@ enum Head {
     Answer(ForwardedAnswer),
 }
 
-/// How much is taken, by all that is under way in a session.
+/// The bytes that a session has reserved.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Room {
     taken: Arc<AtomicU64>,
     gauge: Option<IntGauge>,
 }
 
-/// The room that one request or answer takes. Dropping it makes room again.
+/// One message's share of the budget, released on drop.
 #[derive(Debug)]
 pub(super) struct Reservation {
     room: Room,
@@ -64,12 +63,12 @@ pub(super) fn protocol_violation() -> io::Error {
 }
 
 impl Bodies {
-    /// What they take is added to `gauge`.
+    /// `gauge` tracks the reserved bytes.
     pub(super) fn new(gauge: Option<IntGauge>) -> Self {
         Self { arriving: HashMap::new(), room: Room { taken: Arc::default(), gauge } }
     }
 
-    /// A message of so many `bytes`; answers what is whole with it.
+    /// Adds a frame of size `bytes`. Returns the message that it completes, if any.
     pub(super) fn take(&mut self, carried: Carried, bytes: u64) -> io::Result<Option<Assembled>> {
         match carried {
             Carried::Beat => Ok(None),
@@ -115,7 +114,7 @@ impl Bodies {
     }
 
     fn add_part(&mut self, id: u64, part: &[u8]) -> io::Result<Option<Assembled>> {
-        // Parts of what was hung up on, or had no room, may still be on their way.
+        // Parts of a cancelled or refused message may still arrive.
         let Some(arriving) = self.arriving.get_mut(&id) else { return Ok(None) };
         arriving.body.extend_from_slice(part);
         match (arriving.body.len() as u64).cmp(&arriving.body_bytes) {
@@ -135,14 +134,14 @@ impl Head {
             Self::Request(request) => {
                 Assembled::Request(id, Forwarded { body, ..request }, reservation)
             }
-            // Whoever waits for it has it at once.
+            // An answer is delivered at once, so its reservation ends here.
             Self::Answer(answer) => Assembled::Answer(id, ForwardedAnswer { body, ..answer }),
         }
     }
 }
 
 impl Room {
-    /// `None` if there is not enough.
+    /// Returns `None` if the budget is exhausted.
     pub(super) fn take(&self, bytes: u64) -> Option<Reservation> {
         let taken = self.taken.fetch_add(bytes, Relaxed);
         if let Some(gauge) = &self.gauge {

@@ -1,4 +1,4 @@
-//! One connection to one peer. It is made when it is first needed, and again after a failure.
+//! The calling end of a peer connection. It connects on first use and again after a failure.
 
 use super::append_age::LeaderSide;
 use super::{Frames, HANDSHAKE_WITHIN, Identity, PROTOCOLS, framed};
@@ -15,16 +15,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// So much later than the likeliest place of a peer the next one is tried.
+/// The delay between attempts at successive addresses of a peer.
 const HEAD_START: Duration = Duration::from_millis(100);
 
-/// A peer that reads nothing for so long is gone, whatever TCP still hopes for.
+/// A peer that reads nothing for this long counts as gone, even if TCP keeps retrying.
 const SENT_WITHIN: Duration = Duration::from_secs(10);
 
-/// What was found at a place.
 type Greeted = (Connection, About, Standing);
 
-/// Why a peer could not be asked.
+/// Why a call to a peer failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PeerError {
     #[error("no connection to {address}")]
@@ -55,41 +54,41 @@ pub(crate) enum PeerError {
     OtherAnswer { address: String },
 }
 
-/// The way to one peer.
+/// Calls one peer over at most one connection.
 #[derive(Debug)]
 pub(crate) struct PeerClient {
     us: Arc<Identity>,
     peer: u64,
-    /// Where it should be.
+    /// The address that the caller gave.
     entered: String,
-    /// Where it was found last.
+    /// The address that worked last.
     address: String,
-    /// Which life of the peer is meant, once it is a member.
+    /// The expected incarnation, if the peer is a member.
     incarnation: Option<u128>,
     connection: Option<Connection>,
 }
 
 impl PeerClient {
-    /// To a member.
+    /// A client for a member.
     pub(crate) fn new(us: Arc<Identity>, peer: u64, member: &Member) -> Self {
         let client = Self::by_address(us, peer, member.peer.clone());
         Self { incarnation: Some(member.incarnation), ..client }
     }
 
-    /// To a node of which only the address is known.
+    /// A client for a node whose incarnation is unknown.
     pub(crate) fn by_address(us: Arc<Identity>, peer: u64, address: String) -> Self {
         Self { us, peer, entered: address.clone(), address, incarnation: None, connection: None }
     }
 
-    /// Connects and answers who is there.
+    /// Connects and returns the peer's side of the handshake.
     pub(crate) async fn greet(&mut self) -> Result<(About, Standing), PeerError> {
         let (connection, about, standing) = self.connect().await?;
         self.put_back(connection);
         Ok((about, standing))
     }
 
-    /// Takes the connection out, and makes it if there is none. Whoever has it puts it back with
-    /// [`Line::put_back`] once every question is answered; else it closes.
+    /// Takes the connection, and connects if needed. Call [`Self::put_back`] only when every
+    /// request has its response; otherwise drop the connection.
     pub(super) async fn take(&mut self, within: Duration) -> Result<Connection, PeerError> {
         if let Some(connection) = self.connection.take() {
             return Ok(connection);
@@ -102,7 +101,7 @@ impl PeerClient {
         self.connection = Some(connection);
     }
 
-    /// One question and its answer.
+    /// Sends one request and waits for its response.
     pub(crate) async fn call(
         &mut self,
         message: Vec<u8>,
@@ -119,8 +118,7 @@ impl PeerClient {
         Ok(response)
     }
 
-    /// A connection that carries requests of clients from here on. Nothing is sent on it before
-    /// the peer has said that it takes them.
+    /// Opens a forwarding session. Returns only after the peer has accepted it.
     pub(super) async fn begin_session(&mut self, within: Duration) -> Result<Frames, PeerError> {
         let mut connection = self.take(within).await?;
         let taken = async {
@@ -136,8 +134,7 @@ impl PeerClient {
         PeerError::Silent { address: self.address.clone(), within }
     }
 
-    /// Connects to the peer wherever it may be, and takes the first place at which it answers. If
-    /// there is none, what is said is said of the likeliest.
+    /// Races the peer's addresses. If all fail, returns the error of the likeliest.
     async fn connect(&mut self) -> Result<Greeted, PeerError> {
         let (us, peer) = (Arc::clone(&self.us), self.peer);
         let trying = self.addresses().into_iter().zip(0_u32..).map(async |(address, nth)| {
@@ -176,7 +173,7 @@ impl PeerClient {
         PeerError::Connect { address: format!("node {}", self.peer), cause }
     }
 
-    /// The name is looked up at every attempt: the peer may have moved.
+    /// Resolves the name at every attempt, because the peer may have moved.
     async fn connect_at(&self, address: String) -> Result<Greeted, PeerError> {
         let frames = match TcpStream::connect(&address).await.and_then(framed) {
             Ok(frames) => frames,
@@ -219,7 +216,6 @@ impl PeerClient {
     }
 }
 
-/// A connection that is being used.
 #[derive(Debug)]
 pub(super) struct Connection {
     frames: Frames,
@@ -236,12 +232,12 @@ impl Connection {
         }
     }
 
-    /// When the next request is from, of a leader that had a quorum so long ago.
+    /// Dates the next append; see `append_age`.
     pub(super) fn date(&mut self, quorum_age: Option<Duration>) -> Dating {
         self.appends.date_append(quorum_age)
     }
 
-    /// Sends as many of the entries as fit into a frame, and answers how many those were.
+    /// Sends as many entries as fit into a frame, and returns their number.
     pub(super) async fn append(
         &mut self,
         ask: &AppendAsk,
@@ -265,7 +261,7 @@ impl Connection {
         }
     }
 
-    /// The first word of a session. Whoever refuses one says so in an answer.
+    /// A peer accepts a session with a heartbeat, and refuses it with a response.
     async fn receive_heartbeat(&mut self) -> Result<(), PeerError> {
         let bytes = self.next().await?.freeze();
         match (codec::decode_carried(&bytes), codec::decode_reply(&bytes)) {

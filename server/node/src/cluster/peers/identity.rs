@@ -1,7 +1,7 @@
-//! Who this node is, as its peers are told, and whom of them it talks to.
+//! This node's identity, the addresses of its peers, and which callers it admits.
 //!
-//! Members are those of the newest membership in this node's log, committed or not, as Raft itself
-//! counts them. It is read from the log when the node starts, long before anything is applied.
+//! As in Raft, the members are those of the newest membership in the log, committed or not. It is
+//! known from the start, before any entry is applied.
 
 use super::PROTOCOLS;
 use crate::codec::{About, Hello, Standing, StatusAsk, Unwelcome};
@@ -17,19 +17,17 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 
-/// What Raft tells of itself.
 type RaftMetrics = WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
 
-/// This node in the eyes of others, and the others in its own.
 pub(crate) struct Identity {
     id: u64,
     about: RwLock<About>,
     founders: Option<u32>,
-    /// Where nodes may be found, as the settings say, by id.
+    /// The addresses from `--peers`, by id.
     addresses: BTreeMap<u64, String>,
     shared: Arc<Shared>,
     log: LogStore,
-    /// Where members say that they are, by id.
+    /// The addresses that members have announced, by id.
     announced: Mutex<BTreeMap<u64, Member>>,
     /// Set once Raft runs.
     raft: OnceLock<RaftMetrics>,
@@ -37,7 +35,7 @@ pub(crate) struct Identity {
     outdated: watch::Sender<Option<Outdated>>,
 }
 
-/// Who calls, as the greeting says.
+/// The caller named in a handshake.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Caller {
     id: u64,
@@ -52,14 +50,14 @@ impl From<&Hello> for Caller {
     }
 }
 
-/// What somebody may ask of this node.
+/// Which requests a caller may send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Admission {
     /// A member.
     Everything,
     /// Perhaps a member that this node does not know of yet.
     Raft,
-    /// Nobody that this node has to do with.
+    /// A stranger.
     Nothing,
 }
 
@@ -97,7 +95,7 @@ impl Identity {
         }
     }
 
-    /// From here on members are those that Raft has.
+    /// Reads the membership from Raft from now on.
     pub(crate) fn follow(&self, raft: RaftMetrics) {
         let _ = self.raft.set(raft);
     }
@@ -116,8 +114,7 @@ impl Identity {
         self.outdated.subscribe()
     }
 
-    /// Takes note of a version of commands that the cluster may use. A node that does not know it
-    /// has to stop.
+    /// Marks this node as outdated, which stops it, if it lacks the command version `needs`.
     pub(super) fn require_version(&self, needs: u16) {
         let knows = self.knows();
         if needs > knows {
@@ -138,21 +135,19 @@ impl Identity {
         member_of(&self.about.read())
     }
 
-    /// Keeps what a member says of itself.
+    /// Records both addresses that a member announces.
     pub(super) fn note(&self, id: u64, about: &About) {
         self.keep(id, member_of(about));
     }
 
-    /// Keeps where a member is, as its greeting says: one that has just started greets before it
-    /// knows where clients reach it.
+    /// Records only the peer address: a starting node connects before it knows its HTTP address.
     pub(super) fn note_address(&self, id: u64, about: &About) {
         let announced = self.announced.lock().get(&id).cloned();
         let Some(Member { http, .. }) = announced.or_else(|| self.known(id)) else { return };
         self.keep(id, Member { http, ..member_of(about) });
     }
 
-    /// For members alone, each in its present life: so there are never more of them, and what was
-    /// said of one that is none any more goes.
+    /// Keeps one entry per current member and incarnation. Former members are dropped.
     fn keep(&self, id: u64, member: Member) {
         let is_member = |id: u64, announced: &Member| {
             self.member_incarnation(id) == Some(announced.incarnation)
@@ -165,15 +160,16 @@ impl Identity {
         announced.insert(id, member);
     }
 
-    /// Where members say that they are.
     pub(crate) fn announced(&self) -> BTreeMap<u64, Member> {
         self.announced.lock().clone()
     }
 
-    /// Where that life of a peer may be, the likeliest place first: where it says that it is, which
-    /// may not stand among the members yet, as to enter it there may take the very node that moved;
-    /// where it is as a member; and where the settings have it, if most members moved at once. A
-    /// wrong place does no harm, since whoever is there says who it is.
+    /// The addresses to try for a peer, the likeliest first. A wrong one is harmless, because the
+    /// handshake identifies the node.
+    ///
+    /// 1. The announced one. Committing it may need the vote of the node that moved.
+    /// 2. `entered`, the one in the membership.
+    /// 3. The configured one, for when most members moved at once.
     pub(super) fn addresses(&self, peer: u64, incarnation: u128, entered: &str) -> Vec<String> {
         let announced = self.announced.lock().get(&peer).cloned();
         let announced = announced.filter(|member| member.incarnation == incarnation);
@@ -189,7 +185,7 @@ impl Identity {
         addresses
     }
 
-    /// Keeps for good that this node is a member: one that never was cannot have been removed.
+    /// Persists that this node has been a member. Only such a node can have been removed.
     pub(crate) fn note_membership(&self) {
         self.log.note_member();
     }
@@ -199,7 +195,7 @@ impl Identity {
         self.log.was_member()
     }
 
-    /// Asks how a peer is, and says who asks.
+    /// A status request, which also announces this node's addresses.
     pub(crate) fn status_ask(&self) -> StatusAsk {
         StatusAsk { from: self.id, about: self.about() }
     }
@@ -220,7 +216,7 @@ impl Identity {
         self.about.read().clone()
     }
 
-    /// Nothing was ever written here.
+    /// Whether the log has never had an entry.
     pub(crate) fn is_empty(&self) -> bool {
         self.log.last_index().is_none()
     }
@@ -229,12 +225,11 @@ impl Identity {
         self.shared.table.read().cluster().map(|cluster| cluster.0.to_be_bytes())
     }
 
-    /// Which life of a node is a member.
     fn member_incarnation(&self, id: u64) -> Option<u128> {
         self.known(id).map(|member| member.incarnation)
     }
 
-    /// A node as the newest membership has it.
+    /// Looks a node up in the newest membership.
     fn known(&self, id: u64) -> Option<Member> {
         match self.raft.get() {
             Some(raft) => raft.borrow_watched().membership_config.get_node(&id).cloned(),
@@ -242,13 +237,12 @@ impl Identity {
         }
     }
 
-    /// What a caller may ask, by what this node knows at this moment.
+    /// Decides by the current membership what a caller may send.
     ///
-    /// Raft's own messages are taken from callers that are no members here as well, if they name
-    /// this cluster: a node that was away may hear of new members only through one of them, and
-    /// their election may need its vote. An empty node has to take them from whoever founds a
-    /// cluster with it or takes it in. What comes of them, Raft decides by term and log. Requests
-    /// of clients and questions for the state are for members alone.
+    /// A non-member that names this cluster may send Raft messages: a lagging node may learn of new
+    /// members only from one of them, and their election may need its vote. An empty node accepts
+    /// Raft messages from anyone, so that it can found or join a cluster. Raft then judges them by
+    /// term and log. Forwarded requests and reads are for members only.
     ///
     /// Source: Ongaro's dissertation (2014), section 4.1.
     pub(super) fn admits(&self, caller: &Caller) -> Admission {
@@ -263,7 +257,7 @@ impl Identity {
         Admission::Nothing
     }
 
-    /// How this node stands, and the caller in its eyes.
+    /// This node's cluster, and whether the caller is a member of it.
     pub(super) fn standing(&self, caller: u64) -> Standing {
         Standing {
             empty: self.is_empty(),
@@ -272,7 +266,7 @@ impl Identity {
         }
     }
 
-    /// The protocol to speak with whoever said this.
+    /// Checks a handshake and returns the protocol version to use.
     pub(super) fn judge(&self, hello: &Hello) -> Result<u16, Unwelcome> {
         let newest = hello.protocols.1.min(PROTOCOLS.1);
         if newest < hello.protocols.0.max(PROTOCOLS.0) {
@@ -302,7 +296,7 @@ impl Identity {
         }
     }
 
-    /// Whether each knows the commands that the log of the other may hold.
+    /// Checks that each side knows the commands that the other's log may hold.
     fn same_commands(&self, hello: &Hello) -> Result<(), Unwelcome> {
         let level = self.level();
         if hello.caller.commands < level {
@@ -311,7 +305,7 @@ impl Identity {
         if hello.level <= self.knows() {
             return Ok(());
         }
-        // A stranger is not believed, unless this node is about to get its first peers.
+        // Trust a non-member's level only while this node is empty.
         if self.is_empty() || self.member_incarnation(hello.from).is_some() {
             self.require_version(hello.level);
         }
@@ -327,7 +321,7 @@ pub(crate) fn member_of(about: &About) -> Member {
     Member { http: about.http.clone(), peer: about.peer.clone(), incarnation: about.incarnation }
 }
 
-/// The same for those who were told of the same founders.
+/// Equal on nodes that are configured with the same founders.
 fn founders_checksum(peers: &PeerConfig) -> Option<u32> {
     let text: Vec<String> =
         peers.founders.iter().map(|(id, address)| format!("{id}={address}")).collect();

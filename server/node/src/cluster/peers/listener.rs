@@ -1,4 +1,4 @@
-//! Where peers are answered.
+//! Accepts peer connections and performs the handshake.
 
 use super::identity::Caller;
 use super::serve::serve;
@@ -20,18 +20,18 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
-/// Connections of all peers together: each peer has four or five, and reconnects now and then.
+/// The limit for all peers together. Each has four or five, and reconnects at times.
 const CONNECTIONS_MAX: usize = 256;
-/// After an accept that failed, as when the process has no descriptors left.
+/// The pause after a failed accept, for example when descriptors run out.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
-/// A bound address that nobody is answered on yet.
+/// A bound socket that is not served yet.
 #[derive(Debug)]
 pub(crate) struct PeerListener {
     listener: TcpListener,
 }
 
-/// What is needed to answer a peer.
+/// The parts of the node that serve peers.
 #[derive(Clone)]
 pub(crate) struct Host {
     pub(crate) us: Arc<Identity>,
@@ -51,7 +51,7 @@ impl PeerListener {
         Ok(Self { listener: TcpListener::bind(address).await? })
     }
 
-    /// Answers peers until told to stop.
+    /// Serves peers until `stop` is set.
     pub(crate) fn start(self, host: Host, stop: watch::Receiver<bool>) {
         if let Ok(address) = self.listener.local_addr() {
             tracing::info!(%address, "peers are answered");
@@ -90,7 +90,7 @@ async fn accept(listener: TcpListener, host: Host, stop: watch::Receiver<bool>) 
     }
 }
 
-/// Also when the node itself is gone.
+/// Also returns when the node is dropped.
 async fn stopped(mut stop: watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
@@ -112,7 +112,7 @@ async fn connection(stream: TcpStream, host: Host, full: bool) -> io::Result<()>
         }
         Err(why) => {
             match why {
-                // It looks for another node wherever that may be.
+                // Normal: the caller tries every known address of another node.
                 Unwelcome::OtherNode(_) => tracing::debug!(node = hello.from, "it is not here"),
                 _ => tracing::warn!(node = hello.from, %why, "a peer was turned away"),
             }

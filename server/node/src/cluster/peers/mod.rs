@@ -1,24 +1,23 @@
-//! The way to other nodes: Raft's messages over TCP, on a listener of their own.
+//! The peer protocol: Raft messages and forwarded requests over TCP, on a separate port.
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | `identity` | who this node is, and whom it talks to |
-//! | `line` | one connection to one peer: the handshake, questions and answers in order |
-//! | `echo` | how old what a leader tells is at most |
-//! | `network` | what openraft asks of a network; appends are pipelined |
-//! | `session`, `bodies` | requests of clients on their way to the leader, and the room for them |
-//! | `snapshot` | a snapshot on its way, with the history that belongs to it |
-//! | `listener`, `serve` | the other end |
+//! | `identity` | this node's identity; which callers it admits |
+//! | `client` | the calling end: dialling, handshake, requests |
+//! | `listener`, `serve` | the serving end |
+//! | `network` | openraft's network traits; pipelined appends |
+//! | `append_age` | the upper bound on a follower's staleness |
+//! | `session`, `bodies` | forwarded requests and their memory budget |
+//! | `snapshot` | transfer of a snapshot and its history |
 //!
-//! Frames are length-delimited (tokio-util); what is in them is `codec::peer`. What must stay true:
+//! Frames are length-delimited; `codec::peer` defines their content. Invariants:
 //!
-//! - An answer belongs to the oldest question that has none: whoever gives up waiting closes the
-//!   connection, as the answer could still come.
-//! - What one peer has under way here is bounded in number and in bytes.
-//! - Nothing a peer sends is larger than [`FRAME_BYTES_MAX`], and nothing it sends panics a node.
-//! - Two nodes talk only if they belong to the same cluster, or one of them to none yet; requests
-//!   of clients and reads are for members.
-//! - A node that lost its data is not taken for the one that had it: its votes are gone.
+//! - Responses come in request order. A caller that stops waiting closes the connection.
+//! - A peer's requests in flight are bounded in number and in bytes.
+//! - No frame exceeds [`FRAME_BYTES_MAX`], and no frame makes a node panic.
+//! - Two nodes talk only if they are in the same cluster or one is in none yet. Only members may
+//!   forward requests or read.
+//! - A node that lost its data has lost its votes, and is never taken for its old incarnation.
 
 mod append_age;
 mod bodies;
@@ -41,11 +40,10 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
-/// The protocols that this binary speaks.
+/// The oldest and newest protocol version of this binary.
 const PROTOCOLS: (u16, u16) = (1, 1);
-/// An entry of 256 KiB with what stands around it.
+/// An entry of 256 KiB plus overhead.
 const FRAME_BYTES_MAX: usize = 320 << 10;
-/// Both ends of a new connection have this long to say who they are.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 
 type Frames = Framed<TcpStream, LengthDelimitedCodec>;

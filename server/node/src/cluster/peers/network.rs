@@ -1,4 +1,4 @@
-//! What openraft asks of a network.
+//! Implements openraft's network traits.
 
 use super::Identity;
 use super::client::{Connection, PeerClient, PeerError};
@@ -21,20 +21,18 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Appends that may be on their way to a follower at once.
+/// Appends in flight to one follower.
 const WINDOW: usize = 32;
-/// A follower answers an append after its sync, which a bad disk can hold up for long. openraft's
-/// own limit, the heartbeat interval, would take every stall for a broken connection.
+/// A follower responds after its sync, which a slow disk delays. openraft's own time-out, the
+/// heartbeat interval, would treat every stall as a broken connection.
 const APPENDED_WITHIN: Duration = Duration::from_secs(10);
-/// What is granted for a connection, whatever the question is worth.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(2);
-/// A peer that could not be reached is tried again after this: soon enough for one that restarts,
-/// seldom enough for one that stays away.
+/// The pause before dialling an unreachable peer again.
 const CONNECT_AGAIN: Duration = Duration::from_millis(200);
 
 type RpcError = RPCError<TypeConfig>;
 
-/// Makes ways to peers.
+/// Creates a [`Peer`] for each of openraft's tasks.
 #[derive(Debug, Clone)]
 pub(crate) struct Peers {
     us: Arc<Identity>,
@@ -56,14 +54,12 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
     }
 }
 
-/// One peer, asked by one task of openraft. Each has a connection of its own, so that a snapshot
-/// never stands in the way of a heartbeat.
+/// Each has its own connection, so a snapshot never delays a heartbeat.
 #[derive(Debug)]
 pub(crate) struct Peer {
     client: PeerClient,
     contact: Arc<Contact>,
-    /// After a connection that failed. openraft waits between requests of a stream, which it does
-    /// not get to where there is no connection to ask them on.
+    /// The back-off after a failed connect. openraft backs off only within an open stream.
     not_before: Option<Instant>,
 }
 
@@ -75,7 +71,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: AppendAsk,
         _option: RPCOption,
     ) -> Result<AppendTold, RpcError> {
-        // openraft asks in streams, so nothing is gained by saying when this is from.
+        // openraft replicates through `stream_append`, so this path needs no dating.
         let (message, count) = codec::encode_append(&rpc, Dating::default());
         let upto = (count < rpc.entries.len()).then(|| last_of(&rpc, count));
         match self.client.call(message, APPENDED_WITHIN).await.map_err(rpc_error)? {
@@ -87,7 +83,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         }
     }
 
-    /// Up to [`WINDOW`] appends are on their way at once; answers come in the order of questions.
+    /// Pipelines up to [`WINDOW`] appends. Responses come in request order.
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
@@ -117,7 +113,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 let (mut pipeline, client) = state?;
                 match pipeline.next().await {
                     Some(Ok(response @ Ok(_))) => Some((Ok(response), Some((pipeline, client)))),
-                    // After these nothing more may be asked, and what was asked is void.
+                    // A rejection or error ends the stream and voids the appends in flight.
                     Some(last) => Some((last.map_err(rpc_error), None)),
                     None => {
                         client.put_back(pipeline.connection);
@@ -175,7 +171,7 @@ impl Peer {
         option: RPCOption,
     ) -> Result<VoteTold, RpcError> {
         let message = codec::encode_vote_ask(rpc, pre);
-        // All of the time there is: a vote is answered after its sync.
+        // Use the longer time-out: the voter syncs before it responds.
         match self.client.call(message, option.hard_ttl()).await.map_err(rpc_error)? {
             Reply::Vote(response) => Ok(response),
             other => Err(unexpected(&other)),
@@ -183,23 +179,23 @@ impl Peer {
     }
 }
 
-/// What one append amounts to, and whether its answer completes the request it is a piece of.
+/// One frame in flight. `completes` marks the last frame of an append that may have been split.
 struct SentAppend {
     prev: Option<LogId>,
     last: Option<LogId>,
     completes: bool,
 }
 
-/// Appends on their way.
+/// The appends in flight on one connection.
 struct Pipeline<S> {
     connection: Connection,
     contact: Arc<Contact>,
     input: S,
     more: bool,
     sent: VecDeque<SentAppend>,
-    /// Since when the peer could have answered and has not.
+    /// When the wait for the next response began.
     silent_since: Instant,
-    /// What is left of a request of which some pieces were sent, and when it is from.
+    /// The unsent rest of an append, with its dating.
     rest: Option<(AppendAsk, Dating)>,
 }
 
@@ -244,15 +240,14 @@ impl<S: Stream<Item = AppendAsk> + Unpin> Pipeline<S> {
         }
     }
 
-    /// Whether a later request ends at the same entry, as one does that only says how far the
-    /// leader has committed. openraft would take this answer for one to both, and so believe that
-    /// the follower had heard the later one: a read could be confirmed by what was said before it.
-    /// What that one is answered covers this one.
+    /// Whether the next append ends at the same entry, as a mere commit update does. openraft would
+    /// credit this response to both, and could confirm a read with a response older than the read.
+    /// So this response is skipped; the next one covers it.
     fn is_covered_by_next(&self, answered: &SentAppend) -> bool {
         self.sent.front().is_some_and(|next| next.last == answered.last)
     }
 
-    /// Sends as much of it as fits into a frame.
+    /// Sends as many entries as fit into a frame, and keeps the rest.
     async fn send(&mut self, mut ask: AppendAsk, dating: Dating) -> Result<(), PeerError> {
         if self.sent.is_empty() {
             self.silent_since = runtime::now();
@@ -276,8 +271,7 @@ async fn receive(connection: &mut Connection, silent_since: Instant) -> Result<R
 
 fn interpret(response: Reply, sent: &SentAppend) -> Option<StreamAppendResult<TypeConfig>> {
     match response {
-        // Nothing to disagree with: only a peer that is out of its mind says so, or that it has
-        // what it was not sent.
+        // Only a faulty peer reports a conflict without a previous entry, or entries never sent.
         Reply::Append(AppendTold::Conflict) if sent.prev.is_none() => None,
         Reply::Append(AppendTold::PartialSuccess(upto)) if upto > sent.last => None,
         Reply::Append(response) => Some(response.into_stream_result(sent.prev, sent.last)),
@@ -293,7 +287,7 @@ fn last_of(ask: &AppendAsk, count: usize) -> Option<LogId> {
     }
 }
 
-/// Whether trying again at once is worth it.
+/// openraft backs off after `Unreachable`, and retries at once after `Network`.
 fn rpc_error(cause: PeerError) -> RpcError {
     match cause {
         PeerError::Connect { .. }
@@ -328,7 +322,7 @@ mod tests {
     use futures_util::SinkExt as _;
     use std::net::TcpListener;
 
-    /// Greets whoever calls as a node that belongs to no cluster yet.
+    /// Accepts a handshake as an empty node.
     async fn greet(listener: tokio::net::TcpListener) -> Frames {
         let (stream, _) = listener.accept().await.expect("somebody calls");
         let mut frames = framed(stream).expect("tuned");
@@ -350,7 +344,7 @@ mod tests {
         }
     }
 
-    /// What is reported of these appends, each of which is answered when all have arrived.
+    /// The indexes that openraft sees when the peer responds only after all appends have arrived.
     async fn reported(appends: Vec<AppendAsk>) -> Vec<u64> {
         let (_dir, node) = lone_node().await;
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");

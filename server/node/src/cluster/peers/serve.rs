@@ -1,4 +1,4 @@
-//! Answering one peer: questions are handed to Raft in the order in which they come.
+//! Serves one peer connection, passing its requests to Raft in order.
 
 use super::append_age::FollowerSide;
 use super::identity::{Admission, Caller};
@@ -22,13 +22,11 @@ use std::time::Instant;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
-/// Appends that are handed to Raft before the first of them is answered.
+/// Appends that may be queued for Raft.
 const WINDOW: usize = 64;
 
-/// What Raft says of one append.
 type Appended = Result<StreamAppendResult<TypeConfig>, Fatal<TypeConfig>>;
 
-/// A peer that is being answered.
 struct Serving {
     host: Host,
     caller: Caller,
@@ -37,16 +35,16 @@ struct Serving {
     snapshot: Option<Arriving>,
 }
 
-/// Appends on their way through Raft.
+/// The appends that Raft is processing.
 struct Appends {
     asks: mpsc::Sender<AppendAsk>,
     results: BoxStream<'static, Appended>,
-    /// One for which there is no room yet. Nothing more is read meanwhile, but what is answered
-    /// goes out: room comes from nothing else.
+    /// An append that found the queue full. Reading pauses, but responses still go out, since only
+    /// they free the queue.
     waiting: Option<AppendAsk>,
 }
 
-/// Answers until the peer goes away or says what has no meaning.
+/// Serves until the peer disconnects or violates the protocol.
 pub(super) async fn serve(mut frames: Frames, host: Host, caller: Caller) -> io::Result<()> {
     let (appends, clock, snapshot) = Default::default();
     let mut serving = Serving { host, caller, appends, clock, snapshot };
@@ -59,7 +57,7 @@ pub(super) async fn serve(mut frames: Frames, host: Host, caller: Caller) -> io:
                 Some(frame) => {
                     let us = &serving.host.us;
                     let ask = codec::decode_ask(&frame?, us.knows());
-                    // A stranger is not believed.
+                    // A stranger must not be able to mark this node as outdated.
                     if let Err(DecodeError::Commands { needs, .. }) = ask
                         && us.admits(&serving.caller) != Admission::Nothing
                     {
@@ -84,7 +82,7 @@ pub(super) async fn serve(mut frames: Frames, host: Host, caller: Caller) -> io:
     }
 }
 
-/// Somebody with whom this node has nothing to do has to ask soon: it takes up a place.
+/// An idle stranger times out, because it occupies a connection slot.
 async fn next_frame(
     host: &Host,
     caller: &Caller,
@@ -96,7 +94,7 @@ async fn next_frame(
     runtime::timeout_at(runtime::now() + HANDSHAKE_WITHIN, frames.next()).await.flatten()
 }
 
-/// The answer to the oldest append; never, if there is none.
+/// The result of the oldest append. Never resolves if there is none.
 async fn next_appended(appends: &mut Option<Appends>) -> Option<Appended> {
     match appends {
         Some(appends) => appends.next().await,
@@ -113,7 +111,7 @@ impl Appends {
     }
 
     fn ask(&mut self, ask: AppendAsk) {
-        // Raft has stopped if nobody takes it, which the stream of answers says.
+        // A closed channel means that Raft has stopped, which the result stream reports.
         if let Err(TrySendError::Full(ask)) = self.asks.try_send(ask) {
             self.waiting = Some(ask);
         }
@@ -135,19 +133,19 @@ impl Appends {
 }
 
 impl Serving {
-    /// Whether there is room for what the peer may ask next.
+    /// Whether there is room for another request.
     fn reads(&self) -> bool {
         self.appends.as_ref().is_none_or(|appends| appends.waiting.is_none())
     }
 
-    /// Looked at for every question: the caller may have become a member, or be none any more.
+    /// Checked for every request, because the membership may change.
     fn refuses(&self, ask: &Ask) -> Option<&'static str> {
         if !is_plausible(ask) {
             return Some("no log has such numbers");
         }
         match (self.host.us.admits(&self.caller), ask) {
-            // Who was removed learns of it from the answer, and may have applied too little to
-            // name its cluster.
+            // A removed node learns of its removal from the status, and may not know its cluster
+            // id.
             (Admission::Everything, _) | (_, Ask::Status(_)) => None,
             (_, Ask::Session | Ask::ReadIndex) => Some("only members of the cluster may ask that"),
             (Admission::Raft, _) => None,
@@ -181,8 +179,7 @@ impl Serving {
         }
     }
 
-    /// A stream that ended with a refusal is begun anew: the peer knows that what it had asked
-    /// before is void.
+    /// Opens a new stream after a rejection. The peer knows that its earlier appends are void.
     fn append(&mut self, ask: AppendAsk, dating: Dating) {
         let current_as_of = self.clock.current_as_of(dating);
         self.host.note_leader(&ask, current_as_of);
@@ -190,7 +187,7 @@ impl Serving {
     }
 
     fn finish_append(&mut self, response: Option<Appended>) -> Option<Reply> {
-        // Before it is sent: so it comes out earlier than it was rather than later.
+        // Taken before the send, so that staleness is never underestimated.
         self.clock.record_response(runtime::now());
         match response {
             Some(Ok(Ok(upto))) => Some(Reply::Append(AppendTold::PartialSuccess(upto))),
@@ -236,10 +233,10 @@ impl Serving {
     }
 }
 
-/// No term or index of a real log comes near, and one past it cannot be counted any more.
+/// Far above any real term or index, and safe from overflow.
 const NUMBER_MAX: u64 = 1 << 62;
 
-/// Whether Raft can count with the numbers in this, and its entries follow each other.
+/// Whether terms and indexes are in range and entries are consecutive.
 fn is_plausible(ask: &Ask) -> bool {
     let vote = |vote: &Vote| vote.leader_id.term < NUMBER_MAX;
     let id = |id: Option<LogId>| {
@@ -261,9 +258,9 @@ fn is_plausible(ask: &Ask) -> bool {
 }
 
 impl Host {
-    /// Only the word of a leader that this node follows counts, or will follow once it has taken
-    /// this in; and that at its receipt, as the answer may have to wait for the disk. It knows
-    /// of all that was committed at `knows_until`.
+    /// Records contact with the leader that this node follows, or will follow after this append. It
+    /// counts at receipt, because the response may wait for the disk. The leader knows every commit
+    /// up to `current_as_of`.
     fn note_leader(&self, ask: &AppendAsk, current_as_of: Option<Instant>) {
         let leader = ask.vote.leader_id;
         let ours = self.raft.server_metrics().borrow_watched().vote;
@@ -271,7 +268,7 @@ impl Host {
         let elected = leader.term == ours.leader_id.term && !ours.committed;
         if leader == ours.leader_id || later || elected {
             let applied = self.shared.applied().map_or(0, |id| id.index);
-            // One that has committed nothing yet may not know of all that its predecessor did.
+            // A leader's commit index is current only once it has committed in its own term.
             let own = ask.leader_commit.filter(|id| id.leader_id.term == leader.term);
             let committed = own.zip(current_as_of).map(|(id, at)| (id.index, at));
             self.contact.note_heartbeat(runtime::now(), leader, committed, applied);
@@ -283,12 +280,12 @@ impl Host {
             Some(answers) => {
                 super::session::serve(frames, Arc::clone(answers), self.metrics.clone()).await
             }
-            // It has only just started: the other end finds the connection closed.
+            // The node is still starting. The peer sees the connection close.
             None => Ok(()),
         }
     }
 
-    /// Whatever was answered before this question is in the state at that entry.
+    /// An index that covers every write acknowledged before this request.
     async fn read_index(&self) -> Result<u64, &'static str> {
         self.confirmer.confirm().await.map_err(|_| "this node does not lead")?;
         Ok(self.shared.applied().map_or(0, |id| id.index))
@@ -308,8 +305,7 @@ impl Host {
     }
 
     async fn install(&self, vote: Vote, snapshot: Snapshot) -> Reply {
-        // Another transfer may have begun since. Without its history the snapshot would leave a
-        // hole in this node's.
+        // A later transfer may have superseded this one. Installing would then leave a history gap.
         let upto = snapshot.meta.last_log_id.map_or(0, |id| id.index);
         match self.history().await {
             Ok(history) if history.is_whole(upto) => {}

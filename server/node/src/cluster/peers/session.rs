@@ -1,11 +1,11 @@
-//! A session: requests of one node on their way to the leader, many at once over one connection.
+//! A session multiplexes the requests that a follower forwards to the leader over one connection.
 //!
-//! Either end says at least every [`BEAT`] that it is there. After [`SILENT`] without a word the
-//! session is over at both ends, each by its own clock: the leader drops what it was answering, so
-//! those who waited count as gone, and the other end answers that the outcome is not known.
+//! Each end sends a frame at least every [`HEARTBEAT`], and ends the session after [`IDLE_TIMEOUT`]
+//! of silence. The leader then cancels the requests, so their waiters count as disconnected. The
+//! follower reports their outcome as unknown.
 //!
-//! What a session may hold is bounded at both ends: requests in number and in bytes (`bodies`). One
-//! more is refused as `overloaded`, and the session goes on.
+//! Both ends bound requests in number and in bytes (`bodies`). An excess request is refused as
+//! `overloaded`, and the session continues.
 
 use super::bodies::{Assembled, Bodies, Reservation, Room, protocol_violation};
 use super::{Frames, Identity, PeerClient};
@@ -24,31 +24,29 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 
-/// How often either end says that it is there.
 const HEARTBEAT: Duration = Duration::from_millis(250);
-/// A session without a word for this long is over.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 const CONNECTED_WITHIN: Duration = Duration::from_secs(1);
-/// Messages that wait for the connection.
+/// The length of the send queue.
 const OUT_MAX: usize = 4_096;
-/// Requests of one session that are being answered at once.
+/// Requests in flight in one session.
 pub(super) const FORWARDED_MAX: usize = 16_384;
 /// The longest body of a request or an answer.
 pub(super) const BODY_BYTES_MAX: u64 = 32 << 20;
 
 type Message = Vec<u8>;
 
-/// The way to the leader, for requests that only it can answer.
+/// Forwards requests to the leader.
 #[derive(Debug)]
 pub(crate) struct Forwarder {
     us: Arc<Identity>,
     session: Mutex<Option<Arc<Session>>>,
-    /// Who is being connected to.
+    /// The leader being dialled, and the lock for that.
     dialing: Mutex<(u64, Arc<Dialing>)>,
 }
 
-/// Held while a session with one leader is begun, so that a crowd begins one. In it: when it was
-/// known that the last attempt came to nothing, so that a crowd tries once.
+/// Held while dialling, so that concurrent requests share one attempt. It contains the time of the
+/// last failure, so that they share a failure too.
 type Dialing = tokio::sync::Mutex<Option<Instant>>;
 
 #[derive(Debug)]
@@ -72,7 +70,7 @@ impl Forwarder {
         Self { us, session: Mutex::new(None), dialing: Mutex::default() }
     }
 
-    /// Passes a request on to `leader`. Dropping the future tells it that the client is gone.
+    /// Forwards a request. Dropping the future tells the leader that the client is gone.
     pub(crate) async fn forward(
         &self,
         leader: u64,
@@ -115,7 +113,7 @@ impl Forwarder {
         Ok(session)
     }
 
-    /// Nobody waits for an attempt to reach another leader.
+    /// A new leader gets a new lock, so no request waits on a dial to the old one.
     fn dialing(&self, leader: u64) -> Arc<Dialing> {
         let mut dialing = self.dialing.lock();
         if dialing.0 != leader {
@@ -131,7 +129,7 @@ impl Forwarder {
     }
 }
 
-/// One request on its way. Dropped before it is answered, it hangs up.
+/// A request in flight. Dropping it before the answer sends a hang-up.
 struct Pending {
     session: Arc<Session>,
     id: u64,
@@ -159,7 +157,7 @@ impl Pending {
         Ok((Self { session, id, needs_hang_up: false, _reservation: reservation }, answer))
     }
 
-    /// All of its messages or none: half a request would wait for its rest for ever.
+    /// Queues all frames or none: the leader would keep a partial request for ever.
     fn send(&mut self, request: &Forwarded) -> Result<(), Failure> {
         let messages: Vec<Message> = codec::encode_request(self.id, request).collect();
         let permits = self.session.out.try_reserve_many(messages.len());
@@ -178,7 +176,7 @@ impl Drop for Pending {
         self.session.waiting.lock().answers.remove(&self.id);
         if self.needs_hang_up && self.session.out.try_send(codec::encode_hang_up(self.id)).is_err()
         {
-            // With no room for a word the leader is told by the end of the session.
+            // The hang-up does not fit into the queue. Ending the session has the same effect.
             self.session.waiting.lock().over = true;
         }
     }
@@ -211,13 +209,13 @@ fn start(frames: Frames, leader: u64) -> Session {
         }
         let mut waiting = theirs.lock();
         waiting.over = true;
-        // Dropping them says that their outcome is not known.
+        // Dropping the senders reports `outcome_unknown`.
         waiting.answers.clear();
     });
     Session { leader, out, waiting, room: Room::default() }
 }
 
-/// The leader's end, which says at once that it is there: the other one waits for that.
+/// The leader's end. Its first heartbeat tells the follower that the session is accepted.
 pub(super) async fn serve(
     mut frames: Frames,
     answers: Arc<dyn AnswerForwarded>,
@@ -242,13 +240,13 @@ pub(super) async fn serve(
     .await
 }
 
-/// Requests of one session that are being answered.
+/// The tasks that handle the requests of one session.
 struct Handlers {
     answers: Arc<dyn AnswerForwarded>,
     metrics: Metrics,
     out: mpsc::Sender<Message>,
     tasks: HashMap<u64, runtime::Task>,
-    /// With so many tasks those that are over are dropped.
+    /// Finished tasks are removed when the map reaches this size.
     sweep_at: usize,
 }
 
@@ -278,12 +276,12 @@ impl Handlers {
         self.tasks.insert(id, task);
     }
 
-    /// Nothing was begun for it.
+    /// Refuses a request that was not started.
     fn refuse(&self, id: u64) -> io::Result<()> {
         self.metrics.refusals.with_label_values(&["passed_on"]).inc();
         let answer = self.answers.failed(Failure::Overloaded);
         let mut messages = codec::encode_answer(id, &answer);
-        // Whoever asks without end and takes no answers has no use for a session.
+        // A full queue means that the peer sends without reading. End the session.
         messages.try_for_each(|message| self.out.try_send(message)).map_err(io::Error::other)
     }
 
@@ -292,7 +290,7 @@ impl Handlers {
     }
 }
 
-/// Runs one end until the other is gone, silent or senseless, or until `take` says so.
+/// Runs one end until a disconnect, a time-out, a bad frame, or until `take` returns false.
 async fn run(
     frames: Frames,
     messages: mpsc::Receiver<Message>,
@@ -334,8 +332,7 @@ async fn write_loop(
             Some(None) => return Ok(()),
             Some(Some(message)) => sink.feed(message.into()).await?,
         }
-        // Those who were woken together answer one after the other: whatever they say by then goes
-        // with it, in one write.
+        // Let tasks that woke together queue their messages, to send them in one write.
         runtime::yield_now().await;
         while let Ok(message) = messages.try_recv() {
             sink.feed(message.into()).await?;

@@ -1,4 +1,4 @@
-//! What a session takes, and what becomes of the rest.
+//! The bounds of a session, and sessions that cannot start.
 
 use super::*;
 use crate::cluster::peers::framed;
@@ -7,7 +7,7 @@ use crate::forwarded::AnswerForwarded;
 use futures_util::future::BoxFuture;
 use tokio::net::{TcpListener, TcpStream};
 
-/// Answers each request with its own body; `/long` with more than may be sent.
+/// Echoes each body. For `/long` it returns an oversized one.
 struct Echo;
 
 impl AnswerForwarded for Echo {
@@ -63,7 +63,7 @@ impl Follower {
         self.frames.send(Bytes::from(message)).await.expect("the session goes on");
     }
 
-    /// The status and length of the answer that is heard next.
+    /// The id, status and length of the next answer.
     async fn answer(&mut self) -> (u64, u16, u64) {
         loop {
             let heard = self.frames.next().await.expect("the session goes on").expect("a frame");
@@ -112,7 +112,7 @@ async fn an_answer_that_is_too_long_is_a_problem_with_words() {
     assert_eq!(follower.answer().await, (1, 400, 0));
 }
 
-/// Its machine is gone: the kernel takes connections, and nobody speaks.
+/// The leader is frozen: its kernel accepts connections, but no handshake follows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_crowd_tries_a_silent_leader_once() {
     let (_dir, node) = lone_node().await;
@@ -131,14 +131,14 @@ async fn a_crowd_tries_a_silent_leader_once() {
     node.shutdown().await;
 }
 
-/// Whatever was asked for may be asked for again, of whoever leads next.
+/// So the request is safe to retry at the next leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_takes_no_session_was_sent_nothing() {
     let mut cluster = Cluster::of(1).await;
     let leader = cluster.nodes[&1].inner.replica.identity.member();
     let stranger = open(&cluster.newcomer()).await;
     for node in [&stranger, &cluster.nodes[&1]] {
-        // To the one it is a stranger; to the other, which is itself, one that serves nobody yet.
+        // Node 1 refuses the stranger, and has no handler yet for its own session.
         let forwarder = Forwarder::new(node.inner.replica.identity.clone());
         let result = forwarder.forward(1, &leader, request("/v1/lock", 0)).await;
         assert!(matches!(result, Err(Failure::NoLeader)), "{result:?}");

@@ -1,4 +1,4 @@
-//! A snapshot on its way, with the history that belongs to it.
+//! Transfers a snapshot and its history.
 //!
 //! ```text
 //! Snapshot(vote, meta, totals)  ->
@@ -10,8 +10,7 @@
 //!                               <-  Snapshot(vote), once all of it is in place
 //! ```
 //!
-//! The history comes first and stays if the rest does not: a transfer that breaks off is begun
-//! anew, and its history is sent from where it had come to.
+//! The receiver keeps the history of a broken transfer, and the next attempt resumes it.
 
 use super::client::{Connection, PeerClient, PeerError};
 use crate::codec::{self, Reply, SnapshotAsk};
@@ -24,14 +23,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Chunks or parcels that may be on their way at once: enough for a fast line between two towns.
+/// Chunks or parcels in flight: enough for a fast link between two cities.
 const WINDOW: u32 = 16;
 const CONNECTED_WITHIN: Duration = Duration::from_secs(2);
 const TAKEN_WITHIN: Duration = Duration::from_secs(30);
-/// The receiver checks, writes and takes over a million locks.
+/// Long enough to verify and install a million locks.
 const INSTALLED_WITHIN: Duration = Duration::from_secs(300);
 
-/// Why a snapshot did not arrive.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SendError {
     #[error(transparent)]
@@ -44,7 +42,7 @@ pub(super) enum SendError {
     Lost,
 }
 
-/// Sends all of it, and answers the vote of the receiver once it is in place there.
+/// Sends the snapshot. Returns the receiver's vote once it is installed.
 pub(super) async fn send(
     client: &mut PeerClient,
     vote: Vote,
@@ -61,7 +59,7 @@ pub(super) async fn send(
             send_history(&mut connection, &data, reach).await?;
             send_chunks(&mut connection, &data).await?
         }
-        // It may know of a newer leader before any of it has come.
+        // The receiver may already know a newer leader.
         Reply::Snapshot(theirs) => theirs,
         _ => return Err(connection.other_answer().into()),
     };
@@ -93,7 +91,7 @@ async fn send_history(
     Ok(())
 }
 
-/// Nothing for a snapshot that came without a history.
+/// Returns `None` for a snapshot without a history.
 async fn outgoing(data: &Arc<SnapshotData>, reach: Reach) -> Result<Option<Outgoing>, SendError> {
     let Some(history) = data.history().cloned() else { return Ok(None) };
     let data = Arc::clone(data);
@@ -115,7 +113,7 @@ async fn send_chunks(
 ) -> Result<Vote, SendError> {
     let chunks = data.totals().chunks;
     let (mut sent, mut taken) = (0, 0);
-    // One answer for each chunk: the last of them is the vote.
+    // Each chunk gets one response. The last one carries the vote.
     while taken < chunks {
         while sent < chunks && sent < taken + WINDOW {
             let chunk = read(data, sent).await?;
@@ -145,7 +143,7 @@ async fn read(data: &Arc<SnapshotData>, number: u32) -> Result<Vec<u8>, SendErro
     Ok(chunk?)
 }
 
-/// Why a snapshot that arrives is not taken.
+/// Why an incoming snapshot is refused.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ArriveError {
     #[error("a snapshot without chunks")]
@@ -162,7 +160,7 @@ pub(super) enum ArriveError {
     Lost,
 }
 
-/// A snapshot that is arriving.
+/// The receiving end of a transfer.
 pub(super) struct Arriving {
     ask: SnapshotAsk,
     intake: Option<Intake>,
@@ -170,7 +168,7 @@ pub(super) struct Arriving {
 }
 
 impl Arriving {
-    /// Gets ready; answers how far the history of this node goes.
+    /// Also returns how far this node's history reaches.
     pub(super) async fn begin(
         ask: SnapshotAsk,
         dir: &Path,
@@ -186,7 +184,6 @@ impl Arriving {
         Ok((Self { ask, intake: Some(intake), spool }, reach))
     }
 
-    /// Keeps a part of the history.
     pub(super) async fn add_parcel(&mut self, parcel: Parcel) -> Result<(), ArriveError> {
         let Some(mut intake) = self.intake.take() else { return Err(ArriveError::TooLate) };
         let kept = runtime::blocking(move || intake.add(parcel).map(|()| intake)).await;
@@ -195,7 +192,7 @@ impl Arriving {
         Ok(())
     }
 
-    /// Keeps a chunk; answers the whole snapshot once this was the last one.
+    /// Returns the complete snapshot after the last chunk.
     pub(super) async fn add_chunk(
         &mut self,
         chunk: Vec<u8>,

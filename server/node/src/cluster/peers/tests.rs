@@ -39,13 +39,12 @@ pub(crate) async fn start(config: NodeConfig) -> Node {
     node
 }
 
-/// Takes a lock with the help of whoever leads, and answers its token.
+/// Acquires a lock and returns its token.
 pub(crate) async fn token(node: &Node, resource: &str) -> u64 {
     node.acquire(Call::now(), acquire(node, resource), 0).await.expect("a grant").grant.token.0
 }
 
-/// A port that was free a moment ago, and is not among those that the system gives to whoever
-/// connects: until a node listens there, another test may have made many connections.
+/// A free port below the ephemeral range, so that no outgoing connection takes it before the node.
 pub(crate) fn free_port() -> TcpListener {
     let tried = (0..1_000).map(|_| 20_000 + (runtime::random() % 12_000) as u16);
     let mut bound = tried.filter_map(|port| TcpListener::bind(("127.0.0.1", port)).ok());
@@ -64,7 +63,7 @@ impl Cluster {
         Self::keeping(size, 262_144).await
     }
 
-    /// With a number of changes that watchers can still be told of.
+    /// A cluster that retains `events_max` changes.
     async fn keeping(size: u64, events_max: u64) -> Self {
         Self::adjusted(size, events_max, |_| {}).await
     }
@@ -111,12 +110,11 @@ impl Cluster {
         config
     }
 
-    /// Stops one of them.
     pub(crate) async fn stop(&mut self, id: u64) {
         self.nodes.remove(&id).expect("it runs").shutdown().await;
     }
 
-    /// Starts those that were stopped, which may need each other.
+    /// Restarts the stopped nodes concurrently, because they may need each other.
     pub(crate) async fn start_again(&mut self) {
         let stopped: Vec<u64> =
             self.founders.keys().copied().filter(|id| !self.nodes.contains_key(id)).collect();
@@ -125,7 +123,7 @@ impl Cluster {
         self.nodes.extend(stopped.into_iter().zip(started));
     }
 
-    /// One more node, that belongs to no cluster yet.
+    /// The configuration of an additional, empty node.
     pub(crate) fn newcomer(&mut self) -> NodeConfig {
         let id = self.founders.len() as u64 + 1;
         let port = free_port();
@@ -155,7 +153,7 @@ impl Cluster {
     }
 }
 
-/// Waits until a node has all that another one has.
+/// Waits until `node` has reached the revision of `with`.
 pub(crate) async fn caught_up(node: &Node, with: &Node) {
     let mut news = node.inner.history.follow();
     while node.revision() < with.revision() {
@@ -180,7 +178,7 @@ async fn three_nodes_replicate_and_outlive_their_leader() {
     let second = token(node, "r/2").await;
     assert!(second > first, "{second} > {first}");
 
-    // The third one comes back and catches up.
+    // The old leader returns and catches up.
     let again = start(cluster.config(leader)).await;
     while again.revision() < node.revision() {
         runtime::sleep(Duration::from_millis(20)).await;
@@ -189,7 +187,7 @@ async fn three_nodes_replicate_and_outlive_their_leader() {
     cluster.shutdown().await;
 }
 
-/// Locks that are taken, given back and, now and then, taken away by an operator.
+/// Acquires and releases locks, with an occasional forced release.
 async fn work(node: &Node, rounds: u64) {
     for round in 0..rounds {
         let name = format!("r/{}", round % 40);
@@ -217,7 +215,7 @@ fn operator() -> Operator {
     Operator { by, source: Arc::from("127.0.0.1"), reason: Arc::from("stuck") }
 }
 
-/// A bit that fell over in the memory of one node, as it were.
+/// Simulates memory corruption on one node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_state_diverges_stops_and_the_others_go_on() {
     let mut cluster = Cluster::of(3).await;
@@ -249,7 +247,7 @@ async fn a_node_whose_state_diverges_stops_and_the_others_go_on() {
     assert!(fault.is_divergence(), "{fault}");
     cluster.stop(odd).await;
 
-    // The others work on, agree, and nobody starts on what is left of the third.
+    // The others continue and agree. The diverged node's directory is barred.
     let upto: BTreeMap<u64, u64> =
         cluster.nodes.iter().map(|(id, node)| (*id, compared(node))).collect();
     while cluster.nodes.iter().any(|(id, node)| compared(node) == upto[id]) {

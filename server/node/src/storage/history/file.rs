@@ -1,7 +1,7 @@
-//! The file of the history, and the order in which it is changed.
+//! The history file and its write transactions.
 //!
-//! Two write into it: the thread that empties memory, and whoever takes in what a peer sends. Each
-//! change is one transaction, made while the books are locked, so both see what the other did.
+//! The writer thread and an intake both write to it. Each transaction holds the lock of the books,
+//! so each sees the other's changes.
 
 use super::tables::{self, Layout, View};
 use super::{FILE, HistorySetup};
@@ -13,20 +13,20 @@ use std::sync::Arc;
 pub(super) struct HistoryFile {
     db: Database,
     view: RwLock<Arc<View>>,
-    /// Held for as long as a transaction takes.
+    /// Locked for the whole of a transaction.
     books: Mutex<Bookkeeping>,
     fatal: Fatal,
     pub(super) keep_changes: u64,
     pub(super) keep_audits: u64,
 }
 
-/// What is known of the file without reading it.
+/// The file's layout and the state of the intake, in memory.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Bookkeeping {
     pub(super) layout: Layout,
-    /// Which of those who took in a peer's history is the newest: the others write no more.
+    /// Rises when an intake starts or is cancelled. An intake of an older epoch may not write.
     pub(super) epoch: u64,
-    /// What a peer sent is all there, up to the snapshot of this log entry.
+    /// The snapshot index up to which a peer's history has arrived completely.
     pub(super) whole: Option<u64>,
 }
 

@@ -1,4 +1,4 @@
-//! Records in memory, findable like those in the file.
+//! Unwritten records, indexed in memory like those in the file.
 
 use super::tables::{client_key, resource_key};
 use leasehold_core::Token;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 /// Ends a chain.
 const NONE: u32 = u32::MAX;
 
-/// Records in the order in which they ended, findable by token, resource and client.
+/// Records in the order of their end, indexed by token, resource and client.
 #[derive(Default)]
 pub(super) struct Generation {
     records: Vec<Arc<GrantRecord>>,
@@ -18,8 +18,8 @@ pub(super) struct Generation {
     clients: Chains,
 }
 
-/// For each key the newest record, and from each record the one before it with the same key. No
-/// allocation a record, since this is filled while the lock table is locked.
+/// One linked list per key, newest first. It avoids an allocation per record, because it is filled
+/// under the lock of the table.
 #[derive(Default)]
 struct Chains {
     newest: HashMap<u64, u32>,
@@ -40,7 +40,7 @@ impl Chains {
 
 impl Generation {
     pub(super) fn push(&mut self, record: &Arc<GrantRecord>) {
-        // Far below `NONE`: applying waits for the writer long before.
+        // Back-pressure keeps the length far below `NONE`.
         let at = u32::try_from(self.records.len()).unwrap_or(NONE);
         self.tokens.insert(record.grant.token.0, at);
         self.resources.push(resource_key(&record.grant.resource), at);
@@ -57,12 +57,12 @@ impl Generation {
         self.tokens.get(&token.0).and_then(|at| self.records.get(*at as usize))
     }
 
-    /// Newest first; other resources with the same hash are among them.
+    /// Newest first. Includes hash collisions.
     pub(super) fn by_resource(&self, key: u64) -> impl Iterator<Item = &Arc<GrantRecord>> + '_ {
         self.resources.walk(key).filter_map(|at| self.records.get(at))
     }
 
-    /// Newest first; other clients with the same hash are among them.
+    /// Newest first. Includes hash collisions.
     pub(super) fn by_client(&self, key: u64) -> impl Iterator<Item = &Arc<GrantRecord>> + '_ {
         self.clients.walk(key).filter_map(|at| self.records.get(at))
     }

@@ -1,16 +1,16 @@
-//! What a peer sends of its history before its snapshot is taken over.
+//! Receives a peer's history ahead of its snapshot.
 //!
-//! Until the snapshot is, what comes must neither be seen as if it were complete nor be lost:
+//! Until the snapshot is installed, received rows must be durable but must not look complete:
 //!
-//! - Ended grants go into partitions that nobody reads ([`super::tables::Staged`]). A transfer
-//!   that breaks off is resumed after the last of them, also after a crash.
-//! - Changes and deeds have a number of their own and are facts of the cluster, so they go where
-//!   they belong. The log may bring them too: nothing is written twice under a number.
-//! - With the snapshot one transaction makes the staged partitions the newest ones and says that
-//!   the history goes up to its entry. Only then does the slot of the snapshot become valid.
+//! - Ended grants go into hidden partitions ([`super::tables::Staged`]). A broken transfer resumes
+//!   after the last of them, also after a crash.
+//! - Changes and audit records are committed facts keyed by revision, so they go straight into
+//!   their tables. The log may deliver them too; no revision is stored twice.
+//! - At installation, one transaction publishes the staged partitions and advances the applied
+//!   index. Only then does the snapshot's slot become valid.
 //!
-//! Of two transfers at once the later one goes on. A snapshot whose history did not come leaves a
-//! hole that is told: watchers hear of a gap, and [`History::complete_since_ms`] rises.
+//! A later transfer supersedes an earlier one. A snapshot without its history leaves a visible gap:
+//! watchers get a gap event, and [`History::complete_since_ms`] rises.
 
 use super::file::Bookkeeping;
 use super::generation::Generation;
@@ -26,10 +26,10 @@ use leasehold_core::{LockTable, Token};
 use redb::{ReadableTable, WriteTransaction};
 use std::sync::Arc;
 
-/// Bytes that gather before they are written: a sync a parcel would be slow.
+/// Bytes to collect before a write. A sync per parcel would be slow.
 const BATCH_BYTES: usize = 2 << 20;
 
-/// Why a part of a history is not taken in.
+/// Why a parcel is refused.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum IntakeError {
     #[error("a row of its history cannot be read")]
@@ -42,11 +42,11 @@ pub(crate) enum IntakeError {
     Storage(#[from] StorageFault),
 }
 
-/// A history that is arriving. Its methods block on the disk.
+/// One incoming transfer. Its methods block.
 pub(crate) struct Intake {
     history: History,
     epoch: u64,
-    /// The log entry of the snapshot that it comes with.
+    /// The log index of its snapshot.
     upto: u64,
     at: Reach,
     batch: Batch,
@@ -54,7 +54,7 @@ pub(crate) struct Intake {
     is_whole: bool,
 }
 
-/// What is not written yet.
+/// Rows that are not written yet.
 #[derive(Default)]
 struct Batch {
     generation: Generation,
@@ -66,10 +66,10 @@ struct Batch {
 }
 
 impl History {
-    /// Begins to take in what this history lacks of a snapshot's at the log entry `upto`; answers
-    /// how far it goes. Whoever was taking in before is turned away from here on. Blocks.
+    /// Starts a transfer for the snapshot at index `upto`, superseding any other. Also returns how
+    /// far this history reaches. Blocks.
     pub(crate) fn begin_intake(&self, upto: u64) -> Result<(Intake, Reach), StorageFault> {
-        // What this node knows by itself need not come again.
+        // So that the peer does not resend rows that are still in memory here.
         self.flush(u64::MAX)?;
         let (epoch, at) = self.core.file.transact(|txn, books| {
             books.epoch += 1;
@@ -89,7 +89,7 @@ impl History {
         Ok((Intake { history, epoch, upto, at, batch, batch_bytes, is_whole: false }, at))
     }
 
-    /// Whether the history up to the snapshot at this log entry is here.
+    /// Whether the history is complete up to the snapshot at this index.
     pub(crate) fn is_whole(&self, upto: u64) -> bool {
         let books = self.core.file.books();
         books.whole == Some(upto) || books.layout.applied >= upto
@@ -100,8 +100,7 @@ impl History {
         self.core.file.books().layout.staged.count
     }
 
-    /// Goes on from the snapshot at the log entry `upto`, which is `table`: what was taken in
-    /// counts from here on, durably. Blocks.
+    /// Durably publishes the received history for `table`, the snapshot at index `upto`. Blocks.
     pub(crate) fn adopt(&self, upto: u64, table: &LockTable) -> Result<(), StorageFault> {
         self.flush(u64::MAX)?;
         let retention = self.core.pending.retention();
@@ -134,12 +133,12 @@ impl Intake {
         Self { batch_bytes, ..self }
     }
 
-    /// Whether the last part has come.
+    /// Whether the last parcel is written.
     pub(crate) fn is_whole(&self) -> bool {
         self.is_whole
     }
 
-    /// Takes a part. What it says is checked before any of it is written.
+    /// Adds a parcel. All its rows are validated before any is written.
     pub(crate) fn add(&mut self, parcel: Parcel) -> Result<(), IntakeError> {
         if self.is_whole {
             return Err(IntakeError::Order);
@@ -216,7 +215,7 @@ impl Intake {
     }
 }
 
-/// Where to go on: after what is staged, or, if that ends before what is known by now, anew.
+/// Returns the key to resume after. Discards the staged rows if they end before `from_ms`.
 fn resume(txn: &WriteTransaction, staged: &mut Staged, from_ms: u64) -> Result<Key, redb::Error> {
     let end = match staged.count.checked_sub(1) {
         Some(last) => last_ended(&PartitionMut::open(txn, Shelf::Staged, last)?)?,
@@ -259,8 +258,7 @@ fn stage(
     writer::insert_records(PartitionMut::open(txn, Shelf::Staged, staged.count - 1)?, generation)
 }
 
-/// What a transfer left that broke off, and that the log has outrun since, is in the way of nobody
-/// but the disk.
+/// Discards the staged rows of a broken transfer once the log has passed them.
 pub(super) fn drop_outrun(
     txn: &WriteTransaction,
     books: &mut Bookkeeping,
@@ -277,8 +275,8 @@ pub(super) fn drop_outrun(
     Ok(())
 }
 
-/// Takes out of what is staged what this node has by itself: what ended in the millisecond in
-/// which the transfer begins, and what the log brought meanwhile.
+/// Removes staged duplicates: records from the transfer's first millisecond, and those that the log
+/// delivered meanwhile.
 fn forget_known(txn: &WriteTransaction, layout: &tables::Layout) -> Result<(), redb::Error> {
     let mut known = Vec::new();
     for partition in layout.first..=layout.current {
@@ -294,7 +292,7 @@ fn forget_known(txn: &WriteTransaction, layout: &tables::Layout) -> Result<(), r
     Ok(())
 }
 
-/// Takes out of what is staged what had not ended yet when the snapshot was made.
+/// Removes staged records of grants that had not ended at the snapshot.
 fn forget_later(
     txn: &WriteTransaction,
     staged: Staged,
@@ -326,7 +324,7 @@ fn remove(target: &mut PartitionMut<'_>, token: u64) -> Result<(), redb::Error> 
     Ok(())
 }
 
-/// The staged partitions become the newest ones.
+/// Makes the staged partitions the newest visible ones.
 fn publish(txn: &WriteTransaction, layout: &mut tables::Layout) -> Result<(), redb::Error> {
     let staged = std::mem::take(&mut layout.staged);
     for partition in 0..staged.count {

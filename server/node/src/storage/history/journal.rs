@@ -1,7 +1,7 @@
-//! Changes in order: the newest in memory, older ones in blocks in the file.
+//! Reads changes and audit records by revision.
 //!
-//! Whoever watches reads from memory. Only who comes back after a while reads the file, and who
-//! was away for longer than that is told of a gap.
+//! An up-to-date watcher reads from memory, a lagging one from the file. A watcher behind the
+//! oldest retained change gets a gap.
 
 use super::History;
 use super::read::unreadable;
@@ -17,7 +17,7 @@ const TAIL: usize = 32_768;
 /// Changes in one block of the file: a reader decodes a block at a time.
 pub(super) const BLOCK: usize = 256;
 
-/// What was done by an operator, with the number and time of the change.
+/// An audit record with its revision and time.
 #[derive(Debug, Clone)]
 pub(crate) struct Audited {
     pub(crate) revision: u64,
@@ -25,7 +25,7 @@ pub(crate) struct Audited {
     pub(crate) record: Arc<AuditRecord>,
 }
 
-/// The newest changes, a batch a log entry, and the audits that are not in the file.
+/// The newest changes, one batch per log entry, and the unwritten audit records.
 #[derive(Default)]
 pub(super) struct Tail {
     batches: VecDeque<Arc<[Change]>>,
@@ -40,7 +40,7 @@ impl Tail {
         self.audits.extend(audits.iter().cloned());
     }
 
-    /// The file has everything up to this change.
+    /// The file is complete up to this revision.
     pub(super) fn mark_written(&mut self, upto: u64) {
         while self.len > TAIL
             && let Some(front) = self.batches.front()
@@ -58,7 +58,7 @@ impl Tail {
         self.batches.front().and_then(|batch| batch.first()).map(|change| change.revision)
     }
 
-    /// Changes after `after`, if none between is missing here.
+    /// Consecutive changes after `after`, or `None` if the first is not in memory.
     fn after(&self, after: u64, limit: usize) -> Option<Vec<Change>> {
         if self.first()? > after + 1 {
             return None;
@@ -68,7 +68,7 @@ impl Tail {
         let rest = self.batches.range(from..).flat_map(|batch| batch.iter());
         let mut changes: Vec<Change> = Vec::new();
         for change in rest.filter(|change| change.revision > after).take(limit) {
-            // A snapshot took the place of what lies between.
+            // An installed snapshot skipped the revisions between.
             if changes.last().is_some_and(|last| last.revision + 1 != change.revision) {
                 break;
             }
@@ -80,21 +80,21 @@ impl Tail {
         }
     }
 
-    /// The first change after `after`, wherever it is.
+    /// The next revision in memory, even across a gap.
     fn next_after(&self, after: u64) -> Option<u64> {
         let mut all = self.batches.iter().flat_map(|batch| batch.iter());
         all.find(|change| change.revision > after).map(|change| change.revision)
     }
 }
 
-/// What comes after a change.
+/// What follows a revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// These, without a hole; none if nothing has happened since.
+    /// Consecutive changes. Empty if there are no newer ones.
     Changes(Vec<Change>),
-    /// What comes up to and with this one is not kept any more.
+    /// The following changes are no longer retained.
     Gap {
-        /// The last one that is missing.
+        /// The last missing revision.
         to: u64,
     },
 }
@@ -105,14 +105,14 @@ impl History {
         self.core.pending.tail().after(after, limit)
     }
 
-    /// What comes after `after`, when `newest` is known to have happened. Blocks on the disk.
+    /// Reads what follows `after`. The caller has seen revision `newest` applied. Blocks.
     pub(crate) fn changes(
         &self,
         after: u64,
         newest: u64,
         limit: usize,
     ) -> Result<Next, StorageFault> {
-        // Memory first: what leaves it in between is in the file by then.
+        // Memory first: a change that leaves memory meanwhile is already in the file.
         if let Some(changes) = self.recent(after, limit) {
             return Ok(Next::Changes(changes));
         }
@@ -131,7 +131,7 @@ impl History {
         }
     }
 
-    /// Changes of the file after `after`, without a hole among them.
+    /// Reads consecutive changes after `after` from the file.
     fn read_changes(&self, after: u64, limit: usize) -> Result<Vec<Change>, AnyError> {
         let view = self.view();
         let mut kept: Vec<Change> = Vec::new();
@@ -153,7 +153,7 @@ impl History {
         Ok(kept)
     }
 
-    /// The oldest change that is kept.
+    /// The oldest retained revision.
     pub(crate) fn oldest_change(&self) -> Result<Option<u64>, StorageFault> {
         let in_memory = self.core.pending.tail().first();
         let view = self.view();
@@ -162,7 +162,7 @@ impl History {
         Ok(first.map(|(key, _)| key.value()).or(in_memory))
     }
 
-    /// What operators did, newest first, before the change `before`. Blocks on the disk.
+    /// Audit records below revision `before`, newest first. Blocks.
     pub(crate) fn audit(
         &self,
         before: Option<u64>,

@@ -1,4 +1,4 @@
-//! Changes and deeds against lists that are searched from end to end.
+//! Changes and audit records, compared with plain lists.
 
 use super::journal::BLOCK;
 use super::{Audited, Effects, History, HistorySetup, Next, tables};
@@ -28,7 +28,7 @@ fn effects(from: u64, to: u64) -> Effects {
     Effects { changes: (from..=to).map(change).collect(), ..Effects::default() }
 }
 
-/// Everything after `after`, as a watcher reads it: changes in order, or gaps.
+/// The revisions and gaps that a watcher reads. Checks the content of each change.
 fn watched(
     history: &History,
     after: u64,

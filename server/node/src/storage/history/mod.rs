@@ -1,26 +1,19 @@
-//! Grants that ended, what changed and what operators did, kept in a file of their own and written
-//! behind the hot path.
+//! Ended grants, changes and audit records, written to their own file off the hot path.
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | `generation`, `pending` | what is not in the file yet, in memory, readable |
-//! | `writer` | the thread that moves it there, thousands at a time |
-//! | `trim` | forgetting by count and by age |
-//! | `read`, `page` | look-ups and pages of grants, over memory and file together |
-//! | `journal` | changes in order, for watchers; what operators did |
-//! | `idle` | which watchers a change wakes |
-//! | `outgoing`, `intake` | what a snapshot needs at a peer, sent in parcels and taken in there |
-//! | `file`, `tables` | the file and who may change it; its layout |
+//! | `generation`, `pending` | unwritten records, readable in memory |
+//! | `writer`, `trim` | the writer thread; retention by count and age |
+//! | `read`, `page`, `merge` | look-ups and pages of grants, over memory and file |
+//! | `journal`, `idle` | changes and audit records; which watchers a change wakes |
+//! | `outgoing`, `intake` | sending and receiving the history that goes with a snapshot |
+//! | `file`, `tables` | write transactions; the layout |
 //!
-//! Nothing is lost by writing late: until a snapshot says otherwise the log still has every
-//! entry, and a snapshot is made valid only after [`History::flush`]. So the file is written
-//! seldom and in large sorted batches, which is what makes four indexes affordable.
+//! Writing late loses nothing: the log keeps every entry until a snapshot covers it, and a snapshot
+//! becomes valid only after [`History::flush`]. Large sorted batches make four indexes affordable.
 //!
-//! The file says up to which log entry it has everything, in the transaction that adds the
-//! records. Only the log of the same cluster may go on from there: a restore begins a new file.
-//!
-//! A node that takes over a peer's snapshot gets no entries for what lies before it. So the peer
-//! sends what the history lacks up to there, before the snapshot itself.
+//! Each write also stores the log index up to which the file is complete. That index has meaning
+//! only in the same cluster's log, so a restore starts a new file.
 
 mod file;
 mod generation;
@@ -60,27 +53,25 @@ use std::time::Duration;
 use tables::View;
 use tokio::sync::watch;
 
-/// The name by which faults and errors call this file.
 pub(crate) const FILE: &str = "history.redb";
 
-/// For [`History::lost_until`]: until whoever has it leads for the first time.
+/// For [`History::mark_lost_until`]: until the restored node first leads.
 pub(crate) const UNTIL_FIRST_LEADER: u64 = u64::MAX;
 
-/// How the history is kept.
 #[derive(Clone)]
 pub(crate) struct HistorySetup {
     pub(crate) fatal: Fatal,
-    /// Records in memory at which applying waits for the file.
+    /// Applying waits when this many records and changes are unwritten.
     pub(crate) pending_max: usize,
-    /// Records at which a batch is written at once.
+    /// This many unwritten records trigger a write.
     pub(crate) batch: usize,
-    /// The longest time for which a record is in memory alone.
+    /// The longest delay before a record is written.
     pub(crate) settle: Duration,
     /// Records kept in the file.
     pub(crate) keep: u64,
     /// Changes kept in the file, for watchers.
     pub(crate) keep_changes: u64,
-    /// Deeds of operators kept in the file.
+    /// Audit records kept in the file.
     pub(crate) keep_audits: u64,
 }
 
@@ -99,7 +90,7 @@ impl HistorySetup {
     }
 }
 
-/// What one log entry did, as far as the history keeps it.
+/// What one log entry adds to the history.
 #[derive(Default)]
 pub(crate) struct Effects {
     pub(crate) records: Vec<Arc<GrantRecord>>,
@@ -125,7 +116,7 @@ impl Effects {
     }
 }
 
-/// A handle to the history. Clones share it; the last one to go stops the writer.
+/// A shared handle. Dropping the last clone stops the writer.
 #[derive(Clone, Debug)]
 pub(crate) struct History {
     core: Arc<Core>,
@@ -151,14 +142,13 @@ impl History {
         Ok(Self { core: Arc::new(Core { file, pending, writer: Mutex::new(Some(thread)) }) })
     }
 
-    /// Waits until there is room for more. Called before the lock table is locked, so that a slow
-    /// disk stops applying and not the readers of the table.
+    /// Waits for room in memory. Call it before locking the table, so that a slow disk stalls
+    /// applying but not readers.
     pub(crate) async fn room(&self) {
         self.core.pending.room().await;
     }
 
-    /// Takes over what happened in log entries up to and with `applied`, and nothing for entries
-    /// that the file has already: a replay of the log changes nothing.
+    /// Adds the effects of the entry at index `applied`. A replayed entry adds nothing.
     pub(crate) fn push(&self, effects: Effects, applied: u64) {
         self.core.pending.push(effects, applied);
     }
@@ -173,7 +163,7 @@ impl History {
         self.push(Effects::of(events), index);
     }
 
-    /// Wakes with every change.
+    /// Subscribes to the newest revision.
     pub(crate) fn follow(&self) -> watch::Receiver<u64> {
         self.core.pending.follow()
     }
@@ -184,27 +174,27 @@ impl History {
         self.core.pending.idle.add(filter, at)
     }
 
-    /// Wakes those who follow: changes up to this one are in the state.
+    /// Wakes all subscribers and watchers: the state has reached this revision.
     pub(crate) fn wake(&self, newest: u64) {
         self.core.pending.wake(newest);
     }
 
-    /// What ended in log entries up to and with this one survives a crash.
+    /// The log index up to which the history survives a crash.
     pub(crate) fn durable_index(&self) -> u64 {
         self.core.pending.durable()
     }
 
-    /// Makes everything durable that was pushed for entries up to `upto`. Blocks.
+    /// Makes all pushed entries up to `upto` durable. Blocks.
     pub(crate) fn flush(&self, upto: u64) -> Result<(), StorageFault> {
         self.core.pending.flush(upto)
     }
 
-    /// Whatever ended at this instant or later is on record.
+    /// Every grant that ended at or after this instant is on record.
     pub(crate) fn complete_since_ms(&self) -> u64 {
         self.view().dropped_ms.max(self.core.pending.before_ms())
     }
 
-    /// What ended up to this instant may have been lost: others knew of it, and are gone. Blocks.
+    /// Records that grants which ended up to this instant may be missing. Blocks.
     pub(crate) fn mark_lost_until(&self, ms: u64) -> Result<(), StorageFault> {
         self.core.file.transact(|_, books| {
             books.layout.dropped_ms = books.layout.dropped_ms.max(ms);
@@ -212,8 +202,8 @@ impl History {
         })
     }
 
-    /// The state that this belongs to begins its life at this instant, if it was brought back and
-    /// has not begun yet: until now others may have gone on with what it was made of. Blocks.
+    /// Replaces [`UNTIL_FIRST_LEADER`] with this instant: the old cluster may have run until now.
+    /// Does nothing otherwise. Blocks.
     pub(crate) fn begin(&self, ms: u64) -> Result<(), StorageFault> {
         if self.view().dropped_ms != UNTIL_FIRST_LEADER {
             return Ok(());
@@ -224,24 +214,24 @@ impl History {
         })
     }
 
-    /// Keeps this many records, forgetting those that ended first in parts of about a sixteenth.
+    /// Retains this many records. The oldest are dropped about a sixteenth at a time.
     pub(crate) fn keep_at_most(&self, count: u64) {
         self.core.pending.set_retention(|retention| retention.keep = count);
     }
 
-    /// While disk space is short: writes less often, which takes less of it.
+    /// Writes less often, which uses less disk space.
     pub(crate) fn spare_space(&self, spare: bool) {
         self.core.pending.set_spare(spare);
     }
 
-    /// Forgets what ended before this instant, by the proposers' wall clocks.
+    /// Drops grants that ended before this instant, by the proposers' wall clocks.
     pub(crate) fn trim_before(&self, ms: u64) {
         self.core.pending.set_retention(|retention| {
             retention.before_ms = retention.before_ms.max(ms);
         });
     }
 
-    /// Writes what waits and ends the writer. Blocks.
+    /// Writes the pending records and stops the writer. Blocks.
     pub(crate) fn close(&self) -> Result<(), StorageFault> {
         self.core.stop();
         self.core.pending.fault().map_or(Ok(()), Err)

@@ -1,13 +1,11 @@
-//! What a peer's history lacks, read in parcels for the way to it.
+//! Reads the history that a peer or a backup needs, in parcels.
 //!
-//! A peer says how far its own history reaches ([`Reach`]) and gets everything after that, up to
-//! the snapshot that it is to take over: first grants in the order in which they ended, then deeds
-//! of operators, then changes. Each parcel is read from the newest commit of the file, so a slow
-//! peer holds up nobody here; what was dropped between two parcels is told with the next one.
+//! The peer sends its [`Reach`] and gets everything from there to the snapshot: grants in the order
+//! of their end, then audit records, then changes. Each parcel reads the newest commit, so a slow
+//! peer pins nothing. A parcel reports what was trimmed since the previous one.
 //!
-//! The history goes on past the snapshot. Changes and deeds beyond it are left out by their
-//! number. A grant that ended after it, in the very millisecond of its newest entry, may be among
-//! those that are sent: the receiver knows from the table whether it had ended.
+//! Changes and audit records beyond the snapshot are excluded by revision. A grant that ended after
+//! the snapshot, but in the same millisecond, may be sent; the receiver filters it by the table.
 
 use super::History;
 use super::merge::{Merged, Order};
@@ -18,12 +16,12 @@ pub(crate) use crate::codec::{Parcel, Reach};
 use crate::storage::fatal::{AnyError, StorageFault};
 use leasehold_core::row::Head;
 
-/// Bytes of rows after which a parcel ends. One row alone may be larger.
+/// The size limit of a parcel. A single row may exceed it.
 const PARCEL_BYTES: usize = 192 << 10;
-/// Changes in one value of a parcel: even the longest of them are no more than a parcel together.
+/// Changes per row of a parcel. This many of the largest changes still fit.
 const PIECE: usize = 32;
 
-/// How far a peer has been told.
+/// The last row sent.
 #[derive(Debug, Clone, Copy)]
 enum At {
     Records(Key),
@@ -32,7 +30,7 @@ enum At {
     Done,
 }
 
-/// What is on its way to one peer. Its methods block on the disk.
+/// One outgoing transfer. Its methods block.
 #[derive(Debug)]
 pub(crate) struct Outgoing {
     history: History,
@@ -43,13 +41,13 @@ pub(crate) struct Outgoing {
 }
 
 impl History {
-    /// What comes after `from`, up to the snapshot with this head.
+    /// The history from `from` to the snapshot with the head `upto`.
     pub(crate) fn outgoing(&self, from: Reach, upto: Head) -> Outgoing {
         let (history, at) = (self.clone(), At::Records(from.ended));
         Outgoing { history, from, upto, at, parcel_bytes: PARCEL_BYTES }
     }
 
-    /// All that is kept, up to the state with this head.
+    /// The whole retained history up to the state with this head.
     pub(crate) fn everything(&self, upto: Head) -> Outgoing {
         self.outgoing(Reach::default(), upto)
     }
@@ -61,7 +59,7 @@ impl Outgoing {
         Self { parcel_bytes, ..self }
     }
 
-    /// Whether the last parcel was taken.
+    /// Whether the last parcel has been read.
     pub(crate) fn is_done(&self) -> bool {
         matches!(self.at, At::Done)
     }
@@ -112,7 +110,7 @@ impl Room {
     }
 }
 
-/// Adds grants that ended after `after`; answers the last one that fitted, if not all did.
+/// Adds grants that ended after `after`. If the parcel fills, returns the key to resume after.
 fn add_records(
     view: &View,
     mut after: Key,
@@ -125,7 +123,7 @@ fn add_records(
     let ranges = partitions.map(|p| Ok((p, p.by_time.range(start..=end)?)));
     let mut rows = Merged::new(Order::Ascending, ranges)?;
     while let Some((partition, key, ())) = rows.next()? {
-        // What was granted after the snapshot.
+        // Skip tokens issued after the snapshot.
         if key.1 <= upto.last_token
             && let Some(row) = partition.records.get(key.1)?
         {

@@ -17,16 +17,15 @@ use std::sync::Arc;
 /// Records that one page reads and rejects before it ends early, so that it frees its thread.
 pub(super) const MISSES_MAX: usize = 10_000;
 
-/// Which records.
+/// Selects the index and the order of a page.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Filter {
     /// Of one resource, the highest token first.
     Resource(ResourceName),
     /// Of one client, the highest token first.
     Client {
-        /// Its label.
         client: ClientId,
-        /// Its principal, if that is to count.
+        /// `None` matches any principal.
         principal: Option<Principal>,
     },
     /// Those that ended at this instant or before, the last to end first.
@@ -38,13 +37,13 @@ pub(crate) enum Filter {
 /// Where a page ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Cursor {
-    /// When it ended, for pages by time; 0 else.
+    /// The end time in pages by time, otherwise 0.
     major: u64,
     token: u64,
 }
 
 impl Cursor {
-    /// Whether it is of a list by time.
+    /// Whether it belongs to a list ordered by time.
     pub(crate) fn by_time(self) -> bool {
         self.major > 0
     }
@@ -101,15 +100,15 @@ impl Filter {
     }
 }
 
-/// What the file had for a page.
+/// The file's share of a page.
 struct Slice {
     records: Vec<Arc<GrantRecord>>,
-    /// Everything at or above this place was looked at; `None`: everything was.
+    /// Where the scan stopped early, inclusive.
     down_to: Option<Cursor>,
 }
 
 impl History {
-    /// Up to `limit` records below `before`. Blocks on the disk for what is not cached.
+    /// Up to `limit` records below `before`. Blocks.
     pub(crate) fn page(
         &self,
         filter: &Filter,
@@ -130,7 +129,7 @@ impl History {
     ) -> Result<HistoryPage, StorageFault> {
         let narrow = &Narrow { client, at_ms };
         let limit = limit.max(1);
-        // Memory first: what moves to the file in between is then seen twice rather than never.
+        // Memory first: a record that moves to the file meanwhile is seen twice, never missed.
         let mut records = self.pending_matches(filter, before, limit, narrow);
         let slice = self.slice(filter, before, limit, narrow).map_err(unreadable)?;
         records.extend(slice.records);
@@ -265,8 +264,8 @@ impl History {
     }
 }
 
-/// The first `limit` of records that come the last to end first, and those that ended with the
-/// last of them: which of these goes first is not told by where they stand.
+/// The first `limit + 1` records, plus all with the same end time as the last of them: within one
+/// millisecond, memory is not in token order.
 fn newest<'a>(
     records: impl Iterator<Item = &'a Arc<GrantRecord>>,
     limit: usize,

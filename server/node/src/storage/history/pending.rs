@@ -1,4 +1,4 @@
-//! Records that are not in the file yet, and what the writer and the handles tell each other.
+//! The queue between the state machine and the history writer.
 
 use super::generation::Generation;
 use super::idle::IdleWatchers;
@@ -13,10 +13,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 
-/// How much longer records stay in memory alone while disk space is short. The log has them.
+/// Multiplies the write delay while disk space is short. The log still has the records.
 const SPARE_FACTOR: u32 = 12;
 
-/// What is to be forgotten.
+/// How many records to keep, and the end time below which none is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Retention {
     pub(super) keep: u64,
@@ -28,14 +28,14 @@ pub(super) struct Pending {
     state: Mutex<Unwritten>,
     /// Wakes the writer.
     work: Condvar,
-    /// Wakes those who wait for a flush.
+    /// Wakes callers of `flush`.
     settled: Condvar,
-    /// Wakes those who wait for room.
+    /// Wakes callers of `room`.
     room: Notify,
     durable: AtomicU64,
-    /// Beside the state, because every reader asks.
+    /// A copy outside the lock, because every reader needs it.
     before_ms: AtomicU64,
-    /// Not behind the state's lock: watchers ask, and must not hold up applying.
+    /// Has its own lock, so that watchers do not delay applying.
     tail: Mutex<Tail>,
     newest: watch::Sender<u64>,
     pub(super) idle: IdleWatchers,
@@ -43,7 +43,7 @@ pub(super) struct Pending {
     max: usize,
     batch: usize,
     settle: Duration,
-    /// Disk space is short: write less often, in larger batches, which take less of it.
+    /// Disk space is short. Fewer, larger batches use less of it.
     spare: AtomicBool,
 }
 
@@ -63,14 +63,14 @@ struct Unwritten {
     fault: Option<StorageFault>,
 }
 
-/// What the writer is to do next.
+/// One batch for the writer.
 pub(super) struct Job {
     pub(super) generation: Arc<Generation>,
     pub(super) changes: Vec<Arc<[Change]>>,
     pub(super) audits: Vec<Audited>,
     pub(super) applied: u64,
     pub(super) retention: Retention,
-    /// Nothing comes after this one.
+    /// The writer stops after this batch.
     pub(super) last: bool,
 }
 
@@ -91,7 +91,7 @@ impl Pending {
 
     pub(super) async fn room(&self) {
         loop {
-            // Made before looking, so that a batch that ends in between wakes it.
+            // Subscribe before the check, so that no wake-up is lost.
             let freed = self.room.notified();
             if self.len.load(Ordering::Acquire) < self.max || self.fault().is_some() {
                 return;
@@ -110,8 +110,8 @@ impl Pending {
 
     pub(super) fn push(&self, effects: Effects, applied: u64) {
         let mut state = self.state.lock();
-        // What comes again is in memory or in the file. (No record is missed at 0: the first
-        // entry of a log is its members.) The state was behind it, and so were those who follow.
+        // A replayed entry is stored already, but watchers follow the state and still need waking.
+        // Skipping index 0 loses nothing: that entry is the first membership.
         if applied <= state.applied {
             drop(state);
             self.announce(&effects.changes);
@@ -150,13 +150,13 @@ impl Pending {
         self.newest.send_replace(newest);
     }
 
-    /// The file has everything up to this entry: it came from a peer.
+    /// Advances to an installed snapshot, whose history is already in the file.
     pub(super) fn jump(&self, applied: u64, before_ms: u64) {
         {
             let mut state = self.state.lock();
             state.applied = state.applied.max(applied);
             self.durable.fetch_max(applied, Ordering::AcqRel);
-            // It ends before what came, and would tell whoever is there that this is the end.
+            // The old tail would make a watcher at its end look up to date.
             *self.tail.lock() = Tail::default();
         }
         self.set_retention(|retention| retention.before_ms = retention.before_ms.max(before_ms));
@@ -172,7 +172,7 @@ impl Pending {
         change(&mut state.retention);
         self.before_ms.store(state.retention.before_ms, Ordering::Release);
         if state.retention != before {
-            // With the next batch, or like a record.
+            // Schedule a write, as a new record does.
             state.since.get_or_insert_with(crate::runtime::now);
         }
     }
@@ -210,7 +210,7 @@ impl Pending {
         Ok(())
     }
 
-    /// Sleeps until there is something to write or to forget.
+    /// Blocks until a write or trim is due.
     pub(super) fn next(&self) -> Job {
         let mut state = self.state.lock();
         while !state.is_due(self.batch, self.write_delay()) {
@@ -245,7 +245,7 @@ impl Pending {
         self.len.fetch_sub(job.generation.records().len() + changes, Ordering::AcqRel);
         self.settled.notify_all();
         self.room.notify_waiters();
-        // Freed here and not under the lock: it can be thousands of records.
+        // Free the records outside the lock: there may be thousands.
         drop(written);
     }
 
@@ -264,7 +264,7 @@ impl Pending {
         self.work.notify_one();
     }
 
-    /// Looks at what is in memory: the older generation as a whole, the newer one under the lock.
+    /// Runs `look` on the current generation under the lock, then on the one being written.
     pub(super) fn read<T>(&self, look: impl Fn(&Generation) -> T) -> (T, Option<T>) {
         let state = self.state.lock();
         let writing = state.writing.clone();

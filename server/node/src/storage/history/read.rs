@@ -12,7 +12,7 @@ use redb::ReadableTableMetadata;
 use std::sync::Arc;
 
 impl History {
-    /// The record of a grant that ended, if it is kept.
+    /// The record of an ended grant, if it is retained.
     pub(crate) fn by_token(&self, token: Token) -> Result<Option<Arc<GrantRecord>>, StorageFault> {
         let (newer, older) =
             self.core.pending.read(|generation| generation.by_token(token).cloned());
@@ -23,7 +23,7 @@ impl History {
         Ok(record.filter(|record| record.ended_at_ms >= self.core.pending.before_ms()))
     }
 
-    /// The highest token among the ended grants of a resource that are kept.
+    /// The highest token among a resource's retained records.
     pub(crate) fn last_token_of(
         &self,
         resource: &ResourceName,
@@ -44,8 +44,7 @@ impl History {
         Ok(newer.max(older.flatten()).max(stored))
     }
 
-    /// The same among exclusive ones, if none above it can have been given out and forgotten: not
-    /// where others may have been lost after it ended.
+    /// The highest exclusive token among them, or `None` if a later grant may have been lost.
     pub(crate) fn highest_token_of(
         &self,
         resource: &ResourceName,

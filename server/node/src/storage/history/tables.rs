@@ -1,11 +1,10 @@
 //! The layout of `history.redb`: partitions, each with a table of records and three indexes.
 //!
-//! Records go into the newest partition in the order in which grants ended. When it is full
-//! another one begins; to forget is to delete the oldest partition whole. So a batch works on
-//! small trees, and nothing is ever removed row by row.
+//! Records go into the newest partition in the order of their end. Trimming deletes the oldest
+//! partition whole. So a batch works on small trees, and no trim goes row by row.
 //!
-//! What comes from a peer goes into partitions of their own, whose names begin with `incoming.`:
-//! nobody reads them until a snapshot makes them the newest ones, which is a change of names.
+//! A peer's records are staged in partitions named `incoming.*`. Installing its snapshot renames
+//! them, which makes them visible.
 
 use leasehold_core::{ClientId, ResourceName};
 use redb::{
@@ -26,17 +25,16 @@ const STAGED_FROM_MS: &str = "incoming_from_ms";
 const STAGED_DROPPED_MS: &str = "incoming_dropped_ms";
 const STAGED_BEFORE_MS: &str = "incoming_before_ms";
 
-/// Changes by the number of the first, [`super::journal::BLOCK`] at most. Values: see
-/// `codec::change`.
+/// Blocks of at most [`super::journal::BLOCK`] changes, by their first revision.
 pub(super) const CHANGES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("changes");
 
-/// Deeds of operators by the number of the change. Values: see `codec::administer`.
+/// Audit records by revision.
 pub(super) const AUDIT: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("audit");
 
-/// Two numbers, the second a token.
+/// A hash or an end time, and a token.
 pub(super) type Key = (u64, u64);
 
-/// What the file says about itself.
+/// The content of the meta table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Layout {
     /// The newest log entry whose ended grants are all in this file.
@@ -45,49 +43,45 @@ pub(super) struct Layout {
     pub(super) first: u64,
     /// The partition that grows.
     pub(super) current: u64,
-    /// What ended before this instant is forgotten, even where it is still there.
+    /// Records that ended before this instant are hidden, even if still stored.
     pub(super) before_ms: u64,
-    /// When the last of those ended that were dropped, or may have been lost;
-    /// [`super::UNTIL_IT_BEGINS`] while nobody can say when that is.
+    /// Records that ended up to this instant may be trimmed or lost. After a restore it is
+    /// [`super::UNTIL_FIRST_LEADER`].
     pub(super) dropped_ms: u64,
-    /// What came from a peer and counts only with its snapshot.
     pub(super) staged: Staged,
 }
 
-/// Partitions that nobody reads yet. They hold what ended at `from_ms` or later, in the order in
-/// which it ended, up to the last row that is there.
+/// Hidden partitions from a peer. They hold its records from `from_ms` on, in the order of their
+/// end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Staged {
     /// How many there are, numbered from 0.
     pub(super) count: u64,
     pub(super) from_ms: u64,
-    /// What ended up to this instant the peer had dropped before it could be sent.
+    /// The peer trimmed records up to this instant before it could send them.
     pub(super) dropped_ms: u64,
-    /// What ended before this instant the peer had forgotten.
+    /// The peer's retention cut-off.
     pub(super) before_ms: u64,
 }
 
-/// Where a partition is.
+/// Whether a partition is visible or staged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shelf {
-    /// Among those that are read.
     Kept,
-    /// Among those that came from a peer.
     Staged,
 }
 
 /// The tables of one partition, for writing.
 pub(super) struct PartitionMut<'t> {
-    /// By token. Values: see `codec::record`.
+    /// By token.
     pub(super) records: Table<'t, u64, &'static [u8]>,
     /// Hash of the resource, token; the value says whether the grant was exclusive.
     ///
-    /// A hash and not the name: rows of 17 bytes instead of up to 520, and whoever finds a row
-    /// reads the record anyway and compares the name.
+    /// The hash keeps a row at 17 bytes instead of up to 520. Readers compare the record's name.
     pub(super) by_resource: Table<'t, Key, bool>,
     /// Hash of the client's label, token.
     pub(super) by_client: Table<'t, Key, ()>,
-    /// When it ended, token.
+    /// End time, token.
     pub(super) by_time: Table<'t, Key, ()>,
 }
 
@@ -97,11 +91,11 @@ pub(super) struct Partition {
     pub(super) by_resource: ReadOnlyTable<Key, bool>,
     pub(super) by_client: ReadOnlyTable<Key, ()>,
     pub(super) by_time: ReadOnlyTable<Key, ()>,
-    /// No other tokens are in it.
+    /// Its lowest and highest token.
     pub(super) tokens: RangeInclusive<u64>,
 }
 
-/// The file at one commit: partitions, the newest first, and what came after they were invented.
+/// The file at one commit, newest partition first. The optional tables appear with the first write.
 pub(super) struct View {
     pub(super) partitions: Vec<Partition>,
     pub(super) changes: Option<ReadOnlyTable<u64, &'static [u8]>>,
@@ -110,7 +104,6 @@ pub(super) struct View {
     pub(super) before_ms: u64,
 }
 
-/// The names of a partition's tables.
 struct Names {
     records: String,
     by_resource: String,
@@ -154,7 +147,6 @@ impl<'t> PartitionMut<'t> {
     }
 }
 
-/// Removes a partition.
 pub(super) fn delete(
     txn: &WriteTransaction,
     shelf: Shelf,
@@ -168,7 +160,7 @@ pub(super) fn delete(
     Ok(())
 }
 
-/// A staged partition becomes one of those that are read.
+/// Renames a staged partition, which makes it visible.
 pub(super) fn publish(txn: &WriteTransaction, staged: u64, kept: u64) -> Result<(), TableError> {
     let (from, to) = (Names::new(Shelf::Staged, staged), Names::new(Shelf::Kept, kept));
     txn.rename_table(table::<u64, &[u8]>(&from.records), table::<u64, &[u8]>(&to.records))?;
@@ -261,15 +253,15 @@ pub(super) fn read_layout(db: &impl ReadableDatabase) -> Result<Layout, redb::Er
     layout(&db.begin_read()?.open_table(META)?)
 }
 
-/// Makes the table that is there from the beginning.
+/// Initialises a new file.
 pub(crate) fn create(db: &redb::Database) -> Result<(), redb::Error> {
     let txn = db.begin_write()?;
     txn.open_table(META)?;
     Ok(txn.commit()?)
 }
 
-/// Whether all tables are there and begin and end with readable rows; answers the log entry up
-/// to which the file is complete.
+/// Checks that the tables open and that each partition's first and last rows are readable. Returns
+/// the log index up to which the file is complete.
 pub(crate) fn check(db: &impl ReadableDatabase) -> Result<u64, redb::Error> {
     View::open(db)?;
     Ok(read_layout(db)?.applied)
@@ -283,8 +275,8 @@ pub(super) fn client_key(client: &ClientId) -> u64 {
     hash(client.as_str())
 }
 
-/// Stored, so it can never change: FNV-1a, its weak high bits stirred at the end. Two names with
-/// one hash cost a reader some comparisons, no more.
+/// FNV-1a with a final mix for its weak high bits. It is stored, so it must never change. A
+/// collision only costs a reader extra comparisons.
 ///
 /// Source: Fowler, Noll and Vo 1991; the last steps after Appleby's MurmurHash3.
 fn hash(text: &str) -> u64 {

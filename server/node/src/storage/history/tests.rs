@@ -1,4 +1,4 @@
-//! The history against a list that is searched from end to end.
+//! Ended grants, compared with a linear search of a list.
 
 use super::page::MISSES_MAX;
 use super::{Cursor, Effects, FILE, Filter, History, HistorySetup, tables};
@@ -22,10 +22,10 @@ fn start(disk: &Disk, settle: Duration, keep: u64) -> History {
     History::start(database(disk, tables::create), setup(settle, keep)).expect("it starts")
 }
 
-/// Records as applying makes them: they end in the order of time, tokens nearly so.
+/// Records in the order of their end, with tokens nearly sorted.
 fn records(dice: &mut Dice, count: u64) -> Vec<Arc<GrantRecord>> {
     let one = |n: u64| {
-        // Every tenth was held for long. Tokens are never given out twice.
+        // Every tenth was held for long. Tokens are unique.
         let token = if n.is_multiple_of(10) { n / 10 + 1 } else { 1_000 + n };
         let (name, client) = (format!("r{}", dice.below(12)), format!("c{}", dice.below(4)));
         let mut record = samples::record(token, &name, &client, 1_000_000 + n / 3);
@@ -216,7 +216,7 @@ fn fill(history: &History, index: &mut u64, records: &[Arc<GrantRecord>]) {
     }
 }
 
-/// Those that are kept, which must be the last ones.
+/// The retained records, which must be the newest.
 fn retained<'a>(history: &History, all: &'a [Arc<GrantRecord>]) -> &'a [Arc<GrantRecord>] {
     let len = usize::try_from(history.len().expect("readable")).expect("a count");
     &all[all.len() - len..]
@@ -234,7 +234,7 @@ fn what_ended_first_is_forgotten_first() {
     check(&history, rest);
     assert_eq!(history.by_token(all[6_600].grant.token).expect("readable"), None);
 
-    // All that ended later than the last that was dropped is there.
+    // The history is complete after the last trimmed record.
     let since = history.complete_since_ms();
     assert!(since >= all[6_600].ended_at_ms && since <= rest[0].ended_at_ms, "{since}");
 

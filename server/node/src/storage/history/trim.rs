@@ -1,18 +1,17 @@
-//! When a partition is full, and which ones are forgotten.
+//! Retention: rolls partitions over and deletes the oldest rows.
 
 use super::pending::Retention;
 use super::tables::{self, Layout, PartitionMut, Shelf};
 use redb::{ReadableTable, ReadableTableMetadata, WriteTransaction};
 
-/// Partitions that the bound is spread over: the file holds what it must, and at most about a
-/// sixteenth or one batch more.
+/// The file exceeds its record limit by at most about one partition or one batch.
 const PARTITIONS: u64 = 16;
-/// Larger ones would make the trees deep, and random rows touch more pages.
+/// Larger partitions have deeper trees, so random inserts touch more pages.
 const PARTITION_MAX: u64 = 65_536;
-/// A partition that fills slowly is full after this long, so that age can forget it.
+/// A slowly filling partition rolls over after this span, so that it can expire.
 const SPAN_MS: u64 = 4 * 24 * 3_600_000;
 
-/// Begins another partition if the newest is full, and forgets the oldest ones.
+/// Starts a new partition if the current one is full, and deletes the oldest ones.
 pub(super) fn trim(
     txn: &WriteTransaction,
     layout: &mut Layout,
@@ -61,7 +60,7 @@ fn span_ms(target: &PartitionMut<'_>) -> Result<Option<(u64, u64)>, redb::Error>
     Ok(first.zip(last))
 }
 
-/// Drops blocks of changes that are older than the newest `keep` of them, whole ones only.
+/// Drops whole blocks that are older than the newest `keep` changes.
 pub(super) fn trim_changes(txn: &WriteTransaction, keep: u64) -> Result<(), redb::Error> {
     let mut table = txn.open_table(tables::CHANGES)?;
     let Some(newest) = table.last()?.map(|(key, _)| key.value()) else { return Ok(()) };
@@ -78,7 +77,7 @@ pub(super) fn trim_changes(txn: &WriteTransaction, keep: u64) -> Result<(), redb
     }
 }
 
-/// Drops all but the newest `keep` deeds of operators.
+/// Drops all but the newest `keep` audit records.
 pub(super) fn trim_audits(txn: &WriteTransaction, keep: u64) -> Result<(), redb::Error> {
     let mut table = txn.open_table(tables::AUDIT)?;
     while table.len()? > keep.max(1) && table.pop_first()?.is_some() {}

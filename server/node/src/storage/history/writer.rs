@@ -1,7 +1,7 @@
 //! The thread that moves records into the file.
 //!
-//! What a batch costs is the number of rows and of pages that it touches, so each index is filled
-//! in its own order: records that are neighbours in an index then share the copy of a page.
+//! A batch costs by the pages that it touches. So each index is filled in key order, and
+//! neighbouring rows share one page copy.
 
 use super::file::HistoryFile;
 use super::generation::Generation;
@@ -53,8 +53,7 @@ pub(super) fn insert_records(
 ) -> Result<(), redb::Error> {
     let scratch = &mut Vec::new();
     let mut records: Vec<_> = generation.records().iter().collect();
-    // Nearly sorted already: tokens are given out in order, and most locks are held for about as
-    // long as each other.
+    // Nearly sorted already: tokens rise, and most locks are held for a similar time.
     records.sort_by_key(|record| record.grant.token);
     for record in records {
         scratch.clear();
@@ -74,7 +73,7 @@ pub(super) fn insert_records(
     Ok(())
 }
 
-/// Adds the changes that are not there yet: a peer may have sent what the log brings, too.
+/// Skips stored revisions: a peer and the log may deliver the same changes.
 pub(super) fn append_changes<'a>(
     txn: &WriteTransaction,
     changes: impl Iterator<Item = &'a Change>,
@@ -83,7 +82,7 @@ pub(super) fn append_changes<'a>(
     let mut table = txn.open_table(tables::CHANGES)?;
     let newest = newest_change(&table)?;
     let new: Vec<_> = changes.filter(|change| change.revision > newest).cloned().collect();
-    // A snapshot that took the place of entries may leave a hole in the numbers.
+    // An installed snapshot may leave a gap in the revisions.
     for run in new.chunk_by(|a, b| a.revision.checked_add(1) == Some(b.revision)) {
         for block in run.chunks(BLOCK) {
             scratch.clear();
@@ -94,7 +93,7 @@ pub(super) fn append_changes<'a>(
     Ok(())
 }
 
-/// The number of the newest change that is there; 0 if none is.
+/// The newest stored revision, or 0.
 pub(super) fn newest_change(
     table: &impl ReadableTable<u64, &'static [u8]>,
 ) -> Result<u64, redb::Error> {

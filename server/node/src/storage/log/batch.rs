@@ -1,4 +1,4 @@
-//! One transaction of the writer: what went into it, and whom it answers.
+//! The content of one log transaction, and the callbacks that wait for it.
 
 use super::LogSync;
 use super::queue::Queued;
@@ -8,8 +8,7 @@ use std::io;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// A transaction takes up at most this much, so that the first to wait in it is not held up by
-/// thousands behind it.
+/// These limits keep a long backlog from delaying the first acknowledgement.
 const OPS_MAX: usize = 8192;
 const BYTES_MAX: usize = 8 << 20;
 
@@ -33,7 +32,7 @@ pub(super) struct WriteBatch {
     pub(super) waiting: Vec<Waiting>,
     pub(super) written: Vec<(LogId, usize)>,
     pub(super) vote: Option<Vote>,
-    /// The newest `committed` of those in line.
+    /// The newest `committed` in the batch.
     pub(super) committed: Option<LogId>,
     ops: usize,
     bytes: usize,
@@ -57,7 +56,7 @@ impl WriteBatch {
         self.written.push((id, bytes));
     }
 
-    /// Entries of this very transaction can go again before it commits.
+    /// A truncation may remove entries of the same batch.
     pub(super) fn truncate(&mut self, next: u64) {
         self.written.retain(|(id, _)| id.index < next);
     }

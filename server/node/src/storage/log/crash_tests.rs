@@ -44,8 +44,8 @@ fn start(disk: &Disk) -> (LogStore, Fatal) {
     (LogStore::start(db, found, setup).expect("a thread"), fatal)
 }
 
-/// Runs random operations and answers the model after each. The disk is marked with the number of
-/// operations that were acknowledged.
+/// Runs random operations and returns the model after each. Marks the disk with the number of
+/// acknowledged operations.
 async fn work(log: &mut LogStore, disk: &Disk, dice: &mut Dice) -> Vec<Model> {
     let mut models = vec![Model::default()];
     let (mut term, mut committed) = (1, 0);
@@ -101,8 +101,7 @@ async fn work(log: &mut LogStore, disk: &Disk, dice: &mut Dice) -> Vec<Model> {
         }
         models.push(model);
         if dice.below(3) == 0 {
-            // Nothing was asked for since the newest of them but what has no answer, and an
-            // append answers for all before it.
+            // An acknowledged append implies that all earlier operations are durable.
             let appended = !waiting.is_empty();
             for durable in waiting.drain(..) {
                 durable.await.expect("answered").expect("synced");
@@ -157,7 +156,7 @@ fn check_seed(seed: u64) {
     drop(log);
     assert!(fatal.get().is_none());
 
-    // All of it lost, all of it there, and parts.
+    // The share of unsynced writes that survive.
     for percent in [0, 100, 30, 70] {
         let mut dice = Dice::new(seed + percent);
         disk.crashes(

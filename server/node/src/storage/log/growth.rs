@@ -1,13 +1,13 @@
-//! How much was written since an index, without keeping a number for each entry.
+//! Estimates the log bytes written since an index, for the snapshot trigger.
 
 use std::collections::VecDeque;
 
-/// Marks are this many bytes apart, which bounds the error of an answer.
+/// The bytes between two marks, which bounds the error.
 const STEP: u64 = 64 << 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct Growth {
-    /// Index of an entry and the bytes up to and with it, both increasing.
+    /// An index and the total bytes through it, both increasing.
     marks: VecDeque<(u64, u64)>,
     last: Option<u64>,
     total: u64,
@@ -22,7 +22,7 @@ impl Growth {
         }
     }
 
-    /// Bytes written above `index`; all of them without one.
+    /// Bytes written above `index`, or in total for `None`.
     pub(super) fn since(&self, index: Option<u64>) -> u64 {
         let first = self.marks.front().map_or(self.total, |(_, total)| *total);
         let Some(index) = index else { return self.total };

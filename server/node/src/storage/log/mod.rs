@@ -1,16 +1,9 @@
-//! The Raft log: one file, one thread that writes it.
+//! The Raft log: one file and one writer thread.
 //!
-//! | file | holds |
-//! | --- | --- |
-//! | `queue` | what waits to be written: votes and appends in one line |
-//! | `writer`, `cut` | the thread: everything that waits becomes one transaction, one sync |
-//! | `runs` | which term each index belongs to, to keep `committed` inside the log |
-//! | `tail` | the newest entries in memory, for readers |
-//! | `growth` | bytes written since an index, for the snapshot trigger |
-//! | `reader` | tail first, then the file |
-//! | `tables` | the layout of the file, and what is checked when it is opened |
+//! `storage` puts openraft's operations into `queue`. `writer` commits them one `batch` at a time.
+//! `reader` reads from `tail` in memory, then from the file, whose layout is in `tables`.
 //!
-//! What must stay true:
+//! Invariants:
 //!
 //! - **L1** Nothing is acknowledged before the sync that covers it; after a failed sync nothing
 //!   is acknowledged any more.
@@ -51,13 +44,11 @@ use tables::Found;
 use tail::Tail;
 use writer::Writer;
 
-/// The name by which faults and errors call this file.
 pub(crate) const FILE: &str = "log.redb";
 
-/// One durable commit, told to whoever keeps metrics.
+/// Measurements of one durable commit.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LogSync {
-    /// Entries in it.
     pub(crate) entries: usize,
     /// Bytes of the encoded entries.
     pub(crate) bytes: usize,
@@ -69,13 +60,12 @@ pub(crate) struct LogSync {
     pub(crate) sync: Duration,
 }
 
-/// Hears of every durable commit, on the writer thread, before anything is acknowledged.
+/// Called on the writer thread after each durable commit, before any acknowledgement.
 pub(crate) trait LogObserver: Send + Sync + 'static {
     /// Must be quick: the next commit waits for it.
     fn synced(&self, sync: &LogSync);
 }
 
-/// What the log needs besides its file.
 #[derive(Clone)]
 pub(crate) struct LogSetup {
     pub(crate) observer: Arc<dyn LogObserver>,
@@ -84,7 +74,7 @@ pub(crate) struct LogSetup {
     pub(crate) tail_bytes: usize,
 }
 
-/// A handle to the log. Clones share it; the last one to go stops the writer.
+/// A shared handle. Dropping the last clone stops the writer.
 #[derive(Clone, Debug)]
 pub(crate) struct LogStore {
     core: Arc<Core>,
@@ -98,7 +88,7 @@ struct Core {
     writer: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// What the writer and the handles both look at.
+/// Shared between the writer and the handles.
 struct View {
     tail: Mutex<Tail>,
     growth: Mutex<Growth>,
@@ -139,7 +129,7 @@ impl LogStore {
         self.core.view.tail.lock().last().map(|id| id.index)
     }
 
-    /// Keeps with the votes that the node is a member of its cluster. The first call writes.
+    /// Persists beside the vote that this node has been a member. Only the first call writes.
     pub(crate) fn note_member(&self) {
         if !self.core.view.was_member.swap(true, Ordering::Relaxed)
             && let Err(error) = self.submit(Op::Member)
@@ -153,12 +143,12 @@ impl LogStore {
         self.core.view.was_member.load(Ordering::Relaxed)
     }
 
-    /// Requests that no transaction has taken up yet.
+    /// The number of operations that wait for the writer.
     pub(crate) fn queued(&self) -> usize {
         self.core.queue.len()
     }
 
-    /// Writes what waits and the newest `committed`, and ends the writer. Blocks.
+    /// Writes the queue and the newest `committed`, and stops the writer. Blocks.
     pub(crate) fn close(&self) -> Result<(), StorageFault> {
         self.core.stop();
         self.core.queue.fault().map_or(Ok(()), Err)

@@ -1,4 +1,4 @@
-//! What waits to be written, in the order in which openraft asked for it.
+//! Operations that wait for the log writer, in openraft's order.
 
 use crate::storage::fatal::StorageFault;
 use crate::types::{Entry, IoFlushed, LogId, Vote};
@@ -17,7 +17,7 @@ pub(super) enum Op {
         vote: Vote,
         done: oneshot::Sender<io::Result<()>>,
     },
-    /// In line with the appends, so that what it names was written before it.
+    /// Queued with the appends, so that its entry is written first.
     Committed(LogId),
     /// The node is a member of its cluster.
     Member,
@@ -26,12 +26,12 @@ pub(super) enum Op {
 }
 
 impl Op {
-    /// Whether the writer is woken for it.
+    /// Whether it wakes the writer.
     pub(super) fn is_urgent(&self) -> bool {
         !matches!(self, Self::Committed(_))
     }
 
-    /// Tells whoever waits that this will never be durable.
+    /// Fails the operation's callback.
     pub(super) fn fail(self, fault: &StorageFault) {
         match self {
             Self::Append { done, .. } => done.io_completed(Err(fault.to_io())),
@@ -83,8 +83,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Moves all that waits to `into`. Sleeps until there is something, unless `busy`: then the
-    /// writer has work of its own left.
+    /// Moves all operations to `into`. Blocks for an urgent one unless the writer has work left.
+    /// Returns whether the queue is closed.
     pub(super) fn take(&self, into: &mut VecDeque<Queued>, busy: bool) -> bool {
         let mut state = self.state.lock();
         while state.urgent == 0 && !state.closed && !busy && into.is_empty() {
@@ -96,7 +96,7 @@ impl Queue {
     }
 
     pub(super) fn len(&self) -> usize {
-        // A committed id waits for company and is no work by itself.
+        // A `committed` only rides along with other operations.
         self.state.lock().ops.iter().filter(|queued| queued.op.is_urgent()).count()
     }
 
@@ -109,7 +109,7 @@ impl Queue {
         self.state.lock().fault.clone()
     }
 
-    /// Nothing is taken in any more; answers what had waited.
+    /// Refuses further operations and returns the queued ones.
     pub(super) fn fail(&self, fault: &StorageFault) -> VecDeque<Queued> {
         let mut state = self.state.lock();
         state.fault = Some(fault.clone());

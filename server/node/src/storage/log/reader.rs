@@ -1,4 +1,4 @@
-//! Reading the log: from memory where possible, else from the file, away from the async workers.
+//! Reads the log from memory, or else from the file on a blocking thread.
 
 use super::tables::LOG;
 use super::tail::Plan;
@@ -17,12 +17,12 @@ use std::sync::Arc;
 
 /// Entries of one piece of a stream, or of one message to a follower.
 const PIECE_COUNT: usize = 1024;
-/// Bytes after which a piece that is read from the file ends.
+/// The size limit of a piece read from the file.
 const PIECE_BYTES: usize = 1 << 20;
-/// A purge or a truncation can run between the look into memory and the look into the file.
+/// A purge or truncation may run between reading memory and reading the file.
 const TRIES: usize = 8;
 
-/// Reads the log beside the writer. Clones are independent.
+/// Reads concurrently with the writer.
 #[derive(Clone)]
 pub(crate) struct LogReader {
     pub(super) db: Arc<Database>,
@@ -51,7 +51,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
         self.read(start, end, PIECE_COUNT).await
     }
 
-    /// In pieces: at a restart the range is the whole log since the snapshot.
+    /// Reads in pieces: at a restart the range is the whole log since the snapshot.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -103,13 +103,13 @@ impl LogReader {
         read.map_err(|cause| self.fail(cause))
     }
 
-    /// What cannot be read cannot be replicated or applied either.
+    /// A read error is fatal: the entry can be neither replicated nor applied.
     fn fail(&self, cause: AnyError) -> io::Error {
         self.fatal.raise(FILE, "read", cause).to_io()
     }
 }
 
-/// Whether these are the entries from `from` on without a gap, all of them unless there is a limit.
+/// Whether the entries are consecutive from `from`, and reach `to` unless the count is limited.
 fn is_whole(entries: &[Entry], from: u64, to: u64, count_max: usize) -> bool {
     let in_order = entries.iter().zip(from..).all(|(entry, index)| entry.log_id.index == index);
     let next = entries.last().map_or(from, |entry| entry.log_id.index + 1);

@@ -1,4 +1,4 @@
-//! The log as openraft asks for it. Nothing here touches the file.
+//! Implements openraft's `RaftLogStorage` by queueing operations for the writer.
 
 use super::queue::Op;
 use super::{LogReader, LogStore};
@@ -32,7 +32,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         })
     }
 
-    /// Kept in line and written with the next batch: a commit of its own would double the syncs.
+    /// Written with a later batch: its own commit would double the syncs.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         let Some(id) = committed else { return Ok(()) };
         *self.core.view.committed.lock() = Some(id);

@@ -7,7 +7,7 @@ use crate::runtime;
 use crate::types::{Entry, LeaderId, LogId, Vote};
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 
-/// Entries by index. Values: see `codec::entry`.
+/// Entries by index.
 pub(crate) const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 /// `vote`, `committed`, `purged`; `incarnation`, `node`, `member`.
 pub(crate) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
@@ -15,17 +15,16 @@ pub(crate) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("
 pub(crate) const VOTE: &str = "vote";
 pub(crate) const COMMITTED: &str = "committed";
 pub(crate) const PURGED: &str = "purged";
-/// Made with the file, so that whoever loses the votes in it loses this as well.
+/// Created with the file, so a node that loses its vote loses its incarnation too.
 const INCARNATION: &str = "incarnation";
 /// The id under which the node has voted.
 const NODE: &str = "node";
-/// There once the node has seen itself among the members of its cluster.
+/// Present once the node has seen itself in the membership.
 pub(crate) const MEMBER: &str = "member";
 
 /// What a log file held when it was opened.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
-    /// Which life of the node this is.
     pub(crate) incarnation: u128,
     /// The node's id, once it has run.
     pub(crate) node: Option<u64>,
@@ -35,7 +34,7 @@ pub(crate) struct Found {
     pub(crate) committed: Option<LogId>,
     pub(crate) purged: Option<LogId>,
     pub(crate) last: Option<LogId>,
-    /// The first entry, where nothing was purged.
+    /// The first index, if nothing was purged.
     pub(crate) origin: u64,
     pub(crate) growth: Growth,
     pub(crate) durable: Durable,
@@ -83,7 +82,7 @@ pub(crate) fn create(db: &redb::Database) -> Result<(), redb::Error> {
     Ok(txn.commit()?)
 }
 
-/// What a log begins after.
+/// The starting point of a restored log.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LogStart {
     pub(crate) incarnation: u128,
@@ -92,7 +91,7 @@ pub(crate) struct LogStart {
     pub(crate) last: LogId,
 }
 
-/// Makes the tables of a log whose entries up to one are in the state, and were purged.
+/// Initialises a log that is purged up to `begin.last`.
 pub(crate) fn create_after(db: &redb::Database, begin: LogStart) -> Result<(), redb::Error> {
     let leader_id = LeaderId { term: begin.last.leader_id.term, voted_for: begin.node };
     let vote = codec::encode_vote(&Vote { leader_id, committed: false });
@@ -110,7 +109,7 @@ pub(crate) fn create_after(db: &redb::Database, begin: LogStart) -> Result<(), r
     Ok(txn.commit()?)
 }
 
-/// Shows every entry from an index on, in order.
+/// Visits the entries from index `from` in order.
 pub(crate) fn walk(
     db: &impl ReadableDatabase,
     from: u64,
@@ -125,15 +124,14 @@ pub(crate) fn walk(
     Ok(())
 }
 
-/// Keeps the id of the node that a new file belongs to.
+/// Stores the id of the node that owns a new file.
 pub(crate) fn set_node(db: &redb::Database, node: u64) -> Result<(), redb::Error> {
     let txn = db.begin_write()?;
     txn.open_table(META)?.insert(NODE, node.to_be_bytes().as_slice())?;
     Ok(txn.commit()?)
 }
 
-/// Reads what openraft must know before it starts, and walks over all entries once: a log with a
-/// hole or a damaged entry is refused here, not when it is needed.
+/// Reads the metadata and scans all entries, so that a gap or damage is refused at the start.
 pub(crate) fn load(db: &impl ReadableDatabase) -> Result<Found, LogFileError> {
     let txn = db.begin_read()?;
     let meta = txn.open_table(META)?;
@@ -152,8 +150,8 @@ pub(crate) fn load(db: &impl ReadableDatabase) -> Result<Found, LogFileError> {
     };
     scan(&txn.open_table(LOG)?, &mut found)?;
     found.last = found.durable.last();
-    // A file written by this code never needs it; one that was cut by other means might, and a
-    // `committed` beyond the end would keep openraft from starting for ever.
+    // Only an externally truncated file needs this. openraft cannot start with a `committed` beyond
+    // the end of the log.
     found.committed = committed.filter(|id| found.durable.holds(*id)).or(purged);
     Ok(found)
 }
@@ -186,7 +184,7 @@ fn scan(
     for item in log.range(start..)? {
         let (key, value) = item?;
         let index = key.value();
-        // Without anything purged a log may begin anywhere: openraft's first index is its own.
+        // An unpurged log may start at any index; openraft chooses it.
         if found.durable.last().is_some() && index != found.durable.next_index() {
             return Err(LogFileError::Hole { expected: found.durable.next_index(), found: index });
         }

@@ -1,6 +1,6 @@
-//! The newest entries in memory, and what is known of the log as a whole.
+//! The newest entries in memory, and the bounds of the log.
 //!
-//! This is the log as openraft sees it: it runs ahead of the file by what waits in the queue.
+//! This is openraft's view. It is ahead of the file by the queued operations.
 
 use super::tables::Found;
 use crate::types::{Entry, LogId};
@@ -8,12 +8,12 @@ use std::collections::VecDeque;
 use std::io;
 
 pub(super) struct Tail {
-    /// Without gaps, up to and with `last`.
+    /// Consecutive entries through `last`.
     slots: VecDeque<Slot>,
     /// Bytes of the durable ones among them.
     bytes: usize,
     bytes_max: usize,
-    /// Where the log began: not at 0 if nobody ever wrote there.
+    /// The first index ever written, which need not be 0.
     origin: u64,
     last: Option<LogId>,
     purged: Option<LogId>,
@@ -27,9 +27,9 @@ struct Slot {
 
 /// Where the entries of a range are.
 pub(super) enum Plan {
-    /// All of them are here. Fewer than asked for if a limit was given.
+    /// All are in memory. A count limit may shorten the list.
     Memory(Vec<Entry>),
-    /// Those from `start` to before `end` are only in the file; the rest are here.
+    /// `start..end` is only in the file; `then` follows it.
     File { start: u64, end: u64, then: Vec<Entry> },
 }
 
@@ -102,7 +102,7 @@ impl Tail {
         }
     }
 
-    /// These are in the file now. An entry that was replaced meanwhile is another entry.
+    /// Marks written entries, except those replaced meanwhile, and evicts the oldest.
     pub(super) fn mark_durable(&mut self, written: &[(LogId, usize)]) {
         for (id, bytes) in written {
             let Some(at) = id.index.checked_sub(self.first_in_memory()) else { continue };
@@ -123,7 +123,7 @@ impl Tail {
         self.bytes -= slot.and_then(|slot| slot.durable).unwrap_or(0);
     }
 
-    /// Says where the entries from `start` to before `end` are, as far as there are any.
+    /// Locates the existing entries of `start..end`.
     pub(super) fn plan(&self, start: u64, end: u64, count_max: usize) -> Plan {
         let start = start.max(self.first_index());
         let end = end.min(self.next_index());

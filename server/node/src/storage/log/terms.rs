@@ -1,17 +1,17 @@
-//! Which term each entry of the file belongs to.
+//! Tracks which log ids the file holds, to keep `committed` inside the log (L3).
 //!
-//! Terms change rarely, so a few numbers answer for the whole log whether it holds an entry.
+//! Terms change rarely, so one pair of numbers per term covers the whole log.
 
 use crate::types::LogId;
 
-/// What the file holds, at the point that the writer has reached.
+/// The extent of the file, as the writer sees it.
 #[derive(Debug, Default)]
 pub(crate) struct Durable {
     /// First index of a term and the term, both increasing.
     runs: Vec<(u64, u64)>,
     last: Option<LogId>,
     purged: Option<LogId>,
-    /// Entries below this were purged and may still have to be removed from the file.
+    /// Purged entries may still be in the file.
     garbage: bool,
 }
 

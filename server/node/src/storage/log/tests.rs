@@ -1,4 +1,4 @@
-//! The log against openraft's own suite, and what the suite does not look at.
+//! openraft's storage suite, and cases that it does not cover.
 
 use super::{LogStore, tables};
 use crate::codec::samples::{log_id, vote};
@@ -68,7 +68,7 @@ async fn a_committed_id_beyond_the_log_is_not_kept() {
     opened.log.save_committed(Some(log_id(1, 7))).await.expect("kept in line");
     let mut opened = restart(opened, dir.path());
     append(&mut opened.log, entries(10..11)).await.expect("entries are saved");
-    // Others have synced it, this node has not. And one that was replaced here.
+    // First an entry that only other nodes have, then one with another term here.
     opened.log.save_committed(Some(log_id(1, 50))).await.expect("kept in line");
     let mut opened = restart(opened, dir.path());
     assert_eq!(opened.log.read_committed().await.expect("readable"), Some(log_id(1, 7)));
@@ -77,7 +77,7 @@ async fn a_committed_id_beyond_the_log_is_not_kept() {
     assert_eq!(opened.log.read_committed().await.expect("readable"), Some(log_id(1, 7)));
 }
 
-/// A file whose end was lost by other means than a crash.
+/// Simulates a file that was truncated externally.
 #[tokio::test]
 async fn a_stored_committed_id_beyond_the_log_is_not_believed() {
     let dir = dir();

@@ -1,6 +1,6 @@
-//! The thread that writes the log. Everything that waits becomes one transaction and one sync.
+//! The log writer thread. It groups queued operations into one transaction and one sync.
 //!
-//! No timer collects a batch: while one sync runs, the next batch gathers by itself.
+//! There is no batching timer: the next batch builds up during the current sync.
 
 use super::batch::{Waiting, WriteBatch};
 use super::queue::{Op, Queue, Queued};
@@ -15,8 +15,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Purged entries that one transaction removes: removing a million at once would hold up the
-/// appends behind it.
+/// Purged entries removed per transaction. A large removal would delay the appends behind it.
 const PURGE_PIECE: usize = 2048;
 
 type Log<'t> = Table<'t, u64, &'static [u8]>;
@@ -67,7 +66,7 @@ impl Writer {
         drop(sentinel);
     }
 
-    /// One transaction, from the first thing in line to the acknowledgements.
+    /// Commits one batch and acknowledges it.
     fn write(&mut self) -> Result<(), StorageFault> {
         let started = crate::runtime::now();
         let mut batch = WriteBatch::default();
@@ -109,7 +108,7 @@ impl Writer {
     ) -> Result<(), redb::Error> {
         match op {
             Op::Append { entries, done } => {
-                // Before anything can fail: whoever waits must hear of it.
+                // Register the callback first, so that it also receives a failure.
                 batch.waiting.push(Waiting::Append(done));
                 entries.iter().try_for_each(|entry| self.append(entry, batch, log))?;
             }
@@ -161,11 +160,11 @@ impl Writer {
         Ok(())
     }
 
-    /// openraft may name an entry that this file does not hold: one that a quorum of others has
-    /// synced first. Stored as it is, a crash now would leave a node that cannot start again.
+    /// openraft may commit an entry that a quorum synced before this node did. Storing that id
+    /// would keep the node from starting after a crash (L3).
     ///
-    /// It is a hint that spares a restart some replay, and its page is one more of eight that a
-    /// small commit writes: so it goes along only now and then.
+    /// The id is only a hint for a restart, and adds one page to the eight of a small commit. So it
+    /// is stored only occasionally.
     fn put_committed(
         &mut self,
         batch: &WriteBatch,

@@ -1,4 +1,4 @@
-//! The directory itself: who uses it, which format it has, which files are in it.
+//! The data directory's lock, format file and barrier, and the creation of its files.
 
 use super::{OpenError, io_error, probe};
 use leasehold_util::durable;
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 const LOCK: &str = "lock";
 const FORMAT: &str = "format";
 const BARRED: &str = "barred";
-/// More is not read of a file that anybody may have written.
+/// The most that is read of a barrier file.
 const WHY_BYTES_MAX: u64 = 4_096;
 /// Appended to the name of a file until it is complete.
 const UNFINISHED: &str = ".new";
@@ -22,14 +22,14 @@ const FORMAT_PREFIX: &str = "leasehold data format ";
 /// Makes the tables of a new file.
 pub(super) type Create = fn(&Database) -> Result<(), redb::Error>;
 
-/// The directory, for as long as this process uses it.
+/// The exclusive lock on the directory.
 #[derive(Debug)]
 pub(crate) struct DirHold {
-    /// The operating system lets go of it when the process ends, however it ends.
+    /// The kernel releases it however the process ends.
     _lock: File,
 }
 
-/// Takes the directory for this process, making it if it is not there.
+/// Locks the directory, creating it if needed.
 pub(crate) fn take(dir: &Path) -> Result<DirHold, OpenError> {
     if let Some(file) = dir.ancestors().find(|path| path.is_file()) {
         return Err(OpenError::NotADirectory { path: file.to_owned() });
@@ -46,27 +46,27 @@ pub(crate) fn take(dir: &Path) -> Result<DirHold, OpenError> {
     }
 }
 
-/// A file that keeps everybody from starting on a directory, and says why.
+/// A file that stops any node from starting on the directory. It contains the reason.
 #[derive(Debug)]
 pub(crate) struct Barrier {
     path: PathBuf,
 }
 
 impl Barrier {
-    /// Puts it up, durably.
+    /// Creates the barrier durably.
     pub(crate) fn put(dir: &Path, why: &str) -> Result<Self, OpenError> {
         let path = dir.join(BARRED);
         write_line(&path, why)?;
         Ok(Self { path })
     }
 
-    /// Takes it away.
+    /// Removes the barrier durably.
     pub(crate) fn lift(self) -> Result<(), OpenError> {
         let lifted = fs::remove_file(&self.path).and_then(|()| durable::sync_parent(&self.path));
         lifted.map_err(|cause| io_error(&self.path, "could not remove", cause))
     }
 
-    /// Refuses a directory that has one.
+    /// Refuses a barred directory.
     pub(super) fn check(dir: &Path) -> Result<(), OpenError> {
         let path = dir.join(BARRED);
         let mut why = Vec::new();
@@ -81,8 +81,7 @@ impl Barrier {
     }
 }
 
-/// Refuses a directory that a node could not start on, as far as that is seen without opening the
-/// files. Nothing is made.
+/// Checks barrier, format and the presence of `files`. Creates nothing.
 pub(crate) fn check(dir: &Path, files: &[&str]) -> Result<(), OpenError> {
     Barrier::check(dir)?;
     let format = dir.join(FORMAT);
@@ -93,7 +92,7 @@ pub(crate) fn check(dir: &Path, files: &[&str]) -> Result<(), OpenError> {
     missing.map_or(Ok(()), |path| Err(OpenError::Missing { path }))
 }
 
-/// Gives files their names that were made under unfinished ones, in this order.
+/// Writes the format file, then gives the unfinished `files` their final names in order.
 pub(crate) fn complete(dir: &Path, files: &[&str]) -> Result<(), OpenError> {
     let format = dir.join(FORMAT);
     write_format(&format)?;
@@ -113,10 +112,10 @@ pub(crate) fn clear(dir: &Path, files: &[&str]) -> bool {
     all.all(|path| fs::remove_file(&path).is_ok() || !path.exists())
 }
 
-/// Checks format and presence of the files, or makes them in a directory that has none.
+/// Checks the format and the presence of the files, or creates them in a new directory.
 ///
-/// `last` is made last: with it the directory is complete, and without it a crash interrupted the
-/// making, in which case the others are still empty.
+/// `last` is created last and marks the directory as complete. If a crash came before that, the
+/// other files are still empty.
 pub(super) fn ensure_files(
     dir: &Path,
     files: &[(&str, Create)],
@@ -162,7 +161,7 @@ fn write_line(path: &Path, text: &str) -> Result<(), OpenError> {
         .map_err(|cause| io_error(path, "could not write", cause))
 }
 
-/// Whoever lost the last file must not get an empty one beside files with content.
+/// If another file has content, `last` was lost and must not be recreated empty.
 fn refuse_used(path: &Path, last: &Path) -> Result<(), OpenError> {
     if probe::probe(path, probe::is_empty)? {
         return Ok(());
@@ -170,7 +169,7 @@ fn refuse_used(path: &Path, last: &Path) -> Result<(), OpenError> {
     Err(OpenError::Missing { path: last.to_owned() })
 }
 
-/// Under another name until it is complete, so that no crash leaves half a file.
+/// Creates a file under a temporary name, so that a crash leaves no partial file.
 fn make(dir: &Path, name: &str, create: Create) -> Result<(), OpenError> {
     let path = dir.join(name);
     let unfinished = unfinished(&path);

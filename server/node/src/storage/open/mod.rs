@@ -5,13 +5,12 @@
 //! format        the version of the layout, as text
 //! log.redb      Raft log and vote
 //! state.redb    snapshots of the lock table
-//! history.redb  grants that ended, changes, deeds of operators
-//! barred        only if nobody may start on it: why
+//! history.redb  ended grants, changes, audit records
+//! barred        if present, why no node may start here
 //! ```
 //!
-//! A directory that this binary cannot use is refused before anything in it changes: each file is
-//! first opened through an overlay that keeps all writes in memory, its repair after a crash
-//! included, and checked from end to end. Only then is it opened in earnest.
+//! An unusable directory is refused unchanged. Each file is first verified through an overlay that
+//! keeps all writes in memory, crash repair included. Only then is it opened for writing.
 
 pub(crate) mod directory;
 mod overlay;
@@ -38,10 +37,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What a node opens its storage with.
 pub(crate) struct Setup {
     pub(crate) dir: PathBuf,
-    /// Which node of the cluster this is.
     pub(crate) node: u64,
     /// The highest version of commands that it knows.
     pub(crate) commands: u16,
@@ -51,9 +48,9 @@ pub(crate) struct Setup {
     pub(crate) observer: Arc<dyn LogObserver>,
     pub(crate) fatal: Fatal,
     pub(crate) sizes: Sizes,
-    /// Changes that watchers can still be told of.
+    /// Changes retained for watchers.
     pub(crate) keep_changes: u64,
-    /// Deeds of operators on record.
+    /// Audit records retained.
     pub(crate) keep_audits: u64,
     /// Entries from one digest of the state to the next; 0 for none.
     pub(crate) digest_every: u64,
@@ -66,15 +63,13 @@ pub(crate) struct Sizes {
     pub(crate) log_cache_bytes: usize,
     /// Bytes that redb caches of snapshots: they are read once and in order.
     pub(crate) state_cache_bytes: usize,
-    /// Bytes that redb caches of the history: enough for its indexes, or batches read pages back.
+    /// Bytes that redb caches of the history. The indexes must fit, or writes have to read pages.
     pub(crate) history_cache_bytes: usize,
     /// Bytes of durable log entries kept decoded for readers.
     pub(crate) tail_bytes: usize,
-    /// Ended grants and changes in memory at which applying waits for the history file.
+    /// See [`HistorySetup`] for this field and the next two.
     pub(crate) pending_max: usize,
-    /// Ended grants at which a batch of history is written at once.
     pub(crate) history_batch: usize,
-    /// The longest time for which an ended grant is in memory alone.
     pub(crate) history_settle: Duration,
 }
 
@@ -95,18 +90,17 @@ impl Default for Sizes {
 /// The storage of a node, ready for Raft.
 #[derive(Clone)]
 pub(crate) struct Opened {
-    /// Which life of the node this is.
     pub(crate) incarnation: u128,
     pub(crate) log: LogStore,
     pub(crate) machine: StateMachine,
     pub(crate) shared: Arc<Shared>,
     pub(crate) history: History,
-    /// Kept until everything above is gone.
+    /// Declared last, so it is dropped last.
     pub(crate) _hold: Arc<DirHold>,
 }
 
 impl Opened {
-    /// Writes what waits. After Raft has stopped. Blocks.
+    /// Flushes and stops the writers. Call it after Raft has stopped. Blocks.
     pub(crate) fn close(&self) -> Result<(), StorageFault> {
         let log = self.log.close();
         self.history.close().and(log)
@@ -116,30 +110,30 @@ impl Opened {
 /// Why the data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The system refuses something.
+    /// A file operation failed.
     #[error("{}: {doing}", path.display())]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What was tried.
+        /// The operation.
         doing: &'static str,
-        /// What the system says.
+        /// The system's error.
         #[source]
         cause: io::Error,
     },
-    /// A file stands where the directory, or one above it, has to be.
+    /// The path or one of its ancestors is a file.
     #[error("{} is a file, not a directory", path.display())]
     NotADirectory {
         /// The file.
         path: PathBuf,
     },
-    /// Another process has the directory.
+    /// Another process has locked the directory.
     #[error("{}: another process uses this data directory", path.display())]
     InUse {
         /// The directory.
         path: PathBuf,
     },
-    /// Another version wrote it.
+    /// The format version is unknown.
     #[error(
         "{}: the data directory has format {found}; this binary reads format {reads}. \
          Nothing was changed",
@@ -162,24 +156,24 @@ pub enum OpenError {
     Outdated {
         /// The file.
         path: PathBuf,
-        /// What it takes.
+        /// The needed and the known version.
         outdated: Outdated,
     },
-    /// Somebody has left word that nobody may start on it.
+    /// A barrier file forbids starting.
     #[error("{}: nobody may start on this data directory: {why}", path.display())]
     Barred {
-        /// The file that says so.
+        /// The barrier file.
         path: PathBuf,
-        /// What it says.
+        /// Its content.
         why: String,
     },
-    /// Files of a node, but nothing that says of which format.
+    /// There are data files but no format file.
     #[error("{}: there are data files and no format file beside them. Nothing was changed", path.display())]
     NoFormat {
         /// The directory.
         path: PathBuf,
     },
-    /// One file of several is gone.
+    /// One of the data files is missing.
     #[error("{}: the file is missing, and others of this node are there. Nothing was changed", path.display())]
     Missing {
         /// The file.
@@ -193,9 +187,9 @@ pub enum OpenError {
     OtherNode {
         /// The directory.
         path: PathBuf,
-        /// Whose files they are.
+        /// The node id in the files.
         found: u64,
-        /// Who was to use them.
+        /// The configured node id.
         asked: u64,
     },
     /// A file is damaged, or is not one of ours.
@@ -205,7 +199,7 @@ pub enum OpenError {
         path: PathBuf,
         /// What is wrong with it.
         what: String,
-        /// What the storage says.
+        /// The underlying error.
         #[source]
         cause: Option<Box<dyn std::error::Error + Send + Sync>>,
     },
@@ -214,7 +208,7 @@ pub enum OpenError {
     Start(#[from] StorageFault),
 }
 
-/// Opens, or makes, the storage of a node. Blocks.
+/// Opens or creates the storage of a node. Blocks.
 pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
     let hold = Arc::new(directory::take(&setup.dir)?);
     let path = |file| setup.dir.join(file);
@@ -224,7 +218,7 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
         &[(state::FILE, slots::create), (history::FILE, history::tables::create)],
         (log::FILE, log::tables::create),
     )?;
-    // All are looked at before any is opened in earnest, since that may repair it.
+    // Probe all files first: opening one for writing may repair it.
     let found = probe::probe(&path(log::FILE), log::tables::load)?;
     if let Some(node) = found.node.filter(|node| *node != setup.node) {
         return Err(OpenError::OtherNode {

@@ -1,4 +1,4 @@
-//! A file that can be written to without being changed.
+//! A copy-on-write redb backend that never changes its file.
 
 use parking_lot::Mutex;
 use redb::{BackendError, StorageBackend};
@@ -22,7 +22,7 @@ pub(super) struct Overlay {
 #[derive(Debug)]
 struct Changes {
     len: u64,
-    /// Of the file, what may still be read: shrinking and growing again gives zeroes.
+    /// How much of the file is still visible: shrinking and regrowing must read as zeroes.
     file_len: u64,
     written: BTreeMap<u64, Block>,
 }
@@ -44,7 +44,7 @@ impl Overlay {
     }
 }
 
-/// The blocks that a range touches, with the part of each and the part of the range.
+/// For each block that a range touches: its number, the span in the block, and that in the range.
 fn parts(offset: u64, len: usize) -> impl Iterator<Item = (u64, Range<usize>, Range<usize>)> {
     let end = offset + len as u64;
     (offset / BLOCK..end.div_ceil(BLOCK)).map(move |number| {
@@ -110,7 +110,7 @@ impl StorageBackend for Overlay {
         Ok(())
     }
 
-    // The directory is locked for this process, and nobody else can have the overlay.
+    // The overlay is private, and the directory is already locked.
     fn try_lock_range(&self, _: Bound<u64>, _: Bound<u64>) -> Result<bool, BackendError> {
         Ok(true)
     }

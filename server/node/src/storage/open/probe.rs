@@ -1,4 +1,4 @@
-//! Looking at a file without changing it.
+//! Inspects a database file without changing it.
 
 use super::overlay::Overlay;
 use super::{OpenError, io_error};
@@ -8,11 +8,10 @@ use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
-/// Enough for a walk over a file from one end to the other.
+/// Enough for a sequential scan.
 const CACHE_BYTES: usize = 32 << 20;
 
-/// Opens the file through an overlay, verifies the checksum of every page, and answers what
-/// `look` finds.
+/// Opens the file through an overlay, verifies every page checksum, and runs `look`.
 pub(crate) fn probe<T, E: Into<AnyError>>(
     path: &Path,
     look: impl FnOnce(&Database) -> Result<T, E>,
@@ -26,8 +25,7 @@ pub(crate) fn probe<T, E: Into<AnyError>>(
             .create_with_backend(overlay)?;
         look(&db).map_err(Into::into)
     };
-    // redb trusts what its checksums cover and says that it may panic on a file that was altered
-    // by others. Such a panic is an answer here: nothing but the overlay is lost with it.
+    // redb may panic on an externally altered file. Only the overlay is lost, so report damage.
     match catch_unwind(AssertUnwindSafe(run)) {
         Ok(Ok(found)) => Ok(found),
         Ok(Err(cause)) => Err(refused(path, &cause.to_string(), cause)),

@@ -37,7 +37,7 @@ fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     named.collect()
 }
 
-/// Opening fails, and every byte stays. Answers the message with its causes.
+/// Asserts that opening fails and changes no byte. Returns the error chain.
 fn refused(dir: &Path) -> String {
     let before = contents(dir);
     let error = open(setup(dir)).err().expect("it is refused");
@@ -160,7 +160,7 @@ async fn a_file_that_only_needs_its_repair_after_a_crash_opens() {
     let crashed = tempfile::tempdir().expect("a temporary directory");
     let mut opened = open_dir(dir.path());
     append(&mut opened.log, entries(1..200)).await.expect("synced");
-    // As it stands on the disk while the node runs.
+    // Copy the files while they are open, as a crash would leave them.
     for file in FILES.iter().chain(&["format"]) {
         fs::copy(dir.path().join(file), crashed.path().join(file)).expect("copied");
     }
@@ -177,7 +177,7 @@ async fn a_crash_while_the_directory_is_made_leaves_one_that_opens() {
             (history::FILE, history::tables::create),
         ];
         ensure_files(dir.path(), &files, (log::FILE, log::tables::create)).expect("it is made");
-        // In the order in which they are made: the log is the last.
+        // In reverse order of creation.
         for file in [log::FILE, history::FILE, state::FILE, "format"].iter().take(made) {
             fs::remove_file(dir.path().join(file)).expect("it is there");
         }

@@ -1,5 +1,4 @@
-//! Making a snapshot beside the writers: freeze the table, then encode and write the frozen copy
-//! on a thread that may block.
+//! Builds a snapshot from a frozen table on a blocking thread, while applying continues.
 
 use super::chunk::Cutter;
 use super::data::Totals;
@@ -34,7 +33,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             last_membership: self.position.membership.clone(),
         };
         let building = crate::runtime::blocking(move || {
-            // The log is purged up to a snapshot, and the history is rebuilt from the log alone.
+            // Flush the history first: once the log is purged, nothing can rebuild it (S2).
             let upto = meta.last_log_id.map_or(0, |id| id.index);
             write(&frozen, meta, &slots, || history.flush(upto))?;
             slots.current()

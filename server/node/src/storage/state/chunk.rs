@@ -8,11 +8,11 @@ use crate::codec::{self, DecodeError, ROW};
 use leasehold_core::row::Row;
 use leasehold_core::{ImportError, LockTable};
 
-/// Bytes of the stream in one chunk: what may travel in one frame between peers.
+/// The payload of one chunk, sized to fit a peer frame.
 pub(super) const CHUNK_BYTES: usize = (256 << 10) - HEAD_BYTES;
 const HEAD_BYTES: usize = 5;
 const LEN_BYTES: usize = 4;
-/// No row comes near; a length above it is damage, and is not allocated.
+/// A greater length means damage, and is never allocated.
 const ROW_BYTES_MAX: usize = 64 << 20;
 
 const WHAT: &str = "snapshot chunk";
@@ -67,7 +67,7 @@ pub(super) fn seal(piece: &[u8]) -> Vec<u8> {
     chunk
 }
 
-/// Checks a chunk and answers its piece of the stream.
+/// Verifies a chunk and returns its payload.
 pub(super) fn open(chunk: &[u8]) -> Result<&[u8], DecodeError> {
     let rest = codec::versioned(ROW, chunk)?;
     let (crc, piece) = rest.split_first_chunk().ok_or(DecodeError::Checksum { what: WHAT })?;
@@ -96,7 +96,7 @@ impl Joiner {
         Ok(())
     }
 
-    /// The next row, if all of it is there.
+    /// The next row, if it is complete.
     pub(crate) fn row(&mut self) -> Result<Option<Row>, DecodeError> {
         let rest = &self.stream[self.at..];
         let Some((len, rest)) = rest.split_first_chunk::<LEN_BYTES>() else { return Ok(None) };
@@ -111,7 +111,7 @@ impl Joiner {
         Ok(Some(row))
     }
 
-    /// Whether the stream ended with a row.
+    /// Whether the stream ends on a row boundary.
     pub(crate) fn is_done(&self) -> bool {
         self.at == self.stream.len()
     }

@@ -1,4 +1,4 @@
-//! A snapshot as openraft passes it around: a handle that is read chunk by chunk.
+//! The snapshot handle that openraft passes around. It is read chunk by chunk.
 
 use super::chunk::{Joiner, import_rows};
 use super::incoming::Spool;
@@ -10,24 +10,24 @@ use crate::storage::history::History;
 use leasehold_core::row::{Head, Row};
 use leasehold_core::{ImportError, LockTable};
 
-/// A complete snapshot. One that is in the file stays readable as it is while newer ones are
-/// written: the handle holds a read transaction, so it should not be kept for long.
+/// A complete snapshot. A stored one stays readable while newer ones are written, because the
+/// handle holds a read transaction. Do not keep it for long.
 #[derive(Debug)]
 pub(crate) struct SnapshotData {
     source: Source,
     totals: Totals,
-    /// What goes along with it to a peer.
+    /// Sent to a peer with the snapshot.
     history: Option<History>,
 }
 
 #[derive(Debug)]
 enum Source {
     Slot(SlotChunks),
-    /// What came from a peer.
+    /// Received from a peer.
     Spool(Spool),
 }
 
-/// Why chunks are not a lock table.
+/// Why a snapshot cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SnapshotError {
     #[error("chunk {number} of {of} is missing")]
@@ -72,7 +72,7 @@ impl SnapshotData {
         self.history.as_ref()
     }
 
-    /// The counters that it begins with. Blocks like [`Self::chunk`].
+    /// Reads the first row, which holds the counters. Blocks.
     pub(crate) fn head(&self) -> Result<Head, SnapshotError> {
         let mut rows = Rows { data: self, joiner: Joiner::default(), next: 0 };
         match rows.advance()? {
@@ -85,7 +85,7 @@ impl SnapshotData {
         self.totals
     }
 
-    /// One chunk as it is stored. Blocks on the disk for what is not cached.
+    /// One chunk in its stored encoding. Blocks.
     pub(crate) fn chunk(&self, number: u32) -> Result<Vec<u8>, SnapshotError> {
         let found = match &self.source {
             Source::Slot(chunks) => {
@@ -99,7 +99,7 @@ impl SnapshotData {
         found.ok_or(SnapshotError::Missing { number, of: self.totals.chunks })
     }
 
-    /// Rebuilds the table and compares it with what the snapshot promises.
+    /// Rebuilds the table and verifies the totals.
     pub(super) fn table(&self) -> Result<LockTable, SnapshotError> {
         let mut rows = Rows { data: self, joiner: Joiner::default(), next: 0 };
         let table = import_rows(|| rows.advance())?.map_err(SnapshotError::Import)?;

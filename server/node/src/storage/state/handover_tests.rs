@@ -1,5 +1,5 @@
-//! A snapshot brings its history along: whatever the two nodes knew before, and however often it
-//! broke off, they know the same afterwards, or say what is missing.
+//! History transfer with a snapshot. After any interruptions, the receiver has the sender's history
+//! or reports a gap.
 
 use super::slots;
 use super::tests::{Node, build, chunks, new_node, node_with, received};
@@ -19,7 +19,7 @@ use leasehold_core::{Command, Token};
 use openraft::storage::RaftStateMachine;
 use std::sync::Arc;
 
-/// Entries with grants that end and deeds of operators, several in one millisecond.
+/// Entries with acquires, releases and forced releases, several per millisecond.
 fn story(dice: &mut Dice, count: u64) -> Vec<Entry> {
     let (mut live, mut token) = (Vec::new(), 0);
     (1..=count)
@@ -53,7 +53,7 @@ fn force(name: &str, token: u64) -> Command {
     Command::Administer(Box::new(administer(action)))
 }
 
-/// Entries of a story, by their numbers.
+/// The entries after index `from` through `upto`.
 fn part(story: &[Entry], from: u64, upto: u64) -> Vec<Entry> {
     let at = |n: u64| usize::try_from(n).expect("small");
     story[at(from)..at(upto)].to_vec()
@@ -69,7 +69,7 @@ fn records(history: &History) -> Vec<Arc<GrantRecord>> {
     all_records(history, &Filter::EndedUntil(u64::MAX))
 }
 
-/// What a watcher is told: changes by their numbers, and gaps.
+/// The revisions and gaps that a watcher reads.
 fn watched(history: &History, after: u64, newest: u64) -> Vec<Result<u64, (u64, u64)>> {
     let all = all_changes(history, after, newest, 100).into_iter();
     all.map(|one| one.map(|change| change.revision)).collect()
@@ -100,7 +100,7 @@ fn assert_same_history(ours: &History, node: &Node) {
     assert_eq!(ours.complete_since_ms(), theirs.complete_since_ms());
 }
 
-/// A snapshot that a leader made, and its history, which may go on.
+/// A leader's snapshot and its history, which may keep growing.
 struct Made {
     history: History,
     meta: SnapshotMeta,
@@ -120,7 +120,7 @@ impl Made {
         self.meta.last_log_id.expect("entries").index
     }
 
-    /// Sends at most so many parcels; answers whether that was all.
+    /// Sends at most `parcels` parcels. Returns whether the transfer is complete.
     fn send(&self, to: &History, parcels: u64) -> bool {
         let (intake, reach) = to.begin_intake(self.index()).expect("writable");
         let mut intake = intake.in_batches_of(2_000);
@@ -141,7 +141,7 @@ impl Made {
     }
 }
 
-/// As it comes out of the line.
+/// Round-trips a parcel through the peer codec.
 fn sent(parcel: &Parcel) -> Parcel {
     match decode_ask(&encode_parcel(parcel), 1).expect("it was just written") {
         Ask::Parcel(back) => {
@@ -191,7 +191,7 @@ async fn a_history_comes_along_whatever_was_known_and_however_often_it_breaks_of
     }
 }
 
-/// The log may bring entries while their history is on its way.
+/// The log may deliver entries during the transfer of their history.
 #[tokio::test]
 async fn what_the_log_brings_meanwhile_is_not_there_twice() {
     for seed in 21..=26 {
@@ -275,7 +275,7 @@ fn a_crash_at_any_sync_of_a_transfer_loses_and_shows_nothing() {
     assert!(resumed > 10 && complete > 0, "{resumed} and {complete}");
 }
 
-/// Keeps little, as a node does that has seen much.
+/// Retention low enough to trim.
 fn forgetful() -> HistorySetup {
     HistorySetup { keep: 100, keep_changes: 200, ..history_setup() }
 }
@@ -320,7 +320,7 @@ async fn a_snapshot_without_its_history_leaves_a_gap_that_is_told() {
     let known = follower.shared.table.read().revision();
     assert!(!made.send(&follower.history, 3));
     assert!(!follower.history.is_whole(200));
-    // What came of it is not taken for all of it.
+    // A partial transfer must not pass for a complete one.
     made.install(&mut follower).await;
     assert_eq!(records(&follower.history), records(&node_at(&story, 60).await.history));
     assert_eq!(follower.history.complete_since_ms(), leader.shared.table.read().at_ms());
@@ -335,7 +335,7 @@ async fn what_others_may_have_lost_is_told_although_their_history_does_not_come(
     let story = story(&mut Dice::new(43), 200);
     let mut leader = node_at(&story, 200).await;
     let made = Made::by(&mut leader).await;
-    // As where a state was brought back, and began its life later.
+    // As after a restore whose node started later.
     let begun_ms = leader.shared.table.read().at_ms() + 60_000;
     leader.history.mark_lost_until(UNTIL_FIRST_LEADER).expect("nothing failed");
     assert_eq!(leader.history.complete_since_ms(), UNTIL_FIRST_LEADER);

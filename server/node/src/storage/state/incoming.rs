@@ -1,8 +1,7 @@
-//! A snapshot that comes from a peer, kept in a file until all of it is there.
+//! Spools an incoming snapshot to a file until it is complete.
 //!
-//! The file has no name: it goes away with the process, whatever becomes of the transfer. Chunks
-//! are checked as they come, so that damage on the way is found before openraft is told of the
-//! snapshot; what they amount to is checked when the table is rebuilt from them.
+//! The file is anonymous, so no crash leaves it behind. Each chunk is verified on arrival, before
+//! openraft sees the snapshot. The totals are verified when the table is rebuilt.
 
 use super::chunk;
 use super::data::{SnapshotData, SnapshotError, Totals};
@@ -12,7 +11,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-/// Chunks before they are all there. Its methods block.
+/// A partly received snapshot. Its methods block.
 #[derive(Debug)]
 pub(crate) struct Incoming {
     spool: Spool,
@@ -20,7 +19,7 @@ pub(crate) struct Incoming {
 }
 
 impl Incoming {
-    /// In the directory of the node's files: where the snapshot is going to be kept.
+    /// `dir` is the data directory, whose disk must hold the snapshot anyway.
     pub(crate) fn create(dir: &Path, totals: Totals) -> Result<Self, SnapshotError> {
         let file = tempfile::tempfile_in(dir).map_err(|cause| spool_error(0, cause))?;
         Ok(Self { spool: Spool { file, ends: Vec::new() }, totals })
@@ -49,11 +48,11 @@ fn spool_error(number: u32, cause: io::Error) -> SnapshotError {
     SnapshotError::Read { number, cause }
 }
 
-/// Chunks, one behind the other.
+/// Concatenated chunks.
 #[derive(Debug)]
 pub(super) struct Spool {
     file: File,
-    /// Where each of them ends.
+    /// The end offset of each chunk.
     ends: Vec<u64>,
 }
 

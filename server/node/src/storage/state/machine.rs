@@ -1,4 +1,4 @@
-//! The state machine as openraft asks for it.
+//! Implements openraft's `RaftStateMachine`.
 
 use super::data::{SnapshotData, Totals};
 use super::slots::SlotStore;
@@ -15,7 +15,7 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use std::io;
 use std::sync::Arc;
 
-/// Entries that are applied under one lock of the table. Readers wait for no more than these.
+/// Entries applied per lock of the table. This bounds how long readers wait.
 const CHUNK: usize = 64;
 
 /// Applies entries to the table that [`Shared`] holds.
@@ -49,7 +49,6 @@ impl StateMachine {
         self.slots.active().map_or(0, |head| head.bytes)
     }
 
-    /// What a peer's snapshot needs besides the table.
     pub(crate) fn history(&self) -> &History {
         &self.history
     }
@@ -83,7 +82,7 @@ impl StateMachine {
     fn apply_batch(&self, table: &mut LockTable, id: LogId, batch: &Batch) {
         let term = id.leader_id.term;
         let applied = table.apply(Header { term, at_ms: batch.at_ms }, &batch.commands);
-        // Before the sink: whoever it wakes may ask at once how a grant ended.
+        // Before the sink: a request that it wakes may look up the ended grant at once.
         self.history.record(&applied.events, id.index);
         self.sink.applied(id.index, term, batch, applied, table);
     }
@@ -139,7 +138,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             Position { last: meta.last_log_id, membership: meta.last_membership.clone() };
         let newest = current.revision();
         drop(current);
-        // Whoever follows looks at the table first: it must be the new one.
+        // Only after the swap: a woken watcher reads the table first.
         self.history.wake(newest);
         Ok(())
     }
@@ -153,7 +152,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// Checks a snapshot, then keeps it. Nothing is touched before all of it was understood.
+/// Verifies the whole snapshot, and only then stores it.
 fn install(
     meta: SnapshotMeta,
     snapshot: &SnapshotData,
@@ -170,7 +169,7 @@ fn install(
         (number < totals.chunks).then(|| snapshot.chunk(number)).transpose()
     };
     let upto = meta.last_log_id.map_or(0, |id| id.index);
-    // What ended between here and there is in no log of this node: it came from the peer.
+    // This node's log lacks the skipped entries, so their history comes from the peer (S4).
     let settle = || history.adopt(upto, &table);
     slots.write(meta, chunks, || totals, settle)?;
     Ok(table)

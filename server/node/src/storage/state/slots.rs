@@ -63,8 +63,7 @@ pub(crate) fn head(db: &impl ReadableDatabase) -> Result<Option<SlotHead>, State
     Ok(Some(head))
 }
 
-/// The valid snapshot of a node that knows commands up to a version; the version that it takes if
-/// that is a higher one.
+/// Like [`load`]. The inner error is the snapshot's command level, if that exceeds `knows`.
 pub(crate) fn load_known(
     db: &impl ReadableDatabase,
     knows: u16,
@@ -75,7 +74,7 @@ pub(crate) fn load_known(
     }
 }
 
-/// Reads and checks the valid snapshot, all of it.
+/// Reads and verifies the whole valid snapshot.
 pub(crate) fn load(
     db: &impl ReadableDatabase,
 ) -> Result<Option<(SlotHead, LockTable)>, StateFileError> {
@@ -91,7 +90,7 @@ fn data(db: &impl ReadableDatabase, head: &SlotHead) -> Result<SnapshotData, red
     Ok(SnapshotData::in_slot(source, Totals { chunks, rows, bytes, digest, level }))
 }
 
-/// The chunks of one slot as they were when this was made.
+/// A read transaction on one slot.
 pub(super) struct SlotChunks(ReadOnlyTable<u32, &'static [u8]>);
 
 impl SlotChunks {
@@ -108,7 +107,6 @@ impl std::fmt::Debug for SlotChunks {
     }
 }
 
-/// The file, its valid snapshot, and the right to write the next one.
 #[derive(Debug)]
 pub(crate) struct SlotStore {
     db: Database,
@@ -134,12 +132,11 @@ impl SlotStore {
         Ok(Some((head.meta, data)))
     }
 
-    /// Writes chunks into the slot that is not valid, and makes it the valid one. Does nothing if
-    /// a snapshot as new is there already.
+    /// Writes the chunks to the inactive slot and makes it valid. Does nothing if the valid
+    /// snapshot is at least as new.
     ///
-    /// `settle` runs when all chunks are durable and before the slot becomes valid. Between its
-    /// transactions this pauses for as long as they take: the log shares the disk, and a snapshot
-    /// has time.
+    /// `settle` runs after the chunks are durable and before the slot becomes valid. The write
+    /// pauses after each transaction for as long as it took, to leave disk time to the log.
     pub(super) fn write(
         &self,
         meta: SnapshotMeta,
@@ -195,8 +192,8 @@ impl SlotStore {
     fn flip(&self, head: SlotHead) -> Result<(), StorageFault> {
         let bytes = codec::encode_slot(&head);
         let flipped = self.transact(|txn| {
-            // A file this large takes long to repair; this commit is rare enough to pay for not
-            // having to.
+            // Repairing a large file is slow, and this commit is rare enough to afford the extra
+            // cost.
             txn.set_quick_repair(true);
             txn.open_table(META)?.insert(ACTIVE, bytes.as_slice())?;
             Ok(())

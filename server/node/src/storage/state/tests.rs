@@ -1,4 +1,4 @@
-//! Snapshots: the same table comes back, a damaged one does not, and a crash leaves one of two.
+//! Snapshots: round trips, damage and crashes.
 
 use super::data::{SnapshotError, Totals};
 use super::incoming::Incoming;
@@ -66,7 +66,7 @@ pub(super) fn chunks(data: &SnapshotData) -> Vec<Vec<u8>> {
     (0..data.totals().chunks).map(|number| data.chunk(number).expect("there")).collect()
 }
 
-/// As it arrives at a peer.
+/// Spools the chunks as a receiving peer does.
 pub(super) fn received(totals: Totals, chunks: &[Vec<u8>]) -> Result<SnapshotData, SnapshotError> {
     let dir = tempfile::tempdir().expect("a directory");
     let mut incoming = Incoming::create(dir.path(), totals)?;
@@ -134,7 +134,7 @@ async fn a_snapshot_is_the_table_of_its_moment_and_stays_readable() {
     let built = builder.build_snapshot().await.expect("it is written");
     assert_eq!(built.meta.last_log_id, Some(log_id(1, 49)));
     assert_eq!(built.snapshot.totals().digest, then);
-    // Two newer ones go over its slot.
+    // The second of two newer snapshots overwrites its slot.
     for index in [100, 101] {
         apply(&mut node.machine, entries(index..index + 1)).await;
         build(&mut node.machine).await;
@@ -173,7 +173,7 @@ async fn damage_on_the_way_is_found_before_anything_changes() {
     damaged[0][1000] ^= 1;
     received(totals, &damaged).expect_err("a flipped bit");
 
-    // Whole chunks that are not what was promised.
+    // Intact chunks with wrong totals.
     let promises = [
         Totals { chunks: totals.chunks + 1, ..totals },
         Totals { rows: totals.rows + 1, ..totals },

@@ -6,13 +6,13 @@ use std::io;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
-/// What happened to the disk, in order.
+/// One recorded operation.
 #[derive(Debug, Clone)]
 enum Step {
     Write(usize, Vec<u8>),
     SetLen(usize),
     Sync,
-    /// Something that the test wants to find again between the others.
+    /// A progress marker set by the test.
     Mark(usize),
 }
 
@@ -21,7 +21,7 @@ struct Recording {
     image: Vec<u8>,
     steps: Vec<Step>,
     syncs: usize,
-    /// The sync from which on all of them fail.
+    /// This sync and all later ones fail.
     fail_from: Option<usize>,
 }
 
@@ -31,7 +31,7 @@ pub(crate) struct Disk {
     state: Arc<Mutex<Recording>>,
 }
 
-/// What a crash left.
+/// The disk after a crash.
 pub(crate) struct Crash {
     pub(crate) disk: Disk,
     /// The newest mark before it.
@@ -57,8 +57,7 @@ impl Disk {
         Self { state: Arc::new(Mutex::new(Recording { image, ..Recording::default() })) }
     }
 
-    /// Every crash in the middle of a sync: of what was written since the sync before, an
-    /// arbitrary part has reached the disk. `keep` decides for each write.
+    /// Simulates a crash during each sync. `keep` decides which unsynced writes survive.
     pub(crate) fn crashes(
         &self,
         first_sync: usize,

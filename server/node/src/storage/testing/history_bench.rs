@@ -1,5 +1,6 @@
-//! What a record costs. A second's worth of records by default; for figures that mean something:
-//! `LEASEHOLD_BENCH_SECONDS=100 cargo test --release -p leasehold-node --lib history::bench -- --nocapture`
+//! Measures the cost of a history record. The default is one second of load. For real figures, set
+//! `LEASEHOLD_BENCH_SECONDS=100` and run
+//! `cargo test --release -p leasehold-node --lib history_bench -- --nocapture`.
 
 use super::{Dice, history_setup};
 use crate::codec::samples;
@@ -54,8 +55,7 @@ fn record(dice: &mut Dice, n: u64, resources: u64, clients: u64) -> Arc<GrantRec
     Arc::new(GrantRecord { grant: Arc::new(plain), ..sample })
 }
 
-/// Pushes some seconds' worth of records, a second's worth at once, as fast as the writer
-/// takes them; 40 pushes a second like a busy state machine.
+/// Pushes records as fast as the writer accepts them, in 40 pushes per simulated second.
 #[expect(clippy::print_stdout, reason = "a measurement is there to be read")]
 fn run(label: &str, resources: u64, clients: u64, keep: u64) {
     let seconds = seconds();
@@ -66,7 +66,7 @@ fn run(label: &str, resources: u64, clients: u64, keep: u64) {
     tables::create(&db).expect("tables");
     let sizes = crate::storage::open::Sizes::default();
     let setup = HistorySetup {
-        // Batches as large as they are at the rate in question, and not larger.
+        // Keeps batches at the size that they have at `RATE`.
         pending_max: sizes.history_batch,
         batch: sizes.history_batch,
         settle: sizes.history_settle,
@@ -119,7 +119,7 @@ fn filled(dir: &std::path::Path, name: &str, records: u64) -> History {
     history
 }
 
-/// A whole history goes to a node that has none.
+/// Transfers a whole history to an empty node.
 #[test]
 #[expect(clippy::print_stdout, reason = "a measurement is there to be read")]
 fn a_transfer_costs() {

@@ -1,4 +1,4 @@
-//! What the tests of storage share.
+//! Test support for storage.
 
 mod disk;
 mod history_bench;
@@ -24,7 +24,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A sequence that looks random and is the same for the same seed.
+/// A seeded pseudo-random sequence.
 #[derive(Debug, Clone)]
 pub(crate) struct Dice(u64);
 
@@ -41,7 +41,7 @@ impl Dice {
     }
 }
 
-/// Keeps the outcomes that it hears of.
+/// Collects applied outcomes.
 #[derive(Debug, Default)]
 pub(crate) struct Outcomes(pub(crate) Mutex<Vec<Outcome>>);
 
@@ -51,7 +51,7 @@ impl Sink for Outcomes {
     }
 }
 
-/// Keeps the commits that it hears of.
+/// Collects log commits.
 #[derive(Debug, Default)]
 pub(crate) struct Syncs(pub(crate) Mutex<Vec<LogSync>>);
 
@@ -171,12 +171,12 @@ pub(crate) fn entry(term: u64, index: u64, commands: Vec<Command>) -> Entry {
     Entry { log_id: samples::log_id(term, index), payload }
 }
 
-/// Locks that are taken and, every second one, given back: entry `n` works on lock `n`.
+/// Acquires the lock `busy/<index>`, and releases it if `index` is even.
 pub(crate) fn busy_entry(term: u64, index: u64) -> Entry {
     let name = format!("busy/{index}");
     let mut commands = vec![take(&name, index)];
     if index.is_multiple_of(2) {
-        // In a log of these entries alone, token and index go together.
+        // In a log of only these entries, the token equals the index.
         commands.push(give_back(&name, index));
     }
     entry(term, index, commands)

@@ -1,4 +1,4 @@
-//! What is not needed any more goes.
+//! Snapshots, purges and trims keep the files bounded.
 
 use super::{Cluster, give_back, work};
 use crate::answer::Call;
@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Leaves nothing in the leader's log that a snapshot covers.
+/// Takes a snapshot and purges the log up to it.
 pub(super) async fn purge(node: &Node) {
     let raft = node.inner_raft();
     raft.trigger().snapshot().await.expect("raft runs");
@@ -49,7 +49,7 @@ fn bytes(dir: &Path) -> u64 {
     files.map(|file| file.and_then(|file| file.metadata()).map_or(0, |about| about.len())).sum()
 }
 
-/// Takes locks and gives them back, each with as much metadata as a request may carry.
+/// Acquires and releases locks with large metadata.
 async fn heavy_work(node: &Node, rounds: u64) {
     let text: Arc<str> = "x".repeat(4_000).into();
     for round in 0..rounds {
@@ -61,7 +61,6 @@ async fn heavy_work(node: &Node, rounds: u64) {
     }
 }
 
-/// Four times as much work, and the files are as large as before.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_files_of_a_node_that_goes_on_working_stay_as_large_as_they_are() {
     const ROUNDS: u64 = 1_200;

@@ -1,8 +1,6 @@
-//! The directory of a member as a release left it, in `tests/golden`: a snapshot, the log behind it,
-//! the history of both, and who the members are.
+//! Opens the member directories in `tests/golden`: snapshot, log, history and membership.
 //!
-//! Nobody can start it alone, as its peers are gone. So it is opened as a node would, and its log is
-//! applied to its snapshot.
+//! Such a member cannot start without its peers. So the test opens its storage and applies its log.
 
 use super::compaction::purge;
 use super::{Cluster, caught_up, token, work};
@@ -16,11 +14,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
-/// Set, the present format's directory is written anew before it is read.
+/// If set, the current format's directory is rewritten first.
 const REWRITE: &str = "LEASEHOLD_REWRITE_GOLDEN";
-/// The directory that this build writes: the format, and what is in it.
+/// The directory that this build writes, named by format and content.
 const WRITTEN: &str = "1-member";
-/// What it says of itself, beside the data.
+/// The expected output of `describe`.
 const EXPECTED: &str = "expected.txt";
 const FILES: [&str; 4] = ["format", "log.redb", "state.redb", "history.redb"];
 /// The member whose directory it is.
@@ -36,7 +34,7 @@ async fn rewrite() {
         Limits { history_ms: CENTURIES_MS, remember_ms: CENTURIES_MS, ..Limits::default() };
     let mut cluster = Cluster::adjusted(3, 262_144, |config| {
         config.limits = limits.clone();
-        // It is made when the test says so.
+        // No automatic snapshot.
         config.snapshot_log_bytes = u64::MAX;
     })
     .await;
@@ -75,7 +73,7 @@ fn open_member(dir: &Path) -> Opened {
     open(Setup { node: MEMBER, ..setup(dir) }).expect("it can be read")
 }
 
-/// What is in it, in words: first of the snapshot, then after the rest of the log.
+/// Describes the state at the snapshot and at the end of the log.
 async fn describe(opened: &mut Opened) -> String {
     let mut text = String::new();
     let members = opened.shared.membership();

@@ -1,4 +1,4 @@
-//! What has happened, and is kept, on nodes that were away or came late.
+//! The history of nodes that lagged or joined late.
 
 use super::compaction::purge;
 use super::{Cluster, caught_up, open, start, token, work};
@@ -14,7 +14,7 @@ fn history(node: &Node) -> &History {
     &node.inner.history
 }
 
-/// Tokens of all grants on record, in the order of a list.
+/// The tokens of all ended grants, in list order.
 fn ended(node: &Node) -> Vec<u64> {
     let records = all_records(history(node), &Filter::EndedUntil(u64::MAX));
     records.iter().map(|record| record.grant.token.0).collect()
@@ -25,12 +25,11 @@ fn audits(node: &Node) -> Vec<u64> {
     audits.into_iter().map(|audit| audit.revision).collect()
 }
 
-/// What a watcher is told after a change: changes, or the end of a gap.
 fn watched(node: &Node, after: u64) -> Vec<Result<Change, (u64, u64)>> {
     all_changes(history(node), after, node.revision(), 512)
 }
 
-/// A cluster of which one node was away for long, and who leads.
+/// Stops a follower and purges the log past it. Also returns leader, follower and its revision.
 async fn with_one_away(events_max: u64) -> (Cluster, u64, u64, u64) {
     let mut cluster = Cluster::keeping(3, events_max).await;
     let leader = cluster.leader().await;
@@ -55,7 +54,7 @@ async fn a_node_that_follows_streams_what_it_applies() {
     let node = &cluster.nodes[&leader];
     let (_, other) = cluster.nodes.iter().find(|(id, _)| **id != leader).expect("three nodes");
     token(node, "r/1").await;
-    // What was just seen on the leader may not be there yet, and is no gap.
+    // The follower may not have applied this revision yet. That is not a gap.
     let seen = node.revision();
     while other.leader() != Some(leader) {
         runtime::sleep(Duration::from_millis(20)).await;

@@ -1,4 +1,4 @@
-//! Who is no member, and what no member would say.
+//! Non-members and implausible messages.
 
 use super::{Cluster, open, token};
 use crate::cluster::peers::{PeerClient, PeerError, framed};
@@ -13,7 +13,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// A vote that would depose any leader, were it taken.
+/// A vote request that would depose any leader if accepted.
 fn usurping(by: u64) -> VoteAsk {
     VoteAsk {
         vote: Vote { leader_id: LeaderId { term: 1_000, voted_for: by }, committed: false },
@@ -44,7 +44,7 @@ async fn a_stranger_is_greeted_and_may_ask_for_nothing() {
         assert!(matches!(response, Err(PeerError::Unable { .. })), "{response:?}");
     }
     assert_eq!(term(node), before);
-    // How a node is anybody may ask; where a stranger says that it is, is not kept.
+    // Anyone may ask for the status, but a stranger's address is not recorded.
     let us = stranger.inner.replica.identity.clone();
     let ask = codec::encode_status_ask(&us.status_ask());
     let mut client = PeerClient::by_address(us, leader, cluster.founders[&leader].clone());
@@ -72,7 +72,7 @@ async fn a_stranger_that_asks_nothing_keeps_no_place() {
     cluster.shutdown().await;
 }
 
-/// Nothing is applied on the one that waits, which knows its members from its log all the same.
+/// The waiting node has applied nothing, and knows the members from its log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_lost_its_data_is_told_so_by_one_that_has_no_quorum_itself() {
     let mut cluster = Cluster::of(3).await;
@@ -91,7 +91,7 @@ async fn a_node_that_lost_its_data_is_told_so_by_one_that_has_no_quorum_itself()
     waits.shutdown().await;
 }
 
-/// A number that cannot be counted past would stop the nodes, and again at every start.
+/// An overflowing term or index would crash the node at every start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn numbers_that_no_log_has_are_refused() {
     let cluster = Cluster::of(3).await;
@@ -116,7 +116,7 @@ async fn numbers_that_no_log_has_are_refused() {
     cluster.shutdown().await;
 }
 
-/// More appends than a node takes at a time, from somebody who listens only when all are sent.
+/// Sends more appends than the window holds before reading any response.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_asks_much_and_listens_late_is_answered() {
     const APPENDS: usize = 1_000;

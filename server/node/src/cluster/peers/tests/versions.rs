@@ -1,4 +1,4 @@
-//! Nodes of several releases: what they agree on before they talk, and which commands they know.
+//! Mixed releases: protocol negotiation and command levels.
 
 use super::{Cluster, caught_up, open, runtime, start, token};
 use crate::answer::{Call, Failure};
@@ -112,11 +112,11 @@ async fn a_node_that_knows_less_than_the_level_cannot_join() {
     cluster.shutdown().await;
 }
 
-/// The leader makes sure that it never comes to this; so it is forced here.
+/// A leader never raises the level this early, so the test forces it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_meets_an_entry_it_does_not_know_stops_and_keeps_its_data() {
     let mut cluster = knowing([2, 2, 1]).await;
-    // The old one must not lead: whoever raises the level knows that version.
+    // The old node must not lead: only a node that knows a version can raise the level to it.
     cluster.nodes.remove(&3).expect("it is one of them").shutdown().await;
     let leader = cluster.nodes[&cluster.leader().await].clone();
     let old = start(NodeConfig { commands: 1, ..cluster.config(3) }).await;
@@ -132,7 +132,7 @@ async fn a_node_that_meets_an_entry_it_does_not_know_stops_and_keeps_its_data() 
     old.shutdown().await;
     drop(old);
 
-    // With nothing newer in its files it starts, and is told by its peers.
+    // Its files hold nothing newer, so it opens and learns the level from its peers.
     let config = NodeConfig { commands: 1, ..cluster.config(3) };
     let again = open(&config).await;
     let outdated = tokio::select! {
@@ -142,7 +142,7 @@ async fn a_node_that_meets_an_entry_it_does_not_know_stops_and_keeps_its_data() 
     assert_eq!(outdated, Outdated { needs: 2, knows: 1 });
     again.shutdown().await;
     drop(again);
-    // A newer release goes on where the older one stood.
+    // A newer release continues on the same data.
     let again = start(NodeConfig { commands: 2, ..cluster.config(3) }).await;
     at_level(&again, 2).await;
     cluster.nodes.insert(3, again);
@@ -156,7 +156,7 @@ fn hello(node: &Node) -> Hello {
     Hello { protocols: (1, 1), cluster, from: 9, to: node.id(), caller, founders, level }
 }
 
-/// What a node answers to the first message of a connection.
+/// Sends a first frame and returns the node's response.
 async fn answer(address: &str, first: Vec<u8>) -> Option<Welcome> {
     let stream = TcpStream::connect(address).await.expect("it listens");
     let mut frames = framed(stream).expect("a socket");
@@ -177,7 +177,7 @@ async fn two_releases_agree_on_the_newest_protocol_of_both_or_say_what_they_spea
             other => panic!("{protocols:?}: {other:?}"),
         }
     }
-    // A message of another version, as if nobody had agreed on anything: no answer, no harm.
+    // A frame of an unknown version only closes the connection.
     let mut other = codec::encode_hello(&hello(node));
     other[0] = 2;
     assert!(answer(address, other).await.is_none());
