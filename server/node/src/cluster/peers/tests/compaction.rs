@@ -1,6 +1,6 @@
 //! Snapshots, purges and trims keep the files bounded.
 
-use super::{Cluster, give_back, work};
+use super::{Cluster, give_back};
 use crate::answer::Call;
 use crate::node::Node;
 use crate::node::tests::acquire;
@@ -26,23 +26,6 @@ pub(super) async fn purge(node: &Node) {
     }
 }
 
-/// openraft keeps the newest thousand entries beyond a snapshot, and purges 500 at a time.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_node_snapshots_and_purges_by_itself() {
-    let cluster = Cluster::of(3).await;
-    let leader = cluster.leader().await;
-    work(&cluster.nodes[&leader], 900).await;
-    for node in cluster.nodes.values() {
-        let mut purged = node.inner_raft().data_metrics();
-        let limit = runtime::now() + Duration::from_secs(120);
-        while purged.borrow_watched().purged.is_none_or(|id| id.index < 500) {
-            let changed = runtime::timeout_at(limit, purged.changed()).await;
-            changed.expect("it purges its log within two minutes").expect("raft runs");
-        }
-    }
-    cluster.shutdown().await;
-}
-
 /// Bytes of all files in the directory of a node.
 fn bytes(dir: &Path) -> u64 {
     let files = std::fs::read_dir(dir).expect("it is there");
@@ -62,7 +45,7 @@ async fn heavy_work(node: &Node, rounds: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_files_of_a_node_that_goes_on_working_stay_as_large_as_they_are() {
+async fn every_node_purges_by_itself_and_its_files_stop_growing() {
     const ROUNDS: u64 = 1_200;
     let limits = Limits { history_max: 100, ..Limits::default() };
     let cluster = Cluster::adjusted(3, 1_024, |config| {
@@ -75,10 +58,20 @@ async fn the_files_of_a_node_that_goes_on_working_stay_as_large_as_they_are() {
         || -> Vec<u64> { cluster.dirs.iter().map(|dir| bytes(&dir.path().join("data"))).collect() };
     heavy_work(leader, ROUNDS).await;
     let before = sizes();
-    heavy_work(leader, 3 * ROUNDS).await;
+    let more = if std::env::var_os("LEASEHOLD_FULL").is_some() { 3 } else { 1 };
+    heavy_work(leader, more * ROUNDS).await;
     let after = sizes();
     for (before, after) in before.iter().zip(&after) {
         assert!(*after <= before + before / 2, "{before} bytes became {after}");
+    }
+    // openraft keeps a thousand entries behind a snapshot, and purges 500 at a time.
+    for node in cluster.nodes.values() {
+        let mut purged = node.inner_raft().data_metrics();
+        let limit = runtime::now() + Duration::from_secs(120);
+        while purged.borrow_watched().purged.is_none_or(|id| id.index < 500) {
+            let changed = runtime::timeout_at(limit, purged.changed()).await;
+            changed.expect("it purges its log within two minutes").expect("raft runs");
+        }
     }
     cluster.shutdown().await;
 }
