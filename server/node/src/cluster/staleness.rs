@@ -5,7 +5,7 @@
 //!
 //! The staleness bound assumes nothing about network delay. A follower counts from one of its own
 //! replies that the leader had received before it sent, and from the leader's last quorum
-//! (`peers::echo`). Time in which the machine is suspended is not counted.
+//! (`peers::append_age`). Time in which the machine is suspended is not counted.
 
 use crate::runtime;
 use crate::types::{DataMetrics, LeaderId};
