@@ -5,7 +5,7 @@ use leasehold_cli::args::{ms, option, switch, text};
 use leasehold_cli::duration::{duration, human};
 use leasehold_cli::{Failure, block_on, complain, data_dir, highest_token, output};
 use leasehold_core::restore::RestoreError;
-use leasehold_node::backup::{self, RecoverSettings, RestoreFailed, RestoreSettings, TokenFloor};
+use leasehold_node::backup::{self, FloorChoice, RecoverSettings, RestoreFailed, RestoreSettings};
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -144,7 +144,7 @@ fn settings(given: &ArgMatches) -> Result<RecoverSettings, Failure> {
     Ok(RecoverSettings { dir, floor: floor(given)?, hold_ms: hold.map(ms) })
 }
 
-fn floor(given: &ArgMatches) -> Result<TokenFloor, Failure> {
+fn floor(given: &ArgMatches) -> Result<FloorChoice, Failure> {
     let Some(asked) = text(given, "token-floor") else {
         return Err(Failure::Usage(
             "--token-floor N|auto is missing. Tokens that were given out after the data was last \
@@ -164,12 +164,12 @@ fn floor(given: &ArgMatches) -> Result<TokenFloor, Failure> {
     let highest = block_on(highest_token::read(&urls, ca_file, Duration::MAX))?;
     let (seen, number) = highest.map_err(|(failure, _)| failure)?;
     match exact {
-        None => Ok(TokenFloor::Auto { seen }),
+        None => Ok(FloorChoice::Auto { seen }),
         Some(floor) if floor < seen => Err(Failure::Usage(format!(
             "--token-floor {floor} is below {seen}, which the storage of --fence-url number \
              {number} has seen"
         ))),
-        Some(floor) => Ok(TokenFloor::At(floor)),
+        Some(floor) => Ok(FloorChoice::At(floor)),
     }
 }
 

@@ -43,7 +43,7 @@ mod write;
 
 #[cfg(test)]
 pub(crate) use frame::Framer;
-pub use new_directory::{RestoreFailed, Restored, TokenFloor};
+pub use new_directory::{FloorChoice, RestoreFailed, Restored};
 pub use read::{BackupError, BackupSummary, check};
 pub use recover::{RecoverSettings, recover};
 pub use restore::{RestoreSettings, restore};

@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 
 /// How a restore chooses the token floor. New tokens are above the floor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TokenFloor {
+pub enum FloorChoice {
     /// Exactly this floor.
     At(u64),
     /// Above `seen`, and above any token that the old cluster can have issued since.
@@ -130,7 +130,7 @@ pub enum RestoreFailed {
     History(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
-impl TokenFloor {
+impl FloorChoice {
     /// Chooses the floor, checks it, and writes it to `note` before any service can start on it.
     /// Also returns warnings for the operator.
     pub(super) fn plan(

@@ -5,7 +5,7 @@
 
 use super::floor_note;
 use super::new_directory::{
-    NewDirectory, RestoreFailed, Restored, TokenFloor, open_history, unfinished,
+    FloorChoice, NewDirectory, RestoreFailed, Restored, open_history, unfinished,
 };
 use crate::codec::SlotHead;
 use crate::runtime;
@@ -24,7 +24,7 @@ pub struct RecoverSettings {
     /// The data directory of the surviving node, which must be stopped.
     pub dir: PathBuf,
     /// The token floor.
-    pub floor: TokenFloor,
+    pub floor: FloorChoice,
     /// How long to grant nothing, in milliseconds. The default is the longest TTL of an open lease.
     pub hold_ms: Option<u64>,
 }

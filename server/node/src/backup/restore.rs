@@ -2,7 +2,7 @@
 
 use super::floor_note;
 use super::new_directory::{
-    NewDirectory, RestoreFailed, Restored, TokenFloor, open_history, unfinished,
+    FloorChoice, NewDirectory, RestoreFailed, Restored, open_history, unfinished,
 };
 use super::read::{self, BackupError, Piece, Reader};
 use crate::storage::open::directory::{self, Barrier};
@@ -24,7 +24,7 @@ pub struct RestoreSettings {
     /// The new node's id.
     pub node: u64,
     /// The token floor.
-    pub floor: TokenFloor,
+    pub floor: FloorChoice,
     /// How long to grant nothing, in milliseconds. The default is the longest TTL in the backup.
     pub hold_ms: Option<u64>,
 }

@@ -86,7 +86,7 @@ fn settings(file: &Path, dir: &Path) -> RestoreSettings {
         file: file.to_owned(),
         dir: dir.to_owned(),
         node: 1,
-        floor: TokenFloor::Auto { seen: 0 },
+        floor: FloorChoice::Auto { seen: 0 },
         hold_ms: Some(0),
     }
 }
@@ -279,16 +279,16 @@ async fn data_that_is_there_is_never_changed() {
     assert_eq!(fs::read(first.join("log.redb")).expect("readable"), before);
 
     let dir = home.path().join("second");
-    let floor = TokenFloor::At(newest - 1);
+    let floor = FloorChoice::At(newest - 1);
     let low = restore(&RestoreSettings { floor, ..settings(&file, &dir) }).expect_err("too low");
     assert!(low.to_string().contains("issued twice"), "{low}");
     assert!(!dir.exists(), "nothing is left of it");
     fs::create_dir(&dir).expect("a directory");
     fs::create_dir(dir.join("lost+found")).expect("what a file system brings along");
-    let floor = TokenFloor::At(newest);
+    let floor = FloorChoice::At(newest);
     let restored = restore(&RestoreSettings { floor, ..settings(&file, &dir) }).expect("empty");
     assert_eq!(restored.token_floor, newest);
-    let seen = TokenFloor::Auto { seen: 1 << 50 };
+    let seen = FloorChoice::Auto { seen: 1 << 50 };
     let third = home.path().join("third");
     let restored = restore(&RestoreSettings { floor: seen, ..settings(&file, &third) });
     assert!(restored.expect("new").token_floor >= (1 << 50) + JUMP);
@@ -449,13 +449,13 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
 
     let wanted = RecoverSettings {
         dir: dir.to_owned(),
-        floor: TokenFloor::At(newest - 1),
+        floor: FloorChoice::At(newest - 1),
         hold_ms: Some(0),
     };
     recover(&wanted).expect_err("the floor is too low");
     assert_eq!(fs::read(dir.join("log.redb")).expect("readable"), before);
 
-    let auto = TokenFloor::Auto { seen: 0 };
+    let auto = FloorChoice::Auto { seen: 0 };
     let recovered = recover(&RecoverSettings { floor: auto, ..wanted }).expect("it is stopped");
     assert_eq!((recovered.node, recovered.last_token, recovered.grants), (1, newest, 14));
     let kept = recovered.kept.expect("there were files");
