@@ -83,16 +83,16 @@ pub(crate) struct Members {
     /// The entry.
     pub(crate) at: Option<LogId>,
     /// Incarnations by id.
-    pub(crate) lives: BTreeMap<u64, u128>,
+    pub(crate) incarnations: BTreeMap<u64, u128>,
 }
 
 impl Members {
     pub(crate) fn of(stored: &StoredMembership) -> Self {
-        let lives = stored.nodes().map(|(id, member)| (*id, member.incarnation)).collect();
-        Self { at: *stored.log_id(), lives }
+        let incarnations = stored.nodes().map(|(id, member)| (*id, member.incarnation)).collect();
+        Self { at: *stored.log_id(), incarnations }
     }
 
     pub(crate) fn has(&self, id: u64, incarnation: u128) -> bool {
-        self.lives.get(&id) == Some(&incarnation)
+        self.incarnations.get(&id) == Some(&incarnation)
     }
 }

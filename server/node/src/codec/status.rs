@@ -36,7 +36,7 @@ struct SentReport {
 }
 
 pub(super) fn status_out(report: &Report) -> Vec<u8> {
-    let incarnations = report.members.lives.iter();
+    let incarnations = report.members.incarnations.iter();
     let sent = SentReport {
         status: truncate_texts(report.status.clone()),
         members_at: report.members.at.map(log_id_out),
@@ -57,7 +57,8 @@ pub(super) fn status_in(bytes: &[u8]) -> Result<Report, DecodeError> {
         sent.status.timing = Some(reader.read()?);
     }
     let incarnations = sent.members.into_iter().map(|(id, bits)| (id, u128::from_be_bytes(bits)));
-    let members = Members { at: sent.members_at.map(log_id_in), lives: incarnations.collect() };
+    let members =
+        Members { at: sent.members_at.map(log_id_in), incarnations: incarnations.collect() };
     Ok(Report { status: truncate_texts(sent.status), members })
 }
 

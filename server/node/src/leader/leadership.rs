@@ -17,7 +17,7 @@ use crate::metrics::Metrics;
 use crate::runtime;
 use crate::storage::history::History;
 use crate::token_floor::TokenFloor;
-use crate::types::{CommittedLeader, LeaderId, LogId, Vote, VoteAsk};
+use crate::types::{CommittedLeader, LeaderId, LogId, Vote, VoteRequest};
 use leasehold_core::Limits;
 use openraft::async_runtime::WatchReceiver;
 use std::sync::Arc;
@@ -220,7 +220,7 @@ pub(crate) async fn step_down(replica: &Replica, of: CommittedLeader) {
     let raft = &replica.raft;
     let Some(other) = raft.voter_ids().find(|voter| *voter != replica.id) else { return };
     let term = of.term.saturating_add(1);
-    let ask = VoteAsk {
+    let ask = VoteRequest {
         vote: Vote { leader_id: LeaderId { term, voted_for: other }, committed: false },
         // Longer than any log, so that the vote is granted.
         last_log_id: Some(LogId::new(CommittedLeader::new(term), u64::MAX)),

@@ -304,7 +304,10 @@ async fn a_node_whose_adding_was_never_decided_waits_and_was_not_removed() {
     }
     let round = new.inner.cluster.survey.round().await;
     let mut result = round.values().filter_map(|one| one.reply.as_ref().ok());
-    assert!(result.clone().any(|(report, _)| !report.members.lives.contains_key(&4)), "{round:?}");
+    assert!(
+        result.clone().any(|(report, _)| !report.members.incarnations.contains_key(&4)),
+        "{round:?}"
+    );
     assert!(
         !result
             .any(|(report, _)| super::OwnMembership::of(&new.inner.replica).is_removed_by(report)),

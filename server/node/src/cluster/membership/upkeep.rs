@@ -292,8 +292,8 @@ mod tests {
     const INCARNATION: u128 = 4 << 100;
 
     fn members(index: u64, ids: &[u64]) -> Members {
-        let lives = ids.iter().map(|id| (*id, u128::from(*id) << 100)).collect();
-        Members { at: Some(samples::log_id(9, index)), lives }
+        let incarnations = ids.iter().map(|id| (*id, u128::from(*id) << 100)).collect();
+        Members { at: Some(samples::log_id(9, index)), incarnations }
     }
 
     /// Node 4, with these members in its log.
@@ -343,7 +343,7 @@ mod tests {
     #[test]
     fn another_life_of_the_node_is_not_the_node() {
         let mut replaced = members(30, &[1, 2, 3, 4]);
-        replaced.lives.insert(4, INCARNATION + 1);
+        replaced.incarnations.insert(4, INCARNATION + 1);
         let own = own(members(20, &[1, 2, 3, 4]));
         assert!(own.is_removed_by(&report(RaftState::Follower, 9, replaced)));
     }

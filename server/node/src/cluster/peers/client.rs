@@ -6,7 +6,7 @@ use crate::codec::{
     self, About, Carried, Dating, DecodeError, Reply, Standing, Unwelcome, Welcome,
 };
 use crate::runtime;
-use crate::types::{AppendAsk, Member};
+use crate::types::{AppendRequest, Member};
 use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{SinkExt as _, StreamExt as _};
@@ -240,7 +240,7 @@ impl Connection {
     /// Sends as many entries as fit into a frame, and returns their number.
     pub(super) async fn append(
         &mut self,
-        ask: &AppendAsk,
+        ask: &AppendRequest,
         dating: Dating,
     ) -> Result<usize, PeerError> {
         let (message, count) = codec::encode_append(ask, dating);

@@ -8,8 +8,8 @@ use crate::codec::{self, Dating, Reply};
 use crate::runtime;
 use crate::storage::state::{Snapshot, SnapshotData};
 use crate::types::{
-    AppendAsk, AppendTold, LogId, Member, TransferAsk, TransferTold, TypeConfig, Vote, VoteAsk,
-    VoteTold,
+    AppendRequest, AppendResponse, LogId, Member, TransferRequest, TransferResponse, TypeConfig,
+    Vote, VoteRequest, VoteResponse,
 };
 use futures_util::{Stream, StreamExt as _, stream};
 use openraft::base::{BoxFuture, BoxStream};
@@ -68,15 +68,15 @@ impl RaftNetworkV2<TypeConfig> for Peer {
 
     async fn append_entries(
         &mut self,
-        rpc: AppendAsk,
+        rpc: AppendRequest,
         _option: RPCOption,
-    ) -> Result<AppendTold, RpcError> {
+    ) -> Result<AppendResponse, RpcError> {
         // openraft replicates through `stream_append`, so this path needs no dating.
         let (message, count) = codec::encode_append(&rpc, Dating::default());
         let upto = (count < rpc.entries.len()).then(|| last_of(&rpc, count));
         match self.client.call(message, APPENDED_WITHIN).await.map_err(rpc_error)? {
             Reply::Append(response) if response.is_success() => {
-                Ok(upto.map_or(response, AppendTold::PartialSuccess))
+                Ok(upto.map_or(response, AppendResponse::PartialSuccess))
             }
             Reply::Append(response) => Ok(response),
             other => Err(unexpected(&other)),
@@ -93,7 +93,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>,
     >
     where
-        S: Stream<Item = AppendAsk> + openraft::OptionalSend + Unpin + 'static,
+        S: Stream<Item = AppendRequest> + openraft::OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
             if let Some(at) = self.not_before.take() {
@@ -126,11 +126,19 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         })
     }
 
-    async fn vote(&mut self, rpc: VoteAsk, option: RPCOption) -> Result<VoteTold, RpcError> {
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest,
+        option: RPCOption,
+    ) -> Result<VoteResponse, RpcError> {
         self.ask_vote(&rpc, false, option).await
     }
 
-    async fn pre_vote(&mut self, rpc: VoteAsk, option: RPCOption) -> Result<VoteTold, RpcError> {
+    async fn pre_vote(
+        &mut self,
+        rpc: VoteRequest,
+        option: RPCOption,
+    ) -> Result<VoteResponse, RpcError> {
         self.ask_vote(&rpc, true, option).await
     }
 
@@ -152,9 +160,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
 
     async fn transfer_leader(
         &mut self,
-        req: TransferAsk,
+        req: TransferRequest,
         option: RPCOption,
-    ) -> Result<TransferTold, RpcError> {
+    ) -> Result<TransferResponse, RpcError> {
         let message = codec::encode_transfer(&req);
         match self.client.call(message, option.soft_ttl()).await.map_err(rpc_error)? {
             Reply::Transfer(response) => Ok(response),
@@ -166,10 +174,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
 impl Peer {
     async fn ask_vote(
         &mut self,
-        rpc: &VoteAsk,
+        rpc: &VoteRequest,
         pre: bool,
         option: RPCOption,
-    ) -> Result<VoteTold, RpcError> {
+    ) -> Result<VoteResponse, RpcError> {
         let message = codec::encode_vote_ask(rpc, pre);
         // Use the longer time-out: the voter syncs before it responds.
         match self.client.call(message, option.hard_ttl()).await.map_err(rpc_error)? {
@@ -196,10 +204,10 @@ struct Pipeline<S> {
     /// When the wait for the next response began.
     silent_since: Instant,
     /// The unsent rest of an append, with its dating.
-    rest: Option<(AppendAsk, Dating)>,
+    rest: Option<(AppendRequest, Dating)>,
 }
 
-impl<S: Stream<Item = AppendAsk> + Unpin> Pipeline<S> {
+impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
     fn new(connection: Connection, contact: Arc<Contact>, input: S) -> Self {
         let (sent, silent_since) = (VecDeque::new(), runtime::now());
         Self { connection, contact, input, more: true, sent, silent_since, rest: None }
@@ -248,7 +256,7 @@ impl<S: Stream<Item = AppendAsk> + Unpin> Pipeline<S> {
     }
 
     /// Sends as many entries as fit into a frame, and keeps the rest.
-    async fn send(&mut self, mut ask: AppendAsk, dating: Dating) -> Result<(), PeerError> {
+    async fn send(&mut self, mut ask: AppendRequest, dating: Dating) -> Result<(), PeerError> {
         if self.sent.is_empty() {
             self.silent_since = runtime::now();
         }
@@ -258,7 +266,7 @@ impl<S: Stream<Item = AppendAsk> + Unpin> Pipeline<S> {
         let completes = rest.is_empty();
         self.sent.push_back(SentAppend { prev: ask.prev_log_id, last, completes });
         if !completes {
-            self.rest = Some((AppendAsk { prev_log_id: last, entries: rest, ..ask }, dating));
+            self.rest = Some((AppendRequest { prev_log_id: last, entries: rest, ..ask }, dating));
         }
         Ok(())
     }
@@ -272,15 +280,15 @@ async fn receive(connection: &mut Connection, silent_since: Instant) -> Result<R
 fn interpret(response: Reply, sent: &SentAppend) -> Option<StreamAppendResult<TypeConfig>> {
     match response {
         // Only a faulty peer reports a conflict without a previous entry, or entries never sent.
-        Reply::Append(AppendTold::Conflict) if sent.prev.is_none() => None,
-        Reply::Append(AppendTold::PartialSuccess(upto)) if upto > sent.last => None,
+        Reply::Append(AppendResponse::Conflict) if sent.prev.is_none() => None,
+        Reply::Append(AppendResponse::PartialSuccess(upto)) if upto > sent.last => None,
         Reply::Append(response) => Some(response.into_stream_result(sent.prev, sent.last)),
         _ => None,
     }
 }
 
 /// The last entry among the first `count`.
-fn last_of(ask: &AppendAsk, count: usize) -> Option<LogId> {
+fn last_of(ask: &AppendRequest, count: usize) -> Option<LogId> {
     match count.checked_sub(1).and_then(|last| ask.entries.get(last)) {
         Some(entry) => Some(entry.log_id),
         None => ask.prev_log_id,
@@ -334,9 +342,9 @@ mod tests {
         frames
     }
 
-    fn append(prev: u64, entries: u64) -> AppendAsk {
+    fn append(prev: u64, entries: u64) -> AppendRequest {
         let entry = |index| Entry { log_id: samples::log_id(9, index), payload: Payload::Blank };
-        AppendAsk {
+        AppendRequest {
             vote: samples::vote(),
             prev_log_id: Some(samples::log_id(9, prev)),
             entries: (prev + 1..=prev + entries).map(entry).collect(),
@@ -345,7 +353,7 @@ mod tests {
     }
 
     /// The indexes that openraft sees when the peer responds only after all appends have arrived.
-    async fn reported(appends: Vec<AppendAsk>) -> Vec<u64> {
+    async fn reported(appends: Vec<AppendRequest>) -> Vec<u64> {
         let (_dir, node) = lone_node().await;
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let peer = listener.local_addr().expect("bound").to_string();
@@ -362,7 +370,7 @@ mod tests {
             for ask in sent {
                 let Ask::Append(ask, _) = ask else { panic!("an append") };
                 let last = ask.entries.last().map(|entry| entry.log_id).or(ask.prev_log_id);
-                let response = Reply::Append(AppendTold::PartialSuccess(last));
+                let response = Reply::Append(AppendResponse::PartialSuccess(last));
                 frames.send(Bytes::from(codec::encode_reply(&response))).await.expect("it listens");
             }
             frames

@@ -9,7 +9,7 @@ use crate::codec::{self, Ask, Dating, DecodeError, Reply, SnapshotAsk, StatusAsk
 use crate::runtime;
 use crate::storage::history::History;
 use crate::storage::state::{Snapshot, StateMachine};
-use crate::types::{AppendAsk, AppendTold, LogId, TypeConfig, Vote};
+use crate::types::{AppendRequest, AppendResponse, LogId, TypeConfig, Vote};
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::BoxStream;
 use futures_util::{SinkExt as _, StreamExt as _, stream};
@@ -37,11 +37,11 @@ struct Serving {
 
 /// The appends that Raft is processing.
 struct Appends {
-    asks: mpsc::Sender<AppendAsk>,
+    asks: mpsc::Sender<AppendRequest>,
     results: BoxStream<'static, Appended>,
     /// An append that found the queue full. Reading pauses, but responses still go out, since only
     /// they free the queue.
-    waiting: Option<AppendAsk>,
+    waiting: Option<AppendRequest>,
 }
 
 /// Serves until the peer disconnects or violates the protocol.
@@ -110,7 +110,7 @@ impl Appends {
         Self { asks, results: raft.stream_append(taken).boxed(), waiting: None }
     }
 
-    fn ask(&mut self, ask: AppendAsk) {
+    fn ask(&mut self, ask: AppendRequest) {
         // A closed channel means that Raft has stopped, which the result stream reports.
         if let Err(TrySendError::Full(ask)) = self.asks.try_send(ask) {
             self.waiting = Some(ask);
@@ -180,7 +180,7 @@ impl Serving {
     }
 
     /// Opens a new stream after a rejection. The peer knows that its earlier appends are void.
-    fn append(&mut self, ask: AppendAsk, dating: Dating) {
+    fn append(&mut self, ask: AppendRequest, dating: Dating) {
         let current_as_of = self.clock.current_as_of(dating);
         self.host.note_leader(&ask, current_as_of);
         self.appends.get_or_insert_with(|| Appends::begin(&self.host.raft)).ask(ask);
@@ -190,14 +190,14 @@ impl Serving {
         // Taken before the send, so that staleness is never underestimated.
         self.clock.record_response(runtime::now());
         match response {
-            Some(Ok(Ok(upto))) => Some(Reply::Append(AppendTold::PartialSuccess(upto))),
+            Some(Ok(Ok(upto))) => Some(Reply::Append(AppendResponse::PartialSuccess(upto))),
             Some(Ok(Err(StreamAppendError::Conflict(_)))) => {
                 self.appends = None;
-                Some(Reply::Append(AppendTold::Conflict))
+                Some(Reply::Append(AppendResponse::Conflict))
             }
             Some(Ok(Err(StreamAppendError::HigherVote(vote)))) => {
                 self.appends = None;
-                Some(Reply::Append(AppendTold::HigherVote(vote)))
+                Some(Reply::Append(AppendResponse::HigherVote(vote)))
             }
             Some(Err(fatal)) => Some(Reply::Unable(fatal.to_string())),
             None => Some(Reply::Unable("raft has stopped".to_owned())),
@@ -261,7 +261,7 @@ impl Host {
     /// Records contact with the leader that this node follows, or will follow after this append. It
     /// counts at receipt, because the response may wait for the disk. The leader knows every commit
     /// up to `current_as_of`.
-    fn note_leader(&self, ask: &AppendAsk, current_as_of: Option<Instant>) {
+    fn note_leader(&self, ask: &AppendRequest, current_as_of: Option<Instant>) {
         let leader = ask.vote.leader_id;
         let ours = self.raft.server_metrics().borrow_watched().vote;
         let later = leader.term > ours.leader_id.term;

@@ -30,7 +30,7 @@ pub(crate) use snapshot::{SnapshotAsk, encode_chunk, encode_parcel, encode_snaps
 use super::DecodeError;
 use super::status::StatusAsk;
 use crate::codec::Parcel;
-use crate::types::{AppendAsk, TransferAsk, VoteAsk};
+use crate::types::{AppendRequest, TransferRequest, VoteRequest};
 use frame::{
     APPEND, CHUNK, DIGESTS, PARCEL, PRE_VOTE, READ_INDEX, SESSION, SNAPSHOT, TRANSFER, VOTE,
 };
@@ -40,10 +40,10 @@ use snapshot::{parcel_in, snapshot_in};
 /// A request from a peer.
 #[derive(Debug)]
 pub(crate) enum Ask {
-    Append(AppendAsk, Dating),
-    Vote(VoteAsk),
-    PreVote(VoteAsk),
-    Transfer(TransferAsk),
+    Append(AppendRequest, Dating),
+    Vote(VoteRequest),
+    PreVote(VoteRequest),
+    Transfer(TransferRequest),
     /// Starts a snapshot transfer. History parcels follow, then chunks, one per message.
     Snapshot(SnapshotAsk),
     Parcel(Parcel),

@@ -3,7 +3,7 @@
 use super::frame::{APPEND, PRE_VOTE, TRANSFER, VOTE, message, read_head};
 use crate::codec::raft::{StoredLogId, StoredVote, log_id_in, log_id_out, vote_in, vote_out};
 use crate::codec::{DecodeError, decode_known_entry, encode_entry};
-use crate::types::{AppendAsk, TransferAsk, VoteAsk};
+use crate::types::{AppendRequest, TransferRequest, VoteRequest};
 use serde::{Deserialize, Serialize};
 
 /// Timing data in an append, from which a follower bounds its staleness.
@@ -44,7 +44,7 @@ pub(super) struct SentTransfer {
 }
 
 /// Returns the message and how many entries fit. The caller sends the rest later.
-pub(crate) fn encode_append(ask: &AppendAsk, dating: Dating) -> (Vec<u8>, usize) {
+pub(crate) fn encode_append(ask: &AppendRequest, dating: Dating) -> (Vec<u8>, usize) {
     let mut entries = Vec::new();
     let mut lengths = Vec::new();
     for entry in &ask.entries {
@@ -68,7 +68,7 @@ pub(crate) fn encode_append(ask: &AppendAsk, dating: Dating) -> (Vec<u8>, usize)
     (message(APPEND, &head, &entries), count)
 }
 
-pub(crate) fn encode_vote_ask(ask: &VoteAsk, pre: bool) -> Vec<u8> {
+pub(crate) fn encode_vote_ask(ask: &VoteRequest, pre: bool) -> Vec<u8> {
     let sent = SentVote {
         vote: vote_out(&ask.vote),
         last: ask.last_log_id.map(log_id_out),
@@ -77,7 +77,7 @@ pub(crate) fn encode_vote_ask(ask: &VoteAsk, pre: bool) -> Vec<u8> {
     message(if pre { PRE_VOTE } else { VOTE }, &sent, &[])
 }
 
-pub(crate) fn encode_transfer(ask: &TransferAsk) -> Vec<u8> {
+pub(crate) fn encode_transfer(ask: &TransferRequest) -> Vec<u8> {
     let sent = SentTransfer {
         from: vote_out(ask.from_leader()),
         to: *ask.to_node_id(),
@@ -86,14 +86,14 @@ pub(crate) fn encode_transfer(ask: &TransferAsk) -> Vec<u8> {
     message(TRANSFER, &sent, &[])
 }
 
-pub(super) fn append_in(bytes: &[u8], knows: u16) -> Result<(AppendAsk, Dating), DecodeError> {
+pub(super) fn append_in(bytes: &[u8], knows: u16) -> Result<(AppendRequest, Dating), DecodeError> {
     let (head, mut rest): (SentAppend, _) = read_head(bytes)?;
     let mut entries = Vec::with_capacity(head.entries.len().min(1_024));
     for length in head.entries {
         entries.push(decode_known_entry(rest.take(length)?, knows)?);
     }
     rest.end()?;
-    let ask = AppendAsk {
+    let ask = AppendRequest {
         vote: vote_in(head.vote),
         prev_log_id: head.prev.map(log_id_in),
         entries,
@@ -102,12 +102,12 @@ pub(super) fn append_in(bytes: &[u8], knows: u16) -> Result<(AppendAsk, Dating),
     Ok((ask, Dating { answered: head.answered, quorum_ms: head.quorum_ms }))
 }
 
-pub(super) fn vote_ask_in(sent: SentVote) -> VoteAsk {
-    let mut ask = VoteAsk::new(vote_in(sent.vote), sent.last.map(log_id_in));
+pub(super) fn vote_ask_in(sent: SentVote) -> VoteRequest {
+    let mut ask = VoteRequest::new(vote_in(sent.vote), sent.last.map(log_id_in));
     ask.leadership_transfer = sent.transfer;
     ask
 }
 
-pub(super) fn transfer_in(sent: SentTransfer) -> TransferAsk {
-    TransferAsk::new(vote_in(sent.from), sent.to, sent.last.map(log_id_in))
+pub(super) fn transfer_in(sent: SentTransfer) -> TransferRequest {
+    TransferRequest::new(vote_in(sent.from), sent.to, sent.last.map(log_id_in))
 }

@@ -4,15 +4,15 @@ use super::frame::{REPLY, message, open_kind, read_all};
 use crate::codec::raft::{StoredLogId, StoredVote, log_id_in, log_id_out, vote_in, vote_out};
 use crate::codec::status::{Report, status_in, status_out};
 use crate::codec::{DecodeError, KnownDigests, Reach};
-use crate::types::{AppendTold, LogId, TransferRefusal, TransferTold, Vote, VoteTold};
+use crate::types::{AppendResponse, LogId, TransferRefusal, TransferResponse, Vote, VoteResponse};
 use serde::{Deserialize, Serialize};
 
 /// The reply to an [`Ask`](super::Ask).
 #[derive(Debug)]
 pub(crate) enum Reply {
-    Append(AppendTold),
-    Vote(VoteTold),
-    Transfer(TransferTold),
+    Append(AppendResponse),
+    Vote(VoteResponse),
+    Transfer(TransferResponse),
     /// The receiver's vote after it installed the snapshot.
     Snapshot(Vote),
     /// The extent of the receiver's history. The sender continues from there.
@@ -67,10 +67,12 @@ pub(crate) fn decode_reply(bytes: &[u8]) -> Result<Reply, DecodeError> {
 
 fn reply_out(reply: &Reply) -> SentReply {
     match reply {
-        Reply::Append(AppendTold::Success) => SentReply::Appended,
-        Reply::Append(AppendTold::PartialSuccess(to)) => SentReply::AppendedTo(to.map(log_id_out)),
-        Reply::Append(AppendTold::Conflict) => SentReply::Conflict,
-        Reply::Append(AppendTold::HigherVote(vote)) => SentReply::HigherVote(vote_out(vote)),
+        Reply::Append(AppendResponse::Success) => SentReply::Appended,
+        Reply::Append(AppendResponse::PartialSuccess(to)) => {
+            SentReply::AppendedTo(to.map(log_id_out))
+        }
+        Reply::Append(AppendResponse::Conflict) => SentReply::Conflict,
+        Reply::Append(AppendResponse::HigherVote(vote)) => SentReply::HigherVote(vote_out(vote)),
         Reply::Vote(reply) => SentReply::Vote {
             vote: vote_out(&reply.vote),
             granted: reply.vote_granted,
@@ -99,12 +101,12 @@ fn reply_out(reply: &Reply) -> SentReply {
 fn reply_in(sent: SentReply) -> Result<Reply, DecodeError> {
     let id = |id: Option<StoredLogId>| -> Option<LogId> { id.map(log_id_in) };
     Ok(match sent {
-        SentReply::Appended => Reply::Append(AppendTold::Success),
-        SentReply::AppendedTo(to) => Reply::Append(AppendTold::PartialSuccess(id(to))),
-        SentReply::Conflict => Reply::Append(AppendTold::Conflict),
-        SentReply::HigherVote(vote) => Reply::Append(AppendTold::HigherVote(vote_in(vote))),
+        SentReply::Appended => Reply::Append(AppendResponse::Success),
+        SentReply::AppendedTo(to) => Reply::Append(AppendResponse::PartialSuccess(id(to))),
+        SentReply::Conflict => Reply::Append(AppendResponse::Conflict),
+        SentReply::HigherVote(vote) => Reply::Append(AppendResponse::HigherVote(vote_in(vote))),
         SentReply::Vote { vote, granted, last } => {
-            Reply::Vote(VoteTold::new(vote_in(vote), id(last), granted))
+            Reply::Vote(VoteResponse::new(vote_in(vote), id(last), granted))
         }
         SentReply::Transferred => Reply::Transfer(Ok(())),
         SentReply::VoteChanged { expected, actual } => {

@@ -239,7 +239,7 @@ fn messages_between_peers_keep_their_bytes() {
     };
     let snapshot = SnapshotAsk { vote: samples::vote(), meta: head.meta, totals };
     let parcel = samples::parcel();
-    let append = crate::types::AppendAsk {
+    let append = crate::types::AppendRequest {
         vote: samples::vote(),
         prev_log_id: Some(samples::log_id(9, 300)),
         entries: samples::entries(),
@@ -276,7 +276,7 @@ fn messages_between_peers_keep_their_bytes() {
     let reply = decode_reply(&encodings[12].1);
     assert!(matches!(reply, Ok(Reply::Status(back)) if *back == samples::report()));
     let back = decode_ask(&encodings[13].1, 3);
-    let same = |back: &crate::types::AppendAsk| format!("{back:?}") == format!("{append:?}");
+    let same = |back: &crate::types::AppendRequest| format!("{back:?}") == format!("{append:?}");
     assert!(matches!(back, Ok(Ask::Append(back, dated)) if same(&back) && dated == dating));
     for (name, bytes) in encodings {
         for at in 0..bytes.len() {

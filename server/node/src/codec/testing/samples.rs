@@ -449,8 +449,11 @@ pub(crate) fn report() -> codec::Report {
         waits_for: Some("a leader and its log".to_owned()),
         timing: Some(crate::config::Timing::WAN),
     };
-    let lives = (1..=4).map(|id| (id, u128::from(id) << 100)).collect();
-    codec::Report { status, members: crate::status::Members { at: Some(log_id(9, 302)), lives } }
+    let incarnations = (1..=4).map(|id| (id, u128::from(id) << 100)).collect();
+    codec::Report {
+        status,
+        members: crate::status::Members { at: Some(log_id(9, 302)), incarnations },
+    }
 }
 
 pub(crate) fn digests() -> codec::KnownDigests {

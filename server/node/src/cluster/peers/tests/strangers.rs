@@ -6,7 +6,7 @@ use crate::cluster::start_error::StartError;
 use crate::codec::{self, Dating, Reply, Welcome};
 use crate::node::Node;
 use crate::runtime;
-use crate::types::{AppendAsk, CommittedLeader, LeaderId, LogId, Vote, VoteAsk};
+use crate::types::{AppendRequest, CommittedLeader, LeaderId, LogId, Vote, VoteRequest};
 use bytes::Bytes;
 use futures_util::{SinkExt as _, StreamExt as _, stream};
 use openraft::async_runtime::WatchReceiver as _;
@@ -14,8 +14,8 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 
 /// A vote request that would depose any leader if accepted.
-fn usurping(by: u64) -> VoteAsk {
-    VoteAsk {
+fn usurping(by: u64) -> VoteRequest {
+    VoteRequest {
         vote: Vote { leader_id: LeaderId { term: 1_000, voted_for: by }, committed: false },
         last_log_id: Some(LogId::new(CommittedLeader::new(999), 1_000_000)),
         leadership_transfer: true,
@@ -99,7 +99,7 @@ async fn numbers_that_no_log_has_are_refused() {
     let term_of =
         |node: &Node| node.inner_raft().server_metrics().borrow_watched().vote.leader_id.term;
     let before = term_of(&cluster.nodes[&leader]);
-    let vote = |term, index| VoteAsk {
+    let vote = |term, index| VoteRequest {
         vote: Vote { leader_id: LeaderId { term, voted_for: 2 }, committed: false },
         last_log_id: Some(LogId::new(CommittedLeader::new(9), index)),
         leadership_transfer: true,
@@ -130,7 +130,7 @@ async fn whoever_asks_much_and_listens_late_is_answered() {
     frames.send(Bytes::from(hello)).await.expect("it is there");
     frames.next().await.expect("it is greeted").expect("a frame");
     let vote = node.inner_raft().server_metrics().borrow_watched().vote;
-    let ask = AppendAsk { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+    let ask = AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
     let message = Bytes::from(codec::encode_append(&ask, Dating::default()).0);
     let mut messages = stream::iter((0..APPENDS).map(|_| Ok(message.clone())));
     frames.send_all(&mut messages).await.expect("it takes them");
