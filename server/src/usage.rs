@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistyped_line_is_told_what_to_type() {
+    fn a_mistyped_line_gets_a_suggestion() {
         for (line, advice) in [
             ("leasehold start", "'serve'"),
             ("leasehold exec-st", "'exec'"),

@@ -70,7 +70,7 @@ fn a_watch_that_is_cut_and_moved_every_50_ms_delivers_every_change_once_and_in_o
 const FEW: u64 = 1_000;
 
 #[test]
-fn a_watch_that_was_away_for_too_long_is_told_of_the_gap_by_whichever_node_it_comes_back_to() {
+fn a_watch_that_was_away_for_too_long_gets_a_gap_from_any_node() {
     let mut cluster = nodes().flag("--events-max", FEW).start(3);
     let mut watcher = Watcher::new(cluster.addresses()[0], "prefix=w/", None);
     watcher.connect();

@@ -136,10 +136,10 @@ fn a_service_made_of_a_backup_taken_under_load_issues_no_token_twice() {
 
     // A watcher that resumes from any old revision gets a gap.
     for from in [position, churn::revision(&taken)] {
-        let told = Watcher::new(server.addr(), "", Some(from)).wait();
+        let item = Watcher::new(server.addr(), "", Some(from)).wait();
         assert!(
-            matches!(told, WatchItem::Gap(at, to) if at == from && to > JUMP),
-            "{from}: {told:?}"
+            matches!(item, WatchItem::Gap(at, to) if at == from && to > JUMP),
+            "{from}: {item:?}"
         );
     }
 }
@@ -175,7 +175,7 @@ fn a_second_restore_starts_higher_on_a_clock_that_is_behind() {
 }
 
 #[test]
-fn a_service_that_is_told_not_to_wait_grants_at_once() {
+fn a_service_restored_without_a_wait_grants_at_once() {
     let home = tempfile::tempdir().expect("a directory");
     let (server, file) = small(home.path());
     let (mut server, dir) = wipe(server);
@@ -241,16 +241,16 @@ fn nothing_is_restored_that_could_issue_a_token_twice_or_is_not_whole() {
     let said = expect_exit(&backup(&[]), 64);
     assert!(said.contains("--force"), "{said}");
     assert!(backup(&["--force"]).status.success());
-    let nobody = home.path().join("nobody");
-    let nobody = nobody.to_str().expect("a plain path");
-    expect_exit(&run(&["backup", nobody, "--server", "http://127.0.0.1:1"]), 69);
-    assert!(!Path::new(nobody).exists());
+    let missing = home.path().join("nobody");
+    let missing = missing.to_str().expect("a plain path");
+    expect_exit(&run(&["backup", missing, "--server", "http://127.0.0.1:1"]), 69);
+    assert!(!Path::new(missing).exists());
 
-    let said = expect_exit(&run(&["recover", "--data-dir", nobody, "--token-floor", "auto"]), 64);
+    let said = expect_exit(&run(&["recover", "--data-dir", missing, "--token-floor", "auto"]), 64);
     assert!(said.contains("--unsafe-from-one"), "{said}");
     let unsafe_from_one = ["recover", "--unsafe-from-one", "--data-dir"];
     let said =
-        expect_exit(&run(&[&unsafe_from_one[..], &[nobody, "--token-floor", "auto"]].concat()), 1);
+        expect_exit(&run(&[&unsafe_from_one[..], &[missing, "--token-floor", "auto"]].concat()), 1);
     assert!(said.contains("nothing to recover"), "{said}");
     let used = server.data_dir().to_str().expect("a plain path");
     let said =

@@ -20,7 +20,7 @@ fn outlive(client: &mut Client, claim_ms: u64) {
 }
 
 #[test]
-fn a_grant_that_nobody_claims_passes_to_the_next_waiter_after_its_window_and_not_before() {
+fn an_unclaimed_grant_passes_to_the_next_waiter_after_its_window_and_not_before() {
     const CLAIM: Duration = Duration::from_millis(1_500);
     let server = server();
     let mut holder = server.client();

@@ -97,13 +97,13 @@ fn json_is_that_of_the_service_itself() {
     client.acquire(&ask("a", "x", 60_000));
     client.acquire(&ask("b", "y", 60_000));
     let mut own = client.get("/v1/locks?limit=1").ok();
-    let mut told = document(&server, &["locks", "--limit", "1"]);
-    for page in [&mut own, &mut told] {
+    let mut printed = document(&server, &["locks", "--limit", "1"]);
+    for page in [&mut own, &mut printed] {
         // This field changes between the calls.
         page["items"][0]["holders"][0]["expires_in_ms"].take();
     }
-    assert_eq!(own, told);
-    let cursor = told["next_cursor"].as_str().expect("there is more");
+    assert_eq!(own, printed);
+    let cursor = printed["next_cursor"].as_str().expect("there is more");
     let rest = document(&server, &["locks", "--limit", "1", "--cursor", cursor]);
     assert_eq!(rest["items"][0]["resource"], "b");
     let all = expect_ok(&server, &["locks", "--limit", "1", "--all", "--output", "json"]);
@@ -330,7 +330,7 @@ fn printed_settings_are_a_file_that_says_the_same() {
 }
 
 #[test]
-fn history_and_clients_and_reasons_are_told() {
+fn history_and_clients_and_reasons_are_reported() {
     let server = server();
     let mut client = server.client();
     assert_eq!(expect_ok(&server, &["clients"]), "No client holds, waits or has a lease.\n");

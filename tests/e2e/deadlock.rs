@@ -5,7 +5,7 @@ use leasehold_harness::{Response, ask, ask_on, json, with};
 use crate::server;
 
 #[test]
-fn two_leases_that_would_wait_for_each_other_are_told_so() {
+fn a_deadlock_of_two_leases_is_reported() {
     let server = server();
     let mut client = server.client();
     let (one, two) = (client.open_lease("one", 30_000), client.open_lease("two", 30_000));

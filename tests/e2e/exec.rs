@@ -105,8 +105,9 @@ fn a_lock_that_is_not_got_is_75_and_wrong_use_is_64() {
         assert_eq!(output.status.code(), Some(64), "{flags:?}: {}", text(&output.stderr));
         assert_eq!(text(&output.stdout), "", "{flags:?}");
     }
-    let mut nobody = exec(&server, &["--resource", "r", "--wait", "0s", "-E", "0"], "echo ran");
-    let output = run_with(&mut nobody, "http://127.0.0.1:1");
+    let mut unreachable =
+        exec(&server, &["--resource", "r", "--wait", "0s", "-E", "0"], "echo ran");
+    let output = run_with(&mut unreachable, "http://127.0.0.1:1");
     assert_eq!(output.status.code(), Some(75), "loud even with -E: {}", text(&output.stderr));
     assert!(text(&output.stderr).starts_with("leasehold: unavailable: "));
 }
@@ -116,7 +117,7 @@ fn run_with(command: &mut Command, server: &str) -> Output {
 }
 
 #[test]
-fn a_command_that_is_not_there_or_no_program_is_told_like_a_shell_does() {
+fn a_command_that_is_not_there_or_no_program_is_reported_like_a_shell_does() {
     let server = server();
     for (program, code) in [("/no/such/program", 127), ("/etc/passwd", 126)] {
         let mut command = client_of(LEASEHOLD, &server);
@@ -289,7 +290,7 @@ fn a_lock_whose_grant_was_not_heard_of_is_given_back() {
     assert!(lock["last_token"].as_u64() > Some(0), "it had been granted: {lock}");
 }
 
-/// Starts `exec` as `nobody` and adds a root process to the job's group. Prints a notice and
+/// Starts `exec` as `unreachable` and adds a root process to the job's group. Prints a notice and
 /// returns `None` if the binary cannot run as another user.
 fn joined_by_root(server: &Server, ttl: &str, script: &str) -> Option<(Child, u32, Child)> {
     let program = LEASEHOLD;
@@ -330,7 +331,7 @@ fn a_process_that_may_not_be_signalled_does_not_keep_the_lock() {
 }
 
 #[test]
-fn a_lost_lock_is_told_in_time_although_a_process_may_not_be_signalled() {
+fn a_lost_lock_is_reported_in_time_although_a_process_may_not_be_signalled() {
     let server = server();
     let Some((child, job, mut foreign)) = joined_by_root(&server, "1s", "exec sleep 600") else {
         return;

@@ -60,7 +60,7 @@ fn wrong_use_is_64_and_help_and_version_are_success() {
 }
 
 #[test]
-fn wrong_values_are_64_and_all_of_them_are_told_at_once() {
+fn wrong_values_are_64_and_all_of_them_are_reported_at_once() {
     let dir = tempfile::tempdir().expect("a directory");
     let config = dir.path().join("leasehold.toml");
     std::fs::write(&config, "no_such_key = 1\ngrants_max = 0\n").expect("a file");
@@ -117,7 +117,7 @@ fn a_start_that_cannot_be_is_70_and_names_what_is_in_the_way() {
 }
 
 #[test]
-fn a_log_that_cannot_be_written_stops_nobody() {
+fn an_unwritable_log_does_not_stop_the_process() {
     use std::io::{BufRead as _, BufReader};
     let dir = tempfile::tempdir().expect("a directory");
     let full = std::fs::File::options().write(true).open("/dev/full").expect("Linux has it");

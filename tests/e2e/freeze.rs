@@ -47,7 +47,7 @@ fn what_was_asked_during_a_freeze_is_done_after_it() {
 }
 
 #[test]
-fn a_client_that_was_suspended_for_longer_than_its_ttl_is_told_that_its_grant_ended() {
+fn a_client_suspended_beyond_its_ttl_learns_that_its_grant_ended() {
     let server = server();
     let mut client = server.client();
     let token = client.acquire(&ask("r", "a", 500)).token();

@@ -58,7 +58,7 @@ fn a_lease_shows_what_is_on_it_and_when_it_ends() {
 }
 
 #[test]
-fn a_lease_that_nobody_keeps_alive_ends_with_everything_on_it() {
+fn an_unrenewed_lease_ends_with_everything_on_it() {
     let server = server();
     let mut client = server.client();
     let lease = client.open_lease("a", 700);

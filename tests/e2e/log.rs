@@ -34,7 +34,7 @@ fn with_a_full_pipe() -> (Server, File) {
 }
 
 #[test]
-fn a_node_whose_log_nobody_reads_serves_and_stops() {
+fn a_node_with_an_unread_log_serves_and_stops() {
     let (mut server, _reader) = with_a_full_pipe();
     server.client().get("/livez").ok();
     server.client().acquire(&ask("r", "a", 10_000)).token();
@@ -43,11 +43,11 @@ fn a_node_whose_log_nobody_reads_serves_and_stops() {
 }
 
 #[test]
-fn a_reader_that_comes_back_is_told_how_many_lines_it_missed() {
+fn a_reader_that_comes_back_learns_how_many_lines_it_missed() {
     let (server, reader) = with_a_full_pipe();
     let mut lines = BufReader::new(reader).lines().map_while(Result::ok);
-    let told = lines.find(|line| line.contains("lines were dropped")).expect("a line");
-    assert!(told.ends_with(&format!("lines={}", server.client().metric(DROPPED))), "{told}");
+    let notice = lines.find(|line| line.contains("lines were dropped")).expect("a line");
+    assert!(notice.ends_with(&format!("lines={}", server.client().metric(DROPPED))), "{notice}");
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn the_data_directory_is_named_by_its_whole_path_or_as_the_file_that_it_is() {
 
 #[test]
 fn an_empty_or_misspelt_filter_silences_nothing() {
-    for (filter, is_told) in [
+    for (filter, is_reported) in [
         ("", false),
         ("leashold=info", false),
         ("inof", true),
@@ -106,6 +106,6 @@ fn an_empty_or_misspelt_filter_silences_nothing() {
     ] {
         let server = configured().env("LEASEHOLD_LOG", Path::new(filter)).start();
         eventually(filter, || server.read_log().contains("the state is complete"));
-        assert_eq!(server.read_log().contains("LEASEHOLD_LOG is ignored"), is_told, "{filter}");
+        assert_eq!(server.read_log().contains("LEASEHOLD_LOG is ignored"), is_reported, "{filter}");
     }
 }

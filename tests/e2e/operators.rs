@@ -23,7 +23,7 @@ fn audit(client: &mut Client) -> Vec<String> {
 }
 
 #[test]
-fn a_drained_grant_is_not_renewed_and_lets_nobody_in_before_its_deadline() {
+fn a_drained_grant_is_not_renewed_and_blocks_others_until_its_deadline() {
     let server = server();
     let mut client = server.client();
     let granted = client.acquire(&ask("r", "a", 1_500));
@@ -80,7 +80,7 @@ fn a_drained_grant_on_a_lease_for_many_ends_in_time_although_the_lease_is_kept()
 }
 
 #[test]
-fn what_ended_by_force_is_named_until_nobody_can_believe_in_it_any_more() {
+fn a_grant_ended_by_force_is_named_until_its_validity_is_over() {
     let server = server();
     let mut client = server.client();
     let lease = client.open_lease("a", 1_500);
@@ -261,7 +261,7 @@ fn what_no_operator_can_mean_is_named() {
 }
 
 #[test]
-fn a_lone_node_is_a_cluster_of_one_that_nobody_can_join() {
+fn a_lone_node_is_a_cluster_of_one_that_cannot_be_joined() {
     let server = server();
     let mut client = server.client();
     let cluster = client.get("/v1/cluster").ok();

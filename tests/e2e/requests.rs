@@ -11,7 +11,7 @@ fn body() -> Vec<u8> {
 }
 
 #[test]
-fn a_wrong_method_is_told_the_right_one() {
+fn the_refusal_of_a_wrong_method_names_the_right_one() {
     let server = server();
     let mut client = server.client();
     let wrong = [
@@ -117,7 +117,7 @@ fn a_flood_of_headers_is_refused() {
 }
 
 #[test]
-fn bytes_that_are_no_http_harm_nobody() {
+fn bytes_that_are_not_http_do_no_harm() {
     let server = server();
     let noise: [&[u8]; 6] = [
         b"\r\n\r\n",

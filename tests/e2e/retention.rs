@@ -124,7 +124,7 @@ fn an_ended_request_is_remembered_for_its_time_and_then_forgotten() {
 }
 
 #[test]
-fn what_is_remembered_goes_by_itself_on_a_node_that_nobody_asks_anything() {
+fn remembered_requests_expire_on_an_idle_node() {
     let server = configured().flag("--remember-ms", 1_000).start();
     let mut client = server.client();
     for i in 0..10 {

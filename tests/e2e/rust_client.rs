@@ -32,7 +32,7 @@ async fn a_guard_holds_for_longer_than_its_ttl_and_hands_over_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn belief_ends_before_a_silent_service_could_grant_to_somebody_else() {
+async fn belief_ends_before_a_silent_service_could_grant_to_another_client() {
     let server = server();
     let client = client(&server, "a");
     let guard = client.acquire("r").ttl(TTL).await.expect("a grant");
@@ -89,7 +89,7 @@ async fn a_watch_goes_on_over_restarts_and_tells_each_change_once() {
     let address = server.addr();
     let client = client(&server, "a");
     let mut watch = client.watch(WatchFilter::Prefix("r/".to_owned()), Some("0".to_owned()));
-    let mut told = Vec::new();
+    let mut events = Vec::new();
     let mut expected = Vec::new();
     for round in 0..4 {
         for i in 0..10 {
@@ -97,9 +97,9 @@ async fn a_watch_goes_on_over_restarts_and_tells_each_change_once() {
             expected.push(guard.token());
             guard.release().await.expect("it is given back");
         }
-        while told.len() < expected.len() * 2 {
+        while events.len() < expected.len() * 2 {
             match watch.next().await.expect("it never ends").expect("it can be read") {
-                WatchItem::Event(event) => told.push((event.token, event.event)),
+                WatchItem::Event(event) => events.push((event.token, event.event)),
                 WatchItem::Gap(gap) => panic!("{gap:?}"),
             }
         }
@@ -109,7 +109,7 @@ async fn a_watch_goes_on_over_restarts_and_tells_each_change_once() {
             server.restart();
         }
     }
-    let tokens: Vec<u64> = told.iter().step_by(2).filter_map(|(token, _)| *token).collect();
+    let tokens: Vec<u64> = events.iter().step_by(2).filter_map(|(token, _)| *token).collect();
     assert_eq!(tokens, expected);
 }
 

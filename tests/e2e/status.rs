@@ -51,7 +51,7 @@ fn attention_is_asked_for_when_a_bound_comes_near() {
 }
 
 #[test]
-fn settings_are_told_with_their_origin_and_what_the_cluster_has_counts() {
+fn settings_are_reported_with_their_origin_and_what_the_cluster_has_counts() {
     let mut server = configured().flag("--queue-max", 7).flag("--drain-ms", 5_000).start();
     let setting = |client: &mut Client, name: &str| -> (String, String) {
         let config = client.get("/v1/config").ok();

@@ -51,7 +51,7 @@ fn after_a_stop_a_named_waiter_finds_its_place_again_and_a_nameless_one_has_left
 }
 
 #[test]
-fn a_release_right_after_a_restart_grants_to_nobody_who_is_gone() {
+fn a_release_right_after_a_restart_grants_to_no_departed_waiter() {
     let mut server = server();
     let token = server.client().acquire(&ask("r", "a", 60_000)).token();
     let mut waiters = [
@@ -77,7 +77,7 @@ fn a_release_right_after_a_restart_grants_to_nobody_who_is_gone() {
 }
 
 #[test]
-fn a_release_during_the_stop_is_done_or_refused_and_grants_to_nobody_either_way() {
+fn a_release_during_the_stop_is_done_or_refused_and_grants_nothing_either_way() {
     let mut server = server();
     let mut holder = server.client();
     let token = holder.acquire(&ask("r", "a", 60_000)).token();

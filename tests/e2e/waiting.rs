@@ -138,7 +138,7 @@ fn a_waiter_that_never_reads_its_grant_delays_the_next_by_its_ttl() {
 }
 
 #[test]
-fn a_grant_that_must_be_claimed_passes_on_when_nobody_claims_it() {
+fn a_grant_that_must_be_claimed_passes_on_if_unclaimed() {
     let server = server();
     let mut holder = server.client();
     let token = holder.acquire(&ask("r", "a", 30_000)).token();
@@ -196,7 +196,7 @@ fn shared_holders_go_together_and_an_exclusive_waiter_stops_later_ones() {
 }
 
 #[test]
-fn a_lone_waiter_is_told_that_its_wait_is_over_many_times_in_a_row() {
+fn a_lone_waiter_times_out_many_times_in_a_row() {
     let server = server();
     let mut client = server.client();
     client.acquire(&ask("r", "holder", 600_000)).token();

@@ -14,7 +14,7 @@ use crate::{configured, server};
 const PATIENCE: Duration = Duration::from_secs(30);
 
 #[test]
-fn a_watcher_that_is_cut_again_and_again_is_told_of_everything_once_and_in_order() {
+fn a_watcher_that_is_cut_repeatedly_gets_every_event_once_and_in_order() {
     let server = server();
     let addr = server.addr();
     let mut watcher = Watcher::new(addr, "", None);
@@ -212,7 +212,7 @@ fn each_filter_lets_its_own_through() {
 }
 
 #[test]
-fn waiting_is_told_too_and_no_lease_id_is() {
+fn waiting_is_reported_too_and_no_lease_id_is() {
     let server = server();
     let mut watcher = Watcher::new(server.addr(), "resource=r", Some(0));
     let mut holder = server.client();

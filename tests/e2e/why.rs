@@ -137,7 +137,7 @@ fn a_circle_is_shown_even_if_no_request_said_what_it_holds() {
 }
 
 #[test]
-fn a_question_about_nobody_or_nothing_is_refused() {
+fn a_question_without_a_subject_or_resource_is_refused() {
     let server = server();
     let mut client = server.client();
     for (query, field) in [

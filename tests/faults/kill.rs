@@ -182,7 +182,7 @@ fn assert_kept(server: &Server, history: &History, round: u64) {
 }
 
 #[test]
-fn a_lease_that_nobody_renews_after_a_restart_ends_within_its_ttl() {
+fn an_unrenewed_lease_ends_within_its_ttl_after_a_restart() {
     let mut server = server();
     let mut client = server.client();
     let lease = client.open_lease("a", 2_000);

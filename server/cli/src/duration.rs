@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_told_in_two_units_at_most() {
+    fn durations_are_shown_in_two_units_at_most() {
         for (ms, text) in [
             (0, "0ms"),
             (999, "999ms"),

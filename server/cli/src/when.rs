@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_told_from_now() {
+    fn times_are_shown_relative_to_now() {
         let now = now();
         assert!(ago(Time(now.0 - 3_600_000)).starts_with("1h"));
         assert!(ago(Time(now.0 + 3_700_000)).starts_with("in 1h"));

@@ -24,7 +24,7 @@ pub(crate) struct Search(AtomicBool);
 
 /// The part of `/v1/stats` that the search reads.
 #[derive(Deserialize)]
-struct About {
+struct NodeIdentity {
     node_id: u64,
 }
 
@@ -61,5 +61,5 @@ async fn search(inner: Arc<Inner>, leader: u64) {
 async fn node(inner: &Inner, base: &str) -> Option<u64> {
     let request = transport::request(base, "/v1/stats").ok()?;
     let whole = timeout(PATIENCE, inner.transport.send(request)).await.ok()?.ok()?;
-    Some(serde_json::from_slice::<About>(&whole.body).ok()?.node_id)
+    Some(serde_json::from_slice::<NodeIdentity>(&whole.body).ok()?.node_id)
 }

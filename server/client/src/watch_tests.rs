@@ -26,7 +26,7 @@ const GRANTED: &str =
 const GAP: &str = r#"{"from":"8","to":"20"}"#;
 
 #[tokio::test]
-async fn only_what_is_told_makes_up_for_failures() {
+async fn only_delivered_items_make_up_for_failures() {
     let mut reader = reader();
     // A stopping server sends only its position.
     reader.block(block("9", "", None)).expect("legal");

@@ -140,9 +140,9 @@ impl Step<'_> {
     fn free_for(&self, request: &Acquire) -> bool {
         let Some(lock) = self.state.locks.get(&request.resource) else { return true };
         let first = lock.queue.as_ref().and_then(|queue| queue.attached.first_key_value());
-        let nobody_first =
+        let no_waiter_ahead =
             first.is_none_or(|((Reverse(priority), _), _)| *priority < request.priority);
-        nobody_first && lock.admits(request.mode)
+        no_waiter_ahead && lock.admits(request.mode)
     }
 
     pub(crate) fn blockers(&self, resource: &crate::name::ResourceName) -> Blockers {

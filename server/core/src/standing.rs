@@ -10,7 +10,7 @@ use crate::row::{Got, Ticket};
 use crate::state::{Item, Lock};
 use std::sync::Arc;
 
-/// The most grants, tickets and holders that a [`Standing`] lists.
+/// The most grants, tickets and holders that a [`ClientPosition`] lists.
 const SHOWN: usize = 8;
 /// The most principals of one client id that are searched for a request id.
 const OWNERS_MAX: usize = 1_000;
@@ -18,7 +18,7 @@ const OWNERS_MAX: usize = 1_000;
 /// The subject of a query. Request ids are scoped by owner, so a query without a client scans the
 /// resource's holders and waiters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Whom {
+pub struct Subject {
     /// A client, under any principal.
     pub client: Option<ClientId>,
     /// A request.
@@ -27,7 +27,7 @@ pub struct Whom {
 
 /// A client's position on a resource.
 #[derive(Debug, Clone)]
-pub struct Standing {
+pub struct ClientPosition {
     /// The matching owner, if it has any lease.
     pub owner: Option<Arc<Owner>>,
     /// Its grants on the resource, lowest token first; at most eight.
@@ -75,7 +75,7 @@ struct Holdings {
     complete: bool,
 }
 
-impl Standing {
+impl ClientPosition {
     /// The first bound that would refuse a wait.
     #[must_use]
     pub fn full(&self) -> Option<Usage> {
@@ -83,7 +83,7 @@ impl Standing {
     }
 }
 
-impl Whom {
+impl Subject {
     fn is(&self, owner: &Owner, request: Option<&RequestId>) -> bool {
         self.client.as_ref().is_none_or(|client| owner.client == *client)
             && self.request.as_ref().is_none_or(|id| request == Some(id))
@@ -91,12 +91,12 @@ impl Whom {
 }
 
 impl LockTable {
-    /// The position of `whom` on a resource.
+    /// The position of `subject` on a resource.
     #[must_use]
-    pub fn standing(&self, resource: &ResourceName, whom: &Whom) -> Standing {
+    pub fn standing(&self, resource: &ResourceName, subject: &Subject) -> ClientPosition {
         let lock = self.state.locks.get(resource);
-        let found = self.find(resource, lock, whom);
-        let owner = self.owner_of(&found, whom);
+        let found = self.find(resource, lock, subject);
+        let owner = self.owner_of(&found, subject);
         let before = found.ticket.as_ref().and_then(|ticket| self.position(ticket));
         let holders = self.holders(resource).take(SHOWN).cloned().collect();
         let queue = lock.and_then(|lock| lock.queue.as_ref()).into_iter();
@@ -104,7 +104,7 @@ impl LockTable {
         let ahead_total = before.map_or(lock.map_or(0, Lock::queue_len), |position| position - 1);
         let ahead = queue.take(ahead_total.min(SHOWN));
         let asks = found.grants.is_empty().then_some(owner.as_ref()).flatten();
-        Standing {
+        ClientPosition {
             ahead: ahead.filter_map(|(_, id)| self.ticket(*id).cloned()).collect(),
             ahead_total,
             holders,
@@ -121,11 +121,11 @@ impl LockTable {
         }
     }
 
-    fn find(&self, resource: &ResourceName, lock: Option<&Lock>, whom: &Whom) -> Holdings {
-        match (&whom.client, &whom.request, lock) {
+    fn find(&self, resource: &ResourceName, lock: Option<&Lock>, subject: &Subject) -> Holdings {
+        match (&subject.client, &subject.request, lock) {
             (_, _, None) => Holdings { complete: true, ..Holdings::default() },
             (Some(client), Some(id), _) => self.find_by_request(resource, client, id),
-            (_, _, Some(lock)) => self.find_by_scan(resource, lock, whom),
+            (_, _, Some(lock)) => self.find_by_scan(resource, lock, subject),
         }
     }
 
@@ -154,9 +154,9 @@ impl LockTable {
         Holdings { complete: scanned < OWNERS_MAX, ..Holdings::default() }
     }
 
-    fn find_by_scan(&self, resource: &ResourceName, lock: &Lock, whom: &Whom) -> Holdings {
-        let is = |grant: &Arc<Grant>| whom.is(&grant.owner, grant.request_id.as_ref());
-        let (grants, all_grants) = match &whom.client {
+    fn find_by_scan(&self, resource: &ResourceName, lock: &Lock, subject: &Subject) -> Holdings {
+        let is = |grant: &Arc<Grant>| subject.is(&grant.owner, grant.request_id.as_ref());
+        let (grants, all_grants) = match &subject.client {
             // A shared lock can have a million holders, so scan the client's items instead.
             Some(client) if lock.holders.len() > SCAN_MAX => {
                 let mut scanned = 0;
@@ -173,7 +173,7 @@ impl LockTable {
         };
         let queue = lock.queue.iter().flat_map(|queue| queue.all.keys()).take(SCAN_MAX);
         let mut tickets = queue.filter_map(|(_, id)| self.ticket(*id));
-        let ticket = tickets.find(|ticket| whom.is(&ticket.owner, ticket.request_id.as_ref()));
+        let ticket = tickets.find(|ticket| subject.is(&ticket.owner, ticket.request_id.as_ref()));
         let all = all_grants && (ticket.is_some() || lock.queue_len() <= SCAN_MAX);
         Holdings { ticket: ticket.cloned(), complete: all || !grants.is_empty(), grants }
     }
@@ -185,10 +185,10 @@ impl LockTable {
         }
     }
 
-    fn owner_of(&self, found: &Holdings, whom: &Whom) -> Option<Arc<Owner>> {
+    fn owner_of(&self, found: &Holdings, subject: &Subject) -> Option<Arc<Owner>> {
         let holder = found.grants.first().map(|grant| &grant.owner);
         let here = holder.or(found.ticket.as_ref().map(|ticket| &ticket.owner));
-        let label = whom.client.as_ref();
+        let label = subject.client.as_ref();
         let elsewhere =
             || label.and_then(|label| self.state.index.owners_from(Some(label), None).next());
         here.or_else(elsewhere).cloned()

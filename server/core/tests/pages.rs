@@ -4,7 +4,7 @@ use crate::naive::Naive;
 use leasehold_core::list::{LeasesAfter, LockFilter, LocksAfter};
 use leasehold_core::outcome::Grant;
 use leasehold_core::row::Ticket;
-use leasehold_core::standing::{Standing, Whom};
+use leasehold_core::standing::{ClientPosition, Subject};
 use leasehold_core::view::LockView;
 use leasehold_core::{
     ClientId, LeaseId, Limits, LockTable, Owner, Piece, RequestId, ResourceName, TicketId,
@@ -220,24 +220,24 @@ fn standing(table: &LockTable, naive: &Naive, choice: &mut Choice) -> Option<Str
     let names = ["x", "y", "d/x", "d/y", "z", "x/1"];
     let resource = ResourceName::parse(names[choice.of(names.len())]).expect("legal name");
     let request = format!("r{}", choice.of(7));
-    let whom = Whom {
+    let subject = Subject {
         client: choice.maybe(&CLIENTS).map(client),
         request: choice.maybe(&[&request]).map(|text| RequestId::parse(text).expect("legal id")),
     };
-    let got = table.standing(&resource, &whom);
+    let got = table.standing(&resource, &subject);
     let is = |owner: &Owner, request: &Option<RequestId>| {
-        whom.client.as_ref().is_none_or(|client| owner.client == *client)
-            && whom.request.as_ref().is_none_or(|id| request.as_ref() == Some(id))
+        subject.client.as_ref().is_none_or(|client| owner.client == *client)
+            && subject.request.as_ref().is_none_or(|id| request.as_ref() == Some(id))
     };
     let line = naive.line(&resource);
     let holders = naive.holders(&resource);
     let mine = holders.iter().copied().filter(|grant| is(&grant.owner, &grant.request_id));
     let mine: Vec<Arc<Grant>> = mine.cloned().collect();
     let place = line.iter().position(|ticket| is(&ticket.owner, &ticket.request_id));
-    let place = place.filter(|_| mine.is_empty() || !both_named(&whom));
-    let asked = format!("{whom:?} at {resource}");
+    let place = place.filter(|_| mine.is_empty() || !both_named(&subject));
+    let asked = format!("{subject:?} at {resource}");
     // One of several owners with that label and the same request id is found.
-    if both_named(&whom) {
+    if both_named(&subject) {
         return by_request(&got, &mine, place.map(|at| line[at]), &asked);
     }
     let before: Vec<Arc<Ticket>> =
@@ -254,12 +254,12 @@ fn standing(table: &LockTable, naive: &Naive, choice: &mut Choice) -> Option<Str
         .or_else(|| cycle(&got, naive, &resource))
 }
 
-fn both_named(whom: &Whom) -> bool {
-    whom.client.is_some() && whom.request.is_some()
+fn both_named(subject: &Subject) -> bool {
+    subject.client.is_some() && subject.request.is_some()
 }
 
 fn by_request(
-    got: &Standing,
+    got: &ClientPosition,
     mine: &[Arc<Grant>],
     place: Option<&Ticket>,
     asked: &str,
@@ -271,7 +271,7 @@ fn by_request(
     wrong.then(|| format!("{asked}\n  table: {got:?}\n  naive: {mine:?} {place:?}"))
 }
 
-fn bounds(got: &Standing, limits: &Limits, naive: &Naive, in_line: usize) -> Option<String> {
+fn bounds(got: &ClientPosition, limits: &Limits, naive: &Naive, in_line: usize) -> Option<String> {
     let [line, own, tickets, grants] = got.bounds;
     let of_owner = |owner: &Arc<Owner>| {
         naive.tickets().iter().filter(|ticket| ticket.owner == *owner).count() as u64
@@ -288,7 +288,7 @@ fn bounds(got: &Standing, limits: &Limits, naive: &Naive, in_line: usize) -> Opt
         .or_else(|| unequal("bound of tickets", &tickets.max, &limits.tickets_max))
 }
 
-fn cycle(got: &Standing, naive: &Naive, resource: &ResourceName) -> Option<String> {
+fn cycle(got: &ClientPosition, naive: &Naive, resource: &ResourceName) -> Option<String> {
     let Some(owner) = got.owner.as_ref().filter(|_| got.grants.is_empty()) else {
         return got.cycle.as_ref().map(|cycle| format!("a cycle of whoever holds: {cycle:?}"));
     };
@@ -331,7 +331,7 @@ fn a_cursor_of_the_other_list_begins_anew_and_a_free_lock_has_no_story() {
     let after = Some(LeasesAfter::Lease(LeaseId(1)));
     assert!(table.leases(Some(&client("a")), after, 10).items.is_empty());
     let name = ResourceName::parse("r").expect("legal name");
-    let nothing = table.standing(&name, &Whom { client: Some(client("a")), request: None });
+    let nothing = table.standing(&name, &Subject { client: Some(client("a")), request: None });
     assert!(nothing.complete && nothing.refusal.is_none() && nothing.full().is_none());
 }
 

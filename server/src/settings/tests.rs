@@ -61,7 +61,7 @@ fn flags_go_before_the_environment_and_that_before_a_file() {
 }
 
 #[test]
-fn all_mistakes_are_told_at_once_and_with_their_origin() {
+fn all_mistakes_are_reported_at_once_and_with_their_origin() {
     let mistakes =
         raw(&["--queue-max", "many", "--listen", "here"], &[("LEASEHOLD_TTL_MIN_MS", "5")])
             .resolve()
@@ -71,7 +71,7 @@ fn all_mistakes_are_told_at_once_and_with_their_origin() {
 }
 
 #[test]
-fn what_the_cluster_has_counts_and_is_told_as_such() {
+fn what_the_cluster_has_counts_and_is_reported_as_such() {
     let raw = raw(&["--queue-max", "10"], &[]);
     let rows = raw.effective(&Limits { queue_max: 10, tickets_max: 7, ..Limits::default() });
     let row = |name: &str| {

@@ -35,7 +35,7 @@ struct Scene {
 }
 
 #[test]
-fn a_lease_that_nobody_renews_lives_its_ttl_and_ends_soon_after_it_whoever_leads() {
+fn an_unrenewed_lease_lives_its_ttl_and_ends_soon_after_it_under_any_leader() {
     let mut cluster = nodes().start(3);
     let count = rounds("LEASEHOLD_LIFETIME_ROUNDS", 3, 5);
     let scene = &Scene::default();

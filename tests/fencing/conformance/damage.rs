@@ -101,7 +101,7 @@ async fn what_is_committed_while_a_command_waits_is_seen_at_every_level() {
 }
 
 #[tokio::test]
-async fn a_table_that_somebody_has_locked_is_told_and_not_waited_for() {
+async fn a_locked_table_is_reported_and_not_waited_for() {
     let server = with_kit();
     let admin = session(&server).await;
     run(&admin, "CREATE TABLE bill (r text); SELECT leasehold.protect('bill', 'r')").await;

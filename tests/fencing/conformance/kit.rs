@@ -72,7 +72,7 @@ fn every_part_of_the_kit_holds_in_every_race() {
 
 /// Replica sessions skip triggers that are not `ENABLE ALWAYS`.
 #[test]
-fn whoever_can_write_as_a_replica_is_named() {
+fn a_role_that_can_write_as_a_replica_is_named() {
     let server = with_kit();
     let url = server.url();
     for role in ["filler", "applier"] {
@@ -251,7 +251,7 @@ fn the_kit_is_installed_shown_and_removed() {
 }
 
 /// With the table missing, a plain removal would allow a new empty fence.
-fn is_given_up_only_when_told_so(url: &str) {
+fn is_given_up_only_on_request(url: &str) {
     let (code, detail, _) = refused(&["remove", "--postgres", url]);
     assert_eq!(code, "store_refused", "{detail}");
     assert!(detail.contains("fence is gone") && detail.contains("--forget-tokens"), "{detail}");
@@ -271,7 +271,7 @@ fn a_removal_claims_nothing_that_did_not_happen() {
             assert_eq!((&removed["before"], &removed["tokens_kept"]), (&3.into(), &true.into()));
             assert_eq!(removed["tokens_forgotten"], false, "{removed}");
         } else {
-            is_given_up_only_when_told_so(&url);
+            is_given_up_only_on_request(&url);
         }
         let (forgotten, _) = run_json(&["remove", "--postgres", &url, "--forget-tokens"]);
         assert_eq!(forgotten["tokens_forgotten"], kept, "{forgotten}");
@@ -279,7 +279,7 @@ fn a_removal_claims_nothing_that_did_not_happen() {
         assert_eq!(sql(&server, "SELECT 1 FROM pg_class WHERE relname = 'fence'"), [""; 0]);
         run_json(&["install", "--postgres", &url]);
         sql(&server, "DROP TABLE leasehold.fence");
-        is_given_up_only_when_told_so(&url);
+        is_given_up_only_on_request(&url);
         let output = fence(&["remove", "--postgres", &url, "--forget-tokens"]).output();
         let output_text = text(&output.expect("it is there").stdout);
         assert!(output_text.contains("no highest tokens any more to forget"), "{output_text}");

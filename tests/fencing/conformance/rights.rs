@@ -109,7 +109,7 @@ fn no_command_runs_what_others_put_into_the_path() {
 
 /// The schema's creator may have faked the kit.
 #[test]
-fn no_command_runs_a_call_of_a_kit_that_is_somebody_elses() {
+fn no_command_runs_a_call_of_another_roles_kit() {
     let server = Postgres::start();
     let url = server.url();
     sql(
@@ -131,7 +131,7 @@ fn no_command_runs_a_call_of_a_kit_that_is_somebody_elses() {
 
 /// Reading a table runs the condition of an index on it.
 #[test]
-fn no_command_reads_a_table_that_is_somebody_elses() {
+fn no_command_reads_another_roles_table() {
     let server = Postgres::start();
     let url = server.url();
     sql(&server, "CREATE ROLE mallory LOGIN; GRANT CREATE ON DATABASE postgres TO mallory");
@@ -206,7 +206,7 @@ fn the_tokens_that_a_removed_kit_left_are_looked_after() {
 }
 
 #[test]
-fn who_owns_the_kit_and_who_reaches_it_as_a_member_is_told() {
+fn who_owns_the_kit_and_who_reaches_it_as_a_member_is_reported() {
     let server = Postgres::start();
     let url = server.url();
     sql(&server, "CREATE ROLE dbo LOGIN; CREATE ROLE app LOGIN; CREATE ROLE clerk LOGIN");

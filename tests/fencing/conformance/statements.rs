@@ -209,7 +209,7 @@ fn what_is_wrong_with_a_test_is_named() {
 }
 
 #[test]
-fn a_resource_that_somebody_uses_is_spared() {
+fn a_resource_in_use_is_spared() {
     let server = with_kit();
     let url = server.url();
     sql(&server, INVOICE);
@@ -258,7 +258,7 @@ fn fences_and_resources_in_redis_are_named_and_spared() {
 }
 
 #[test]
-fn what_a_test_leaves_is_told() {
+fn what_a_test_leaves_is_reported() {
     let server = with_kit();
     let url = server.url();
     sql(&server, INVOICE);

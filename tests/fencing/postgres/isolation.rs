@@ -65,7 +65,7 @@ async fn a_snapshot_taken_while_an_older_write_was_under_way_is_refused() {
 }
 
 #[tokio::test]
-async fn a_first_sight_at_the_same_moment_is_told_to_run_again() {
+async fn a_concurrent_first_use_must_retry() {
     let (server, admin) = with_invoices().await;
     for level in SNAPSHOTS {
         let resource = format!("new/{level}");

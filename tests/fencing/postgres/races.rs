@@ -61,7 +61,7 @@ async fn a_stale_write_that_waits_on_the_wire_while_the_newer_one_seals_is_refus
 }
 
 #[tokio::test]
-async fn a_seal_that_is_taken_back_refuses_nobody() {
+async fn a_seal_that_is_rolled_back_refuses_no_write() {
     let (server, admin) = with_invoices().await;
     let (old, new) = (session(&server).await, session(&server).await);
     run(&new, "BEGIN; SELECT leasehold.seal('invoice/1', 34)").await;

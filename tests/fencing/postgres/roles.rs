@@ -91,7 +91,7 @@ async fn a_guard_in_the_write_needs_usage_alone_and_falls_into_no_trap() {
 }
 
 #[tokio::test]
-async fn whoever_may_create_a_schema_may_install_and_needs_no_superuser() {
+async fn a_role_that_may_create_a_schema_may_install_and_needs_no_superuser() {
     let server = Postgres::start();
     let admin = session(&server).await;
     run(&admin, "CREATE ROLE owner LOGIN; CREATE ROLE app LOGIN; GRANT CREATE ON DATABASE postgres TO owner").await;

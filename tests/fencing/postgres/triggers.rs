@@ -174,7 +174,7 @@ async fn a_pass_is_for_one_transaction_one_token_and_one_resource() {
 }
 
 #[tokio::test]
-async fn a_statement_that_began_before_an_older_write_ended_is_told_to_run_again() {
+async fn a_statement_that_began_before_an_older_write_ended_must_retry() {
     let (server, admin) = protected("").await;
     let (old, new) = (session(&server).await, session(&server).await);
     for (older, newer, sealed) in [(33, 34, false), (43, 44, true)] {
@@ -332,7 +332,7 @@ async fn what_has_passed_passes_for_the_same_resource_alone() {
 }
 
 #[tokio::test]
-async fn protecting_less_than_before_warns_and_a_column_that_is_no_text_is_told() {
+async fn protecting_less_than_before_warns_and_a_column_that_is_no_text_is_reported() {
     let (server, admin) = protected(", 'resource', true").await;
     let calls = [
         ("'invoice', 'resource', true", None),

@@ -11,7 +11,7 @@ use super::fixture::{
 };
 
 #[tokio::test]
-async fn installing_again_changes_nothing_and_waits_for_nobody() {
+async fn installing_again_changes_nothing_and_does_not_wait() {
     let (server, admin) = installed().await;
     let busy = session(&server).await;
     run(&busy, "BEGIN; SELECT leasehold.seal('a', 34)").await;
@@ -119,7 +119,7 @@ async fn a_newer_kit_is_left_alone() {
 }
 
 #[tokio::test]
-async fn a_table_of_somebody_else_and_a_foreign_encoding_are_refused() {
+async fn a_foreign_table_and_a_foreign_encoding_are_refused() {
     let server = Postgres::start();
     let admin = session(&server).await;
     run(&admin, "CREATE SCHEMA leasehold; CREATE TABLE leasehold.fence (n int)").await;
@@ -164,7 +164,7 @@ async fn the_scripts_want_to_see_what_is_committed_meanwhile() {
 }
 
 #[tokio::test]
-async fn removal_keeps_the_tokens_until_it_is_told_to_forget_them() {
+async fn removal_keeps_the_tokens_unless_asked_to_forget_them() {
     let (_server, admin) = installed().await;
     run(&admin, "SELECT leasehold.seal('a', 34)").await;
     run(&admin, REMOVE).await;

@@ -12,7 +12,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 /// An exclusive lock on a protected table is held, or queued behind a reader.
 #[tokio::test]
-async fn a_locked_table_holds_up_nobody_who_is_about_others() {
+async fn a_locked_table_does_not_block_work_on_other_tables() {
     for queued in [false, true] {
         let (server, admin) = installed().await;
         run(

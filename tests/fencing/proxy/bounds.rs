@@ -117,7 +117,7 @@ fn a_stop_waits_for_a_write_no_longer_than_it_may() {
 }
 
 #[test]
-fn a_full_house_of_waiters_keeps_nobody_out_who_need_not_wait() {
+fn a_full_queue_does_not_block_requests_that_need_not_wait() {
     let (service, upstream) = (service(), Scripted::start());
     let proxy = trusting(&service, &upstream.url())
         .flag("--waiting-max", "1")

@@ -191,7 +191,7 @@ fn a_start_that_comes_to_nothing_leaves_the_directory_as_it_was() {
 }
 
 #[test]
-fn a_successor_on_another_directory_trusts_nobody_from_before() {
+fn a_successor_on_another_directory_trusts_no_earlier_token() {
     let (service, nginx) = (service(), Nginx::start());
     let mut proxy = trusting(&service, &nginx.url())
         .flag("--upstream-settle", "1s")

@@ -204,7 +204,7 @@ fn answers_without_a_body_end_where_they_end() {
 }
 
 #[test]
-fn a_client_is_told_to_continue_only_when_its_body_is_wanted() {
+fn a_client_gets_100_continue_only_when_its_body_is_wanted() {
     let (service, upstream) = (service(), Scripted::start());
     let proxy = trusting(&service, &upstream.url()).start();
     let mut client = proxy.client();

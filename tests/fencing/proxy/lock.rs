@@ -7,7 +7,7 @@ use leasehold_harness::{Client, eventually};
 use std::time::{Duration, Instant};
 
 #[test]
-fn a_second_proxy_is_refused_and_told_who_was_first() {
+fn a_second_proxy_is_refused_with_the_name_of_the_first() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url()).start();
     let refused = proxy.second();

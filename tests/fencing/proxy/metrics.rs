@@ -63,7 +63,7 @@ fn a_fresh_proxy_shows_every_series_that_it_will_ever_have() {
 }
 
 #[test]
-fn what_is_counted_and_in_which_unit_is_told_by_the_name() {
+fn a_metric_name_states_what_is_counted_and_its_unit() {
     let (service, upstream) = (service(), Scripted::start());
     let proxy = trusting(&service, &upstream.url()).start();
     let _client = begin_put(&proxy, "/a", "secret/resource", 33);

@@ -84,7 +84,7 @@ fn a_protected_path_wants_both_headers_and_others_want_none() {
 }
 
 #[test]
-fn nobody_makes_a_collection_of_what_belongs_to_a_holder() {
+fn a_path_that_belongs_to_a_holder_cannot_become_a_collection() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy =
         trusting(&service, &nginx.url()).flag("--protect", "/invoices/{id}=invoice/{id}").start();

@@ -90,7 +90,7 @@ fn a_successor_with_shorter_times_waits_for_as_long_as_the_one_before_it_said() 
 }
 
 #[test]
-fn a_stop_that_the_service_cannot_be_told_of_ends_and_the_next_start_waits() {
+fn a_stop_that_cannot_reach_the_service_ends_and_the_next_start_waits() {
     let (mut service, upstream) = (service(), Scripted::start());
     let mut proxy = patient(&service, &upstream).start();
     service.kill9();

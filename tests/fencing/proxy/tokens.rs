@@ -72,7 +72,7 @@ fn after_a_loss(lose: impl FnOnce(&Path, &Path)) {
 }
 
 #[test]
-fn an_older_directory_that_was_restored_trusts_nobody_from_before() {
+fn an_older_directory_that_was_restored_trusts_no_earlier_token() {
     after_a_loss(|data, backup| {
         std::fs::remove_dir_all(data).expect("removed");
         std::fs::rename(backup, data).expect("renamed");
@@ -80,7 +80,7 @@ fn an_older_directory_that_was_restored_trusts_nobody_from_before() {
 }
 
 #[test]
-fn a_file_system_that_was_turned_back_trusts_nobody_from_before() {
+fn a_file_system_that_was_turned_back_trusts_no_earlier_token() {
     after_a_loss(|data, backup| copy_files(backup, data));
 }
 
@@ -112,7 +112,7 @@ fn a_directory_that_was_turned_back_within_its_tenure_asks_about_each_token_once
 }
 
 #[test]
-fn a_directory_that_lost_its_tokens_trusts_nobody_from_before() {
+fn a_directory_that_lost_its_tokens_trusts_no_earlier_token() {
     after_a_loss(|data, _| std::fs::remove_file(data.join("fence.redb")).expect("removed"));
 }
 

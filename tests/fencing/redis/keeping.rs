@@ -36,7 +36,7 @@ async fn reloading_under_load_keeps_the_tokens_and_fails_no_write() {
 }
 
 #[tokio::test]
-async fn a_removal_keeps_the_tokens_for_whoever_comes_back() {
+async fn a_removal_keeps_the_tokens_for_a_reinstall() {
     let (mut server, mut redis) = fenced().await;
     redis.set(34, "new").await.expect("a holder");
     redis.run::<()>(&["FUNCTION", "DELETE", "leasehold"]).await.expect("removed");

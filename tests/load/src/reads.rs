@@ -26,13 +26,13 @@ const TTL_MS: u64 = 86_400_000;
 /// A node that holds the probes.
 struct Node {
     connection: Connection,
-    asks: Vec<(&'static str, Ask)>,
+    asks: Vec<(&'static str, ReadRequest)>,
     /// Each is one request that waits.
     _waiters: Vec<Connection>,
 }
 
 /// One read, the same on both nodes but for cursors and ids.
-enum Ask {
+enum ReadRequest {
     Get(String),
     Post(&'static str, String),
 }
@@ -95,8 +95,8 @@ fn probe(i: usize) -> String {
 }
 
 /// The reads by name. Every read route belongs here.
-fn asks(known: &Known) -> Vec<(&'static str, Ask)> {
-    let get = |path: &str| Ask::Get(format!("/v1/{path}"));
+fn asks(known: &Known) -> Vec<(&'static str, ReadRequest)> {
+    let get = |path: &str| ReadRequest::Get(format!("/v1/{path}"));
     let (locks_cursor, leases_cursor) = (encode(&known.locks_cursor), encode(&known.leases_cursor));
     let check = json!({"resource": probe(50), "token": known.token});
     vec![
@@ -129,7 +129,7 @@ fn asks(known: &Known) -> Vec<(&'static str, Ask)> {
         ("domains", get("domains")),
         ("stats", get("stats")),
         ("attention", get("attention")),
-        ("fence check", Ask::Post("/v1/fence/check", check.to_string())),
+        ("fence check", ReadRequest::Post("/v1/fence/check", check.to_string())),
     ]
 }
 
@@ -204,8 +204,8 @@ impl Node {
     async fn time(&mut self, at: usize) -> anyhow::Result<Duration> {
         let started = Instant::now();
         match &self.asks[at].1 {
-            Ask::Get(path) => self.connection.get(path).await?,
-            Ask::Post(path, body) => self.connection.post(path, body.as_bytes()).await?,
+            ReadRequest::Get(path) => self.connection.get(path).await?,
+            ReadRequest::Post(path, body) => self.connection.post(path, body.as_bytes()).await?,
         };
         Ok(started.elapsed())
     }

@@ -17,12 +17,12 @@ use tokio::time::{Instant, sleep_until};
 pub(crate) struct UpstreamConnection {
     pub(crate) sender: SendRequest<RequestBody>,
     driver: Option<AbortHandle>,
-    carried: Arc<Carried>,
+    slot: Arc<ExchangeSlot>,
     pub(crate) idle_since: Instant,
 }
 
 #[derive(Debug, Default)]
-struct Carried {
+struct ExchangeSlot {
     exchange: Mutex<Option<Arc<Exchange>>>,
     changed: Notify,
 }
@@ -38,25 +38,25 @@ impl UpstreamConnection {
         T: Read + Write + Unpin + Send + 'static,
     {
         let (sender, connection) = http.handshake(stream).await?;
-        let carried = Arc::<Carried>::default();
+        let slot = Arc::<ExchangeSlot>::default();
         // Here, and not when the task first runs: the gate may close in between.
         cut.mark_unchanged();
-        let driver = tokio::spawn(drive(connection, Arc::clone(&carried), cut)).abort_handle();
-        Ok(Self { sender, driver: Some(driver), carried, idle_since: Instant::now() })
+        let driver = tokio::spawn(drive(connection, Arc::clone(&slot), cut)).abort_handle();
+        Ok(Self { sender, driver: Some(driver), slot, idle_since: Instant::now() })
     }
 
     /// The exchange lives until it is over or this connection has ended.
     pub(crate) fn carry(&self, exchange: &Arc<Exchange>) {
-        *self.carried.exchange.lock() = Some(Arc::clone(exchange));
-        self.carried.changed.notify_one();
+        *self.slot.exchange.lock() = Some(Arc::clone(exchange));
+        self.slot.changed.notify_one();
     }
 
     /// Detaches an exchange that is over or never started.
     pub(crate) fn unload(&self) {
         // Dropped outside of the lock.
-        let exchange = self.carried.exchange.lock().take();
+        let exchange = self.slot.exchange.lock().take();
         drop(exchange);
-        self.carried.changed.notify_one();
+        self.slot.changed.notify_one();
     }
 
     /// Lets the current exchange finish, then closes.
@@ -73,7 +73,7 @@ impl Drop for UpstreamConnection {
     }
 }
 
-impl Carried {
+impl ExchangeSlot {
     fn ends(&self) -> Option<Instant> {
         self.exchange.lock().as_ref()?.ends()
     }
@@ -96,22 +96,22 @@ impl Carried {
 /// Drives the connection. Drops the exchange only after the socket is closed.
 async fn drive<T>(
     connection: Connection<T, RequestBody>,
-    carried: Arc<Carried>,
+    slot: Arc<ExchangeSlot>,
     mut cut: watch::Receiver<()>,
 ) where
     T: Read + Write + Unpin + Send + 'static,
 {
     let mut connection = Box::pin(connection);
     loop {
-        let ends = carried.ends();
+        let ends = slot.ends();
         tokio::select! {
             // After a freeze all branches are ready. Cut first, and by the clock, because the task
             // that closes the gate may not have run yet.
             biased;
-            Ok(()) = cut.changed() => if carried.cut(Cut::NotReady) { break },
-            () = poll_fn(|_| carried.closed()) => if carried.cut(Cut::NotReady) { break },
-            () = until(ends) => if carried.cut(Cut::TooLong) { break },
-            () = carried.changed.notified() => {}
+            Ok(()) = cut.changed() => if slot.cut(Cut::NotReady) { break },
+            () = poll_fn(|_| slot.closed()) => if slot.cut(Cut::NotReady) { break },
+            () = until(ends) => if slot.cut(Cut::TooLong) { break },
+            () = slot.changed.notified() => {}
             ended = &mut connection => {
                 if let Err(error) = ended {
                     tracing::debug!(%error, "a connection to the upstream ended");
@@ -121,7 +121,7 @@ async fn drive<T>(
         }
     }
     drop(connection);
-    carried.exchange.lock().take();
+    slot.exchange.lock().take();
 }
 
 async fn until(instant: Option<Instant>) {
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_gate_that_nobody_has_closed_yet_cuts_it_when_its_time_is_over() {
+    async fn a_gate_that_is_still_open_cuts_it_at_its_deadline() {
         let gate = Arc::new(Gate::new(Duration::ZERO));
         let (exchange, _dir) = exchanges::write(&gate).await;
         assert!(exchange.check_gate().is_err(), "a gate is closed until somebody opens it");

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shared_grant_is_told_apart() {
+    fn a_shared_grant_is_recognized() {
         let both = [(RESOURCE, "a"), (TOKEN, "1")];
         let with = |mode| read(&[both[0], both[1], (MODE, mode)]);
         assert_eq!(with("shared"), Ok(Headers::Shared));

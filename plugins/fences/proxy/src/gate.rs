@@ -94,7 +94,7 @@ mod tests {
 
     /// No task closes the gate here: it reads the clock itself.
     #[tokio::test]
-    async fn it_is_closed_once_the_validity_is_over_whoever_has_run() {
+    async fn it_closes_when_the_validity_ends_regardless_of_scheduling() {
         let service = Fake::start(|asked| match asked.path() {
             "/v1/acquire-lock" => Reply::grant(asked, 7, 1000),
             _ => Reply::code(503, leasehold_client::wire::Code::NoLeader),

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_can_say_that_he_is_somebody_else() {
+    fn a_client_cannot_spoof_its_identity() {
         let headers = sent(
             &[
                 ("forwarded", "for=10.0.0.1"),
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_fence_let_through_is_told_in_one_spelling() {
+    fn an_admitted_token_is_forwarded_in_one_spelling() {
         let fencing = Fencing { resource: "a b".to_owned(), token: 34 };
         let headers = sent(&[(TOKEN, "99"), (RESOURCE, "%61%20b")], Some(&fencing));
         assert_eq!(

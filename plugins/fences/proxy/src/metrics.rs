@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds_are_told_in_base_units() {
+    fn bounds_are_reported_in_base_units() {
         let limits = Limits { wait_max: Duration::from_millis(1500), ..Limits::default() };
         let text = scrape(&Metrics::new(&limits).expect("metrics"), &Stats::default());
         for line in [

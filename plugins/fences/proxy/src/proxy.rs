@@ -166,12 +166,12 @@ impl Proxy {
                 if self.lock.release(guard).await {
                     Stopped::Clean
                 } else {
-                    Stopped::Untold
+                    Stopped::Unreported
                 }
             }
             (Ok(()), None) if drained => {
                 tracing::warn!("the lock on the upstream was lost before: nobody can be told");
-                Stopped::Untold
+                Stopped::Unreported
             }
             (closed, guard) => {
                 // Writes may still be in flight, so let the lock expire.
@@ -201,7 +201,7 @@ pub enum Stopped {
     /// The wait after the takeover had not ended. The next start waits again.
     Settling,
     /// Nothing is in flight, but the lock could not be released. The next start waits.
-    Untold,
+    Unreported,
     /// Writes may be in flight. The next start waits.
     Unclean,
 }

@@ -44,7 +44,7 @@ pub(crate) struct Takeover {
 /// Who served the upstream last.
 #[derive(Debug, PartialEq, Eq)]
 enum Predecessor {
-    Nobody,
+    Absent,
     ThisDirectory,
     OtherDirectory,
     /// The history is unreadable or too short.
@@ -83,7 +83,7 @@ impl Takeover {
                 (ttl, settle) = (ttl.max(its_ttl), settle.max(its_settle));
             }
         }
-        let alone = matches!(predecessor, Predecessor::Nobody | Predecessor::ThisDirectory);
+        let alone = matches!(predecessor, Predecessor::Absent | Predecessor::ThisDirectory);
         let clean = alone && in_order && last_ttl.is_none();
         Self { token, cluster, predecessor, clean, ttl, settle }
     }
@@ -130,7 +130,7 @@ impl Takeover {
 
     fn warn_of_missed_tokens(&self, checks_on: bool, seen: u64, below: u64, home: &Home) {
         let why = match &self.predecessor {
-            Predecessor::Nobody | Predecessor::ThisDirectory => return,
+            Predecessor::Absent | Predecessor::ThisDirectory => return,
             Predecessor::OtherDirectory => {
                 "the proxy that stood before this upstream last had another data directory, and \
                  what it refused is not known here"
@@ -194,7 +194,7 @@ async fn identify(
             // The service refuses a query for a time that its history does not reach.
             let span = u64::try_from((lock.ttl + lock.settle).as_millis()).unwrap_or(u64::MAX);
             let reached = read_grants(lock, Some(Time(now.0.saturating_sub(span)))).await;
-            if reached.is_some() { Predecessor::Nobody } else { Predecessor::Unknown }
+            if reached.is_some() { Predecessor::Absent } else { Predecessor::Unknown }
         }
         _ => Predecessor::Unknown,
     }

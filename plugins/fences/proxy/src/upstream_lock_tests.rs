@@ -198,7 +198,7 @@ async fn the_last_request_is_repeated_only_while_we_hold_the_lock() {
 }
 
 #[tokio::test]
-async fn a_start_that_is_not_answered_leaves_a_request_that_nobody_uses() {
+async fn an_unanswered_start_leaves_an_unused_request() {
     let dir = TempDir::new().expect("a directory");
     let home = Home::open(dir.path(), "me").expect("a home");
     let away = Fake::start(|_| Reply::code(503, Code::NoLeader)).await.expect("a port");

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_there_and_no_room_are_told_at_once() {
+    fn nothing_there_and_no_room_are_reported_at_once() {
         let (ours, theirs) = Link::pair().expect("a pair");
         let nothing = ours.try_receive::<String>().expect_err("nothing was sent");
         assert_eq!(nothing.kind(), io::ErrorKind::WouldBlock);

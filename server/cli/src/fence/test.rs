@@ -220,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_control_that_only_refuses_somebody_has_lost_nothing() {
+    fn a_control_that_only_refuses_writes_has_lost_nothing() {
         let row = |weight, got_through, denied| Row {
             schema: "own".to_owned(),
             isolation: None,

@@ -90,7 +90,7 @@ fn stopped(how: Stopped) -> Result<(), Failure> {
             );
             Ok(())
         }
-        Stopped::Untold => {
+        Stopped::Unreported => {
             complain(
                 "stopped with nothing in flight, but the service could not be told: the next start \
                  waits as if something were",

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn all_mistakes_are_told_at_once_and_with_their_origin() {
+    fn all_mistakes_are_reported_at_once_and_with_their_origin() {
         let file = file("wait_max = \"soon\"\nnonsense = 1\nconfig = \"x\"\ndrain = 1.5\n");
         let environment = [
             ("LEASEHOLD_FENCE_PROXY_LISTEN", "here"),

@@ -106,7 +106,7 @@ impl<S: Store> Engine<S> {
                     mark.into_iter().for_each(|job| self.store.submit(job));
                     return Ok((pass, call.before.unwrap_or(Some(token))));
                 }
-                Next::Ask(job, reply) => {
+                Next::Store(job, reply) => {
                     let change = job.change;
                     self.store.submit(job);
                     let reply = timeout(STORAGE_PATIENCE, reply).await.map_err(|_| slow())?;

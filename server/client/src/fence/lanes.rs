@@ -85,7 +85,7 @@ pub(super) enum Next {
     /// Admitted. The job marks the token as cleared; the call does not wait for it.
     Done(Pass, Option<Job>),
     /// Submit a change to the storage.
-    Ask(Job, oneshot::Receiver<StoreReply>),
+    Store(Job, oneshot::Receiver<StoreReply>),
     /// Wait for a change in the lane.
     Wait(Wait),
 }
@@ -239,14 +239,14 @@ impl Seat {
                 self.permit(call, if record { Queue::Record } else { Queue::Older })?;
                 Ok(Next::Wait(wait))
             }
-            Step::Ask(change) => {
+            Step::Store(change) => {
                 // Take the slot to wait for older writes before recording the token.
                 let older = !change.clear;
                 self.permit(call, if older { Queue::Older } else { Queue::Record })?;
                 lane.pending.push(change.token);
                 lane.seats += 1;
                 let (answer, reply) = oneshot::channel();
-                Ok(Next::Ask(Job { seat: self.copied(), change, answer: Some(answer) }, reply))
+                Ok(Next::Store(Job { seat: self.copied(), change, answer: Some(answer) }, reply))
             }
             Step::Enter { mark } => {
                 *lane.in_flight.entry(call.token).or_default() += 1;
@@ -305,7 +305,7 @@ impl Drop for Seat {
 
 enum Step {
     Enter { mark: bool },
-    Ask(Change),
+    Store(Change),
     Wait(Wait),
 }
 
@@ -326,7 +326,7 @@ impl Lane {
         if token > row.token || (once && clear) {
             let shared = self.pending.contains(&token);
             let change = Change { token, clear, use_up: once && clear };
-            return Ok(if shared { Step::Wait(Wait::Storage) } else { Step::Ask(change) });
+            return Ok(if shared { Step::Wait(Wait::Storage) } else { Step::Store(change) });
         }
         Ok(match hold {
             _ if older => Step::Wait(Wait::Older),

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_storage_fault_is_told_with_its_cause() {
+    fn a_storage_fault_is_reported_with_its_cause() {
         let fault =
             StorageFault { doing: "could not sync", cause: Some(Arc::from(Box::from("no space"))) };
         let refused = Refused::Storage(fault);

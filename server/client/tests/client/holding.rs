@@ -289,7 +289,7 @@ async fn a_renewal_does_not_extend_a_draining_grant_of_the_lease() {
 }
 
 #[tokio::test]
-async fn what_is_told_of_a_grant_before_its_guard_is_there_counts() {
+async fn a_grant_update_that_precedes_its_guard_counts() {
     let (answer, later) = oneshot::channel();
     let (_fake, client) = lease_service(20_000, reply_later(later)).await;
     let lease = client.open_lease(Duration::from_secs(120)).await.expect("a lease");

@@ -185,7 +185,7 @@ async fn the_leader_is_asked_without_a_detour_once_it_is_known() {
 }
 
 #[tokio::test]
-async fn a_leader_that_nobody_named_is_not_asked_and_looked_for_once() {
+async fn an_unlisted_leader_is_not_asked_and_is_looked_for_once() {
     let (one, two) = (fake(node(1, 9)).await, fake(node(2, 9)).await);
     let client = client_of([one.url(), two.url()]);
     client.acquire("r").grant().await.expect("a grant");
@@ -209,7 +209,7 @@ fn granted_event(revision: u64) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_watch_at_a_server_that_freezes_goes_on_elsewhere_after_what_it_was_told() {
+async fn a_watch_at_a_frozen_server_resumes_elsewhere_after_its_last_event() {
     let mut first = Some(granted_event(5));
     let (streaming, mut streams) = mpsc::unbounded_channel();
     let freezing = fake(move |_| match first.take() {

@@ -107,7 +107,7 @@ async fn something_else_on_the_port_is_no_service() {
 }
 
 #[tokio::test]
-async fn the_budget_is_told_and_kept() {
+async fn the_budget_is_sent_and_kept() {
     let fake = Fake::start(|_| Reply::code(503, Code::NoLeader)).await.expect("a port");
     let budget = Duration::from_millis(400);
     let client = client(&fake).with_budget(budget);
@@ -145,7 +145,7 @@ async fn without_a_budget_nothing_is_sent() {
 }
 
 #[tokio::test]
-async fn an_outcome_that_stays_unknown_is_told_with_the_id_to_repeat() {
+async fn an_outcome_that_stays_unknown_is_reported_with_the_id_to_repeat() {
     let fake = Fake::start(|_| Reply::Bytes(Vec::new())).await.expect("a port");
     let client = client(&fake).with_budget(Duration::from_millis(200));
     let error = client.acquire("r").request_id("mine").grant().await.expect_err("no grant");
@@ -191,7 +191,7 @@ async fn a_server_that_says_nothing_does_not_use_up_the_budget() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_unavailable() {
+async fn an_unreachable_server_is_unavailable() {
     let closed = Closed::new().expect("a port");
     let client = Client::new(closed.url().expect("an address"))
         .expect("a URL")

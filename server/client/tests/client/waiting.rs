@@ -52,7 +52,7 @@ async fn the_longest_wait_there_is_does_not_overflow() {
 }
 
 #[tokio::test]
-async fn whoever_stops_waiting_leaves_the_line() {
+async fn a_cancelled_waiter_leaves_the_queue() {
     let (fake, client) = fake(|received| match received.path() {
         "/v1/acquire-lock" => Reply::Silence,
         _ => Reply::json(200, &WaitCancelled { cancelled: true }),
@@ -68,7 +68,7 @@ async fn whoever_stops_waiting_leaves_the_line() {
 }
 
 #[tokio::test]
-async fn whoever_stops_waiting_gives_back_what_was_granted_meanwhile() {
+async fn a_cancelled_waiter_releases_what_was_granted_meanwhile() {
     let mut acquires = 0;
     let (fake, client) = fake(move |received| match received.path() {
         "/v1/acquire-lock" => {

@@ -128,7 +128,7 @@ async fn a_watch_that_is_cut_again_and_again_gets_everything() {
 }
 
 #[tokio::test]
-async fn an_event_that_was_told_is_not_told_again() {
+async fn an_event_is_not_delivered_twice() {
     // This server ignores `from` and sends more of the stream each time.
     let revisions = [9, 10, 12, LAST];
     let stream: String = revisions.map(|revision| encode(&event(revision), "\n")).concat();
@@ -201,7 +201,7 @@ async fn a_server_that_cannot_serve_now_is_asked_again_or_another_is() {
 }
 
 #[tokio::test]
-async fn a_gap_is_told_and_leads_back_where_the_service_is_behind() {
+async fn a_gap_is_reported_and_leads_back_where_the_service_is_behind() {
     // After a restore, the watch's revision lies in the future.
     let back = Gap { from: "999999".into(), to: "3".into() };
     let data = serde_json::to_string(&back).expect("it can be written");
@@ -277,7 +277,7 @@ async fn a_refusal_ends_the_watch() {
 }
 
 #[tokio::test]
-async fn nobody_there_at_the_start_ends_the_watch() {
+async fn an_unreachable_server_at_the_start_ends_the_watch() {
     let closed = Closed::new().expect("a port");
     let url = closed.url().expect("an address");
     let client = Client::new(url).expect("a URL").with_budget(Duration::from_millis(100));

@@ -37,7 +37,7 @@ fn count(alone: &Alone, outcome: &str) -> u64 {
 }
 
 #[actix_web::test]
-async fn the_leader_is_told_what_was_asked_and_its_answer_goes_back_as_it_is() {
+async fn the_leader_gets_the_request_and_its_answer_returns_unchanged() {
     let mut alone = alone(Leader::Answers(7, answer(200, "{ \"any\" : 1}"))).await;
     let source = SocketAddr::from(([127, 0, 0, 9], 77));
     let request = post("/v1/domains?domain=a%2Fb&reason=x+y", "{\"no\": \"sense\"")
@@ -132,7 +132,7 @@ async fn each_route_is_answered_where_the_table_says() {
 }
 
 #[actix_web::test]
-async fn a_node_that_leads_asks_nobody() {
+async fn a_leader_does_not_forward() {
     let alone = alone(Leader::Here).await;
     let response = exchange(&alone, TestRequest::with_uri("/v1/locks")).await;
     assert_eq!(response.status, StatusCode::OK);
@@ -165,7 +165,7 @@ async fn a_stale_answer_is_never_younger_than_the_last_word_of_a_quorum() {
 const ACQUIRE: &str = r#"{"resource":"r","request_id":"q1","x":[]}"#;
 
 #[actix_web::test]
-async fn a_request_without_an_answer_is_told_what_is_known_of_it() {
+async fn an_unanswered_request_reports_what_is_known_of_its_outcome() {
     let unknown = || Failure::OutcomeUnknown { request_id: None };
     let plain = r#"{"resource":"r","token":1}"#;
     let cases: [(Failure, TestRequest, Code, Option<&str>); 10] = [
@@ -217,7 +217,7 @@ async fn a_request_without_an_answer_is_told_what_is_known_of_it() {
 }
 
 #[actix_web::test]
-async fn nobody_waits_for_a_silent_leader_beyond_a_deadline() {
+async fn no_request_waits_for_a_silent_leader_beyond_its_deadline() {
     let mut alone = alone(Leader::Silent(7)).await;
     let hasty = post("/v1/acquire-lock", ACQUIRE).insert_header(("Leasehold-Timeout-Ms", "50"));
     let response = timeout(PATIENCE, exchange(&alone, hasty)).await.expect("in time");

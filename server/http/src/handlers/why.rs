@@ -5,7 +5,7 @@ use crate::answer::{Answer, Answered};
 use crate::request::Request;
 use crate::{from_wire, to_wire};
 use leasehold_core::outcome::{Bound, Refusal};
-use leasehold_core::standing::{Usage, Whom};
+use leasehold_core::standing::{Subject, Usage};
 use leasehold_node::WhyStatus;
 use leasehold_wire::{self as wire, Code, Invalid, WhyState};
 
@@ -13,22 +13,22 @@ pub(crate) async fn get(request: Request) -> Answered {
     let query = request.query()?;
     let resource = from_wire::resource(query.required("resource")?)?;
     let request_id = query.text("request_id");
-    let whom = Whom {
+    let subject = Subject {
         client: query.client()?,
         request: request_id.map(|id| from_wire::request_id("request_id", id)).transpose()?,
     };
-    if whom == Whom::default() {
+    if subject == Subject::default() {
         let allowed = "`client_id`, `request_id` or both";
         return Err(Invalid::field("client_id", "is missing, and so is request_id", allowed).into());
     }
-    let status = request.node().why(resource, whom).await?;
+    let status = request.node().why(resource, subject).await?;
     Ok(Answer::json(&shape(&status.value)).at(status.revision).no_store())
 }
 
 fn shape(status: &WhyStatus) -> wire::Why<'_> {
     let standing = &status.standing;
     let (grant, ticket) = (standing.grants.first(), standing.ticket.as_ref());
-    let request_id = status.whom.request.as_ref().or_else(|| match grant {
+    let request_id = status.subject.request.as_ref().or_else(|| match grant {
         Some(grant) => grant.request_id.as_ref(),
         None => ticket.and_then(|ticket| ticket.request_id.as_ref()),
     });
@@ -56,7 +56,7 @@ fn client(status: &WhyStatus) -> Option<&str> {
     let standing = &status.standing;
     let found = !standing.grants.is_empty() || standing.ticket.is_some();
     let owner = standing.owner.as_ref().filter(|_| found).map(|owner| &owner.client);
-    status.whom.client.as_ref().or(owner).map(|client| client.as_str())
+    status.subject.client.as_ref().or(owner).map(|client| client.as_str())
 }
 
 fn state(status: &WhyStatus) -> WhyState {
@@ -167,7 +167,7 @@ fn describe_holders(status: &WhyStatus) -> String {
 }
 
 fn describe_absence(status: &WhyStatus) -> String {
-    match &status.whom.request {
+    match &status.subject.request {
         Some(id) => format!("no request {id} holds the lock or waits for it"),
         None => format!("{} neither holds the lock nor waits for it", subject(status)),
     }

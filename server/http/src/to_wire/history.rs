@@ -142,8 +142,8 @@ fn ended_word(how: command::EndedHow) -> wire::EndedHow {
     }
 }
 
-pub(crate) fn audit_record(deed: &AuditEntry) -> wire::AuditRecord<'_> {
-    let order = &deed.record.order;
+pub(crate) fn audit_record(entry: &AuditEntry) -> wire::AuditRecord<'_> {
+    let order = &entry.record.order;
     let (target, token) = match &order.action {
         Action::ForceRelease { resource, token, .. } => (owned(resource.as_str()), Some(token.0)),
         // The whole id would let a reader act as the owner of a lease that lives on.
@@ -152,15 +152,15 @@ pub(crate) fn audit_record(deed: &AuditEntry) -> wire::AuditRecord<'_> {
         Action::ChangeCluster { change, .. } => (changed_node(*change).into(), None),
     };
     wire::AuditRecord {
-        revision: deed.revision.to_string().into(),
-        happened_at: Time(deed.at_ms),
+        revision: entry.revision.to_string().into(),
+        happened_at: Time(entry.at_ms),
         principal: order.by.as_str().into(),
         source: (&*order.source).into(),
         action: action_name(&order.action).into(),
         target,
         token,
         reason: (&*order.reason).into(),
-        result: result(deed.record.result).into(),
+        result: result(entry.record.result).into(),
     }
 }
 

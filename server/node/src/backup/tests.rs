@@ -191,7 +191,7 @@ async fn what_is_restored_holds_nothing_and_issues_no_token_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_granted_while_somebody_may_still_believe() {
+async fn nothing_is_granted_while_an_old_grant_may_be_valid() {
     let home = TempDir::new().expect("a directory");
     let node = start(&home.path().join("first")).await;
     take(&node, "a", 700).await.expect("it is free");
@@ -411,7 +411,7 @@ async fn whatever_is_in_a_file_nothing_panics_and_nothing_is_left() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_starts_on_a_directory_that_is_barred() {
+async fn no_node_starts_on_a_barred_directory() {
     let home = TempDir::new().expect("a directory");
     let dir = home.path().join("data");
     stop(start(&dir).await).await;
@@ -491,7 +491,7 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_backup_at_a_time_and_one_that_nobody_takes_ends() {
+async fn one_backup_runs_at_a_time_and_an_unread_one_ends() {
     let home = TempDir::new().expect("a directory");
     let node = start(&home.path().join("data")).await;
     let first = node.backup(false).await.expect("the first");
@@ -540,7 +540,7 @@ async fn a_large_state_comes_back_whole() {
 
 /// Request ids survive a restore.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeat_is_told_what_became_of_it() {
+async fn a_repeat_gets_the_outcome_of_the_original() {
     let home = TempDir::new().expect("a directory");
     let node = start(&home.path().join("first")).await;
     let request_id = Some(RequestId::parse("once").expect("an id"));

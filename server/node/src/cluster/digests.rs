@@ -131,7 +131,7 @@ impl DigestCheck {
 
     async fn digest_of(&self, id: u64, member: &Member, index: u64) -> Option<u128> {
         let mut line = PeerClient::new(self.replica.identity.clone(), id, member);
-        match line.call(codec::encode_digests_ask(), REPLY_WITHIN).await {
+        match line.call(codec::encode_digests_request(), REPLY_WITHIN).await {
             Ok(Reply::Digests(digests)) if digests.version == DIGEST_VERSION => {
                 digests.known.iter().find(|(known, _)| *known == index).map(|(_, digest)| *digest)
             }
@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_differs_from_a_majority_is_wrong() {
+    fn a_node_that_differs_from_a_majority_is_wrong() {
         let (x, y) = (Some(1), Some(2));
         let diverged = Verdict::Diverged { theirs: 2 };
         assert_eq!(judge(1, &[y, y], true, y), diverged);
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_judged_by_what_is_not_known() {
+    fn no_node_is_judged_by_what_is_not_known() {
         let (x, y) = (Some(1), Some(2));
         assert_eq!(judge(1, &[None, y], true, y), Verdict::Unknown);
         assert_eq!(judge(1, &[None, None], true, None), Verdict::Unknown);

@@ -9,7 +9,7 @@ use crate::cluster::peers::{PeerClient, PeerError, member_of};
 use crate::cluster::replica::Replica;
 use crate::cluster::start_error::StartError;
 use crate::cluster::status::Survey;
-use crate::codec::{About, Standing, Unwelcome};
+use crate::codec::{MembershipView, NodeInfo, Unwelcome};
 use crate::config::{NodeConfig, PeerConfig};
 use crate::runtime;
 use crate::token_floor::FloorWatch;
@@ -130,11 +130,11 @@ impl Founding<'_> {
     fn founder(
         &self,
         address: &str,
-        greeting: Result<(About, Standing), PeerError>,
+        greeting: Result<(NodeInfo, MembershipView), PeerError>,
     ) -> Result<Option<Member>, StartError> {
         match greeting {
-            Ok((about, Standing { empty: true, .. })) => Ok(Some(member_of(&about))),
-            Ok((_, Standing { cluster: Some(cluster), member: false, .. })) => {
+            Ok((about, MembershipView { empty: true, .. })) => Ok(Some(member_of(&about))),
+            Ok((_, MembershipView { cluster: Some(cluster), member: false, .. })) => {
                 Err(StartError::OtherCluster {
                     address: address.to_owned(),
                     cluster: ClusterId(u128::from_be_bytes(cluster)).to_string(),

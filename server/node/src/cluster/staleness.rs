@@ -136,17 +136,17 @@ mod tests {
     fn a_state_is_as_old_as_the_word_whose_entries_it_holds() {
         let (contact, start) = (Contact::new(), Instant::now());
         assert_eq!(contact.age(start, 0), None, "nothing was ever heard");
-        let told = |at, committed, applied| {
+        let report = |at, committed, applied| {
             contact.note_heartbeat(start + 4 * S, LEADER, Some((committed, at)), applied);
         };
-        told(start, 10, 10);
-        told(start + S, 20, 10);
-        told(start + 2 * S, 30, 15);
+        report(start, 10, 10);
+        report(start + S, 20, 10);
+        report(start + 2 * S, 30, 15);
         assert_eq!(contact.age(start + 2 * S, 15), Some(2 * S), "what came later is missing");
         assert_eq!(contact.age(start + 2 * S, 20), Some(S));
-        told(start + 3 * S, 30, 30);
+        report(start + 3 * S, 30, 30);
         assert_eq!(contact.age(start + 3 * S, 30), Some(Duration::ZERO));
-        told(start + S, 30, 30);
+        report(start + S, 30, 30);
         assert_eq!(contact.age(start + 3 * S, 30), Some(Duration::ZERO), "an older word");
     }
 

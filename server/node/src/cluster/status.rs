@@ -136,7 +136,7 @@ impl Survey {
                 || (member.clone(), PeerClient::new(self.replica.identity.clone(), *id, member));
             lines.entry(*id).or_insert_with(line);
         }
-        let ask = codec::encode_status_ask(&self.replica.identity.status_ask());
+        let ask = codec::encode_status_request(&self.replica.identity.status_request());
         let asked = lines.iter_mut().map(|(id, (member, line))| {
             let (ask, voter) = (ask.clone(), voters.contains(id));
             async move {

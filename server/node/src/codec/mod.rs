@@ -11,12 +11,11 @@
 //! | `raft` | votes, log ids, memberships, the head of a snapshot |
 //! | `history` | ended grants, audit records, changes |
 //! | `backup` | the parts of a backup |
-//! | `peer`, `carried`, `status` | peer messages, forwarded requests, node status |
+//! | `peer`, `session`, `status` | peer messages, forwarded requests, node status |
 //! | `payloads` | values that several formats carry |
 //! | `testing` | samples, and the tests that pin the bytes |
 
 mod backup;
-mod carried;
 mod command;
 mod entry;
 mod history;
@@ -24,6 +23,7 @@ mod payloads;
 mod peer;
 mod raft;
 mod row;
+mod session;
 mod status;
 #[cfg(test)]
 mod testing;
@@ -32,25 +32,27 @@ pub(crate) use backup::{
     decode_backup_end, decode_backup_head, decode_backup_piece, encode_backup_end,
     encode_backup_head, encode_backup_piece,
 };
-pub(crate) use carried::{
-    Carried, decode_carried, encode_answer, encode_beat, encode_hang_up, encode_request,
-};
 pub(crate) use entry::{Peeked, decode_entry, encode_entry, peek_entry};
 pub(crate) use history::{
     decode_audit, decode_changes, decode_record, encode_audit, encode_changes, encode_record,
 };
 pub(crate) use payloads::{BackupEnd, BackupHead, KnownDigests, Parcel, Reach, Totals};
 pub(crate) use peer::{
-    About, Ask, Dating, Hello, Reply, SnapshotAsk, Standing, Unwelcome, Welcome, decode_ask,
-    decode_hello, decode_reply, decode_welcome, encode_append, encode_chunk, encode_digests_ask,
-    encode_hello, encode_parcel, encode_read_index, encode_reply, encode_session, encode_snapshot,
-    encode_transfer, encode_vote_ask, encode_welcome,
+    AppendTiming, Hello, MembershipView, NodeInfo, PeerRequest, Reply, SnapshotRequest, Unwelcome,
+    Welcome, decode_hello, decode_peer_request, decode_reply, decode_welcome, encode_append,
+    encode_chunk, encode_digests_request, encode_hello, encode_parcel, encode_read_index,
+    encode_reply, encode_session, encode_snapshot, encode_transfer, encode_vote_request,
+    encode_welcome,
 };
 pub(crate) use raft::{
     SlotHead, decode_log_id, decode_slot, decode_vote, encode_log_id, encode_slot, encode_vote,
 };
 pub(crate) use row::{ROW, decode_row, encode_row};
-pub(crate) use status::{Report, StatusAsk, encode_status_ask};
+pub(crate) use session::{
+    SessionMessage, decode_session_message, encode_answer, encode_beat, encode_hang_up,
+    encode_request,
+};
+pub(crate) use status::{Report, StatusRequest, encode_status_request};
 #[cfg(test)]
 pub(crate) use testing::samples;
 

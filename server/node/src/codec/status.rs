@@ -6,7 +6,7 @@
 use super::peer::MESSAGE;
 use super::raft::{StoredLogId, log_id_in, log_id_out};
 use super::{DecodeError, Reader, peer, write_bare};
-use crate::codec::About;
+use crate::codec::NodeInfo;
 use crate::status::{Members, NodeStatus};
 use serde::{Deserialize, Serialize};
 
@@ -15,9 +15,9 @@ const TEXT_BYTES_MAX: usize = 1_024;
 
 /// Carries the sender's current addresses, which may differ from those in the membership.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct StatusAsk {
+pub(crate) struct StatusRequest {
     pub(crate) from: u64,
-    pub(crate) about: About,
+    pub(crate) about: NodeInfo,
 }
 
 /// A node's status, and its membership if no change is pending.
@@ -62,7 +62,7 @@ pub(super) fn status_in(bytes: &[u8]) -> Result<Report, DecodeError> {
     Ok(Report { status: truncate_texts(sent.status), members })
 }
 
-pub(crate) fn encode_status_ask(ask: &StatusAsk) -> Vec<u8> {
+pub(crate) fn encode_status_request(ask: &StatusRequest) -> Vec<u8> {
     peer::message(peer::STATUS, ask, &[])
 }
 

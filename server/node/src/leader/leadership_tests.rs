@@ -81,7 +81,7 @@ async fn a_leader_that_no_quorum_answers_steps_down_and_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_leader_is_not_named_although_nobody_else_can_be_elected() {
+async fn a_dead_leader_is_not_named_although_no_other_can_be_elected() {
     let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let [other, last] = others(&cluster, leader)[..] else { panic!("three nodes") };
@@ -116,7 +116,7 @@ async fn a_leader_that_goes_on_may_be_asked_again_and_one_that_is_lost_may_not()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leadership_goes_to_whom_it_is_given() {
+async fn leadership_goes_to_the_chosen_node() {
     let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let node = &cluster.nodes[&leader];
@@ -157,7 +157,7 @@ async fn a_leader_whose_heir_does_not_take_over_steps_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_waits_at_a_leader_that_leaves_keeps_its_place() {
+async fn a_waiter_at_a_leaving_leader_keeps_its_ticket() {
     let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let node = &cluster.nodes[&leader];

@@ -124,7 +124,7 @@ fn dead_work_is_dropped_before_it_costs_an_entry() {
 }
 
 #[test]
-fn what_ends_something_is_done_even_if_nobody_waits_for_it() {
+fn what_ends_something_is_done_even_without_a_waiting_caller() {
     let queue = Proposals::new(QueueSettings::default());
     let now = runtime::now();
     let (reply, _) = oneshot::channel();

@@ -52,7 +52,7 @@ pub enum TransferError {
     },
     /// There is no voter that could take over.
     #[error("no other voter answers and has caught up")]
-    Nobody,
+    NoCandidate,
     /// Another transfer is in progress.
     #[error("leadership is being handed over already")]
     UnderWay,
@@ -144,7 +144,7 @@ impl Transfer<'_> {
         let Some(id) = to else {
             let can = |voter: &&Voter| voter.answers && lacks(voter) <= BEHIND_MAX;
             let best = voters.iter().filter(can).max_by_key(|voter| voter.has);
-            return best.map(|voter| voter.id).ok_or(TransferError::Nobody);
+            return best.map(|voter| voter.id).ok_or(TransferError::NoCandidate);
         };
         let Some(voter) = voters.iter().find(|voter| voter.id == id) else {
             return Err(match self.replica.members().get_node(&id) {

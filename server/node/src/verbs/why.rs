@@ -4,7 +4,7 @@ use crate::answer::{AtRevision, Failure, Holder, WaiterStatus};
 use crate::node::Node;
 use crate::verbs::read::waiter;
 use leasehold_core::ResourceName;
-use leasehold_core::standing::{Standing, Whom};
+use leasehold_core::standing::{ClientPosition, Subject};
 
 /// A client's standing with a resource, with the leader's deadlines.
 #[derive(Debug, Clone)]
@@ -12,9 +12,9 @@ pub struct WhyStatus {
     /// The resource.
     pub resource: ResourceName,
     /// The client or request in question.
-    pub whom: Whom,
+    pub subject: Subject,
     /// Its standing.
-    pub standing: Standing,
+    pub standing: ClientPosition,
     /// Its ticket.
     pub waiter: Option<WaiterStatus>,
     /// The waiters ahead of it.
@@ -28,11 +28,11 @@ impl Node {
     pub async fn why(
         &self,
         resource: ResourceName,
-        whom: Whom,
+        subject: Subject,
     ) -> Result<AtRevision<WhyStatus>, Failure> {
         self.confirm_read(false).await?;
         let table = self.table();
-        let standing = table.standing(&resource, &whom);
+        let standing = table.standing(&resource, &subject);
         let revision = table.revision();
         drop(table);
         let now_ms = self.wall_clock_ms();
@@ -43,7 +43,7 @@ impl Node {
             ahead: ahead.map(|(at, ticket)| waiter(at + 1, ticket, now_ms)).collect(),
             holders: standing.holders.iter().map(|grant| self.holder(grant)).collect(),
             resource,
-            whom,
+            subject,
             standing,
         };
         Ok(AtRevision { value, revision })

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_happened_told_in_order_is_sound() {
+    fn events_delivered_in_order_are_sound() {
         let events = [
             event(1, "queued", 0),
             event(2, "granted", 2),
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_told_twice_or_out_of_order_is_a_breach() {
+    fn an_event_delivered_twice_or_out_of_order_is_a_breach() {
         let (granted, released) = (event(1, "granted", 2), event(2, "released", 2));
         let twice = [granted.clone(), released.clone(), released.clone()];
         assert_eq!(breaches(&twice), 2, "by its revision and by its sense");

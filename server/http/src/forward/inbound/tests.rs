@@ -88,7 +88,7 @@ async fn paths_are_matched_as_the_workers_match_them() {
 }
 
 #[actix_web::test]
-async fn a_method_that_the_path_does_not_take_is_told() {
+async fn a_method_that_the_path_does_not_take_is_refused() {
     let alone = alone(Leader::Here).await;
     let answer = answer_forwarded(&alone.app).answer(from_peer("GET", "/v1/batch", "")).await;
     assert_eq!(answer.status, 405);
@@ -182,7 +182,7 @@ async fn a_node_that_is_not_ready_is_one_that_does_not_lead() {
 }
 
 #[actix_web::test]
-async fn nobody_answers_for_an_application_that_is_gone() {
+async fn a_dropped_application_gives_no_answer() {
     let alone = alone(Leader::Here).await;
     let (node, inbound) = (alone.app.node.clone(), answer_forwarded(&alone.app));
     drop(alone);

@@ -2,7 +2,7 @@
 
 use super::{MEMBERS_MAX, MembershipError, Reconfigurer};
 use crate::cluster::peers::{PeerClient, PeerError, member_of};
-use crate::codec::{About, Standing, Unwelcome};
+use crate::codec::{MembershipView, NodeInfo, Unwelcome};
 use crate::runtime;
 use leasehold_core::command::{Action, ClusterChange, Stage};
 use std::sync::Arc;
@@ -74,7 +74,11 @@ impl Reconfigurer {
         }
     }
 
-    async fn greet(&self, id: u64, address: &str) -> Result<(About, Standing), MembershipError> {
+    async fn greet(
+        &self,
+        id: u64,
+        address: &str,
+    ) -> Result<(NodeInfo, MembershipView), MembershipError> {
         let us = self.replica.identity.clone();
         let mut line = PeerClient::by_address(us, id, address.to_owned());
         let greeting = runtime::timeout_at(runtime::now() + GREETED_WITHIN, line.greet()).await;
@@ -85,7 +89,7 @@ impl Reconfigurer {
     }
 
     /// The same node must reply at its advertised address.
-    async fn check_advertised(&self, id: u64, about: &About) -> Result<(), MembershipError> {
+    async fn check_advertised(&self, id: u64, about: &NodeInfo) -> Result<(), MembershipError> {
         let advertises = |cause: String| {
             let advertised = about.peer.clone();
             MembershipError::Advertises { id, advertised, cause }

@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_its_owner_has_not_left_is_entered_for_nobody_else() {
+    fn an_address_that_its_owner_has_not_left_is_not_reassigned() {
         let stored = at(&[(1, "a"), (2, "b"), (3, "c")]);
         assert_eq!(ids(&moved(&stored, at(&[(1, "b"), (3, "z")]))), [3]);
         // The second waits for the third, and the first for the second.

@@ -84,7 +84,7 @@ async fn one_node_grows_into_three_that_outlive_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_must_not_be_a_member_is_refused_and_told_why() {
+async fn an_unfit_member_is_refused_with_the_reason() {
     let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let other = *cluster.nodes.keys().find(|id| **id != leader).expect("three nodes");
@@ -92,9 +92,9 @@ async fn what_must_not_be_a_member_is_refused_and_told_why() {
     let (new, at) = (open(&config).await, cluster.founders[&4].clone());
     let node = &cluster.nodes[&leader];
     let other_at = cluster.founders[&other].clone();
-    let nobody = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let nowhere = nobody.local_addr().expect("it is bound").to_string();
-    drop(nobody);
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let nowhere = listener.local_addr().expect("it is bound").to_string();
+    drop(listener);
 
     let refused = node.add_learner(5, &at).await.expect_err("it is node 4");
     assert!(matches!(refused, MembershipError::OtherNode { id: 5, found: 4, .. }), "{refused}");

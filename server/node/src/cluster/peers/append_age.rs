@@ -8,7 +8,7 @@
 //! The leader may be deposed without knowing it. So each append also says how long ago a quorum
 //! acknowledged the leader: it knows every commit up to then.
 
-use crate::codec::Dating;
+use crate::codec::AppendTiming;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
@@ -23,11 +23,11 @@ pub(super) struct LeaderSide {
 
 impl LeaderSide {
     /// Dates an append that is sent now. `quorum_age` is the time since the last quorum.
-    pub(super) fn date_append(&mut self, quorum_age: Option<Duration>) -> Dating {
+    pub(super) fn date_append(&mut self, quorum_age: Option<Duration>) -> AppendTiming {
         let answered = std::mem::replace(&mut self.before, self.answered);
         let quorum_ms = quorum_age.map(|age| age.as_micros().div_ceil(1_000));
         let quorum_ms = quorum_ms.map(|ms| u64::try_from(ms).unwrap_or(u64::MAX));
-        Dating { answered, quorum_ms }
+        AppendTiming { answered, quorum_ms }
     }
 
     pub(super) fn count_response(&mut self) {
@@ -51,12 +51,12 @@ impl FollowerSide {
     }
 
     /// An instant up to which the sender of this append knows every commit.
-    pub(super) fn current_as_of(&mut self, dating: Dating) -> Option<Instant> {
-        while self.at.front().is_some_and(|(nth, _)| *nth < dating.answered) {
+    pub(super) fn current_as_of(&mut self, timing: AppendTiming) -> Option<Instant> {
+        while self.at.front().is_some_and(|(nth, _)| *nth < timing.answered) {
             self.at.pop_front();
         }
-        let (_, at) = self.at.front().filter(|(nth, _)| *nth == dating.answered)?;
-        at.checked_sub(Duration::from_millis(dating.quorum_ms?))
+        let (_, at) = self.at.front().filter(|(nth, _)| *nth == timing.answered)?;
+        at.checked_sub(Duration::from_millis(timing.quorum_ms?))
     }
 }
 
@@ -66,12 +66,12 @@ mod tests {
 
     const S: Duration = Duration::from_secs(1);
 
-    fn dated(answered: u64) -> Dating {
-        Dating { answered, quorum_ms: Some(0) }
+    fn dated(answered: u64) -> AppendTiming {
+        AppendTiming { answered, quorum_ms: Some(0) }
     }
 
     #[test]
-    fn what_is_told_is_as_old_as_the_answer_before_the_append_before() {
+    fn an_append_is_as_old_as_the_answer_before_the_previous_append() {
         let (mut leader, mut follower) = (LeaderSide::default(), FollowerSide::default());
         let start = Instant::now();
         let mut known = Vec::new();
@@ -90,11 +90,11 @@ mod tests {
         leader.date_append(None);
         follower.record_response(start);
         leader.count_response();
-        let together: Vec<Dating> =
+        let together: Vec<AppendTiming> =
             (0..5).map(|_| leader.date_append(Some(Duration::ZERO))).collect();
         assert_eq!(together, [0, 1, 1, 1, 1].map(dated));
-        for dating in &together[1..] {
-            assert_eq!(follower.current_as_of(*dating), Some(start));
+        for timing in &together[1..] {
+            assert_eq!(follower.current_as_of(*timing), Some(start));
             follower.record_response(start + 60 * S);
         }
         assert_eq!(follower.current_as_of(dated(5)), Some(start + 60 * S));
@@ -129,7 +129,7 @@ mod tests {
         );
         assert_eq!(follower.current_as_of(dated(2)), Some(start));
         assert_eq!(follower.current_as_of(dated(ANSWERS_MAX as u64 + 2)), None);
-        let ages = Dating { answered: 3, quorum_ms: Some(u64::MAX) };
+        let ages = AppendTiming { answered: 3, quorum_ms: Some(u64::MAX) };
         assert_eq!(follower.current_as_of(ages), None, "before the clock began");
     }
 }

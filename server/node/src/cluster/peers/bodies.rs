@@ -1,7 +1,7 @@
 //! Reassembles the bodies of a session within a memory budget.
 
 use super::session::{BODY_BYTES_MAX, FORWARDED_MAX};
-use crate::codec::Carried;
+use crate::codec::SessionMessage;
 use crate::forwarded::{Forwarded, ForwardedAnswer};
 use bytes::{Bytes, BytesMut};
 use prometheus::IntGauge;
@@ -69,22 +69,26 @@ impl Bodies {
     }
 
     /// Adds a frame of size `bytes`. Returns the message that it completes, if any.
-    pub(super) fn take(&mut self, carried: Carried, bytes: u64) -> io::Result<Option<Assembled>> {
-        match carried {
-            Carried::Beat => Ok(None),
-            Carried::HangUp { id } => {
+    pub(super) fn take(
+        &mut self,
+        decoded: SessionMessage,
+        bytes: u64,
+    ) -> io::Result<Option<Assembled>> {
+        match decoded {
+            SessionMessage::Beat => Ok(None),
+            SessionMessage::HangUp { id } => {
                 self.arriving.remove(&id);
                 Ok(Some(Assembled::HangUp(id)))
             }
-            Carried::Request { id, mut request, body_bytes } => {
+            SessionMessage::Request { id, mut request, body_bytes } => {
                 let part = std::mem::take(&mut request.body);
                 self.begin(id, Head::Request(request), &part, body_bytes, bytes)
             }
-            Carried::Answer { id, mut answer, body_bytes } => {
+            SessionMessage::Answer { id, mut answer, body_bytes } => {
                 let part = std::mem::take(&mut answer.body);
                 self.begin(id, Head::Answer(answer), &part, body_bytes, bytes)
             }
-            Carried::Part { id, part } => self.add_part(id, &part),
+            SessionMessage::Part { id, part } => self.add_part(id, &part),
         }
     }
 

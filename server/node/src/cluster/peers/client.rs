@@ -3,7 +3,8 @@
 use super::append_age::LeaderSide;
 use super::{Frames, HANDSHAKE_WITHIN, Identity, PROTOCOLS, framed};
 use crate::codec::{
-    self, About, Carried, Dating, DecodeError, Reply, Standing, Unwelcome, Welcome,
+    self, AppendTiming, DecodeError, MembershipView, NodeInfo, Reply, SessionMessage, Unwelcome,
+    Welcome,
 };
 use crate::runtime;
 use crate::types::{AppendRequest, Member};
@@ -21,7 +22,7 @@ const HEAD_START: Duration = Duration::from_millis(100);
 /// A peer that reads nothing for this long counts as gone, even if TCP keeps retrying.
 const SENT_WITHIN: Duration = Duration::from_secs(10);
 
-type Greeted = (Connection, About, Standing);
+type Greeted = (Connection, NodeInfo, MembershipView);
 
 /// Why a call to a peer failed.
 #[derive(Debug, thiserror::Error)]
@@ -81,7 +82,7 @@ impl PeerClient {
     }
 
     /// Connects and returns the peer's side of the handshake.
-    pub(crate) async fn greet(&mut self) -> Result<(About, Standing), PeerError> {
+    pub(crate) async fn greet(&mut self) -> Result<(NodeInfo, MembershipView), PeerError> {
         let (connection, about, standing) = self.connect().await?;
         self.put_back(connection);
         Ok((about, standing))
@@ -202,7 +203,12 @@ impl PeerClient {
         }
     }
 
-    fn judge(&self, version: u16, about: &About, standing: &Standing) -> Result<(), Unwelcome> {
+    fn judge(
+        &self,
+        version: u16,
+        about: &NodeInfo,
+        standing: &MembershipView,
+    ) -> Result<(), Unwelcome> {
         if !(PROTOCOLS.0..=PROTOCOLS.1).contains(&version) {
             return Err(Unwelcome::Protocol(PROTOCOLS.0, PROTOCOLS.1));
         }
@@ -233,7 +239,7 @@ impl Connection {
     }
 
     /// Dates the next append; see `append_age`.
-    pub(super) fn date(&mut self, quorum_age: Option<Duration>) -> Dating {
+    pub(super) fn date(&mut self, quorum_age: Option<Duration>) -> AppendTiming {
         self.appends.date_append(quorum_age)
     }
 
@@ -241,9 +247,9 @@ impl Connection {
     pub(super) async fn append(
         &mut self,
         ask: &AppendRequest,
-        dating: Dating,
+        timing: AppendTiming,
     ) -> Result<usize, PeerError> {
-        let (message, count) = codec::encode_append(ask, dating);
+        let (message, count) = codec::encode_append(ask, timing);
         self.send(message).await?;
         Ok(count)
     }
@@ -264,8 +270,8 @@ impl Connection {
     /// A peer accepts a session with a heartbeat, and refuses it with a response.
     async fn receive_heartbeat(&mut self) -> Result<(), PeerError> {
         let bytes = self.next().await?.freeze();
-        match (codec::decode_carried(&bytes), codec::decode_reply(&bytes)) {
-            (Ok(Carried::Beat), _) => Ok(()),
+        match (codec::decode_session_message(&bytes), codec::decode_reply(&bytes)) {
+            (Ok(SessionMessage::Beat), _) => Ok(()),
             (_, Ok(Reply::Unable(why))) => {
                 Err(PeerError::Unable { address: self.address.clone(), why })
             }

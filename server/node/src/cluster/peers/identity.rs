@@ -4,7 +4,7 @@
 //! known from the start, before any entry is applied.
 
 use super::PROTOCOLS;
-use crate::codec::{About, Hello, Standing, StatusAsk, Unwelcome};
+use crate::codec::{Hello, MembershipView, NodeInfo, StatusRequest, Unwelcome};
 use crate::config::{NodeConfig, PeerConfig};
 use crate::storage::log::LogStore;
 use crate::storage::state::Shared;
@@ -21,7 +21,7 @@ type RaftMetrics = WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
 
 pub(crate) struct Identity {
     id: u64,
-    about: RwLock<About>,
+    about: RwLock<NodeInfo>,
     founders: Option<u32>,
     /// The addresses from `--peers`, by id.
     addresses: BTreeMap<u64, String>,
@@ -75,7 +75,7 @@ impl Identity {
         log: LogStore,
     ) -> Self {
         let peers = config.peers.as_ref();
-        let about = About {
+        let about = NodeInfo {
             incarnation,
             commands: config.commands,
             http: config.http.clone(),
@@ -136,12 +136,12 @@ impl Identity {
     }
 
     /// Records both addresses that a member announces.
-    pub(super) fn note(&self, id: u64, about: &About) {
+    pub(super) fn note(&self, id: u64, about: &NodeInfo) {
         self.keep(id, member_of(about));
     }
 
     /// Records only the peer address: a starting node connects before it knows its HTTP address.
-    pub(super) fn note_address(&self, id: u64, about: &About) {
+    pub(super) fn note_address(&self, id: u64, about: &NodeInfo) {
         let announced = self.announced.lock().get(&id).cloned();
         let Some(Member { http, .. }) = announced.or_else(|| self.known(id)) else { return };
         self.keep(id, Member { http, ..member_of(about) });
@@ -196,8 +196,8 @@ impl Identity {
     }
 
     /// A status request, which also announces this node's addresses.
-    pub(crate) fn status_ask(&self) -> StatusAsk {
-        StatusAsk { from: self.id, about: self.about() }
+    pub(crate) fn status_request(&self) -> StatusRequest {
+        StatusRequest { from: self.id, about: self.about() }
     }
 
     pub(super) fn hello(&self, to: u64) -> Hello {
@@ -212,7 +212,7 @@ impl Identity {
         }
     }
 
-    pub(super) fn about(&self) -> About {
+    pub(super) fn about(&self) -> NodeInfo {
         self.about.read().clone()
     }
 
@@ -258,8 +258,8 @@ impl Identity {
     }
 
     /// This node's cluster, and whether the caller is a member of it.
-    pub(super) fn standing(&self, caller: u64) -> Standing {
-        Standing {
+    pub(super) fn standing(&self, caller: u64) -> MembershipView {
+        MembershipView {
             empty: self.is_empty(),
             cluster: self.cluster(),
             member: self.member_incarnation(caller).is_some(),
@@ -317,7 +317,7 @@ impl Identity {
     }
 }
 
-pub(crate) fn member_of(about: &About) -> Member {
+pub(crate) fn member_of(about: &NodeInfo) -> Member {
     Member { http: about.http.clone(), peer: about.peer.clone(), incarnation: about.incarnation }
 }
 

@@ -4,7 +4,7 @@ use super::Identity;
 use super::client::{Connection, PeerClient, PeerError};
 use super::snapshot;
 use crate::cluster::staleness::Contact;
-use crate::codec::{self, Dating, Reply};
+use crate::codec::{self, AppendTiming, Reply};
 use crate::runtime;
 use crate::storage::state::{Snapshot, SnapshotData};
 use crate::types::{
@@ -72,7 +72,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         _option: RPCOption,
     ) -> Result<AppendResponse, RpcError> {
         // openraft replicates through `stream_append`, so this path needs no dating.
-        let (message, count) = codec::encode_append(&rpc, Dating::default());
+        let (message, count) = codec::encode_append(&rpc, AppendTiming::default());
         let upto = (count < rpc.entries.len()).then(|| last_of(&rpc, count));
         match self.client.call(message, APPENDED_WITHIN).await.map_err(rpc_error)? {
             Reply::Append(response) if response.is_success() => {
@@ -178,7 +178,7 @@ impl Peer {
         pre: bool,
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
-        let message = codec::encode_vote_ask(rpc, pre);
+        let message = codec::encode_vote_request(rpc, pre);
         // Use the longer time-out: the voter syncs before it responds.
         match self.client.call(message, option.hard_ttl()).await.map_err(rpc_error)? {
             Reply::Vote(response) => Ok(response),
@@ -204,7 +204,7 @@ struct Pipeline<S> {
     /// When the wait for the next response began.
     silent_since: Instant,
     /// The unsent rest of an append, with its dating.
-    rest: Option<(AppendRequest, Dating)>,
+    rest: Option<(AppendRequest, AppendTiming)>,
 }
 
 impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
@@ -216,8 +216,8 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
     async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, PeerError>> {
         loop {
             let may_ask = self.sent.len() < WINDOW;
-            if let Some((rest, dating)) = self.rest.take_if(|_| may_ask) {
-                match self.send(rest, dating).await {
+            if let Some((rest, timing)) = self.rest.take_if(|_| may_ask) {
+                match self.send(rest, timing).await {
                     Ok(()) => continue,
                     Err(cause) => return Some(Err(cause)),
                 }
@@ -229,8 +229,8 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
                 biased;
                 ask = self.input.next(), if may_ask && self.more => match ask {
                     Some(ask) => {
-                        let dating = self.connection.date(self.contact.quorum_age());
-                        self.rest = Some((ask, dating));
+                        let timing = self.connection.date(self.contact.quorum_age());
+                        self.rest = Some((ask, timing));
                     }
                     None => self.more = false,
                 },
@@ -256,17 +256,21 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
     }
 
     /// Sends as many entries as fit into a frame, and keeps the rest.
-    async fn send(&mut self, mut ask: AppendRequest, dating: Dating) -> Result<(), PeerError> {
+    async fn send(
+        &mut self,
+        mut ask: AppendRequest,
+        timing: AppendTiming,
+    ) -> Result<(), PeerError> {
         if self.sent.is_empty() {
             self.silent_since = runtime::now();
         }
-        let count = self.connection.append(&ask, dating).await?;
+        let count = self.connection.append(&ask, timing).await?;
         let last = last_of(&ask, count);
         let rest = ask.entries.split_off(count);
         let completes = rest.is_empty();
         self.sent.push_back(SentAppend { prev: ask.prev_log_id, last, completes });
         if !completes {
-            self.rest = Some((AppendRequest { prev_log_id: last, entries: rest, ..ask }, dating));
+            self.rest = Some((AppendRequest { prev_log_id: last, entries: rest, ..ask }, timing));
         }
         Ok(())
     }
@@ -324,7 +328,7 @@ mod tests {
     use super::*;
     use crate::cluster::peers::tests::lone_node;
     use crate::cluster::peers::{Frames, framed};
-    use crate::codec::{Ask, Standing, Welcome, samples};
+    use crate::codec::{MembershipView, PeerRequest, Welcome, samples};
     use crate::types::{Entry, Payload};
     use bytes::Bytes;
     use futures_util::SinkExt as _;
@@ -336,7 +340,7 @@ mod tests {
         let mut frames = framed(stream).expect("tuned");
         frames.next().await.expect("a greeting").expect("a frame");
         let about = samples::hello().caller;
-        let standing = Standing { empty: true, cluster: None, member: false };
+        let standing = MembershipView { empty: true, cluster: None, member: false };
         let welcome = Welcome::Protocol { version: 1, about, standing };
         frames.send(Bytes::from(codec::encode_welcome(&welcome))).await.expect("it listens");
         frames
@@ -365,10 +369,10 @@ mod tests {
             let mut sent = Vec::new();
             while sent.len() < count {
                 let frame = frames.next().await.expect("it asks").expect("a frame");
-                sent.push(codec::decode_ask(&frame, 3).expect("it makes sense"));
+                sent.push(codec::decode_peer_request(&frame, 3).expect("it makes sense"));
             }
             for ask in sent {
-                let Ask::Append(ask, _) = ask else { panic!("an append") };
+                let PeerRequest::Append(ask, _) = ask else { panic!("an append") };
                 let last = ask.entries.last().map(|entry| entry.log_id).or(ask.prev_log_id);
                 let response = Reply::Append(AppendResponse::PartialSuccess(last));
                 frames.send(Bytes::from(codec::encode_reply(&response))).await.expect("it listens");

@@ -5,7 +5,9 @@ use super::identity::{Admission, Caller};
 use super::listener::Host;
 use super::snapshot::Arriving;
 use super::{Frames, HANDSHAKE_WITHIN};
-use crate::codec::{self, Ask, Dating, DecodeError, Reply, SnapshotAsk, StatusAsk};
+use crate::codec::{
+    self, AppendTiming, DecodeError, PeerRequest, Reply, SnapshotRequest, StatusRequest,
+};
 use crate::runtime;
 use crate::storage::history::History;
 use crate::storage::state::{Snapshot, StateMachine};
@@ -56,7 +58,7 @@ pub(super) async fn serve(mut frames: Frames, host: Host, caller: Caller) -> io:
                 None => return Ok(()),
                 Some(frame) => {
                     let us = &serving.host.us;
-                    let ask = codec::decode_ask(&frame?, us.knows());
+                    let ask = codec::decode_peer_request(&frame?, us.knows());
                     // A stranger must not be able to mark this node as outdated.
                     if let Err(DecodeError::Commands { needs, .. }) = ask
                         && us.admits(&serving.caller) != Admission::Nothing
@@ -66,7 +68,7 @@ pub(super) async fn serve(mut frames: Frames, host: Host, caller: Caller) -> io:
                     let ask = ask.map_err(io::Error::other)?;
                     match (serving.refuses(&ask), ask) {
                         (Some(why), _) => Some(Reply::Unable(why.to_owned())),
-                        (None, Ask::Session) => return serving.host.session(frames).await,
+                        (None, PeerRequest::Session) => return serving.host.session(frames).await,
                         (None, ask) => serving.answer(ask).await,
                     }
                 }
@@ -139,49 +141,53 @@ impl Serving {
     }
 
     /// Checked for every request, because the membership may change.
-    fn refuses(&self, ask: &Ask) -> Option<&'static str> {
+    fn refuses(&self, ask: &PeerRequest) -> Option<&'static str> {
         if !is_plausible(ask) {
             return Some("no log has such numbers");
         }
         match (self.host.us.admits(&self.caller), ask) {
             // A removed node learns of its removal from the status, and may not know its cluster
             // id.
-            (Admission::Everything, _) | (_, Ask::Status(_)) => None,
-            (_, Ask::Session | Ask::ReadIndex) => Some("only members of the cluster may ask that"),
+            (Admission::Everything, _) | (_, PeerRequest::Status(_)) => None,
+            (_, PeerRequest::Session | PeerRequest::ReadIndex) => {
+                Some("only members of the cluster may ask that")
+            }
             (Admission::Raft, _) => None,
             (Admission::Nothing, _) => Some("the caller is no member of the cluster"),
         }
     }
 
-    async fn answer(&mut self, ask: Ask) -> Option<Reply> {
+    async fn answer(&mut self, ask: PeerRequest) -> Option<Reply> {
         match ask {
-            Ask::Append(ask, dating) => {
-                self.append(ask, dating);
+            PeerRequest::Append(ask, timing) => {
+                self.append(ask, timing);
                 None
             }
-            Ask::Vote(ask) => Some(respond(self.host.raft.vote(ask).await, Reply::Vote)),
-            Ask::PreVote(ask) => Some(respond(self.host.raft.pre_vote(ask).await, Reply::Vote)),
-            Ask::Transfer(ask) => {
+            PeerRequest::Vote(ask) => Some(respond(self.host.raft.vote(ask).await, Reply::Vote)),
+            PeerRequest::PreVote(ask) => {
+                Some(respond(self.host.raft.pre_vote(ask).await, Reply::Vote))
+            }
+            PeerRequest::Transfer(ask) => {
                 Some(respond(self.host.raft.handle_transfer_leader(ask).await, Reply::Transfer))
             }
-            Ask::Snapshot(ask) => Some(self.snapshot(ask).await),
-            Ask::Parcel(parcel) => {
+            PeerRequest::Snapshot(ask) => Some(self.snapshot(ask).await),
+            PeerRequest::Parcel(parcel) => {
                 let Some(arriving) = &mut self.snapshot else {
                     return Some(Reply::Unable("a history of no snapshot".to_owned()));
                 };
                 Some(respond(arriving.add_parcel(parcel).await, |()| Reply::GoOn))
             }
-            Ask::Chunk(chunk) => Some(self.chunk(chunk).await),
-            Ask::ReadIndex => Some(respond(self.host.read_index().await, Reply::ReadIndex)),
-            Ask::Status(ask) => Some(self.host.status(ask)),
-            Ask::Digests => Some(Reply::Digests(self.host.shared.digests.recent())),
-            Ask::Session => Some(Reply::Unable("a session begins with itself".to_owned())),
+            PeerRequest::Chunk(chunk) => Some(self.chunk(chunk).await),
+            PeerRequest::ReadIndex => Some(respond(self.host.read_index().await, Reply::ReadIndex)),
+            PeerRequest::Status(ask) => Some(self.host.status(ask)),
+            PeerRequest::Digests => Some(Reply::Digests(self.host.shared.digests.recent())),
+            PeerRequest::Session => Some(Reply::Unable("a session begins with itself".to_owned())),
         }
     }
 
     /// Opens a new stream after a rejection. The peer knows that its earlier appends are void.
-    fn append(&mut self, ask: AppendRequest, dating: Dating) {
-        let current_as_of = self.clock.current_as_of(dating);
+    fn append(&mut self, ask: AppendRequest, timing: AppendTiming) {
+        let current_as_of = self.clock.current_as_of(timing);
         self.host.note_leader(&ask, current_as_of);
         self.appends.get_or_insert_with(|| Appends::begin(&self.host.raft)).ask(ask);
     }
@@ -204,7 +210,7 @@ impl Serving {
         }
     }
 
-    async fn snapshot(&mut self, ask: SnapshotAsk) -> Reply {
+    async fn snapshot(&mut self, ask: SnapshotRequest) -> Reply {
         let history = match self.host.history().await {
             Ok(history) => history,
             Err(fatal) => return Reply::Unable(fatal.to_string()),
@@ -237,22 +243,24 @@ impl Serving {
 const NUMBER_MAX: u64 = 1 << 62;
 
 /// Whether terms and indexes are in range and entries are consecutive.
-fn is_plausible(ask: &Ask) -> bool {
+fn is_plausible(ask: &PeerRequest) -> bool {
     let vote = |vote: &Vote| vote.leader_id.term < NUMBER_MAX;
     let id = |id: Option<LogId>| {
         id.is_none_or(|id| id.index < NUMBER_MAX && id.leader_id.term < NUMBER_MAX)
     };
     match ask {
-        Ask::Append(ask, _) => {
+        PeerRequest::Append(ask, _) => {
             let next = ask.prev_log_id.map_or(0, |id| id.index.saturating_add(1));
             let follows = (next..).zip(&ask.entries).all(|(at, entry)| entry.log_id.index == at);
             let ids = [ask.prev_log_id, ask.leader_commit].into_iter();
             let mut ids = ids.chain(ask.entries.iter().map(|entry| Some(entry.log_id)));
             vote(&ask.vote) && ids.all(id) && follows
         }
-        Ask::Vote(ask) | Ask::PreVote(ask) => vote(&ask.vote) && id(ask.last_log_id),
-        Ask::Transfer(ask) => vote(ask.from_leader()) && id(ask.last_log_id().copied()),
-        Ask::Snapshot(ask) => vote(&ask.vote) && id(ask.meta.last_log_id),
+        PeerRequest::Vote(ask) | PeerRequest::PreVote(ask) => {
+            vote(&ask.vote) && id(ask.last_log_id)
+        }
+        PeerRequest::Transfer(ask) => vote(ask.from_leader()) && id(ask.last_log_id().copied()),
+        PeerRequest::Snapshot(ask) => vote(&ask.vote) && id(ask.meta.last_log_id),
         _ => true,
     }
 }
@@ -291,7 +299,7 @@ impl Host {
         Ok(self.shared.applied().map_or(0, |id| id.index))
     }
 
-    fn status(&self, ask: StatusAsk) -> Reply {
+    fn status(&self, ask: StatusRequest) -> Reply {
         self.us.note(ask.from, &ask.about);
         Reply::Status(Box::new(self.reporter.report()))
     }

@@ -10,7 +10,7 @@
 use super::bodies::{Assembled, Bodies, Reservation, Room, protocol_violation};
 use super::{Frames, Identity, PeerClient};
 use crate::answer::Failure;
-use crate::codec::{self, Carried};
+use crate::codec::{self, SessionMessage};
 use crate::forwarded::{AnswerForwarded, Forwarded, ForwardedAnswer};
 use crate::metrics::Metrics;
 use crate::runtime;
@@ -188,8 +188,8 @@ fn start(frames: Frames, leader: u64) -> Session {
     let theirs = Arc::clone(&waiting);
     runtime::spawn(async move {
         let mut bodies = Bodies::new(None);
-        let running = run(frames, messages, |carried, bytes| {
-            match bodies.take(carried, bytes)? {
+        let running = run(frames, messages, |decoded, bytes| {
+            match bodies.take(decoded, bytes)? {
                 Some(Assembled::Answer(id, answer)) => {
                     let reply = theirs.lock().answers.remove(&id);
                     // The client may be gone.
@@ -225,8 +225,8 @@ pub(super) async fn serve(
     let (out, messages) = mpsc::channel(OUT_MAX);
     let mut bodies = Bodies::new(Some(metrics.passed_on_bytes.clone()));
     let mut handlers = Handlers { answers, metrics, out, tasks: HashMap::new(), sweep_at: 64 };
-    run(frames, messages, |carried, bytes| {
-        match bodies.take(carried, bytes)? {
+    run(frames, messages, |decoded, bytes| {
+        match bodies.take(decoded, bytes)? {
             Some(Assembled::Request(id, request, reservation)) if handlers.has_room() => {
                 handlers.begin(id, request, reservation);
             }
@@ -294,7 +294,7 @@ impl Handlers {
 async fn run(
     frames: Frames,
     messages: mpsc::Receiver<Message>,
-    take: impl FnMut(Carried, u64) -> io::Result<bool>,
+    take: impl FnMut(SessionMessage, u64) -> io::Result<bool>,
 ) -> io::Result<()> {
     let (sink, stream) = frames.split();
     tokio::select! {
@@ -305,7 +305,7 @@ async fn run(
 
 async fn read_loop(
     mut stream: impl Stream<Item = io::Result<BytesMut>> + Unpin,
-    mut take: impl FnMut(Carried, u64) -> io::Result<bool>,
+    mut take: impl FnMut(SessionMessage, u64) -> io::Result<bool>,
 ) -> io::Result<()> {
     loop {
         let received = runtime::timeout_at(runtime::now() + IDLE_TIMEOUT, stream.next()).await;
@@ -314,8 +314,8 @@ async fn read_loop(
             Some(None) => return Ok(()),
             Some(Some(bytes)) => bytes?.freeze(),
         };
-        let carried = codec::decode_carried(&bytes).map_err(io::Error::other)?;
-        if !take(carried, bytes.len() as u64)? {
+        let decoded = codec::decode_session_message(&bytes).map_err(io::Error::other)?;
+        if !take(decoded, bytes.len() as u64)? {
             return Ok(());
         }
     }

@@ -67,11 +67,11 @@ impl Follower {
     async fn answer(&mut self) -> (u64, u16, u64) {
         loop {
             let heard = self.frames.next().await.expect("the session goes on").expect("a frame");
-            match codec::decode_carried(&heard.freeze()).expect("a message") {
-                Carried::Answer { id, answer, body_bytes } => {
+            match codec::decode_session_message(&heard.freeze()).expect("a message") {
+                SessionMessage::Answer { id, answer, body_bytes } => {
                     return (id, answer.status, body_bytes);
                 }
-                Carried::Beat | Carried::Part { .. } => {}
+                SessionMessage::Beat | SessionMessage::Part { .. } => {}
                 other => panic!("no answer: {other:?}"),
             }
         }

@@ -13,7 +13,7 @@
 //! The receiver keeps the history of a broken transfer, and the next attempt resumes it.
 
 use super::client::{Connection, PeerClient, PeerError};
-use crate::codec::{self, Reply, SnapshotAsk};
+use crate::codec::{self, Reply, SnapshotRequest};
 use crate::runtime;
 use crate::storage::fatal::StorageFault;
 use crate::storage::history::{History, Intake, IntakeError, Outgoing, Parcel, Reach};
@@ -52,7 +52,7 @@ pub(super) async fn send(
     let totals = data.totals();
     let mut connection = client.take(CONNECTED_WITHIN).await?;
     connection
-        .send(codec::encode_snapshot(&SnapshotAsk { vote, meta: snapshot.meta, totals }))
+        .send(codec::encode_snapshot(&SnapshotRequest { vote, meta: snapshot.meta, totals }))
         .await?;
     let theirs = match receive_within(&mut connection, TAKEN_WITHIN).await? {
         Reply::Reach(reach) => {
@@ -162,7 +162,7 @@ pub(super) enum ArriveError {
 
 /// The receiving end of a transfer.
 pub(super) struct Arriving {
-    ask: SnapshotAsk,
+    ask: SnapshotRequest,
     intake: Option<Intake>,
     spool: Option<Incoming>,
 }
@@ -170,7 +170,7 @@ pub(super) struct Arriving {
 impl Arriving {
     /// Also returns how far this node's history reaches.
     pub(super) async fn begin(
-        ask: SnapshotAsk,
+        ask: SnapshotRequest,
         dir: &Path,
         history: History,
     ) -> Result<(Self, Reach), ArriveError> {

@@ -18,7 +18,7 @@ pub(crate) struct Hello {
     pub(crate) from: u64,
     /// The intended node. Any other node refuses the connection.
     pub(crate) to: u64,
-    pub(crate) caller: About,
+    pub(crate) caller: NodeInfo,
     /// A hash of the caller's configured founders, while it has no cluster.
     pub(crate) founders: Option<u32>,
     /// The command level of the caller's log, as far as it knows.
@@ -27,7 +27,7 @@ pub(crate) struct Hello {
 
 /// A node's incarnation, version and addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct About {
+pub(crate) struct NodeInfo {
     /// Changes when the node loses its data.
     pub(crate) incarnation: u128,
     /// The highest version of commands that it can apply.
@@ -40,7 +40,7 @@ pub(crate) struct About {
 
 /// The replying node's view of its cluster and of the caller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Standing {
+pub(crate) struct MembershipView {
     /// It has neither entries nor a cluster.
     pub(crate) empty: bool,
     pub(crate) cluster: Option<[u8; 16]>,
@@ -52,7 +52,7 @@ pub(crate) struct Standing {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Welcome {
     /// The agreed protocol.
-    Protocol { version: u16, about: About, standing: Standing },
+    Protocol { version: u16, about: NodeInfo, standing: MembershipView },
     /// The peer refuses the connection.
     Refused(Unwelcome),
 }

@@ -20,32 +20,32 @@ mod snapshot;
 
 pub(super) use frame::{MESSAGE, STATUS, message, open, read_all, read_head};
 pub(crate) use hello::{
-    About, Hello, Standing, Unwelcome, Welcome, decode_hello, decode_welcome, encode_hello,
-    encode_welcome,
+    Hello, MembershipView, NodeInfo, Unwelcome, Welcome, decode_hello, decode_welcome,
+    encode_hello, encode_welcome,
 };
-pub(crate) use raft::{Dating, encode_append, encode_transfer, encode_vote_ask};
+pub(crate) use raft::{AppendTiming, encode_append, encode_transfer, encode_vote_request};
 pub(crate) use reply::{Reply, decode_reply, encode_reply};
-pub(crate) use snapshot::{SnapshotAsk, encode_chunk, encode_parcel, encode_snapshot};
+pub(crate) use snapshot::{SnapshotRequest, encode_chunk, encode_parcel, encode_snapshot};
 
 use super::DecodeError;
-use super::status::StatusAsk;
+use super::status::StatusRequest;
 use crate::codec::Parcel;
 use crate::types::{AppendRequest, TransferRequest, VoteRequest};
 use frame::{
     APPEND, CHUNK, DIGESTS, PARCEL, PRE_VOTE, READ_INDEX, SESSION, SNAPSHOT, TRANSFER, VOTE,
 };
-use raft::{append_in, transfer_in, vote_ask_in};
+use raft::{append_in, transfer_in, vote_request_in};
 use snapshot::{parcel_in, snapshot_in};
 
 /// A request from a peer.
 #[derive(Debug)]
-pub(crate) enum Ask {
-    Append(AppendRequest, Dating),
+pub(crate) enum PeerRequest {
+    Append(AppendRequest, AppendTiming),
     Vote(VoteRequest),
     PreVote(VoteRequest),
     Transfer(TransferRequest),
     /// Starts a snapshot transfer. History parcels follow, then chunks, one per message.
-    Snapshot(SnapshotAsk),
+    Snapshot(SnapshotRequest),
     Parcel(Parcel),
     Chunk(Vec<u8>),
     /// Turns the connection into a session for forwarded requests.
@@ -53,7 +53,7 @@ pub(crate) enum Ask {
     /// Requests the log index that a linearizable read must wait for.
     ReadIndex,
     /// Requests the node's status.
-    Status(StatusAsk),
+    Status(StatusRequest),
     /// Requests the state digests that the node remembers.
     Digests,
 }
@@ -66,28 +66,28 @@ pub(crate) fn encode_read_index() -> Vec<u8> {
     message(READ_INDEX, &(), &[])
 }
 
-pub(crate) fn encode_digests_ask() -> Vec<u8> {
+pub(crate) fn encode_digests_request() -> Vec<u8> {
     message(DIGESTS, &(), &[])
 }
 
 /// Decodes a request unless it needs a command version above `knows`.
-pub(crate) fn decode_ask(bytes: &[u8], knows: u16) -> Result<Ask, DecodeError> {
+pub(crate) fn decode_peer_request(bytes: &[u8], knows: u16) -> Result<PeerRequest, DecodeError> {
     let (kind, rest) = open(bytes)?;
     Ok(match kind {
         APPEND => {
-            let (ask, dating) = append_in(rest, knows)?;
-            Ask::Append(ask, dating)
+            let (ask, timing) = append_in(rest, knows)?;
+            PeerRequest::Append(ask, timing)
         }
-        VOTE => Ask::Vote(vote_ask_in(read_all(rest)?)),
-        PRE_VOTE => Ask::PreVote(vote_ask_in(read_all(rest)?)),
-        TRANSFER => Ask::Transfer(transfer_in(read_all(rest)?)),
-        SNAPSHOT => Ask::Snapshot(snapshot_in(rest, knows)?),
-        PARCEL => Ask::Parcel(parcel_in(rest)?),
-        CHUNK => Ask::Chunk(rest.to_vec()),
-        SESSION => read_all(rest).map(|()| Ask::Session)?,
-        READ_INDEX => read_all(rest).map(|()| Ask::ReadIndex)?,
-        STATUS => Ask::Status(read_all(rest)?),
-        DIGESTS => read_all(rest).map(|()| Ask::Digests)?,
+        VOTE => PeerRequest::Vote(vote_request_in(read_all(rest)?)),
+        PRE_VOTE => PeerRequest::PreVote(vote_request_in(read_all(rest)?)),
+        TRANSFER => PeerRequest::Transfer(transfer_in(read_all(rest)?)),
+        SNAPSHOT => PeerRequest::Snapshot(snapshot_in(rest, knows)?),
+        PARCEL => PeerRequest::Parcel(parcel_in(rest)?),
+        CHUNK => PeerRequest::Chunk(rest.to_vec()),
+        SESSION => read_all(rest).map(|()| PeerRequest::Session)?,
+        READ_INDEX => read_all(rest).map(|()| PeerRequest::ReadIndex)?,
+        STATUS => PeerRequest::Status(read_all(rest)?),
+        DIGESTS => read_all(rest).map(|()| PeerRequest::Digests)?,
         _ => return Err(DecodeError::Unused { what: MESSAGE.what }),
     })
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// Timing data in an append, from which a follower bounds its staleness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Dating {
+pub(crate) struct AppendTiming {
     /// Appends on this connection that had been answered when the previous one was sent.
     pub(crate) answered: u64,
     /// How long ago the leader sent the newest message that a quorum has answered, rounded up.
@@ -44,7 +44,7 @@ pub(super) struct SentTransfer {
 }
 
 /// Returns the message and how many entries fit. The caller sends the rest later.
-pub(crate) fn encode_append(ask: &AppendRequest, dating: Dating) -> (Vec<u8>, usize) {
+pub(crate) fn encode_append(ask: &AppendRequest, timing: AppendTiming) -> (Vec<u8>, usize) {
     let mut entries = Vec::new();
     let mut lengths = Vec::new();
     for entry in &ask.entries {
@@ -61,14 +61,14 @@ pub(crate) fn encode_append(ask: &AppendRequest, dating: Dating) -> (Vec<u8>, us
         vote: vote_out(&ask.vote),
         prev: ask.prev_log_id.map(log_id_out),
         commit: ask.leader_commit.map(log_id_out),
-        answered: dating.answered,
-        quorum_ms: dating.quorum_ms,
+        answered: timing.answered,
+        quorum_ms: timing.quorum_ms,
         entries: lengths,
     };
     (message(APPEND, &head, &entries), count)
 }
 
-pub(crate) fn encode_vote_ask(ask: &VoteRequest, pre: bool) -> Vec<u8> {
+pub(crate) fn encode_vote_request(ask: &VoteRequest, pre: bool) -> Vec<u8> {
     let sent = SentVote {
         vote: vote_out(&ask.vote),
         last: ask.last_log_id.map(log_id_out),
@@ -86,7 +86,10 @@ pub(crate) fn encode_transfer(ask: &TransferRequest) -> Vec<u8> {
     message(TRANSFER, &sent, &[])
 }
 
-pub(super) fn append_in(bytes: &[u8], knows: u16) -> Result<(AppendRequest, Dating), DecodeError> {
+pub(super) fn append_in(
+    bytes: &[u8],
+    knows: u16,
+) -> Result<(AppendRequest, AppendTiming), DecodeError> {
     let (head, mut rest): (SentAppend, _) = read_head(bytes)?;
     let mut entries = Vec::with_capacity(head.entries.len().min(1_024));
     for length in head.entries {
@@ -99,10 +102,10 @@ pub(super) fn append_in(bytes: &[u8], knows: u16) -> Result<(AppendRequest, Dati
         entries,
         leader_commit: head.commit.map(log_id_in),
     };
-    Ok((ask, Dating { answered: head.answered, quorum_ms: head.quorum_ms }))
+    Ok((ask, AppendTiming { answered: head.answered, quorum_ms: head.quorum_ms }))
 }
 
-pub(super) fn vote_ask_in(sent: SentVote) -> VoteRequest {
+pub(super) fn vote_request_in(sent: SentVote) -> VoteRequest {
     let mut ask = VoteRequest::new(vote_in(sent.vote), sent.last.map(log_id_in));
     ask.leadership_transfer = sent.transfer;
     ask

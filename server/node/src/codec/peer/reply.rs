@@ -7,7 +7,7 @@ use crate::codec::{DecodeError, KnownDigests, Reach};
 use crate::types::{AppendResponse, LogId, TransferRefusal, TransferResponse, Vote, VoteResponse};
 use serde::{Deserialize, Serialize};
 
-/// The reply to an [`Ask`](super::Ask).
+/// The reply to an [`PeerRequest`](super::Ask).
 #[derive(Debug)]
 pub(crate) enum Reply {
     Append(AppendResponse),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// Announces a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct SnapshotAsk {
+pub(crate) struct SnapshotRequest {
     pub(crate) vote: Vote,
     pub(crate) meta: SnapshotMeta,
     pub(crate) totals: Totals,
@@ -25,7 +25,7 @@ struct SentParcel {
     changes: Vec<(u64, u32)>,
 }
 
-pub(crate) fn encode_snapshot(ask: &SnapshotAsk) -> Vec<u8> {
+pub(crate) fn encode_snapshot(ask: &SnapshotRequest) -> Vec<u8> {
     message(SNAPSHOT, &(vote_out(&ask.vote), meta_out(&ask.meta), ask.totals), &[])
 }
 
@@ -50,11 +50,11 @@ pub(crate) fn encode_chunk(chunk: &[u8]) -> Vec<u8> {
     message(CHUNK, &(), chunk)
 }
 
-pub(super) fn snapshot_in(bytes: &[u8], knows: u16) -> Result<SnapshotAsk, DecodeError> {
+pub(super) fn snapshot_in(bytes: &[u8], knows: u16) -> Result<SnapshotRequest, DecodeError> {
     const SNAPSHOT: Format = Format { what: "snapshot", version: MESSAGE.version };
     let (vote, meta, totals): (_, _, Totals) = read_all(bytes)?;
     check_level(SNAPSHOT, totals.level, knows)?;
-    Ok(SnapshotAsk { vote: vote_in(vote), meta: meta_in(meta)?, totals })
+    Ok(SnapshotRequest { vote: vote_in(vote), meta: meta_in(meta)?, totals })
 }
 
 pub(super) fn parcel_in(bytes: &[u8]) -> Result<Parcel, DecodeError> {

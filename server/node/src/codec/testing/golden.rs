@@ -237,7 +237,7 @@ fn messages_between_peers_keep_their_bytes() {
         digest: head.digest,
         level: head.level,
     };
-    let snapshot = SnapshotAsk { vote: samples::vote(), meta: head.meta, totals };
+    let snapshot = SnapshotRequest { vote: samples::vote(), meta: head.meta, totals };
     let parcel = samples::parcel();
     let append = crate::types::AppendRequest {
         vote: samples::vote(),
@@ -245,7 +245,7 @@ fn messages_between_peers_keep_their_bytes() {
         entries: samples::entries(),
         leader_commit: Some(samples::log_id(9, 299)),
     };
-    let dating = Dating { answered: 300, quorum_ms: Some(150) };
+    let timing = AppendTiming { answered: 300, quorum_ms: Some(150) };
     let reach = crate::codec::Reach { ended: (1_767_225_630_000, 41), revision: 900 };
     let encodings = [
         ("Hello", encode_hello(&samples::hello())),
@@ -256,35 +256,45 @@ fn messages_between_peers_keep_their_bytes() {
         ("Reach", encode_reply(&Reply::Reach(reach))),
         ("GoOn", encode_reply(&Reply::GoOn)),
         ("Installed", encode_reply(&Reply::Snapshot(samples::vote()))),
-        ("DigestsAsk", encode_digests_ask()),
+        ("DigestsAsk", encode_digests_request()),
         ("Digests", encode_reply(&Reply::Digests(samples::digests()))),
         ("Unable", encode_reply(&Reply::Unable("it is stopping".to_owned()))),
-        ("StatusAsk", encode_status_ask(&samples::status_ask())),
+        ("StatusAsk", encode_status_request(&samples::status_request())),
         ("Status", encode_reply(&Reply::Status(Box::new(samples::report())))),
-        ("Append", encode_append(&append, dating).0),
+        ("Append", encode_append(&append, timing).0),
     ];
     let encodings = encodings.map(|(name, bytes)| (name.to_owned(), bytes));
     check("peer.hex", &encodings);
 
     assert_eq!(decode_hello(&encodings[0].1).expect("just written"), samples::hello());
     assert_eq!(decode_welcome(&encodings[1].1).expect("just written"), samples::welcome());
-    assert!(matches!(decode_ask(&encodings[2].1, 3), Ok(Ask::Snapshot(back)) if back == snapshot));
-    assert!(matches!(decode_ask(&encodings[3].1, 3), Ok(Ask::Parcel(back)) if back == parcel));
+    assert!(
+        matches!(decode_peer_request(&encodings[2].1, 3), Ok(PeerRequest::Snapshot(back)) if back == snapshot)
+    );
+    assert!(
+        matches!(decode_peer_request(&encodings[3].1, 3), Ok(PeerRequest::Parcel(back)) if back == parcel)
+    );
     assert!(matches!(decode_reply(&encodings[5].1), Ok(Reply::Reach(back)) if back == reach));
-    let asked = decode_ask(&encodings[11].1, 3);
-    assert!(matches!(asked, Ok(Ask::Status(back)) if back == samples::status_ask()));
+    let asked = decode_peer_request(&encodings[11].1, 3);
+    assert!(matches!(asked, Ok(PeerRequest::Status(back)) if back == samples::status_request()));
     let reply = decode_reply(&encodings[12].1);
     assert!(matches!(reply, Ok(Reply::Status(back)) if *back == samples::report()));
-    let back = decode_ask(&encodings[13].1, 3);
+    let back = decode_peer_request(&encodings[13].1, 3);
     let same = |back: &crate::types::AppendRequest| format!("{back:?}") == format!("{append:?}");
-    assert!(matches!(back, Ok(Ask::Append(back, dated)) if same(&back) && dated == dating));
+    assert!(matches!(back, Ok(PeerRequest::Append(back, dated)) if same(&back) && dated == timing));
     for (name, bytes) in encodings {
         for at in 0..bytes.len() {
             let mut damaged = bytes.clone();
             damaged[at] ^= 0x10;
-            assert!(decode_ask(&damaged, 3).is_err(), "{name}: byte {at} may change unnoticed");
+            assert!(
+                decode_peer_request(&damaged, 3).is_err(),
+                "{name}: byte {at} may change unnoticed"
+            );
             assert!(decode_reply(&damaged).is_err(), "{name}: byte {at} may change unnoticed");
-            assert!(decode_ask(&bytes[..at], 3).is_err() && decode_reply(&bytes[..at]).is_err());
+            assert!(
+                decode_peer_request(&bytes[..at], 3).is_err()
+                    && decode_reply(&bytes[..at]).is_err()
+            );
         }
     }
 }
@@ -322,7 +332,7 @@ fn a_parcel_whose_rows_do_not_add_up_is_refused() {
     let reseal = |mut bytes: Vec<u8>| {
         let crc = crc32fast::hash(&bytes[5..]);
         bytes[1..5].copy_from_slice(&crc.to_le_bytes());
-        decode_ask(&bytes, 3)
+        decode_peer_request(&bytes, 3)
     };
     assert!(reseal(good.clone()).is_ok());
     let longer = [&good[..], b"x"].concat();
@@ -360,8 +370,9 @@ fn what_takes_a_newer_node_says_so_before_it_is_understood() {
 
     let head = samples::slot_head();
     let totals = crate::codec::Totals { level: head.level, ..crate::codec::Totals::default() };
-    let snapshot = encode_snapshot(&SnapshotAsk { vote: samples::vote(), meta: head.meta, totals });
-    let refused = decode_ask(&snapshot, 2);
+    let snapshot =
+        encode_snapshot(&SnapshotRequest { vote: samples::vote(), meta: head.meta, totals });
+    let refused = decode_peer_request(&snapshot, 2);
     assert!(matches!(refused, Err(DecodeError::Commands { needs: 3, knows: 2, .. })));
 }
 

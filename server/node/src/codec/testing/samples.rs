@@ -1,7 +1,7 @@
 //! A sample of every stored type, with non-default values.
 
 use crate::change::{Change, ChangeKind, Named};
-use crate::codec::{self, About, Hello, SlotHead, Standing, Welcome};
+use crate::codec::{self, Hello, MembershipView, NodeInfo, SlotHead, Welcome};
 use crate::types::{
     Batch, CommittedLeader, Entry, LeaderId, LogId, Member, Membership, Payload, SnapshotMeta,
     StoredMembership, Vote,
@@ -314,8 +314,8 @@ pub(crate) fn slot_head() -> SlotHead {
     }
 }
 
-fn about() -> About {
-    About {
+fn about() -> NodeInfo {
+    NodeInfo {
         incarnation: 3 << 100,
         commands: 4,
         http: "http://n3:8080".to_owned(),
@@ -336,7 +336,7 @@ pub(crate) fn hello() -> Hello {
 }
 
 pub(crate) fn welcome() -> Welcome {
-    let standing = Standing { empty: false, cluster: Some([7; 16]), member: true };
+    let standing = MembershipView { empty: false, cluster: Some([7; 16]), member: true };
     Welcome::Protocol { version: 1, about: about(), standing }
 }
 
@@ -418,14 +418,14 @@ pub(crate) fn parcel() -> codec::Parcel {
     }
 }
 
-pub(crate) fn status_ask() -> codec::StatusAsk {
-    let about = codec::About {
+pub(crate) fn status_request() -> codec::StatusRequest {
+    let about = codec::NodeInfo {
         incarnation: 2 << 100,
         commands: 1,
         http: "n2:8080".to_owned(),
         peer: "n2:8081".to_owned(),
     };
-    codec::StatusAsk { from: 2, about }
+    codec::StatusRequest { from: 2, about }
 }
 
 pub(crate) fn report() -> codec::Report {

@@ -47,7 +47,7 @@ fn all(from: u64, to: u64) -> Vec<Result<u64, (u64, u64)>> {
 }
 
 #[test]
-fn every_change_is_told_once_and_in_order_from_wherever_it_is() {
+fn every_change_is_delivered_once_and_in_order_from_wherever_it_is() {
     let disk = Disk::default();
     let mut history = History::start(database(&disk, tables::create), setup()).expect("it starts");
     let mut dice = Dice::new(1);
@@ -72,7 +72,7 @@ fn every_change_is_told_once_and_in_order_from_wherever_it_is() {
 }
 
 #[test]
-fn what_is_not_kept_any_more_is_told_as_a_gap() {
+fn what_is_not_kept_any_more_is_reported_as_a_gap() {
     let disk = Disk::default();
     let history = History::start(database(&disk, tables::create), setup()).expect("it starts");
     let newest = 3 * KEEP;
@@ -117,7 +117,7 @@ fn an_entry_that_comes_again_tells_nothing_twice() {
 }
 
 #[test]
-fn whoever_follows_is_woken() {
+fn a_watcher_is_woken() {
     let disk = Disk::default();
     let history = History::start(database(&disk, tables::create), setup()).expect("it starts");
     let mut news = history.follow();

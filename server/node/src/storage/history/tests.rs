@@ -334,7 +334,7 @@ fn what_was_flushed_survives_a_crash_at_any_sync() {
 }
 
 #[test]
-fn a_failed_sync_is_told_to_who_waits_and_to_the_node() {
+fn a_failed_sync_is_reported_to_its_waiters_and_to_the_node() {
     let disk = Disk::default();
     let setup = setup(NEVER, u64::MAX);
     let fatal = setup.fatal.clone();

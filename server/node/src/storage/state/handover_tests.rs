@@ -4,7 +4,7 @@
 use super::slots;
 use super::tests::{Node, build, chunks, new_node, node_with, received};
 use crate::codec::samples::{administer, log_id, resource};
-use crate::codec::{Ask, decode_ask, encode_parcel};
+use crate::codec::{PeerRequest, decode_peer_request, encode_parcel};
 use crate::storage::history::{
     self, Filter, History, HistorySetup, IntakeError, Parcel, Reach, UNTIL_FIRST_LEADER,
 };
@@ -143,8 +143,8 @@ impl Made {
 
 /// Round-trips a parcel through the peer codec.
 fn sent(parcel: &Parcel) -> Parcel {
-    match decode_ask(&encode_parcel(parcel), 1).expect("it was just written") {
-        Ask::Parcel(back) => {
+    match decode_peer_request(&encode_parcel(parcel), 1).expect("it was just written") {
+        PeerRequest::Parcel(back) => {
             assert_eq!(&back, parcel);
             back
         }
@@ -281,7 +281,7 @@ fn forgetful() -> HistorySetup {
 }
 
 #[tokio::test]
-async fn what_the_sender_has_dropped_is_a_gap_that_is_told() {
+async fn what_the_sender_has_dropped_is_a_gap_that_is_reported() {
     let story = story(&mut Dice::new(31), 1_500);
     let state = database(&Disk::default(), slots::create);
     let file = database(&Disk::default(), history::tables::create);
@@ -312,7 +312,7 @@ async fn what_the_sender_has_dropped_is_a_gap_that_is_told() {
 }
 
 #[tokio::test]
-async fn a_snapshot_without_its_history_leaves_a_gap_that_is_told() {
+async fn a_snapshot_without_its_history_leaves_a_gap_that_is_reported() {
     let story = story(&mut Dice::new(41), 200);
     let mut leader = node_at(&story, 200).await;
     let made = Made::by(&mut leader).await;
@@ -331,7 +331,7 @@ async fn a_snapshot_without_its_history_leaves_a_gap_that_is_told() {
 }
 
 #[tokio::test]
-async fn what_others_may_have_lost_is_told_although_their_history_does_not_come() {
+async fn what_others_may_have_lost_is_reported_although_their_history_does_not_come() {
     let story = story(&mut Dice::new(43), 200);
     let mut leader = node_at(&story, 200).await;
     let made = Made::by(&mut leader).await;
@@ -350,7 +350,7 @@ async fn what_others_may_have_lost_is_told_although_their_history_does_not_come(
 }
 
 #[tokio::test]
-async fn whoever_follows_is_woken_by_a_snapshot_and_misses_nothing() {
+async fn a_watcher_is_woken_by_a_snapshot_and_misses_nothing() {
     let story = story(&mut Dice::new(51), 200);
     let mut leader = node_at(&story, 200).await;
     let made = Made::by(&mut leader).await;

@@ -3,7 +3,7 @@
 use super::{Cluster, open, token};
 use crate::cluster::peers::{PeerClient, PeerError, framed};
 use crate::cluster::start_error::StartError;
-use crate::codec::{self, Dating, Reply, Welcome};
+use crate::codec::{self, AppendTiming, Reply, Welcome};
 use crate::node::Node;
 use crate::runtime;
 use crate::types::{AppendRequest, CommittedLeader, LeaderId, LogId, Vote, VoteRequest};
@@ -33,8 +33,8 @@ async fn a_stranger_is_greeted_and_may_ask_for_nothing() {
     let before = term(node);
     let vote = usurping(4);
     for message in [
-        codec::encode_vote_ask(&vote, false),
-        codec::encode_vote_ask(&vote, true),
+        codec::encode_vote_request(&vote, false),
+        codec::encode_vote_request(&vote, true),
         codec::encode_read_index(),
         codec::encode_session(),
     ] {
@@ -46,7 +46,7 @@ async fn a_stranger_is_greeted_and_may_ask_for_nothing() {
     assert_eq!(term(node), before);
     // Anyone may ask for the status, but a stranger's address is not recorded.
     let us = stranger.inner.replica.identity.clone();
-    let ask = codec::encode_status_ask(&us.status_ask());
+    let ask = codec::encode_status_request(&us.status_request());
     let mut client = PeerClient::by_address(us, leader, cluster.founders[&leader].clone());
     let response = client.call(ask, Duration::from_secs(60)).await;
     assert!(matches!(response, Ok(Reply::Status(_))), "{response:?}");
@@ -74,7 +74,7 @@ async fn a_stranger_that_asks_nothing_keeps_no_place() {
 
 /// The waiting node has applied nothing, and knows the members from its log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_lost_its_data_is_told_so_by_one_that_has_no_quorum_itself() {
+async fn a_node_that_lost_its_data_learns_it_from_a_peer_without_a_quorum() {
     let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     token(&cluster.nodes[&leader], "r/1").await;
@@ -109,7 +109,7 @@ async fn numbers_that_no_log_has_are_refused() {
     for ask in [vote(u64::MAX, 9), vote(1 << 62, 9), vote(9, u64::MAX)] {
         let mut client = PeerClient::by_address(us.clone(), to, cluster.founders[&to].clone());
         let response =
-            client.call(codec::encode_vote_ask(&ask, false), Duration::from_secs(60)).await;
+            client.call(codec::encode_vote_request(&ask, false), Duration::from_secs(60)).await;
         assert!(matches!(response, Err(PeerError::Unable { .. })), "{response:?}");
     }
     assert_eq!(term_of(&cluster.nodes[&to]), before);
@@ -118,7 +118,7 @@ async fn numbers_that_no_log_has_are_refused() {
 
 /// Sends more appends than the window holds before reading any response.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_asks_much_and_listens_late_is_answered() {
+async fn a_peer_that_sends_much_and_reads_late_is_answered() {
     const APPENDS: usize = 1_000;
     let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
@@ -131,7 +131,7 @@ async fn whoever_asks_much_and_listens_late_is_answered() {
     frames.next().await.expect("it is greeted").expect("a frame");
     let vote = node.inner_raft().server_metrics().borrow_watched().vote;
     let ask = AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
-    let message = Bytes::from(codec::encode_append(&ask, Dating::default()).0);
+    let message = Bytes::from(codec::encode_append(&ask, AppendTiming::default()).0);
     let mut messages = stream::iter((0..APPENDS).map(|_| Ok(message.clone())));
     frames.send_all(&mut messages).await.expect("it takes them");
     for nth in 0..APPENDS {

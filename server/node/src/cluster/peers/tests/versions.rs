@@ -4,7 +4,7 @@ use super::{Cluster, caught_up, open, runtime, start, token};
 use crate::answer::{Call, Failure};
 use crate::cluster::command_level::{Raising, Round};
 use crate::cluster::peers::{PeerClient, PeerError, framed};
-use crate::codec::{self, About, Hello, Unwelcome, Welcome};
+use crate::codec::{self, Hello, NodeInfo, Unwelcome, Welcome};
 use crate::config::NodeConfig;
 use crate::leader::hub::cell::ReplyTo;
 use crate::node::Node;
@@ -150,8 +150,12 @@ async fn a_node_that_meets_an_entry_it_does_not_know_stops_and_keeps_its_data() 
 }
 
 fn hello(node: &Node) -> Hello {
-    let caller =
-        About { incarnation: 77, commands: 1, http: String::new(), peer: "127.0.0.1:1".to_owned() };
+    let caller = NodeInfo {
+        incarnation: 77,
+        commands: 1,
+        http: String::new(),
+        peer: "127.0.0.1:1".to_owned(),
+    };
     let (cluster, founders, level) = (None, None, 1);
     Hello { protocols: (1, 1), cluster, from: 9, to: node.id(), caller, founders, level }
 }

@@ -16,7 +16,7 @@ const PART_BYTES: usize = 128 << 10;
 
 /// One message of a session.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Carried {
+pub(crate) enum SessionMessage {
     /// A request with the first part of its body and the body's total length.
     Request { id: u64, request: Forwarded, body_bytes: u64 },
     /// An answer with the first part of its body and the body's total length.
@@ -100,14 +100,14 @@ pub(crate) fn encode_beat() -> Vec<u8> {
 }
 
 /// Bodies share the allocation of `bytes`. Copy them to keep them.
-pub(crate) fn decode_carried(bytes: &Bytes) -> Result<Carried, DecodeError> {
+pub(crate) fn decode_session_message(bytes: &Bytes) -> Result<SessionMessage, DecodeError> {
     let (kind, rest) = open(bytes)?;
     Ok(match kind {
         REQUEST => {
             let (sent, part): (SentRequest<'_>, _) = read_head(rest)?;
             let body_bytes = sent.body_bytes;
             let request = request_in(&sent, bytes.slice_ref(part.rest));
-            Carried::Request { id: sent.id, request, body_bytes }
+            SessionMessage::Request { id: sent.id, request, body_bytes }
         }
         ANSWER => {
             let (sent, part): (SentAnswer<'_>, _) = read_head(rest)?;
@@ -116,14 +116,14 @@ pub(crate) fn decode_carried(bytes: &Bytes) -> Result<Carried, DecodeError> {
                 headers: headers_in(&sent.headers),
                 body: bytes.slice_ref(part.rest),
             };
-            Carried::Answer { id: sent.id, answer, body_bytes: sent.body_bytes }
+            SessionMessage::Answer { id: sent.id, answer, body_bytes: sent.body_bytes }
         }
         PART => {
             let (id, part) = read_head(rest)?;
-            Carried::Part { id, part: bytes.slice_ref(part.rest) }
+            SessionMessage::Part { id, part: bytes.slice_ref(part.rest) }
         }
-        HANG_UP => Carried::HangUp { id: read_all(rest)? },
-        BEAT => read_all(rest).map(|()| Carried::Beat)?,
+        HANG_UP => SessionMessage::HangUp { id: read_all(rest)? },
+        BEAT => read_all(rest).map(|()| SessionMessage::Beat)?,
         _ => return Err(DecodeError::Unused { what: MESSAGE.what }),
     })
 }
@@ -182,19 +182,20 @@ mod tests {
         }
     }
 
-    fn decode(bytes: &[u8]) -> Result<Carried, DecodeError> {
-        decode_carried(&Bytes::copy_from_slice(bytes))
+    fn decode(bytes: &[u8]) -> Result<SessionMessage, DecodeError> {
+        decode_session_message(&Bytes::copy_from_slice(bytes))
     }
 
     fn reassemble(messages: impl Iterator<Item = Vec<u8>>) -> (Forwarded, u64, usize) {
         let mut messages = messages.map(|bytes| decode(&bytes).expect("just encoded"));
-        let Some(Carried::Request { id: 9, mut request, body_bytes }) = messages.next() else {
+        let Some(SessionMessage::Request { id: 9, mut request, body_bytes }) = messages.next()
+        else {
             panic!("the first is the head");
         };
         let mut body = request.body.to_vec();
         let mut parts = 0;
         for next in messages {
-            let Carried::Part { id: 9, part } = next else { panic!("parts follow") };
+            let SessionMessage::Part { id: 9, part } = next else { panic!("parts follow") };
             body.extend_from_slice(&part);
             parts += 1;
         }
@@ -223,8 +224,8 @@ mod tests {
             altered[at] ^= 0x40;
             assert!(decode(&altered).is_err(), "{at}");
         }
-        assert_eq!(decode(&encode_beat()).expect("just encoded"), Carried::Beat);
+        assert_eq!(decode(&encode_beat()).expect("just encoded"), SessionMessage::Beat);
         let hang_up = decode(&encode_hang_up(3)).expect("just encoded");
-        assert_eq!(hang_up, Carried::HangUp { id: 3 });
+        assert_eq!(hang_up, SessionMessage::HangUp { id: 3 });
     }
 }
