@@ -51,10 +51,10 @@ impl Reconfigurer {
 
     /// Whether the retained audit records hold a removal of `id` that was not refused.
     pub(super) async fn was_removed(&self, id: u64) -> Result<bool, MembershipError> {
-        self.replica.check_open().map_err(|_| self.not_leading())?;
-        self.confirmer.confirm().await.map_err(|_| self.not_leading())?;
         let (mut before, mut refused) = (None, 0);
         loop {
+            self.replica.check_open().map_err(|_| self.not_leading())?;
+            self.confirmer.confirm().await.map_err(|_| self.not_leading())?;
             let history = self.history.clone();
             let page = runtime::blocking(move || history.audit(before, AUDIT_PAGE)).await;
             let page = page.and_then(Result::ok).ok_or_else(|| self.not_leading())?;
