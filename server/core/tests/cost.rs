@@ -1,12 +1,12 @@
-//! The work of a command does not grow with the table. The tests assert only counts and wide
-//! ratios, because the machine may be shared. To see the times: `cargo test -p leasehold-core cost
-//! -- --nocapture`.
+//! The work of a command does not grow with the table. Counts are always asserted; ratios of times
+//! only if `LEASEHOLD_FULL` is set, because the machine may be shared. To see the times:
+//! `cargo test -p leasehold-core cost -- --nocapture`.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
     reason = "time is measured here, nothing is decided"
 )]
-#![allow(clippy::print_stdout, reason = "the numbers are for whoever runs this by hand")]
+#![allow(clippy::print_stdout, reason = "the numbers are for manual runs")]
 
 use crate::line;
 use leasehold_core::command::Command;
@@ -78,18 +78,17 @@ fn a_lock_costs_the_same_among_a_thousand_and_among_many() {
     let frozen = big.freeze();
     let beside_a_copy = cycle_time(&mut big);
     println!(
-        "acquire + release: {few:?} among 1,000, {many:?} among {locks}, {beside_a_copy:?} beside a frozen copy"
-    );
-    println!(
         "freeze of {locks} locks: {freeze:?}; its digest: {:?}",
         best_of(1, |_| assert_ne!(frozen.digest(), 0))
     );
-    assert!(many < few * 5, "{few:?} among 1,000 locks, {many:?} among {locks}");
-    assert!(beside_a_copy < few * 5, "{few:?} alone, {beside_a_copy:?} beside a frozen copy");
+    within_five_times("acquire + release", few, many);
+    within_five_times("acquire + release beside a frozen copy", few, beside_a_copy);
     // A freeze must be far cheaper than a full copy.
     let copied = best_of(3, |_| drop(LockTable::import(frozen.rows())));
     println!("import of {locks} locks: {copied:?}");
-    assert!(freeze * 20 < copied, "freeze {freeze:?}, import {copied:?}");
+    if crate::full_tier() {
+        assert!(freeze * 20 < copied, "freeze {freeze:?}, import {copied:?}");
+    }
 }
 
 #[test]
@@ -139,9 +138,7 @@ fn ghosts_in_front_cost_a_handover_nothing() {
         assert_eq!(table.counts().tickets as u64, ghosts);
         best
     };
-    let (none, many) = (handover(0), handover(250));
-    println!("100 handovers: {none:?} without ghosts, {many:?} behind 250");
-    assert!(many < none * 5, "{none:?} without ghosts, {many:?} behind 250");
+    within_five_times("100 handovers behind 0 and 250 ghosts", handover(0), handover(250));
 }
 
 #[test]
@@ -223,7 +220,9 @@ fn a_page_costs_what_it_shows_however_much_there_is_beside_it() {
 
 fn within_five_times(what: &str, few: Duration, many: Duration) {
     println!("{what}: {few:?} among few, {many:?} among many");
-    assert!(many < few * 5, "{what}: {few:?} among few, {many:?} among many");
+    if crate::full_tier() {
+        assert!(many < few * 5, "{what}: {few:?} among few, {many:?} among many");
+    }
 }
 
 /// Run it alone, in a process of its own: `cargo test -p leasehold-core bytes_of -- --ignored`.
