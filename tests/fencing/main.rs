@@ -7,8 +7,3 @@ mod postgres;
 mod proxy;
 mod redis;
 mod story;
-
-/// `long` in the full tier, `short` otherwise.
-fn by_tier<T>(short: T, long: T) -> T {
-    if std::env::var_os("LEASEHOLD_FULL").is_some() { long } else { short }
-}

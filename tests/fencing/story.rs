@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use leasehold_harness::nginx::Nginx;
 use leasehold_harness::postgres::Postgres;
-use leasehold_harness::process::{children, client_of};
+use leasehold_harness::process::{children, client_of, text};
 use leasehold_harness::redis::Redis;
 use leasehold_harness::{Server, eventually, within};
 
@@ -73,10 +73,6 @@ fn thinks(exec: u32) -> bool {
 fn ended(mut child: Child) -> Output {
     within(PATIENCE, "it ends", || child.try_wait().expect("the process is ours"));
     child.wait_with_output().expect("the process is ours")
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
 }
 
 #[track_caller]

@@ -1,11 +1,10 @@
 //! Install, status, remove and test with the shipped kit and library.
 
-use leasehold_harness::Value;
 use leasehold_harness::postgres::Postgres;
 use leasehold_harness::redis::Redis;
+use leasehold_harness::{Value, by_tier};
 
 use super::{codes, fence, left_over, refused, row, run_json, sql, text, with_kit};
-use crate::by_tier;
 
 /// Races seal, read and write, and the two controls.
 fn race_at(server: &Postgres, level: &str) {

@@ -21,6 +21,7 @@ use std::process::Command;
 
 use leasehold_harness::Value;
 use leasehold_harness::postgres::Postgres;
+use leasehold_harness::process::{clean_command, text};
 use leasehold_harness::redis::Redis;
 
 const SETUP: &str = "INSERT INTO invoice (name, total) VALUES (:resource, 0)";
@@ -30,18 +31,9 @@ const SEAL: &str = "SELECT leasehold.seal(:resource, :token)";
 
 /// `leasehold fence`, without the settings of the person who runs the tests.
 fn fence(args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold"));
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("LEASEHOLD_") {
-            command.env_remove(name);
-        }
-    }
+    let mut command = clean_command(env!("CARGO_BIN_EXE_leasehold"));
     command.arg("fence").args(args);
     command
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
 }
 
 /// Runs a command, and returns its JSON and exit code.

@@ -1,12 +1,11 @@
 //! `fence test` with a user's own statements.
 
-use leasehold_harness::Value;
 use leasehold_harness::redis::Redis;
+use leasehold_harness::{Value, by_tier};
 
 use super::{
     CLEANUP, READ, SEAL, SETUP, codes, fence, refused, row, run_json, sql, text, with_kit,
 };
-use crate::by_tier;
 
 const GUARD: &str = "SELECT leasehold.guard(:resource, :token)";
 const BLIND: &str = "UPDATE invoice SET total = :value WHERE name = :resource";

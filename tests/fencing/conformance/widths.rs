@@ -1,7 +1,7 @@
 //! Tokens of every width through the statements of a user.
 
 use super::{CLEANUP, READ, SEAL, SETUP, codes, refused, row, run_json, sql, with_kit};
-use crate::by_tier;
+use leasehold_harness::by_tier;
 
 /// How many pairs of tokens there are.
 const CROSSINGS: u64 = 21;

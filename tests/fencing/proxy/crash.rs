@@ -80,7 +80,7 @@ fn every_acknowledged_write_is_remembered_through_many_kills() {
         .flag("--upstream-timeout", "1s")
         .flag("--lock-ttl", "1s")
         .start();
-    for token in (10..crate::by_tier(40, 60)).step_by(10) {
+    for token in (10..leasehold_harness::by_tier(40, 60)).step_by(10) {
         let mut client = proxy.client();
         client.send(&put("/a", "r", token, &token.to_string())).expect("sent");
         assert!(client.finish().status < 300);

@@ -11,7 +11,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 fn body_bytes() -> usize {
-    crate::by_tier(128, 512) * 1024 * 1024
+    leasehold_harness::by_tier(128, 512) * 1024 * 1024
 }
 
 /// The allowed memory growth, for a body of any length.

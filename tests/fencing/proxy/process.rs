@@ -240,12 +240,7 @@ impl Proxy {
 impl Running {
     fn start(builder: &Builder, dir: &Path, output: &Path) -> Result<Self, Refused> {
         let file = File::create(output).expect("the output file can be written");
-        let mut command = std::process::Command::new(BINARY);
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("LEASEHOLD_") {
-                command.env_remove(name);
-            }
-        }
+        let mut command = process::clean_command(BINARY);
         command
             .args(["fence-proxy", "--listen", "127.0.0.1:0", "--ops-listen", "127.0.0.1:0"])
             .args(["--server", &format!("http://{}", builder.service), "--data-dir"])

@@ -14,7 +14,7 @@ use super::{Connection, DATA, FENCE, Reply, assert_outranked, fenced, fenced_in_
 
 /// Rounds of seal, read and write, over all holders.
 fn rounds() -> u64 {
-    crate::by_tier(2_000, 10_000)
+    leasehold_harness::by_tier(2_000, 10_000)
 }
 
 /// Holders that race, each on a connection of its own: few, so that some get through unharmed.

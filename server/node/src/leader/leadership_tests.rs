@@ -3,12 +3,11 @@
 use super::*;
 use crate::answer::{Call, Failure, Granted};
 use crate::change::WatchFilter;
-use crate::cluster::peers::tests::{Cluster, token};
+use crate::cluster::peers::tests::{Cluster, give_back, token};
 use crate::leader::transfer::TransferError;
 use crate::node::Node;
 use crate::node::tests::acquire;
-use leasehold_core::command::{Caller, GrantRef};
-use leasehold_core::{Principal, RequestId, ResourceName, Token};
+use leasehold_core::RequestId;
 use tokio::task::JoinHandle;
 
 type Waiter = JoinHandle<Result<Granted, Failure>>;
@@ -32,16 +31,6 @@ async fn until(holds: impl Fn() -> bool) {
 
 fn term(node: &Node) -> u64 {
     node.inner_raft().server_metrics().borrow_watched().vote.leader_id.term
-}
-
-async fn give_back(node: &Node, resource: &str, token: u64) {
-    let principal = Principal::parse("anonymous").expect("a name");
-    let grant = GrantRef {
-        resource: ResourceName::parse(resource).expect("a name"),
-        token: Token(token),
-        caller: Caller { principal, client: None },
-    };
-    node.release(Call::now(), grant).await.expect("it is held");
 }
 
 fn others(cluster: &Cluster, than: u64) -> Vec<u64> {

@@ -198,12 +198,13 @@ async fn work(node: &Node, rounds: u64) {
             let forced = node.force_release(Call::now(), operator(), resource, Token(token), now);
             forced.await.expect("it is held");
         } else {
-            give_back(node, resource, token).await;
+            give_back(node, &name, token).await;
         }
     }
 }
 
-async fn give_back(node: &Node, resource: ResourceName, token: u64) {
+pub(crate) async fn give_back(node: &Node, resource: &str, token: u64) {
+    let resource = ResourceName::parse(resource).expect("a name");
     let principal = Principal::parse("anonymous").expect("a name");
     let caller = command::Caller { principal, client: None };
     let grant = command::GrantRef { resource, token: Token(token), caller };

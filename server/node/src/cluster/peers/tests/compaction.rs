@@ -40,7 +40,7 @@ async fn heavy_work(node: &Node, rounds: u64) {
         asked.metadata = Some([(Arc::from("note"), text.clone())].into());
         let resource = asked.resource.clone();
         let granted = node.acquire(Call::now(), asked, 0).await.expect("a grant");
-        give_back(node, resource, granted.grant.token.0).await;
+        give_back(node, resource.as_str(), granted.grant.token.0).await;
     }
 }
 
