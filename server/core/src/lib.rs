@@ -11,7 +11,7 @@
 //! | [`row`], `snapshot`, `digest`, `import` | the state as canonical rows |
 //! | [`stored`] | the rules of the stored format |
 //! | [`restore`] | how a restored state starts anew |
-//! | [`view`], [`list`], `live`, [`standing`] | reads: one item, a page, why a client waits |
+//! | [`view`], [`list`], `live`, [`client_position`] | reads: one item, a page, why a client waits |
 //! | `index` | secondary indexes for lists |
 //! | [`sound`](LockTable::sound) | the invariants as a function |
 //!
@@ -33,6 +33,7 @@
 
 mod acquire;
 mod administer;
+pub mod client_position;
 pub mod command;
 mod cow_map;
 mod deadlock;
@@ -57,7 +58,6 @@ pub mod restore;
 pub mod row;
 mod snapshot;
 mod sound;
-pub mod standing;
 mod state;
 pub mod stored;
 mod trim;

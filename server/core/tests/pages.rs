@@ -1,10 +1,10 @@
 //! Lists and standings, paged and with every filter, agree with a full scan of the naive table.
 
 use crate::naive::Naive;
+use leasehold_core::client_position::{ClientPosition, Subject};
 use leasehold_core::list::{LeasesAfter, LockFilter, LocksAfter};
 use leasehold_core::outcome::Grant;
 use leasehold_core::row::Ticket;
-use leasehold_core::standing::{ClientPosition, Subject};
 use leasehold_core::view::LockView;
 use leasehold_core::{
     ClientId, LeaseId, Limits, LockTable, Owner, Piece, RequestId, ResourceName, TicketId,
@@ -47,7 +47,7 @@ fn client(text: &str) -> ClientId {
     ClientId::parse(text).expect("legal label")
 }
 
-/// The first mismatch in a list or standing.
+/// The first mismatch in a list or position.
 pub(crate) fn difference(table: &LockTable, naive: &Naive) -> Option<String> {
     let mut choice = Choice(table.revision());
     let filter = choice.filter();
@@ -56,7 +56,7 @@ pub(crate) fn difference(table: &LockTable, naive: &Naive) -> Option<String> {
     locks(table, naive, &filter, limit)
         .or_else(|| leases(table, naive, who.as_ref(), limit))
         .or_else(|| clients(table, naive, who.as_ref(), limit))
-        .or_else(|| standing(table, naive, &mut choice))
+        .or_else(|| client_position(table, naive, &mut choice))
 }
 
 /// All pages of all lists, for comparing two tables.
@@ -216,7 +216,7 @@ fn clients(
         .or_else(|| unequal("all clients", &table.clients_total(), &total))
 }
 
-fn standing(table: &LockTable, naive: &Naive, choice: &mut Choice) -> Option<String> {
+fn client_position(table: &LockTable, naive: &Naive, choice: &mut Choice) -> Option<String> {
     let names = ["x", "y", "d/x", "d/y", "z", "x/1"];
     let resource = ResourceName::parse(names[choice.of(names.len())]).expect("legal name");
     let request = format!("r{}", choice.of(7));
@@ -224,7 +224,7 @@ fn standing(table: &LockTable, naive: &Naive, choice: &mut Choice) -> Option<Str
         client: choice.maybe(&CLIENTS).map(client),
         request: choice.maybe(&[&request]).map(|text| RequestId::parse(text).expect("legal id")),
     };
-    let got = table.standing(&resource, &subject);
+    let got = table.client_position(&resource, &subject);
     let is = |owner: &Owner, request: &Option<RequestId>| {
         subject.client.as_ref().is_none_or(|client| owner.client == *client)
             && subject.request.as_ref().is_none_or(|id| request.as_ref() == Some(id))
@@ -331,7 +331,8 @@ fn a_cursor_of_the_other_list_begins_anew_and_a_free_lock_has_no_story() {
     let after = Some(LeasesAfter::Lease(LeaseId(1)));
     assert!(table.leases(Some(&client("a")), after, 10).items.is_empty());
     let name = ResourceName::parse("r").expect("legal name");
-    let nothing = table.standing(&name, &Subject { client: Some(client("a")), request: None });
+    let nothing =
+        table.client_position(&name, &Subject { client: Some(client("a")), request: None });
     assert!(nothing.complete && nothing.refusal.is_none() && nothing.full().is_none());
 }
 

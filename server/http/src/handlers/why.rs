@@ -4,8 +4,8 @@
 use crate::answer::{Answer, Answered};
 use crate::request::Request;
 use crate::{from_wire, to_wire};
+use leasehold_core::client_position::{Subject, Usage};
 use leasehold_core::outcome::{Bound, Refusal};
-use leasehold_core::standing::{Subject, Usage};
 use leasehold_node::WhyStatus;
 use leasehold_wire::{self as wire, Code, Invalid, WhyState};
 
@@ -26,8 +26,8 @@ pub(crate) async fn get(request: Request) -> Answered {
 }
 
 fn shape(status: &WhyStatus) -> wire::Why<'_> {
-    let standing = &status.standing;
-    let (grant, ticket) = (standing.grants.first(), standing.ticket.as_ref());
+    let client_position = &status.client_position;
+    let (grant, ticket) = (client_position.grants.first(), client_position.ticket.as_ref());
     let request_id = status.subject.request.as_ref().or_else(|| match grant {
         Some(grant) => grant.request_id.as_ref(),
         None => ticket.and_then(|ticket| ticket.request_id.as_ref()),
@@ -39,34 +39,34 @@ fn shape(status: &WhyStatus) -> wire::Why<'_> {
         request_id: request_id.map(|id| id.as_str().into()),
         state: state(status),
         explanation: explanation(status).into(),
-        code: code(standing.refusal.as_ref(), state(status)),
+        code: code(client_position.refusal.as_ref(), state(status)),
         token: grant.map(|grant| grant.token.0),
         waiter: status.waiter.as_ref().map(to_wire::waiter),
         ahead: status.ahead.iter().map(to_wire::waiter).collect(),
-        ahead_total: standing.ahead_total,
+        ahead_total: client_position.ahead_total,
         holders: to_wire::holders(&status.holders),
-        holders_total: standing.holders_total,
-        limits: standing.bounds.iter().map(usage).collect(),
-        cycle: standing.cycle.as_deref().map(to_wire::cycle),
+        holders_total: client_position.holders_total,
+        limits: client_position.bounds.iter().map(usage).collect(),
+        cycle: client_position.cycle.as_deref().map(to_wire::cycle),
         policies: to_wire::policies(policies.and_then(|policies| policies.as_deref())),
     }
 }
 
 fn client(status: &WhyStatus) -> Option<&str> {
-    let standing = &status.standing;
-    let found = !standing.grants.is_empty() || standing.ticket.is_some();
-    let owner = standing.owner.as_ref().filter(|_| found).map(|owner| &owner.client);
+    let client_position = &status.client_position;
+    let found = !client_position.grants.is_empty() || client_position.ticket.is_some();
+    let owner = client_position.owner.as_ref().filter(|_| found).map(|owner| &owner.client);
     status.subject.client.as_ref().or(owner).map(|client| client.as_str())
 }
 
 fn state(status: &WhyStatus) -> WhyState {
-    let standing = &status.standing;
-    match (&standing.ticket, &standing.refusal) {
-        _ if !standing.grants.is_empty() => WhyState::Holds,
+    let client_position = &status.client_position;
+    match (&client_position.ticket, &client_position.refusal) {
+        _ if !client_position.grants.is_empty() => WhyState::Holds,
         (Some(ticket), _) if ticket.attached => WhyState::Waits,
         (Some(_), _) => WhyState::Detached,
         (None, None) => WhyState::Free,
-        (None, Some(_)) if standing.full().is_some() => WhyState::WouldBeRefused,
+        (None, Some(_)) if client_position.full().is_some() => WhyState::WouldBeRefused,
         (None, Some(_)) => WhyState::WouldWait,
     }
 }
@@ -99,11 +99,11 @@ fn setting(bound: Bound) -> &'static str {
 }
 
 fn explanation(status: &WhyStatus) -> String {
-    let standing = &status.standing;
+    let client_position = &status.client_position;
     let mut text = match state(status) {
         WhyState::Holds => {
             let tokens: Vec<String> =
-                standing.grants.iter().map(|grant| grant.token.to_string()).collect();
+                client_position.grants.iter().map(|grant| grant.token.to_string()).collect();
             format!("{} holds the lock: token {}", subject(status), tokens.join(", "))
         }
         WhyState::Waits => format!(
@@ -120,7 +120,7 @@ fn explanation(status: &WhyStatus) -> String {
         ),
         WhyState::Free => format!("{}; the lock is free", describe_absence(status)),
         WhyState::WouldWait => {
-            let line = standing.ahead_total;
+            let line = client_position.ahead_total;
             format!(
                 "{}; {}, and {line} in line",
                 describe_absence(status),
@@ -131,13 +131,13 @@ fn explanation(status: &WhyStatus) -> String {
             format!("{}; {}", describe_absence(status), describe_bound(status))
         }
     };
-    if standing.cycle.is_some() {
+    if client_position.cycle.is_some() {
         text.push_str(
             ". With what it holds, this wait is part of a cycle of clients that wait for each \
              other: it ends only when one of them gives up or a lease ends",
         );
     }
-    if !standing.complete {
+    if !client_position.complete {
         text.push_str(". So many hold the lock or wait for it that not all were looked at");
     }
     text
@@ -148,14 +148,14 @@ fn subject(status: &WhyStatus) -> String {
 }
 
 fn describe_position(status: &WhyStatus) -> String {
-    match status.standing.ahead_total {
+    match status.client_position.ahead_total {
         0 => "first in line".to_owned(),
         ahead => format!("behind {ahead} others in line"),
     }
 }
 
 fn describe_holders(status: &WhyStatus) -> String {
-    match (status.standing.holders.first(), status.standing.holders_total) {
+    match (status.client_position.holders.first(), status.client_position.holders_total) {
         (None, _) => "nobody holds the lock at the moment".to_owned(),
         (Some(grant), 1) => {
             let (client, token) = (&grant.owner.client, grant.token);
@@ -174,7 +174,7 @@ fn describe_absence(status: &WhyStatus) -> String {
 }
 
 fn describe_bound(status: &WhyStatus) -> String {
-    match status.standing.full() {
+    match status.client_position.full() {
         Some(usage) => {
             let (name, used, max) = (setting(usage.bound), usage.used, usage.max);
             format!("a request would be refused: {used} of {max} of {name} are used")

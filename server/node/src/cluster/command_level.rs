@@ -87,7 +87,7 @@ impl Raising {
         }
         let mut line = PeerClient::new(self.replica.identity.clone(), id, member);
         let answer = runtime::timeout_at(runtime::now() + ANSWER_WITHIN, line.greet()).await;
-        answer.and_then(Result::ok).map(|(about, _)| about.commands)
+        answer.and_then(Result::ok).map(|(info, _)| info.commands)
     }
 
     async fn raise(&self, to: u16) {

@@ -133,7 +133,7 @@ impl Founding<'_> {
         greeting: Result<(NodeInfo, MembershipView), PeerError>,
     ) -> Result<Option<Member>, StartError> {
         match greeting {
-            Ok((about, MembershipView { empty: true, .. })) => Ok(Some(member_of(&about))),
+            Ok((info, MembershipView { empty: true, .. })) => Ok(Some(member_of(&info))),
             Ok((_, MembershipView { cluster: Some(cluster), member: false, .. })) => {
                 Err(StartError::OtherCluster {
                     address: address.to_owned(),

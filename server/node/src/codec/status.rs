@@ -17,7 +17,7 @@ const TEXT_BYTES_MAX: usize = 1_024;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StatusRequest {
     pub(crate) from: u64,
-    pub(crate) about: NodeInfo,
+    pub(crate) info: NodeInfo,
 }
 
 /// A node's status, and its membership if no change is pending.

@@ -4,27 +4,27 @@ use crate::answer::{AtRevision, Failure, Holder, WaiterStatus};
 use crate::node::Node;
 use crate::verbs::read::waiter;
 use leasehold_core::ResourceName;
-use leasehold_core::standing::{ClientPosition, Subject};
+use leasehold_core::client_position::{ClientPosition, Subject};
 
-/// A client's standing with a resource, with the leader's deadlines.
+/// A client's position on a resource, with the leader's deadlines.
 #[derive(Debug, Clone)]
 pub struct WhyStatus {
     /// The resource.
     pub resource: ResourceName,
     /// The client or request in question.
     pub subject: Subject,
-    /// Its standing.
-    pub standing: ClientPosition,
+    /// Its position.
+    pub client_position: ClientPosition,
     /// Its ticket.
     pub waiter: Option<WaiterStatus>,
     /// The waiters ahead of it.
     pub ahead: Vec<WaiterStatus>,
-    /// The holders that the standing names.
+    /// The holders that the position names.
     pub holders: Vec<Holder>,
 }
 
 impl Node {
-    /// Returns a client's standing with a resource, and what blocks it.
+    /// Returns a client's position on a resource, and what blocks it.
     pub async fn why(
         &self,
         resource: ResourceName,
@@ -32,19 +32,19 @@ impl Node {
     ) -> Result<AtRevision<WhyStatus>, Failure> {
         self.confirm_read(false).await?;
         let table = self.table();
-        let standing = table.standing(&resource, &subject);
+        let client_position = table.client_position(&resource, &subject);
         let revision = table.revision();
         drop(table);
         let now_ms = self.wall_clock_ms();
-        let place = standing.ahead_total + 1;
-        let ahead = standing.ahead.iter().enumerate();
+        let place = client_position.ahead_total + 1;
+        let ahead = client_position.ahead.iter().enumerate();
         let value = WhyStatus {
-            waiter: standing.ticket.as_ref().map(|ticket| waiter(place, ticket, now_ms)),
+            waiter: client_position.ticket.as_ref().map(|ticket| waiter(place, ticket, now_ms)),
             ahead: ahead.map(|(at, ticket)| waiter(at + 1, ticket, now_ms)).collect(),
-            holders: standing.holders.iter().map(|grant| self.holder(grant)).collect(),
+            holders: client_position.holders.iter().map(|grant| self.holder(grant)).collect(),
             resource,
             subject,
-            standing,
+            client_position,
         };
         Ok(AtRevision { value, revision })
     }

@@ -21,23 +21,23 @@ impl Reconfigurer {
         address: String,
     ) -> Result<(), MembershipError> {
         let base = self.base()?;
-        let (about, standing) = self.greet(id, &address).await?;
+        let (info, membership_view) = self.greet(id, &address).await?;
         if let Some(known) = base.nodes.get(&id) {
-            let same = known.incarnation == about.incarnation;
+            let same = known.incarnation == info.incarnation;
             let address = known.peer.clone();
             return if same { Ok(()) } else { Err(MembershipError::IdTaken { id, address }) };
         }
         if self.was_removed(id).await? {
             return Err(MembershipError::IdRetired { id });
         }
-        if !standing.empty {
+        if !membership_view.empty {
             return Err(MembershipError::NotEmpty { address, id });
         }
-        if about.peer != address {
-            self.check_advertised(id, &about).await?;
+        if info.peer != address {
+            self.check_advertised(id, &info).await?;
         }
         let taken = |at: &str| base.nodes.iter().find(|(_, member)| member.peer == at);
-        if let Some((by, member)) = taken(&about.peer) {
+        if let Some((by, member)) = taken(&info.peer) {
             let (address, by) = (member.peer.clone(), *by);
             return Err(MembershipError::AddressTaken { address, by });
         }
@@ -45,7 +45,7 @@ impl Reconfigurer {
             return Err(MembershipError::TooMany { max: MEMBERS_MAX });
         }
         let mut nodes = base.nodes.clone();
-        nodes.insert(id, member_of(&about));
+        nodes.insert(id, member_of(&info));
         self.replace(&base, base.voters.clone(), nodes).await
     }
 
@@ -89,13 +89,13 @@ impl Reconfigurer {
     }
 
     /// The same node must reply at its advertised address.
-    async fn check_advertised(&self, id: u64, about: &NodeInfo) -> Result<(), MembershipError> {
+    async fn check_advertised(&self, id: u64, info: &NodeInfo) -> Result<(), MembershipError> {
         let advertises = |cause: String| {
-            let advertised = about.peer.clone();
+            let advertised = info.peer.clone();
             MembershipError::Advertises { id, advertised, cause }
         };
-        match self.greet(id, &about.peer).await {
-            Ok((other, _)) if other.incarnation == about.incarnation => Ok(()),
+        match self.greet(id, &info.peer).await {
+            Ok((other, _)) if other.incarnation == info.incarnation => Ok(()),
             Ok(_) => Err(advertises("another node does".to_owned())),
             Err(cause) => Err(advertises(cause.to_string())),
         }

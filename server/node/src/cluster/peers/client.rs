@@ -83,9 +83,9 @@ impl PeerClient {
 
     /// Connects and returns the peer's side of the handshake.
     pub(crate) async fn greet(&mut self) -> Result<(NodeInfo, MembershipView), PeerError> {
-        let (connection, about, standing) = self.connect().await?;
+        let (connection, info, membership_view) = self.connect().await?;
         self.put_back(connection);
-        Ok((about, standing))
+        Ok((info, membership_view))
     }
 
     /// Takes the connection, and connects if needed. Call [`Self::put_back`] only when every
@@ -194,9 +194,9 @@ impl PeerClient {
                 }
                 Err(connection.unwelcome(why))
             }
-            Welcome::Protocol { version, about, standing } => {
-                match self.judge(version, &about, &standing) {
-                    Ok(()) => Ok((connection, about, standing)),
+            Welcome::Protocol { version, info, membership_view } => {
+                match self.judge(version, &info, &membership_view) {
+                    Ok(()) => Ok((connection, info, membership_view)),
                     Err(why) => Err(connection.unwelcome(why)),
                 }
             }
@@ -206,16 +206,16 @@ impl PeerClient {
     fn judge(
         &self,
         version: u16,
-        about: &NodeInfo,
-        standing: &MembershipView,
+        info: &NodeInfo,
+        membership_view: &MembershipView,
     ) -> Result<(), Unwelcome> {
         if !(PROTOCOLS.0..=PROTOCOLS.1).contains(&version) {
             return Err(Unwelcome::Protocol(PROTOCOLS.0, PROTOCOLS.1));
         }
-        if !self.us.same_cluster(standing.cluster) {
+        if !self.us.same_cluster(membership_view.cluster) {
             return Err(Unwelcome::OtherCluster);
         }
-        if self.incarnation.is_some_and(|meant| meant != about.incarnation) {
+        if self.incarnation.is_some_and(|meant| meant != info.incarnation) {
             return Err(Unwelcome::OtherIncarnation(self.peer));
         }
         Ok(())

@@ -21,7 +21,7 @@ type RaftMetrics = WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
 
 pub(crate) struct Identity {
     id: u64,
-    about: RwLock<NodeInfo>,
+    info: RwLock<NodeInfo>,
     founders: Option<u32>,
     /// The addresses from `--peers`, by id.
     addresses: BTreeMap<u64, String>,
@@ -75,7 +75,7 @@ impl Identity {
         log: LogStore,
     ) -> Self {
         let peers = config.peers.as_ref();
-        let about = NodeInfo {
+        let info = NodeInfo {
             incarnation,
             commands: config.commands,
             http: config.http.clone(),
@@ -84,7 +84,7 @@ impl Identity {
         let founders = peers.and_then(founders_checksum);
         Self {
             id: config.id,
-            about: RwLock::new(about),
+            info: RwLock::new(info),
             founders,
             addresses: peers.map(|peers| peers.founders.clone()).unwrap_or_default(),
             shared,
@@ -106,7 +106,7 @@ impl Identity {
 
     /// The highest version of commands that this node knows.
     pub(crate) fn knows(&self) -> u16 {
-        self.about.read().commands
+        self.info.read().commands
     }
 
     /// Changes once, if this node is found to be too old for its cluster.
@@ -132,19 +132,19 @@ impl Identity {
 
     /// This node as a member of a cluster.
     pub(crate) fn member(&self) -> Member {
-        member_of(&self.about.read())
+        member_of(&self.info.read())
     }
 
     /// Records both addresses that a member announces.
-    pub(super) fn note(&self, id: u64, about: &NodeInfo) {
-        self.keep(id, member_of(about));
+    pub(super) fn note(&self, id: u64, info: &NodeInfo) {
+        self.keep(id, member_of(info));
     }
 
     /// Records only the peer address: a starting node connects before it knows its HTTP address.
-    pub(super) fn note_address(&self, id: u64, about: &NodeInfo) {
+    pub(super) fn note_address(&self, id: u64, info: &NodeInfo) {
         let announced = self.announced.lock().get(&id).cloned();
         let Some(Member { http, .. }) = announced.or_else(|| self.known(id)) else { return };
-        self.keep(id, Member { http, ..member_of(about) });
+        self.keep(id, Member { http, ..member_of(info) });
     }
 
     /// Keeps one entry per current member and incarnation. Former members are dropped.
@@ -197,7 +197,7 @@ impl Identity {
 
     /// A status request, which also announces this node's addresses.
     pub(crate) fn status_request(&self) -> StatusRequest {
-        StatusRequest { from: self.id, about: self.about() }
+        StatusRequest { from: self.id, info: self.info() }
     }
 
     pub(super) fn hello(&self, to: u64) -> Hello {
@@ -206,14 +206,14 @@ impl Identity {
             cluster: self.cluster(),
             from: self.id,
             to,
-            caller: self.about(),
+            caller: self.info(),
             founders: self.founders.filter(|_| self.is_empty()),
             level: self.level(),
         }
     }
 
-    pub(super) fn about(&self) -> NodeInfo {
-        self.about.read().clone()
+    pub(super) fn info(&self) -> NodeInfo {
+        self.info.read().clone()
     }
 
     /// Whether the log has never had an entry.
@@ -258,7 +258,7 @@ impl Identity {
     }
 
     /// This node's cluster, and whether the caller is a member of it.
-    pub(super) fn standing(&self, caller: u64) -> MembershipView {
+    pub(super) fn membership_view(&self, caller: u64) -> MembershipView {
         MembershipView {
             empty: self.is_empty(),
             cluster: self.cluster(),
@@ -317,8 +317,8 @@ impl Identity {
     }
 }
 
-pub(crate) fn member_of(about: &NodeInfo) -> Member {
-    Member { http: about.http.clone(), peer: about.peer.clone(), incarnation: about.incarnation }
+pub(crate) fn member_of(info: &NodeInfo) -> Member {
+    Member { http: info.http.clone(), peer: info.peer.clone(), incarnation: info.incarnation }
 }
 
 /// Equal on nodes that are configured with the same founders.

@@ -106,8 +106,8 @@ async fn connection(stream: TcpStream, host: Host, full: bool) -> io::Result<()>
             host.us.note_address(hello.from, &hello.caller);
             Welcome::Protocol {
                 version: *version,
-                about: host.us.about(),
-                standing: host.us.standing(hello.from),
+                info: host.us.info(),
+                membership_view: host.us.membership_view(hello.from),
             }
         }
         Err(why) => {

@@ -339,9 +339,9 @@ mod tests {
         let (stream, _) = listener.accept().await.expect("somebody calls");
         let mut frames = framed(stream).expect("tuned");
         frames.next().await.expect("a greeting").expect("a frame");
-        let about = samples::hello().caller;
-        let standing = MembershipView { empty: true, cluster: None, member: false };
-        let welcome = Welcome::Protocol { version: 1, about, standing };
+        let info = samples::hello().caller;
+        let membership_view = MembershipView { empty: true, cluster: None, member: false };
+        let welcome = Welcome::Protocol { version: 1, info, membership_view };
         frames.send(Bytes::from(codec::encode_welcome(&welcome))).await.expect("it listens");
         frames
     }

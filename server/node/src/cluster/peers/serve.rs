@@ -300,7 +300,7 @@ impl Host {
     }
 
     fn status(&self, ask: StatusRequest) -> Reply {
-        self.us.note(ask.from, &ask.about);
+        self.us.note(ask.from, &ask.info);
         Reply::Status(Box::new(self.reporter.report()))
     }
 

@@ -14,7 +14,7 @@ pub(super) const CHUNK: u8 = 6;
 pub(super) const REPLY: u8 = 7;
 pub(super) const HELLO: u8 = 8;
 pub(super) const WELCOME: u8 = 9;
-// `carried` uses 10 to 14.
+// `session` uses 10 to 14.
 pub(super) const SESSION: u8 = 15;
 pub(super) const READ_INDEX: u8 = 16;
 pub(super) const PARCEL: u8 = 17;

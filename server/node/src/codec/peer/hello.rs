@@ -52,7 +52,7 @@ pub(crate) struct MembershipView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Welcome {
     /// The agreed protocol.
-    Protocol { version: u16, about: NodeInfo, standing: MembershipView },
+    Protocol { version: u16, info: NodeInfo, membership_view: MembershipView },
     /// The peer refuses the connection.
     Refused(Unwelcome),
 }

@@ -314,7 +314,7 @@ pub(crate) fn slot_head() -> SlotHead {
     }
 }
 
-fn about() -> NodeInfo {
+fn info() -> NodeInfo {
     NodeInfo {
         incarnation: 3 << 100,
         commands: 4,
@@ -329,15 +329,15 @@ pub(crate) fn hello() -> Hello {
         cluster: Some([7; 16]),
         from: 3,
         to: 1,
-        caller: about(),
+        caller: info(),
         founders: Some(0xfeed),
         level: 3,
     }
 }
 
 pub(crate) fn welcome() -> Welcome {
-    let standing = MembershipView { empty: false, cluster: Some([7; 16]), member: true };
-    Welcome::Protocol { version: 1, about: about(), standing }
+    let membership_view = MembershipView { empty: false, cluster: Some([7; 16]), member: true };
+    Welcome::Protocol { version: 1, info: info(), membership_view }
 }
 
 /// Every kind of change, numbered from 880.
@@ -419,13 +419,13 @@ pub(crate) fn parcel() -> codec::Parcel {
 }
 
 pub(crate) fn status_request() -> codec::StatusRequest {
-    let about = codec::NodeInfo {
+    let info = codec::NodeInfo {
         incarnation: 2 << 100,
         commands: 1,
         http: "n2:8080".to_owned(),
         peer: "n2:8081".to_owned(),
     };
-    codec::StatusRequest { from: 2, about }
+    codec::StatusRequest { from: 2, info }
 }
 
 pub(crate) fn report() -> codec::Report {

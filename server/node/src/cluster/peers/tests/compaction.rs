@@ -29,7 +29,7 @@ pub(super) async fn purge(node: &Node) {
 /// Bytes of all files in the directory of a node.
 fn bytes(dir: &Path) -> u64 {
     let files = std::fs::read_dir(dir).expect("it is there");
-    files.map(|file| file.and_then(|file| file.metadata()).map_or(0, |about| about.len())).sum()
+    files.map(|file| file.and_then(|file| file.metadata()).map_or(0, |info| info.len())).sum()
 }
 
 /// Acquires and releases locks with large metadata.

@@ -199,12 +199,12 @@ async fn a_protocol_that_was_not_offered_is_refused() {
         let (stream, _) = peer.accept().await.expect("it calls");
         let mut frames = framed(stream).expect("a socket");
         frames.next().await.expect("a hello").expect("whole");
-        let Some(Welcome::Protocol { about, standing, .. }) =
+        let Some(Welcome::Protocol { info, membership_view, .. }) =
             answer(&cluster.founders[&1], codec::encode_hello(&hello(node))).await
         else {
             panic!("it is welcome");
         };
-        let welcome = Welcome::Protocol { version: 9, about, standing };
+        let welcome = Welcome::Protocol { version: 9, info, membership_view };
         frames.send(Bytes::from(codec::encode_welcome(&welcome))).await.expect("it is open");
     };
     let mut client = PeerClient::by_address(node.inner.replica.identity.clone(), 7, address);

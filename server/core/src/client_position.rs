@@ -93,7 +93,7 @@ impl Subject {
 impl LockTable {
     /// The position of `subject` on a resource.
     #[must_use]
-    pub fn standing(&self, resource: &ResourceName, subject: &Subject) -> ClientPosition {
+    pub fn client_position(&self, resource: &ResourceName, subject: &Subject) -> ClientPosition {
         let lock = self.state.locks.get(resource);
         let found = self.find(resource, lock, subject);
         let owner = self.owner_of(&found, subject);
