@@ -1,5 +1,4 @@
-//! Who may name whom. An arrow that is wrong is cheap to refuse on the day it appears and dear to
-//! turn around a year later.
+//! The dependencies between crates are those that ARCHITECTURE.md lists.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -7,52 +6,10 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::files::root;
+use crate::files::{root, text};
 
 /// The dependencies that ship, by the folder of the package that names them.
 type Arrows = BTreeMap<String, BTreeSet<String>>;
-
-/// For each package of ours by folder: the packages of ours that it may name. Whoever adds a
-/// package says here where it stands.
-const OURS: &[(&str, &[&str])] = &[
-    ("server/core", &[]),
-    ("server/wire", &[]),
-    ("server/util", &[]),
-    ("server/gate", &["leasehold-core"]),
-    ("server/node", &["leasehold-core", "leasehold-util"]),
-    (
-        "server/http",
-        &[
-            "leasehold-core",
-            "leasehold-gate",
-            "leasehold-node",
-            "leasehold-policy-host",
-            "leasehold-util",
-            "leasehold-web",
-            "leasehold-wire",
-        ],
-    ),
-    ("server/client", &["leasehold-wire", "leasehold-util"]),
-    ("server/client/fake", &["leasehold-wire"]),
-    (
-        "server/cli",
-        &[
-            "leasehold-client",
-            "leasehold-fence-proxy",
-            "leasehold-fences",
-            "leasehold-wire",
-            "leasehold-util",
-        ],
-    ),
-    ("web", &["leasehold-wire"]),
-    ("plugins/fences", &["leasehold-util"]),
-    ("plugins/fences/proxy", &["leasehold-client", "leasehold-util"]),
-    ("plugins/host", &["leasehold-core"]),
-    ("plugins/sdk", &[]),
-    ("tests/harness", &[]),
-    ("tests/load", &["leasehold-client", "leasehold-harness"]),
-    ("tests/next", &["leasehold", "leasehold-cli", "leasehold-core", "leasehold-node"]),
-];
 
 /// Packages of others that are named in a few places only, so that they can be replaced there.
 const KEPT: &[(&str, &[&str])] = &[
@@ -80,9 +37,9 @@ fn packages() -> Vec<Value> {
     metadata["packages"].as_array().expect("a list of packages").clone()
 }
 
-/// One that is not finished may change what it means with every release.
+/// A pre-release may change its interface with every version.
 #[test]
-fn what_is_not_finished_is_pinned() {
+fn pre_releases_are_pinned() {
     let packages = packages();
     let dependencies = packages
         .iter()
@@ -104,7 +61,7 @@ fn folder(package: &Value) -> String {
     folder.expect("it is below the root").to_string_lossy().into_owned()
 }
 
-/// What tests need is left out: it ships to nobody, and a test may look from anywhere.
+/// Leaves out dev-dependencies: a test may use any crate.
 fn shipped(package: &Value) -> BTreeSet<String> {
     let dependencies = package["dependencies"].as_array().expect("a list of dependencies");
     dependencies
@@ -115,23 +72,29 @@ fn shipped(package: &Value) -> BTreeSet<String> {
 }
 
 #[test]
-fn packages_name_only_those_below_them() {
-    for (folder, named) in arrows() {
-        // The root wires everybody together: it alone may name all.
-        if folder.is_empty() {
-            continue;
-        }
-        let allowed = OURS.iter().find(|(known, _)| *known == folder);
-        let (_, allowed) =
-            allowed.unwrap_or_else(|| panic!("{folder} has no place in the house yet"));
-        for name in named.iter().filter(|name| name.starts_with("leasehold")) {
-            assert!(allowed.contains(&name.as_str()), "{folder} must not name {name}");
-        }
-    }
+fn crates_depend_on_each_other_as_the_architecture_lists() {
+    let map = text(Path::new("ARCHITECTURE.md"));
+    let rows = map.lines().skip_while(|line| !line.starts_with("| crate |")).skip(2);
+    let listed: Arrows = rows
+        .take_while(|line| line.starts_with('|'))
+        .map(|row| {
+            let cells: Vec<_> = row.split('|').map(str::trim).collect();
+            // The manifest of the root package is not beside its sources.
+            let folder = cells[2].trim_matches('`').replace("server/src", "");
+            let names = cells[3].split_terminator(", ").map(|name| format!("leasehold-{name}"));
+            (folder, names.collect())
+        })
+        .collect();
+    let mut actual = arrows();
+    actual.retain(|folder, names| {
+        names.retain(|name| name.starts_with("leasehold"));
+        !folder.starts_with("tests/") && !folder.ends_with("/fake")
+    });
+    assert_eq!(actual, listed);
 }
 
 #[test]
-fn what_is_to_stay_replaceable_is_named_in_its_places_only() {
+fn replaceable_dependencies_stay_in_their_crates() {
     for (folder, named) in arrows() {
         for (name, places) in KEPT {
             let within = places.iter().any(|place| Path::new(&folder).starts_with(place));
@@ -153,4 +116,5 @@ fn the_pure_packages_depend_on_nothing_that_has_effects() {
         arrows["server/wire"].is_subset(&wire),
         "the wire needs serde, and what describes its shapes"
     );
+    assert_eq!(arrows["web"], BTreeSet::from(["askama", "leasehold-wire"].map(str::to_owned)));
 }
