@@ -14,6 +14,7 @@ use crate::node::Node;
 use crate::node::tests::acquire;
 use crate::storage::open::OpenError;
 use crate::storage::testing::Dice;
+use crate::storage::testing::until_closed;
 use crate::verbs::watch::Watched;
 use leasehold_core::command::{Basis, Caller, EndedHow, GrantRef};
 use leasehold_core::outcome::Refusal;
@@ -42,6 +43,7 @@ async fn stop(node: Node) {
 async fn try_start(dir: &Path) -> Result<Node, StartError> {
     let config = NodeConfig { reserve_bytes: 0, ..NodeConfig::new(1, dir.to_owned()) };
     let metrics = Metrics::new(&prometheus::Registry::new()).expect("a fresh registry");
+    until_closed(dir).await;
     Node::start(config, metrics).await
 }
 
@@ -452,6 +454,7 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
         floor: FloorChoice::At(newest - 1),
         hold_ms: Some(0),
     };
+    until_closed(&wanted.dir).await;
     recover(&wanted).expect_err("the floor is too low");
     assert_eq!(fs::read(dir.join("log.redb")).expect("readable"), before);
 
@@ -479,6 +482,7 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
         crate::runtime::sleep(std::time::Duration::from_millis(20)).await;
     }
     stop(node).await;
+    until_closed(&newer).await;
     let refused = recover(&RecoverSettings { dir: newer, floor: auto, hold_ms: None });
     let refused = refused.expect_err("a later release wrote it").to_string();
     assert!(refused.contains("Start a newer release"), "{refused}");

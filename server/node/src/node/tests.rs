@@ -3,6 +3,7 @@
 use super::*;
 use crate::answer::Call;
 use crate::config::NodeConfig;
+use crate::storage::testing::until_closed;
 use crate::verbs::lists::LocksFilter;
 use leasehold_core::command::{Caller, GrantRef};
 use leasehold_core::{ClientId, Owner, Principal, ResourceName, command};
@@ -11,6 +12,7 @@ use std::path::Path;
 async fn start(dir: &Path) -> Node {
     let config = NodeConfig { reserve_bytes: 0, ..NodeConfig::new(1, dir.to_owned()) };
     let metrics = Metrics::new(&prometheus::Registry::new()).expect("a fresh registry");
+    until_closed(dir).await;
     Node::start(config, metrics).await.expect("the node starts")
 }
 

@@ -6,6 +6,7 @@ use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::node::tests::acquire;
 use crate::runtime;
+use crate::storage::testing::until_closed;
 use crate::verbs::administer::Operator;
 use futures_util::FutureExt as _;
 use leasehold_core::{Principal, ResourceName, Token, command};
@@ -23,6 +24,7 @@ mod versions;
 
 pub(crate) async fn open(config: &NodeConfig) -> Node {
     let metrics = Metrics::new(&prometheus::Registry::new()).expect("a fresh registry");
+    until_closed(&config.dir).await;
     Node::open(config, metrics).await.expect("the node opens its files")
 }
 

@@ -24,6 +24,21 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Waits until a stopped node has closed its files. Some of its tasks end only after its drop.
+pub(crate) async fn until_closed(dir: &Path) {
+    let is_open = |file| {
+        let opened = redb::ReadOnlyDatabase::open(dir.join(file));
+        matches!(opened, Err(redb::DatabaseError::DatabaseAlreadyOpen))
+    };
+    for _ in 0..2_000 {
+        if ![super::log::FILE, super::state::FILE, super::history::FILE].into_iter().any(is_open) {
+            return;
+        }
+        crate::runtime::sleep(Duration::from_millis(5)).await;
+    }
+    panic!("a task keeps a file of {} open", dir.display());
+}
+
 /// A seeded pseudo-random sequence.
 #[derive(Debug, Clone)]
 pub(crate) struct Dice(u64);
