@@ -8,7 +8,7 @@ use super::{codes, fence, left_over, refused, row, run_json, sql, text, with_kit
 
 /// Races seal, read and write, and the two controls.
 fn race_at(server: &Postgres, level: &str) {
-    let (url, rounds) = (server.url(), by_tier("400", "10000"));
+    let (url, rounds) = (server.url(), by_tier("200", "10000"));
     let mut args = vec!["test", "--postgres", &url, "--rounds", rounds, "--isolation", level];
     args.extend(["--race", "updates", "--race", "read-before-seal"]);
     args.extend(["--only", "guard", "--only", "none"]);

@@ -3,10 +3,13 @@
 use super::count::Count;
 use super::store::{Holder, Session, StepResult};
 use crate::error::Error;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The limit on consecutive serialisation failures.
 const AGAIN_MAX: u32 = 1_000;
+
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 const VALUE_MAX: u64 = 1 << 53;
 
@@ -45,12 +48,13 @@ async fn attempt(
             other => return Ok(other),
         }
     }
+    let asked = Instant::now();
     let value = match session.read(holder).await? {
         StepResult::Done(value) => counted(value)?,
         StepResult::Refused(why) => return Ok(StepResult::Refused(why)),
         StepResult::Again => return Ok(StepResult::Again),
     };
-    dawdle().await;
+    pause(asked.elapsed()).await;
     if order == Order::ReadFirst {
         match session.seal(holder).await? {
             StepResult::Done(()) => {}
@@ -60,10 +64,10 @@ async fn attempt(
     steps(session, holder, value + 1, 0).await
 }
 
-/// Pauses at random, to vary the interleaving.
-async fn dawdle() {
-    if fastrand::u8(..).is_multiple_of(4) {
-        tokio::time::sleep(Duration::from_millis(1)).await;
+/// Pauses at random, for long enough that another holder can seal and write meanwhile.
+async fn pause(round_trip: Duration) {
+    if fastrand::u8(..).is_multiple_of(3) {
+        tokio::time::sleep((round_trip * 10).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }
 
