@@ -454,7 +454,6 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
         floor: FloorChoice::At(newest - 1),
         hold_ms: Some(0),
     };
-    until_closed(&wanted.dir).await;
     recover(&wanted).expect_err("the floor is too low");
     assert_eq!(fs::read(dir.join("log.redb")).expect("readable"), before);
 
