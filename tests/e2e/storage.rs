@@ -176,6 +176,19 @@ fn a_restart_on_a_full_disk_serves_from_its_reserve_and_waits_for_space_when_tha
 }
 
 #[test]
+fn a_disk_too_small_for_the_reserve_is_reported_and_still_allows_a_restart() {
+    let disk = Disk::mount(40 * MIB);
+    let mut server = configured().flag("--reserve-bytes", 16 * MIB).inside(disk.path()).start();
+    let token = server.client().acquire(&ask("r", "a", 600_000)).token();
+    let attention = server.client().get("/v1/attention").ok().to_string();
+    assert!(attention.contains("storage_low"), "{attention}");
+    server.kill9();
+    disk.fill(0);
+    server.restart();
+    assert_eq!(server.client().holders("r"), [token]);
+}
+
+#[test]
 fn sigterm_stops_a_node_that_waits_for_space() {
     let disk = Disk::mount(MIB);
     disk.fill(0);

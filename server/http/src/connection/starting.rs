@@ -60,7 +60,7 @@ async fn answer(mut socket: TcpStream, health: bool) -> io::Result<()> {
     let mut answer = match (words.next(), words.next()) {
         (Some(b"GET" | b"HEAD"), Some(b"/livez" | b"/healthz")) if health => ALIVE.to_vec(),
         _ => connection::closing_response(
-            *Fault::not_ready("its data to be read").problem,
+            *Fault::not_ready("its data to be read, or for disk space if its log says so").problem,
             TraceId::random(),
         ),
     };

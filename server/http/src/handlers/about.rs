@@ -48,6 +48,7 @@ pub(super) fn to_attention(request: &Request, stats: &Stats) -> wire::Attention<
     let seen = Seen {
         leader: request.node().leader().is_some(),
         storage_full: stats.storage_full,
+        reserve_incomplete: stats.reserve_incomplete,
         hold_ms: stats.hold_ms,
         last_token: stats.last_token.0,
         outside_token: stats.outside_token,

@@ -9,6 +9,7 @@ use std::borrow::Cow;
 pub(crate) struct Seen<'a> {
     pub(crate) leader: bool,
     pub(crate) storage_full: bool,
+    pub(crate) reserve_incomplete: bool,
     pub(crate) hold_ms: u64,
     pub(crate) last_token: u64,
     /// The highest token that storage or a token floor is known to have.
@@ -34,7 +35,7 @@ pub(crate) fn concerns(
 ) -> Vec<Concern<'static>> {
     let one_each = [
         no_leader(seen),
-        storage_full(seen),
+        storage_full(seen).or_else(|| storage_low(seen)),
         on_hold(seen),
         tokens_behind(seen),
         unreachable(seen),
@@ -71,6 +72,14 @@ fn storage_full(seen: &Seen<'_>) -> Option<Concern<'static>> {
              only its reserve left: acquires are refused, releases still work. Free some space: \
              `leasehold cluster status` says where.";
         concern(Severity::Critical, "storage_full", message, 1, 0)
+    })
+}
+
+fn storage_low(seen: &Seen<'_>) -> Option<Concern<'static>> {
+    seen.reserve_incomplete.then(|| {
+        let message = "The disk of this node is too full to hold its reserve, so releases may fail \
+             if it fills up. Free three times `--reserve-bytes`.";
+        concern(Severity::Warning, "storage_low", message, 1, 0)
     })
 }
 
@@ -187,6 +196,7 @@ mod tests {
     const WELL: Seen<'_> = Seen {
         leader: true,
         storage_full: false,
+        reserve_incomplete: false,
         hold_ms: 0,
         last_token: 7,
         outside_token: 7,
@@ -204,6 +214,7 @@ mod tests {
             codes(&Seen {
                 leader: false,
                 storage_full: true,
+                reserve_incomplete: true,
                 hold_ms: 9,
                 last_token: 7,
                 outside_token: 8,

@@ -36,12 +36,14 @@ pub(crate) struct Reserve {
     quorum_full: Arc<AtomicBool>,
     /// The last measurement failed, and that was logged.
     failing: Arc<AtomicBool>,
+    /// Too little space is free to fill the reserve file.
+    incomplete: Arc<AtomicBool>,
 }
 
 impl Reserve {
     pub(crate) fn new(dir: PathBuf, bytes: u64, metrics: Metrics) -> Self {
-        let (full, quorum_full, failing) = Default::default();
-        Self { dir, bytes, metrics, full, quorum_full, failing }
+        let (full, quorum_full, failing, incomplete) = Default::default();
+        Self { dir, bytes, metrics, full, quorum_full, failing, incomplete }
     }
 
     /// Whether a node with these figures may soon run short.
@@ -56,6 +58,10 @@ impl Reserve {
     /// This node has little space left.
     pub(crate) fn is_needed(&self) -> bool {
         self.full.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_incomplete(&self) -> bool {
+        self.incomplete.load(Ordering::Acquire)
     }
 
     /// Whether acquires are refused: this node is short of space, or no quorum has any.
@@ -135,8 +141,11 @@ impl Reserve {
     }
 
     fn shrink(&self, bytes: u64) -> io::Result<()> {
-        let larger = self.dir.join(FILE).metadata().is_ok_and(|file| file.len() > bytes);
-        if larger { self.hold(bytes) } else { Ok(()) }
+        if self.held() > bytes { self.hold(bytes) } else { Ok(()) }
+    }
+
+    fn held(&self) -> u64 {
+        self.dir.join(FILE).metadata().map_or(0, |file| file.len())
     }
 
     fn measure(&self) -> io::Result<()> {
@@ -149,7 +158,10 @@ impl Reserve {
         } else if free >= self.bytes.saturating_mul(3) {
             // Refill only when that cannot make the node short again.
             self.hold(self.bytes.saturating_add(self.for_start()))?;
+        } else if free >= self.bytes.saturating_add(2 * self.for_start()) {
+            self.hold(self.held().max(self.for_start()))?;
         }
+        self.incomplete.store(self.held() < self.bytes, Ordering::Release);
         Ok(())
     }
 

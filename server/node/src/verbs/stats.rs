@@ -26,6 +26,8 @@ pub struct Stats {
     pub usage: Vec<Usage>,
     /// The disk has only its reserve left.
     pub storage_full: bool,
+    /// Too little space is free to fill the reserve.
+    pub reserve_incomplete: bool,
     /// After a restore: for how long after its takeover a leader grants nothing, in milliseconds.
     pub hold_ms: u64,
     /// A jump of this node's wall clock within the last hour.
@@ -74,6 +76,7 @@ impl Node {
             oldest_change,
             usage,
             storage_full,
+            reserve_incomplete: self.inner.leader.reserve.is_incomplete(),
             hold_ms: self.hub().hold_left_ms().unwrap_or(hold_ms),
             clock_jump,
             stamps_ahead_ms,
