@@ -275,6 +275,7 @@ async fn data_that_is_there_is_never_changed() {
     let home = TempDir::new().expect("a directory");
     let (file, _, newest) = small_backup(home.path()).await;
     let first = home.path().join("first");
+    until_closed(&first).await;
     let before = fs::read(first.join("log.redb")).expect("readable");
     let refused = restore(&settings(&file, &first)).expect_err("it is not empty");
     assert!(matches!(refused, RestoreFailed::NotEmpty { .. }), "{refused}");
