@@ -1,0 +1,77 @@
+//! The process that parses and compiles one upload. It never runs guest code.
+//!
+//! Its standard input is a socket. The child sends one byte. The parent sends [`Limits`] and the
+//! upload. The child sends `Result<usize, Rejection>` and an artifact of that length.
+
+use super::errors::{Problem, Rejection, Step};
+use super::limits::Limits;
+use super::{checkpoints, inspect, runtime};
+use rustix::process::{self, DumpableBehavior, Resource, Rlimit, Signal};
+use std::error::Error;
+use std::io::{self, Read, Write};
+use std::os::{fd::AsFd, unix::net::UnixStream};
+use std::process::ExitCode;
+
+/// The argument with which a program starts itself to compile a policy.
+pub const COMPILE_COMMAND: &str = "compile-policy";
+
+/// The whole `main` of a process that was started with [`COMPILE_COMMAND`].
+#[must_use]
+pub fn compile_main() -> ExitCode {
+    let Err(error) = serve() else { return ExitCode::SUCCESS };
+    let _ = writeln!(io::stderr(), "{COMPILE_COMMAND}: {error}");
+    ExitCode::FAILURE
+}
+
+fn serve() -> Result<(), Box<dyn Error>> {
+    let mut parent = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    parent
+        .peer_addr()
+        .map_err(|_| "this command is internal; run `leasehold policy check FILE`")?;
+    process::set_parent_process_death_signal(Some(Signal::KILL))?;
+    // Work comes only in reply to this byte, so from a parent that outlived the line above.
+    // The parent's id would not tell: a node in a container is process 1.
+    parent.write_all(&[0])?;
+    let (limits, _) = postcard::from_io::<Limits, _>((&mut parent, &mut []))?;
+    confine(&limits)?;
+    let mut upload = Vec::new();
+    parent.read_to_end(&mut upload)?;
+    let artifact = compile(&upload, &limits);
+    parent.write_all(&postcard::to_stdvec(&artifact.as_ref().map(Vec::len))?)?;
+    Ok(parent.write_all(&artifact.unwrap_or_default())?)
+}
+
+fn confine(limits: &Limits) -> Result<(), Box<dyn Error>> {
+    // If the machine runs out of memory first, the kernel should pick this process, not the node.
+    let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
+    // The program's own mappings do not count against the upload.
+    let status = std::fs::read_to_string("/proc/self/status")?;
+    let mapped_kib = status.split_whitespace().skip_while(|word| *word != "VmSize:").nth(1);
+    let bytes = mapped_kib.unwrap_or("0").parse::<u64>()? * 1024 + limits.compile_bytes as u64;
+    let seconds = limits.compile_cpu_seconds;
+    // The soft CPU limit comes first, because its signal tells the parent the cause.
+    for (resource, soft, hard) in [
+        (Resource::As, bytes, bytes),
+        (Resource::Cpu, seconds, seconds + 1),
+        (Resource::Core, 0, 0),
+    ] {
+        let hard = hard.min(process::getrlimit(resource).maximum.unwrap_or(u64::MAX));
+        process::setrlimit(
+            resource,
+            Rlimit { current: Some(soft.min(hard)), maximum: Some(hard) },
+        )?;
+    }
+    // A core dump into a pipe would ignore the limit.
+    Ok(process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?)
+}
+
+fn compile(upload: &[u8], limits: &Limits) -> Result<Vec<u8>, Rejection> {
+    let component = inspect::inspect(upload, limits)?;
+    let artifact = wasmtime::Engine::new(&runtime::config(limits))
+        .and_then(|engine| engine.precompile_component(&checkpoints::insert(&component)?))
+        .map_err(|error| Rejection::new(Step::Compile, format!("{error:#}")))?;
+    match Problem::above("bytes of compiled code", artifact.len(), limits.artifact_bytes) {
+        Some(problem) => Err(Rejection::new(Step::Compile, problem)),
+        None => Ok(artifact),
+    }
+}

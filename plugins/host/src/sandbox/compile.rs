@@ -1,0 +1,163 @@
+//! Starts the compile child, waits for it, and loads the native code that it made.
+
+use super::errors::{Problem, Rejection, Step};
+use super::limits::Limits;
+use rustix::process::Signal;
+use std::io::{self, Read, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::mpsc;
+use std::thread;
+use std::time::{Duration, Instant};
+use wasmtime::{Engine, component::Component};
+
+#[cfg(not(test))]
+const ARGUMENTS: &[&str] = &[super::child::COMPILE_COMMAND];
+#[cfg(test)]
+const ARGUMENTS: &[&str] = &["--ignored", "--nocapture", "sandbox::testing::compile_child"];
+
+/// The complete output of a child that succeeded. Only [`in_child`] makes one.
+pub(super) struct Artifact(Vec<u8>);
+
+impl Artifact {
+    pub(super) fn bytes(&self) -> usize {
+        self.0.len()
+    }
+
+    #[expect(unsafe_code)]
+    pub(super) fn load(&self, engine: &Engine) -> wasmtime::Result<Component> {
+        // SAFETY: The bytes must be unchanged output of `precompile_component`. This same
+        // executable made them and sent them through a socket without a name.
+        unsafe { Component::deserialize(engine, &self.0) }
+    }
+}
+
+pub(super) fn in_child(upload: &[u8], limits: &Limits) -> Result<Artifact, Rejection> {
+    run(upload, limits).unwrap_or_else(|error| {
+        Err(Rejection::transient(Step::Compile, format!("cannot run the compiler: {error}")))
+    })
+}
+
+/// The child dies with the calling thread.
+pub(super) fn spawn() -> io::Result<(Child, UnixStream)> {
+    let (ours, theirs) = UnixStream::pair()?;
+    // This path is the running program also after an upgrade has replaced its file.
+    let child = Command::new("/proc/self/exe")
+        .arg0("leasehold")
+        .args(ARGUMENTS)
+        .env_clear()
+        // By default mimalloc reserves 1 GiB before `main`, which the memory limit would miss.
+        .env("MIMALLOC_ARENA_RESERVE", "32MiB")
+        .stdin(OwnedFd::from(theirs))
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()?;
+    Ok((child, ours))
+}
+
+fn run(upload: &[u8], limits: &Limits) -> io::Result<Result<Artifact, Rejection>> {
+    let (mut child, socket) = spawn()?;
+    let began = Instant::now();
+    let reply = thread::scope(|scope| {
+        let (sender, receiver) = mpsc::channel();
+        let reply = thread::Builder::new()
+            .spawn_scoped(scope, move || sender.send(exchange(socket, upload, limits)))
+            .map(|_| receiver.recv_timeout(limits.compile_wall));
+        if !matches!(reply, Ok(Ok(_))) {
+            let _ = child.kill();
+        }
+        reply
+    });
+    // Process 1 reaps every child in another thread, so the status may be gone.
+    let status = child.wait().ok();
+    let Ok(reply) = reply? else {
+        let problem = stopped("ms", limits.compile_wall.as_millis() as u64);
+        return Ok(Err(Rejection::transient(Step::Compile, problem)));
+    };
+    Ok(reply.ok().and_then(decode).unwrap_or_else(|| {
+        let said = child.stderr.and_then(|pipe| io::read_to_string(pipe).ok()).unwrap_or_default();
+        Err(cause_of_death(status, said.trim(), began.elapsed(), limits))
+    }))
+}
+
+/// `None` if the child died before its reply was complete.
+fn decode(mut reply: Vec<u8>) -> Option<Result<Artifact, Rejection>> {
+    match postcard::take_from_bytes::<Result<usize, Rejection>>(&reply).ok()? {
+        (Ok(length), rest) if length == rest.len() => {
+            reply.drain(..reply.len() - length);
+            Some(Ok(Artifact(reply)))
+        }
+        (result, _) => result.err().map(Err),
+    }
+}
+
+/// Returns when the child has ended. The child bounds the size of its reply.
+fn exchange(mut child: UnixStream, upload: &[u8], limits: &Limits) -> io::Result<Vec<u8>> {
+    child.read_exact(&mut [0])?;
+    child.write_all(&postcard::to_stdvec(limits).map_err(io::Error::other)?)?;
+    child.write_all(upload)?;
+    child.shutdown(std::net::Shutdown::Write)?;
+    let mut reply = Vec::new();
+    child.read_to_end(&mut reply)?;
+    Ok(reply)
+}
+
+fn stopped(unit: &str, limit: u64) -> Problem {
+    let message = format!("the compiler was stopped at its limit of {limit} {unit}");
+    Problem { message, limit: Some(limit), measured: None }
+}
+
+fn cause_of_death(
+    status: Option<ExitStatus>,
+    said: &str,
+    ran: Duration,
+    limits: &Limits,
+) -> Rejection {
+    let out_of_cpu = match status {
+        Some(status) => status.signal() == Some(Signal::XCPU.as_raw()),
+        None => said.is_empty() && ran.as_secs() >= limits.compile_cpu_seconds,
+    };
+    let problem = if out_of_cpu {
+        stopped("s of CPU time", limits.compile_cpu_seconds)
+    } else if said.contains("memory allocation") || said.contains("out of memory") {
+        stopped("bytes of memory", limits.compile_bytes as u64)
+    } else if said.contains("panicked") || said.contains("stack overflow") {
+        format!("the compiler failed on it: {said}").into()
+    } else {
+        let how = status.map(|status| format!(" ({status})")).unwrap_or_default();
+        let message = format!("the compiler ended early{how}. {said}");
+        return Rejection::transient(Step::Compile, message.trim_end().to_owned());
+    };
+    Rejection::new(Step::Compile, problem)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sandbox::Tier;
+
+    #[test]
+    fn a_partial_reply_is_never_an_artifact() {
+        let whole = [0, 3, 7, 8, 9];
+        assert!(matches!(decode(whole.to_vec()), Some(Ok(Artifact(code))) if code == [7, 8, 9]));
+        assert!((0..whole.len()).all(|cut| decode(whole[..cut].to_vec()).is_none()));
+    }
+
+    #[test]
+    fn a_death_is_blamed_on_the_upload_only_with_a_reason() {
+        let killed = Some(ExitStatus::from_raw(Signal::KILL.as_raw()));
+        for (status, said, seconds, transient) in [
+            (killed, "", 6, true),
+            (None, "", 1, true),
+            (None, "", 6, false),
+            (None, "memory allocation of 8 bytes failed", 1, false),
+            (None, "thread 'main' panicked", 1, false),
+        ] {
+            let cause =
+                cause_of_death(status, said, Duration::from_secs(seconds), Tier::Standard.limits());
+            assert_eq!(cause.transient, transient, "{cause}");
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Why an upload is rejected or a call fails, in text that is safe to show.
+
+use serde::{Deserialize, Serialize};
+use std::fmt::{self, Display};
+
+pub(super) const MESSAGE_BYTES: usize = 512;
+
+/// A stage of loading a policy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Step {
+    /// The file is small enough.
+    Size,
+    /// It is valid WebAssembly and uses only allowed features.
+    Parse,
+    /// Its functions, memories and tables are within the limits.
+    Structure,
+    /// It is a component or can be made one.
+    Component,
+    /// It compiles within the limits.
+    Compile,
+    /// It imports nothing and exports the policy world.
+    Link,
+    /// It starts and describes itself.
+    Describe,
+}
+
+impl Step {
+    /// The steps in the order in which they run.
+    pub const ALL: [Self; 7] = {
+        use Step::*;
+        [Size, Parse, Structure, Component, Compile, Link, Describe]
+    };
+
+    /// The name in the API.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        ["size", "parse", "structure", "component", "compile", "link", "describe"][self as usize]
+    }
+}
+
+/// One thing that is wrong with an upload or with settings.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{message}")]
+pub struct Problem {
+    /// One line, which also names the numbers below.
+    pub message: String,
+    /// The limit that was passed.
+    pub limit: Option<u64>,
+    /// The value that passed it. Unknown for work that was stopped at the limit.
+    pub measured: Option<u64>,
+}
+
+impl Problem {
+    pub(super) fn above(what: &str, measured: usize, limit: usize) -> Option<Self> {
+        (measured > limit).then(|| Self {
+            message: format!("{measured} {what}; the limit is {limit}"),
+            limit: Some(limit as u64),
+            measured: Some(measured as u64),
+        })
+    }
+}
+
+impl From<String> for Problem {
+    fn from(message: String) -> Self {
+        Self { message: clean(message, MESSAGE_BYTES), limit: None, measured: None }
+    }
+}
+
+/// Why an upload did not load. The steps before `step` passed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub struct Rejection {
+    /// The step that failed.
+    pub step: Step,
+    /// All that this step found.
+    pub problems: Vec<Problem>,
+    /// The machine is the cause: the same upload may load later.
+    pub transient: bool,
+}
+
+impl Rejection {
+    pub(super) fn new(step: Step, problem: impl Into<Problem>) -> Self {
+        Self { step, problems: vec![problem.into()], transient: false }
+    }
+
+    pub(super) fn transient(step: Step, problem: impl Into<Problem>) -> Self {
+        Self { transient: true, ..Self::new(step, problem) }
+    }
+}
+
+impl Display for Rejection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let messages: Vec<_> = self.problems.iter().map(|one| one.message.as_str()).collect();
+        write!(f, "{}: {}", self.step.name(), messages.join(". "))
+    }
+}
+
+/// What ended a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FailureKind {
+    /// The policy panicked or ran an instruction that traps.
+    Trap,
+    /// It used up its CPU time or its fuel.
+    Cpu,
+    /// It asked for too much memory or too large a table.
+    Memory,
+    /// Its calls nested too deeply.
+    Stack,
+    /// Its answer is malformed or too large.
+    BadValue,
+    /// The node had no slot or no CPU for the call. The policy is not to blame.
+    Busy,
+}
+
+impl FailureKind {
+    /// The name in the API and in metrics.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        ["trap", "cpu", "memory", "stack", "bad_value", "busy"][self as usize]
+    }
+
+    pub(super) fn with(self, message: String) -> Failure {
+        Failure { kind: self, message: clean(message, MESSAGE_BYTES) }
+    }
+}
+
+/// A call that gave no answer.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Failure {
+    /// What ended it.
+    pub kind: FailureKind,
+    /// One line, with the limit and the measured value where they are known.
+    pub message: String,
+}
+
+/// Cuts a guest's text, and blanks what could break a line, steer a terminal or reorder text.
+pub(super) fn clean(mut text: String, bytes: usize) -> String {
+    let steers =
+        |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    text.truncate(text.floor_char_boundary(bytes));
+    text.shrink_to_fit();
+    if text.contains(steers) { text.replace(steers, " ") } else { text }
+}

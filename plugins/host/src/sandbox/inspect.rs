@@ -1,0 +1,148 @@
+//! Checks an upload before the compiler sees it. This runs in the child.
+//!
+//! These limits give quick refusals with good messages. The child's own limits are the real bound.
+
+use super::errors::{Problem, Rejection, Step};
+use super::limits::Limits;
+use super::runtime::FEATURES;
+use wasmparser::{
+    CanonicalFunction, ElementItems, FunctionBody, Instance, Operator, Parser, Payload, Validator,
+};
+use wit_component::ComponentEncoder;
+
+pub(super) const NO_IMPORTS: &str = "a policy may import nothing, so build it without WASI";
+
+/// Returns the upload as a valid component.
+pub(super) fn inspect(upload: &[u8], limits: &Limits) -> Result<Vec<u8>, Rejection> {
+    if !upload.starts_with(b"\0asm") {
+        let start = upload[..upload.len().min(8)].escape_ascii();
+        let message =
+            format!("not a WebAssembly binary: it starts with \"{start}\"; give the .wasm file");
+        return Err(Rejection::new(Step::Parse, message));
+    }
+    let invalid =
+        |error| Rejection::new(Step::Parse, format!("invalid or unsupported WebAssembly: {error}"));
+    Validator::new_with_features(FEATURES).validate_all(upload).map_err(invalid)?;
+    let mut found = Found::default();
+    Parser::new(0).parse_all(upload).try_for_each(|part| found.add(part?)).map_err(invalid)?;
+    let problems = found.problems(limits);
+    if !problems.is_empty() {
+        return Err(Rejection { step: Step::Structure, problems, transient: false });
+    }
+    if Parser::is_component(upload) {
+        return Ok(upload.to_vec());
+    }
+    wrap(upload, found).map_err(|message| Rejection::new(Step::Component, message))
+}
+
+fn wrap(module: &[u8], found: Found) -> Result<Vec<u8>, String> {
+    if let Some(import) = found.import {
+        return Err(format!("{NO_IMPORTS}: it imports `{import}`"));
+    }
+    if !found.component_type {
+        return Err("a core module without a component type; build it with the policy SDK, or with wit-bindgen and policy.wit".to_owned());
+    }
+    let encoder = ComponentEncoder::default().validate(true).module(module);
+    encoder.and_then(|mut encoder| encoder.encode()).map_err(|error| format!("{error:#}"))
+}
+
+/// Totals and maxima over all modules of an upload.
+#[derive(Default)]
+struct Found {
+    functions: usize,
+    body_bytes: usize,
+    locals: usize,
+    branch_targets: usize,
+    data_bytes: usize,
+    memories: usize,
+    memory_bytes: usize,
+    tables: usize,
+    table_elements: usize,
+    segment_elements: usize,
+    instances: usize,
+    resources: usize,
+    import: Option<String>,
+    component_type: bool,
+}
+
+impl Found {
+    fn add(&mut self, part: Payload<'_>) -> wasmparser::Result<()> {
+        match part {
+            Payload::CodeSectionEntry(body) => self.add_function(&body)?,
+            Payload::DataSection(section) => self.data_bytes += section.range().len(),
+            Payload::MemorySection(section) => {
+                for memory in section {
+                    self.memories += 1;
+                    self.memory_bytes += (memory?.initial as usize) << 16;
+                }
+            }
+            Payload::TableSection(section) => {
+                for table in section {
+                    self.tables += 1;
+                    self.table_elements = self.table_elements.max(table?.ty.initial as usize);
+                }
+            }
+            Payload::ElementSection(section) => {
+                for segment in section {
+                    self.segment_elements += match segment?.items {
+                        ElementItems::Functions(items) => items.count() as usize,
+                        ElementItems::Expressions(_, items) => items.count() as usize,
+                    };
+                }
+            }
+            Payload::InstanceSection(section) => {
+                for instance in section {
+                    self.instances +=
+                        usize::from(matches!(instance?, Instance::Instantiate { .. }));
+                }
+            }
+            Payload::ComponentCanonicalSection(section) => {
+                for function in section {
+                    self.resources +=
+                        usize::from(matches!(function?, CanonicalFunction::ResourceNew { .. }));
+                }
+            }
+            Payload::ImportSection(section) => {
+                let first = section.into_imports().next().transpose()?;
+                self.import = first.map(|import| format!("{}::{}", import.module, import.name));
+            }
+            Payload::CustomSection(section) => {
+                self.component_type |= section.name().starts_with("component-type");
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn add_function(&mut self, body: &FunctionBody<'_>) -> wasmparser::Result<()> {
+        self.functions += 1;
+        self.body_bytes = self.body_bytes.max(body.range().len());
+        let groups = body.get_locals_reader()?.into_iter().map(|group| Ok(group?.0 as usize));
+        self.locals = self.locals.max(groups.sum::<wasmparser::Result<_>>()?);
+        for operator in body.get_operators_reader()? {
+            if let Operator::BrTable { targets } = operator? {
+                self.branch_targets = self.branch_targets.max(targets.len() as usize);
+            }
+        }
+        Ok(())
+    }
+
+    fn problems(&self, limits: &Limits) -> Vec<Problem> {
+        let rows = [
+            ("functions", self.functions, limits.functions),
+            ("bytes in one function", self.body_bytes, limits.body_bytes),
+            ("locals in one function", self.locals, limits.locals),
+            ("targets in one branch table", self.branch_targets, limits.branch_targets),
+            ("bytes of data", self.data_bytes, limits.data_bytes),
+            ("memories", self.memories, limits.memories),
+            ("bytes of initial memory", self.memory_bytes, limits.memory_bytes),
+            ("tables", self.tables, limits.tables),
+            ("elements in one table", self.table_elements, limits.table_elements),
+            ("elements in segments", self.segment_elements, limits.tables * limits.table_elements),
+            ("core instances", self.instances, limits.instances),
+            // Their handles would live in the host's memory, outside the guest's limit.
+            ("constructors of component resources", self.resources, 0),
+        ];
+        rows.iter().filter_map(|&(what, found, limit)| Problem::above(what, found, limit)).collect()
+    }
+}

@@ -1,0 +1,141 @@
+//! The limits of the two tiers.
+
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+const KIB: usize = 1 << 10;
+const MIB: usize = 1 << 20;
+
+/// A set of limits. The size of a policy decides which one applies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Tier {
+    /// Compiled languages. A call takes microseconds.
+    Standard,
+    /// Policies that carry an interpreter. A call takes about a millisecond.
+    Large,
+}
+
+impl Tier {
+    /// The tier of an upload of this size.
+    #[must_use]
+    pub fn of(bytes: usize) -> Self {
+        if bytes <= STANDARD.upload_bytes { Self::Standard } else { Self::Large }
+    }
+
+    /// The name in the API.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Standard => "standard",
+            Self::Large => "large",
+        }
+    }
+
+    /// What a policy of this tier may use.
+    #[must_use]
+    pub const fn limits(self) -> &'static Limits {
+        match self {
+            Self::Standard => &STANDARD,
+            Self::Large => &LARGE,
+        }
+    }
+}
+
+/// How long one call may run, the start of its instance included.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Budget {
+    /// CPU time of the calling thread.
+    pub cpu: Duration,
+    /// Elapsed time. Only a call that is starved of CPU reaches it.
+    pub wall: Duration,
+    /// About one unit for each instruction.
+    pub fuel: u64,
+}
+
+const fn budget(cpu_ms: u64, wall_ms: u64, fuel: u64) -> Budget {
+    Budget { cpu: Duration::from_millis(cpu_ms), wall: Duration::from_millis(wall_ms), fuel }
+}
+
+/// What a policy may use.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Limits {
+    /// The size of the file.
+    pub upload_bytes: usize,
+    /// All linear memories together.
+    pub memory_bytes: usize,
+    /// For `evaluate`.
+    pub evaluate: Budget,
+    /// For `describe` and `check`.
+    pub setup: Budget,
+    /// Calls that can run at once.
+    pub slots: usize,
+    pub(super) tier: Tier,
+    pub(super) functions: usize,
+    pub(super) body_bytes: usize,
+    pub(super) locals: usize,
+    pub(super) branch_targets: usize,
+    pub(super) data_bytes: usize,
+    pub(super) memories: usize,
+    pub(super) tables: usize,
+    pub(super) table_elements: usize,
+    pub(super) instances: usize,
+    pub(super) compile_cpu_seconds: u64,
+    pub(super) compile_wall: Duration,
+    pub(super) compile_bytes: usize,
+    pub(super) artifact_bytes: usize,
+    /// Memory of a slot that is cleared between calls and not returned to the kernel.
+    pub(super) resident_bytes: usize,
+    pub(super) stack_bytes: usize,
+    pub(super) result_bytes: usize,
+}
+
+const STANDARD: Limits = Limits {
+    upload_bytes: MIB,
+    memory_bytes: 4 * MIB,
+    evaluate: budget(2, 250, 5_000_000),
+    setup: budget(50, 5_000, 125_000_000),
+    slots: 64,
+    tier: Tier::Standard,
+    functions: 5_000,
+    body_bytes: 64 * KIB,
+    locals: 2_000,
+    branch_targets: 4_096,
+    data_bytes: 512 * KIB,
+    memories: 1,
+    tables: 4,
+    table_elements: 2_000,
+    instances: 8,
+    compile_cpu_seconds: 5,
+    compile_wall: Duration::from_secs(10),
+    compile_bytes: 512 * MIB,
+    artifact_bytes: 8 * MIB,
+    resident_bytes: 256 * KIB,
+    stack_bytes: 256 * KIB,
+    result_bytes: 64 * KIB,
+};
+
+const LARGE: Limits = Limits {
+    upload_bytes: 32 * MIB,
+    memory_bytes: 64 * MIB,
+    evaluate: budget(20, 500, 200_000_000),
+    setup: budget(500, 10_000, 5_000_000_000),
+    slots: 8,
+    tier: Tier::Large,
+    functions: 60_000,
+    body_bytes: MIB,
+    locals: 20_000,
+    branch_targets: 65_536,
+    data_bytes: 32 * MIB,
+    memories: 2,
+    tables: 40,
+    table_elements: 60_000,
+    instances: 60,
+    compile_cpu_seconds: 60,
+    compile_wall: Duration::from_secs(90),
+    compile_bytes: 2048 * MIB,
+    artifact_bytes: 128 * MIB,
+    resident_bytes: 4 * MIB,
+    stack_bytes: MIB,
+    result_bytes: 256 * KIB,
+};

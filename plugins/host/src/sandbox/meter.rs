@@ -1,0 +1,127 @@
+//! Holds one call to its time, fuel and memory, and names what ended it.
+
+use super::errors::FailureKind::{self, BadValue, Busy, Cpu, Memory, Stack};
+use super::errors::{Failure, Problem};
+use super::limits::{Budget, Limits};
+use super::runtime::Runtime;
+use rustix::time::{ClockId, clock_gettime};
+use std::time::{Duration, Instant};
+use wasmtime::{
+    Error, PoolConcurrencyLimitError, ResourceLimiter, Result, Store, Trap, UpdateDeadline,
+};
+
+pub(super) struct Meter {
+    pub(super) memory_bytes: usize,
+    memory_limit: usize,
+    table_limit: usize,
+    budget: Budget,
+    began: Instant,
+    cpu_before: Duration,
+    ticks: u32,
+}
+
+fn thread_cpu() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}
+
+/// A store for one call on this thread. Its budget runs from now, so it covers start functions.
+pub(super) fn store(runtime: &Runtime, budget: Budget) -> Result<Store<Meter>> {
+    let meter = Meter {
+        memory_bytes: 0,
+        memory_limit: runtime.limits.memory_bytes,
+        table_limit: runtime.limits.table_elements,
+        budget,
+        began: Instant::now(),
+        cpu_before: thread_cpu(),
+        ticks: 0,
+    };
+    let mut store = Store::new(&runtime.engine, meter);
+    store.limiter(|meter| meter);
+    store.set_fuel(budget.fuel)?;
+    store.set_hostcall_fuel(runtime.limits.result_bytes);
+    store.set_epoch_deadline(1);
+    store.epoch_deadline_callback(|mut store| {
+        store.data_mut().tick()?;
+        Ok(UpdateDeadline::Continue(1))
+    });
+    Ok(store)
+}
+
+impl Meter {
+    fn tick(&mut self) -> Result<(), Failure> {
+        self.ticks += 1;
+        // One stall never ends a short call. Even CPU time jumps when a hypervisor takes the core.
+        if self.ticks == 1 {
+            return Ok(());
+        }
+        let Budget { cpu, wall, .. } = self.budget;
+        let (used, elapsed) = (thread_cpu().saturating_sub(self.cpu_before), self.began.elapsed());
+        let (kind, what, measured, limit) = if used > cpu {
+            (Cpu, "of CPU time", used, cpu)
+        } else if elapsed > wall {
+            (Busy, "on a busy machine", elapsed, wall)
+        } else {
+            return Ok(());
+        };
+        let (ms, limit) = (measured.as_secs_f64() * 1e3, limit.as_millis());
+        Err(kind.with(format!("took {ms:.2} ms {what}; the limit is {limit} ms")))
+    }
+}
+
+fn grant(what: &str, wanted: usize, limit: usize) -> Result<bool> {
+    match Problem::above(what, wanted, limit) {
+        Some(problem) => Err(Memory.with(format!("asked for {problem}")).into()),
+        None => Ok(true),
+    }
+}
+
+/// Growth that is refused ends the call, so a guest cannot spend its time on retries.
+impl ResourceLimiter for Meter {
+    fn memory_growing(&mut self, from: usize, to: usize, _: Option<usize>) -> Result<bool> {
+        self.memory_bytes = self.memory_bytes.saturating_add(to.saturating_sub(from));
+        grant("bytes of memory", self.memory_bytes, self.memory_limit)
+    }
+
+    fn table_growing(&mut self, _: usize, to: usize, _: Option<usize>) -> Result<bool> {
+        grant("table elements", to, self.table_limit)
+    }
+
+    fn memory_grow_failed(&mut self, error: Error) -> Result<()> {
+        Err(Memory.with(format!("could not grow its memory: {error:#}")).into())
+    }
+
+    fn table_grow_failed(&mut self, error: Error) -> Result<()> {
+        Err(Memory.with(format!("could not grow a table: {error:#}")).into())
+    }
+}
+
+pub(super) fn explain(error: &Error, limits: &Limits, Budget { fuel, .. }: Budget) -> Failure {
+    let Limits { slots, stack_bytes, result_bytes, .. } = limits;
+    if let Some(failure) = error.downcast_ref::<Failure>() {
+        return failure.clone();
+    }
+    if error.is::<PoolConcurrencyLimitError>() {
+        return Busy.with(format!("all {slots} slots for policies are in use"));
+    }
+    let text = format!("{error:#}");
+    match error.downcast_ref::<Trap>() {
+        Some(Trap::OutOfFuel) => {
+            Cpu.with(format!("used up its CPU fuel; the limit is {fuel} units"))
+        }
+        Some(Trap::StackOverflow) => {
+            Stack.with(format!("used up its stack; the limit is {stack_bytes} bytes"))
+        }
+        Some(Trap::UnreachableCodeReached) => {
+            FailureKind::Trap.with("trapped: it panicked or reached `unreachable`".to_owned())
+        }
+        Some(trap) => FailureKind::Trap.with(trap.to_string().replace("wasm trap", "trapped")),
+        None if error.is::<rustix::io::Errno>() || error.is::<std::io::Error>() => {
+            Busy.with(format!("the machine could not start it: {text}"))
+        }
+        // Wasmtime does not export the type of this error.
+        None if text.contains("fuel allocated for hostcalls") => {
+            BadValue.with(format!("gave too large an answer; the limit is {result_bytes} bytes"))
+        }
+        None => BadValue.with(format!("gave a malformed answer: {text}")),
+    }
+}

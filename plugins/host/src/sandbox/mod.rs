@@ -1,0 +1,81 @@
+//! Turns untrusted bytes into a policy that can be called within fixed limits.
+//!
+//! A child process parses and compiles an upload, so a parser or compiler that loops, grows or
+//! panics ends only that child. Every call runs in a new instance. No other module names wasmtime.
+
+mod checkpoints;
+mod child;
+mod compile;
+mod errors;
+mod inspect;
+mod limits;
+mod meter;
+mod policy;
+mod runtime;
+#[cfg(test)]
+pub(crate) mod testing;
+#[cfg(test)]
+mod tests;
+mod ticker;
+mod values;
+
+pub use child::{COMPILE_COMMAND, compile_main};
+pub use errors::{Failure, FailureKind, Problem, Rejection, Step};
+pub use limits::{Budget, Limits, Tier};
+pub use policy::{Evaluation, Policy};
+pub use values::Prepared;
+
+use parking_lot::Mutex;
+use runtime::Runtime;
+use sha2::{Digest, Sha256};
+use std::sync::Arc;
+
+/// The runtime of each tier, from its first policy on. Only the holder of this lock compiles.
+static RUNTIMES: Mutex<[Option<Arc<Runtime>>; 2]> = Mutex::new([None, None]);
+
+/// Loads policies. It costs nothing before the first one.
+#[derive(Debug, Clone, Copy)]
+pub struct Sandbox {
+    large: bool,
+}
+
+impl Sandbox {
+    /// `large` admits the large tier too.
+    #[must_use]
+    pub fn new(large: bool) -> Self {
+        Self { large }
+    }
+
+    /// The size of the largest upload that this sandbox loads.
+    #[must_use]
+    pub fn upload_bytes(&self) -> usize {
+        if self.large { Tier::Large } else { Tier::Standard }.limits().upload_bytes
+    }
+
+    /// Takes a component, or a core module that carries its component type, through every [`Step`].
+    ///
+    /// Blocks, also while another thread loads. The running program must answer
+    /// [`COMPILE_COMMAND`] with [`compile_main`].
+    pub fn load(&self, upload: &[u8]) -> Result<Policy, Rejection> {
+        if let Some(mut problem) = Problem::above("bytes", upload.len(), self.upload_bytes()) {
+            if upload.len() <= Tier::Large.limits().upload_bytes {
+                problem.message += "; a policy of this size needs --large-policies";
+            }
+            return Err(Rejection::new(Step::Size, problem));
+        }
+        let limits = Tier::of(upload.len()).limits();
+        let mut runtimes = RUNTIMES.lock();
+        let artifact = compile::in_child(upload, limits)?;
+        let runtime = match &mut runtimes[limits.tier as usize] {
+            Some(runtime) => runtime,
+            empty => empty.insert(Arc::new(Runtime::start(*limits)?)),
+        };
+        Policy::new(Arc::clone(runtime), &artifact)
+    }
+}
+
+/// The digest of an upload, as `sha256sum` prints it.
+#[must_use]
+pub fn sha256(upload: &[u8]) -> String {
+    format!("{:x}", Sha256::digest(upload))
+}

@@ -1,0 +1,83 @@
+//! The engine of one tier, with its pool of instances.
+
+use super::errors::{Rejection, Step};
+use super::limits::{Limits, Tier};
+use super::ticker::Ticker;
+use wasmparser::WasmFeatures;
+use wasmtime::{Config, Enabled, Engine, PoolingAllocationConfig, WasmBacktraceDetails};
+
+/// What LLVM emits. A feature that a later wasmtime switches on stays off.
+pub(super) const FEATURES: WasmFeatures = WasmFeatures::WASM2
+    .difference(WasmFeatures::GC_TYPES)
+    .union(WasmFeatures::EXTENDED_CONST)
+    .union(WasmFeatures::COMPONENT_MODEL);
+
+pub(super) struct Runtime {
+    pub(super) engine: Engine,
+    pub(super) limits: Limits,
+    pub(super) ticker: Ticker,
+}
+
+impl Runtime {
+    pub(super) fn start(limits: Limits) -> Result<Self, Rejection> {
+        let started =
+            Engine::new(config(&limits).allocation_strategy(pool(&limits))).and_then(|engine| {
+                let ticked = engine.clone();
+                Ok(Self {
+                    engine,
+                    limits,
+                    ticker: Ticker::start(move || ticked.increment_epoch())?,
+                })
+            });
+        started.map_err(|error| {
+            Rejection::transient(Step::Link, format!("cannot start the sandbox: {error:#}"))
+        })
+    }
+}
+
+/// What the compile child and its parent must agree on.
+pub(super) fn config(limits: &Limits) -> Config {
+    let mut config = Config::new();
+    config
+        .wasm_features(WasmFeatures::all(), false)
+        .wasm_features(FEATURES, true)
+        .epoch_interruption(true)
+        .consume_fuel(true)
+        .max_wasm_stack(limits.stack_bytes)
+        .cranelift_nan_canonicalization(true)
+        .wasm_backtrace_max_frames(None)
+        .wasm_backtrace_details(WasmBacktraceDetails::Disable)
+        .generate_address_map(false)
+        .native_unwind_info(false)
+        .memory_may_move(false);
+    // The few large slots keep wasmtime's 4 GiB of address space, which saves compiling bounds
+    // checks. Small data is copied as fast as it is mapped, and then takes no file descriptor.
+    if limits.tier == Tier::Standard {
+        config
+            .memory_reservation(limits.memory_bytes as u64)
+            .memory_guard_size(64 << 10)
+            .memory_init_cow(false);
+    }
+    config
+}
+
+fn pool(limits: &Limits) -> PoolingAllocationConfig {
+    let total = |each: usize| (limits.slots * each) as u32;
+    let mut pool = PoolingAllocationConfig::new();
+    pool.total_component_instances(total(1))
+        .total_core_instances(total(limits.instances))
+        .total_memories(total(limits.memories))
+        .total_tables(total(limits.tables))
+        .max_core_instances_per_component(limits.instances as u32)
+        .max_memories_per_component(limits.memories as u32)
+        .max_tables_per_component(limits.tables as u32)
+        .max_tables_per_module(limits.tables as u32)
+        .max_component_instance_size(limits.upload_bytes)
+        .max_core_instance_size(limits.upload_bytes)
+        .max_memory_size(limits.memory_bytes)
+        .table_elements(limits.table_elements)
+        .linear_memory_keep_resident(limits.resident_bytes)
+        .table_keep_resident(64 << 10)
+        .pagemap_scan(Enabled::Auto);
+    pool
+}

@@ -1,0 +1,65 @@
+//! CPU time cuts the guilty and spares the innocent, and the ticker costs nothing at rest.
+
+use super::ticker::Ticker;
+use super::*;
+use std::sync::mpsc;
+use std::thread;
+
+fn spinning(cpu: Duration, wall: Duration) -> Policy {
+    let evaluate = Budget { cpu, wall, fuel: 20_000_000_000 };
+    load_apart(&spin(), Limits { evaluate, ..STANDARD })
+}
+
+#[test]
+fn each_clock_ends_a_loop() {
+    let limit = STANDARD.evaluate.cpu;
+    fails(&spinning(limit, PATIENCE), FailureKind::Cpu, "ms of CPU time; the limit is 2 ms");
+    fails(&spinning(PATIENCE, limit), FailureKind::Busy, "ms on a busy machine; the limit is 2 ms");
+}
+
+#[test]
+fn fuel_ends_a_loop_when_the_ticker_is_dead() {
+    let ticker = Ticker::start(|| panic!("the ticker dies")).expect("starts");
+    let runtime = Runtime { ticker, ..Runtime::start(STANDARD).expect("starts") };
+    fails(&load_into(&spin(), runtime), FailureKind::Cpu, "fuel; the limit is 5000000");
+}
+
+#[test]
+fn the_ticker_runs_only_while_a_call_does() {
+    let (sender, ticks) = mpsc::channel();
+    let ticker = Ticker::start(move || _ = sender.send(())).expect("starts");
+    for _ in 0..2 {
+        let awake = ticker.wake();
+        (0..160).for_each(|_| ticks.recv_timeout(PATIENCE).expect("a tick"));
+        drop(awake);
+        eventually("the ticks end", || ticks.recv_timeout(Duration::from_millis(100)).is_err());
+    }
+}
+
+#[test]
+fn time_off_the_cpu_is_not_charged() {
+    let budget = Budget { wall: PATIENCE, ..STANDARD.setup };
+    let paused = load(&allow()).code.call(budget, |guest, store| {
+        (0..3).try_for_each(|_| {
+            thread::sleep(budget.cpu);
+            guest.call_describe(&mut *store).map(drop)
+        })
+    });
+    assert_eq!(paused, Ok(()));
+}
+
+#[test]
+fn a_busy_machine_cuts_no_innocent_call() {
+    let work = "(local $n i32) (loop (local.tee $n (i32.add (local.get $n) (i32.const 1)))
+                  i32.const 5000 i32.lt_u br_if 0)";
+    let evaluate = Budget { wall: PATIENCE, ..STANDARD.evaluate };
+    let policy = load_apart(&Guest::running(work, "").build(), Limits { evaluate, ..STANDARD });
+    let threads = thread::available_parallelism().map_or(8, |cores| 4 * cores.get()).min(64);
+    thread::scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(|| {
+                (0..count(3_000, 100_000)).for_each(|_| _ = call(&policy).expect("is not cut"))
+            });
+        }
+    });
+}

@@ -1,0 +1,148 @@
+//! Converts between the wire shapes and the types of the WIT world, and bounds what a guest says.
+
+use super::errors::{MESSAGE_BYTES, Problem, clean};
+use leasehold_wire::Mode;
+use leasehold_wire::policy::{
+    HOLDERS_MAX, PolicyAbout, PolicyLoad, PolicyOperation, PolicyOutcome, PolicyRequest,
+    SettingHelp, SettingValue, Settings, Verdict,
+};
+use world::leasehold::policy::types as wit;
+
+pub(super) mod world {
+    wasmtime::component::bindgen!({ path: "../wit/policy.wit", world: "policy" });
+}
+
+const NAME_BYTES: usize = 64;
+const NOTES: usize = 8;
+const NOTE_BYTES: usize = 256;
+const SETTINGS: usize = 32;
+const SETTINGS_BYTES: usize = 4 << 10;
+/// The descriptions of all versions of a policy share one catalog entry.
+const ABOUT_BYTES: usize = 8 << 10;
+
+/// Settings that are within their limits, in the form that a call takes.
+#[derive(Debug, Clone, Default)]
+pub struct Prepared(pub(super) Vec<wit::Setting>);
+
+impl Prepared {
+    /// Fails above 32 keys or 4 KiB of JSON.
+    pub fn new(settings: &Settings) -> Result<Self, Problem> {
+        within("settings", settings.len(), SETTINGS)?;
+        within("bytes of settings", json_bytes(settings), SETTINGS_BYTES)?;
+        let settings = settings.clone().into_iter().map(|(key, value)| {
+            let value = match value {
+                SettingValue::Flag(flag) => wit::Value::Flag(flag),
+                SettingValue::Int(int) => wit::Value::Int(int),
+                SettingValue::Text(text) => wit::Value::Text(text),
+                SettingValue::Texts(texts) => wit::Value::Texts(texts),
+            };
+            wit::Setting { key, value }
+        });
+        Ok(Self(settings.collect()))
+    }
+}
+
+fn within(what: &str, measured: usize, limit: usize) -> Result<(), Problem> {
+    Problem::above(what, measured, limit).map_or(Ok(()), Err)
+}
+
+fn json_bytes(value: &impl serde::Serialize) -> usize {
+    serde_json::to_vec(value).map_or(usize::MAX, |json| json.len())
+}
+
+pub(super) fn request(request: &PolicyRequest) -> wit::Request {
+    let metadata = request.metadata.0.iter();
+    wit::Request {
+        operation: match request.operation {
+            PolicyOperation::Acquire => wit::Operation::Acquire,
+            PolicyOperation::Renew => wit::Operation::Renew,
+        },
+        resource_name: request.resource.clone(),
+        domain: request.domain.clone(),
+        client_id: request.client_id.clone(),
+        principal: request.principal.clone(),
+        mode: match request.mode {
+            Mode::Exclusive => wit::Mode::Exclusive,
+            Mode::Shared => wit::Mode::Shared,
+        },
+        ttl_ms: request.ttl_ms,
+        wait_ms: request.wait_ms,
+        priority: request.priority,
+        metadata: metadata.map(|(key, value)| (key.to_string(), value.to_string())).collect(),
+        received_ms: request.received_ms,
+    }
+}
+
+pub(super) fn load(load: &PolicyLoad) -> wit::Load {
+    let holders = load.resource_holders.iter().take(HOLDERS_MAX).map(|holder| wit::Holder {
+        client_id: holder.client_id.clone(),
+        held_ms: holder.held_ms,
+        remaining_ms: holder.remaining_ms,
+    });
+    wit::Load {
+        queue_depth: load.queue_depth,
+        resource_holders: holders.collect(),
+        client_held: load.client_held,
+        client_queued: load.client_queued,
+        node_inflight: load.node_inflight,
+        node_limit: load.node_limit,
+        p50_us: load.p50_us,
+        p99_us: load.p99_us,
+        raft_lag: load.raft_lag,
+    }
+}
+
+fn name(text: String) -> String {
+    clean(text, NAME_BYTES)
+}
+
+fn line(text: String) -> String {
+    clean(text, MESSAGE_BYTES)
+}
+
+pub(super) fn outcome(wit::Outcome { decision, mut notes }: wit::Outcome) -> PolicyOutcome {
+    let notes = notes.drain(..notes.len().min(NOTES)).map(|note| clean(note, NOTE_BYTES)).collect();
+    let allow = PolicyOutcome { verdict: Verdict::Allow, notes, ..PolicyOutcome::default() };
+    match decision {
+        wit::Decision::Allow => allow,
+        wit::Decision::Deny(wit::Denial { code, reason }) => {
+            let (code, reason) = (Some(name(code)), Some(line(reason)));
+            PolicyOutcome { verdict: Verdict::Deny, code, reason, ..allow }
+        }
+        wit::Decision::Adjust(wit::Changes { ttl_ms, wait_ms, priority }) => {
+            PolicyOutcome { verdict: Verdict::Adjust, ttl_ms, wait_ms, priority, ..allow }
+        }
+        wit::Decision::Shed(wit::Backoff { retry_after_ms, reason }) => {
+            let (retry_after_ms, reason) = (Some(retry_after_ms), Some(line(reason)));
+            PolicyOutcome { verdict: Verdict::Shed, retry_after_ms, reason, ..allow }
+        }
+    }
+}
+
+pub(super) fn problems(problems: Vec<wit::Problem>) -> Vec<(String, String)> {
+    problems.into_iter().take(SETTINGS).map(|one| (name(one.key), line(one.message))).collect()
+}
+
+pub(super) fn about(about: wit::About) -> Result<PolicyAbout, Problem> {
+    within("described settings", about.settings.len(), SETTINGS)?;
+    let settings = about.settings.into_iter().map(|setting| SettingHelp {
+        key: name(setting.key),
+        kind: name(setting.kind),
+        required: setting.required,
+        default: setting.default.map(|value| match value {
+            wit::Value::Flag(flag) => SettingValue::Flag(flag),
+            wit::Value::Int(int) => SettingValue::Int(int),
+            wit::Value::Text(text) => SettingValue::Text(line(text)),
+            wit::Value::Texts(texts) => SettingValue::Texts(texts.into_iter().map(line).collect()),
+        }),
+        help: line(setting.help),
+    });
+    let about = PolicyAbout {
+        name: name(about.name),
+        version: name(about.version),
+        summary: line(about.summary),
+        settings: settings.collect(),
+    };
+    within("bytes of description", json_bytes(&about), ABOUT_BYTES)?;
+    Ok(about)
+}
