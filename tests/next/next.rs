@@ -1,7 +1,8 @@
 //! A stand-in for the next release. It announces one more command version and keeps proposing a
 //! command of that version.
 //!
-//! It prints a line whenever the outcome of the proposal changes.
+//! It prints a line whenever the outcome of the proposal changes. With `AS_LEVEL_2` in its
+//! environment it stands in for the release before the catalog instead.
 
 use leasehold_core::Command;
 use leasehold_node::{Failure, Node};
@@ -14,8 +15,14 @@ use std::time::Duration;
 const NEXT: u16 = Command::NEWEST + 1;
 
 fn main() -> ExitCode {
+    if let Some(code) = leasehold_server::policy::compile_if_asked() {
+        return code;
+    }
     let matches = args::command().get_matches();
     let code = match matches.subcommand() {
+        Some(("serve", given)) if std::env::var_os("AS_LEVEL_2").is_some() => {
+            serve::main_knowing(given, Command::SECOND, drop)
+        }
         Some(("serve", given)) => serve::main_knowing(given, NEXT, |node| {
             tokio::spawn(propose(node));
         }),

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use leasehold_core::Command;
-use leasehold_harness::{Cluster, Nodes, Refused, ask, within};
+use leasehold_harness::{Cluster, Nodes, Refused, ask, guest, json, within};
 
 const THIS: &str = env!("CARGO_BIN_EXE_leasehold-this");
 const NEXT: &str = env!("CARGO_BIN_EXE_leasehold-next");
@@ -155,4 +155,27 @@ fn a_node_alone_goes_to_the_next_release_and_not_back() {
     cluster.kill9(1);
     cluster.node_mut(1).run_from(THIS);
     assert_too_old(cluster.node_mut(1).try_restart());
+}
+
+#[test]
+fn policies_wait_for_the_last_member_of_an_older_release() {
+    let older = (1..=3).fold(nodes(NEXT), |nodes, id| nodes.with(id, "AS_LEVEL_2", Path::new("1")));
+    let mut cluster = older.start(3);
+    for id in [1, 2] {
+        run_from(&mut cluster, id, THIS);
+    }
+    cluster.hand_over(Some(1));
+    let refused = cluster.client(2).upload("hostile", &guest("hostile")).problem(503, "not_ready");
+    assert!(refused["detail"].to_string().contains("members are upgraded"), "{refused}");
+    assert_eq!(cluster.client(2).get("/v1/policies").ok()["items"], json!([]));
+    let before = take(&cluster, 3, "guarded/before");
+
+    run_from(&mut cluster, 3, THIS);
+    at_level(&cluster, 3, LEVEL);
+    cluster.leader();
+    let mut client = cluster.client(3);
+    client.push("hostile");
+    client.enforce("guard", "hostile", "guarded/**", json!({"does": "trap"}));
+    client.acquire(&ask("guarded/after", "a", 60_000)).problem(503, "policy_unavailable");
+    assert_eq!(client.holders("guarded/before"), [before]);
 }

@@ -1,6 +1,6 @@
 //! Acquire: a request is granted, queued or refused.
 
-use crate::command::{Acquire, Basis};
+use crate::command::{Acquire, Basis, Command};
 use crate::ids::{LeaseId, TicketId, Token};
 use crate::machine::Step;
 use crate::name::Owner;
@@ -56,13 +56,25 @@ impl Step<'_> {
                     limits.leases_max,
                     request,
                 )?;
-                ttl_ms
+                self.single_ttl(ttl_ms, request)
             }
             Basis::Explicit { lease } => self.check_explicit(lease, request)?,
         };
         match request.ttl_cap_ms {
-            Some(cap_ms) if ttl_ms > cap_ms => Err(Refusal::TtlAboveCap { cap_ms }),
+            Some(cap_ms) if ttl_ms > cap_ms || cap_ms == 0 => Err(Refusal::TtlAboveCap { cap_ms }),
             _ => Ok(()),
+        }
+    }
+
+    /// The TTL of a new single lease. The command keeps the TTL that was asked for, so a repeat
+    /// matches whatever the cap is by then.
+    fn single_ttl(&self, asked_ms: u64, request: &Acquire) -> u64 {
+        let shortens = self.state.head.level >= Command::THIRD;
+        match request.ttl_cap_ms {
+            Some(cap_ms) if shortens && cap_ms >= self.state.limits.ttl_min_ms => {
+                asked_ms.min(cap_ms)
+            }
+            _ => asked_ms,
         }
     }
 
@@ -230,6 +242,7 @@ impl Step<'_> {
     ) -> (LeaseId, u64, bool) {
         match request.basis {
             Basis::Single { lease, ttl_ms } => {
+                let ttl_ms = self.single_ttl(ttl_ms, request);
                 let opened_at_ms = self.now_ms();
                 let new = Lease {
                     owner: owner.clone(),

@@ -20,7 +20,9 @@ impl Step<'_> {
                     Err(refusal) => Outcome::Refused(refusal),
                 }
             }
-            Action::ChangeCluster { .. } => Outcome::Done { more: false },
+            Action::ChangeCluster { .. } | Action::ChangeCatalog { .. } => {
+                Outcome::Done { more: false }
+            }
         };
         let result = match &order.action {
             Action::ChangeCluster { stage: Stage::Begun, .. } => AuditResult::Begun,

@@ -6,10 +6,12 @@
 //!
 //! The order of fields and variants is the stored format: see [`crate::stored`].
 
+use crate::catalog::Value;
 use crate::ids::{ClusterId, LeaseId, Revision, TicketId, Token};
 use crate::limits::{DomainLimits, Limits};
 use crate::name::{Owner, RequestId, ResourceName};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -97,6 +99,9 @@ pub struct Acquire {
     /// Higher goes first; 0 unless a policy set it.
     pub priority: u8,
     /// The longest TTL that the policies allow on this grant, in milliseconds.
+    ///
+    /// From level 3 on, a single lease is shortened to it unless it is below the shortest TTL. Any
+    /// other lease above it is refused. With 0, only a repeat succeeds.
     pub ttl_cap_ms: Option<u64>,
     /// The verdicts of the policies.
     pub policies: Option<Arc<[PolicyVerdict]>>,
@@ -204,6 +209,39 @@ pub enum Action {
         /// Its progress.
         stage: Stage,
     },
+    /// The record of an audited [`WriteCatalog`], which makes the change itself.
+    ChangeCatalog {
+        /// The name of the action in the API.
+        action: Arc<str>,
+        /// What it changed.
+        target: Arc<str>,
+    },
+}
+
+/// Changes the [catalog](crate::catalog).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteCatalog {
+    /// The version that the writes were decided on.
+    pub expected: u64,
+    /// The new values. `None` removes a key.
+    pub writes: BTreeMap<Arc<str>, Option<Value>>,
+    /// Without it, the write has no event and no revision.
+    pub audit: Option<CatalogAudit>,
+}
+
+/// What the audit and the watchers learn of a [`WriteCatalog`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CatalogAudit {
+    /// The operator.
+    pub by: crate::name::Principal,
+    /// The address that the request came from.
+    pub source: Arc<str>,
+    /// The operator's reason.
+    pub reason: Arc<str>,
+    /// The name of the action in the API.
+    pub action: Arc<str>,
+    /// What it changes.
+    pub target: Arc<str>,
 }
 
 /// A membership or leadership change.
@@ -413,6 +451,9 @@ pub enum Command {
     /// this carries them into the history. It applies to the rest of its entry.
     #[serde(skip)]
     NoteRenewals(Vec<(LeaseId, u64)>),
+    /// Changes the catalog.
+    #[serde(skip)]
+    WriteCatalog(Box<WriteCatalog>),
 }
 
 impl Command {
@@ -420,8 +461,10 @@ impl Command {
     pub const FIRST: u16 = 1;
     /// Adds client addresses, last renewals, the token floor and [`Stage::Done`].
     pub const SECOND: u16 = 2;
+    /// Adds the catalog, and shortens a single lease to its cap.
+    pub const THIRD: u16 = 3;
     /// The highest version that this build applies.
-    pub const NEWEST: u16 = Self::SECOND;
+    pub const NEWEST: u16 = Self::THIRD;
 
     /// Drops display-only fields that are too new for `level`, so that a cluster keeps granting
     /// during an upgrade.
@@ -441,6 +484,10 @@ impl Command {
     pub fn version(&self) -> u16 {
         match self {
             Self::RaiseLevel { to } => *to,
+            Self::WriteCatalog(_) => Self::THIRD,
+            Self::Administer(order) if matches!(order.action, Action::ChangeCatalog { .. }) => {
+                Self::THIRD
+            }
             Self::RaiseTokenFloor { .. } | Self::NoteRenewals(_) => Self::SECOND,
             Self::Acquire(request) if request.address.is_some() => Self::SECOND,
             Self::OpenLease(request) if request.address.is_some() => Self::SECOND,

@@ -37,8 +37,12 @@ impl Digest {
     }
 
     fn text(&mut self, text: &str) -> &mut Self {
-        self.word(text.len() as u64);
-        for piece in text.as_bytes().chunks(8) {
+        self.bytes(text.as_bytes())
+    }
+
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
+        self.word(bytes.len() as u64);
+        for piece in bytes.chunks(8) {
             let mut word = [0u8; 8];
             word[..piece.len()].copy_from_slice(piece);
             self.word(u64::from_le_bytes(word));
@@ -104,6 +108,12 @@ impl Digest {
             Row::Ticket(ticket) => self.ticket(ticket),
             Row::Live(request) => self.live(request),
             Row::Ended(ended) => self.ended(ended),
+            Row::Catalog { version } => {
+                self.word(10).word(*version);
+            }
+            Row::CatalogEntry { key, value } => {
+                self.word(11).text(key).word(value.digest as u64).word((value.digest >> 64) as u64);
+            }
         }
         // A missing address adds nothing, so releases without addresses compute the same digest.
         if let Some(address) = row.address() {

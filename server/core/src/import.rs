@@ -36,6 +36,8 @@ pub enum ImportError {
     NotEnded,
     /// An id exceeds its counter, or a counter exceeds its limit.
     BeyondCounter,
+    /// The catalog has entries but no version, or exceeds a bound.
+    Catalog,
 }
 
 impl fmt::Display for ImportError {
@@ -55,6 +57,7 @@ impl fmt::Display for ImportError {
             }
             Self::NotEnded => write!(f, "what is remembered as ended is alive or remembered twice"),
             Self::BeyondCounter => write!(f, "a number is above the counter that gives it out"),
+            Self::Catalog => write!(f, "the catalog has no version or is too large"),
         }
     }
 }
@@ -100,6 +103,8 @@ enum Key {
     Ticket(TicketId),
     Live(Arc<Owner>, RequestId),
     Ended(u64),
+    Catalog,
+    CatalogEntry(Arc<str>),
 }
 
 /// Marks a single lease whose item has not been read yet. No ticket has this number.
@@ -122,6 +127,8 @@ impl Import {
             Row::Ticket(ticket) => self.put_ticket(&ticket)?,
             Row::Live(request) => self.put_live(request)?,
             Row::Ended(row) => self.put_ended(row)?,
+            Row::Catalog { version } => self.state.catalog.version = version,
+            Row::CatalogEntry { key, value } => self.state.catalog.set(&key, Some(&value)),
         }
         Ok(())
     }
@@ -283,6 +290,7 @@ impl Import {
         match empty {
             Some((id, _)) => Err(ImportError::EmptyLease(*id)),
             None if self.unclaimed > 0 => Err(ImportError::DanglingRequest),
+            None if !self.state.catalog.is_sound() => Err(ImportError::Catalog),
             None => Ok(LockTable { state: self.state }),
         }
     }
@@ -302,5 +310,7 @@ fn key_of(row: &Row) -> Result<Key, ImportError> {
         Row::Ticket(ticket) => Key::Ticket(ticket.id),
         Row::Live(request) => Key::Live(request.owner.clone(), request.id.clone()),
         Row::Ended(row) => Key::Ended(row.seq),
+        Row::Catalog { .. } => Key::Catalog,
+        Row::CatalogEntry { key, .. } => Key::CatalogEntry(key.clone()),
     })
 }

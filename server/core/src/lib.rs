@@ -7,6 +7,7 @@
 //! | [`LockTable`] | the state and its entry point, [`LockTable::apply`] |
 //! | `acquire`, `release`, `renew`, `lease`, `expire`, `trim` | one rule per file |
 //! | `administer`, `force` | operator actions and audit records |
+//! | [`catalog`] | a replicated map of bytes |
 //! | `queue`, `deadlock`, `requests` | queue order, deadlock detection, idempotency |
 //! | [`row`], `snapshot`, `digest`, `import` | the state as canonical rows |
 //! | [`stored`] | the rules of the stored format |
@@ -33,6 +34,7 @@
 
 mod acquire;
 mod administer;
+pub mod catalog;
 pub mod client_position;
 pub mod command;
 mod cow_map;
@@ -63,6 +65,7 @@ pub mod stored;
 mod trim;
 pub mod view;
 
+pub use catalog::Catalog;
 pub use command::{Command, Header};
 pub use ids::{ClusterId, LeaseId, Revision, TicketId, Token};
 pub use import::ImportError;

@@ -78,6 +78,7 @@ impl<'a> Step<'a> {
             Command::RaiseLevel { to } => self.raise_level(*to),
             Command::EndHold { .. } => self.end_hold(),
             Command::RaiseTokenFloor { floor } => self.raise_token_floor(*floor),
+            Command::WriteCatalog(write) => self.write_catalog(write),
             Command::NoteRenewals(renewals) => {
                 self.renewals.extend(renewals.iter().copied());
                 Outcome::Done { more: false }

@@ -140,6 +140,12 @@ pub enum Bound {
     Tokens,
     /// Domains with settings of their own.
     Domains,
+    /// Bytes of one value or one write of the catalog.
+    CatalogWrite,
+    /// Keys in the catalog.
+    CatalogKeys,
+    /// Total bytes in the catalog.
+    CatalogBytes,
 }
 
 /// Why a command changed nothing.
@@ -367,6 +373,13 @@ pub enum EventKind {
     HistoryTrimmed {
         /// The cut-off, by the proposer's wall clock.
         before_ms: u64,
+    },
+    /// An audited write changed the catalog.
+    CatalogChanged {
+        /// The name of the action in the API.
+        action: Arc<str>,
+        /// What it changed.
+        target: Arc<str>,
     },
 }
 

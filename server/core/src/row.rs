@@ -1,10 +1,11 @@
 //! The state as a stream of rows, for snapshots and digests.
 //!
-//! The order is canonical: [`Row::Head`], limits, domains, leases, grants, tickets, live requests
-//! and ended ones, each by key. Equal states give equal streams, whatever their history.
+//! The order is canonical: [`Row::Head`], limits, domains, leases, grants, tickets, live requests,
+//! ended ones and the catalog, each by key. Equal states give equal streams, whatever their history.
 //!
 //! The order of fields and variants is the stored format: see [`crate::stored`].
 
+use crate::catalog::Value;
 use crate::command::{Command, EndedHow, Metadata, Mode, PolicyVerdict};
 use crate::ids::{ClusterId, LeaseId, TicketId, Token};
 use crate::limits::{DomainSettings, Limits};
@@ -38,6 +39,18 @@ pub enum Row {
     Live(LiveRequest),
     /// A request or lease that ended and is still remembered.
     Ended(EndedRow),
+    /// Precedes the entries of a catalog that has been written.
+    Catalog {
+        /// Its version.
+        version: u64,
+    },
+    /// An entry of the catalog.
+    CatalogEntry {
+        /// Its key.
+        key: Arc<str>,
+        /// Its value.
+        value: Value,
+    },
 }
 
 impl Row {

@@ -1,5 +1,6 @@
 //! The state as rows, and its digest.
 
+use crate::catalog::Catalog;
 use crate::ids::LeaseId;
 use crate::machine::LockTable;
 use crate::row::{Head, LeaseRow, LiveRequest, Row};
@@ -50,6 +51,7 @@ impl Frozen {
             .chain(tickets)
             .chain(live)
             .chain(ended)
+            .chain(state.catalog.rows())
     }
 
     /// A 128-bit digest of the rows. It detects faults and is not cryptographic.
@@ -62,6 +64,12 @@ impl Frozen {
     #[must_use]
     pub fn level(&self) -> u16 {
         self.0.head.level
+    }
+
+    /// The catalog in it.
+    #[must_use]
+    pub fn catalog(&self) -> &Catalog {
+        &self.0.catalog
     }
 
     /// The counters in it.

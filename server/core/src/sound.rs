@@ -282,6 +282,9 @@ impl LockTable {
         if metadata.chain(waiting).chain(leases).sum::<u64>() != state.metadata_bytes {
             found.push(Breach::Metadata);
         }
+        if !state.catalog.is_sound() {
+            found.push(Breach::Counter("catalog"));
+        }
         for (_, request) in state.requests.iter() {
             match request {
                 Request::Live { got: Got::Grant(token), .. } if !state.grants.contains(token) => {

@@ -1,5 +1,6 @@
 //! The data of the lock table.
 
+use crate::catalog::Catalog;
 use crate::command::{EndedHow, Mode};
 use crate::cow_map::CowMap;
 use crate::ids::{LeaseId, TicketId, Token};
@@ -39,6 +40,7 @@ pub(crate) struct State {
     /// Partly ended leases.
     pub(crate) ending: BTreeSet<LeaseId>,
     pub(crate) index: Index,
+    pub(crate) catalog: Catalog,
 }
 
 /// The holders and waiters of a resource.

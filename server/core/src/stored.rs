@@ -6,6 +6,7 @@
 //! stores it separately, as it does `address`. Always encode through that module; its golden files
 //! pin the bytes.
 
+use crate::catalog::Value;
 use crate::command::{Basis, ForceWhen};
 use crate::outcome::Grant;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -40,6 +41,18 @@ impl<'de> Deserialize<'de> for Basis {
             (lease, Some(ttl_ms)) => Self::Single { lease, ttl_ms },
             (lease, None) => Self::Explicit { lease },
         })
+    }
+}
+
+impl Serialize for Value {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_bytes(self.bytes())
+    }
+}
+
+impl<'de> Deserialize<'de> for Value {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        <&[u8]>::deserialize(from).map(|bytes| Self::new(bytes.into()))
     }
 }
 

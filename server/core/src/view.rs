@@ -1,5 +1,6 @@
 //! Bounded reads of single items. Lists are in [`list`](crate::list).
 
+use crate::catalog::Catalog;
 use crate::command::{Acquire, Metadata, Mode};
 use crate::ids::{ClusterId, LeaseId, TicketId, Token};
 use crate::limits::{DomainSettings, Limits};
@@ -139,6 +140,24 @@ impl LockTable {
         })
     }
 
+    /// An owner's grants and tickets.
+    #[must_use]
+    pub fn held_and_queued(&self, owner: &Owner) -> (u32, u32) {
+        self.state.clients.get(owner).map_or((0, 0), |client| (client.grants, client.tickets))
+    }
+
+    /// The number of waiters for a resource.
+    #[must_use]
+    pub fn queue_len(&self, resource: &ResourceName) -> usize {
+        self.state.queue_len(resource)
+    }
+
+    /// The catalog.
+    #[must_use]
+    pub fn catalog(&self) -> &Catalog {
+        &self.state.catalog
+    }
+
     /// When the oldest remembered request or lease ended.
     #[must_use]
     pub fn oldest_ended_at_ms(&self) -> Option<u64> {
@@ -183,6 +202,9 @@ impl LockTable {
             // A repeat must learn that the restore ended its grant.
             let hold_ms = state.head.hold_ms;
             return (!self.remembers(request)).then_some(Refusal::OnHold { hold_ms });
+        }
+        if request.ttl_cap_ms == Some(0) && !self.remembers(request) {
+            return Some(Refusal::TtlAboveCap { cap_ms: 0 });
         }
         let lock = state.locks.get(&request.resource);
         let queue_length = lock.map_or(0, Lock::queue_len);

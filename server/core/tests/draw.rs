@@ -1,7 +1,7 @@
 //! Random histories. A seed becomes a command by consulting the table, so most commands refer to
 //! existing items and some do not.
 
-use crate::line::{changed, order};
+use crate::line::{changed, order, parse};
 use leasehold_core::command::{
     Acquire, Action, Basis, Caller, ClusterChange, Command, Expected, ForceWhen, GrantRef, Holding,
     LeftHow, Metadata, Mode, OpenLease, Stage,
@@ -184,6 +184,8 @@ impl Drawer {
             97..98 if seed.pick.is_multiple_of(5) => order(Action::RevokeLease { lease }),
             97..98 if seed.pick.is_multiple_of(11) => change_cluster(seed),
             97..98 => set_domain(seed, table),
+            98 if seed.who == 0 => Command::RaiseLevel { to: Command::THIRD },
+            98 => write_catalog(seed, table),
             _ => Command::ConfirmEnded {
                 lease,
                 tokens: table
@@ -228,7 +230,8 @@ impl Drawer {
             metadata: metadata(seed),
             address: address(seed),
             priority: if self.priorities && bit(7) { (seed.pick % 3) as u8 } else { 0 },
-            ttl_cap_ms: (seed.pick % 32 == 5).then_some(1_000),
+            ttl_cap_ms: (seed.pick % 16 == 5)
+                .then(|| [1_000, 500, 499, 0][usize::from(seed.pick / 16 % 4)]),
             policies: None,
         }
     }
@@ -369,6 +372,15 @@ fn set_domain(seed: Seed, table: &LockTable) -> Command {
             .then(|| DomainLimits { queue_max: (seed.pick % 3 == 1).then_some(2) }),
         expected,
     })
+}
+
+/// Sets one key and removes one, mostly on the present version.
+fn write_catalog(seed: Seed, table: &LockTable) -> Command {
+    let version = table.catalog().version() + u64::from(seed.flags % 5 == 4);
+    let audit = if seed.flags.is_multiple_of(2) { "" } else { "audit=k" };
+    let text =
+        format!("write {version} k{} k{}:{} {audit}", seed.pick % 3, seed.what % 3, seed.pick);
+    parse(&text, 0, table.limits())
 }
 
 /// Mostly the present attachment, sometimes an older or newer one.

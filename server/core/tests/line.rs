@@ -10,14 +10,16 @@
 //! trim ended=N history=N       limits k=N ..               domain D queue_max=N|none [if=N|absent]
 //! confirm ID T,T               level N                     unhold
 //! floor N                      renewed ID:MS ID:MS ..
+//! write VERSION KEY:VALUE KEY .. [audit=TARGET]            a key alone is removed
 //! ```
 //!
 //! The principal defaults to `dev`. A leader's decision carries the current term unless `term=N`
 //! overrides it.
 
+use leasehold_core::catalog::Value;
 use leasehold_core::command::{
-    Acquire, Action, Administer, Basis, Caller, ClusterChange, Command, Expected, ForceWhen,
-    GrantRef, Holding, LeftHow, Metadata, Mode, OpenLease, Stage,
+    Acquire, Action, Administer, Basis, Caller, CatalogAudit, ClusterChange, Command, Expected,
+    ForceWhen, GrantRef, Holding, LeftHow, Metadata, Mode, OpenLease, Stage, WriteCatalog,
 };
 use leasehold_core::limits::{DomainLimits, Limits};
 use leasehold_core::name::{ClientId, Owner, Principal, RequestId, ResourceName};
@@ -167,6 +169,7 @@ pub(crate) fn parse(line: &str, term: u64, limits: &Limits) -> Command {
             let pairs = words.plain.iter().filter_map(|word| word.split_once(':'));
             Command::NoteRenewals(pairs.map(|(id, at)| (lease(id), number(at))).collect())
         }
+        "write" => Command::WriteCatalog(Box::new(write(&words))),
         "level" => Command::RaiseLevel { to: number(words.at(1)) },
         other => panic!("no such command: {other:?} in {line:?}"),
     }
@@ -197,6 +200,21 @@ fn acquire(words: &Words<'_>) -> Acquire {
         ttl_cap_ms: words.number("cap"),
         policies: None,
     }
+}
+
+fn write(words: &Words<'_>) -> WriteCatalog {
+    let writes = words.plain[2..].iter().map(|word| match word.split_once(':') {
+        Some((key, value)) => (Arc::from(key), Some(Value::new(value.as_bytes().into()))),
+        None => (Arc::from(*word), None),
+    });
+    let audit = words.get("audit").map(|target| CatalogAudit {
+        by: Principal::parse("ops").expect("legal principal"),
+        source: Arc::from("10.0.0.7:4711"),
+        reason: Arc::from("stuck"),
+        action: Arc::from("put"),
+        target: Arc::from(target),
+    });
+    WriteCatalog { expected: number(words.at(1)), writes: writes.collect(), audit }
 }
 
 fn held((name, token): (&str, &str)) -> Holding {

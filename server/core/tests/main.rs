@@ -7,11 +7,13 @@
 //! | `pages` | lists and standings agree with a full scan |
 //! | `replay` | the same log gives the same state, also through a snapshot at any index |
 //! | `restored` | a restored state holds nothing and issues no token twice |
+//! | `catalog` | the catalog keeps its bounds, and its rows their order |
 //! | `cost` | the work of a command does not grow with the table |
 //!
 //! All use the scenario language: `line` parses commands, `print` writes them and `show` writes
 //! results. Any failure can thus be pasted as a scenario.
 
+mod catalog;
 mod cost;
 mod draw;
 mod line;

@@ -81,6 +81,7 @@ fn random_histories_meet_every_outcome_and_event() {
         "prio=",
         "changed",
         "trimmed",
+        "catalog put",
     ];
     let missed: Vec<&str> =
         wanted.into_iter().filter(|word| !met.iter().any(|kind| kind.contains(word))).collect();
@@ -120,6 +121,7 @@ fn check(seed: &HistorySeed) -> Result<(), TestCaseError> {
             .or_else(|| watch.line(&applied, &before, &table, &commands, seed.priorities))
             .or_else(|| pages::difference(&table, &naive))
             .or_else(|| (table.level() != naive.level()).then(|| "another level".to_owned()))
+            .or_else(|| (!naive.has_catalog(table.catalog())).then(|| "another catalog".to_owned()))
             .or_else(|| repeat_changes(&table, header, &commands, &applied.outcomes))
             .or_else(|| {
                 (table.counts().ended != naive.ended_len()).then(|| "remembers too much".to_owned())

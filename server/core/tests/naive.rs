@@ -2,10 +2,11 @@
 //! slow but easy to check.
 
 mod acquire;
+mod catalog;
 mod deadlock;
 mod ends;
 
-use leasehold_core::command::{Command, EndedHow, Metadata, Mode};
+use leasehold_core::command::{Command, EndedHow, Metadata, Mode, WriteCatalog};
 use leasehold_core::limits::{DomainSettings, Limits};
 use leasehold_core::name::{Owner, RequestId, ResourceName};
 use leasehold_core::outcome::{Blockers, Event, EventKind, Grant, Outcome, Refusal};
@@ -61,6 +62,8 @@ pub(crate) struct Naive {
     ended: Vec<Ended>,
     events: Vec<Event>,
     renewals: BTreeMap<LeaseId, u64>,
+    /// Every write that was made, oldest first.
+    catalog: Vec<WriteCatalog>,
 }
 
 impl Naive {
@@ -173,6 +176,7 @@ impl Naive {
                 self.renewals.extend(all.iter().copied());
                 DONE
             }
+            Command::WriteCatalog(write) => self.write_catalog(write),
             Command::RaiseLevel { to } => {
                 self.level = self.level.max(*to);
                 DONE

@@ -62,6 +62,19 @@ fn body(command: &Command) -> String {
             let tokens: Vec<String> = tokens.iter().map(ToString::to_string).collect();
             format!("confirm {:x} {}", lease.0, tokens.join(","))
         }
+        Command::WriteCatalog(write) => {
+            let mut text = format!("write {}", write.expected);
+            for (key, value) in &write.writes {
+                push(&mut text, format_args!(" {key}"));
+                if let Some(value) = value {
+                    push(&mut text, format_args!(":{}", value.bytes().escape_ascii()));
+                }
+            }
+            if let Some(audit) = &write.audit {
+                push(&mut text, format_args!(" audit={}", audit.target));
+            }
+            text
+        }
         Command::RaiseLevel { to } => format!("level {to}"),
         Command::RaiseTokenFloor { floor } => format!("floor {floor}"),
         Command::NoteRenewals(all) => all
@@ -111,6 +124,7 @@ pub(crate) fn action(action: &Action) -> String {
             let when = if *when == ForceWhen::Now { "now" } else { "drain" };
             format!("force {resource} {token} {when}")
         }
+        Action::ChangeCatalog { action, target } => format!("catalog {action} {target}"),
         Action::RevokeLease { lease } => format!("revoke {:x}", lease.0),
         Action::SetDomain { domain, limits, expected } => {
             let limits = match limits.map(|limits| limits.queue_max) {

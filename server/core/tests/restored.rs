@@ -41,6 +41,7 @@ proptest! {
         prop_assert_eq!(table.last_token().0, restore.token_floor);
         prop_assert_eq!(table.hold_ms(), before.longest_ttl_ms());
         prop_assert_eq!(table.limits(), before.limits());
+        prop_assert_eq!(table.catalog(), before.catalog());
 
         // Every live grant gets exactly one end event.
         let mut ended = BTreeSet::new();

@@ -11,6 +11,7 @@
 //!                 only counts come out
 //! show R          the line for a resource
 //! level           the version of commands that is in force
+//! catalog         its version, size and entries
 //! lost ID         what a lease lost without its client's doing
 //! counter token=N pretends that N tokens were given out
 //! restore ID floor=N [hold=N]  brings the state back as the beginning of another cluster
@@ -98,6 +99,7 @@ impl Run {
         match text.split_once(' ') {
             _ if text.is_empty() || text.starts_with('#') => {}
             None if text == "level" => self.say(&self.table.level().to_string()),
+            None if text == "catalog" => self.catalog(),
             Some(("at", at_ms)) => self.header.at_ms = line::number(at_ms),
             Some(("term", term)) => self.header.term = line::number(term),
             Some(("times", rest)) => self.times(rest),
@@ -178,6 +180,15 @@ impl Run {
         for ticket in &view.queue {
             self.say(&show::ticket(ticket));
         }
+    }
+
+    fn catalog(&mut self) {
+        let catalog = self.table.catalog();
+        let head = format!("version={} bytes={}", catalog.version(), catalog.bytes());
+        let text = catalog
+            .iter()
+            .fold(head, |text, (key, value)| format!("{text} {key}:{}", value.escape_ascii()));
+        self.say(&text);
     }
 
     fn lost(&mut self, id: &str) {

@@ -120,6 +120,7 @@ pub(crate) fn event(event: &Event) -> String {
         EventKind::Ending { lease } => format!("lease {:x} ending", lease.0),
         EventKind::LimitsChanged => "limits changed".to_owned(),
         EventKind::DomainChanged { domain } => format!("domain {domain} changed"),
+        EventKind::CatalogChanged { action, target } => format!("catalog {action} {target}"),
         EventKind::HistoryTrimmed { before_ms } => format!("history trimmed before={before_ms}"),
     };
     format!("{}: {kind}", event.revision)
@@ -187,5 +188,8 @@ fn bound_name(bound: Bound) -> &'static str {
         Bound::Metadata => "metadata",
         Bound::Domains => "domains",
         Bound::Tokens => "tokens",
+        Bound::CatalogWrite => "catalog write",
+        Bound::CatalogKeys => "catalog keys",
+        Bound::CatalogBytes => "catalog bytes",
     }
 }

@@ -2,7 +2,9 @@
 //!
 //! A change is smaller than the core's event, because a node keeps hundreds of thousands.
 
-use leasehold_core::command::{Action, ClusterChange, EndedHow, ForceWhen, LeftHow, Mode};
+use leasehold_core::command::{
+    Action, ClusterChange, EndedHow, ForceWhen, LeftHow, Mode, PolicyVerdict,
+};
 use leasehold_core::outcome::{AuditRecord, AuditResult, Event, EventKind};
 use leasehold_core::{ClientId, Principal, ResourceName, Token};
 use serde::{Deserialize, Serialize};
@@ -72,6 +74,9 @@ pub enum ChangeKind {
         grant: Named,
         /// The TTL of its lease, in milliseconds.
         ttl_ms: u64,
+        /// The verdicts of the policies. The codec stores them in the tail of a block.
+        #[serde(skip)]
+        policies: Option<Arc<[PolicyVerdict]>>,
     },
     /// A grant ended.
     Ended {
@@ -115,6 +120,13 @@ pub enum ChangeKind {
     HistoryTrimmed {
         /// The cut-off, by the proposer's wall clock.
         before_ms: u64,
+    },
+    /// An audited write changed the catalog.
+    CatalogChanged {
+        /// The name of the action in the API.
+        action: Arc<str>,
+        /// What it changed.
+        target: Arc<str>,
     },
 }
 
@@ -192,9 +204,11 @@ fn kind_of(kind: &EventKind) -> ChangeKind {
         EventKind::Left { resource, owner, how, .. } => {
             ChangeKind::Left { resource: resource.clone(), client: owner.client.clone(), how: *how }
         }
-        EventKind::Granted { grant, ttl_ms } => {
-            ChangeKind::Granted { grant: Named::of(grant), ttl_ms: *ttl_ms }
-        }
+        EventKind::Granted { grant, ttl_ms } => ChangeKind::Granted {
+            grant: Named::of(grant),
+            ttl_ms: *ttl_ms,
+            policies: grant.policies.clone(),
+        },
         EventKind::Ended(record) => ChangeKind::Ended {
             grant: Named::of(&record.grant),
             granted_at_ms: record.grant.granted_at_ms,
@@ -205,6 +219,9 @@ fn kind_of(kind: &EventKind) -> ChangeKind {
         EventKind::Ending { .. } => ChangeKind::LeaseEnding,
         EventKind::LimitsChanged => ChangeKind::LimitsChanged,
         EventKind::DomainChanged { domain } => ChangeKind::DomainChanged { domain: domain.clone() },
+        EventKind::CatalogChanged { action, target } => {
+            ChangeKind::CatalogChanged { action: action.clone(), target: target.clone() }
+        }
         EventKind::HistoryTrimmed { before_ms } => {
             ChangeKind::HistoryTrimmed { before_ms: *before_ms }
         }
@@ -217,7 +234,9 @@ fn audited(record: &AuditRecord) -> ChangeKind {
         Action::ForceRelease { resource, token, .. } => {
             (Some(resource.clone()), None, Some(*token))
         }
-        Action::RevokeLease { .. } | Action::ChangeCluster { .. } => (None, None, None),
+        Action::RevokeLease { .. }
+        | Action::ChangeCluster { .. }
+        | Action::ChangeCatalog { .. } => (None, None, None),
         Action::SetDomain { domain, .. } => (None, Some(domain.clone()), None),
     };
     ChangeKind::Audited {
@@ -233,13 +252,14 @@ fn audited(record: &AuditRecord) -> ChangeKind {
 
 /// The name of an operator's action in the API.
 #[must_use]
-pub fn action_name(action: &Action) -> &'static str {
+pub fn action_name(action: &Action) -> &str {
     match action {
         Action::ForceRelease { when: ForceWhen::Drain, .. } => "force_release_drain",
         Action::ForceRelease { when: ForceWhen::Now, .. } => "force_release_now",
         Action::RevokeLease { .. } => "revoke_lease",
         Action::SetDomain { limits: Some(_), .. } => "set_domain",
         Action::SetDomain { limits: None, .. } => "unset_domain",
+        Action::ChangeCatalog { action, .. } => action,
         Action::ChangeCluster { change, .. } => match change {
             ClusterChange::Add { .. } => "add_node",
             ClusterChange::Promote { .. } => "promote_node",

@@ -51,10 +51,12 @@ pub use token_floor::TokenFloor;
 pub use types::Outdated;
 pub use verbs::administer::{AuditEntry, ForceReleased, Operator};
 pub use verbs::batch::{Operated, Operation};
+pub use verbs::catalog::CatalogAudit;
 pub use verbs::grants::{GrantSeen, GrantsFilter, NoGrant};
 pub use verbs::lists::{
     ClientStatus, ClientsFilter, LeasesFilter, LockState, LockSummary, LocksFilter,
 };
+pub use verbs::load::Load;
 pub use verbs::stats::{Stats, Usage};
 pub use verbs::watch::{Watch, Watched};
 pub use verbs::why::WhyStatus;

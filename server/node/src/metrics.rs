@@ -64,7 +64,7 @@ const ROLES: [(RaftState, &str); 5] = [
 ];
 
 /// The values of the `bound` label.
-pub(crate) const BOUNDS: [&str; 13] = [
+pub(crate) const BOUNDS: [&str; 14] = [
     "queue",
     "client_waiters",
     "client_grants",
@@ -75,6 +75,7 @@ pub(crate) const BOUNDS: [&str; 13] = [
     "metadata",
     "tokens",
     "domains",
+    "catalog",
     "proposals",
     "passed_on",
     "storage",

@@ -4,6 +4,7 @@
 //! as `data:`. Where the service does not keep what lies between two revisions any more, the
 //! kind is [`Gap::EVENT`] and the data a [`Gap`].
 
+use crate::acquire::PolicyVerdict;
 use crate::mode::Mode;
 use crate::schema;
 use crate::time::Time;
@@ -60,6 +61,12 @@ pub struct Event<'a> {
     /// What came of what an operator did: `done`, or why nothing was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<Cow<'a, str>>,
+    /// The policy or binding that changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<Cow<'a, str>>,
+    /// What the policies said about the grant, if any judged it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub policies: Vec<PolicyVerdict<'a>>,
 }
 
 impl<'a> Event<'a> {
@@ -83,6 +90,8 @@ impl<'a> Event<'a> {
             action: None,
             reason: None,
             result: None,
+            target: None,
+            policies: Vec::new(),
         }
     }
 }
@@ -148,6 +157,8 @@ kinds! {
     DomainChanged = "domain_changed";
     /// The oldest records of the history were dropped.
     HistoryTrimmed = "history_trimmed";
+    /// A policy or a binding changed.
+    PolicyChanged = "policy_changed";
 }
 
 /// Changes that cannot be told any more. Whoever reads this has to read the present state anew.

@@ -127,7 +127,8 @@ impl Naive {
             Basis::Single { lease, ttl_ms } => {
                 self.check_new_lease(lease, ttl_ms)?;
                 room(Bound::Leases, self.leases.len() as u64, limits.leases_max)?;
-                ttl_ms
+                // The least that it can be shortened to.
+                if self.level >= 3 { limits.ttl_min_ms.max(1) } else { ttl_ms }
             }
             Basis::Explicit { lease: id } => {
                 let lease = self.living(id)?;
@@ -231,7 +232,7 @@ impl Naive {
             let owner = asked.owner.clone();
             let new = Lease {
                 owner,
-                ttl_ms,
+                ttl_ms: ttl_ms.min(asked.ttl_cap_ms.unwrap_or(u64::MAX)),
                 single: true,
                 ending: None,
                 metadata: None,

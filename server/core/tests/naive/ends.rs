@@ -236,7 +236,7 @@ impl Naive {
             Action::SetDomain { domain, limits, expected } => {
                 self.set_domain(domain, *limits, *expected)
             }
-            Action::ChangeCluster { .. } => DONE,
+            Action::ChangeCluster { .. } | Action::ChangeCatalog { .. } => DONE,
         };
         let result = match &done {
             Ok(_) if matches!(order.action, Action::ChangeCluster { stage: Stage::Begun, .. }) => {

@@ -243,6 +243,9 @@ fn full(bound: Bound, max: u64, queue_length: usize) -> Problem<'static> {
         Bound::Leases => ("capacity", "leases are open in all", Some(ROOM_MS)),
         Bound::Metadata => ("capacity", "bytes of metadata are kept in all", Some(ROOM_MS)),
         Bound::Domains => ("capacity", "domains have settings of their own", None),
+        Bound::CatalogWrite => ("capacity", "bytes fit into one change of the policies", None),
+        Bound::CatalogKeys => ("capacity", "pieces of policies and bindings are stored", None),
+        Bound::CatalogBytes => ("capacity", "bytes of policies and bindings are stored", None),
         // No wait helps: an operator has to found a new cluster.
         Bound::Tokens => ("capacity", "tokens have been given out, which is all there are", None),
     };

@@ -23,8 +23,8 @@ pub(crate) async fn get(request: Request) -> Answered {
         return Ok(Answer::stream(stream::empty(), BACKUP));
     }
     // `leasehold backup` of release 0.1.0 sends none, and discards a file that it cannot read.
-    let first_release = !request.head.has_user_agent;
-    let backup = request.node().backup(first_release).await?;
+    let backup = request.node().backup(!request.head.has_user_agent).await?;
+    let first_release = backup.is_for_first_release();
     let revision = backup.revision();
     let answer = Answer::stream(stream::unfold(backup, next), BACKUP).at(revision);
     answer::with_warnings(

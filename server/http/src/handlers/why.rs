@@ -95,6 +95,7 @@ fn setting(bound: Bound) -> &'static str {
         Bound::Metadata => "metadata_max_bytes",
         Bound::Tokens => "tokens",
         Bound::Domains => "domains_max",
+        Bound::CatalogWrite | Bound::CatalogKeys | Bound::CatalogBytes => "catalog",
     }
 }
 

@@ -40,8 +40,9 @@ pub(crate) fn event(change: &Change) -> wire::Event<'_> {
             how: Some(left_how(*how).into()),
             ..blank
         },
-        ChangeKind::Granted { grant, ttl_ms } => wire::Event {
+        ChangeKind::Granted { grant, ttl_ms, policies } => wire::Event {
             event: EventKind::Granted,
+            policies: super::policies(policies.as_deref()),
             ttl_ms: Some(*ttl_ms),
             ..of_grant(grant, blank)
         },
@@ -70,6 +71,12 @@ pub(crate) fn event(change: &Change) -> wire::Event<'_> {
         ChangeKind::DomainChanged { domain } => wire::Event {
             event: EventKind::DomainChanged,
             domain: Some((&**domain).into()),
+            ..blank
+        },
+        ChangeKind::CatalogChanged { action, target } => wire::Event {
+            event: EventKind::PolicyChanged,
+            action: Some((&**action).into()),
+            target: Some((&**target).into()),
             ..blank
         },
         ChangeKind::HistoryTrimmed { .. } => {
@@ -149,6 +156,7 @@ pub(crate) fn audit_record(entry: &AuditEntry) -> wire::AuditRecord<'_> {
         // The whole id would let a reader act as the owner of a lease that lives on.
         Action::RevokeLease { lease } => (format!("{:08x}..", lease.0 >> 96).into(), None),
         Action::SetDomain { domain, .. } => (owned(domain), None),
+        Action::ChangeCatalog { target, .. } => (owned(target), None),
         Action::ChangeCluster { change, .. } => (changed_node(*change).into(), None),
     };
     wire::AuditRecord {

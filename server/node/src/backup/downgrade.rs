@@ -1,12 +1,17 @@
 //! A backup that release 0.1.0 can read. What version 2 of the commands stores is only for display,
-//! so a backup without it restores the same locks and tokens.
+//! so a backup without it restores the same locks and tokens. Version 3 stores nothing before
+//! the first write of the catalog. After that there is no such backup: it would lack the policies.
 
 use crate::codec::{self, DecodeError};
 use crate::storage::history::Parcel;
-use leasehold_core::Command;
 use leasehold_core::command::{Action, Stage};
 use leasehold_core::row::Row;
+use leasehold_core::{Command, Frozen};
 use std::sync::Arc;
+
+pub(super) fn is_possible(state: &Frozen) -> bool {
+    state.level() <= Command::THIRD && state.catalog().version() == 0
+}
 
 pub(super) fn row(mut row: Row) -> Row {
     match &mut row {

@@ -24,12 +24,19 @@ const WAITING: usize = 4;
 pub struct Backup {
     frames: mpsc::Receiver<Result<Vec<u8>, Failure>>,
     revision: u64,
+    for_first_release: bool,
 }
 
 impl Backup {
     /// Returns the next bytes, or `None` at the end. After an error the file is unusable.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Failure> {
         self.frames.recv().await.transpose()
+    }
+
+    /// Whether it leaves out what release 0.1.0 cannot read.
+    #[must_use]
+    pub fn is_for_first_release(&self) -> bool {
+        self.for_first_release
     }
 
     /// The revision of the backup.
@@ -54,6 +61,7 @@ impl Node {
             (table.freeze(), self.inner.shared.applied())
         };
         let revision = frozen.revision();
+        let for_first_release = first_release && downgrade::is_possible(&frozen);
         let head = BackupHead {
             cluster: frozen.head().cluster,
             revision,
@@ -63,10 +71,7 @@ impl Node {
             taken_at_ms: runtime::wall_clock_ms(),
             node: self.inner.replica.id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            level: match frozen.level() {
-                Command::SECOND if first_release => Command::FIRST,
-                level => level,
-            },
+            level: if for_first_release { Command::FIRST } else { frozen.level() },
         };
         let (sender, frames) = mpsc::channel(WAITING);
         let history = self.inner.history.clone();
@@ -82,7 +87,7 @@ impl Node {
             // After a panic the stream lacks its last frame, which readers detect.
             let _ = runtime::blocking(writing).await;
         });
-        Ok(Backup { frames, revision })
+        Ok(Backup { frames, revision, for_first_release })
     }
 }
 

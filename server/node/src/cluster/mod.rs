@@ -1,5 +1,6 @@
 //! What nodes do with each other: founding, membership, transport, forwarding.
 
+pub(crate) mod catalog_reports;
 pub(crate) mod command_level;
 pub(crate) mod digests;
 pub(crate) mod follower_reads;

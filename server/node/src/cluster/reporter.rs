@@ -1,4 +1,4 @@
-//! Builds this node's status report.
+//! Builds this node's reports for its peers.
 
 use crate::cluster::membership_state::MembershipState;
 use crate::codec::Report;
@@ -9,7 +9,7 @@ use crate::status::{Members, NodeStatus};
 use crate::storage::reserve::Reserve;
 use crate::storage::state::Shared;
 use openraft::async_runtime::WatchReceiver as _;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 #[derive(Clone)]
@@ -50,5 +50,27 @@ impl Reporter {
         // An uncommitted membership is not reported.
         let members = settled.then(|| Members::of(&raft.membership_config));
         Report { status, members: members.unwrap_or_default() }
+    }
+}
+
+/// The longest report about the catalog. It fits into a frame.
+const CATALOG_REPORT_BYTES_MAX: usize = 256 << 10;
+
+type Source = Box<dyn Fn() -> Vec<u8> + Send + Sync>;
+
+/// Asks the user of the catalog for its report.
+#[derive(Clone, Default)]
+pub(crate) struct CatalogReporter(Arc<OnceLock<Source>>);
+
+impl CatalogReporter {
+    pub(crate) fn set(&self, source: Source) {
+        let _ = self.0.set(source);
+    }
+
+    pub(crate) fn report(&self) -> Option<Vec<u8>> {
+        self.0
+            .get()
+            .map(|source| source())
+            .filter(|report| report.len() <= CATALOG_REPORT_BYTES_MAX)
     }
 }

@@ -9,7 +9,7 @@ use crate::cluster::reporter::Reporter;
 use crate::codec::{self, Reply, Report};
 use crate::runtime;
 use crate::status::{NodeStatus, RaftState};
-use crate::types::Member;
+use crate::types::{Member, StoredMembership};
 use futures_util::future::join_all;
 use leasehold_core::ClusterId;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
 /// A member that does not reply within this time is unreachable.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
+pub(super) const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 
 /// The cluster as one of its nodes sees it.
 #[derive(Debug, Clone)]
@@ -86,6 +86,9 @@ pub(crate) struct Surveyed {
 /// One round: all members but this node.
 type Round = BTreeMap<u64, Surveyed>;
 
+/// A client for each other member.
+pub(super) type Lines = BTreeMap<u64, (Member, PeerClient)>;
+
 /// Polls the other members over connections that it keeps open.
 pub(crate) struct Survey {
     replica: Arc<Replica>,
@@ -94,7 +97,7 @@ pub(crate) struct Survey {
 
 #[derive(Default)]
 struct Connections {
-    lines: BTreeMap<u64, (Member, PeerClient)>,
+    lines: Lines,
     last: Option<(Instant, Arc<Round>)>,
 }
 
@@ -122,20 +125,10 @@ impl Survey {
         round
     }
 
-    async fn ask_all(&self, lines: &mut BTreeMap<u64, (Member, PeerClient)>) -> Round {
+    async fn ask_all(&self, lines: &mut Lines) -> Round {
         let members = self.replica.members();
         let voters: Vec<u64> = members.voter_ids().collect();
-        let others: BTreeMap<u64, Member> = members
-            .nodes()
-            .filter(|(id, _)| **id != self.replica.identity.id())
-            .map(|(id, member)| (*id, member.clone()))
-            .collect();
-        lines.retain(|id, (member, _)| others.get(id) == Some(member));
-        for (id, member) in &others {
-            let line =
-                || (member.clone(), PeerClient::new(self.replica.identity.clone(), *id, member));
-            lines.entry(*id).or_insert_with(line);
-        }
+        follow_members(lines, &self.replica, &members);
         let ask = codec::encode_status_request(&self.replica.identity.status_request());
         let asked = lines.iter_mut().map(|(id, (member, line))| {
             let (ask, voter) = (ask.clone(), voters.contains(id));
@@ -145,6 +138,20 @@ impl Survey {
             }
         });
         join_all(asked).await.into_iter().collect()
+    }
+}
+
+/// Drops the clients of members that left or moved, and adds those of new ones.
+pub(super) fn follow_members(lines: &mut Lines, replica: &Replica, members: &StoredMembership) {
+    let others: BTreeMap<u64, Member> = members
+        .nodes()
+        .filter(|(id, _)| **id != replica.identity.id())
+        .map(|(id, member)| (*id, member.clone()))
+        .collect();
+    lines.retain(|id, (member, _)| others.get(id) == Some(member));
+    for (id, member) in &others {
+        let line = || (member.clone(), PeerClient::new(replica.identity.clone(), *id, member));
+        lines.entry(*id).or_insert_with(line);
     }
 }
 

@@ -11,6 +11,7 @@ const ACQUIRE_FROM: u32 = 19;
 const OPEN_LEASE_FROM: u32 = 20;
 const RAISE_TOKEN_FLOOR: u32 = 21;
 const NOTE_RENEWALS: u32 = 22;
+const WRITE_CATALOG: u32 = 23;
 
 pub(super) fn write_command(command: &Command, out: &mut Vec<u8>) {
     match command {
@@ -24,6 +25,7 @@ pub(super) fn write_command(command: &Command, out: &mut Vec<u8>) {
         },
         Command::RaiseTokenFloor { floor } => write_bare(&(RAISE_TOKEN_FLOOR, floor), out),
         Command::NoteRenewals(renewals) => write_bare(&(NOTE_RENEWALS, renewals), out),
+        Command::WriteCatalog(write) => write_bare(&(WRITE_CATALOG, write), out),
         // Version 1. There is no wildcard, so a new variant does not compile without a tag.
         Command::Release(_)
         | Command::Renew { .. }
@@ -58,6 +60,7 @@ pub(super) fn read_command(reader: &mut Reader<'_>) -> Result<Command, DecodeErr
         }
         RAISE_TOKEN_FLOOR => Command::RaiseTokenFloor { floor: reader.read()? },
         NOTE_RENEWALS => Command::NoteRenewals(reader.read()?),
+        WRITE_CATALOG => Command::WriteCatalog(reader.read()?),
         _ => {
             *reader = at_tag;
             reader.read()?

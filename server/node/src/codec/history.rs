@@ -1,7 +1,8 @@
 //! The history's values: ended grants, audit records and blocks of changes.
 
 use super::{DecodeError, Format, Reader, read, versioned, write, write_tail};
-use crate::change::Change;
+use crate::change::{Change, ChangeKind};
+use leasehold_core::command::PolicyVerdict;
 use leasehold_core::outcome::{AuditRecord, Grant, GrantRecord};
 use std::sync::Arc;
 
@@ -32,14 +33,28 @@ pub(crate) fn decode_audit(bytes: &[u8]) -> Result<(u64, AuditRecord), DecodeErr
     read(AUDIT, bytes)
 }
 
-/// The revisions must be consecutive: only the first is stored, as the block's key.
+/// The revisions must be consecutive: only the first is stored, as the block's key. The tail
+/// holds the verdicts of grants, each with the position of its change.
 pub(crate) fn encode_changes(changes: &[Change], out: &mut Vec<u8>) {
     write(CHANGES, &changes, out);
+    let verdicts = changes.iter().enumerate().filter_map(|(at, change)| match &change.kind {
+        ChangeKind::Granted { policies: Some(verdicts), .. } => Some((at, verdicts)),
+        _ => None,
+    });
+    write_tail(&verdicts.collect::<Vec<_>>(), out);
 }
 
 /// Numbers the changes from revision `first`.
 pub(crate) fn decode_changes(first: u64, bytes: &[u8]) -> Result<Vec<Change>, DecodeError> {
-    let mut changes: Vec<Change> = read(CHANGES, bytes)?;
+    let mut reader = Reader::new(CHANGES, versioned(CHANGES, bytes)?);
+    let mut changes: Vec<Change> = reader.read()?;
+    let tail: Vec<(usize, Arc<[PolicyVerdict]>)> = reader.tail()?;
+    for (at, verdicts) in tail {
+        match changes.get_mut(at).map(|change| &mut change.kind) {
+            Some(ChangeKind::Granted { policies, .. }) => *policies = Some(verdicts),
+            _ => return Err(DecodeError::Unused { what: CHANGES.what }),
+        }
+    }
     for (change, nth) in changes.iter_mut().zip(0..) {
         change.revision = first.saturating_add(nth);
     }

@@ -224,9 +224,16 @@ fn command_bytes(command: &Command) -> usize {
             let target = match &order.action {
                 Action::ForceRelease { resource, .. } => resource.as_str().len(),
                 Action::SetDomain { domain, .. } => domain.len(),
+                Action::ChangeCatalog { action, target } => action.len() + target.len(),
                 Action::RevokeLease { .. } | Action::ChangeCluster { .. } => 0,
             };
             FIXED + words + target
+        }
+        Command::WriteCatalog(write) => {
+            let words = write.audit.iter().flat_map(|audit| {
+                [audit.by.as_str(), &*audit.source, &*audit.reason, &*audit.action, &*audit.target]
+            });
+            FIXED + write.bytes() + words.map(str::len).sum::<usize>()
         }
         // With the last renewal of each.
         Command::Expire { leases, .. } => FIXED + leases.len() * 48,

@@ -39,6 +39,9 @@ pub(crate) enum QuotaCheck {
 #[derive(Debug, Default)]
 struct Unapplied {
     count: u64,
+    /// The grants and tickets that they are expected to add.
+    grants: u32,
+    tickets: u32,
     /// Dropped when one of them is settled, which wakes its receivers.
     settled: Option<watch::Sender<()>>,
 }
@@ -47,6 +50,8 @@ struct Unapplied {
 #[derive(Debug)]
 pub(crate) struct Admitted {
     client: u64,
+    grants: u32,
+    tickets: u32,
     in_flight: Clients,
 }
 
@@ -55,6 +60,8 @@ impl Drop for Admitted {
         let mut in_flight = self.in_flight.lock();
         if let Some(client) = in_flight.get_mut(&self.client) {
             client.count -= 1;
+            client.grants -= self.grants;
+            client.tickets -= self.tickets;
             client.settled = None;
             if client.count == 0 {
                 in_flight.remove(&self.client);
@@ -77,6 +84,15 @@ impl<'a> Demand<'a> {
             Self::Lease(owner) => owner,
         }
     }
+
+    /// The grants and tickets that it is expected to add.
+    fn adds(self, table: &LockTable) -> (u32, u32) {
+        match self {
+            Self::Lease(_) | Self::Grant(Acquire { ttl_cap_ms: Some(0), .. }) => (0, 0),
+            Self::Grant(request) if request.wait && table.is_held(&request.resource) => (0, 1),
+            Self::Grant(_) => (1, 0),
+        }
+    }
 }
 
 impl Quota {
@@ -91,6 +107,7 @@ impl Quota {
         if room == 0 {
             return QuotaCheck::Full { max };
         }
+        let (grants, tickets) = demand.adds(table);
         let client = self.hasher.hash_one(demand.owner());
         let mut in_flight = self.in_flight.lock();
         let unapplied = in_flight.entry(client).or_default();
@@ -98,7 +115,23 @@ impl Quota {
             return QuotaCheck::Wait(unapplied.settled.get_or_insert_default().subscribe());
         }
         unapplied.count += 1;
-        QuotaCheck::Admitted(Admitted { client, in_flight: self.in_flight.clone() })
+        unapplied.grants += grants;
+        unapplied.tickets += tickets;
+        QuotaCheck::Admitted(Admitted {
+            client,
+            grants,
+            tickets,
+            in_flight: self.in_flight.clone(),
+        })
+    }
+
+    /// A client's grants and tickets, counting its requests in flight.
+    pub(crate) fn held_and_queued(&self, table: &LockTable, owner: &Owner) -> (u32, u32) {
+        let ((held, queued), client) = (table.held_and_queued(owner), self.hasher.hash_one(owner));
+        match self.in_flight.lock().get(&client) {
+            Some(unapplied) => (held + unapplied.grants, queued + unapplied.tickets),
+            None => (held, queued),
+        }
     }
 
     /// Whether the client has used up its bound, counting its requests in flight.

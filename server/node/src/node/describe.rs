@@ -143,5 +143,6 @@ fn bound_name(bound: Bound) -> &'static str {
         Bound::Metadata => "metadata",
         Bound::Tokens => "tokens",
         Bound::Domains => "domains",
+        Bound::CatalogWrite | Bound::CatalogKeys | Bound::CatalogBytes => "catalog",
     }
 }

@@ -10,6 +10,7 @@ mod start;
 pub(crate) mod tests;
 
 use crate::answer::Failure;
+use crate::cluster::catalog_reports::CatalogReports;
 use crate::cluster::follower_reads::FollowerReads;
 use crate::cluster::membership::Reconfigurer;
 use crate::cluster::peers::Forwarder;
@@ -73,6 +74,9 @@ pub(crate) struct LeaderParts {
 pub(crate) struct ClusterParts {
     pub(crate) answers: Answers,
     pub(crate) forwarder: Forwarder,
+    /// A second session, so that a renewal neither queues behind an upload nor lacks room for it.
+    pub(crate) upload_forwarder: Forwarder,
+    pub(crate) reports: CatalogReports,
     pub(crate) reporter: Reporter,
     pub(crate) survey: Arc<Survey>,
     pub(crate) reconfigurer: Arc<Reconfigurer>,

@@ -168,6 +168,7 @@ impl Node {
                 metrics: metrics.clone(),
                 answers: cluster.answers.clone(),
                 reporter: cluster.reporter.clone(),
+                catalog_reporter: cluster.reports.source.clone(),
             };
             listener.start(host, stop.clone());
         }
@@ -318,6 +319,8 @@ impl ClusterParts {
         Self {
             answers: Answers::default(),
             forwarder: Forwarder::new(replica.identity.clone()),
+            upload_forwarder: Forwarder::new(replica.identity.clone()),
+            reports: Default::default(),
             reporter: Reporter {
                 raft: replica.raft.clone(),
                 shared: replica.shared.clone(),

@@ -14,6 +14,9 @@ use leasehold_core::{ClusterId, Command};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// A longer body is forwarded in the session for uploads.
+const UPLOAD_ABOVE_BYTES: usize = 1 << 20;
+
 impl Node {
     /// The cluster id; `None` before the cluster is founded.
     #[must_use]
@@ -93,7 +96,10 @@ impl Node {
     /// [`Failure::NoLeader`] if nothing was sent, [`Failure::OutcomeUnknown`] if no response came.
     pub async fn forward(&self, request: Forwarded) -> Result<ForwardedAnswer, Failure> {
         let (leader, member) = self.inner.replica.leader_elsewhere().ok_or(Failure::NoLeader)?;
-        self.inner.cluster.forwarder.forward(leader, &member, request).await
+        let cluster = &self.inner.cluster;
+        let is_upload = request.body.len() > UPLOAD_ABOVE_BYTES;
+        let forwarder = if is_upload { &cluster.upload_forwarder } else { &cluster.forwarder };
+        forwarder.forward(leader, &member, request).await
     }
 
     /// Sets the handler of forwarded requests. Only the first call has an effect.

@@ -3,10 +3,12 @@
 pub(crate) mod acquire;
 pub(crate) mod administer;
 pub(crate) mod batch;
+pub(crate) mod catalog;
 pub(crate) mod cluster;
 pub(crate) mod grants;
 pub(crate) mod lease;
 pub(crate) mod lists;
+pub(crate) mod load;
 pub(crate) mod read;
 pub(crate) mod release;
 pub(crate) mod renew;

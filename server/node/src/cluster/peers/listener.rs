@@ -3,7 +3,7 @@
 use super::identity::Caller;
 use super::serve::serve;
 use super::{HANDSHAKE_WITHIN, Identity, framed};
-use crate::cluster::reporter::Reporter;
+use crate::cluster::reporter::{CatalogReporter, Reporter};
 use crate::cluster::staleness::Contact;
 use crate::codec::{self, Unwelcome, Welcome};
 use crate::forwarded::Answers;
@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
-/// The limit for all peers together. Each has four or five, and reconnects at times.
+/// The limit for all peers together. Each has up to eight, and reconnects at times.
 const CONNECTIONS_MAX: usize = 256;
 /// The pause after a failed accept, for example when descriptors run out.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
@@ -44,6 +44,7 @@ pub(crate) struct Host {
     pub(crate) metrics: Metrics,
     pub(crate) answers: Answers,
     pub(crate) reporter: Reporter,
+    pub(crate) catalog_reporter: CatalogReporter,
 }
 
 impl PeerListener {

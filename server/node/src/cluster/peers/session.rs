@@ -77,6 +77,10 @@ impl Forwarder {
         member: &Member,
         mut request: Forwarded,
     ) -> Result<ForwardedAnswer, Failure> {
+        if request.body.len() as u64 > BODY_BYTES_MAX {
+            // The leader would end the session, and with it the other requests.
+            return Err(Failure::Internal("the request is too large to forward".to_owned()));
+        }
         let began = runtime::now();
         let session = self.session(leader, member).await?;
         request.elapsed += runtime::since(began);

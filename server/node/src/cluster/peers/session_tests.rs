@@ -146,3 +146,60 @@ async fn a_leader_that_takes_no_session_was_sent_nothing() {
     stranger.shutdown().await;
     cluster.shutdown().await;
 }
+
+/// Keeps each upload until the test lets it go, then answers with the length.
+struct Slow(mpsc::Sender<oneshot::Sender<()>>);
+
+impl AnswerForwarded for Slow {
+    fn answer(&self, request: Forwarded) -> BoxFuture<'static, ForwardedAnswer> {
+        let arrivals = self.0.clone();
+        Box::pin(async move {
+            if request.target == "/upload" {
+                let (go, gone) = oneshot::channel();
+                arrivals.send(go).await.expect("the test listens");
+                let _ = gone.await;
+            }
+            ForwardedAnswer {
+                status: 200,
+                headers: Vec::new(),
+                body: request.body.len().to_string().into(),
+            }
+        })
+    }
+
+    fn failed(&self, failure: Failure) -> ForwardedAnswer {
+        Echo.failed(failure)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_largest_uploads_may_take_long_and_leave_room_for_other_requests() {
+    let cluster = Cluster::of(2).await;
+    let leader = cluster.leader().await;
+    let (arrivals, mut arrived) = mpsc::channel(1);
+    cluster.nodes[&leader].answer_forwarded_with(Arc::new(Slow(arrivals)));
+    let forward = |target, bytes| {
+        let (follower, request) = (cluster.nodes[&(3 - leader)].clone(), request(target, bytes));
+        tokio::spawn(async move { follower.forward(request).await.map(|answer| answer.body) })
+    };
+    let (largest, mut uploads) = (BODY_BYTES_MAX as usize, Vec::new());
+    for bytes in [largest, largest - 4_096] {
+        let mut upload = forward("/upload", bytes);
+        let go = tokio::select! {
+            go = arrived.recv() => go,
+            early = &mut upload => panic!("{early:?}"),
+        };
+        uploads.push((bytes, upload, go));
+    }
+    assert_eq!(forward("/", 16_384).await.expect("no panic").expect("there is room"), "16384");
+    let oversized = forward("/upload", largest + 1).await.expect("no panic");
+    assert!(matches!(oversized, Err(Failure::Internal(_))), "{oversized:?}");
+    // The silence itself is under test.
+    let timeouts = if std::env::var_os("LEASEHOLD_FULL").is_some() { 90 } else { 2 };
+    runtime::sleep(timeouts * IDLE_TIMEOUT).await;
+    for (bytes, upload, go) in uploads {
+        drop(go);
+        assert_eq!(upload.await.expect("no panic").expect("an answer"), bytes.to_string());
+    }
+    cluster.shutdown().await;
+}

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 
+mod catalog;
 mod compaction;
 mod golden;
 mod history;

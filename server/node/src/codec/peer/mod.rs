@@ -32,7 +32,8 @@ use super::status::StatusRequest;
 use crate::codec::Parcel;
 use crate::types::{AppendRequest, TransferRequest, VoteRequest};
 use frame::{
-    APPEND, CHUNK, DIGESTS, PARCEL, PRE_VOTE, READ_INDEX, SESSION, SNAPSHOT, TRANSFER, VOTE,
+    APPEND, CATALOG_REPORT, CHUNK, DIGESTS, PARCEL, PRE_VOTE, READ_INDEX, SESSION, SNAPSHOT,
+    TRANSFER, VOTE,
 };
 use raft::{append_in, transfer_in, vote_request_in};
 use snapshot::{parcel_in, snapshot_in};
@@ -56,6 +57,8 @@ pub(crate) enum PeerRequest {
     Status(StatusRequest),
     /// Requests the state digests that the node remembers.
     Digests,
+    /// Requests the node's report about the catalog. Sent only from command level 3 on.
+    CatalogReport,
 }
 
 pub(crate) fn encode_session() -> Vec<u8> {
@@ -68,6 +71,10 @@ pub(crate) fn encode_read_index() -> Vec<u8> {
 
 pub(crate) fn encode_digests_request() -> Vec<u8> {
     message(DIGESTS, &(), &[])
+}
+
+pub(crate) fn encode_catalog_report_request() -> Vec<u8> {
+    message(CATALOG_REPORT, &(), &[])
 }
 
 /// Decodes a request unless it needs a command version above `knows`.
@@ -88,6 +95,7 @@ pub(crate) fn decode_peer_request(bytes: &[u8], knows: u16) -> Result<PeerReques
         READ_INDEX => read_all(rest).map(|()| PeerRequest::ReadIndex)?,
         STATUS => PeerRequest::Status(read_all(rest)?),
         DIGESTS => read_all(rest).map(|()| PeerRequest::Digests)?,
+        CATALOG_REPORT => read_all(rest).map(|()| PeerRequest::CatalogReport)?,
         _ => return Err(DecodeError::Unused { what: MESSAGE.what }),
     })
 }

@@ -137,6 +137,65 @@ fn what_the_second_version_adds_keeps_its_bytes() {
 }
 
 #[test]
+fn what_the_third_version_adds_keeps_its_bytes() {
+    use crate::change::ChangeKind;
+    use leasehold_core::catalog::Value;
+    use leasehold_core::command::{Action, Administer, CatalogAudit, WriteCatalog};
+    use leasehold_core::outcome::{AuditRecord, AuditResult};
+    use leasehold_core::row::Row;
+    use std::sync::Arc;
+    let (action, target) = (Arc::<str>::from("put"), Arc::<str>::from("hours"));
+    let order = samples::administer(Action::ChangeCatalog {
+        action: action.clone(),
+        target: target.clone(),
+    });
+    let Administer { by, source, reason, .. } = order.clone();
+    let audit =
+        Some(CatalogAudit { by, source, reason, action: action.clone(), target: target.clone() });
+    let value = Value::new(b"\0asm\xff".as_slice().into());
+    let writes = [("new".into(), Some(value.clone())), ("old".into(), None)].into();
+    let write = Command::WriteCatalog(Box::new(WriteCatalog { expected: 300, writes, audit }));
+    let payload = crate::types::Payload::Normal(samples::batch(vec![write]));
+    let entry = crate::types::Entry { log_id: samples::log_id(9, 301), payload };
+    let bytes = encode_with(|out| encode_entry(&entry, out));
+    assert_eq!(decode_entry(&bytes).expect("it was just written"), entry);
+    assert_eq!(peek_entry(&bytes).expect("it was just written").needs, Command::THIRD);
+    let mut encodings = vec![("Entry", bytes)];
+
+    let rows = [Row::Catalog { version: 301 }, Row::CatalogEntry { key: "new".into(), value }];
+    for (name, row) in ["Catalog", "CatalogEntry"].into_iter().zip(&rows) {
+        let bytes = encode_with(|out| encode_row(row, out));
+        assert_eq!(decode_row(&bytes).expect("it was just written"), *row);
+        assert!((0..bytes.len()).all(|cut| decode_row(&bytes[..cut]).is_err()));
+        encodings.push((name, bytes));
+    }
+    encodings.push(("Digest", leasehold_core::digest_of(rows.into_iter()).to_be_bytes().to_vec()));
+
+    let record = AuditRecord { order, result: AuditResult::Done };
+    let bytes = encode_with(|out| encode_audit(77, &record, out));
+    assert_eq!(decode_audit(&bytes).expect("it was just written"), (77, record));
+    encodings.push(("Audit", bytes));
+
+    let mut changes = samples::changes()[5..7].to_vec();
+    changes[0].kind = ChangeKind::CatalogChanged { action, target };
+    let tail_at = encode_with(|out| encode_changes(&changes, out)).len();
+    let ChangeKind::Granted { policies, .. } = &mut changes[1].kind else { panic!("a grant") };
+    *policies = samples::acquire("a").policies;
+    let bytes = encode_with(|out| encode_changes(&changes, out));
+    assert_eq!(decode_changes(885, &bytes).expect("it was just written"), changes);
+    for position in [0, 2] {
+        let mut damaged = bytes.clone();
+        damaged[tail_at + 1] = position;
+        decode_changes(885, &damaged).expect_err("verdicts of no grant");
+    }
+    encodings.push(("Changes", bytes));
+
+    encodings.push(("ReportAsk", encode_catalog_report_request()));
+    encodings.push(("Report", encode_reply(&Reply::CatalogReport(Some(b"ready".to_vec())))));
+    check("third.hex", &each(&encodings, |one| one.0.to_owned(), |one| one.1.clone()));
+}
+
+#[test]
 fn what_raft_keeps_keeps_its_bytes() {
     let (vote, id, head) = (samples::vote(), samples::log_id(9, 301), samples::slot_head());
     let encodings = [encode_vote(&vote), encode_log_id(id), encode_slot(&head)];

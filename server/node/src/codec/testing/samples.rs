@@ -361,7 +361,7 @@ pub(crate) fn changes() -> Vec<Change> {
             priority: 3,
         },
         ChangeKind::Left { resource: resource("b"), client: client(), how: LeftHow::TimedOut },
-        ChangeKind::Granted { grant: named(), ttl_ms: 30_000 },
+        ChangeKind::Granted { grant: named(), ttl_ms: 30_000, policies: None },
         ChangeKind::Ended { grant: named(), granted_at_ms: AT_MS, how: EndedHow::PassedOn },
         ChangeKind::Draining { grant: named() },
         ChangeKind::Audited {

@@ -82,8 +82,9 @@ impl StateMachine {
     fn apply_batch(&self, table: &mut LockTable, id: LogId, batch: &Batch) {
         let term = id.leader_id.term;
         let applied = table.apply(Header { term, at_ms: batch.at_ms }, &batch.commands);
-        // Before the sink: a request that it wakes may look up the ended grant at once.
+        // Before the sink: a request that it wakes may look up the ended grant or the catalog at once.
         self.history.record(&applied.events, id.index);
+        self.shared.publish_catalog(table);
         self.sink.applied(id.index, term, batch, applied, table);
     }
 }
@@ -134,6 +135,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             installing.await.ok_or_else(crate::runtime::lost)?.map_err(|fault| fault.to_io())?;
         let mut current = self.shared.table.write();
         *current = table;
+        self.shared.publish_catalog(&current);
         *self.shared.position.lock() =
             Position { last: meta.last_log_id, membership: meta.last_membership.clone() };
         let newest = current.revision();

@@ -30,9 +30,10 @@ pub(crate) use machine::StateMachine;
 
 use crate::types::{Batch, LogId, StoredMembership};
 use digests::Digests;
-use leasehold_core::{Applied, LockTable};
+use leasehold_core::{Applied, Catalog, LockTable};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
+use tokio::sync::watch;
 
 pub(crate) type Snapshot = openraft::alias::SnapshotOf<crate::types::TypeConfig, SnapshotData>;
 
@@ -51,6 +52,8 @@ pub(crate) struct Shared {
     /// Changed only under the write lock of `table`.
     position: Mutex<Position>,
     pub(crate) digests: Arc<Digests>,
+    /// The catalog of `table`. Changed only under its write lock.
+    pub(crate) catalog: watch::Sender<Catalog>,
 }
 
 /// The last applied entry and membership.
@@ -63,7 +66,15 @@ pub(crate) struct Position {
 impl Shared {
     pub(crate) fn new(table: LockTable, position: Position) -> Self {
         let digests = Arc::default();
-        Self { table: RwLock::new(table), position: Mutex::new(position), digests }
+        let catalog = watch::Sender::new(table.catalog().clone());
+        Self { table: RwLock::new(table), position: Mutex::new(position), digests, catalog }
+    }
+
+    fn publish_catalog(&self, table: &LockTable) {
+        let published = self.catalog.borrow().version();
+        if published != table.catalog().version() {
+            self.catalog.send_replace(table.catalog().clone());
+        }
     }
 
     /// Takes a digest every `every` entries.

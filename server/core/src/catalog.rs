@@ -1,0 +1,170 @@
+//! The catalog: a bounded map from keys to bytes, with one version for compare-and-set.
+//!
+//! The core gives the bytes no meaning. A catalog that was never written has no row, so releases
+//! without it read the same snapshots and compute the same digests.
+//!
+//! The bounds decide outcomes, so changing one takes a new command version.
+
+use crate::command::{Action, Administer, CatalogAudit, WriteCatalog};
+use crate::ids::Revision;
+use crate::machine::Step;
+use crate::outcome::{AuditRecord, AuditResult, Bound, EventKind, Outcome, Refusal};
+use crate::row::Row;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+/// The longest value.
+pub const VALUE_BYTES_MAX: usize = 128 << 10;
+/// The largest [`WriteCatalog::bytes`]. It leaves room for the audit in a log entry.
+pub const WRITE_BYTES_MAX: usize = 176 << 10;
+/// The most keys.
+pub const KEYS_MAX: usize = 16_384;
+/// The most bytes of keys and values.
+pub const BYTES_MAX: u64 = 320 << 20;
+
+/// Shared bytes with their digest, so that a digest of the state does not read them again.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Value {
+    pub(crate) digest: u128,
+    bytes: Arc<[u8]>,
+}
+
+impl Value {
+    /// Digests the bytes.
+    #[must_use]
+    pub fn new(bytes: Arc<[u8]>) -> Self {
+        Self { digest: crate::digest::Digest::new().bytes(&bytes).finish(), bytes }
+    }
+
+    /// The content.
+    #[must_use]
+    pub fn bytes(&self) -> &Arc<[u8]> {
+        &self.bytes
+    }
+}
+
+impl fmt::Debug for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes, digest {:032x}", self.bytes.len(), self.digest)
+    }
+}
+
+/// The catalog at one version. A clone copies nothing and never changes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Catalog {
+    pub(crate) version: u64,
+    bytes: u64,
+    entries: Arc<BTreeMap<Arc<str>, Value>>,
+}
+
+impl Catalog {
+    /// The number of writes so far.
+    #[must_use]
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// The size of all keys and values.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// The value of a key.
+    #[must_use]
+    pub fn get(&self, key: &str) -> Option<&Arc<[u8]>> {
+        self.entries.get(key).map(Value::bytes)
+    }
+
+    /// All entries, by key.
+    pub fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<[u8]>)> {
+        self.entries.iter().map(|(key, value)| (key, value.bytes()))
+    }
+
+    /// Returns the size after a write, or the reason to refuse it.
+    pub fn check(&self, write: &WriteCatalog) -> Result<u64, Refusal> {
+        if write.expected != self.version {
+            return Err(Refusal::VersionDiffers { current: Some(Revision(self.version)) });
+        }
+        let (mut keys, mut bytes, mut longest) = (self.entries.len(), self.bytes, 0);
+        for (key, new) in &write.writes {
+            let (old, new) = (self.entries.get(key), new.as_ref());
+            keys = keys + usize::from(new.is_some()) - usize::from(old.is_some());
+            bytes = bytes + size(key, new) - size(key, old);
+            longest = longest.max(new.map_or(0, |value| value.bytes.len()));
+        }
+        let bounds = [
+            (Bound::CatalogWrite, longest as u64, VALUE_BYTES_MAX as u64),
+            (Bound::CatalogWrite, write.bytes() as u64, WRITE_BYTES_MAX as u64),
+            (Bound::CatalogKeys, keys as u64, KEYS_MAX as u64),
+            (Bound::CatalogBytes, bytes, BYTES_MAX),
+        ];
+        match bounds.into_iter().find(|(_, used, max)| used > max) {
+            Some((bound, _, max)) => Err(Refusal::Full { bound, max, queue_length: 0 }),
+            None => Ok(bytes),
+        }
+    }
+
+    pub(crate) fn set(&mut self, key: &Arc<str>, value: Option<&Value>) {
+        let entries = Arc::make_mut(&mut self.entries);
+        let old = match value {
+            Some(value) => entries.insert(key.clone(), value.clone()),
+            None => entries.remove(key),
+        };
+        self.bytes = self.bytes + size(key, value) - size(key, old.as_ref());
+    }
+
+    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
+        let head = (self.version > 0).then_some(Row::Catalog { version: self.version });
+        let entries = self.entries.iter();
+        head.into_iter().chain(
+            entries
+                .map(|(key, value)| Row::CatalogEntry { key: key.clone(), value: value.clone() }),
+        )
+    }
+
+    /// Whether writes can have led to this catalog.
+    pub(crate) fn is_sound(&self) -> bool {
+        let bytes: u64 = self.entries.iter().map(|(key, value)| size(key, Some(value))).sum();
+        (self.version > 0 || self.entries.is_empty())
+            && bytes == self.bytes
+            && bytes <= BYTES_MAX
+            && self.entries.len() <= KEYS_MAX
+            && self.entries.values().all(|value| value.bytes.len() <= VALUE_BYTES_MAX)
+    }
+}
+
+fn size(key: &str, value: Option<&Value>) -> u64 {
+    value.map_or(0, |value| (key.len() + value.bytes.len()) as u64)
+}
+
+impl WriteCatalog {
+    /// An upper bound on the encoded size of the keys and values.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let values = self.writes.values().flatten().map(|value| value.bytes.len());
+        values.chain(self.writes.keys().map(|key| key.len() + 8)).sum()
+    }
+}
+
+impl Step<'_> {
+    /// Makes all writes or none. A refusal leaves no audit record, so the history has nothing of
+    /// this command version while the catalog was never written.
+    pub(crate) fn write_catalog(&mut self, write: &WriteCatalog) -> Outcome {
+        let catalog = &mut self.state.catalog;
+        if let Err(refusal) = catalog.check(write) {
+            return Outcome::Refused(refusal);
+        }
+        write.writes.iter().for_each(|(key, value)| catalog.set(key, value.as_ref()));
+        catalog.version = catalog.version.saturating_add(1);
+        if let Some(CatalogAudit { by, source, reason, action, target }) = write.audit.clone() {
+            self.emit(EventKind::CatalogChanged { action: action.clone(), target: target.clone() });
+            let action = Action::ChangeCatalog { action, target };
+            let order = Administer { by, source, reason, action };
+            let record = AuditRecord { order, result: AuditResult::Done };
+            self.emit(EventKind::Audited(Arc::new(record)));
+        }
+        Outcome::Done { more: false }
+    }
+}

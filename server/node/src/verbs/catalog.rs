@@ -1,0 +1,108 @@
+//! Reads and writes the replicated catalog, and collects what each member reports about it.
+
+use crate::answer::{AtRevision, Call, Failure};
+use crate::cluster::catalog_reports::Reports;
+use crate::leader::propose::Class;
+use crate::node::Node;
+use crate::verbs::administer::Operator;
+use futures_util::future::BoxFuture;
+use leasehold_core::catalog::Value;
+use leasehold_core::command::{self, WriteCatalog};
+use leasehold_core::{Catalog, Command};
+use std::sync::Arc;
+
+/// What the audit and the watchers learn of a write.
+#[derive(Debug, Clone)]
+pub struct CatalogAudit {
+    /// Who writes, and why.
+    pub operator: Operator,
+    /// The name of the action in the API.
+    pub action: Arc<str>,
+    /// What it changes.
+    pub target: Arc<str>,
+}
+
+impl Node {
+    /// The version of [`Node::catalog`]; 0 before the first write. It never waits for the table.
+    #[must_use]
+    pub fn catalog_version(&self) -> u64 {
+        self.inner.shared.catalog.borrow().version()
+    }
+
+    /// The applied catalog. On the leader it has every acknowledged write.
+    #[must_use]
+    pub fn catalog(&self) -> Catalog {
+        self.inner.shared.catalog.borrow().clone()
+    }
+
+    /// Waits for a version other than `seen`. Returns `None` once the node has stopped.
+    pub async fn catalog_changed(&self, seen: u64) -> Option<Catalog> {
+        let mut catalog = self.inner.shared.catalog.subscribe();
+        tokio::select! {
+            biased;
+            () = self.inner.replica.stopped.wait() => None,
+            new = catalog.wait_for(|catalog| catalog.version() != seen) => {
+                new.ok().map(|new| new.clone())
+            }
+        }
+    }
+
+    /// The catalog with every write that was acknowledged before this call. Works on any node.
+    #[inline(never)]
+    pub fn read_catalog(&self) -> BoxFuture<'_, Result<AtRevision<Catalog>, Failure>> {
+        Box::pin(async move {
+            self.caught_up().await?;
+            let table = self.table();
+            Ok(AtRevision { value: table.catalog().clone(), revision: table.revision() })
+        })
+    }
+
+    /// Fails with [`Failure::AboveLevel`] until all members know the catalog.
+    pub fn check_catalog_level(&self) -> Result<(), Failure> {
+        match self.table().level() {
+            level @ ..Command::THIRD => Err(Failure::AboveLevel { needs: Command::THIRD, level }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Sets or, with `None`, removes keys if the version is as `expected`. The last write of a key
+    /// counts. Returns the new version. A full disk refuses a write that grows the catalog.
+    pub async fn write_catalog(
+        &self,
+        call: Call,
+        expected: u64,
+        writes: Vec<(impl Into<Arc<str>>, Option<Arc<[u8]>>)>,
+        audit: Option<CatalogAudit>,
+    ) -> Result<AtRevision<u64>, Failure> {
+        self.inner.replica.check_open()?;
+        let writes =
+            writes.into_iter().map(|(key, new)| (key.into(), new.map(Value::new))).collect();
+        let audit = audit.map(|CatalogAudit { operator, action, target }| {
+            let Operator { by, source, reason } = operator;
+            command::CatalogAudit { by, source, reason, action, target }
+        });
+        let write = Box::new(WriteCatalog { expected, writes, audit });
+        // Before the log too: no frame could carry an oversized entry to a follower.
+        let catalog = self.catalog();
+        if catalog.check(&write).map_err(|refusal| self.explain(refusal))? > catalog.bytes() {
+            self.check_storage()?;
+        }
+        // Ahead of acquires: an operator must get through an overload.
+        let entry =
+            self.batcher().commit(Class::End, Command::WriteCatalog(write), call.deadline).await?;
+        let revision = self.expect_done("a write of the catalog", entry)?.revision;
+        Ok(AtRevision { value: expected.saturating_add(1), revision })
+    }
+
+    /// Sets the source of this node's report. Only the first call has an effect. `source` must be
+    /// quick, return at most 256 KiB, and not own the node.
+    pub fn report_with(&self, source: impl Fn() -> Vec<u8> + Send + Sync + 'static) {
+        self.inner.cluster.reports.source.set(Box::new(source));
+    }
+
+    /// The reports of all members, by id; `None` for one that gave none within a second.
+    #[inline(never)]
+    pub fn reports(&self) -> BoxFuture<'_, Reports> {
+        Box::pin(self.inner.cluster.reports.collect(&self.inner.replica))
+    }
+}

@@ -1,0 +1,81 @@
+//! What an admission may know about a request, from this node's memory and without a quorum round.
+
+use crate::answer::Holder;
+use crate::node::Node;
+use leasehold_core::command::Acquire;
+use leasehold_core::outcome::Grant;
+use leasehold_core::{LeaseId, Owner, ResourceName, Token};
+use openraft::async_runtime::WatchReceiver as _;
+use std::sync::Arc;
+
+const HOLDERS_SHOWN: usize = 4;
+
+/// The load on a resource, a client and this node.
+#[derive(Debug, Clone)]
+pub struct Load {
+    /// The waiters for the resource.
+    pub queue_depth: usize,
+    /// At most four of its holders, oldest first.
+    pub holders: Vec<Holder>,
+    /// The client's grants, and its proposed acquires that are not expected to wait.
+    pub client_held: u32,
+    /// The client's tickets, and its proposed acquires that are expected to wait.
+    pub client_queued: u32,
+    /// The commands that wait for a batch.
+    pub proposals: usize,
+    /// How many may wait before acquires are refused.
+    pub proposals_max: usize,
+    /// The log entries that are not applied yet.
+    pub raft_lag: u64,
+    /// The wall clock.
+    pub now_ms: u64,
+}
+
+impl Node {
+    /// The load that a request of `owner` for `resource` meets.
+    #[must_use]
+    pub fn load(&self, resource: &ResourceName, owner: &Owner) -> Load {
+        let table = self.table();
+        let grants: Vec<_> = table.holders(resource).take(HOLDERS_SHOWN).cloned().collect();
+        let queue_depth = table.queue_len(resource);
+        let (client_held, client_queued) = self.inner.leader.quota.held_and_queued(&table, owner);
+        drop(table);
+        let (proposals, proposals_max) = self.batcher().load();
+        let logged = self.inner.replica.raft.metrics().borrow_watched().last_log_index;
+        let applied = self.inner.shared.applied().map_or(0, |id| id.index);
+        Load {
+            queue_depth,
+            holders: grants.iter().map(|grant| self.holder(grant)).collect(),
+            client_held,
+            client_queued,
+            proposals: proposals as usize,
+            proposals_max: proposals_max as usize,
+            raft_lag: logged.unwrap_or(0).saturating_sub(applied),
+            now_ms: self.wall_clock_ms(),
+        }
+    }
+
+    /// Whether the id of this request is known. It may be forgotten before the request is applied.
+    #[must_use]
+    pub fn remembers(&self, request: &Acquire) -> bool {
+        request.request_id.is_some() && self.table().remembers(request)
+    }
+
+    /// The owner and the TTL of a live lease.
+    #[must_use]
+    pub fn live_lease(&self, lease: LeaseId) -> Option<(Arc<Owner>, u64)> {
+        self.table().lease(lease).ok().map(|(owner, ttl_ms)| (owner.clone(), ttl_ms))
+    }
+
+    /// The live grant with this token.
+    #[must_use]
+    pub fn live_grant(&self, token: Token) -> Option<Arc<Grant>> {
+        self.table().grant(token).cloned()
+    }
+
+    /// At most `max` grants of a lease, oldest first.
+    #[must_use]
+    pub fn lease_grants(&self, lease: LeaseId, max: usize) -> Vec<Arc<Grant>> {
+        self.table().lease_view(lease, max).map(|view| view.grants).unwrap_or_default()
+    }
+}
