@@ -1,9 +1,11 @@
 //! What all handlers share.
 
-use crate::admission::Admission;
+use crate::admission::{Admission, Latency, Turns};
 use crate::forward::Forwarder;
 use crate::metrics::Metrics;
+use crate::policies::Host;
 use crate::request::caller::Caller;
+use crate::request::upload::Uploads;
 use crate::server::watchdog::Watchdog;
 use crate::settings::Settings;
 use leasehold_core::Limits;
@@ -30,7 +32,7 @@ pub struct Parts {
     pub registry: Registry,
     /// The source of `GET /v1/config`.
     pub list_settings: ListSettings,
-    /// Judges every acquire. Without it all are admitted.
+    /// Judges every acquire before the policies do.
     pub admission: Option<Arc<dyn Admission>>,
 }
 
@@ -38,6 +40,9 @@ pub struct Parts {
 pub(crate) struct App {
     pub(crate) node: Node,
     pub(crate) admission: Option<Arc<dyn Admission>>,
+    pub(crate) policies: Arc<Host>,
+    pub(crate) turns: Turns,
+    pub(crate) latency: Latency,
     pub(crate) forwarder: Arc<dyn Forwarder>,
     pub(crate) settings: Settings,
     pub(crate) metrics: Metrics,
@@ -51,6 +56,7 @@ pub(crate) struct App {
     pub(crate) unread: AtomicUsize,
     /// Permits to build a page of a list.
     pub(crate) pages: Semaphore,
+    pub(crate) uploads: Uploads,
     /// Whether the warning about unchecked credentials was logged.
     pub(crate) logged_credential: AtomicBool,
     /// Whether a refused host name was logged.
@@ -67,6 +73,9 @@ impl App {
         Ok(Self {
             node,
             admission,
+            policies: Arc::new(Host::new(&settings, &registry)?),
+            turns: Turns::default(),
+            latency: Latency::new(started),
             forwarder,
             settings,
             metrics,
@@ -77,6 +86,7 @@ impl App {
             watchdog: Watchdog::default(),
             unread: AtomicUsize::new(0),
             pages: Semaphore::new(crate::overload::PAGES_MAX),
+            uploads: Uploads::default(),
             logged_credential: AtomicBool::new(false),
             logged_host: AtomicBool::new(false),
             stopping,

@@ -9,7 +9,8 @@
 //! | `forward` | sends a request to the leader, and serves it there |
 //! | `handlers`, `openapi` | one file for each verb; the API's description |
 //! | `from_wire` | validates wire shapes and converts them to core types |
-//! | `admission` | judges every acquire; the only way to a grant |
+//! | `admission` | judges acquires and renewals; the only way to a grant |
+//! | `policies` | follows and changes the replicated catalog of policies |
 //! | `to_wire`, `failure`, `answer` | results to shapes, failures to problems, both to responses |
 //!
 //! Invariants:
@@ -33,6 +34,7 @@ mod handlers;
 mod metrics;
 mod openapi;
 mod overload;
+mod policies;
 mod request;
 mod routes;
 mod server;

@@ -39,6 +39,7 @@ pub(crate) struct Metrics {
     pub(crate) streams: IntGauge,
     pub(crate) events: IntCounter,
     pub(crate) gaps: IntCounter,
+    pub(crate) renewals_unjudged: IntCounter,
 }
 
 impl Metrics {
@@ -95,6 +96,10 @@ impl Metrics {
             )?,
             events: make
                 .counter("leasehold_watch_events_total", "Events that were sent to watchers.")?,
+            renewals_unjudged: make.counter(
+                "leasehold_policy_renewals_unjudged_total",
+                "Renewals that passed because the policies took too long over their request.",
+            )?,
             gaps: make.counter(
                 "leasehold_watch_gaps_total",
                 "Gaps that watchers were told of: they came back too late, or fell too far \

@@ -1,5 +1,6 @@
 //! The settings of the HTTP layer.
 
+use leasehold_policy_host::Redaction;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::time::Duration;
@@ -48,6 +49,12 @@ pub struct Settings {
     pub linger: Duration,
     /// Proxies whose `X-Forwarded-For` names the client.
     pub trusted_proxies: Vec<ipnet::IpNet>,
+    /// Whether policies of the large tier are accepted and run.
+    pub large_policies: bool,
+    /// Requests that are kept for back-tests.
+    pub policy_recording_max: usize,
+    /// What is left out of those.
+    pub policy_redact: Redaction,
 }
 
 impl Default for Settings {
@@ -71,6 +78,9 @@ impl Default for Settings {
             idle_timeout: Duration::from_secs(75),
             linger: Duration::from_millis(500),
             trusted_proxies: Vec::new(),
+            large_policies: false,
+            policy_recording_max: 10_000,
+            policy_redact: Redaction::default(),
         }
     }
 }

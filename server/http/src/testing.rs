@@ -2,13 +2,14 @@
 
 use crate::app::{App, Parts};
 use crate::forward::Forwarder;
+use crate::request::{Request, head::Head};
 use crate::routes::{self, Serves};
 use crate::settings::Settings;
 use actix_web::http::{StatusCode, header::HeaderMap};
 use actix_web::test::{TestRequest, call_service, init_service, read_body};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use leasehold_node::{Failure, Forwarded, ForwardedAnswer, Node, NodeConfig};
+use leasehold_node::{Call, Failure, Forwarded, ForwardedAnswer, Node, NodeConfig};
 use leasehold_wire::Problem;
 use parking_lot::Mutex;
 use prometheus::Registry;
@@ -146,6 +147,25 @@ pub(crate) async fn starting(leaders: impl IntoIterator<Item = Leader>) -> Alone
     app.forwarder =
         Arc::new(FakePeers { leaders: Mutex::new(leaders.into_iter().collect()), seen });
     Alone { app: Arc::new(app), events, files }
+}
+
+/// A leader whose catalog can be written.
+pub(crate) async fn ready_for_policies() -> Alone {
+    let alone = alone(Leader::Here).await;
+    let raised = async {
+        while alone.app.node.check_catalog_level().is_err() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, raised).await.expect("the level rises");
+    alone
+}
+
+/// An anonymous request without content, received now.
+pub(crate) fn request_to(alone: &Alone) -> Request {
+    let head = Head::of(&TestRequest::default().to_http_request());
+    let (app, caller) = (Arc::clone(&alone.app), alone.app.anonymous.clone());
+    Request { app, route: &routes::TABLE[0], head, body: Bytes::new(), caller, call: Call::now() }
 }
 
 pub(crate) fn parts(settings: Settings, node: &Node, registry: Registry) -> Parts {

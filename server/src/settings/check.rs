@@ -24,6 +24,7 @@ pub(super) fn check(name: &str, text: &str) -> Result<(), String> {
         }
         "head_max_bytes" => at_most(text, 128 << 10, "the HTTP parser reads no longer head"),
         "http_workers" => at_most(text, 512, "there are no more workers"),
+        "policy_recording_max" => at_most(text, 1_000_000, "they are all kept in memory"),
         _ => Ok(()),
     }
 }

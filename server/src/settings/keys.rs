@@ -16,6 +16,8 @@ pub(super) struct Key {
 pub(super) enum Kind {
     /// Parsed by its own code in `resolve`.
     Text { default: &'static str },
+    /// A flag without a value; `true` or `false` in a file or variable.
+    Switch,
     /// Stored in `field`, whose value in [`Settings::defaults`] is the default.
     Number { min: u64, field: Field },
 }
@@ -75,15 +77,15 @@ impl Key {
 pub(crate) fn flags() -> impl Iterator<Item = Arg> {
     let mut defaults = Settings::defaults();
     KEYS.iter().map(move |key| {
+        let flag = Arg::new(key.name).long(key.name.replace('_', "-")).help(key.help);
         let default = match key.kind {
+            Kind::Switch => return flag.action(ArgAction::SetTrue),
             Kind::Text { default } => default.to_owned(),
             Kind::Number { field, .. } => field(&mut defaults).get().to_string(),
         };
-        let flag = Arg::new(key.name)
-            .long(key.name.replace('_', "-"))
+        let flag = flag
             .value_name(key.value)
             .action(if key.value.ends_with(",...") { ArgAction::Append } else { ArgAction::Set })
-            .help(key.help)
             .allow_hyphen_values(true);
         if default.is_empty() { flag } else { flag.default_value(default) }
     })
@@ -93,6 +95,10 @@ type Str = &'static str;
 
 const fn text(name: Str, value: Str, default: Str, help: Str) -> Key {
     Key { name, value, help, kind: Kind::Text { default } }
+}
+
+const fn switch(name: Str, help: Str) -> Key {
+    Key { name, value: "", help, kind: Kind::Switch }
 }
 
 const fn number(name: Str, value: Str, min: u64, field: Field, help: Str) -> Key {
@@ -151,6 +157,12 @@ pub(super) const KEYS: &[Key] = &[
         "Total size of unread responses; beyond it reads are refused"),
     text("client_grants_max", "N", "",
         "Grants with waiters, and leases, of one client; same on each node [half of grants_max and leases_max, at least 100]"),
+    switch("large_policies",
+        "Accept and run policies of up to 32 MiB, as JavaScript and Python need; same on each node"),
+    number("policy_recording_max", "N", 0, |it| &mut it.http.policy_recording_max,
+        "Recent requests that the leader keeps in memory for back-tests of policies"),
+    text("policy_redact", "WHAT,...", "none",
+        "What to leave out of those: client, principal, metadata, or metadata.KEY"),
     number("events_max", "N", 1, |it| &mut it.node.events_max,
         "Events retained for watchers"),
     number("audit_max", "N", 1, |it| &mut it.node.audit_max, "Audit records retained"),

@@ -48,7 +48,10 @@ impl Raw {
         let lines = KEYS.iter().map(|key| {
             let text = self.text(key.name);
             let number = text.parse::<i64>().ok().filter(|_| key.is_number());
-            let value = number.map_or_else(|| key.redact(&text).into(), toml::Value::from);
+            let value = match (&key.kind, text.parse::<bool>()) {
+                (Kind::Switch, Ok(on)) => on.into(),
+                _ => number.map_or_else(|| key.redact(&text).into(), toml::Value::from),
+            };
             // A line break in a path would end the comment.
             let origin = self.origin(key.name).to_string().replace(char::is_control, "?");
             format!("{} = {value}  # {origin}\n", key.name)

@@ -7,6 +7,7 @@ use ipnet::IpNet;
 use leasehold_cli::settings::Origin;
 use leasehold_core::restore::FLOOR_MAX;
 use leasehold_node::{NodeConfig, PeerConfig, Timing};
+use leasehold_policy_host::Redaction;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -245,6 +246,11 @@ impl Reader<'_> {
         (http.listen, http.ops_listen) = (listen, ops_listen);
         http.hosts = self.list("hosts");
         http.trusted_proxies = self.trusted_proxies();
+        http.large_policies = self.either("large_policies", ("false", false), ("true", true));
+        match self.text("policy_redact").parse::<Redaction>() {
+            Ok(redact) => http.policy_redact = redact,
+            Err(why) => self.wrong("policy_redact", &why),
+        }
     }
 
     fn text(&self, name: &str) -> String {

@@ -24,6 +24,16 @@ fn a_duration_is_milliseconds_or_has_a_unit() {
 }
 
 #[test]
+fn a_switch_is_set_by_its_flag_its_variable_or_the_printed_file() {
+    let is_on = |raw: Raw| raw.resolve().expect("no mistakes").http.large_policies;
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, raw(&["--large-policies"], &[]).print()).expect("it is writable");
+    assert!(is_on(raw(&["--config", file.path().to_str().expect("text")], &[])));
+    assert!(is_on(raw(&[], &[("LEASEHOLD_LARGE_POLICIES", "true")])));
+    assert!(!is_on(raw(&[], &[])));
+}
+
+#[test]
 fn exactly_the_limits_are_marked_as_replicated() {
     for key in keys::KEYS {
         let mut settings = Settings::defaults();
@@ -149,6 +159,9 @@ fn a_value_that_cannot_be_meant_is_refused_with_what_to_write() {
         ("HOSTS", "*.example", "whole ASCII names"),
         ("HEAD_MAX_BYTES", "1000000", "above 131072"),
         ("ADVERTISE_HTTP", "a:70700", "no port"),
+        ("LARGE_POLICIES", "yes", "nor `true`"),
+        ("POLICY_REDACT", "ticket", "metadata."),
+        ("POLICY_RECORDING_MAX", "1000001", "above 1000000"),
         ("HTTP_WORKERS", "513", "above 512"),
         ("OPS_LISTEN", "127.0.0.1:1,127.0.0.1:2", "more than one"),
         ("OPS_LISTEN", "127.0.0.1:7070", "another port"),

@@ -1,20 +1,34 @@
-//! The only way from a request to a grant.
+//! The only way from a request to a grant or a renewal.
 //!
-//! Every acquire passes `admit` on the leader, whether it came alone, in a batch or from another
-//! node. Clippy forbids the node's granting functions everywhere else in this crate.
+//! Every acquire passes the [`Admission`] and then the policies on the leader, whether it came
+//! alone, in a batch or from another node. Clippy forbids the node's granting and renewing
+//! functions everywhere else in this crate.
 
-use crate::failure::{self, Fault};
+mod acquire;
+mod batch;
+mod input;
+mod judge;
+mod latency;
+mod renew;
+mod turns;
+
+pub(crate) use acquire::acquire;
+pub(crate) use batch::batch;
+pub(crate) use latency::Latency;
+pub(crate) use renew::{keep_alive, renew};
+pub(crate) use turns::Turns;
+
+use crate::failure;
 use crate::request::Request;
 use futures_util::future::BoxFuture;
 use leasehold_core::command::Acquire;
-use leasehold_node::{AtRevision, Call, Failure, Granted, Operated, Operation};
-use leasehold_util::metrics::GaugeGuard;
+use leasehold_node::{Call, Failure};
 use leasehold_wire::Problem;
 
 /// A value, or the problem that the client gets instead.
 pub type Verdict<T = ()> = Result<T, Box<Problem<'static>>>;
 
-/// Judges acquires before they are proposed.
+/// Judges acquires before the policies do.
 pub trait Admission: Send + Sync {
     /// Admits an acquire, changed or not, or refuses it. The future is dropped if the client hangs
     /// up or its deadline passes.
@@ -45,43 +59,33 @@ async fn admit(request: &Request, acquire: &mut Acquire, wait_ms: &mut u64) -> V
     admission.admit(Candidate { acquire, wait_ms, call: request.call }).await
 }
 
-/// Admits an acquire and runs it.
-#[expect(clippy::disallowed_methods, reason = "the acquire is admitted first")]
-pub(crate) async fn acquire(
-    request: &Request,
-    mut acquire: Acquire,
-    mut wait_ms: u64,
-) -> Result<Granted, Fault> {
-    admit(request, &mut acquire, &mut wait_ms).await.map_err(|problem| *problem)?;
-    let _waiting = (wait_ms > 0).then(|| GaugeGuard::new(&request.app.metrics.waiting));
-    Ok(request.node().acquire(request.call, acquire, wait_ms).await?)
+fn retain_admitted<T>(operations: &mut Vec<T>, verdicts: &[Verdict]) {
+    let mut verdicts = verdicts.iter();
+    operations.retain(|_| verdicts.next().is_some_and(Result::is_ok));
 }
 
-/// Admits the acquires of a batch, then runs it. A refusal is that operation's result.
-#[expect(clippy::disallowed_methods, reason = "the acquires are admitted first")]
-pub(crate) async fn batch(
-    request: &Request,
-    mut operations: Vec<Operation>,
-) -> Result<AtRevision<Vec<Verdict<Operated>>>, Fault> {
-    let mut refusals = Vec::new();
-    for (index, operation) in operations.iter_mut().enumerate() {
-        let verdict = match operation {
-            Operation::Acquire(acquire) => admit(request, acquire, &mut 0).await,
-            Operation::Renew(..) | Operation::Release(_) => Ok(()),
-        };
-        refusals.extend(verdict.err().map(|problem| (index, problem)));
+/// Puts the results of the admitted operations between the refusals.
+fn merge<T>(verdicts: Vec<Verdict>, results: Vec<Result<T, Failure>>) -> Vec<Verdict<T>> {
+    let to_problem = |failure| {
+        if !judge::was_new(&failure) {
+            return Box::new(failure::problem(failure));
+        }
+        let detail =
+            "the request_id has just been forgotten; nothing was done: send it again".into();
+        Box::new(Problem { detail, ..failure::problem(Failure::NotReady) })
+    };
+    let mut results = results.into_iter().map(|result| result.map_err(to_problem));
+    let mut merged = Vec::with_capacity(verdicts.len());
+    for verdict in verdicts {
+        match verdict {
+            Ok(()) => merged.extend(results.next()),
+            Err(mut problem) => {
+                failure::spread(&mut problem);
+                merged.push(Err(problem));
+            }
+        }
     }
-    for (index, _) in refusals.iter().rev() {
-        operations.remove(*index);
-    }
-    let AtRevision { value, revision } = request.node().batch(request.call, operations).await?;
-    let to_problem = |failure| Box::new(failure::problem(failure));
-    let mut value: Vec<_> = value.into_iter().map(|result| result.map_err(to_problem)).collect();
-    for (index, mut problem) in refusals {
-        failure::spread(&mut problem);
-        value.insert(index, Err(problem));
-    }
-    Ok(AtRevision { value, revision })
+    merged
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use crate::handlers::attention::{self, Seen};
 use crate::request::Request;
 use leasehold_node::{Stats, Usage};
 use leasehold_wire as wire;
+use std::time::Instant;
 
 /// `GET /v1/stats`
 pub(crate) async fn stats(request: Request) -> Answered {
@@ -58,8 +59,9 @@ pub(super) fn to_attention(request: &Request, stats: &Stats) -> wire::Attention<
         stamps_ahead_ms: stats.stamps_ahead_ms,
         usage: &usage,
     };
-    let items = attention::concerns(&seen, crate::overload::concerns(&request.app));
-    wire::Attention { items }
+    let mut others = crate::overload::concerns(&request.app);
+    others.extend(request.app.policies.engine.concerns(Instant::now()));
+    wire::Attention { items: attention::concerns(&seen, others) }
 }
 
 /// `GET /v1/config`

@@ -1,13 +1,14 @@
 //! `/v1/leases`: leases that can hold many grants.
 
+use crate::admission::{self, Verdict};
 use crate::answer::{Answer, Answered};
-use crate::failure::{self, Fault};
+use crate::failure::Fault;
 use crate::request::Request;
 use crate::request::caller::Permission;
 use crate::request::query::bad_cursor;
 use crate::{from_wire, to_wire};
 use leasehold_core::LeaseId;
-use leasehold_node::{Failure, LeasesFilter, Opened, Renewed};
+use leasehold_node::{LeasesFilter, Opened, Renewed};
 use leasehold_wire::{self as wire, KeptAlive};
 
 /// `POST /v1/leases`
@@ -37,7 +38,7 @@ pub(crate) async fn keep_alive(request: Request) -> Answered {
     };
     let lease = from_wire::lease_id(request.id())?;
     let caller = from_wire::acting_for(shape.client_id.as_deref(), &request.caller)?;
-    let mut results = request.node().keep_alive(request.call, caller, vec![lease]).await?;
+    let mut results = admission::keep_alive(&request, caller, vec![lease]).await?;
     let renewed =
         results.pop().ok_or_else(|| Fault::internal("no result for the lease".to_owned()))??;
     let revision = renewed.revision;
@@ -49,7 +50,7 @@ pub(crate) async fn keep_alive_many(request: Request) -> Answered {
     let shape: wire::KeepAliveMany<'_> = wire::parse(&request.body)?;
     let (caller, leases) = from_wire::keep_alive_many(&shape, &request.caller)?;
     let before = request.node().revision();
-    let renewed = request.node().keep_alive(request.call, caller, leases.clone()).await?;
+    let renewed = admission::keep_alive(&request, caller, leases.clone()).await?;
     // Report the lowest revision: every result reflects at least that one.
     let seen = renewed.iter().flatten().map(|renewed| renewed.revision).min();
     let results =
@@ -58,7 +59,7 @@ pub(crate) async fn keep_alive_many(request: Request) -> Answered {
     Ok(answer.at(seen.unwrap_or(before)))
 }
 
-fn kept_alive(lease: LeaseId, renewed: &Result<Renewed, Failure>) -> KeptAlive<'static> {
+fn kept_alive(lease: LeaseId, renewed: &Verdict<Renewed>) -> KeptAlive<'static> {
     let mut result = KeptAlive {
         lease_id: to_wire::hex(lease),
         expires_in_ms: None,
@@ -76,7 +77,7 @@ fn kept_alive(lease: LeaseId, renewed: &Result<Renewed, Failure>) -> KeptAlive<'
             result.ended_grants = to_wire::ended_grants(&renewed.lost);
             result.draining_grants = to_wire::draining_grants(&renewed.draining);
         }
-        Err(failure) => result.code = Some(failure::problem(failure.clone()).code),
+        Err(problem) => result.code = Some(problem.code),
     }
     result
 }

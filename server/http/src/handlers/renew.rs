@@ -2,12 +2,12 @@
 
 use crate::answer::{Answer, Answered};
 use crate::request::Request;
-use crate::{from_wire, to_wire};
+use crate::{admission, from_wire, to_wire};
 use leasehold_wire as wire;
 
 pub(crate) async fn post(request: Request) -> Answered {
     let shape: wire::Renew<'_> = wire::parse(&request.body)?;
     let (grant, ttl_ms) = from_wire::renew(&shape, &request.rules())?;
-    let renewed = request.node().renew(request.call, grant, ttl_ms).await?;
+    let renewed = admission::renew(&request, grant, ttl_ms).await?;
     Ok(Answer::json(&to_wire::renewed(&renewed)).at(renewed.revision))
 }

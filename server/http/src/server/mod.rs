@@ -160,6 +160,7 @@ pub fn start(sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
     let app = Arc::new(App::new(parts).map_err(StartError::Metrics)?);
     app.watchdog.watch_current("a thread of the node's runtime");
     let server = serve(Arc::clone(&app), sockets)?;
+    app.policies.follow(app.node.clone());
     app.node.answer_forwarded_with(inbound::answer_forwarded(&app));
     Ok(server)
 }

@@ -155,7 +155,7 @@ fn address(address: Option<IpAddr>) -> Option<std::borrow::Cow<'static, str>> {
     address.map(|address| address.to_string().into())
 }
 
-fn metadata(pairs: &Metadata) -> wire::Metadata<'static> {
+pub(crate) fn metadata(pairs: &Metadata) -> wire::Metadata<'static> {
     wire::Metadata(pairs.iter().map(|(name, value)| (owned(name), owned(value))).collect())
 }
 
@@ -232,7 +232,7 @@ pub(crate) fn hex(lease: LeaseId) -> HexId {
     HexId(lease.0)
 }
 
-fn mode(mode: Mode) -> wire::Mode {
+pub(crate) fn mode(mode: Mode) -> wire::Mode {
     match mode {
         Mode::Exclusive => wire::Mode::Exclusive,
         Mode::Shared => wire::Mode::Shared,

@@ -1,0 +1,90 @@
+//! Asks the policies about one acquire, and writes their terms into its command.
+
+use super::{Verdict, input};
+use crate::request::Request;
+use leasehold_core::command::{Acquire, PolicyVerdict};
+use leasehold_core::outcome::Refusal;
+use leasehold_node::{Failure, Node};
+use leasehold_policy_host::{Admitted, Chain, Ruling};
+use leasehold_wire::{Code, PolicyOperation, Problem};
+use std::time::Duration;
+
+/// How long a request waits for an enforced version that is being compiled.
+const COMPILE_WAIT: Duration = Duration::from_secs(2);
+
+/// The TTL cap of an acquire that was not judged. Under it the core grants nothing new.
+pub(super) const UNJUDGED: Option<u64> = Some(0);
+
+/// Whether the cluster ever had a policy.
+pub(super) fn has_catalog(node: &Node) -> Result<bool, Failure> {
+    // In this order: a node that is about to lead may not have applied the last change yet.
+    if node.is_leading() { Ok(node.catalog_version() > 0) } else { Err(Failure::NoLeader) }
+}
+
+pub(super) fn chain(request: &Request, acquire: &Acquire) -> Option<Chain> {
+    request.app.policies.engine.chain(acquire.resource.as_str(), PolicyOperation::Acquire)
+}
+
+/// Whether the core has the answer, whatever the policies say: for a repeat or a dead lease.
+pub(super) fn is_settled(node: &Node, acquire: &Acquire) -> bool {
+    node.remembers(acquire) || input::ttl_ms(node, acquire).is_none()
+}
+
+/// Whether an unjudged acquire turned out to be new: its id was forgotten before it was applied.
+pub(super) fn was_new(failure: &Failure) -> bool {
+    matches!(failure, Failure::Refused(Refusal::TtlAboveCap { cap_ms: 0 }))
+}
+
+pub(super) async fn await_compile(request: &Request, chain: &Chain) {
+    if chain.is_compiling() {
+        let until = request.call.received + COMPILE_WAIT;
+        let until = request.call.deadline.map_or(until, |deadline| deadline.min(until));
+        // After that the binding's failure mode applies.
+        let _ = tokio::time::timeout_at(until.into(), chain.compiled()).await;
+    }
+}
+
+/// Judges an acquire. Its client has `earlier` admitted ones that the node does not know yet.
+pub(super) async fn acquire(
+    request: &Request,
+    chain: Chain,
+    acquire: &mut Acquire,
+    wait_ms: u64,
+    earlier: u32,
+) -> Verdict<Admitted> {
+    let mut input = input::of_acquire(request, acquire, wait_ms);
+    input.load.client_held = input.load.client_held.saturating_add(earlier);
+    let mut terms = request.app.policies.judge(chain, input).await?;
+    acquire.ttl_cap_ms = ttl_cap_ms(request, &terms).into_iter().chain(acquire.ttl_cap_ms).min();
+    acquire.priority = terms.priority.unwrap_or(acquire.priority);
+    // A repeat is not judged, so a kept place would undo a shortened wait.
+    acquire.keep_place &= terms.wait_ms.is_none();
+    if !terms.verdicts.is_empty() {
+        let record =
+            |Ruling { policy, version, verdict }| PolicyVerdict { name: policy, version, verdict };
+        acquire.policies = Some(terms.verdicts.drain(..).map(record).collect());
+    }
+    Ok(terms)
+}
+
+/// No policy gets a lease below the shortest TTL.
+pub(super) fn ttl_cap_ms(request: &Request, terms: &Admitted) -> Option<u64> {
+    terms.ttl_cap_ms.map(|cap_ms| cap_ms.max(request.node().limits().ttl_min_ms))
+}
+
+/// Names the policy whose terms led to a refusal by the node.
+pub(super) fn name_cause(problem: &mut Problem<'static>, terms: &Admitted) {
+    let cause = match problem.code {
+        Code::PolicyDenied => terms.ttl_by.as_ref(),
+        Code::Held | Code::WaitTimeout => terms.wait_by.as_ref(),
+        _ => None,
+    };
+    let Some(Ruling { policy, version, .. }) = cause else { return };
+    let term = match terms.wait_ms.filter(|_| problem.code != Code::PolicyDenied) {
+        Some(wait_ms) => format!("shortened the wait to {wait_ms} ms"),
+        None => "set that limit".to_owned(),
+    };
+    problem.detail = format!("{}; policy {policy} version {version} {term}", problem.detail).into();
+    problem.policy = Some(policy.to_string().into());
+    problem.version = Some(version.to_string().into());
+}

@@ -1,0 +1,71 @@
+//! Bounds one kind of slow work: a few run, some wait, the rest are refused at once.
+
+use crate::failure::Fault;
+use leasehold_node::Failure;
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+
+pub(super) struct Lane {
+    what: &'static str,
+    running: Arc<Semaphore>,
+    waiting: Semaphore,
+}
+
+/// The right to run. It stays with the work, also if the client leaves.
+pub(super) struct Pass {
+    _running: OwnedSemaphorePermit,
+}
+
+impl Lane {
+    pub(super) fn new(what: &'static str, running: usize, waiting: usize) -> Self {
+        Self { what, running: Arc::new(Semaphore::new(running)), waiting: Semaphore::new(waiting) }
+    }
+
+    pub(super) async fn enter(&self) -> Result<Pass, Fault> {
+        let _waiting = self.waiting.try_acquire().map_err(|_| self.full())?;
+        let _running = Arc::clone(&self.running).acquire_owned().await.map_err(|_| self.full())?;
+        Ok(Pass { _running })
+    }
+
+    fn full(&self) -> Fault {
+        let mut fault = Fault::from(Failure::Overloaded);
+        fault.problem.detail =
+            format!("too many {} are waiting; nothing was done", self.what).into();
+        fault
+    }
+}
+
+impl Pass {
+    /// Runs `work` on a new thread. A runtime's blocking pool would make the node's stop wait for it.
+    pub(super) async fn run<T: Send + 'static>(
+        self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<(T, Self), Fault> {
+        let (done, result) = oneshot::channel();
+        let thread = std::thread::Builder::new().name("policy-work".to_owned());
+        thread.spawn(move || drop(done.send((work(), self)))).map_err(|_| Failure::Overloaded)?;
+        result.await.map_err(|_| Fault::internal("work on a policy panicked".to_owned()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+    use leasehold_wire::Code;
+
+    #[tokio::test]
+    async fn abandoned_work_keeps_its_place_and_a_full_lane_refuses_at_once() {
+        let lane = Lane::new("jobs", 1, 1);
+        let (finish, finished) = std::sync::mpsc::channel::<()>();
+        let pass = lane.enter().await.expect("it is free");
+        assert!(pass.run(move || finished.recv()).now_or_never().is_none());
+
+        let mut second = Box::pin(lane.enter());
+        assert!((&mut second).now_or_never().is_none(), "the first still runs");
+        let third = lane.enter().now_or_never().and_then(Result::err).expect("a refusal");
+        assert_eq!(third.problem.code, Code::Overloaded);
+        drop(finish);
+        second.await.expect("the first has ended");
+    }
+}

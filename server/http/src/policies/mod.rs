@@ -1,0 +1,142 @@
+//! Connects the policy engine to the node's replicated catalog.
+//!
+//! The engine follows the catalog on every node, so a new leader has its policies compiled. Work
+//! that can block runs on other threads, and each kind has its own bounded lane.
+
+mod change;
+mod lane;
+
+pub(crate) use change::change;
+
+use crate::failure::Fault;
+use crate::request::Request;
+use crate::settings::Settings;
+use lane::Lane;
+use leasehold_node::{AtRevision, Failure, Node};
+use leasehold_policy_host::sandbox::{Policy, Rejection, Sandbox};
+use leasehold_policy_host::{Admitted, Catalog, Chain, Options, Policies, Refusal};
+use leasehold_wire::PolicyInput;
+use prometheus::Registry;
+use std::sync::Arc;
+use std::time::Instant;
+use tokio::sync::Mutex;
+use tokio::task::{JoinError, spawn_blocking};
+
+/// The engine of this node, and the lanes that lead to it.
+pub(crate) struct Host {
+    pub(crate) engine: Policies,
+    /// Held while the catalog is parsed, so that concurrent requests share that work.
+    syncing: Mutex<()>,
+    changes: Lane,
+    uploads: Lane,
+    rehearsals: Lane,
+    large_calls: Lane,
+    /// Apart, so that a shadow binding cannot make an enforced one shed.
+    large_shadow_calls: Lane,
+}
+
+impl Host {
+    pub(crate) fn new(settings: &Settings, registry: &Registry) -> prometheus::Result<Self> {
+        let (record, redact) = (settings.policy_recording_max, settings.policy_redact.clone());
+        let sandbox = Sandbox::new(settings.large_policies);
+        Ok(Self {
+            engine: Policies::new(sandbox, Options { record, redact }, registry)?,
+            syncing: Mutex::new(()),
+            // Eight run at once: that is the large tier's pool.
+            changes: Lane::new("changes of policies", 1, 32),
+            uploads: Lane::new("uploads of policies", 1, 16),
+            rehearsals: Lane::new("tests of policies", 2, 16),
+            large_calls: Lane::new("calls of large policies", 3, 64),
+            large_shadow_calls: Lane::new("shadow calls of large policies", 1, 2),
+        })
+    }
+
+    /// Follows the catalog until the node stops, and reports the engine's state to other members.
+    pub(crate) fn follow(self: &Arc<Self>, node: Node) {
+        let (host, reporter) = (Arc::clone(self), Arc::clone(self));
+        node.report_with(move || reporter.engine.report(Instant::now()));
+        tokio::spawn(async move {
+            let mut seen = 0;
+            while let Some(catalog) = node.catalog_changed(seen).await {
+                seen = catalog.version();
+                if let Err(Failure::Internal(cause)) = host.sync(&node).await {
+                    tracing::error!(cause, "the catalog of policies cannot be read");
+                }
+            }
+        });
+    }
+
+    /// Returns once the engine has every change that the node had applied at the call.
+    pub(crate) async fn sync(self: &Arc<Self>, node: &Node) -> Result<(), Failure> {
+        let applied = node.catalog_version();
+        if self.engine.version() >= applied {
+            return Ok(());
+        }
+        let _syncing = self.syncing.lock().await;
+        if self.engine.version() >= applied {
+            return Ok(());
+        }
+        let (host, catalog) = (Arc::clone(self), node.catalog());
+        let parse = move || {
+            host.engine.sync(host.engine.catalog().reread(catalog.version(), catalog.iter()));
+        };
+        spawn_blocking(parse).await.map_err(lost)
+    }
+
+    /// Runs a chain: a standard one here, a large one on another thread.
+    pub(crate) async fn judge(
+        &self,
+        chain: Chain,
+        input: PolicyInput,
+    ) -> Result<Admitted, Refusal> {
+        if !chain.is_large() {
+            return chain.judge(input, Instant::now());
+        }
+        let lane =
+            if chain.enforces_large() { &self.large_calls } else { &self.large_shadow_calls };
+        let Ok(pass) = lane.enter().await else {
+            return chain.busy(input, Instant::now());
+        };
+        let judged = spawn_blocking(move || {
+            let _pass = pass;
+            chain.judge(input, Instant::now())
+        });
+        judged.await.map_err(|error| Box::new(crate::failure::problem(lost(error))))?
+    }
+}
+
+/// The catalog with every acknowledged change.
+pub(crate) async fn read(request: &Request) -> Result<AtRevision<Arc<Catalog>>, Fault> {
+    let (host, node) = (&request.app.policies, request.node());
+    let revision = node.read_catalog().await?.revision;
+    host.sync(node).await?;
+    Ok(AtRevision { value: host.engine.catalog(), revision })
+}
+
+/// Checks and compiles the request's body, if the cluster could store it.
+pub(crate) async fn compile(request: &Request) -> Result<Result<Arc<Policy>, Rejection>, Fault> {
+    request.node().check_catalog_level()?;
+    let (host, bytes) = (Arc::clone(&request.app.policies), request.body.clone());
+    let pass = host.uploads.enter().await?;
+    Ok(pass.run(move || host.engine.load(&bytes)).await?.0)
+}
+
+/// Runs a test or back-test on its own thread. Call [`read`] first.
+pub(crate) async fn off_thread<T: Send + 'static>(
+    request: &Request,
+    work: impl FnOnce(&Policies) -> Result<T, Fault> + Send + 'static,
+) -> Result<T, Fault> {
+    let host = Arc::clone(&request.app.policies);
+    let pass = host.rehearsals.enter().await?;
+    pass.run(move || work(&host.engine)).await?.0
+}
+
+fn lost(error: JoinError) -> Failure {
+    if error.is_panic() { Failure::Internal(error.to_string()) } else { Failure::ShuttingDown }
+}
+
+impl From<Refusal> for Fault {
+    fn from(problem: Refusal) -> Self {
+        (*problem).into()
+    }
+}
