@@ -8,6 +8,7 @@ mod kill;
 mod leadership;
 mod lifetime;
 mod membership;
+mod policies;
 mod restore;
 mod silence;
 mod storm;

@@ -63,6 +63,16 @@ impl Response {
         value.unwrap_or_else(|| panic!("no metric {name} in {self}"))
     }
 
+    /// The sum of a counter's series that have these labels.
+    pub fn total(&self, name: &str, labels: &[(&str, &str)]) -> u64 {
+        let count = |line: &str| {
+            let (own, count) = line.strip_prefix(name)?.strip_prefix('{')?.split_once("} ")?;
+            let has = |(key, value): &(_, _)| own.contains(&format!("{key}=\"{value}\""));
+            count.parse::<u64>().ok().filter(|_| labels.iter().all(has))
+        };
+        String::from_utf8_lossy(&self.body).lines().filter_map(count).sum()
+    }
+
     /// The `Leasehold-Revision` header.
     #[track_caller]
     pub fn revision(&self) -> u64 {

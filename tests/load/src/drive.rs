@@ -13,7 +13,7 @@ use crate::figures::Figures;
 use crate::session::{Session, Target};
 
 /// Caches fill and connections settle before anything counts.
-const WARM_UP: Duration = Duration::from_millis(300);
+pub(crate) const WARM_UP: Duration = Duration::from_millis(300);
 
 /// The time for the queue to drain after a run.
 const DRAIN: Duration = Duration::from_secs(30);

@@ -15,6 +15,7 @@ mod guard;
 mod leasehold;
 mod million;
 mod peers;
+mod policies;
 mod proxy;
 mod reads;
 mod requirement;
@@ -70,6 +71,8 @@ enum Command {
     Transport(Guard),
     /// Compare cycles with and without watchers of other resources.
     Watchers(watchers::Args),
+    /// Measure what policies cost, and what a hostile one costs other resources.
+    Policies(policies::Args),
     /// Compare two builds of the server in alternated pairs.
     Versus(versus::Args),
 }
@@ -189,6 +192,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Proxy(args) => proxy::run(&args).await?,
         Command::Transport(args) => transport::run(&args).await?,
         Command::Watchers(args) => watchers::run(&args).await?,
+        Command::Policies(args) => policies::run(&args).await?,
         Command::Versus(args) => versus::run(&args).await?,
         Command::Compare3(args) => compare3::run(&args).await?,
         Command::Failover(args) => failover::run(&args).await?,

@@ -80,7 +80,7 @@ async fn measure(
 }
 
 /// The user and system time of a process: fields 14 and 15 of its `stat`.
-fn cpu_micros(pid: u32) -> anyhow::Result<f64> {
+pub(crate) fn cpu_micros(pid: u32) -> anyhow::Result<f64> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
     let (_, fields) = stat.rsplit_once(") ").context("no process name")?;
     fields.split(' ').skip(11).take(2).map(|ticks| Ok(ticks.parse::<f64>()? * TICK_MICROS)).sum()

@@ -1,0 +1,101 @@
+//! A policy that gives no answer: failure modes, quarantine, and shadow mode.
+
+use leasehold_harness::{Client, Value, enforced, json, judged_by, with};
+
+use super::{TTL_MS, guarded, plain, with_ticket};
+
+const FAILURES: &str = "leasehold_policy_failures_total";
+/// What the hostile guest does, and the kind of failure that it is counted as.
+const ACTS: [(&str, &str); 5] = [
+    ("trap", "trap"),
+    ("loop", "cpu"),
+    ("recurse", "stack"),
+    ("grow", "memory"),
+    ("flood", "bad_value"),
+];
+
+fn hostile(pattern: &str, does: &str, more: Value) -> Value {
+    with(enforced("hostile", pattern, json!({"does": does})), more)
+}
+
+#[test]
+fn a_failure_is_treated_as_the_binding_says_then_quarantined() {
+    let (_server, mut client) = guarded("required-metadata", json!({"keys": ["ticket"]}));
+    client.push("hostile");
+    for (does, kind) in ACTS {
+        let mut fail = |mode: &str| {
+            client.bind("evil", &hostile("evil/**", does, json!({"on_failure": mode}))).ok();
+            client.acquire(&plain(&format!("evil/{does}")))
+        };
+        assert_eq!(fail("closed").problem(503, "policy_unavailable")["policy"], "hostile");
+        assert_eq!(fail("shed").problem(429, "shed")["policy"], "hostile");
+        assert_eq!(fail("open").ok()["policies"], judged_by("hostile", 1, "failed_open"));
+        assert_eq!(client.get("/metrics").total(FAILURES, &[("kind", kind)]), 3, "{does}");
+        client.acquire(&with_ticket(&format!("pay/{does}"))).token();
+    }
+
+    // A policy that fails open does not open the one behind it.
+    client.bind("evil", &hostile("**", "trap", json!({"on_failure": "open"}))).ok();
+    for _ in 0..12 {
+        client.acquire(&plain("pay/x")).problem(403, "policy_denied");
+    }
+    assert_eq!(client.get("/metrics").total(FAILURES, &[("kind", "quarantined")]), 12 - 5);
+    assert_eq!(client.policy_states("hostile"), ["quarantined"]);
+    assert_eq!(client.policy_states("required-metadata"), ["ready"]);
+    let attention = client.get("/v1/attention").ok().to_string();
+    assert!(attention.contains("policy_quarantined"), "{attention}");
+}
+
+#[test]
+fn a_policy_can_neither_loosen_terms_nor_send_control_characters() {
+    let (_server, mut client) = guarded("hostile", json!({"does": "loosen"}));
+    assert_eq!(client.acquire(&plain("pay/x")).ok()["ttl_ms"], TTL_MS);
+    client.acquire(&with(plain("pay/x"), json!({"client_id": "b"}))).problem(409, "held");
+
+    client.enforce("gate", "hostile", "pay/**", json!({"does": "control"}));
+    let problem = client.acquire(&plain("pay/y")).problem(403, "policy_denied");
+    for field in ["detail", "reason", "reason_code"] {
+        assert!(!problem[field].as_str().expect("a text").contains(char::is_control), "{problem}");
+    }
+}
+
+/// The answers to a grant, a conflict and a renewal, without what differs each time.
+fn answers(client: &mut Client) -> [Value; 3] {
+    let grant = client.acquire(&plain("pay/x"));
+    let held = client.acquire(&with(plain("pay/x"), json!({"client_id": "b"})));
+    let token = grant.token();
+    let renewed = client.renew("pay/x", token);
+    client.let_go("pay/x", token);
+    [grant, held, renewed].map(|answer| {
+        let mut headers: Vec<_> = answer.headers.iter().map(|(name, _)| name).collect();
+        headers.sort();
+        let body = answer.json();
+        json!([answer.status, headers, body["code"], body["ttl_ms"], body["policies"]])
+    })
+}
+
+#[test]
+fn shadow_mode_changes_no_answer() {
+    // The enforced binding shares its version with the shadows that fail.
+    let (_server, mut client) = guarded("hostile", json!({"does": "allow"}));
+    client.push("ttl-limits");
+    client.push("required-metadata");
+    let expected = answers(&mut client);
+    let honest = [
+        ("ttl-limits", json!({"max_ttl_ms": 5_000}), "adjust"),
+        ("required-metadata", json!({"keys": ["ticket"]}), "deny"),
+    ];
+    let failing = ACTS.map(|(does, _)| ("hostile", json!({"does": does}), "failed"));
+    for (policy, settings, verdict) in honest.into_iter().chain(failing) {
+        let rule = json!({"policy": policy, "pattern": "**", "settings": settings});
+        let bound = client.bind("candidate", &with(rule, json!({"on_renew": true}))).ok();
+        assert_eq!(bound["mode"], "shadow");
+        for _ in 0..3 {
+            assert_eq!(answers(&mut client), expected, "{bound}");
+        }
+        let labels = [("policy", policy), ("mode", "shadow"), ("verdict", verdict)];
+        let counted = client.get("/metrics").total("leasehold_policy_evaluations_total", &labels);
+        assert!(counted >= 5, "{counted}: {bound}");
+    }
+    assert!(client.get("/metrics").total(FAILURES, &[("kind", "quarantined")]) > 0);
+}

@@ -1,0 +1,92 @@
+//! Verdicts without effect: back-tests over recorded requests, and each guest's table of cases.
+
+use std::path::Path;
+
+use leasehold_harness::process::{clean_command, text};
+use leasehold_harness::{Client, Value, ask, by_tier, guest_path, json};
+
+use super::{TTL_MS, guarded, plain, with_ticket};
+use crate::{LEASEHOLD, configured};
+
+fn backtest(client: &mut Client, policy: &str, body: &Value) -> Value {
+    client.post(&format!("/v1/policies/{policy}/versions/1/backtest"), body).ok()
+}
+
+fn counts(allow: u64, deny: u64) -> Value {
+    json!({"allow": allow, "deny": deny, "adjust": 0, "shed": 0, "failed": 0})
+}
+
+#[test]
+fn a_backtest_repeats_the_live_verdicts_and_shows_what_would_change() {
+    let (_server, mut client) = guarded("client-quota", json!({"max_held": 3}));
+    for who in ["a", "b"] {
+        let names = [0, 1, 2, 3, 4].map(|n| format!("pay/{who}/{n}"));
+        let live = names.each_ref().map(|name| client.acquire(&ask(name, who, TTL_MS)));
+        assert_eq!(live.each_ref().map(|answer| answer.status), [200, 200, 200, 403, 403]);
+        // Only the recording still knows the load that these verdicts came from.
+        for (name, grant) in names.iter().zip(&live[..3]) {
+            client.let_go(name, grant.token());
+        }
+    }
+    client.acquire(&plain("elsewhere/x")).token();
+    let revision = client.revision();
+
+    let same = backtest(&mut client, "client-quota", &json!({"binding": "gate"}));
+    assert_eq!([&same["recorded"], &same["evaluated"], &same["changed"]], [10, 10, 0], "{same}");
+    assert_eq!([&same["before"], &same["after"]], [&counts(6, 4); 2]);
+
+    let looser = json!({"binding": "gate", "settings": {"max_held": 4}});
+    let looser = backtest(&mut client, "client-quota", &looser);
+    assert_eq!([&looser["before"], &looser["after"]], [&counts(6, 4), &counts(10, 0)]);
+    let changes = looser["changes"].as_array().expect("a list");
+    let mut names: Vec<_> = changes.iter().filter_map(|it| it["resource"].as_str()).collect();
+    names.sort_unstable();
+    assert_eq!(names, ["pay/a/3", "pay/a/4", "pay/b/3", "pay/b/4"]);
+    assert_eq!(client.revision(), revision, "a back-test writes nothing");
+
+    client.push("hostile");
+    let traps = json!({"binding": "gate", "settings": {"does": "trap"}});
+    assert_eq!(backtest(&mut client, "hostile", &traps)["after"]["failed"], 10);
+    assert_eq!(client.policy_states("hostile"), ["ready"], "it quarantines nothing");
+}
+
+#[test]
+fn the_recording_is_bounded_and_redacted_and_needs_no_binding() {
+    let server = configured().flag("--policy-recording-max", 16).flag("--policy-redact", "client");
+    let server = server.start();
+    let mut client = server.client();
+    client.push("required-metadata");
+    for n in 0..20 {
+        client.acquire(&with_ticket(&format!("pay/{n}"))).token();
+    }
+    client.acquire(&ask("pay/last", "secret-name", TTL_MS)).token();
+    let body = json!({"settings": {"keys": ["ticket"]}});
+    let report = backtest(&mut client, "required-metadata", &body);
+    assert_eq!([&report["before"], &report["after"]], [&counts(16, 0), &counts(15, 1)]);
+    assert_eq!(report["changes"][0]["resource"], "pay/last");
+    assert!(!report.to_string().contains("secret-name"), "{report}");
+}
+
+#[test]
+fn every_guest_passes_its_table_of_cases() {
+    let mut tested = 0;
+    for (folder, prefix) in [("plugins/policies", ""), ("plugins/examples", "example-")] {
+        let entries = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder));
+        for entry in entries.expect("the folder is there").flatten() {
+            let name = format!("{prefix}{}", entry.file_name().display());
+            let name = name.replace("example-hostile", "hostile");
+            let large = matches!(&*name, "example-javascript" | "example-python");
+            let cases = entry.path().join("cases.json");
+            if !entry.path().is_dir() || by_tier(large, false) {
+                continue;
+            }
+            let mut command = clean_command(LEASEHOLD);
+            command.args(["policy", "test"]).arg(guest_path(&name)).arg("--cases").arg(cases);
+            let output = command.args(large.then_some("--large")).output().expect("it runs");
+            let said = text(&output.stdout) + &text(&output.stderr);
+            assert!(output.status.success(), "{name}: {said}");
+            tested += 1;
+        }
+    }
+    assert!(tested >= by_tier(11, 13), "only {tested} tables were found");
+}

@@ -1,0 +1,179 @@
+//! Measures what honest policies cost, and what a hostile one costs other resources.
+
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, ensure};
+use leasehold_harness::{Client, Server, Stop, ask, guest, json};
+
+use crate::drive;
+use crate::figures::{Figures, alternate, median};
+use crate::session::Target;
+use crate::versus::cpu_micros;
+
+/// The numbers of bound policies. The first is the baseline.
+const CHAINS: [u32; 3] = [0, 1, 4];
+const HISTOGRAM: &str = "leasehold_policy_evaluation_seconds_bucket{";
+/// The pause between two requests for `evil/**`.
+const EVIL_PAUSE: Duration = Duration::from_millis(2);
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// A release build of the server. The guests come from `plugins/build`.
+    #[arg(long)]
+    leasehold_bin: PathBuf,
+    /// All data goes below this directory.
+    #[arg(long, default_value = "target/load")]
+    dir: PathBuf,
+    #[arg(long, default_value_t = 64)]
+    connections: usize,
+    /// Runs per contender, in alternating order.
+    #[arg(long, default_value = "5")]
+    rounds: NonZeroUsize,
+    #[arg(long, default_value_t = 3.0)]
+    seconds: f64,
+    /// Fail if a policy adds more than this many percent to the CPU time of a cycle.
+    #[arg(long)]
+    cpu_percent_at_most: Option<f64>,
+    /// Fail if the P99 of one evaluation is above this many microseconds.
+    #[arg(long)]
+    evaluation_us_at_most: Option<f64>,
+    /// Fail if a hostile policy raises the P99 elsewhere by more than this factor.
+    #[arg(long)]
+    hostile_at_most: Option<f64>,
+}
+
+/// One run with honest policies.
+struct Cost {
+    figures: Figures,
+    cpu_us: f64,
+    evaluation_us: f64,
+}
+
+pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
+    ensure!(args.leasehold_bin.is_file(), "{} is not a file", args.leasehold_bin.display());
+    std::fs::create_dir_all(&args.dir)?;
+    let mut missed = 0;
+    let mut report = |what: &str, value: f64, most: Option<f64>| {
+        let verdict = most.map_or(String::new(), |most| {
+            missed += usize::from(value > most);
+            format!("  at most {most}: {}", if value > most { "MISSED" } else { "met" })
+        });
+        println!("    {what:<40} {value:>7.2}{verdict}");
+    };
+
+    let rounds = args.rounds.get();
+    println!("acquire + release, {} connections, median of {rounds} rounds", args.connections);
+    let runs = alternate(&CHAINS, rounds, async |&count| cost(args, count).await).await?;
+    for (count, own) in CHAINS.into_iter().zip(&runs) {
+        let figures: Vec<_> = own.iter().map(|run| run.figures.clone()).collect();
+        println!("{count} bound {}", Figures::middle(&figures));
+        report("CPU µs a cycle", median(own.iter().map(|run| run.cpu_us)), None);
+        if count > 0 {
+            let ratios = own.iter().zip(&runs[0]).map(|(run, base)| run.cpu_us / base.cpu_us);
+            let each = (median(ratios) - 1.0) * 100.0 / f64::from(count);
+            report("added by each policy, %", each, args.cpu_percent_at_most);
+            let p99 = median(own.iter().map(|run| run.evaluation_us));
+            report("P99 of an evaluation, µs (bucket bound)", p99, args.evaluation_us_at_most);
+        }
+    }
+
+    println!("\nother resources, while a policy refuses a stream of requests for evil/**");
+    let runs = alternate(&[false, true], rounds, async |&loops| beside(args, loops).await).await?;
+    println!("honest  {}\nlooping {}", Figures::middle(&runs[0]), Figures::middle(&runs[1]));
+    let pairs = runs[1].iter().zip(&runs[0]);
+    let ratio = median(pairs.map(|(looping, honest)| looping.p99.div_duration_f64(honest.p99)));
+    report("P99 looping / honest", ratio, args.hostile_at_most);
+    ensure!(missed == 0, "{missed} requirements missed");
+    Ok(())
+}
+
+/// A new server with `count` policies in front of the measured resources.
+fn start(args: &Args, count: u32) -> Server {
+    let server = Server::builder(&args.leasehold_bin).inside(&args.dir).start();
+    let mut client = server.client();
+    for name in (0..count).map(|n| format!("limits-{n}")) {
+        client.upload(&name, &guest("ttl-limits")).ok();
+        client.enforce(&name, &name, "bench/**", json!({"max_ttl_ms": 600_000}));
+    }
+    server
+}
+
+async fn cycles(args: &Args, server: &Server) -> anyhow::Result<Figures> {
+    let time = Duration::try_from_secs_f64(args.seconds).context("--seconds")?;
+    drive::cycles(Target::Leasehold, &[server.addr()], args.connections, time).await
+}
+
+async fn cost(args: &Args, count: u32) -> anyhow::Result<Cost> {
+    let server = start(args, count);
+    let startup = cpu_micros(server.pid())?;
+    let figures = cycles(args, &server).await?;
+    let cpu = cpu_micros(server.pid())? - startup;
+    let mut client = server.client();
+    let grants = client.get("/v1/stats").ok()["last_token"].as_u64().context("no token")?;
+    let metrics = client.get("/metrics");
+    let verdicts = metrics.total("leasehold_policy_evaluations_total", &[]);
+    ensure!(verdicts == grants * u64::from(count), "{verdicts} verdicts for {grants} grants");
+    let evaluation_us = p99_seconds(&String::from_utf8_lossy(&metrics.body)) * 1e6;
+    Ok(Cost { figures, cpu_us: cpu / grants as f64, evaluation_us: evaluation_us.round() })
+}
+
+/// The lowest bucket bound that covers 99 % of all evaluations. Infinite if none does.
+fn p99_seconds(metrics: &str) -> f64 {
+    let parse = |line: &str| {
+        let (_, rest) = line.strip_prefix(HISTOGRAM)?.rsplit_once("le=\"")?;
+        let (bound, count) = rest.split_once("\"} ")?;
+        Some((bound.parse().ok()?, count.parse().ok()?))
+    };
+    let buckets: Vec<(f64, u64)> = metrics.lines().filter_map(parse).collect();
+    let up_to = |bound| buckets.iter().filter(|it| it.0 == bound).map(|it| it.1).sum::<u64>();
+    let covers = |bound: &f64| up_to(*bound) * 100 >= up_to(f64::INFINITY) * 99;
+    buckets.iter().map(|bucket| bucket.0).filter(covers).fold(f64::INFINITY, f64::min)
+}
+
+async fn beside(args: &Args, loops: bool) -> anyhow::Result<Figures> {
+    let server = start(args, 1);
+    let (policy, settings, status) = match loops {
+        true => ("hostile", json!({"does": "loop"}), 503),
+        false => ("required-metadata", json!({"keys": ["ticket"]}), 403),
+    };
+    let mut client = server.client();
+    client.push(policy);
+    client.enforce("evil", policy, "evil/**", settings);
+    let stop = Arc::new(Stop::default());
+    let (stopping, shared) = (stop.on_drop(), Arc::clone(&stop));
+    let evil = std::thread::spawn(move || provoke(client, status, &shared));
+    let figures = cycles(args, &server).await?;
+    drop(stopping);
+    evil.join().map_err(|_| anyhow!("the client of evil/** panicked"))??;
+    Ok(figures)
+}
+
+/// Begins after the warm-up, so that the calls before the quarantine are measured too.
+fn provoke(mut client: Client, status: u16, stop: &Stop) -> anyhow::Result<()> {
+    stop.wait(drive::WARM_UP);
+    while !stop.wait(EVIL_PAUSE) {
+        let answer = client.acquire(&ask("evil/lock", "evil", 60_000));
+        ensure!(answer.status == status, "evil/lock: {answer}");
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_percentile_is_taken_over_all_policies() {
+        let mut text = String::new();
+        for (policy, counts) in [("a", [100, 100, 100]), ("b", [90, 98, 100])] {
+            for (bound, count) in ["0.1", "0.2", "+Inf"].iter().zip(counts) {
+                text += &format!("{HISTOGRAM}policy=\"{policy}\",le=\"{bound}\"}} {count}\n");
+            }
+        }
+        assert_eq!(p99_seconds(&text), 0.2);
+        assert_eq!(p99_seconds(""), f64::INFINITY);
+    }
+}
