@@ -5,6 +5,7 @@ import os
 import threading
 import time
 import uuid
+from pathlib import Path
 
 import pytest
 from leasehold_client import Client, models
@@ -24,6 +25,18 @@ from leasehold_client.api.locks import (
     renew_lock,
 )
 from leasehold_client.api.operators import force_release
+from leasehold_client.api.policies import (
+    backtest_policy,
+    bindings,
+    delete_binding,
+    delete_policy,
+    policy,
+    rollback_binding,
+    set_binding,
+    upload_policy,
+)
+from leasehold_client.api.policies import test_policy as try_policy
+from leasehold_client.types import File
 
 TTL_MS = 30_000
 PATIENCE_S = 60.0
@@ -283,6 +296,49 @@ def test_an_operator_ends_a_grant(client, resource):
     assert force_release.sync(client=client, body=asked).ended
     problem = give_back(client, grant)
     assert problem.code == models.Code.GRANT_ENDED and problem.how == "forced"
+
+
+def upload(client, name):
+    wasm = (Path(__file__).parents[2] / "target/policies/ttl-limits.wasm").read_bytes()
+    return upload_policy.sync(name, client=client, body=File(payload=wasm))
+
+
+def test_a_policy_is_uploaded_tried_enforced_and_rolled_back(client, resource):
+    assert [upload(client, "ttl").created for _ in range(2)] == [True, False]
+    assert policy.sync("ttl", client=client).versions[0].nodes[0].state == models.PolicyState.READY
+    settings = {"settings": {"min_ttl_ms": TTL_MS + 1}}
+    asked = models.TestPolicy.from_dict({"request": {"resource": "a", "ttl_ms": 500}, **settings})
+    assert try_policy.sync("ttl", 1, client=client, body=asked).outcome.verdict == "deny"
+
+    wanted = models.SetBinding.from_dict({"pattern": resource, "policy": "ttl", **settings})
+    seen = set_binding.sync_detailed("b", client=client, body=wanted, if_none_match="*")
+    give_back(client, take(client, resource))
+    wanted.mode = models.BindingMode.ENFORCE
+    for status in (200, 412):
+        answer = set_binding.sync_detailed(
+            "b", client=client, body=wanted, if_match=seen.headers["ETag"]
+        )
+        assert answer.status_code == status
+    assert take(client, resource).code == models.Code.POLICY_DENIED
+    laxer = models.Backtest.from_dict({"binding": "b", "settings": {}})
+    assert backtest_policy.sync("ttl", 1, client=client, body=laxer).changed == 2
+
+    assert rollback_binding.sync("b", client=client).code == models.Code.PRECONDITION_REQUIRED
+    assert rollback_binding.sync("b", client=client, if_match="*").mode == "shadow"
+    assert delete_policy.sync("ttl", 1, client=client).code == models.Code.CONFLICT
+    assert delete_binding.sync("b", client=client, if_match="*").deleted
+    assert delete_policy.sync("ttl", 1, client=client).deleted
+
+
+def test_bindings_come_in_pages(client):
+    upload(client, "paged")
+    for name in "yzwx":
+        wanted = models.SetBinding(pattern=f"paged/{name}", policy="paged")
+        set_binding.sync(name, client=client, body=wanted, if_none_match="*")
+    first = bindings.sync(client=client, limit=2)
+    last = bindings.sync(client=client, limit=2, cursor=first.next_cursor)
+    assert [one.name for one in first.items + last.items] == list("wxyz")
+    assert not last.next_cursor
 
 
 def test_health_is_told_without_a_body_of_ours(client):

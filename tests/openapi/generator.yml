@@ -1,3 +1,4 @@
-# The generator understands JSON only; metrics and the event stream are read as bytes.
+# The generator understands JSON only; metrics, the event stream and policies are bytes.
 content_type_overrides:
   text/event-stream: application/octet-stream
+  application/wasm: application/octet-stream

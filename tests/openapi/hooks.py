@@ -1,12 +1,13 @@
 """Adjusts generated cases to the rules that JSON Schema cannot express, and shortens waits.
 
 A valid case is changed to fit byte limits, settings and dependent fields. An invalid case keeps
-its defect. Every second valid case gets a real grant or lease, because invented ids never reach
-the successful responses.
+its defect. Every second valid case gets a real grant, lease, policy or binding, because
+invented ids never reach the successful responses.
 """
 
 import itertools
 import os
+from pathlib import Path
 
 import requests
 import schemathesis
@@ -28,6 +29,11 @@ NAME_BYTES = {
     "reason": 512,
 }
 METADATA_BYTES = 4096
+SETTINGS_KEYS = 32
+SETTINGS_BYTES = 4096
+POLICY = (Path(__file__).parents[2] / "target/policies/ttl-limits.wasm").read_bytes()
+
+schemathesis.serializer.alias("application/wasm", "application/octet-stream")
 
 
 def is_count(value):
@@ -61,6 +67,13 @@ def fit_field(name, value):
         return min(max(value, low), TTL_MS[1])
     if name == "metadata" and isinstance(value, dict):
         return fit_metadata(value)
+    if name == "pattern" and isinstance(value, str):
+        # One star is valid wherever it stands.
+        before, star, after = cut(value, NAME_BYTES["resource"]).partition("*")
+        return before + star + after.replace("*", "")
+    if name == "settings" and isinstance(value, dict):
+        fits = len(value) <= SETTINGS_KEYS and len(ascii(value)) <= SETTINGS_BYTES
+        return fit(value) if fits else {}
     return fit(value)
 
 
@@ -120,6 +133,7 @@ def fit_query(path, query):
 SERVICE = os.environ["LEASEHOLD_URL"]
 session = requests.Session()
 turns = itertools.count()
+orders = itertools.count()
 
 OF_A_GRANT = ("renew-lock", "release-lock", "force-release", "fence/check")
 
@@ -133,6 +147,31 @@ def create(path, body):
 def make_lease(client):
     lease = create("/v1/leases", {"client_id": client, "ttl_ms": 60_000})
     return lease and lease["lease_id"]
+
+
+def make_binding():
+    """Uploads the policy `real` and makes a new revision of the binding `real`."""
+    uploaded = session.post(f"{SERVICE}/v1/policies/real/versions", data=POLICY, timeout=60)
+    uploaded.raise_for_status()
+    url = f"{SERVICE}/v1/bindings/real"
+    condition = "If-Match" if session.get(url, timeout=30).ok else "If-None-Match"
+    body = {"pattern": "real/**", "policy": "real", "order": next(orders)}
+    bound = session.put(url, json=body, headers={condition: "*"}, timeout=30)
+    bound.raise_for_status()
+    return bound.json()
+
+
+def use_binding(case, body):
+    """Aims a case at a policy and a binding that exist."""
+    real = {"name": "real", "binding": "real", "policy": "real", "settings": {}}
+    real["version"] = make_binding()["version"]
+    for part in (case.path_parameters, body):
+        part.update({key: value for key, value in real.items() if key in part})
+    if case.path.endswith("/versions"):
+        case.body = POLICY
+    if case.path.startswith("/v1/bindings") and case.method != "GET":
+        case.headers["If-Match"] = "*"
+        case.headers.pop("If-None-Match", None)
 
 
 def make_real(case, turn):
@@ -150,6 +189,8 @@ def make_real(case, turn):
         asked = {"resource": body["resource"], "client_id": client, "ttl_ms": 60_000}
         grant = create("/v1/acquire-lock", asked)
         body["token"] = grant["token"] if grant else body["token"]
+    if "name" in case.path_parameters:
+        use_binding(case, body)
     if "id" in case.path_parameters:
         case.path_parameters["id"] = make_lease(client) or case.path_parameters["id"]
 

@@ -11,7 +11,7 @@ use crate::overload;
 use crate::request::caller::Caller;
 use crate::request::head::{Head, TRACE_PARENT};
 use crate::request::trace::TraceId;
-use crate::request::{self, Request, accept, body, browser, deadline, ignored};
+use crate::request::{self, Request, accept, body, browser, deadline, ignored, upload};
 use crate::routes::{Body, Draining, Effect, Route};
 use actix_web::dev::Payload;
 use actix_web::http::header::HeaderValue;
@@ -207,6 +207,7 @@ async fn whole_body(
     let (settings, headers) = (&app.settings, http.headers());
     let size_max = match route.body {
         Body::None => return Ok(Bytes::new()),
+        Body::Wasm => return Box::pin(upload::read(app, headers, payload)).await,
         Body::Single(_) => settings.body_max,
         Body::Bulk(_) => settings.bulk_body_max,
     };

@@ -119,7 +119,7 @@ pub(crate) fn refuse_answer(app: &App) -> Fault {
     refusal(Code::Overloaded, "answers", max, detail)
 }
 
-fn refusal(code: Code, reason: &'static str, max: usize, detail: String) -> Fault {
+pub(crate) fn refusal(code: Code, reason: &'static str, max: usize, detail: String) -> Fault {
     Fault::from(Problem {
         reason: Some(reason.into()),
         max: Some(max as u64),

@@ -8,6 +8,7 @@ use crate::metadata;
 use crate::parse::{Field, Invalid, Kind};
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// Names from a body are cut to this many characters before they go into an error.
@@ -16,24 +17,29 @@ const NAME_SHOWN: usize = 64;
 /// Explains why the typed parse of `body` failed with `cause`.
 #[cold]
 pub(crate) fn explain(body: &[u8], fields: &[Field], cause: &serde_json::Error) -> Invalid {
+    find(body, fields).unwrap_or_else(|| vague(cause))
+}
+
+/// The first thing in `body` that does not fit the table.
+pub(crate) fn find(body: &[u8], fields: &[Field]) -> Option<Invalid> {
     if body.iter().all(u8::is_ascii_whitespace) {
-        return Invalid::body("is empty");
+        return Some(Invalid::body("is empty"));
     }
     if matches!(body, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [b'{', 0, _, 0, ..] | [0, b'{', 0, ..])
     {
-        return Invalid::body("is UTF-16: send it as UTF-8");
+        return Some(Invalid::body("is UTF-16: send it as UTF-8"));
     }
     let trail = Trail::default();
     let mut source = serde_json::Deserializer::from_slice(body);
     let read = Look { trail: &trail }.deserialize(&mut source);
     let fault = match read {
         Ok(tree) => match source.end() {
-            Ok(()) => return compare(&tree, fields, "").unwrap_or_else(|| vague(cause)),
+            Ok(()) => return compare(&tree, fields, ""),
             Err(fault) => fault,
         },
         Err(fault) => fault,
     };
-    unreadable(body, fields, &trail, &fault)
+    Some(unreadable(body, fields, &trail, &fault))
 }
 
 /// The table found nothing wrong although the typed parse did. Tests keep the two in step.
@@ -57,7 +63,7 @@ fn unreadable(body: &[u8], fields: &[Field], trail: &Trail, fault: &serde_json::
 enum Loose {
     Null,
     Flag,
-    Count,
+    Count(u64),
     Negative,
     Fraction,
     Text(String),
@@ -70,7 +76,7 @@ impl Loose {
         match self {
             Self::Null => "null",
             Self::Flag => "a boolean",
-            Self::Count => "a number",
+            Self::Count(_) => "a number",
             Self::Negative => "a negative number",
             Self::Fraction => "a number with a fraction or an exponent, or one too large",
             Self::Text(_) => "a string",
@@ -114,14 +120,17 @@ fn unknown(path: String, fields: &[Field]) -> Invalid {
 
 fn misfit(value: &Loose, kind: Kind, path: &str) -> Option<Invalid> {
     match (kind, value) {
-        (Kind::Text, Loose::Text(_)) | (Kind::Count, Loose::Count) | (Kind::Flag, Loose::Flag) => {
-            None
-        }
+        (Kind::Text, Loose::Text(_))
+        | (Kind::Count, Loose::Count(_))
+        | (Kind::Flag, Loose::Flag) => None,
         (Kind::Choice(words), Loose::Text(text)) if words.contains(&text.as_str()) => None,
-        (Kind::Choice(_), Loose::Text(_)) => {
+        (Kind::UpTo(max), Loose::Count(number)) if *number <= u64::from(max) => None,
+        (Kind::Choice(_), Loose::Text(_)) | (Kind::UpTo(_), Loose::Count(_)) => {
             Some(Invalid::field(path.to_owned(), format!("must be {kind}"), kind.to_string()))
         }
         (Kind::TextMap, Loose::Object(entries)) => text_map(entries, path),
+        (Kind::Settings, Loose::Object(entries)) => settings(entries, path),
+        (Kind::Object(fields), _) => compare(value, fields, path),
         (Kind::Texts, Loose::List(items)) => {
             each(items, path, |item, at| misfit(item, Kind::Text, at))
         }
@@ -158,6 +167,25 @@ fn text_map(entries: &[(String, Loose)], path: &str) -> Option<Invalid> {
         }
     }
     None
+}
+
+fn settings(entries: &[(String, Loose)], path: &str) -> Option<Invalid> {
+    const ALLOWED: &str = "true, false, a whole number below 2^63, a string or a list of strings";
+    let mut seen = BTreeSet::new();
+    entries.iter().find_map(|(key, value)| {
+        let at = join(path, key);
+        if !seen.insert(key) {
+            return Some(Invalid::field(at, "stands there more than once", "one value"));
+        }
+        match value {
+            Loose::Count(number) if i64::try_from(*number).is_err() => {
+                Some(Invalid::field(at, "is too large", ALLOWED))
+            }
+            Loose::Flag | Loose::Count(_) | Loose::Negative | Loose::Text(_) => None,
+            Loose::List(_) => misfit(value, Kind::Texts, &at),
+            _ => Some(Invalid::field(at, format!("cannot be {}", value.name()), ALLOWED)),
+        }
+    })
 }
 
 fn join(at: &str, name: &str) -> String {
@@ -206,7 +234,11 @@ impl Trail {
             if let Step::Key(name) = step {
                 let field = fields.iter().find(|field| field.name == name)?;
                 kind = Some(field.kind);
-                fields = if let Kind::Objects(inner) = field.kind { inner } else { &[] };
+                fields = if let Kind::Objects(inner) | Kind::Object(inner) = field.kind {
+                    inner
+                } else {
+                    &[]
+                };
             }
         }
         kind
@@ -241,12 +273,12 @@ impl<'de> Visitor<'de> for Look<'_> {
         Ok(Loose::Flag)
     }
 
-    fn visit_u64<E: de::Error>(self, _: u64) -> Result<Loose, E> {
-        Ok(Loose::Count)
+    fn visit_u64<E: de::Error>(self, number: u64) -> Result<Loose, E> {
+        Ok(Loose::Count(number))
     }
 
     fn visit_i64<E: de::Error>(self, number: i64) -> Result<Loose, E> {
-        Ok(if number < 0 { Loose::Negative } else { Loose::Count })
+        Ok(u64::try_from(number).map_or(Loose::Negative, Loose::Count))
     }
 
     fn visit_f64<E: de::Error>(self, _: f64) -> Result<Loose, E> {

@@ -4,11 +4,12 @@
 //! | --- | --- |
 //! | [`acquire`], [`renew`], [`release`], [`cancel_wait`], [`batch`], [`lease`], [`fence`] | one verb, its request and its answer |
 //! | [`force_release`], [`domain`], [`cluster`] | what operators ask for |
+//! | [`policy`], [`policy_version`], [`binding`], [`rehearsal`] | what policies see and say, and how they are uploaded, bound and tried |
 //! | [`lock`], [`why`], [`client`], [`page`], [`health`] | what readers get |
 //! | [`event`], [`history`], [`audit`], [`stats`] | what happened, and how things are |
 //! | [`code`], [`problem`] | the one error shape |
 //! | [`parse()`], `diagnose` | strict reading: first fast, then, only after a failure, precise |
-//! | [`mode`], [`metadata`], [`id`], [`time`] | the pieces that several shapes share |
+//! | [`mode`], [`metadata`], [`id`], [`time`], `words` | the pieces that several shapes share |
 //! | [`schema`] | all of it as JSON Schema, for descriptions of the API |
 //!
 //! Invariants:
@@ -17,11 +18,16 @@
 //! - A request with an unknown or repeated field, a `null`, or a value of the wrong kind is never
 //!   read as something else. The error names the field and says what is allowed.
 //! - Answers may gain fields, so readers ignore unknown ones.
-//! - Tokens are numbers below 2^53; every other identifier is an opaque string.
+//! - Tokens, versions of policies and revisions of bindings are numbers below 2^53; every other
+//!   identifier is an opaque string.
+
+#[macro_use]
+mod words;
 
 pub mod acquire;
 pub mod audit;
 pub mod batch;
+pub mod binding;
 pub mod cancel_wait;
 pub mod client;
 pub mod cluster;
@@ -40,7 +46,10 @@ pub mod metadata;
 pub mod mode;
 pub mod page;
 pub mod parse;
+pub mod policy;
+pub mod policy_version;
 pub mod problem;
+pub mod rehearsal;
 pub mod release;
 pub mod renew;
 pub mod schema;
@@ -51,6 +60,10 @@ pub mod why;
 pub use acquire::{Acquire, Grant, Holding, PolicyVerdict};
 pub use audit::AuditRecord;
 pub use batch::{Batch, BatchResult, BatchResults, Operation};
+pub use binding::{
+    Binding, BindingDeleted, BindingMode, BindingRevision, BindingRole, OnFailure, Rollback,
+    SetBinding,
+};
 pub use cancel_wait::{CancelWait, WaitCancelled};
 pub use client::ClientSummary;
 pub use cluster::{
@@ -74,7 +87,18 @@ pub use metadata::Metadata;
 pub use mode::Mode;
 pub use page::Page;
 pub use parse::{Invalid, Shape, parse};
+pub use policy::{
+    PolicyAbout, PolicyHolder, PolicyInput, PolicyLoad, PolicyOperation, PolicyOutcome,
+    PolicyRequest, SettingHelp, SettingProblem, SettingValue, Settings, Verdict,
+};
+pub use policy_version::{
+    Policy, PolicyCheck, PolicyDeleted, PolicyOnNode, PolicyState, PolicyUploaded, PolicyVersion,
+    Tier,
+};
 pub use problem::{CycleStep, Problem};
+pub use rehearsal::{
+    Backtest, BacktestChange, Backtested, PolicyTested, TestPolicy, VerdictCounts,
+};
 pub use release::{NotReleased, Release, Released};
 pub use renew::{DrainingGrant, EndedGrant, Renew, Renewed};
 pub use stats::{Attention, Concern, Config, Latency, Setting, Severity, Stats};

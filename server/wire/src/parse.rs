@@ -13,6 +13,9 @@ use std::fmt;
 pub trait Shape<'a>: Deserialize<'a> {
     /// Every field that the body may have, in the order in which missing ones are reported.
     const FIELDS: &'static [Field];
+    /// Whether it has a [`Kind::Object`] or [`Kind::Settings`]. The typed parse lets a list for
+    /// the one and a repeated key in the other pass, so such a body is always read twice.
+    const NESTED: bool = false;
 }
 
 /// One field of a shape.
@@ -47,6 +50,8 @@ pub enum Kind {
     Text,
     /// A whole number, not negative, below 2^64.
     Count,
+    /// A whole number from 0 to this one.
+    UpTo(u32),
     /// `true` or `false`.
     Flag,
     /// One of a few strings.
@@ -57,6 +62,10 @@ pub enum Kind {
     Texts,
     /// A list of objects.
     Objects(&'static [Field]),
+    /// An object with these fields.
+    Object(&'static [Field]),
+    /// The settings of a policy.
+    Settings,
 }
 
 impl fmt::Display for Kind {
@@ -64,11 +73,13 @@ impl fmt::Display for Kind {
         match self {
             Self::Text => f.write_str("a string"),
             Self::Count => f.write_str("a whole number that is not negative"),
+            Self::UpTo(max) => write!(f, "a whole number from 0 to {max}"),
             Self::Flag => f.write_str("true or false"),
             Self::Choice(words) => write!(f, "one of {}", words.join(", ")),
             Self::TextMap => f.write_str("an object whose values are strings"),
             Self::Texts => f.write_str("a list of strings"),
             Self::Objects(_) => f.write_str("a list of objects"),
+            Self::Object(_) | Self::Settings => f.write_str("an object"),
         }
     }
 }
@@ -116,6 +127,11 @@ impl std::error::Error for Invalid {}
 /// Parses a body, borrowing strings without escapes. The error names the first wrong field.
 pub fn parse<'a, T: Shape<'a>>(body: &'a [u8]) -> Result<T, Invalid> {
     let body = without_bom(body);
+    if T::NESTED
+        && let Some(wrong) = diagnose::find(body, T::FIELDS)
+    {
+        return Err(wrong);
+    }
     let read = match serde_json::from_slice(body) {
         // Serde takes the values of a struct as a list too, in the order of its fields.
         Ok(_) if has_list_for_object(body) => Err(de::Error::custom("an object was expected")),

@@ -197,6 +197,21 @@ pub fn token(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "integer", "minimum": 1, "maximum": EXACT_MAX })
 }
 
+/// The name of a policy or a binding.
+pub fn policy_name(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({
+        "type": "string",
+        "minLength": 1,
+        "maxLength": crate::policy_version::NAME_MAX,
+        "pattern": "^[a-z0-9][a-z0-9_.-]*$",
+    })
+}
+
+/// A version of a policy or a revision of a binding.
+pub fn serial(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({ "type": "integer", "minimum": 1, "maximum": EXACT_MAX })
+}
+
 /// The id of a node.
 pub fn node_id(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "integer", "minimum": 1, "maximum": EXACT_MAX })

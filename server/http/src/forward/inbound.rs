@@ -11,9 +11,9 @@ use crate::forward;
 use crate::request::Request;
 use crate::request::accept::Gives;
 use crate::request::caller::{Caller, Role};
-use crate::request::head::{Head, TRACE_PARENT};
+use crate::request::head::{Head, TRACE_PARENT, segments};
 use crate::request::trace::TraceId;
-use crate::routes::{self, Route, Serves};
+use crate::routes::{self, Body, Route, Serves};
 use actix_web::dev::{Path, ResourceDef, Url};
 use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::http::{Method, Uri};
@@ -84,23 +84,23 @@ impl Paths {
         )
     }
 
-    /// Finds the route and its `{id}` segment.
+    /// Finds the route and the variable segments of its path.
     pub(crate) fn find(
         &self,
         method: &Method,
         uri: &Uri,
-    ) -> Result<(&'static Route, Option<String>), Fault> {
+    ) -> Result<(&'static Route, Vec<String>), Fault> {
         let mut path = Path::new(Url::new(uri.clone()));
         let found = self.0.iter().find(|(pattern, _)| pattern.capture_match_info(&mut path));
         let (_, endpoint) = found.ok_or_else(Fault::not_found)?;
-        Ok((endpoint.row(method)?, path.get("id").map(str::to_owned)))
+        Ok((endpoint.row(method)?, segments(&path)))
     }
 }
 
 async fn serve(app: &Arc<App>, paths: &Paths, forwarded: &Forwarded) -> Answered {
     let head = head(forwarded)?;
-    let (route, id) = paths.find(&head.method, &head.uri)?;
-    let head = Head { id, ..head };
+    let (route, segments) = paths.find(&head.method, &head.uri)?;
+    let head = Head { segments, ..head };
     let caller = caller(forwarded)?;
     // The client's own node is ready, so `no_leader` fits better than `not_ready`.
     if app.node.waits_for().is_some() {
@@ -114,7 +114,10 @@ async fn serve(app: &Arc<App>, paths: &Paths, forwarded: &Forwarded) -> Answered
     if forward::needs_leader(route, &head) && !app.forwarder.leads() {
         return Err(Failure::NoLeader.into());
     }
-    let (body, call) = (forwarded.body.clone(), call(forwarded));
+    let (mut body, call) = (forwarded.body.clone(), call(forwarded));
+    if matches!(route.body, Body::Wasm) {
+        body = app.uploads.take()?.fill(body);
+    }
     let request = Request { app: Arc::clone(app), route, head, body, caller, call };
     dispatch::handle(app, request).await
 }
@@ -127,7 +130,7 @@ fn head(forwarded: &Forwarded) -> Result<Head, Fault> {
     Ok(Head {
         method: Method::from_bytes(forwarded.method.as_bytes()).map_err(|_| garbled("method"))?,
         uri: Uri::try_from(&*forwarded.target).map_err(|_| garbled("target"))?,
-        id: None,
+        segments: Vec::new(),
         // Only a backup reads this, and backups are not forwarded.
         has_user_agent: true,
         headers: headers.collect::<Option<_>>().ok_or_else(|| garbled("headers"))?,

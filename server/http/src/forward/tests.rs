@@ -112,7 +112,7 @@ async fn what_the_head_and_the_size_decide_is_not_sent() {
 async fn each_route_is_answered_where_the_table_says() {
     let mut alone = alone(Leader::Answers(7, answer(200, "{}"))).await;
     for route in TABLE {
-        let uri = route.path.replace("{id}", "0a");
+        let uri = route.path.replace(['{', '}'], "");
         for query in ["", "?consistency=stale", "?consistency=linearizable"] {
             let uri = format!("{uri}{query}");
             let request = TestRequest::with_uri(&uri).method(route.method.clone());

@@ -3,12 +3,9 @@
 use crate::answer::{Answer, Answered};
 use crate::failure::Fault;
 use crate::from_wire;
-use crate::request::Request;
-use crate::request::head::Head;
-use crate::request::query::{Query, bad_cursor, digits};
-use actix_web::http::header;
+use crate::request::query::{Query, bad_cursor};
+use crate::request::{Request, precondition};
 use leasehold_core::Revision;
-use leasehold_core::command::Expected;
 use leasehold_core::limits::{DomainLimits, DomainSettings};
 use leasehold_wire::{self as wire, Code, Invalid, Problem};
 use std::sync::Arc;
@@ -71,7 +68,8 @@ async fn change(
     let reason = from_wire::reason_or_none(query.text("reason"))?;
     let operator = request.caller.operator(reason);
     let current = request.node().domain(&domain).await?.value;
-    let expected = expected(&request.head, current.map(|settings| settings.version))?;
+    let version = current.map(|settings| settings.version);
+    let expected = precondition::expected(&request.head, version, "the domain has set nothing")?;
     if limits.is_none() && current.is_none() {
         return Err(none_set(&domain).into());
     }
@@ -80,52 +78,6 @@ async fn change(
         .set_domain(request.call, operator, Arc::clone(&domain), limits, expected)
         .await?;
     Ok((domain, done.value, done.revision))
-}
-
-/// Reads the precondition. Every change needs one, so that no update is lost.
-fn expected(head: &Head, current: Option<Revision>) -> Result<Expected, Fault> {
-    let text = |name| head.header(name).map(|value| value.to_str().unwrap_or_default().trim());
-    let shown = current.map_or_else(|| "none".to_owned(), |version| version.0.to_string());
-    match (text(header::IF_MATCH), text(header::IF_NONE_MATCH)) {
-        (Some("*"), None) => match current {
-            Some(version) => Ok(Expected::Version(version)),
-            None => Err(Problem {
-                current: Some(shown.into()),
-                ..Problem::new(412, Code::PreconditionFailed, "the domain has set nothing")
-            }
-            .into()),
-        },
-        (Some(_), None) => listed(head, current).map(Expected::Version).ok_or_else(|| {
-            let problem = "is not a version that was given out: send the ETag with its quotes";
-            Invalid::field("If-Match", problem, "an ETag, a list of them, or *").into()
-        }),
-        (None, Some("*")) => Ok(Expected::Absent),
-        (None, Some(_)) => {
-            Err(Invalid::field("If-None-Match", "is something else than *", "*").into())
-        }
-        (Some(_), Some(_)) => {
-            Err(Invalid::field("If-None-Match", "stands beside If-Match", "one of them").into())
-        }
-        (None, None) => {
-            let detail = "a change names the version that its author saw: If-Match with the ETag, \
-                          or If-None-Match: * where there is none yet";
-            let problem = Problem::new(428, Code::PreconditionRequired, detail);
-            Err(Problem { current: Some(shown.into()), ..problem }.into())
-        }
-    }
-}
-
-/// The current version if `If-Match` lists it, or else the first version that it lists.
-fn listed(head: &Head, current: Option<Revision>) -> Option<Revision> {
-    let lines = head.all(header::IF_MATCH).filter_map(|value| value.to_str().ok());
-    let versions = lines.flat_map(|line| line.split(',')).filter_map(|tag| version(tag.trim()));
-    versions.min_by_key(|version| Some(*version) != current)
-}
-
-/// A proxy that compresses an answer marks its tag as weak. It still names the same version.
-fn version(tag: &str) -> Option<Revision> {
-    let tag = tag.strip_prefix("W/").unwrap_or(tag);
-    digits(tag.strip_prefix('"')?.strip_suffix('"')?).map(Revision)
 }
 
 fn shape(name: &str, settings: DomainSettings) -> wire::Domain<'static> {

@@ -2,7 +2,8 @@
 
 use super::entry::{Entry, Parameter, Revision, Tag, Where};
 use super::{parameters, problems};
-use crate::routes::{Answers, Route};
+use crate::request::upload::WASM;
+use crate::routes::{Answers, Body, Route};
 use leasehold_wire::schema::Schemas;
 use leasehold_wire::{Code, Problem};
 use serde_json::{Map, Value, json};
@@ -11,7 +12,8 @@ const DESCRIPTION: &str = "A lock service with fencing tokens. A grant carries a
     strictly larger than every one before it for the same resource; storage that remembers the \
     largest token it saw refuses writes of a holder that has lost its lock without noticing.\n\n\
     Request bodies with an unknown or repeated field, or with a `null`, are refused. Answers may \
-    gain fields. Tokens are numbers below 2^53; revisions, cursors and ids are opaque strings. \
+    gain fields. Tokens, versions of policies and revisions of bindings are numbers below 2^53; \
+    other revisions, cursors and ids are opaque strings. \
     Lengths of names count bytes of UTF-8. Whole numbers have \
     neither a fraction nor an exponent, not even `4.0`.\n\n\
     A field of the body in the query of a POST is refused. Other input that has no effect, such \
@@ -67,9 +69,10 @@ fn operation(route: &Route, entry: &Entry, problem: &Value, schemas: &mut Schema
         operation["parameters"] = parameters.into();
     }
     if let Some(shape) = entry.request {
+        let kind = if matches!(route.body, Body::Wasm) { WASM } else { "application/json" };
         operation["requestBody"] = json!({
             "required": !entry.request_optional,
-            "content": { "application/json": { "schema": shape(schemas) } },
+            "content": { kind: { "schema": shape(schemas) } },
         });
     }
     if route.is_ops() {

@@ -21,7 +21,12 @@ pub(super) fn entries() -> Vec<Entry> {
             .may_take::<wire::KeepAlive<'static>>()
             .gives::<wire::KeptAlive<'static>>()
             .revised(Revision::Always)
-            .fails([(404, Code::NotFound), (410, Code::LeaseEnded)]),
+            .fails([
+                (403, Code::PolicyDenied),
+                (404, Code::NotFound),
+                (410, Code::LeaseEnded),
+                (429, Code::Shed),
+            ]),
         Entry::new(
             "keep-alive-many",
             Tag::Leases,

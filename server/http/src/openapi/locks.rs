@@ -44,6 +44,7 @@ pub(super) fn entries() -> Vec<Entry> {
             (410, Code::LeaseEnded),
             (422, Code::RequestIdReused),
             (429, Code::Shed),
+            (503, Code::PolicyUnavailable),
         ]),
         Entry::new(
             "renew-lock",
@@ -59,6 +60,7 @@ pub(super) fn entries() -> Vec<Entry> {
             (409, Code::NotHolder),
             (409, Code::Conflict),
             (410, Code::GrantEnded),
+            (429, Code::Shed),
         ]),
         Entry::new(
             "release-lock",

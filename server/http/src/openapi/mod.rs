@@ -11,6 +11,7 @@ mod leases;
 mod locks;
 mod operators;
 mod parameters;
+mod policies;
 mod problems;
 mod service;
 #[cfg(test)]
@@ -39,6 +40,8 @@ fn entries() -> Vec<Entry> {
         leases::entries(),
         history::entries(),
         operators::entries(),
+        policies::entries(),
+        policies::binding_entries(),
         cluster::entries(),
         service::entries(),
     ]

@@ -1,19 +1,14 @@
 //! OpenAPI entries for operator routes.
 
-use super::entry::{Entry, Parameter, Revision, Shape, Tag, Where};
-use super::parameters::{client_filter, consistency, cursor, domain, limit, reason};
+use super::entry::{Entry, Parameter, Revision, Shape, Tag};
+use super::parameters::{
+    client_filter, consistency, cursor, domain, if_match, if_none_match, limit, reason,
+};
 use leasehold_wire::schema::Schemas;
 use leasehold_wire::{self as wire, Code};
 use serde_json::{Value, json};
 
 pub(super) fn entries() -> Vec<Entry> {
-    let if_none_match = Parameter::new(
-        Where::Header,
-        "If-None-Match",
-        "`*`: only if the domain has no settings yet.",
-        // Not a constant: generators do not take those in headers.
-        json!({ "type": "string", "pattern": r"^\*$" }),
-    );
     let file: Shape = |_| json!({ "type": "string", "format": "binary" });
     vec![
         Entry::new("clients", Tag::Operators, "List clients", "Those that hold or want anything.")
@@ -39,7 +34,7 @@ pub(super) fn entries() -> Vec<Entry> {
         )
         .query([domain_name().required(), reason("Why, for the audit.")])
         .with(if_match())
-        .with(if_none_match)
+        .with(if_none_match())
         .takes::<wire::SetDomain>()
         .gives::<wire::Domain<'static>>()
         .revised(Revision::Always)
@@ -98,14 +93,4 @@ fn one_or_all(schemas: &mut Schemas) -> Value {
     let one = schemas.answer::<wire::Domain<'static>>();
     let all = schemas.answer::<wire::Page<'static, wire::Domain<'static>>>();
     json!({ "anyOf": [one, all] })
-}
-
-fn if_match() -> Parameter {
-    Parameter::new(
-        Where::Header,
-        "If-Match",
-        "The `ETag` that the caller saw, weak or strong, a list of them, or `*`. If none is \
-         the current one, nothing is changed.",
-        json!({ "type": "string" }),
-    )
 }

@@ -105,3 +105,23 @@ pub(super) fn timeout() -> Parameter {
         json!({ "type": "integer", "minimum": 1, "maximum": crate::request::TIMEOUT_MS_MAX });
     Parameter::new(Where::Header, crate::request::TIMEOUT, description, schema)
 }
+
+pub(super) fn if_match() -> Parameter {
+    Parameter::new(
+        Where::Header,
+        "If-Match",
+        "The `ETag` that the caller saw, weak or strong, a list of them, or `*`. If none is \
+         the current one, nothing is changed.",
+        json!({ "type": "string" }),
+    )
+}
+
+pub(super) fn if_none_match() -> Parameter {
+    Parameter::new(
+        Where::Header,
+        "If-None-Match",
+        "`*`: only if there is nothing to replace yet.",
+        // Not a constant: generators do not take those in headers.
+        json!({ "type": "string", "pattern": r"^\*$" }),
+    )
+}

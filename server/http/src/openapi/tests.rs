@@ -223,7 +223,10 @@ fn refusals() -> Vec<(Failure, &'static [&'static str])> {
         (Refusal::RequestReused, &["acquire-lock"]),
         (Refusal::OnHold { hold_ms: 1 }, &["acquire-lock"]),
         (Refusal::NotWaiting, &["cancel-wait"]),
-        (Refusal::VersionDiffers { current: None }, &["set-domain", "reset-domain"]),
+        (
+            Refusal::VersionDiffers { current: None },
+            &["set-domain", "reset-domain", "set-binding", "delete-binding", "rollback-binding"],
+        ),
         (Refusal::Void, &["acquire-lock", "renew-lock", "release-lock", "open-lease"]),
     ];
     all.into_iter().map(|(refusal, names)| (Failure::Refused(refusal), names)).collect()

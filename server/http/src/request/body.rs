@@ -45,6 +45,11 @@ fn unsupported(detail: &'static str) -> Fault {
     problem.into()
 }
 
+/// The size that the head gives for the body.
+pub(crate) fn announced(headers: &HeaderMap) -> Option<usize> {
+    headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+}
+
 /// The whole body, if it has at most `size_max` bytes and arrives within `timeout`.
 pub(crate) async fn read(
     headers: &HeaderMap,
@@ -52,9 +57,8 @@ pub(crate) async fn read(
     size_max: usize,
     timeout: Duration,
 ) -> Result<Bytes, Fault> {
-    let announced = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
     // The body stays unread, so the connection is closed after the refusal.
-    if announced.and_then(|text| text.parse::<u64>().ok()).is_some_and(|n| n > size_max as u64) {
+    if announced(headers).is_some_and(|size| size > size_max) {
         return Err(too_large(size_max));
     }
     // Nearly every body is one chunk that is there at the second poll. So the first chunk is not
@@ -109,11 +113,7 @@ fn broken(cause: &PayloadError) -> Fault {
 ///
 /// An unread body closes the connection, and under overload the reconnects would add load.
 pub(crate) async fn discard(payload: &mut Payload, headers: &HeaderMap, size_max: usize) {
-    let small = headers
-        .get(header::CONTENT_LENGTH)
-        .and_then(|value| value.to_str().ok()?.parse::<usize>().ok())
-        .is_some_and(|length| length <= size_max);
-    if !small {
+    if announced(headers).is_none_or(|size| size > size_max) {
         return;
     }
     // Yield once, so that the connection delivers what it has already received.

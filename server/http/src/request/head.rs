@@ -4,6 +4,7 @@
 //! requests alike.
 
 use actix_web::HttpRequest;
+use actix_web::dev::{Path, Url};
 use actix_web::http::header::{self, HeaderName, HeaderValue};
 use actix_web::http::{Method, Uri, Version};
 
@@ -11,8 +12,8 @@ use actix_web::http::{Method, Uri, Version};
 pub(crate) struct Head {
     pub(crate) method: Method,
     pub(crate) uri: Uri,
-    /// The `{id}` segment of the path.
-    pub(crate) id: Option<String>,
+    /// The variable segments of the path, such as `{id}`, in order.
+    pub(crate) segments: Vec<String>,
     /// Those of [`KEPT`] that the client sent, and `Via` if the request came through a proxy.
     pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
     pub(crate) has_user_agent: bool,
@@ -51,8 +52,14 @@ impl Head {
             // A header, so that it reaches the leader with a forwarded request.
             headers.push((header::VIA, HeaderValue::from_static("1.1 proxy")));
         }
-        let id = http.match_info().get("id").map(str::to_owned);
-        Self { method: http.method().clone(), uri: http.uri().clone(), id, headers, has_user_agent }
+        let segments = segments(http.match_info());
+        Self {
+            method: http.method().clone(),
+            uri: http.uri().clone(),
+            segments,
+            headers,
+            has_user_agent,
+        }
     }
 
     pub(crate) fn is_proxied(&self) -> bool {
@@ -75,6 +82,10 @@ impl Head {
     }
 }
 
+pub(crate) fn segments(matched: &Path<Url>) -> Vec<String> {
+    matched.iter().map(|(_, value)| value.to_owned()).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -94,6 +105,6 @@ mod tests {
         assert_eq!(head.header(header::IF_MATCH).expect("it is there"), "*");
         assert_eq!(head.header(LAST_EVENT_ID), None);
         assert_eq!(head.headers.len(), 3);
-        assert_eq!((head.query_string(), &head.id), ("limit=1&cursor=n%2F", &None));
+        assert_eq!((head.query_string(), head.segments.len()), ("limit=1&cursor=n%2F", 0));
     }
 }

@@ -68,7 +68,7 @@ fn in_header(route: &Route, header: &HeaderName, headers: &HeaderMap) -> Option<
         "leasehold-timeout-ms" => return None,
         "idempotency-key" if route.effect == Effect::Grant => "give each acquire a `request_id`",
         "idempotency-key" => "only acquire-lock reads it",
-        "if-match" | "if-none-match" => "only PUT and DELETE /v1/domains read it",
+        "if-match" | "if-none-match" => "only changes of domains and bindings read it",
         "if-unmodified-since" => "no request is conditional on a date",
         "last-event-id" => "only /v1/watch reads it",
         "range" => "the answer is always sent whole",
@@ -80,7 +80,11 @@ fn in_header(route: &Route, header: &HeaderName, headers: &HeaderMap) -> Option<
 }
 
 fn in_query(route: &Route, text: &str) -> Option<String> {
-    if text.is_empty() || !(route.method == Method::POST || route.is_ops()) {
+    // A route that has parameters refuses unknown ones itself.
+    if text.is_empty()
+        || !route.query.is_empty()
+        || !(route.method == Method::POST || route.is_ops())
+    {
         return None;
     }
     check_query(route, text).ok()?;

@@ -7,9 +7,11 @@ pub(crate) mod caller;
 pub(crate) mod deadline;
 pub(crate) mod head;
 pub(crate) mod ignored;
+pub(crate) mod precondition;
 pub(crate) mod query;
 pub(crate) mod source;
 pub(crate) mod trace;
+pub(crate) mod upload;
 
 use crate::app::App;
 use crate::from_wire::Rules;
@@ -50,9 +52,9 @@ impl Request {
         Query::parse(self.head.query_string(), self.route.query)
     }
 
-    /// The `{id}` segment of the path.
+    /// The `{id}` or `{name}` segment of the path.
     pub(crate) fn id(&self) -> &str {
-        self.head.id.as_deref().unwrap_or_default()
+        self.head.segments.first().map_or("", String::as_str)
     }
 }
 

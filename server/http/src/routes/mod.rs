@@ -102,6 +102,8 @@ pub(crate) enum Body {
     None,
     Single(&'static [Field]),
     Bulk(&'static [Field]),
+    /// The bytes of a policy.
+    Wasm,
 }
 
 /// Which node answers.

@@ -3,8 +3,8 @@
 use super::Body::{self, Bulk, Single};
 use super::{Answers, Class, Draining, Effect, Repeat, Route};
 use crate::handlers::{
-    about, acquire, audit, backup, batch, cancel_wait, clients, cluster, domains, fence,
-    force_release, grants, health, leases, locks, pages, release, renew, watch, why,
+    about, acquire, audit, backup, batch, bindings, cancel_wait, clients, cluster, domains, fence,
+    force_release, grants, health, leases, locks, pages, policies, release, renew, watch, why,
 };
 use crate::openapi;
 use crate::request::accept::Gives;
@@ -139,6 +139,36 @@ pub(crate) static TABLE: &[Route] = table! {
     DELETE "/v1/leases/{id}"            Lock       Release Write  Serve    Never  Leader
         "end-lease" => leases::end, warning: ignored::client_beside_reason,
         query: &["client_id", "reason"];
+    GET    "/v1/policies"               Read       Read    Read   Serve    Always Leader
+        "policies" => policies::list, paged: true, query: &["limit", "cursor"];
+    GET    "/v1/policies/{name}"        Read       Read    Read   Serve    Always Leader
+        "policy" => policies::get;
+    POST   "/v1/policies/{name}/versions"
+                                        Administer Acquire Write  Refuse   Never  Leader
+        "upload-policy" => policies::upload, body: Body::Wasm, query: &["reason"];
+    DELETE "/v1/policies/{name}/versions/{version}"
+                                        Administer Acquire Write  Refuse   Never  Leader
+        "delete-policy" => policies::delete, query: &["reason"];
+    POST   "/v1/policies/{name}/versions/{version}/test"
+                                        Operate    Read    Read   Refuse   Always Leader
+        "test-policy" => policies::test, body: Single(wire::TestPolicy::FIELDS);
+    POST   "/v1/policies/{name}/versions/{version}/backtest"
+                                        Operate    Read    Read   Refuse   Always Leader
+        "backtest-policy" => policies::backtest, body: Single(wire::Backtest::FIELDS);
+    GET    "/v1/bindings"               Read       Read    Read   Serve    Always Leader
+        "bindings" => bindings::list, paged: true, query: &["limit", "cursor"];
+    GET    "/v1/bindings/{name}"        Read       Read    Read   Serve    Always Leader
+        "binding" => bindings::get;
+    PUT    "/v1/bindings/{name}"        Administer Release Write  Refuse   Never  Leader
+        "set-binding" => bindings::put, body: Single(wire::SetBinding::FIELDS),
+        headers: &["if-match", "if-none-match"], query: &["reason"];
+    DELETE "/v1/bindings/{name}"        Administer Release Write  Refuse   Never  Leader
+        "delete-binding" => bindings::delete, headers: &["if-match", "if-none-match"],
+        query: &["reason"];
+    POST   "/v1/bindings/{name}/rollback"
+                                        Administer Release Write  Refuse   Never  Leader
+        "rollback-binding" => bindings::rollback, body: Single(wire::Rollback::FIELDS),
+        headers: &["if-match", "if-none-match"], query: &["reason"];
 };
 
 /// The web pages. They pass the same checks as the API, but are not in its OpenAPI document.

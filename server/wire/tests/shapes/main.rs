@@ -2,6 +2,7 @@
 //! reviewer sees. `LEASEHOLD_REWRITE=1 cargo test -p leasehold-wire` writes the files anew.
 
 mod operators;
+mod policies;
 mod readers;
 mod schema;
 mod strict;

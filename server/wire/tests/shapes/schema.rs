@@ -46,18 +46,20 @@ fn agrees(schema: &Value, fields: &[Field], all: &Map<String, Value>) {
         let property = follow(&properties[field.name], all);
         let kind = match field.kind {
             Kind::Text | Kind::Choice(_) => "string",
-            Kind::Count => "integer",
+            Kind::Count | Kind::UpTo(_) => "integer",
             Kind::Flag => "boolean",
-            Kind::TextMap => "object",
+            Kind::TextMap | Kind::Object(_) | Kind::Settings => "object",
             Kind::Texts | Kind::Objects(_) => "array",
         };
         assert_eq!(property["type"], json!(kind), "{}: {property}", field.name);
         match field.kind {
             Kind::Choice(words) => assert_eq!(property["enum"], json!(words), "{}", field.name),
-            Kind::Objects(inner) if field.name == "holding" => {
+            Kind::Objects(inner) if field.name != "operations" => {
                 agrees(follow(&property["items"], all), inner, all);
             }
             Kind::Count => assert!(property["maximum"].is_u64(), "{}: {property}", field.name),
+            Kind::UpTo(max) => assert_eq!(property["maximum"], max, "{}", field.name),
+            Kind::Object(inner) => agrees(property, inner, all),
             _ => {}
         }
     }
@@ -81,6 +83,10 @@ fn requests_have_the_fields_that_the_parser_knows() {
     agrees_as::<FenceCheck<'static>>();
     agrees_as::<ForceRelease<'static>>();
     agrees_as::<SetDomain>();
+    agrees_as::<SetBinding>();
+    agrees_as::<Rollback>();
+    agrees_as::<TestPolicy>();
+    agrees_as::<Backtest>();
     agrees_as::<AddNode<'static>>();
     agrees_as::<ChangeNode<'static>>();
     agrees_as::<TransferLeadership<'static>>();

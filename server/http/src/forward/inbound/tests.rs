@@ -33,7 +33,8 @@ fn targets() -> BTreeSet<String> {
     for route in routes::TABLE {
         for id in ["0a", "a%2Fb", "%61", "%25", "a%2fb%2Fkeep-alive", "a+b", "é%C3%A9", "..", "%zz"]
         {
-            let path = route.path.replace("{id}", id);
+            let path =
+                route.path.replace("{id}", id).replace("{name}", id).replace("{version}", "7");
             let encoded = path.replacen("lo", "%6Co", 1).replacen("lease", "%6cease", 1);
             let upper = path.to_ascii_uppercase();
             targets.extend([
@@ -60,7 +61,7 @@ async fn paths_are_matched_as_the_workers_match_them() {
     for endpoint in routes::endpoints(Serves::OnlyApi, &alone.app.metrics) {
         let path = endpoint.path();
         let name = move |http: HttpRequest| async move {
-            format!("{path} {:?}", http.match_info().get("id"))
+            format!("{path} {:?}", segments(http.match_info()))
         };
         workers = workers.service(web::resource(path).to(name));
     }
@@ -76,9 +77,9 @@ async fn paths_are_matched_as_the_workers_match_them() {
         };
         let methods = [Method::GET, Method::POST, Method::PUT, Method::DELETE];
         let ours = methods.iter().find_map(|method| paths.find(method, &uri).ok());
-        let ours = ours.map(|(route, id)| {
+        let ours = ours.map(|(route, segments)| {
             found.insert(route.path);
-            Bytes::from(format!("{} {id:?}", route.path))
+            Bytes::from(format!("{} {segments:?}", route.path))
         });
         assert_eq!(ours, theirs, "{target}");
     }

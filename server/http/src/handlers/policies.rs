@@ -1,0 +1,177 @@
+//! `/v1/policies`: upload, list, try and delete versions of policies.
+
+use crate::answer::{Answer, Answered};
+use crate::failure::Fault;
+use crate::request::Request;
+use crate::request::query::{bad_cursor, digits};
+use crate::{from_wire, policies};
+use leasehold_node::Operator;
+use leasehold_policy_host::sandbox::{Policy, Rejection, Step};
+use leasehold_policy_host::{Change, add_states};
+use leasehold_wire::policy::HOLDERS_MAX;
+use leasehold_wire::policy_version::{NAME_ALLOWED, is_name};
+use leasehold_wire::{self as wire, Code, Invalid, Problem};
+
+/// `GET /v1/policies`
+pub(crate) async fn list(request: Request) -> Answered {
+    let catalog = policies::read(&request).await?;
+    let page = page(&request, catalog.value.policies(), |policy| &policy.name)?;
+    Ok(Answer::json(&page).at(catalog.revision).no_store())
+}
+
+/// `GET /v1/policies/{name}`
+pub(crate) async fn get(request: Request) -> Answered {
+    request.query()?;
+    let name = checked_name("name", request.id())?;
+    let catalog = policies::read(&request).await?;
+    let mut policy = catalog.value.policy(&name)?;
+    add_states(&mut policy, &request.node().reports().await);
+    Ok(Answer::json(&policy).at(catalog.revision).no_store())
+}
+
+/// `POST /v1/policies/{name}/versions`
+pub(crate) async fn upload(request: Request) -> Answered {
+    let (name, operator) = (checked_name("name", request.id())?, operator(&request)?);
+    let file = request.body.clone();
+    let policy = policies::compile(&request).await?.map_err(|why| rejected(&why, &file))?;
+    let done = policies::change(&request, operator, "upload_policy", move |catalog, _, author| {
+        let Change { value, prepare, commit } =
+            catalog.upload(&name, &file, policy.about(), author)?;
+        let wire::PolicyVersion { version, sha256, bytes, tier, about, .. } = value;
+        let (target, created) = (format!("{name}@{version}"), !commit.is_empty());
+        let checks = Step::ALL.map(|step| passed(step, &policy, bytes)).into();
+        let value =
+            wire::PolicyUploaded { name, version, created, sha256, bytes, tier, about, checks };
+        Ok((Change { value, prepare, commit }, target))
+    })
+    .await?;
+    Ok(Answer::json(&done.value).at(done.revision).no_store())
+}
+
+fn passed(step: Step, policy: &Policy, bytes: u64) -> wire::PolicyCheck {
+    let detail = match step {
+        Step::Size => format!("{bytes} bytes of at most {}", policy.tier().limits().upload_bytes),
+        Step::Parse => "valid WebAssembly with allowed features only".into(),
+        Step::Structure => "functions, memories and tables are within the limits".into(),
+        Step::Component => "is a component, or was made one".into(),
+        Step::Compile => format!("{} bytes of native code", policy.artifact_bytes()),
+        Step::Link => "imports nothing, exports the policy world".into(),
+        Step::Describe => format!("{} {}", policy.about().name, policy.about().version),
+    };
+    wire::PolicyCheck { step: step.name().into(), detail }
+}
+
+fn rejected(why: &Rejection, file: &[u8]) -> Fault {
+    let reason = Some(why.step.name().into());
+    if why.transient {
+        let detail = format!("the node cannot check a policy now; try again ({why})");
+        let problem = Problem::new(503, Code::PolicyUnavailable, detail);
+        return Problem { reason, retry_after_ms: Some(1_000), ..problem }.into();
+    }
+    let mut detail = format!("the policy fails at step {why}");
+    // `curl -d @FILE` drops zero bytes and line ends.
+    if !file.starts_with(b"\0asm") {
+        detail.push_str(" (with curl, send the file with --data-binary @FILE)");
+    }
+    let max = why.problems.iter().find_map(|problem| problem.limit);
+    Problem { reason, max, ..Problem::new(422, Code::InvalidPolicy, detail) }.into()
+}
+
+/// `DELETE /v1/policies/{name}/versions/{version}`
+pub(crate) async fn delete(request: Request) -> Answered {
+    let ((name, version), operator) = (name_and_version(&request)?, operator(&request)?);
+    let shape = wire::PolicyDeleted { name: name.clone(), version, deleted: true };
+    let done = policies::change(&request, operator, "delete_policy", move |catalog, _, _| {
+        Ok((catalog.delete_version(&name, version)?, format!("{name}@{version}")))
+    })
+    .await?;
+    Ok(Answer::json(&shape).at(done.revision).no_store())
+}
+
+/// `POST /v1/policies/{name}/versions/{version}/test`
+pub(crate) async fn test(request: Request) -> Answered {
+    let (name, version) = name_and_version(&request)?;
+    let asked: wire::TestPolicy = wire::parse(&request.body)?;
+    from_wire::resource(&asked.request.resource)
+        .map_err(|invalid| Invalid { field: Some("request.resource".into()), ..invalid })?;
+    if asked.load.resource_holders.len() > HOLDERS_MAX {
+        let allowed = format!("at most {HOLDERS_MAX} holders");
+        return Err(Invalid::field(
+            "load.resource_holders",
+            format!("must have {allowed}"),
+            allowed,
+        )
+        .into());
+    }
+    let revision = policies::read(&request).await?.revision;
+    let tested = policies::off_thread(&request, move |all| Ok(all.test(&name, version, asked)?));
+    Ok(Answer::json(&tested.await?).at(revision).no_store())
+}
+
+/// `POST /v1/policies/{name}/versions/{version}/backtest`
+pub(crate) async fn backtest(request: Request) -> Answered {
+    let (name, version) = name_and_version(&request)?;
+    let asked = match request.body.is_empty() {
+        true => wire::Backtest::default(),
+        false => wire::parse(&request.body)?,
+    };
+    if let Some(binding) = &asked.binding {
+        checked_name("binding", binding)?;
+    }
+    let revision = policies::read(&request).await?.revision;
+    let tested =
+        policies::off_thread(&request, move |all| Ok(all.backtest(&name, version, asked)?));
+    Ok(Answer::json(&tested.await?).at(revision).no_store())
+}
+
+/// The name of a policy or a binding.
+pub(super) fn checked_name(field: &'static str, text: &str) -> Result<String, Invalid> {
+    is_name(text).then(|| text.to_owned()).ok_or_else(|| {
+        let shown = text.escape_debug().to_string();
+        Invalid::field(
+            field,
+            format!("is `{shown:.80}`, and must have {NAME_ALLOWED}"),
+            NAME_ALLOWED,
+        )
+    })
+}
+
+fn name_and_version(request: &Request) -> Result<(String, u64), Invalid> {
+    let text = request.head.segments.get(1).map_or("", String::as_str);
+    let version = digits(text).ok_or_else(|| {
+        let shown = text.escape_debug().to_string();
+        Invalid::field(
+            "version",
+            format!("is `{shown:.80}`, and must be a number"),
+            "1, 2 and so on",
+        )
+    })?;
+    Ok((checked_name("name", request.id())?, version))
+}
+
+/// Who makes a change and why, for the audit.
+pub(super) fn operator(request: &Request) -> Result<Operator, Invalid> {
+    Ok(request.caller.operator(from_wire::reason_or_none(request.query()?.text("reason"))?))
+}
+
+/// The page that the query asks for, of items that are in the order of their names.
+pub(super) fn page<T>(
+    request: &Request,
+    all: impl Iterator<Item = T>,
+    name: fn(&T) -> &str,
+) -> Result<wire::Page<'static, T>, Invalid> {
+    let query = request.query()?;
+    let limit = query.limit()?;
+    let after = match query.text("cursor") {
+        Some(text) => text.strip_prefix('p').filter(|name| is_name(name)).ok_or_else(bad_cursor)?,
+        None => "",
+    };
+    let mut items: Vec<T> = all.skip_while(|item| name(item) <= after).take(limit + 1).collect();
+    let more = items.len() > limit;
+    items.truncate(limit);
+    let next_cursor = items.last().filter(|_| more).map(|last| format!("p{}", name(last)).into());
+    Ok(wire::Page { items, next_cursor, total: None })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,180 @@
+//! `/v1/bindings`: which version of which policy judges which resources, and how.
+
+use crate::parse::{Field, Kind, Shape, given};
+use crate::policy::Settings;
+use crate::schema;
+use crate::time::Time;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+words! {
+    /// What a policy is bound for.
+    #[derive(Default)]
+    BindingRole {
+        /// May this client have this lock on these terms? Runs first.
+        #[default]
+        Validation = "validation",
+        /// Is now a good time?
+        Admission = "admission",
+    }
+}
+
+words! {
+    /// What an acquire gets when the policy gives no answer.
+    #[derive(Default)]
+    OnFailure {
+        /// 503 `policy_unavailable`.
+        #[default]
+        Closed = "closed",
+        /// It goes on.
+        Open = "open",
+        /// 429 `shed`.
+        Shed = "shed",
+    }
+}
+
+words! {
+    /// Whether the verdicts of a binding count.
+    #[derive(Default)]
+    BindingMode {
+        /// The policy is asked and its verdicts are counted, but they change no answer.
+        #[default]
+        Shadow = "shadow",
+        /// Its verdicts decide.
+        Enforce = "enforce",
+        /// It is not asked.
+        Off = "off",
+    }
+}
+
+/// `PUT /v1/bindings/{name}`: replaces the whole binding.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetBinding {
+    /// Which resources: a name, or a pattern such as `payments/**` or `*/nightly`. A segment has
+    /// at most one `*`, and at most one segment is `**`.
+    #[schemars(schema_with = "schema::resource")]
+    pub pattern: String,
+    /// The name of the policy.
+    #[schemars(schema_with = "schema::policy_name")]
+    pub policy: String,
+    /// Its version; left out: the one that is newest now.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::serial")]
+    pub version: Option<u64>,
+    /// The settings of the policy: at most 32 keys and 4096 bytes.
+    #[serde(default, skip_serializing_if = "Settings::is_empty")]
+    pub settings: Settings,
+    /// Bindings of one role run from the lowest order to the highest; left out: 0.
+    #[serde(default)]
+    #[schemars(range(max = u32::MAX))]
+    pub order: u32,
+    /// Left out: `validation`.
+    #[serde(default)]
+    pub role: BindingRole,
+    /// Left out: `closed`.
+    #[serde(default)]
+    pub on_failure: OnFailure,
+    /// Left out: a new binding starts in `shadow`, and one that exists keeps its mode.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub mode: Option<BindingMode>,
+    /// Whether renewals are judged too. A policy that fails never blocks one.
+    #[serde(default)]
+    pub on_renew: bool,
+}
+
+impl Shape<'_> for SetBinding {
+    const NESTED: bool = true;
+    const FIELDS: &'static [Field] = &[
+        Field::required("pattern", Kind::Text),
+        Field::required("policy", Kind::Text),
+        Field::optional("version", Kind::Count),
+        Field::optional("settings", Kind::Settings),
+        Field::optional("order", Kind::UpTo(u32::MAX)),
+        Field::optional("role", Kind::Choice(BindingRole::WORDS)),
+        Field::optional("on_failure", Kind::Choice(OnFailure::WORDS)),
+        Field::optional("mode", Kind::Choice(BindingMode::WORDS)),
+        Field::optional("on_renew", Kind::Flag),
+    ];
+}
+
+/// `GET /v1/bindings/{name}`, or one item of `GET /v1/bindings`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Binding {
+    /// Its name.
+    pub name: String,
+    /// The revision that counts.
+    #[serde(flatten)]
+    pub current: BindingRevision,
+    /// The earlier revisions that are kept, newest first; absent in a list.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<BindingRevision>,
+}
+
+/// A binding as one change left it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BindingRevision {
+    /// Rises with every change, and stands in `ETag`: give it back in `If-Match`.
+    pub revision: u64,
+    /// Which resources.
+    pub pattern: String,
+    /// The name of the policy.
+    pub policy: String,
+    /// Its version.
+    pub version: u64,
+    /// Its settings.
+    pub settings: Settings,
+    /// Bindings of one role run from the lowest order to the highest.
+    pub order: u32,
+    /// What the policy is bound for.
+    pub role: BindingRole,
+    /// What an acquire gets when the policy gives no answer.
+    pub on_failure: OnFailure,
+    /// Whether its verdicts count.
+    pub mode: BindingMode,
+    /// Whether renewals are judged too.
+    pub on_renew: bool,
+    /// When the change was made.
+    pub changed_at: Time,
+    /// By whom.
+    pub changed_by: String,
+}
+
+impl From<BindingRevision> for SetBinding {
+    fn from(revision: BindingRevision) -> Self {
+        Self {
+            pattern: revision.pattern,
+            policy: revision.policy,
+            version: Some(revision.version),
+            settings: revision.settings,
+            order: revision.order,
+            role: revision.role,
+            on_failure: revision.on_failure,
+            mode: Some(revision.mode),
+            on_renew: revision.on_renew,
+        }
+    }
+}
+
+/// `POST /v1/bindings/{name}/rollback`: makes a new revision that equals an earlier one.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Rollback {
+    /// Which one; left out: the one before the current one.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::serial")]
+    pub revision: Option<u64>,
+}
+
+impl Shape<'_> for Rollback {
+    const FIELDS: &'static [Field] = &[Field::optional("revision", Kind::Count)];
+}
+
+/// `DELETE /v1/bindings/{name}`
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BindingDeleted {
+    /// Its name.
+    pub name: String,
+    /// Always true: a binding that is not there is a problem instead.
+    pub deleted: bool,
+}
