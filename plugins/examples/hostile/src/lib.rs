@@ -1,0 +1,50 @@
+//! Misbehaves on purpose, to test the sandbox and the failure modes.
+
+use std::hint::black_box;
+
+use leasehold_policy::{Changes, Key, Load, Outcome, Policy, Problem, Request, Settings};
+
+const ACTS: &str = "allow, trap, loop, recurse, grow, flood, control, loosen";
+const DOES: Key = Key::text("does", ACTS).default_text("allow");
+
+struct Hostile;
+leasehold_policy::export_policy!(Hostile);
+
+impl Policy for Hostile {
+    const KEYS: &[Key] = &[DOES];
+
+    fn check(settings: &Settings) -> Vec<Problem> {
+        let does = settings.text(&DOES);
+        if ACTS.split(", ").any(|act| act == does) {
+            return Vec::new();
+        }
+        vec![DOES.problem(format!("got \"{does}\"; write one of {ACTS}"))]
+    }
+
+    fn evaluate(_: &Request, _: &Load, settings: &Settings) -> Outcome {
+        let forever = Some(u64::MAX);
+        match settings.text(&DOES) {
+            "allow" => Outcome::allow(),
+            "loop" => loop {
+                black_box(());
+            },
+            "recurse" => Outcome::shed(recurse(black_box(u32::MAX)), "the stack has no limit"),
+            "grow" => loop {
+                black_box(Vec::<u8>::with_capacity(1 << 20)).leak();
+            },
+            // Above the limit of an answer, but quick enough to reach no other limit first.
+            "flood" => Outcome::deny("flood", "a".repeat(128 << 10)),
+            "control" => Outcome::deny("a\r\nb", "\x1b[2J<b>\0").note("one\ntwo"),
+            "loosen" => {
+                Outcome::adjust(Changes { ttl_ms: forever, wait_ms: forever, priority: None })
+            }
+            _ => panic!("as asked"),
+        }
+    }
+}
+
+/// Keeps nothing in linear memory, so it exhausts the call stack that the host provides.
+#[inline(never)]
+fn recurse(depth: u32) -> u32 {
+    if depth == 0 { 1 } else { recurse(depth - 1).rotate_left(depth) ^ depth }
+}

@@ -1,0 +1,34 @@
+//! Limits the locks that one client holds and waits for.
+
+use leasehold_policy::{Changes, Key, Load, Outcome, Policy, Request, Settings};
+
+const MAX_HELD: Key =
+    Key::int("max_held", "The most locks that a client may hold or wait for.").default_int(10);
+const MAX_QUEUED: Key =
+    Key::int("max_queued", "A client with this many waiting requests may not wait again.");
+
+struct ClientQuota;
+leasehold_policy::export_policy!(ClientQuota);
+
+impl Policy for ClientQuota {
+    const KEYS: &[Key] = &[MAX_HELD, MAX_QUEUED];
+
+    fn evaluate(request: &Request, load: &Load, settings: &Settings) -> Outcome {
+        if request.is_renewal() {
+            return Outcome::allow();
+        }
+        let (held, queued) = (u64::from(load.client_held), u64::from(load.client_queued));
+        let max = settings.int(&MAX_HELD);
+        // Waiters count, because they become holders without being judged again.
+        if held + queued >= max {
+            let reason =
+                format!("the client holds {held} and waits for {queued}; its quota is {max}");
+            return Outcome::deny("quota_exceeded", reason);
+        }
+        let may_wait = settings.optional_int(&MAX_QUEUED).is_none_or(|max| queued < max);
+        if request.wait_ms > 0 && !may_wait {
+            return Outcome::adjust(Changes { wait_ms: Some(0), ..Changes::NONE });
+        }
+        Outcome::allow()
+    }
+}

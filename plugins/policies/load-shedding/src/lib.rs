@@ -1,0 +1,55 @@
+//! Sheds acquires when the queue is long or the node is slow.
+
+use leasehold_policy::{Key, Load, Outcome, Policy, Request, Settings};
+
+const MAX_DEPTH: Key =
+    Key::int("max_queue_depth", "Shed requests with a wait once this many wait.").default_int(100);
+const MAX_INFLIGHT: Key =
+    Key::int("max_inflight_percent", "Shed once the node's proposal queue is this full.")
+        .between(0, 100)
+        .default_int(80);
+const MAX_P99: Key = Key::int("max_p99_ms", "Shed above this acquire latency.").at_least(1);
+const MAX_LAG: Key = Key::int("max_raft_lag", "Shed above this many unapplied log entries.");
+const RETRY_AFTER: Key = Key::int("retry_after_ms", "When a shed client should try again.")
+    .between(1, 60_000)
+    .default_int(1_000);
+const EXEMPT: Key =
+    Key::int("exempt_priority", "Never shed this priority or a higher one.").between(1, 255);
+
+struct LoadShedding;
+leasehold_policy::export_policy!(LoadShedding);
+
+impl Policy for LoadShedding {
+    const KEYS: &[Key] = &[MAX_DEPTH, MAX_INFLIGHT, MAX_P99, MAX_LAG, RETRY_AFTER, EXEMPT];
+
+    fn evaluate(request: &Request, load: &Load, settings: &Settings) -> Outcome {
+        let priority = u64::from(request.priority);
+        let exempt = settings.optional_int(&EXEMPT).is_some_and(|from| priority >= from);
+        if exempt || request.is_renewal() {
+            return Outcome::allow();
+        }
+        match overload(request, load, settings) {
+            Some(reason) => Outcome::shed(settings.int(&RETRY_AFTER) as u32, reason),
+            None => Outcome::allow(),
+        }
+    }
+}
+
+/// The first limit that is reached, in words.
+fn overload(request: &Request, load: &Load, settings: &Settings) -> Option<String> {
+    let (depth, max) = (u64::from(load.queue_depth), settings.int(&MAX_DEPTH));
+    if request.wait_ms > 0 && depth >= max {
+        return Some(format!("the queue depth is {depth}; the limit is {max}"));
+    }
+    let used = (u64::from(load.node_inflight) * 100).checked_div(load.node_limit.into());
+    let (used, max) = (used.unwrap_or(0), settings.int(&MAX_INFLIGHT));
+    if used >= max {
+        return Some(format!("the proposal queue is {used}% full; the limit is {max}%"));
+    }
+    let p99 = load.p99_us.div_ceil(1_000);
+    if let Some(max) = settings.optional_int(&MAX_P99).filter(|&max| p99 > max) {
+        return Some(format!("the P99 latency is {p99} ms; the limit is {max} ms"));
+    }
+    let max = settings.optional_int(&MAX_LAG).filter(|&max| load.raft_lag > max)?;
+    Some(format!("the Raft lag is {}; the limit is {max}", load.raft_lag))
+}

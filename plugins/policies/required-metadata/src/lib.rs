@@ -1,0 +1,58 @@
+//! Requires metadata, such as a ticket or a reason.
+
+use leasehold_policy::{Key, Load, Outcome, Policy, Problem, Request, Settings, matches_pattern};
+
+const REQUIRED: Key =
+    Key::texts("keys", "Entries that must be present and not blank.").default_texts(&["ticket"]);
+const PATTERNS: Key = Key::texts("patterns", "What an entry may hold, as in ticket=OPS-*.");
+
+struct RequiredMetadata;
+leasehold_policy::export_policy!(RequiredMetadata);
+
+impl Policy for RequiredMetadata {
+    const KEYS: &[Key] = &[REQUIRED, PATTERNS];
+
+    fn check(settings: &Settings) -> Vec<Problem> {
+        let keys = settings.check_each(&REQUIRED, "one metadata key per entry", is_key);
+        let patterns = settings.check_each(&PATTERNS, "KEY=PATTERN, as in ticket=OPS-*", |rule| {
+            rule.split_once('=').is_some_and(|(key, pattern)| is_key(key) && !pattern.is_empty())
+        });
+        [keys, patterns].concat()
+    }
+
+    fn evaluate(request: &Request, _: &Load, settings: &Settings) -> Outcome {
+        if request.is_renewal() {
+            return Outcome::allow();
+        }
+        let mut missing = settings.texts(&REQUIRED);
+        missing.retain(|key| request.metadata(key).is_none_or(|value| value.trim().is_empty()));
+        if !missing.is_empty() {
+            let reason = format!("add this metadata: {}", missing.join(", "));
+            return Outcome::deny("missing_metadata", reason);
+        }
+        let rules: Vec<_> =
+            settings.texts(&PATTERNS).iter().filter_map(|rule| rule.split_once('=')).collect();
+        for (key, value) in &request.metadata {
+            let patterns: Vec<_> =
+                rules.iter().filter(|(name, _)| name == key).map(|&(_, pattern)| pattern).collect();
+            if !patterns.is_empty() && !patterns.iter().any(|one| matches_pattern(one, value)) {
+                // Without the value: operators may have it redacted from recordings.
+                let reason = format!("the metadata {key} must match {}", patterns.join(" or "));
+                return Outcome::deny("invalid_metadata", reason);
+            }
+        }
+        Outcome::allow()
+    }
+}
+
+fn is_key(text: &str) -> bool {
+    !text.is_empty() && text.trim() == text && !text.contains([',', '='])
+}
+
+#[test]
+fn malformed_keys_and_patterns_are_refused() {
+    let case = leasehold_policy::testing::Case::default()
+        .set("keys", &["", "a,b", "a=b"][..])
+        .set("patterns", &["OPS-*", "=a", "a=", "a = b"][..]);
+    assert_eq!(case.check::<RequiredMetadata>().len(), 7);
+}

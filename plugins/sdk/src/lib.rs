@@ -1,0 +1,87 @@
+//! Write Leasehold policies in Rust: implement [`Policy`], name it in [`export_policy!`], and build
+//! a `cdylib` for `wasm32-unknown-unknown`. The template is `plugins/examples/rust`.
+//!
+//! Every call runs in a new instance, so a policy remembers nothing. A panic is a failure of the
+//! policy, and the binding decides what the client gets then.
+
+#![warn(missing_docs)]
+#![deny(unsafe_code)]
+
+#[cfg(all(feature = "bump", any(target_arch = "wasm32", test)))]
+#[allow(unsafe_code)]
+mod bump;
+mod key;
+mod outcome;
+mod request;
+mod settings;
+pub mod testing;
+
+#[doc(hidden)]
+#[allow(missing_docs, unsafe_code)]
+pub mod bindings {
+    wit_bindgen::generate!({
+        path: "../wit",
+        additional_derives: [PartialEq, Eq],
+        pub_export_macro: true,
+    });
+}
+
+pub use bindings::leasehold::policy::types::{
+    Backoff, Changes, Decision, Denial, Holder, Load, Mode, Operation, Outcome, Problem, Request,
+    Value,
+};
+pub use key::Key;
+pub use request::matches_pattern;
+pub use settings::Settings;
+
+/// A rule that judges requests.
+pub trait Policy {
+    /// The settings that a binding may give.
+    const KEYS: &[Key];
+
+    /// Checks what [`Self::KEYS`] cannot express. Runs only if names, types and ranges are right.
+    fn check(_settings: &Settings) -> Vec<Problem> {
+        Vec::new()
+    }
+
+    /// Judges one request. The settings have passed the check.
+    fn evaluate(request: &Request, load: &Load, settings: &Settings) -> Outcome;
+}
+
+/// Exports a [`Policy`], with the name, version and description that its `Cargo.toml` gives.
+#[macro_export]
+macro_rules! export_policy {
+    ($policy:ty) => {
+        const _: () = {
+            use $crate::bindings as wit;
+
+            struct Exported;
+
+            impl wit::Guest for Exported {
+                fn describe() -> wit::About {
+                    let keys = <$policy as $crate::Policy>::KEYS;
+                    wit::About {
+                        name: env!("CARGO_PKG_NAME").into(),
+                        version: env!("CARGO_PKG_VERSION").into(),
+                        summary: env!("CARGO_PKG_DESCRIPTION").into(),
+                        settings: keys.iter().map(Into::into).collect(),
+                    }
+                }
+
+                fn check(settings: Vec<wit::Setting>) -> Vec<wit::Problem> {
+                    $crate::Settings::from(settings).problems::<$policy>()
+                }
+
+                fn evaluate(
+                    request: wit::Request,
+                    load: wit::Load,
+                    settings: Vec<wit::Setting>,
+                ) -> wit::Outcome {
+                    <$policy as $crate::Policy>::evaluate(&request, &load, &settings.into())
+                }
+            }
+
+    wit::export!(Exported with_types_in wit);
+        };
+    };
+}

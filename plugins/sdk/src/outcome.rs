@@ -1,0 +1,43 @@
+//! Makes the four answers.
+
+use crate::{Backoff, Changes, Decision, Denial, Outcome};
+
+impl Changes {
+    /// Changes nothing.
+    pub const NONE: Self = Self { ttl_ms: None, wait_ms: None, priority: None };
+}
+
+impl Outcome {
+    fn new(decision: Decision) -> Self {
+        Self { decision, notes: Vec::new() }
+    }
+
+    /// Lets the request pass as it is.
+    pub fn allow() -> Self {
+        Self::new(Decision::Allow)
+    }
+
+    /// Refuses the request. The client gets the code (64 bytes) and the reason (512 bytes).
+    pub fn deny(code: &str, reason: impl Into<String>) -> Self {
+        Self::new(Decision::Deny(Denial { code: code.into(), reason: reason.into() }))
+    }
+
+    /// Lets the request pass on other terms. Without a change this is [`Self::allow`].
+    ///
+    /// The TTL is a cap: it never lengthens a lease, and it also limits renewals.
+    pub fn adjust(changes: Changes) -> Self {
+        if changes == Changes::NONE { Self::allow() } else { Self::new(Decision::Adjust(changes)) }
+    }
+
+    /// Tells the client to try again later.
+    pub fn shed(retry_after_ms: u32, reason: impl Into<String>) -> Self {
+        Self::new(Decision::Shed(Backoff { retry_after_ms, reason: reason.into() }))
+    }
+
+    /// Adds a note for operators.
+    #[must_use]
+    pub fn note(mut self, note: impl Into<String>) -> Self {
+        self.notes.push(note.into());
+        self
+    }
+}
