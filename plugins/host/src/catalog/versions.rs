@@ -1,0 +1,177 @@
+//! Reading, uploading and deleting the versions of policies.
+
+use super::stored::{CHUNK_BYTES, POLICY, StoredPolicy, StoredVersion, json};
+use super::{Author, Catalog, Change, LARGE, STANDARD, key, set};
+use crate::refusal::{Refusal, at_most, conflict, invalid_policy, listed, not_found, quoted};
+use crate::sandbox;
+use leasehold_wire::{Policy, PolicyAbout, PolicyVersion, Tier, Time};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// All versions of a policy must fit into one value.
+const ABOUT_BYTES_MAX: usize = 11 << 10;
+
+impl Catalog {
+    /// All policies, by name.
+    pub fn policies(&self) -> impl ExactSizeIterator<Item = Policy> {
+        self.policies.iter().map(|(name, stored)| self.show_policy(name, stored))
+    }
+
+    /// One policy, without its states on the nodes.
+    pub fn policy(&self, name: &str) -> Result<Policy, Refusal> {
+        Ok(self.show_policy(name, self.stored_policy(name)?))
+    }
+
+    /// One version of a policy, or its newest.
+    pub fn policy_version(
+        &self,
+        name: &str,
+        version: Option<u64>,
+    ) -> Result<PolicyVersion, Refusal> {
+        Ok(self.show_version(name, self.stored_version(name, version)?))
+    }
+
+    /// Adds bytes that the sandbox has accepted. Bytes that the policy has keep their version.
+    pub fn upload(
+        &self,
+        name: &str,
+        bytes: &[u8],
+        about: &PolicyAbout,
+        author: &Author,
+    ) -> Result<Change<PolicyVersion>, Refusal> {
+        let key = key(POLICY, name)?;
+        let sha256 = sandbox::sha256(bytes);
+        let mut policy = match self.policies.get(name) {
+            Some(policy) => StoredPolicy::clone(policy),
+            None => StoredPolicy { last: self.retired.last(&key), versions: Vec::new() },
+        };
+        if let Some(same) = policy.versions.iter().find(|kept| kept.sha256 == sha256) {
+            let value = self.show_version(name, same);
+            return Ok(Change { value, prepare: Vec::new(), commit: Vec::new() });
+        }
+        policy.last += 1;
+        let new = StoredVersion {
+            version: policy.last,
+            sha256,
+            bytes: bytes.len(),
+            tier: match sandbox::Tier::of(bytes.len()) {
+                sandbox::Tier::Standard => Tier::Standard,
+                sandbox::Tier::Large => Tier::Large,
+            },
+            about: about.clone(),
+            uploaded_at: Time(author.now_ms),
+            uploaded_by: author.name.clone(),
+        };
+        self.check_room(name, &new)?;
+        policy.versions.push(new.clone());
+        let mut change = self.change(self.show_version(name, &new), set(&key, &policy))?;
+        if self.copies(&new) == 0 {
+            let chunks = new.chunk_keys().zip(bytes.chunks(CHUNK_BYTES));
+            change.prepare.extend(chunks.map(|(key, chunk)| vec![(key, Some(chunk.into()))]));
+        }
+        Ok(change)
+    }
+
+    fn check_room(&self, name: &str, new: &StoredVersion) -> Result<(), Refusal> {
+        let about = json(&new.about).len();
+        if about > ABOUT_BYTES_MAX {
+            return Err(invalid_policy(format!(
+                "`describe` gives {about} bytes of JSON, and the limit is {ABOUT_BYTES_MAX}"
+            )));
+        }
+        let advice = "delete versions that no binding uses";
+        let all: Vec<_> = self.versions().chain([(name, new)]).collect();
+        let large: Vec<_> = all.iter().copied().filter(|(_, v)| v.tier == Tier::Large).collect();
+        for (versions, room, size) in [(&all, STANDARD, ""), (&large, LARGE, "large ")] {
+            let names: BTreeSet<_> = versions.iter().map(|(name, _)| name).collect();
+            at_most(names.len(), room.policies, &format!("{size}policies"), advice)?;
+            let own = versions.iter().filter(|(policy, _)| *policy == name).count();
+            at_most(own, room.versions, &format!("{size}versions of `{name}`"), advice)?;
+        }
+        let of_tier = all.iter().filter(|(_, version)| version.tier == new.tier);
+        let sizes: BTreeMap<_, _> = of_tier.map(|(_, v)| (&v.sha256, v.bytes)).collect();
+        let max = if new.tier == Tier::Large { LARGE.bytes } else { STANDARD.bytes };
+        at_most(sizes.values().sum(), max, &format!("bytes of {} policies", new.tier), advice)
+    }
+
+    /// Deletes a version that no binding uses, in any mode. A policy ends with its last version.
+    pub fn delete_version(&self, name: &str, version: u64) -> Result<Change<()>, Refusal> {
+        let gone = self.stored_version(name, Some(version))?;
+        let users = listed(self.users(name, version).take(8).map(quoted));
+        if !users.is_empty() {
+            return Err(conflict(format!(
+                "version {version} of `{name}` is in use by {users}: bind another version there, \
+                 or delete the binding"
+            )));
+        }
+        let key = key(POLICY, name)?;
+        let mut policy = self.stored_policy(name)?.clone();
+        policy.versions.retain(|kept| kept.version != version);
+        let mut commit = if policy.versions.is_empty() {
+            self.retire(&key, policy.last)
+        } else {
+            set(&key, &policy)
+        };
+        if self.copies(gone) == 1 {
+            commit.extend(gone.chunk_keys().map(|key| (key, None)));
+        }
+        self.change((), commit)
+    }
+
+    /// All versions, each with the name of its policy.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = (&str, &StoredVersion)> {
+        let policies = self.policies.iter();
+        policies.flat_map(|(name, policy)| policy.versions.iter().map(|v| (name.as_str(), v)))
+    }
+
+    pub(crate) fn chunks(&self, version: &StoredVersion) -> Vec<Arc<[u8]>> {
+        version.chunk_keys().map_while(|key| self.entries.get(&key).cloned()).collect()
+    }
+
+    pub(crate) fn stored_version(
+        &self,
+        name: &str,
+        version: Option<u64>,
+    ) -> Result<&StoredVersion, Refusal> {
+        let versions = &self.stored_policy(name)?.versions;
+        versions.iter().rfind(|kept| version.is_none_or(|v| v == kept.version)).ok_or_else(|| {
+            let (asked, kept) = (version.unwrap_or(0), listed(versions.iter().map(|v| v.version)));
+            not_found(format!("the policy `{name}` has no version {asked}: it has {kept}"))
+        })
+    }
+
+    fn stored_policy(&self, name: &str) -> Result<&StoredPolicy, Refusal> {
+        let missing = || not_found(format!("no policy was uploaded as {}", quoted(name)));
+        self.policies.get(name).map(Arc::as_ref).ok_or_else(missing)
+    }
+
+    /// How many versions have these bytes.
+    fn copies(&self, of: &StoredVersion) -> usize {
+        self.versions().filter(|(_, version)| version.sha256 == of.sha256).count()
+    }
+
+    fn users(&self, name: &str, version: u64) -> impl Iterator<Item = &str> {
+        self.bindings()
+            .filter(move |b| b.current.version == version && b.current.policy == name)
+            .map(|binding| binding.name.as_str())
+    }
+
+    fn show_policy(&self, name: &str, stored: &StoredPolicy) -> Policy {
+        let versions = stored.versions.iter().map(|version| self.show_version(name, version));
+        Policy { name: name.to_owned(), versions: versions.collect() }
+    }
+
+    fn show_version(&self, name: &str, stored: &StoredVersion) -> PolicyVersion {
+        PolicyVersion {
+            version: stored.version,
+            sha256: stored.sha256.clone(),
+            bytes: stored.bytes as u64,
+            tier: stored.tier,
+            about: stored.about.clone(),
+            uploaded_at: stored.uploaded_at,
+            uploaded_by: stored.uploaded_by.clone(),
+            bindings: self.users(name, stored.version).map(str::to_owned).collect(),
+            nodes: Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! The metrics of calls. Labels come from the catalog, never from a policy's own text.
+
+use crate::sandbox::FailureKind;
+use leasehold_util::metrics::Maker;
+use leasehold_wire::{BindingMode, BindingRevision, Verdict};
+use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, Registry};
+
+const SECONDS: [f64; 13] =
+    [2e-6, 5e-6, 10e-6, 15e-6, 20e-6, 30e-6, 50e-6, 100e-6, 300e-6, 1e-3, 3e-3, 10e-3, 30e-3];
+const FAILED: &str = "failed";
+
+/// Why a policy gave no answer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    Call(FailureKind),
+    NotReady,
+    Quarantined,
+}
+
+impl Cause {
+    const ALL: [Self; 8] = [
+        Self::Call(FailureKind::Trap),
+        Self::Call(FailureKind::Cpu),
+        Self::Call(FailureKind::Memory),
+        Self::Call(FailureKind::Stack),
+        Self::Call(FailureKind::BadValue),
+        Self::Call(FailureKind::Busy),
+        Self::NotReady,
+        Self::Quarantined,
+    ];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Call(kind) => kind.name(),
+            Self::NotReady => "not_ready",
+            Self::Quarantined => "quarantined",
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Metrics {
+    evaluations: IntCounterVec,
+    failures: IntCounterVec,
+    fuel: IntCounterVec,
+    seconds: HistogramVec,
+}
+
+/// The series of one binding, looked up once.
+#[derive(Debug)]
+pub(super) struct Series {
+    pub seconds: Histogram,
+    fuel: IntCounter,
+    verdicts: Vec<IntCounter>,
+    failed: IntCounter,
+    causes: [(Cause, IntCounter); Cause::ALL.len()],
+}
+
+impl Metrics {
+    pub(super) fn new(registry: &Registry) -> prometheus::Result<Self> {
+        let make = Maker(registry);
+        Ok(Self {
+            evaluations: make.counters(
+                "leasehold_policy_evaluations_total",
+                "Requests that were put to a policy, by its verdict.",
+                &["policy", "version", "mode", "verdict"],
+            )?,
+            failures: make.counters(
+                "leasehold_policy_failures_total",
+                "Requests to which a policy gave no answer.",
+                &["policy", "version", "kind"],
+            )?,
+            fuel: make.counters(
+                "leasehold_policy_fuel_total",
+                "The fuel that answers cost: about one unit an instruction.",
+                &["policy", "version"],
+            )?,
+            seconds: make.histograms(
+                "leasehold_policy_evaluation_seconds",
+                "How long one call of a policy took.",
+                &["policy", "version"],
+                &SECONDS,
+            )?,
+        })
+    }
+
+    pub(super) fn series(&self, rule: &BindingRevision) -> Series {
+        let (policy, version, mode) =
+            (&*rule.policy, &*rule.version.to_string(), rule.mode.as_str());
+        let verdict =
+            |word: &str| self.evaluations.with_label_values(&[policy, version, mode, word]);
+        let failures = |kind: &str| self.failures.with_label_values(&[policy, version, kind]);
+        Series {
+            seconds: self.seconds.with_label_values(&[policy, version]),
+            fuel: self.fuel.with_label_values(&[policy, version]),
+            verdicts: Verdict::WORDS.iter().copied().map(verdict).collect(),
+            failed: verdict(FAILED),
+            causes: Cause::ALL.map(|cause| (cause, failures(cause.name()))),
+        }
+    }
+
+    /// Removes the series of a deleted version. One that was never bound has none.
+    pub(super) fn forget(&self, policy: &str, version: u64) {
+        let version = &*version.to_string();
+        let _ = self.seconds.remove_label_values(&[policy, version]);
+        let _ = self.fuel.remove_label_values(&[policy, version]);
+        for cause in Cause::ALL {
+            let _ = self.failures.remove_label_values(&[policy, version, cause.name()]);
+        }
+        for &mode in BindingMode::WORDS {
+            for &verdict in Verdict::WORDS.iter().chain(&[FAILED]) {
+                let _ = self.evaluations.remove_label_values(&[policy, version, mode, verdict]);
+            }
+        }
+    }
+}
+
+impl Series {
+    pub(super) fn answered(&self, verdict: Verdict, fuel: u64) {
+        self.verdicts[verdict as usize].inc();
+        self.fuel.inc_by(fuel);
+    }
+
+    pub(super) fn failed(&self, cause: Cause) {
+        self.failed.inc();
+        if let Some((_, counter)) = self.causes.iter().find(|(known, _)| *known == cause) {
+            counter.inc();
+        }
+    }
+}

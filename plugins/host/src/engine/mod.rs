@@ -1,0 +1,151 @@
+//! What one node does with the catalog: it compiles, judges, quarantines and records.
+
+mod chain;
+mod compiler;
+mod link;
+mod metrics;
+mod module;
+mod quarantine;
+mod recording;
+mod rehearsal;
+mod snapshot;
+mod status;
+#[cfg(test)]
+mod tests;
+
+pub use chain::{Admitted, Chain};
+pub use link::Ruling;
+pub use recording::Redaction;
+pub use status::add_states;
+
+use crate::catalog::Catalog;
+use crate::sandbox::{self, Policy, Rejection, Sandbox};
+use compiler::Compiler;
+use leasehold_wire::PolicyOperation;
+use metrics::Metrics;
+use parking_lot::{Mutex, RwLock};
+use prometheus::Registry;
+use recording::Recording;
+use snapshot::Snapshot;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// How many compiled uploads are kept until the catalog has them.
+const UPLOADS_MAX: usize = 4;
+
+/// What an operator chooses.
+#[derive(Debug, Clone, Default)]
+pub struct Options {
+    /// How many requests are kept for back-tests.
+    pub record: usize,
+    /// What is left out of them.
+    pub redact: Redaction,
+}
+
+/// The policies of one node.
+#[derive(Debug)]
+pub struct Policies {
+    /// Locked for writing only to swap the pointer.
+    current: Arc<RwLock<Arc<Snapshot>>>,
+    /// The version of the catalog. It rises after the swap.
+    version: AtomicU64,
+    /// False while there is no policy.
+    active: AtomicBool,
+    /// Held while a snapshot is made.
+    syncing: Mutex<()>,
+    /// By SHA-256, newest first.
+    uploads: Mutex<VecDeque<(String, Arc<Policy>)>>,
+    compiler: Compiler,
+    metrics: Metrics,
+}
+
+impl Policies {
+    /// Starts with an empty catalog and no thread.
+    pub fn new(
+        sandbox: Sandbox,
+        options: Options,
+        registry: &Registry,
+    ) -> prometheus::Result<Self> {
+        let recording = Recording::new(options.record, options.redact);
+        let current = Arc::new(RwLock::new(Arc::new(Snapshot::empty(recording))));
+        status::register(registry, &current)?;
+        Ok(Self {
+            current,
+            version: AtomicU64::new(0),
+            active: AtomicBool::new(false),
+            syncing: Mutex::default(),
+            uploads: Mutex::default(),
+            compiler: Compiler::new(sandbox, registry)?,
+            metrics: Metrics::new(registry)?,
+        })
+    }
+
+    /// The version of the catalog that requests are judged by.
+    #[must_use]
+    pub fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
+    /// The catalog that requests are judged by.
+    #[must_use]
+    pub fn catalog(&self) -> Arc<Catalog> {
+        Arc::clone(&self.current.read().catalog)
+    }
+
+    /// Judges by this catalog from now on, unless it is older. Compiles in the background.
+    pub fn sync(&self, catalog: Catalog) {
+        let _syncing = self.syncing.lock();
+        if catalog.version() > self.version() {
+            self.swap(catalog);
+            self.compiler.start(self.snapshot().uncompiled());
+        }
+    }
+
+    fn swap(&self, catalog: Catalog) {
+        let version = catalog.version();
+        let active = catalog.versions().next().is_some() || catalog.readable().is_err();
+        let old = self.snapshot();
+        let new = old.next(catalog, &self.metrics);
+        self.uploads.lock().retain(|(sha256, policy)| {
+            let Some(module) = new.modules.get(sha256) else { return true };
+            module.succeed(Arc::clone(policy));
+            false
+        });
+        *self.current.write() = Arc::new(new);
+        self.active.store(active, Ordering::Release);
+        self.version.store(version, Ordering::Release);
+    }
+
+    /// Checks and compiles an upload, which is then ready as soon as the catalog has it. Blocks.
+    pub fn load(&self, bytes: &[u8]) -> Result<Arc<Policy>, Rejection> {
+        let sha256 = sandbox::sha256(bytes);
+        if let Some(known) = self.snapshot().modules.get(&sha256).and_then(|m| m.policy()) {
+            return Ok(Arc::clone(known));
+        }
+        let policy = self.compiler.loader.load(bytes)?;
+        let mut uploads = self.uploads.lock();
+        uploads.push_front((sha256, Arc::clone(&policy)));
+        uploads.truncate(UPLOADS_MAX);
+        Ok(policy)
+    }
+
+    /// Whether any binding asks for renewals.
+    #[must_use]
+    pub fn judges_renewals(&self) -> bool {
+        self.active.load(Ordering::Acquire) && self.current.read().judges_renewals
+    }
+
+    /// The bindings that judge a request. `None` if there is nothing to judge or to record.
+    #[must_use]
+    pub fn chain(&self, resource: &str, operation: PolicyOperation) -> Option<Chain> {
+        if !self.active.load(Ordering::Acquire) {
+            return None;
+        }
+        Chain::find(self.snapshot(), resource, operation)
+    }
+
+    fn snapshot(&self) -> Arc<Snapshot> {
+        Arc::clone(&self.current.read())
+    }
+}

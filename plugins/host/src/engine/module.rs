@@ -1,0 +1,115 @@
+//! The code of one upload on this node: compiling, ready, or failed and tried again.
+
+use crate::catalog::StoredVersion;
+use crate::sandbox::{self, Policy};
+use leasehold_wire::Tier;
+use parking_lot::{Condvar, Mutex};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+use tokio::sync::Notify;
+
+/// The pause after a failure doubles from the first to the longest.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(300);
+
+#[derive(Debug)]
+struct Failed {
+    message: String,
+    at: Instant,
+    pause: Duration,
+}
+
+#[derive(Debug)]
+pub(super) struct Module {
+    pub tier: Tier,
+    pub bytes: usize,
+    sha256: String,
+    chunks: Vec<Arc<[u8]>>,
+    policy: OnceLock<Arc<Policy>>,
+    failed: Mutex<Option<Failed>>,
+    /// Both are told of the end of an attempt.
+    threads: Condvar,
+    tasks: Notify,
+}
+
+impl Module {
+    pub(super) fn new(version: &StoredVersion, chunks: Vec<Arc<[u8]>>) -> Self {
+        Self {
+            tier: version.tier,
+            bytes: version.bytes,
+            sha256: version.sha256.clone(),
+            chunks,
+            policy: OnceLock::new(),
+            failed: Mutex::default(),
+            threads: Condvar::new(),
+            tasks: Notify::new(),
+        }
+    }
+
+    pub(super) fn policy(&self) -> Option<&Arc<Policy>> {
+        self.policy.get()
+    }
+
+    /// Why the last attempt failed, unless the code is ready.
+    pub(super) fn failure(&self) -> Option<String> {
+        let failed = self.failed.lock();
+        failed.as_ref().filter(|_| self.policy().is_none()).map(|failed| failed.message.clone())
+    }
+
+    pub(super) fn why_not_ready(&self) -> String {
+        match self.failure() {
+            Some(message) => format!("this node could not compile it: {message}"),
+            None => "this node is still compiling it".to_owned(),
+        }
+    }
+
+    /// Whether the first attempt has yet to end.
+    pub(super) fn is_compiling(&self) -> bool {
+        self.policy().is_none() && self.failed.lock().is_none()
+    }
+
+    /// Waits for the end of the first attempt.
+    pub(super) async fn compiled(&self) {
+        let ended = self.tasks.notified();
+        if self.is_compiling() {
+            ended.await;
+        }
+    }
+
+    /// Blocks until the first attempt or the patience ends.
+    pub(super) fn wait(&self, patience: Duration) -> Option<&Arc<Policy>> {
+        let compiling = |failed: &mut Option<Failed>| failed.is_none() && self.policy().is_none();
+        self.threads.wait_while_for(&mut self.failed.lock(), compiling, patience);
+        self.policy()
+    }
+
+    /// How long it is until the next attempt, if one is needed.
+    pub(super) fn due_in(&self, now: Instant) -> Option<Duration> {
+        let due = self.failed.lock().as_ref().map_or(now, |failed| failed.at + failed.pause);
+        self.policy().is_none().then(|| due.saturating_duration_since(now))
+    }
+
+    /// The bytes as they were uploaded.
+    pub(super) fn source(&self) -> Result<Vec<u8>, String> {
+        let intact =
+            Some(self.chunks.concat()).filter(|bytes| sandbox::sha256(bytes) == self.sha256);
+        intact.ok_or_else(|| format!("the stored bytes do not have the SHA-256 {}", self.sha256))
+    }
+
+    pub(super) fn succeed(&self, policy: Arc<Policy>) {
+        self.policy.get_or_init(|| policy);
+        self.end_attempt(None);
+    }
+
+    pub(super) fn fail(&self, message: String, at: Instant) {
+        tracing::warn!(sha256 = self.sha256, reason = message, "cannot compile a policy");
+        let pause = self.failed.lock().as_ref().map_or(FIRST_PAUSE, |last| last.pause * 2);
+        self.end_attempt(Some(Failed { message, at, pause: pause.min(LONGEST_PAUSE) }));
+    }
+
+    fn end_attempt(&self, failed: Option<Failed>) {
+        *self.failed.lock() = failed;
+        self.threads.notify_all();
+        self.tasks.notify_waiters();
+    }
+}

@@ -1,0 +1,142 @@
+//! The most recent requests with their verdicts, in this node's memory.
+
+use crate::refusal::{listed, quoted};
+use leasehold_wire::{PolicyInput, PolicyOutcome};
+use parking_lot::Mutex;
+use std::fmt;
+use std::str::FromStr;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+
+const REDACTED: &str = "[redacted]";
+
+/// What is not recorded: `none`, or a list of `client`, `principal`, `metadata`, `metadata.KEY`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Redaction(Vec<String>);
+
+impl FromStr for Redaction {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if text.trim() == "none" {
+            return Ok(Self::default());
+        }
+        let words = text.split(',').map(str::trim).map(|word| match word.split_once('.') {
+            None if ["client", "principal", "metadata"].contains(&word) => Ok(word.to_owned()),
+            Some(("metadata", key)) if !key.is_empty() => Ok(word.to_owned()),
+            _ => Err(format!(
+                "cannot redact {}: write none, or a list of client, principal, metadata and metadata.KEY",
+                quoted(word)
+            )),
+        });
+        words.collect::<Result<_, _>>().map(Self)
+    }
+}
+
+impl fmt::Display for Redaction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.is_empty() { f.write_str("none") } else { f.write_str(&listed(&self.0)) }
+    }
+}
+
+impl Redaction {
+    /// Returns whether it hid anything.
+    fn apply(&self, PolicyInput { request, load }: &mut PolicyInput) -> bool {
+        let mut hidden = false;
+        let mut hide = |text: &mut String| {
+            if !text.is_empty() {
+                REDACTED.clone_into(text);
+                hidden = true;
+            }
+        };
+        for word in &self.0 {
+            match word.as_str() {
+                "principal" => hide(&mut request.principal),
+                "client" => {
+                    hide(&mut request.client_id);
+                    load.resource_holders.iter_mut().for_each(|holder| hide(&mut holder.client_id));
+                }
+                _ => {
+                    for (key, value) in &mut request.metadata.0 {
+                        if word.strip_prefix("metadata.").is_none_or(|only| only == key) {
+                            hide(value.to_mut());
+                        }
+                    }
+                }
+            }
+        }
+        hidden
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum Said {
+    Answer(PolicyOutcome),
+    Failed,
+    /// An earlier binding had refused the request.
+    NotAsked,
+}
+
+/// What one binding said.
+#[derive(Debug, Clone)]
+pub(super) struct Step {
+    pub binding: Arc<str>,
+    pub policy: Arc<str>,
+    pub enforced: bool,
+    /// The priority that the request had at this step.
+    pub priority: u8,
+    pub said: Said,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Record {
+    pub input: PolicyInput,
+    pub steps: Vec<Step>,
+    pub redacted: bool,
+}
+
+/// A ring with a lock for each slot, so that requests do not wait for each other.
+#[derive(Debug, Default)]
+pub(super) struct Recording {
+    capacity: usize,
+    redaction: Redaction,
+    added: AtomicUsize,
+    slots: OnceLock<Vec<Mutex<Option<Record>>>>,
+}
+
+impl Recording {
+    pub(super) fn new(capacity: usize, redaction: Redaction) -> Self {
+        Self { capacity, redaction, ..Self::default() }
+    }
+
+    pub(super) fn is_on(&self) -> bool {
+        self.capacity > 0
+    }
+
+    pub(super) fn add(&self, mut input: PolicyInput, mut steps: Vec<Step>) {
+        if !self.is_on() {
+            return;
+        }
+        let redacted = self.redaction.apply(&mut input);
+        for step in &mut steps {
+            // A policy may quote what was hidden.
+            if redacted && let Said::Answer(outcome) = &mut step.said {
+                (outcome.reason, outcome.notes) = (None, Vec::new());
+            }
+        }
+        let number = self.added.fetch_add(1, Ordering::Relaxed);
+        *self.slot(number).lock() = Some(Record { input, steps, redacted });
+    }
+
+    /// Copies of the records, newest first. A slot that is overwritten meanwhile gives the new one.
+    pub(super) fn records(&self) -> impl Iterator<Item = Record> {
+        let numbers = (0..self.added.load(Ordering::Relaxed)).rev().take(self.capacity);
+        numbers.filter_map(|number| self.slot(number).lock().clone())
+    }
+
+    fn slot(&self, number: usize) -> &Mutex<Option<Record>> {
+        let slots =
+            self.slots.get_or_init(|| (0..self.capacity).map(|_| Mutex::default()).collect());
+        &slots[number % self.capacity]
+    }
+}

@@ -1,0 +1,169 @@
+//! Whether this node can run each version: for its peers, for `attention`, and as a metric.
+
+use super::Policies;
+use super::link::Link;
+use super::snapshot::Snapshot;
+use crate::catalog::json;
+use leasehold_wire::PolicyState::{self, Compiling, Failed, Quarantined, Ready, Unknown};
+use leasehold_wire::{Concern, Policy, PolicyOnNode, Severity};
+use parking_lot::RwLock;
+use prometheus::core::{Collector, Desc};
+use prometheus::proto::MetricFamily;
+use prometheus::{IntGaugeVec, Opts, Registry};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Instant;
+
+/// The details of one report, so that a full catalog stays within what a peer takes.
+const DETAIL_BYTES_MAX: usize = 16 << 10;
+const CONCERNS_MAX: usize = 32;
+
+/// State and detail, by policy and version. Peers exchange it as JSON.
+type States = BTreeMap<String, BTreeMap<u64, (PolicyState, Option<String>)>>;
+
+fn states(snapshot: &Snapshot, now: Instant) -> States {
+    let mut states = States::new();
+    for (name, version) in snapshot.catalog.versions() {
+        let module = &snapshot.modules[&version.sha256];
+        let state = match module.failure() {
+            Some(message) => (Failed, Some(message)),
+            None if module.policy().is_some() => (Ready, None),
+            None => (Compiling, None),
+        };
+        states.entry(name.to_owned()).or_default().insert(version.version, state);
+    }
+    // Backwards, so that the detail of an enforced binding remains.
+    for link in enforced_first(snapshot).rev() {
+        if let Some(detail) = quarantine(link, now) {
+            let versions = states.entry(link.rule().policy.clone()).or_default();
+            versions.insert(link.rule().version, (Quarantined, Some(detail)));
+        }
+    }
+    states
+}
+
+fn enforced_first(snapshot: &Snapshot) -> impl DoubleEndedIterator<Item = &Arc<Link>> {
+    let links = |enforced| snapshot.links.iter().filter(move |link| link.enforced() == enforced);
+    links(true).chain(links(false))
+}
+
+fn quarantine(link: &Link, now: Instant) -> Option<String> {
+    let stopped = link.quarantine.stopped()?;
+    let probe = match stopped.probe_at.saturating_duration_since(now).as_millis().div_ceil(1000) {
+        0 => "with the next request".to_owned(),
+        seconds => format!("in {seconds} s"),
+    };
+    Some(format!(
+        "{} is quarantined, and is tried again {probe}: {}",
+        link.title(),
+        stopped.last_failure
+    ))
+}
+
+impl Policies {
+    /// The states of all versions on this node, for [`add_states`].
+    #[must_use]
+    pub fn report(&self, now: Instant) -> Vec<u8> {
+        let mut states = states(&self.snapshot(), now);
+        let mut bytes = 0;
+        for (_, detail) in states.values_mut().flat_map(BTreeMap::values_mut) {
+            bytes += detail.as_ref().map_or(0, String::len);
+            detail.take_if(|_| bytes > DETAIL_BYTES_MAX);
+        }
+        json(&states)
+    }
+
+    /// The bindings that do not work on this node, enforced ones first.
+    #[must_use]
+    pub fn concerns(&self, now: Instant) -> Vec<Concern<'static>> {
+        let snapshot = self.snapshot();
+        let concern = |severity, code: &'static str, message| Concern {
+            severity,
+            code: code.into(),
+            message,
+            value: 1,
+            threshold: 0,
+        };
+        let broken = enforced_first(&snapshot).filter_map(|link| {
+            let (code, what) = match link.module.failure() {
+                Some(why) => (
+                    "policy_not_compiled",
+                    format!("{} does not compile here: {why}", link.title()),
+                ),
+                None => ("policy_quarantined", quarantine(link, now)?),
+            };
+            let (severity, effect) = if link.enforced() {
+                (
+                    Severity::Critical,
+                    format!("the failure mode `{}` applies", link.rule().on_failure),
+                )
+            } else {
+                (Severity::Warning, "in shadow mode that changes no answer".to_owned())
+            };
+            let message = format!("{what}; {effect}; roll the binding back, or switch it off");
+            Some(concern(severity, code, message.into()))
+        });
+        let unreadable = snapshot.catalog.readable().err();
+        let unreadable =
+            unreadable.map(|why| concern(Severity::Critical, "policy_unreadable", why.detail));
+        unreadable.into_iter().chain(broken).take(CONCERNS_MAX).collect()
+    }
+}
+
+/// Fills in the state of each version on each node, from the nodes' reports.
+pub fn add_states(policy: &mut Policy, reports: &[(u64, Option<Vec<u8>>)]) {
+    for (node, report) in reports {
+        let states = report.as_ref().and_then(|bytes| serde_json::from_slice::<States>(bytes).ok());
+        let mut versions = states.map(|mut states| states.remove(&policy.name).unwrap_or_default());
+        for version in &mut policy.versions {
+            let (state, detail) = match versions.as_mut().map(|all| all.remove(&version.version)) {
+                Some(Some(reported)) => reported,
+                Some(None) => (Compiling, Some("the node has not received it yet".to_owned())),
+                None => (Unknown, Some("the node gave no report".to_owned())),
+            };
+            version.nodes.push(PolicyOnNode { node: *node, state, detail });
+        }
+    }
+}
+
+/// Reads the states at each scrape, so the gauge is never behind.
+struct StateGauge {
+    current: Weak<RwLock<Arc<Snapshot>>>,
+    described: IntGaugeVec,
+}
+
+fn gauges() -> prometheus::Result<IntGaugeVec> {
+    let opts =
+        Opts::new("leasehold_policy_state", "1 for the state that a version has on this node.");
+    IntGaugeVec::new(opts, &["policy", "version", "state"])
+}
+
+pub(super) fn register(
+    registry: &Registry,
+    current: &Arc<RwLock<Arc<Snapshot>>>,
+) -> prometheus::Result<()> {
+    registry
+        .register(Box::new(StateGauge { current: Arc::downgrade(current), described: gauges()? }))
+}
+
+impl Collector for StateGauge {
+    fn desc(&self) -> Vec<&Desc> {
+        self.described.desc()
+    }
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        let (Some(current), Ok(gauges)) = (self.current.upgrade(), gauges()) else {
+            return Vec::new();
+        };
+        let snapshot = Arc::clone(&current.read());
+        for (policy, versions) in states(&snapshot, Instant::now()) {
+            for (version, (actual, _)) in versions {
+                for state in [Compiling, Ready, Failed, Quarantined] {
+                    let labels = [policy.as_str(), &version.to_string(), state.as_str()];
+                    gauges.with_label_values(&labels).set(i64::from(state == actual));
+                }
+            }
+        }
+        gauges.collect()
+    }
+}

@@ -1,0 +1,155 @@
+//! The chain, failure modes, shadow, renewals and quarantine.
+
+use super::*;
+use quarantine::PAUSE;
+
+#[test]
+fn bindings_run_by_role_then_order_then_name() -> Test {
+    let (mut node, allow) = (Node::new(), guest::allow());
+    node.add("a", &allow, json!({"role": "admission"}));
+    node.add("b", &allow, json!({"order": 2}));
+    node.add("d", &allow, json!({"order": 1, "pattern": "a/b"}));
+    node.add("c", &allow, json!({"order": 1, "pattern": "*/b"}));
+    node.add("e", &allow, json!({"mode": "off"}));
+    assert_eq!(
+        verdicts(&node.ask(json!({}))?),
+        ["c@1 allow", "d@1 allow", "b@1 allow", "a@1 allow"]
+    );
+    assert_eq!(verdicts(&node.ask(json!({"resource": "x/b"}))?), ["c@1 allow"]);
+    assert!(!node.metrics().contains(r#"mode="off""#));
+    Ok(())
+}
+
+#[test]
+fn the_first_refusal_wins() {
+    let mut node = Node::new();
+    node.add("deny", &guest::deny("no_ticket", "name a ticket"), json!({}));
+    node.add("shed", &guest::shed(250, "too deep"), json!({}));
+    let denied = refused(node.ask(json!({})), 403, "name a ticket");
+    let named = [denied.policy, denied.version, denied.reason_code, denied.reason];
+    assert_eq!(named.map(Option::unwrap_or_default), ["deny", "1", "no_ticket", "name a ticket"]);
+    node.has_metric(r#"evaluation_seconds_count{policy="shed",version="1"} 0"#);
+    node.bind("deny", json!({"order": 1}));
+    let shed = refused(node.ask(json!({})), 429, "too deep");
+    assert_eq!((shed.reason.as_deref(), shed.retry_after_ms), (Some("policy"), Some(250)));
+}
+
+#[test]
+fn adjustments_only_tighten() -> Test {
+    let mut node = Node::new();
+    node.add("z", &guest::adjust(Some(9000), Some(9000), None), json!({}));
+    let loose = node.ask(json!({}))?;
+    assert_eq!((loose.ttl_cap_ms, loose.wait_ms), (Some(9000), None));
+    assert_eq!(verdicts(&loose), ["z@1 allow"]);
+    node.add("a", &guest::adjust(Some(600), Some(400), Some(3)), json!({}));
+    node.add("b", &guest::adjust(Some(700), Some(0), Some(5)), json!({}));
+    let tight = node.ask(json!({}))?;
+    assert_eq!((tight.ttl_cap_ms, tight.wait_ms, tight.priority), (Some(600), Some(0), Some(3)));
+    assert_eq!(verdicts(&tight), ["a@1 adjust", "b@1 adjust", "z@1 allow"]);
+    assert_eq!(tight.ttl_by.as_ref(), tight.verdicts.first());
+    assert_eq!(tight.wait_by.as_ref(), tight.verdicts.get(1));
+    Ok(())
+}
+
+#[test]
+fn a_failure_is_treated_as_the_binding_says() -> Test {
+    let mut node = Node::new();
+    node.add("p", &guest::trap(), json!({}));
+    assert_eq!(refused(node.ask(json!({})), 503, "`p`").reason.as_deref(), Some("trap"));
+    node.bind("p", json!({"on_failure": "shed"}));
+    refused(node.ask(json!({})), 429, "gave no answer");
+    node.bind("p", json!({"on_failure": "open"}));
+    assert_eq!(verdicts(&node.ask(json!({}))?), ["p@1 failed_open"]);
+    node.add("q", &guest::deny("no", "still asked"), json!({}));
+    refused(node.ask(json!({})), 403, "still asked");
+    node.has_metric(r#"failures_total{kind="trap",policy="p",version="1"} 4"#);
+    Ok(())
+}
+
+#[test]
+fn shadow_is_counted_and_changes_no_answer() -> Test {
+    let (mut node, shadow) = (Node::new(), json!({"mode": "shadow"}));
+    node.add("b", &guest::deny("no", "never"), shadow.clone());
+    node.add("c", &guest::adjust(Some(1), Some(1), Some(1)), shadow.clone());
+    node.add("d", &guest::spin(), shadow);
+    assert_eq!(node.ask(json!({}))?, Admitted::default());
+    node.add("a", &guest::shed(1, "enforced"), json!({}));
+    refused(node.ask(json!({})), 429, "enforced");
+    node.has_metric(r#"evaluations_total{mode="shadow",policy="b",verdict="deny",version="1"} 2"#);
+    Ok(())
+}
+
+#[test]
+fn a_quarantine_in_shadow_does_not_stop_the_enforced_version() -> Test {
+    let mut node = Node::new();
+    node.add("p", &guest::trap_ttl_above(1000), json!({}));
+    node.bind("s", json!({"policy": "p", "pattern": "**", "mode": "shadow"}));
+    for _ in 0..6 {
+        node.ask(json!({"resource": "x", "ttl_ms": 2000}))?;
+    }
+    assert_eq!(node.concerns(), [(Severity::Warning, "policy_quarantined".into())]);
+    assert_eq!(verdicts(&node.ask(json!({}))?), ["p@1 allow"]);
+    Ok(())
+}
+
+#[test]
+fn a_renewal_is_judged_only_where_asked_and_no_failure_blocks_it() -> Test {
+    let (mut node, renew) = (Node::new(), || json!({"operation": "renew"}));
+    node.add("deny", &guest::deny("no", "never"), json!({}));
+    assert!(!node.policies.judges_renewals());
+    assert!(node.policies.chain("a/b", PolicyOperation::Renew).is_none());
+    for on_failure in ["closed", "shed"] {
+        node.add("p", &guest::trap(), json!({"on_renew": true, "on_failure": on_failure}));
+        for _ in 0..6 {
+            assert_eq!(verdicts(&node.ask(renew())?), ["p@1 failed_open"]);
+        }
+    }
+    assert!(node.policies.judges_renewals());
+    node.bind("deny", json!({"on_renew": true}));
+    refused(node.ask(renew()), 403, "never");
+    Ok(())
+}
+
+#[test]
+fn a_quarantine_lasts_until_a_probe_gets_an_answer() -> Test {
+    let mut node = Node::new();
+    node.add("p", &guest::trap_ttl_above(1000), json!({}));
+    let reason = |node: &Node, ttl_ms: u64| {
+        node.ask(json!({"ttl_ms": ttl_ms})).err().and_then(|no| no.reason).unwrap_or_default()
+    };
+    assert_eq!([2000; 5].map(|ttl| reason(&node, ttl)), ["trap"; 5]);
+    node.bind("unrelated", json!({"policy": "p", "pattern": "x"}));
+    assert_eq!(reason(&node, 1), "quarantined");
+    assert_eq!(node.state("p"), PolicyState::Quarantined);
+    assert_eq!(node.concerns(), [(Severity::Critical, "policy_quarantined".into())]);
+    node.has_metric(r#"state{policy="p",state="quarantined",version="1"} 1"#);
+    node.now += PAUSE;
+    assert_eq!([2000, 1].map(|ttl| reason(&node, ttl)), ["trap", "quarantined"]);
+    node.now += PAUSE;
+    assert_eq!([1, 2000, 1].map(|ttl| reason(&node, ttl)), ["", "trap", ""]);
+    assert_eq!((node.state("p"), node.concerns()), (PolicyState::Ready, Vec::new()));
+
+    node.add("p", &guest::trap(), json!({}));
+    assert_eq!([1; 6].map(|ttl| reason(&node, ttl))[5], "quarantined");
+    node.store.apply(|c| c.rollback("p", None, &author()))?;
+    node.sync();
+    assert_eq!(verdicts(&node.ask(json!({}))?), ["p@1 allow"]);
+    Ok(())
+}
+
+#[test]
+fn without_a_thread_only_enforced_large_policies_shed() -> Test {
+    let mut node = Node::new();
+    node.policies.compiler = Compiler::new(Sandbox::new(true), &Registry::new()).expect("metrics");
+    node.add("small", &guest::allow(), json!({}));
+    node.add("large", &guest::padded(guest::allow(), 1 << 20), json!({"mode": "shadow"}));
+    let chain = node.chain("a/b").expect("a chain");
+    assert!(chain.is_large() && !chain.enforces_large());
+    assert_eq!(verdicts(&chain.busy(input(json!({})), node.now)?), ["small@1 allow"]);
+    node.bind("large", json!({}));
+    for _ in 0..6 {
+        refused(node.chain("a/b").expect("a chain").busy(input(json!({})), node.now), 429, "busy");
+    }
+    assert_eq!(verdicts(&node.ask(json!({}))?), ["large@1 allow", "small@1 allow"]);
+    Ok(())
+}

@@ -1,0 +1,125 @@
+//! Following the catalog: compilation, states and metrics.
+
+use super::*;
+
+#[test]
+fn a_deleted_policy_leaves_nothing_behind() -> Test {
+    let mut node = Node::new();
+    assert!(node.chain("a/b").is_none());
+    node.add("p", &guest::allow(), json!({"mode": "shadow"}));
+    node.bind("p", json!({}));
+    node.ask(json!({}))?;
+    let code = Arc::downgrade(&node.policies.load(&guest::allow()).expect("it is known"));
+    node.has_metric("compile_seconds_count 1");
+    let older = node.store.0.clone();
+    node.store.apply(|c| c.unbind("p"))?;
+    node.store.apply(|c| c.delete_version("p", 1))?;
+    node.sync();
+    node.policies.sync(older);
+    assert!(node.chain("a/b").is_none() && code.upgrade().is_none());
+    assert!(!node.metrics().contains("policy="), "{}", node.metrics());
+    Ok(())
+}
+
+#[tokio::test]
+async fn after_a_restart_enforced_versions_compile_first() -> Test {
+    let mut node = Node::new();
+    for (name, extra) in [("unbound", 100), ("shadow", 200), ("p", 300)] {
+        node.store.upload(name, &guest::padded(guest::allow(), extra))?;
+    }
+    node.store.bind("a", json!({"policy": "shadow", "pattern": "**"}))?;
+    node.store.bind("b", json!({"mode": "enforce"}))?;
+    node.policies.swap(node.store.0.clone());
+    let snapshot = node.policies.snapshot();
+    let queue = snapshot.uncompiled();
+    for (index, name) in ["p", "shadow", "unbound"].into_iter().enumerate() {
+        assert!(queue[index].ptr_eq(&Arc::downgrade(snapshot.module(name, 1)?)), "{name}");
+    }
+    let chain = node.chain("a/b").expect("a chain");
+    assert!(chain.is_compiling() && !node.chain("x").expect("a chain").is_compiling());
+    assert_eq!(node.state("p"), PolicyState::Compiling);
+    for _ in 0..6 {
+        refused(node.ask(json!({})), 503, "still compiling");
+    }
+    node.policies.compiler.start(queue);
+    tokio::time::timeout(PATIENCE, chain.compiled()).await.expect("it compiles");
+    assert_eq!(verdicts(&node.ask(json!({}))?), ["p@1 allow"]);
+    assert!(snapshot.module("unbound", 1)?.wait(PATIENCE).is_some());
+    Ok(())
+}
+
+#[test]
+fn a_version_that_does_not_compile_is_visible_and_stops_no_other() -> Test {
+    let mut node = Node::new();
+    node.store.upload("p", b"no wasm")?;
+    node.store.upload("q", &guest::allow())?;
+    node.bind("p", json!({}));
+    assert!(node.policies.snapshot().module("q", 1)?.wait(PATIENCE).is_some());
+    assert_eq!([node.state("p"), node.state("q")], [PolicyState::Failed, PolicyState::Ready]);
+    assert_eq!(node.concerns(), [(Severity::Critical, "policy_not_compiled".into())]);
+    refused(node.ask(json!({})), 503, "could not compile");
+    for (mode, possible) in [("enforce", false), ("shadow", true), ("off", true)] {
+        let next = node.store.bind("p", json!({"mode": mode}))?.current;
+        assert_eq!(node.policies.check_settings(&next).is_ok(), possible, "{mode}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_failed_compilation_is_tried_again_after_a_growing_pause() -> Test {
+    let mut node = Node::new();
+    node.store.upload("p", &guest::allow())?;
+    node.store.upload("q", &guest::trap())?;
+    node.store.upload("last", &guest::padded(guest::allow(), 9000))?;
+    node.policies.swap(node.store.0.clone());
+    let snapshot = node.policies.snapshot();
+    for seconds in [1, 2, 4, 8, 16, 32, 64, 128, 256, 300] {
+        snapshot.module("q", 1)?.fail("killed".into(), node.now);
+        assert_eq!(snapshot.module("q", 1)?.due_in(node.now), Some(Duration::from_secs(seconds)));
+    }
+    snapshot.module("p", 1)?.fail("killed".into(), node.now - Duration::from_secs(1));
+    node.policies.compiler.start(snapshot.uncompiled());
+    assert!(snapshot.module("last", 1)?.wait(PATIENCE).is_some());
+    assert_eq!([node.state("p"), node.state("q")], [PolicyState::Ready, PolicyState::Failed]);
+    Ok(())
+}
+
+#[test]
+fn other_bytes_than_the_uploaded_ones_never_run() -> Test {
+    let mut node = Node::new();
+    node.store.upload("p", &guest::trap())?;
+    let key = format!("wasm/{}/0", sandbox::sha256(&guest::trap()));
+    node.store.write(vec![(key.into(), Some(guest::allow().into()))]);
+    node.bind("p", json!({}));
+    assert!(node.policies.snapshot().module("p", 1)?.wait(PATIENCE).is_none());
+    refused(node.ask(json!({})), 503, "SHA-256");
+    Ok(())
+}
+
+#[test]
+fn an_unreadable_binding_refuses_acquires_but_no_renewal() -> Test {
+    for (key, value) in [("binding/b", Some(Arc::from(*b"{}"))), ("policy/p", None)] {
+        let mut node = Node::recording(0, "none");
+        node.store.upload("p", b"abc")?;
+        node.store.bind("b", json!({}))?;
+        node.store.write(vec![(key.into(), value)]);
+        node.policies.swap(node.store.0.clone());
+        refused(node.ask(json!({})), 503, "`binding/b`");
+        node.ask(json!({"operation": "renew"}))?;
+        assert_eq!(node.concerns(), [(Severity::Critical, "policy_unreadable".into())]);
+    }
+    Ok(())
+}
+
+#[test]
+fn reports_have_a_pinned_format_and_may_be_missing() -> Test {
+    use PolicyState::{Compiling, Failed, Unknown};
+    let mut store = Store::default();
+    store.upload("p", b"abc")?;
+    let mut policy = store.0.policy("p")?;
+    let reports = [Some(r#"{"p":{"1":["failed","why"]}}"#), Some("{}"), Some("?"), None];
+    add_states(&mut policy, &reports.map(|report| (1, report.map(Vec::from))));
+    let states: Vec<_> = policy.versions[0].nodes.iter().map(|node| node.state).collect();
+    assert_eq!(states, [Failed, Compiling, Unknown, Unknown]);
+    Ok(())
+}

@@ -1,0 +1,112 @@
+//! Recording, back-tests and checks of settings.
+
+use super::*;
+use leasehold_wire::{Backtested, TestPolicy};
+
+fn backtest(node: &Node, version: u64, body: Value) -> Result<Backtested, Refusal> {
+    node.policies.backtest("p", version, serde_json::from_value(body).expect("a back-test"))
+}
+
+#[test]
+fn a_backtest_repeats_the_live_verdicts_and_shows_what_would_change() -> Test {
+    let mut node = Node::new();
+    node.add("p", &guest::deny_ttl_above(7), json!({}));
+    node.add("earlier", &guest::deny_ttl_above(9), json!({}));
+    node.push("p", &guest::deny_ttl_above(5));
+    node.push("p", &guest::trap());
+    for n in 1..=10 {
+        assert_eq!(node.ask(json!({"resource": format!("a/{n}"), "ttl_ms": n})).is_ok(), n <= 7);
+    }
+    node.ask(json!({"resource": "unbound"}))?;
+    let metrics = node.metrics();
+
+    let same = backtest(&node, 1, json!({"binding": "p"}))?;
+    assert_eq!((same.recorded, same.evaluated, same.changed, same.redacted), (9, 9, 0, 0));
+    assert_eq!((same.before, same.after.deny), (same.after, 2));
+    let stricter = backtest(&node, 2, json!({}))?;
+    let changed: Vec<_> = stricter.changes.iter().map(|change| &change.resource).collect();
+    assert_eq!(changed, ["unbound", "a/7", "a/6"]);
+    let broken = backtest(&node, 3, json!({"pattern": "a/*"}))?;
+    assert!(broken.after.failed == 9 && broken.changes[0].failure.is_some(), "{broken:?}");
+    assert_eq!(node.metrics(), metrics);
+    refused(backtest(&node, 1, json!({"binding": "typo"})), 404, "`typo`");
+    Ok(())
+}
+
+#[test]
+fn a_backtest_gives_a_policy_the_priority_that_it_saw() -> Test {
+    let mut node = Node::new();
+    node.add("p", &guest::adjust(None, None, Some(3)), json!({}));
+    node.bind("q", json!({"policy": "p"}));
+    assert_eq!(verdicts(&node.ask(json!({}))?), ["p@1 adjust", "p@1 allow"]);
+    for (binding, adjusted) in [("p", 1), ("q", 0)] {
+        let report = backtest(&node, 1, json!({"binding": binding}))?;
+        assert_eq!((report.evaluated, report.changed, report.after.adjust), (1, 0, adjusted));
+    }
+    Ok(())
+}
+
+#[test]
+fn the_newest_requests_are_recorded_from_the_first_upload_on() -> Test {
+    let mut node = Node::recording(60, "none");
+    node.ask(json!({}))?;
+    node.push("p", &guest::deny("no", "never"));
+    assert_eq!(backtest(&node, 1, json!({}))?.recorded, 0);
+    for n in 1..=150 {
+        node.ask(json!({"received_ms": n}))?;
+    }
+    let report = backtest(&node, 1, json!({}))?;
+    assert_eq!((report.recorded, report.changed), (60, 60));
+    assert!(report.changes.iter().map(|change| change.at.0).eq((101..=150).rev()));
+
+    let mut node = Node::recording(0, "none");
+    node.add("p", &guest::allow(), json!({}));
+    node.ask(json!({}))?;
+    assert!(node.chain("unbound").is_none());
+    refused(backtest(&node, 1, json!({})), 409, "--policy-recording-max");
+    Ok(())
+}
+
+#[test]
+fn redacted_values_are_not_kept_and_the_backtest_says_so() -> Test {
+    for (redact, kept, redacted) in [
+        ("none", "C1 H1 P1 M1 M2 R1", 0),
+        ("metadata.absent", "C1 H1 P1 M1 M2 R1", 0),
+        ("client, metadata.card", "P1 M2", 1),
+        ("principal,metadata", "C1 H1", 1),
+    ] {
+        let mut node = Node::recording(1, redact);
+        node.add("p", &guest::deny("no", "R1"), json!({}));
+        let metadata = json!({"card": "M1", "ticket": "M2"});
+        let mut input = input(json!({"client_id": "C1", "principal": "P1", "metadata": metadata}));
+        input.load.resource_holders =
+            serde_json::from_value(json!([{"client_id": "H1"}])).expect("holders");
+        refused(node.chain("a/b").expect("a chain").judge(input, node.now), 403, "R1");
+        let ring = format!("{:?}", node.policies.snapshot().recording);
+        for value in ["C1", "H1", "P1", "M1", "M2", "R1"] {
+            assert_eq!(ring.contains(value), kept.contains(value), "{value} in {ring}");
+        }
+        let report = backtest(&node, 1, json!({}))?;
+        assert_eq!((report.redacted, report.changed), (redacted, 0));
+    }
+    for bad in ["", "clients", "metadata.", "none,client"] {
+        assert!(bad.parse::<Redaction>().is_err_and(|why| why.contains("metadata.KEY")), "{bad}");
+    }
+    Ok(())
+}
+
+#[test]
+fn settings_that_the_policy_refuses_are_named() -> Test {
+    let mut node = Node::new();
+    node.add("p", &guest::refuse_settings("max", "is too low"), json!({}));
+    let (fields, problem) =
+        (json!({"settings": {"max": 0}, "mode": "shadow"}), "`max`: is too low");
+    let next = node.store.bind("p", fields)?.current;
+    refused(node.policies.check_settings(&next), 422, problem);
+    refused(backtest(&node, 1, json!({"settings": next.settings})), 422, problem);
+    let test = TestPolicy { settings: next.settings, ..TestPolicy::default() };
+    refused(node.policies.test("p", 1, test), 422, problem);
+    let tested = node.policies.test("p", 1, TestPolicy::default())?;
+    assert!(tested.outcome.is_some() && tested.fuel > 0, "{tested:?}");
+    Ok(())
+}
