@@ -8,11 +8,13 @@
 //! | `join` | asks a running cluster to add this node |
 //! | `token_floor` | derives the token floor from the settings and the storage |
 //! | [`backup`], [`restore`] | the commands that work on a node's files |
+//! | [`policy`] | tries a policy without a node |
 //! | [`telemetry`] | logging |
 
 pub mod args;
 pub mod backup;
 mod join;
+pub mod policy;
 pub mod restore;
 pub mod serve;
 mod settings;

@@ -1,13 +1,16 @@
 //! `leasehold`: a distributed lock service with fencing tokens.
 
 use leasehold_cli::{call, execute, fence_proxy};
-use leasehold_server::{args, backup, restore, serve, telemetry, usage};
+use leasehold_server::{args, backup, policy, restore, serve, telemetry, usage};
 use std::process::ExitCode;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    if let Some(code) = policy::compile_if_asked() {
+        return code;
+    }
     let code = run();
     leasehold_cli::log::flush();
     code
@@ -26,6 +29,7 @@ fn run() -> ExitCode {
     match matches.subcommand() {
         Some(("serve", given)) => serve::main(given),
         Some((fence_proxy::NAME, given)) => fence_proxy::main(given, telemetry::start),
+        Some((policy::NAME, given)) => policy::main(given),
         Some(("backup", given)) => execute(given, |given| call("backup", given, backup::run)),
         Some(("restore", given)) => execute(given, restore::restore),
         Some(("recover", given)) => execute(given, restore::recover),

@@ -23,6 +23,8 @@ pub enum Failure {
     Held(String),
     /// The proxy stopped with writes in flight.
     Unclean(String),
+    /// A policy that was tried without a server gave no answer.
+    Policy(String),
     /// Any other local failure.
     Local(String),
 }
@@ -48,6 +50,7 @@ impl Failure {
             Self::Output(_) => "output_failed",
             Self::Held(_) => "held",
             Self::Unclean(_) => "unclean_stop",
+            Self::Policy(_) => "policy_failed",
             Self::Local(_) => "local_failure",
         }
     }
@@ -60,6 +63,7 @@ impl Failure {
                 None => error.to_string(),
             },
             Self::Store(error) => error.to_string(),
+            Self::Policy(detail) => escape(detail),
             Self::Usage(detail)
             | Self::Held(detail)
             | Self::Unclean(detail)
@@ -102,7 +106,7 @@ impl Failure {
             Self::Output(_) => exit::OUTPUT,
             Self::Held(_) => exit::NOT_GOT,
             Self::Unclean(_) => exit::UNCLEAN,
-            Self::Local(_) => exit::REFUSED,
+            Self::Policy(_) | Self::Local(_) => exit::REFUSED,
         }
     }
 }
@@ -125,6 +129,13 @@ fn with_fields(mut sentence: String, problem: &Problem<'_>) -> String {
     for step in problem.cycle.iter().flatten() {
         more.push(format!("{} waits for {}", escape(&step.client_id), escape(&step.resource)));
     }
+    if let Some(policy) = problem.policy.as_deref().filter(|_| !sentence.contains("policy")) {
+        more.push(escape(&format!(
+            "policy {policy}@{}",
+            problem.version.as_deref().unwrap_or("?")
+        )));
+    }
+    more.extend(problem.reason_code.as_deref().map(|code| format!("code {}", escape(code))));
     let how = escape(problem.how.as_deref().unwrap_or("ended"));
     more.extend(problem.ended_at.map(|at| format!("{how} at {at}")));
     let allowed = problem.allowed.as_deref().filter(|allowed| !sentence.contains(allowed));

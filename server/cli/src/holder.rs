@@ -1,9 +1,9 @@
-//! Formats a holder's address, last renewal and metadata.
+//! Formats a holder's address, last renewal, metadata and policy verdicts.
 
 use crate::duration::human;
 use crate::output::escape;
 use crate::when;
-use leasehold_wire::{Holder, Metadata, Mode, Time};
+use leasehold_wire::{Holder, Metadata, Mode, PolicyVerdict, Time};
 
 pub(crate) fn address(address: Option<&str>) -> String {
     address.unwrap_or_default().to_owned()
@@ -44,6 +44,12 @@ pub(crate) fn facts(holder: &Holder<'_>) -> String {
     facts.extend(holder.expires_in_ms.map(|ms| format!("ends in {}", human(ms))));
     facts.extend(Some(note_of(holder)).filter(|note| !note.is_empty()));
     escape(&facts.join(", "))
+}
+
+/// `ttl-limits@2 adjust, hours@1 allow`
+pub(crate) fn verdicts(verdicts: &[PolicyVerdict<'_>]) -> String {
+    let each = verdicts.iter().map(|one| format!("{}@{} {}", one.name, one.version, one.verdict));
+    escape(&each.collect::<Vec<_>>().join(", "))
 }
 
 pub(crate) fn mode(mode: Mode) -> String {

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `verbs` | the commands that call the HTTP API |
 //! | [`exec`], `nesting` | runs a command under a lock, also inside another `exec` |
+//! | [`policy`] | uploads and binds policies |
 //! | `fence`, [`fence_proxy`], [`highest_token`] | the storage side |
 //! | `completions` | shell completions |
 //! | [`args`], [`service`], [`duration`], [`data_dir`] | shared flags and their parsers |
@@ -34,6 +35,7 @@ mod nesting;
 mod notice;
 pub mod output;
 mod pages;
+pub mod policy;
 pub mod service;
 pub mod settings;
 mod table;
@@ -55,7 +57,8 @@ pub fn commands(data: [Command; 3]) -> impl Iterator<Item = Command> {
         let after = command.get_after_help().map(ToString::to_string).unwrap_or_default();
         command.after_help(format!("{after}\n\n{}", exit::HELP))
     });
-    let others = [fence::command(), fence_proxy::command(), completions::command()];
+    let others =
+        [policy::command(), fence::command(), fence_proxy::command(), completions::command()];
     exec::commands().into_iter().chain(verbs).chain(data).chain(others)
 }
 

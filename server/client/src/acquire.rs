@@ -79,6 +79,7 @@ impl Acquire {
     }
 
     /// How long the lock outlives the last renewal. Default 10 s. Ignored on an existing lease.
+    /// A policy may shorten it: the grant has the TTL that applies.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         if let Basis::Ttl(own) = &mut self.basis {
             *own = ttl;
@@ -100,7 +101,7 @@ impl Acquire {
     /// How long to wait in the queue. Default zero.
     ///
     /// The client sends requests of at most 25 s that keep the ticket. If the queue is full, it
-    /// retries as the service advises until the wait ends.
+    /// retries as the service advises until the wait ends. A policy may end the wait earlier.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = wait.min(SPAN_MAX);
         self
@@ -191,7 +192,8 @@ impl Acquire {
                 }
                 // The validity ended in transit; a repeat confirms the grant.
                 Ok(_) => late = true,
-                Err(Error::WaitTimeout(_)) if !last => {}
+                // If a policy has shortened the wait, it is over.
+                Err(Error::WaitTimeout(problem)) if !last && problem.policy.is_none() => {}
                 // A refusal without `retry_after_ms` is permanent.
                 Err(full @ Error::Shed(_)) if !left.is_zero() && full.retry_after().is_some() => {
                     let left = wait_ends.saturating_duration_since(Instant::now());

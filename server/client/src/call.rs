@@ -50,6 +50,8 @@ pub(crate) struct Call {
     /// When the wait in the queue ends.
     wait_ends: Option<Instant>,
     request_id: Option<String>,
+    /// The time that a live server gets on top of every limit.
+    work: Duration,
 }
 
 /// A successful response.
@@ -69,13 +71,22 @@ impl Call {
             repeat,
             wait_ends: None,
             request_id: None,
+            work: Duration::ZERO,
         }
     }
 
-    pub(crate) fn json<B: Serialize + ?Sized>(mut self, body: &B) -> Result<Self, Error> {
-        self.body = serde_json::to_vec(body).map_err(Error::transport)?.into();
-        self.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        Ok(self)
+    pub(crate) fn json<B: Serialize + ?Sized>(self, body: &B) -> Result<Self, Error> {
+        Ok(self.body("application/json", serde_json::to_vec(body).map_err(Error::transport)?))
+    }
+
+    pub(crate) fn body(mut self, media_type: &'static str, body: Vec<u8>) -> Self {
+        self.body = body.into();
+        self.headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
+        self
+    }
+
+    pub(crate) fn slow(self, work: Duration) -> Self {
+        Self { work, ..self }
     }
 
     pub(crate) fn header(mut self, name: &'static str, value: &str) -> Result<Self, Error> {
@@ -98,7 +109,7 @@ impl Call {
                 let wait = wait_ends.saturating_duration_since(Instant::now());
                 (left.min(wait + attempt), left.min(wait + WAIT_SLACK))
             }
-            None => (left.min(attempt), left.min(attempt)),
+            None => (left.min(attempt) + self.work, left.min(attempt) + self.work),
         }
     }
 
@@ -248,7 +259,7 @@ impl Client {
         let sent = BootInstant::now();
         let answered = tokio::select! {
             answered = timeout(within, self.inner.transport.send(request)) => answered,
-            () = self.silence(choice, patience), if call.wait_ends.is_some() => {
+            () = self.silence(choice, patience), if call.wait_ends.is_some() || !call.work.is_zero() => {
                 return Err(Failure::Silent("the server is silent".to_owned()));
             }
         };

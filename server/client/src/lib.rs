@@ -40,7 +40,7 @@
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | [`Client`] (`client`, `builder`, `verbs`, `readers`, `operator`) | the handle and its calls |
+//! | [`Client`] (`client`, `builder`, `verbs`, `readers`, `operator`, `policies`) | the handle and its calls |
 //! | [`Acquire`], [`Guard`], [`Lease`] | a lock request, a held lock, a lease with many locks |
 //! | [`Belief`], [`validity`], `renewal` | held, uncertain, lost; the renewal rule |
 //! | [`BootInstant`] (`clock`), [`Alarm`], `timer` | the clock that runs through a suspend |
@@ -56,8 +56,8 @@
 //!   jumps or the service responds; see [`BootInstant`].
 //! - A call that may have taken effect is repeated only with the same `request_id`, or if it is
 //!   idempotent.
-//! - No call outlives its budget. An abandoned acquire leaves no ticket and no grant, if the
-//!   service is reachable.
+//! - No call outlives its budget, but one that may wait for a policy to compile gets three minutes
+//!   more. An abandoned acquire leaves no ticket and no grant, if the service is reachable.
 //!
 //! Linux only: the clock and its timers are the kernel's.
 
@@ -82,6 +82,7 @@ mod lease;
 mod liveness;
 mod operator;
 mod pages;
+mod policies;
 mod readers;
 #[doc(hidden)]
 pub mod renewal;

@@ -116,8 +116,7 @@ fn exec() -> Command {
 #[derive(Debug)]
 pub(crate) struct ExecOptions {
     pub(crate) request: LockRequest,
-    /// How long stopping the job may take.
-    pub(crate) margin: Duration,
+    margin: Option<Share>,
     pub(crate) client_id: Option<String>,
     pub(crate) conflict_exit_code: Option<u8>,
     pub(crate) command: Vec<OsString>,
@@ -132,9 +131,8 @@ impl ExecOptions {
                 "--ttl: nothing can be stopped in less than 100ms".to_owned(),
             ));
         }
-        let share = given.get_one::<Share>("lease-margin");
         Ok(Self {
-            margin: share.map_or(ttl / 5, |share| share.of(ttl)),
+            margin: given.get_one("lease-margin").copied(),
             request: LockRequest {
                 resource: given.get_one::<String>("resource").cloned().unwrap_or_default(),
                 mode: given.get_one::<Mode>("mode").copied().unwrap_or_default(),
@@ -148,5 +146,10 @@ impl ExecOptions {
             conflict_exit_code: given.get_one("conflict-exit-code").copied(),
             command: command_of(given),
         })
+    }
+
+    /// How long stopping the job may take, under the TTL that was granted.
+    pub(crate) fn margin(&self, ttl: Duration) -> Duration {
+        self.margin.map_or(ttl / 5, |share| share.of(ttl))
     }
 }

@@ -11,7 +11,7 @@ use super::{GUARDIAN, myself, register};
 use crate::duration::human;
 use crate::{args, nesting, notice, service};
 use leasehold_client::renewal::{Renewal, Renewer};
-use leasehold_client::{Answer, BootInstant, Client};
+use leasehold_client::{Answer, BootInstant, Client, Error};
 use leasehold_wire::Grant;
 use rustix::process::{Pid, Signal, WaitOptions, wait};
 use std::future::pending;
@@ -112,7 +112,10 @@ impl Supervisor {
     ) -> io::Result<Self> {
         let until = grant.valid_until();
         let mut renewer = Renewer::for_grant(client, grant).map_err(io::Error::other)?;
-        renewer.timeout = renewal::timeout(options.request.ttl);
+        // A policy may have shortened the TTL.
+        let ttl = Duration::from_millis(grant.ttl_ms);
+        let margin = options.margin(ttl);
+        renewer.timeout = renewal::timeout(ttl);
         let terminal = Terminal::open();
         let (link, theirs) = Link::pair()?;
         let mode = crate::holder::mode(grant.mode);
@@ -129,7 +132,7 @@ impl Supervisor {
             .spawn()?;
         let guardian = Pid::from_child(&guardian);
         let order = Order::Start {
-            schedule: Schedule::new(until, options.margin),
+            schedule: Schedule::new(until, margin),
             terminal: terminal.as_ref().is_some_and(Terminal::goes_to_job),
             guardian: guardian.as_raw_pid(),
         };
@@ -141,7 +144,7 @@ impl Supervisor {
         let renewals = tokio::spawn(renewal::run(renewer, pause, sender)).abort_handle();
         Ok(Self {
             resource: options.request.resource.clone(),
-            margin: options.margin,
+            margin,
             line: register(link)?,
             guardian,
             guardian_lives: true,
@@ -299,6 +302,11 @@ impl Supervisor {
                 let _ = self.line.get_ref().send(&Order::Until(schedule), &[]);
                 self.unacknowledged += 1;
                 self.update_pause();
+            }
+            // Renewals go on: an operator may change the policy in time.
+            Renewal::Failed(Error::Denied(problem)) if problem.policy.is_some() => {
+                self.warn("policy_denied", &problem.detail);
+                self.reason = Some(format!("it was not renewed: {}", problem.detail));
             }
             Renewal::Failed(why) => {
                 if news.outage {

@@ -3,7 +3,7 @@
 use crate::duration::{duration, human};
 use crate::failure::Failure;
 use crate::service::Service;
-use crate::{args, nesting, notice, output, waiting, when};
+use crate::{args, holder, nesting, notice, output, waiting, when};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use leasehold_wire::{Grant, Mode};
 use std::time::Duration;
@@ -117,9 +117,13 @@ fn holding(given: &ArgMatches) -> impl Iterator<Item = &(String, u64)> {
 }
 
 fn render(grant: &Grant<'_>, remaining: Duration) -> String {
-    let mode = crate::holder::mode(grant.mode);
+    let mode = holder::mode(grant.mode);
+    let policies = match &*grant.policies {
+        [] => String::new(),
+        all => format!("; TTL {}, policies: {}", human(grant.ttl_ms), holder::verdicts(all)),
+    };
     format!(
-        "{}: token {}, {mode}, valid for {}, granted {} to {}",
+        "{}: token {}, {mode}, valid for {}, granted {} to {}{policies}",
         output::escape(&grant.resource),
         grant.token,
         human(args::ms(remaining)),

@@ -50,6 +50,7 @@ fn table(grants: &[GrantRecord<'static>]) -> Table {
         "PRINCIPAL",
         "FROM",
         "RENEWED",
+        "POLICIES",
         "NOTE",
         "VALID THEN",
     ]);
@@ -65,6 +66,7 @@ fn table(grants: &[GrantRecord<'static>]) -> Table {
             one.principal.clone().into_owned(),
             holder::address(one.address.as_deref()),
             holder::renewed(one.renewed_at),
+            holder::verdicts(&one.policies),
             holder::note(ended_by(one).as_deref(), &[&one.metadata, &one.lease_metadata]),
             one.valid.map(|valid| if valid { "yes" } else { "no" }.to_owned()).unwrap_or_default(),
         ]);

@@ -83,6 +83,7 @@ fn sentence(event: &Event<'_>) -> String {
     let named = [("client", &event.client_id), ("how", &event.how), ("by", &event.by)];
     let named = named.into_iter().chain([
         ("did", &event.action),
+        ("on", &event.target),
         ("because", &event.reason),
         ("result", &event.result),
     ]);
@@ -93,5 +94,6 @@ fn sentence(event: &Event<'_>) -> String {
     parts.extend(event.ttl_ms.map(|ms| format!("ttl {}", crate::duration::human(ms))));
     parts.extend(event.priority.map(|priority| format!("priority {priority}")));
     parts.extend(event.granted_at.map(|at| format!("granted at {at}")));
+    parts.extend((!event.policies.is_empty()).then(|| crate::holder::verdicts(&event.policies)));
     parts.join("  ")
 }

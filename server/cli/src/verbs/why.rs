@@ -1,11 +1,11 @@
 //! `leasehold why`: why a client waits, or would.
 
 use super::lock::{holders, waiters};
-use crate::args;
 use crate::duration::human;
 use crate::failure::Failure;
 use crate::output::escape;
 use crate::service::Service;
+use crate::{args, holder};
 use clap::{ArgGroup, ArgMatches, Command};
 use leasehold_wire::Why;
 
@@ -48,6 +48,9 @@ fn render(why: &Why<'_>) -> String {
         parts.push(format!("{} hold it in all.", why.holders_total));
     }
     parts.extend(why.request_id.as_deref().map(|id| format!("Its request id is {}.", escape(id))));
+    if !why.policies.is_empty() {
+        parts.push(format!("Policies: {}.", holder::verdicts(&why.policies)));
+    }
     if !why.ahead.is_empty() {
         parts.push(format!("Ahead of it, {} in all:\n{}", why.ahead_total, waiters(&why.ahead)));
     }

@@ -1,0 +1,92 @@
+//! `policy bind`, `shadow`, `enforce`, `rollback` and `unbind`.
+//!
+//! Each reads the binding, and changes it only if nobody else has done so in between.
+
+use super::args::Named;
+use super::{input, render, versions};
+use crate::args::text;
+use crate::failure::Failure;
+use crate::service::Service;
+use clap::ArgMatches;
+use leasehold_wire::{Binding, BindingMode, SetBinding};
+
+pub(super) async fn bind(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
+    let name = name(given);
+    let old = versions::if_found(service.client.binding(name).await)?;
+    let (pattern, policy) = (text(given, "pattern"), given.get_one::<Named>("policy"));
+    if old.is_none() && (pattern.is_none() || policy.is_none()) {
+        let advice = "to create it, give --pattern and --policy";
+        return Err(Failure::Usage(format!("there is no binding `{name}`; {advice}")));
+    }
+    let mut new = old.clone().map(|old| SetBinding::from(old.current)).unwrap_or_default();
+    let bound = Named { name: new.policy, version: new.version };
+    let policy = policy.unwrap_or(&bound);
+    let version = versions::find(service, policy).await?;
+    if policy.name != bound.name {
+        new.settings.clear();
+    }
+    let new = SetBinding {
+        pattern: pattern.map_or(new.pattern, str::to_owned),
+        policy: policy.name.clone(),
+        version: Some(version.version),
+        settings: input::settings(given, &version.about, new.settings)?,
+        order: given.get_one("order").copied().unwrap_or(new.order),
+        role: given.get_one("role").copied().unwrap_or(new.role),
+        on_failure: given.get_one("on-failure").copied().unwrap_or(new.on_failure),
+        mode: given.get_one("mode").copied().or(new.mode),
+        on_renew: given.get_one("on-renew").copied().unwrap_or(new.on_renew),
+    };
+    put(given, service, &new, old.as_ref()).await
+}
+
+pub(super) async fn switch(
+    given: &ArgMatches,
+    service: &Service,
+    mode: BindingMode,
+) -> Result<(), Failure> {
+    let old = service.client.binding(name(given)).await?.value;
+    put(given, service, &SetBinding { mode: Some(mode), ..old.current.clone().into() }, Some(&old))
+        .await
+}
+
+async fn put(
+    given: &ArgMatches,
+    service: &Service,
+    new: &SetBinding,
+    old: Option<&Binding>,
+) -> Result<(), Failure> {
+    let expected = given.get_one("if-revision").copied().or(old.map(|old| old.current.revision));
+    // A second, equal revision would turn the next rollback into no change.
+    if let Some(old) = old
+        && expected == Some(old.current.revision)
+        && *new == SetBinding::from(old.current.clone())
+    {
+        return service.output.show(old, |old| render::binding(old) + " (no change)");
+    }
+    let now = service.client.set_binding(name(given), new, expected, text(given, "reason")).await?;
+    service.output.show(&now.value, render::binding)
+}
+
+pub(super) async fn roll_back(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
+    let (to, expected) = (given.get_one("to").copied(), expected(given, service).await?);
+    let now = service.client.roll_back_binding(name(given), to, expected, text(given, "reason"));
+    service.output.show(&now.await?.value, render::binding)
+}
+
+pub(super) async fn unbind(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
+    let (name, expected) = (name(given), expected(given, service).await?);
+    let deleted = service.client.delete_binding(name, expected, text(given, "reason")).await?;
+    service.output.show(&deleted.value, |_| format!("the binding {name} is deleted"))
+}
+
+fn name(given: &ArgMatches) -> &str {
+    text(given, "binding").unwrap_or_default()
+}
+
+/// `--if-revision`, or else the current revision.
+async fn expected(given: &ArgMatches, service: &Service) -> Result<u64, Failure> {
+    match given.get_one("if-revision") {
+        Some(revision) => Ok(*revision),
+        None => Ok(service.client.binding(name(given)).await?.current.revision),
+    }
+}

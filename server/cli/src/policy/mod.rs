@@ -1,0 +1,43 @@
+//! `leasehold policy`: the commands of policy authors and operators.
+//!
+//! | file | does |
+//! | --- | --- |
+//! | `args` | the command line |
+//! | `versions`, `bindings` | the commands that call the service |
+//! | [`input`] | reads files and `--set` |
+//! | [`render`] | text for people |
+//!
+//! `check`, `test` and `bench` need the sandbox, so the root package runs them.
+
+mod args;
+mod bindings;
+pub mod input;
+pub mod render;
+mod versions;
+
+pub(crate) use args::command;
+
+use crate::failure::Failure;
+use crate::service::Service;
+use clap::ArgMatches;
+use leasehold_wire::BindingMode;
+
+/// The name of the command.
+pub const NAME: &str = "policy";
+
+/// Runs a subcommand that calls the service.
+pub async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
+    match given.subcommand() {
+        Some(("push", given)) => versions::push(given, service).await,
+        Some(("list", _)) => versions::list(service).await,
+        Some(("show", given)) => versions::show(given, service).await,
+        Some(("delete", given)) => versions::delete(given, service).await,
+        Some(("backtest", given)) => versions::backtest(given, service).await,
+        Some(("bind", given)) => bindings::bind(given, service).await,
+        Some(("shadow", given)) => bindings::switch(given, service, BindingMode::Shadow).await,
+        Some(("enforce", given)) => bindings::switch(given, service, BindingMode::Enforce).await,
+        Some(("rollback", given)) => bindings::roll_back(given, service).await,
+        Some(("unbind", given)) => bindings::unbind(given, service).await,
+        _ => Err(Failure::Usage("see `leasehold policy --help`".to_owned())),
+    }
+}

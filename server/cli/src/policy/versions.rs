@@ -1,0 +1,89 @@
+//! `policy push`, `list`, `show`, `delete` and `backtest`.
+
+use super::args::Named;
+use super::{input, render};
+use crate::args::text;
+use crate::failure::Failure;
+use crate::notice;
+use crate::service::Service;
+use clap::ArgMatches;
+use leasehold_client::{Answer, Error};
+use leasehold_wire::{Backtest, Code, PolicyVersion, Problem};
+use serde_json::json;
+
+pub(super) async fn push(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
+    let (name, wasm) = (text(given, "name").unwrap_or_default(), input::file(given, "file")?);
+    let pushed = service.client.upload_policy(name, wasm, text(given, "reason")).await?;
+    service.output.show(&pushed.value, render::uploaded)
+}
+
+pub(super) async fn list(service: &Service) -> Result<(), Failure> {
+    let policies = service.client.policies().all().await?;
+    let bindings = service.client.bindings().all().await?;
+    let both = json!({"policies": policies, "bindings": bindings});
+    service.output.show(&both, |_| render::overview(&policies, &bindings))
+}
+
+/// A policy and a binding may have the same name.
+pub(super) async fn show(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
+    let name = text(given, "name").unwrap_or_default();
+    let policy = if_found(service.client.policy(name).await)?;
+    let binding = if_found(service.client.binding(name).await)?;
+    let parts: Vec<_> =
+        policy.iter().map(render::policy).chain(binding.iter().map(render::history)).collect();
+    if parts.is_empty() {
+        return Err(not_found(format!(
+            "no policy or binding is named `{name}`: see `policy list`"
+        )));
+    }
+    service.output.show(&json!({"policy": policy, "binding": binding}), |_| parts.join("\n\n"))
+}
+
+pub(super) async fn delete(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
+    let Named { name, version } = given.get_one("policy").cloned().unwrap_or_default();
+    let version =
+        version.ok_or_else(|| Failure::Usage(format!("which version? Write {name}@1")))?;
+    let deleted = service.client.delete_policy(&name, version, text(given, "reason")).await?;
+    service.output.show(&deleted.value, |_| format!("{name}@{version} is deleted"))
+}
+
+pub(super) async fn backtest(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
+    let named: Named = given.get_one("policy").cloned().unwrap_or_default();
+    let candidate = find(service, &named).await?;
+    let binding = text(given, "binding").map(str::to_owned);
+    let bound = match &binding {
+        Some(name) => Some(service.client.binding(name).await?.value.current),
+        None => None,
+    };
+    // The same settings that `bind` would keep.
+    let kept = bound.filter(|bound| bound.policy == named.name).map(|bound| bound.settings);
+    let settings = Some(input::settings(given, &candidate.about, kept.unwrap_or_default())?);
+    let request = Backtest { binding, pattern: text(given, "pattern").map(Into::into), settings };
+    let tested = service.client.backtest(&named.name, candidate.version, &request).await?;
+    if tested.redacted > 0 {
+        let count = tested.redacted;
+        notice::warning(&format!("live verdicts may differ for redacted requests: {count}"));
+    }
+    service.output.show(&tested.value, render::backtested)
+}
+
+/// The named version, or else the newest.
+pub(super) async fn find(service: &Service, named: &Named) -> Result<PolicyVersion, Failure> {
+    let policy = service.client.policy(&named.name).await?.value;
+    let wanted = |one: &&PolicyVersion| named.version.is_none_or(|version| version == one.version);
+    policy.versions.iter().rfind(wanted).cloned().ok_or_else(|| {
+        let (version, kept) = (named.version.unwrap_or_default(), render::versions(&policy));
+        not_found(format!("the policy `{}` has no version {version}; it has {kept}", named.name))
+    })
+}
+
+pub(super) fn if_found<T>(answer: Result<Answer<T>, Error>) -> Result<Option<T>, Error> {
+    match answer {
+        Err(error) if error.code() == Some(Code::NotFound) => Ok(None),
+        other => other.map(|answer| Some(answer.value)),
+    }
+}
+
+fn not_found(detail: String) -> Failure {
+    Error::from(Problem::new(404, Code::NotFound, detail)).into()
+}

@@ -1,0 +1,142 @@
+//! Operator calls for policies and their bindings.
+//!
+//! A change of a binding names the revision that it replaces, and fails with `precondition_failed`
+//! if that is not the current one. It is never retried once it may have taken effect. Every
+//! `reason` goes into the audit record.
+
+use crate::answer::Answer;
+use crate::call::{Call, Repeat};
+use crate::client::Client;
+use crate::encode::with_query;
+use crate::error::Error;
+use crate::pages::Pages;
+use crate::wire::policy_version::{NAME_ALLOWED, is_name};
+use crate::wire::{
+    Backtest, Backtested, Binding, BindingDeleted, Policy, PolicyDeleted, PolicyUploaded, Rollback,
+    SetBinding,
+};
+use hyper::Method;
+use std::time::Duration;
+
+/// How long the service may compile, or wait for a compile, before it answers.
+const COMPILE_MAX: Duration = Duration::from_secs(180);
+
+impl Client {
+    /// The uploaded policies.
+    #[must_use]
+    pub fn policies(&self) -> Pages<Policy> {
+        Pages::new(self, "/v1/policies", Vec::new())
+    }
+
+    /// One policy, with the state of its versions on each node.
+    pub async fn policy(&self, name: &str) -> Result<Answer<Policy>, Error> {
+        self.get(&path("policies", name)?, &[]).await
+    }
+
+    /// Uploads a version. The same bytes again give the same version.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] with `invalid_policy`, which names the check that failed.
+    pub async fn upload_policy(
+        &self,
+        name: &str,
+        wasm: Vec<u8>,
+        reason: Option<&str>,
+    ) -> Result<Answer<PolicyUploaded>, Error> {
+        let target = with_reason(&(path("policies", name)? + "/versions"), reason);
+        let call = Call::new(Method::POST, target, Repeat::Freely).slow(COMPILE_MAX);
+        self.run(call.body("application/wasm", wasm)).await
+    }
+
+    /// Deletes a version that no binding uses.
+    pub async fn delete_policy(
+        &self,
+        name: &str,
+        version: u64,
+        reason: Option<&str>,
+    ) -> Result<Answer<PolicyDeleted>, Error> {
+        let path = format!("{}/versions/{version}", path("policies", name)?);
+        self.run(change(Method::DELETE, &path, reason)).await
+    }
+
+    /// Runs a version over the requests that the leader has recorded. Changes nothing.
+    pub async fn backtest(
+        &self,
+        name: &str,
+        version: u64,
+        request: &Backtest,
+    ) -> Result<Answer<Backtested>, Error> {
+        let target = format!("{}/versions/{version}/backtest", path("policies", name)?);
+        let call = Call::new(Method::POST, target, Repeat::Reading).slow(COMPILE_MAX);
+        self.run(call.json(request)?).await
+    }
+
+    /// All bindings.
+    #[must_use]
+    pub fn bindings(&self) -> Pages<Binding> {
+        Pages::new(self, "/v1/bindings", Vec::new())
+    }
+
+    /// One binding, with its earlier revisions.
+    pub async fn binding(&self, name: &str) -> Result<Answer<Binding>, Error> {
+        self.get(&path("bindings", name)?, &[]).await
+    }
+
+    /// Replaces a binding if its revision is `current`, or creates it if that is `None`.
+    pub async fn set_binding(
+        &self,
+        name: &str,
+        binding: &SetBinding,
+        current: Option<u64>,
+        reason: Option<&str>,
+    ) -> Result<Answer<Binding>, Error> {
+        let call = change(Method::PUT, &path("bindings", name)?, reason).json(binding)?;
+        self.run(only_at(call, current)?).await
+    }
+
+    /// Makes a new revision that equals revision `to`, by default the one before `current`.
+    pub async fn roll_back_binding(
+        &self,
+        name: &str,
+        to: Option<u64>,
+        current: u64,
+        reason: Option<&str>,
+    ) -> Result<Answer<Binding>, Error> {
+        let call = change(Method::POST, &(path("bindings", name)? + "/rollback"), reason);
+        self.run(only_at(call.json(&Rollback { revision: to })?, Some(current))?).await
+    }
+
+    /// Deletes a binding if its revision is `current`.
+    pub async fn delete_binding(
+        &self,
+        name: &str,
+        current: u64,
+        reason: Option<&str>,
+    ) -> Result<Answer<BindingDeleted>, Error> {
+        let call = change(Method::DELETE, &path("bindings", name)?, reason);
+        self.run(only_at(call, Some(current))?).await
+    }
+}
+
+/// A valid name needs no encoding.
+fn path(list: &str, name: &str) -> Result<String, Error> {
+    if !is_name(name) {
+        return Err(Error::invalid("name", format!("`{name}` is no name: write {NAME_ALLOWED}")));
+    }
+    Ok(format!("/v1/{list}/{name}"))
+}
+
+fn with_reason(path: &str, reason: Option<&str>) -> String {
+    with_query(path, reason.map(|reason| ("reason", reason)))
+}
+
+fn change(method: Method, path: &str, reason: Option<&str>) -> Call {
+    Call::new(method, with_reason(path, reason), Repeat::IfNothingWasDone).slow(COMPILE_MAX)
+}
+
+fn only_at(call: Call, revision: Option<u64>) -> Result<Call, Error> {
+    match revision {
+        Some(revision) => call.header("if-match", &format!("\"{revision}\"")),
+        None => call.header("if-none-match", "*"),
+    }
+}
