@@ -35,11 +35,11 @@ fn a_refusal_that_follows_from_the_terms_names_the_policy() {
 fn a_refused_grant_stops_the_renewal_of_its_lease_and_of_no_other() {
     let server = server();
     let mut client = server.client();
-    client.push("required-metadata");
+    client.push("allow-list");
     let (lease, other) = (client.open_lease("a", TTL_MS), client.open_lease("a", TTL_MS));
     let bound = client.acquire(&ask_on("pay/x", "a", &lease)).token();
     let unbound = client.acquire(&ask_on("open/x", "a", &lease)).token();
-    let rule = enforced("required-metadata", "pay/**", json!({}));
+    let rule = enforced("allow-list", "pay/**", json!({"clients": ["b"]}));
     client.bind("gate", &with(rule, json!({"on_renew": true}))).ok();
 
     assert_eq!(client.renew("open/x", unbound).problem(403, "policy_denied")["token"], bound);
