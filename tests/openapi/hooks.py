@@ -6,6 +6,7 @@ invented ids never reach the successful responses.
 """
 
 import itertools
+import json
 import os
 from pathlib import Path
 
@@ -72,7 +73,7 @@ def fit_field(name, value):
         before, star, after = cut(value, NAME_BYTES["resource"]).partition("*")
         return before + star + after.replace("*", "")
     if name == "settings" and isinstance(value, dict):
-        fits = len(value) <= SETTINGS_KEYS and len(ascii(value)) <= SETTINGS_BYTES
+        fits = len(value) <= SETTINGS_KEYS and len(json.dumps(value)) <= SETTINGS_BYTES
         return fit(value) if fits else {}
     return fit(value)
 
@@ -167,8 +168,6 @@ def use_binding(case, body):
     real["version"] = make_binding()["version"]
     for part in (case.path_parameters, body):
         part.update({key: value for key, value in real.items() if key in part})
-    if case.path.endswith("/versions"):
-        case.body = POLICY
     if case.path.startswith("/v1/bindings") and case.method != "GET":
         case.headers["If-Match"] = "*"
         case.headers.pop("If-None-Match", None)
@@ -205,6 +204,9 @@ def before_call(context, case, kwargs):
         turn = next(turns)
         if turn % 2:
             make_real(case, turn)
+            if case.path.endswith("/versions"):
+                # As the body of the case, bytes would be checked against the schema of a string.
+                kwargs["data"] = POLICY
     lengthen_timeout(case.headers)
     if case.path.endswith("/watch"):
         # An accepted watch never ends, so force a refusal with two filters.
