@@ -27,8 +27,8 @@ async fn judged(request: &Request, mut acquire: Acquire, wait_ms: u64) -> Result
     let Some(chain) = judge::chain(request, &acquire) else {
         return Ok(timed(request, acquire, wait_ms).await?);
     };
-    if judge::is_settled(node, &acquire) {
-        let unjudged = Acquire { ttl_cap_ms: judge::UNJUDGED, ..acquire.clone() };
+    if let Some(cap_ms) = judge::unjudged_cap(node, &acquire) {
+        let unjudged = Acquire { ttl_cap_ms: Some(cap_ms), ..acquire.clone() };
         match propose(request, unjudged, wait_ms).await {
             Err(failure) if judge::was_new(&failure) => {}
             answer => return Ok(answer?),

@@ -63,8 +63,8 @@ async fn judge_acquires(
     let mut new = Vec::new();
     for (index, operation) in operations.iter_mut().enumerate() {
         let (Operation::Acquire(acquire), Ok(())) = (operation, &verdicts[index]) else { continue };
-        if judge::is_settled(request.node(), acquire) {
-            acquire.ttl_cap_ms = judge::UNJUDGED;
+        if let Some(cap_ms) = judge::unjudged_cap(request.node(), acquire) {
+            acquire.ttl_cap_ms = Some(cap_ms);
             continue;
         }
         let chain = judge::chain(request, acquire);

@@ -12,9 +12,6 @@ use std::time::Duration;
 /// How long a request waits for an enforced version that is being compiled.
 const COMPILE_WAIT: Duration = Duration::from_secs(2);
 
-/// The TTL cap of an acquire that was not judged. Under it the core grants nothing new.
-pub(super) const UNJUDGED: Option<u64> = Some(0);
-
 /// Whether the cluster ever had a policy.
 pub(super) fn has_catalog(node: &Node) -> Result<bool, Failure> {
     // In this order: a node that is about to lead may not have applied the last change yet.
@@ -25,9 +22,13 @@ pub(super) fn chain(request: &Request, acquire: &Acquire) -> Option<Chain> {
     request.app.policies.engine.chain(acquire.resource.as_str(), PolicyOperation::Acquire)
 }
 
-/// Whether the core has the answer, whatever the policies say: for a repeat or a dead lease.
-pub(super) fn is_settled(node: &Node, acquire: &Acquire) -> bool {
-    node.remembers(acquire) || input::ttl_ms(node, acquire).is_none()
+/// The TTL cap for an acquire that needs no judging; under it the core grants nothing new. It is 0
+/// for a repeat. For a dead lease it is 1, because the node refuses 0 before it looks at the lease.
+pub(super) fn unjudged_cap(node: &Node, acquire: &Acquire) -> Option<u64> {
+    if node.remembers(acquire) {
+        return Some(0);
+    }
+    input::ttl_ms(node, acquire).is_none().then_some(1)
 }
 
 /// Whether an unjudged acquire turned out to be new: its id was forgotten before it was applied.
