@@ -46,8 +46,8 @@ fn limited(flags: &str) -> Server {
 
 #[test]
 fn a_policy_is_tried_without_a_server() {
-    let mut server = server();
-    server.kill9();
+    let server = server();
+    server.freeze();
     says(&server, "policy check ttl-limits.wasm", 0, "max_wait_ms");
     says(&server, "policy check /dev/null", 64, "invalid_policy");
     says(&server, "policy check ttl-limits.wasm --set min_ttl_ms=2h", 64, "at most max_ttl_ms");
@@ -61,6 +61,7 @@ fn a_policy_is_tried_without_a_server() {
     assert!(timed["p99_us"].is_f64() && timed["fuel"].as_u64() > Some(0), "{timed}");
     assert_eq!(timed["fuel"], tested["fuel"]);
     says(&server, &format!("policy test hostile.wasm {asked} --set does=loop"), 1, "policy_failed");
+    server.thaw();
 }
 
 #[test]

@@ -129,12 +129,6 @@ fn with_fields(mut sentence: String, problem: &Problem<'_>) -> String {
     for step in problem.cycle.iter().flatten() {
         more.push(format!("{} waits for {}", escape(&step.client_id), escape(&step.resource)));
     }
-    if let Some(policy) = problem.policy.as_deref().filter(|_| !sentence.contains("policy")) {
-        more.push(escape(&format!(
-            "policy {policy}@{}",
-            problem.version.as_deref().unwrap_or("?")
-        )));
-    }
     more.extend(problem.reason_code.as_deref().map(|code| format!("code {}", escape(code))));
     let how = escape(problem.how.as_deref().unwrap_or("ended"));
     more.extend(problem.ended_at.map(|at| format!("{how} at {at}")));

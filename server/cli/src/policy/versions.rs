@@ -12,7 +12,10 @@ use leasehold_wire::{Backtest, Code, PolicyVersion, Problem};
 use serde_json::json;
 
 pub(super) async fn push(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
-    let (name, wasm) = (text(given, "name").unwrap_or_default(), input::file(given, "file")?);
+    let name = text(given, "name").unwrap_or_default();
+    // A quick read first, so that a long compile is not announced as a service that is down.
+    if_found(service.client.binding(name).await)?;
+    let wasm = input::file(given, "file")?;
     let pushed = service.client.upload_policy(name, wasm, text(given, "reason")).await?;
     service.output.show(&pushed.value, render::uploaded)
 }
