@@ -108,7 +108,8 @@ fn a_shortened_wait_names_the_policy_and_keeps_no_place() {
 fn renewals_are_judged_only_on_request_and_releases_never() {
     let (_server, mut client) = guarded("allow-list", json!({"clients": ["a"]}));
     let lease = client.open_lease("a", TTL_MS);
-    let token = client.acquire(&ask_on("pay/x", "a", &lease)).token();
+    let request = with(ask_on("pay/x", "a", &lease), json!({"request_id": "once"}));
+    let token = client.acquire(&request).token();
     client.push("hostile");
     let rule = |who| enforced("allow-list", "pay/**", json!({"clients": [who]}));
     let traps = enforced("hostile", "pay/**", json!({"does": "trap"}));
@@ -123,7 +124,12 @@ fn renewals_are_judged_only_on_request_and_releases_never() {
         assert_eq!(client.renew("pay/x", token).status, status, "{rule}");
         assert_eq!(client.keep_alive(&lease).status, status, "{rule}");
         let renew = json!({"op": "renew", "resource": "pay/x", "token": token});
-        assert_eq!(statuses(&mut client, &[renew]), [status], "{rule}");
+        assert_eq!(
+            statuses(&mut client, &[renew, in_batch(request.clone())]),
+            [status; 2],
+            "{rule}"
+        );
+        assert_eq!(client.acquire(&request).status, status, "a repeat renews: {rule}");
         let many = client.post("/v1/leases/keep-alive", &json!({"lease_ids": [lease]})).ok();
         let code = (status == 403).then_some("policy_denied");
         assert_eq!(many["results"][0]["code"].as_str(), code, "{rule}");
@@ -140,12 +146,39 @@ fn a_quota_holds_within_a_batch_and_across_connections() {
 
     let mut connections: Vec<_> = (0..16).map(|_| server.client()).collect();
     for (round, wait_ms) in [0, 1_000].repeat(5).into_iter().enumerate() {
+        // The node looks an ended grant up before it counts the acquire.
+        let ended = client.acquire(&ask("other", &format!("c{round}"), TTL_MS)).token();
+        client.let_go("other", ended);
+        let holding = vec![json!({"resource": "other", "token": ended}); round / 5];
         for (n, connection) in connections.iter_mut().enumerate() {
             let request = ask(&format!("pay/{round}/{n}"), &format!("c{round}"), TTL_MS);
-            connection.begin_acquire(&with(request, json!({"wait_ms": wait_ms})));
+            connection
+                .begin_acquire(&with(request, json!({"wait_ms": wait_ms, "holding": holding})));
         }
         let answers: Vec<_> = connections.iter_mut().map(|it| it.finish().status).collect();
         let granted = answers.iter().filter(|status| **status == 200).count();
         assert!((1..=2).contains(&granted), "wait_ms {wait_ms}: {answers:?}");
+    }
+}
+
+#[test]
+fn a_repeat_is_not_denied_because_of_its_own_first_try() {
+    let (server, client) = guarded("client-quota", json!({"max_held": 1}));
+    let mut connections = [client, server.client()];
+    for round in 0..10 {
+        let request = ask(&format!("pay/{round}"), &format!("c{round}"), TTL_MS);
+        let request = with(request, json!({"request_id": "once"}));
+        connections.iter_mut().for_each(|connection| connection.begin_acquire(&request));
+        assert_eq!(connections[0].finish().token(), connections[1].finish().token());
+    }
+}
+
+#[test]
+fn a_renewal_cannot_raise_the_ttl_that_a_policy_allowed() {
+    let (_server, mut client) = guarded("allow-list", json!({"clients": ["a"]}));
+    let token = client.acquire(&ask("pay/x", "a", 60_000)).token();
+    for (ttl_ms, status) in [(60_001, 403), (30_000, 200), (60_000, 200)] {
+        let renewal = json!({"resource": "pay/x", "token": token, "ttl_ms": ttl_ms});
+        assert_eq!(client.post("/v1/renew-lock", &renewal).status, status, "{ttl_ms}");
     }
 }

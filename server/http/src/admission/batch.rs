@@ -4,7 +4,7 @@
 //! later ones of its client, and a release makes no room under a quota.
 
 use super::renew::Renewals;
-use super::turns::{self, Turn};
+use super::turns::Turn;
 use super::{Verdict, admit, judge, merge, retain_admitted};
 use crate::failure::Fault;
 use crate::request::Request;
@@ -24,22 +24,25 @@ pub(crate) async fn batch(
     for operation in &mut operations {
         renews |= matches!(operation, Operation::Renew(..));
         verdicts.push(match (operation, &mut renewals) {
-            (Operation::Acquire(acquire), _) => admit(request, acquire, &mut 0).await,
+            (Operation::Acquire(acquire), judge) => {
+                match (admit(request, acquire, &mut 0).await, judge) {
+                    (Ok(()), Some(judge)) => judge.repeat(acquire).await,
+                    (verdict, _) => verdict,
+                }
+            }
             (Operation::Renew(grant, ttl_ms), Some(judge)) => judge.grant(grant, *ttl_ms).await,
             _ => Ok(()),
         });
     }
     let has_catalog = judge::has_catalog(request.node())?;
-    let (mut turns, terms) = match has_catalog {
+    let (turns, terms) = match has_catalog {
         true => judge_acquires(request, &mut operations, &mut verdicts, renews).await?,
         false => Default::default(),
     };
     retain_admitted(&mut operations, &verdicts);
-    // The node waits for each renewal before it queues the acquires behind it.
-    let _until_the_end = renews.then(|| std::mem::take(&mut turns));
     let proposed = Instant::now();
     let AtRevision { value, revision } =
-        turns::hand_over(turns, request.node().batch(request.call, operations)).await?;
+        request.node().batch(request.call, operations, turns).await?;
     if has_catalog && !renews && value.iter().any(|it| matches!(it, Ok(Operated::Granted(_)))) {
         request.app.latency.record(proposed.elapsed(), Instant::now());
     }

@@ -55,7 +55,12 @@ pub(super) async fn acquire(
 ) -> Verdict<Admitted> {
     let mut input = input::of_acquire(request, acquire, wait_ms);
     input.load.client_held = input.load.client_held.saturating_add(earlier);
+    let judged_ttl_ms = input.request.ttl_ms;
     let mut terms = request.app.policies.judge(chain, input).await?;
+    if !terms.verdicts.is_empty() {
+        // Otherwise a renewal could raise the TTL to one that a policy would have denied.
+        terms.ttl_cap_ms.get_or_insert(judged_ttl_ms);
+    }
     acquire.ttl_cap_ms = ttl_cap_ms(request, &terms).into_iter().chain(acquire.ttl_cap_ms).min();
     acquire.priority = terms.priority.unwrap_or(acquire.priority);
     // A repeat is not judged, so a kept place would undo a shortened wait.

@@ -7,7 +7,7 @@ use super::{Verdict, input, judge, merge, retain_admitted};
 use crate::failure::{self, Fault};
 use crate::request::Request;
 use leasehold_core::LeaseId;
-use leasehold_core::command::{Caller, GrantRef};
+use leasehold_core::command::{Acquire, Caller, GrantRef};
 use leasehold_core::outcome::{Grant, Refusal};
 use leasehold_node::{Failure, Renewed};
 use leasehold_wire::PolicyOperation;
@@ -72,6 +72,13 @@ impl<'a> Renewals<'a> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// A repeat of a granted acquire restarts the TTL, so it is a renewal too.
+    pub(super) async fn repeat(&mut self, acquire: &Acquire) -> Verdict {
+        let Some(token) = self.request.node().token_of(acquire) else { return Ok(()) };
+        let caller = Caller { principal: acquire.owner.principal.clone(), client: None };
+        self.grant(&GrantRef { resource: acquire.resource.clone(), token, caller }, None).await
     }
 
     async fn lease(&mut self, caller: &Caller, lease: LeaseId, new_ttl_ms: Option<u64>) -> Verdict {

@@ -45,18 +45,6 @@ impl Turns {
     }
 }
 
-/// Runs a verb of the node, and ends the turns when it first waits. It has queued its commands by
-/// then, unless it has to look up an ended grant in `holding` or is at `client_grants_max`.
-pub(super) async fn hand_over<T>(mut turns: Vec<Turn>, verb: impl Future<Output = T>) -> T {
-    let mut verb = std::pin::pin!(verb);
-    let polled = std::future::poll_fn(|context| {
-        let state = verb.as_mut().poll(context);
-        turns.clear();
-        state
-    });
-    polled.await
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -69,17 +57,14 @@ mod tests {
     }
 
     #[test]
-    fn a_turn_holds_up_its_own_client_only_and_ends_when_the_verb_waits() {
+    fn a_turn_holds_up_its_own_client_only() {
         let turns = Turns::default();
         let is_free = |n| turns.take(&[&owner(n)]).now_or_never().is_some();
         let taken = turns.take(&[&owner(0), &owner(1), &owner(0)]).now_or_never().expect("free");
         assert!((2..1_000).all(is_free));
         assert!(turns.0.lock().len() < 20, "idle clients are forgotten");
-        let mut verb = Box::pin(hand_over(taken, async {
-            assert!(!is_free(0) && !is_free(1));
-            std::future::pending::<()>().await;
-        }));
-        assert!((&mut verb).now_or_never().is_none());
+        assert!(!is_free(0) && !is_free(1));
+        drop(taken);
         assert!(is_free(0) && is_free(1));
     }
 }

@@ -134,6 +134,19 @@ impl Quota {
         }
     }
 
+    /// Waits for as many of a client's requests to settle as are in flight now.
+    pub(crate) async fn settled(&self, owner: &Owner) {
+        let client = self.hasher.hash_one(owner);
+        let count = self.in_flight.lock().get(&client).map_or(0, |client| client.count);
+        for _ in 0..count {
+            let subscribe = |it: &mut Unapplied| it.settled.get_or_insert_default().subscribe();
+            let Some(mut next) = self.in_flight.lock().get_mut(&client).map(subscribe) else {
+                return;
+            };
+            let _ = next.changed().await;
+        }
+    }
+
     /// Whether the client has used up its bound, counting its requests in flight.
     pub(crate) fn is_reached(&self, table: &LockTable, demand: Demand<'_>) -> bool {
         let client = self.hasher.hash_one(demand.owner());

@@ -22,24 +22,41 @@ impl Node {
     pub async fn acquire(
         &self,
         call: Call,
+        request: Acquire,
+        wait_ms: u64,
+    ) -> Result<Granted, Failure> {
+        self.acquire_in_turn(call, request, wait_ms, ()).await
+    }
+
+    /// As [`Node::acquire`]. It drops `turn` as soon as [`Node::load`] counts the request.
+    pub async fn acquire_in_turn(
+        &self,
+        call: Call,
         mut request: Acquire,
         wait_ms: u64,
+        turn: impl Send,
     ) -> Result<Granted, Failure> {
         self.inner.replica.check_open()?;
         self.check_storage_for(&request)?;
         self.check_holding(&request).await?;
         request.wait = wait_ms > 0;
-        let request_id = request.request_id.clone();
-        let granted = match wait_ms {
-            0 => self.try_once(call, request).await,
-            _ => self.wait_in_queue(call, request, Duration::from_millis(wait_ms)).await,
+        let (request_id, keep_place) = (request.request_id.clone(), request.keep_place);
+        let queued = self.queue_acquire(call, request, refuse_from_memory).await;
+        drop(turn);
+        let granted = match (queued, Duration::from_millis(wait_ms)) {
+            (Ok(pending), Duration::ZERO) => self.try_once(call, pending).await,
+            (Ok(pending), wait) => self.wait_in_queue(call, pending, wait, keep_place).await,
+            (Err(failure), _) => Err(failure),
         };
         granted.map_err(|failure| failure.of_request(request_id.as_ref()))
     }
 
     /// If the log grants after the time-out, the grant finds no client and passes on.
-    async fn try_once(&self, call: Call, request: Acquire) -> Result<Granted, Failure> {
-        let mut pending = self.queue_acquire(call, request, refuse_from_memory).await?;
+    async fn try_once(
+        &self,
+        call: Call,
+        mut pending: PendingAcquire<'_>,
+    ) -> Result<Granted, Failure> {
         self.batcher().kick();
         let resolution =
             pending.resolve_by(call.deadline.unwrap_or(call.received + ANSWER_WITHIN)).await?;
@@ -50,11 +67,10 @@ impl Node {
     async fn wait_in_queue(
         &self,
         call: Call,
-        request: Acquire,
+        mut pending: PendingAcquire<'_>,
         wait: Duration,
+        keep_place: bool,
     ) -> Result<Granted, Failure> {
-        let keep_place = request.keep_place;
-        let mut pending = self.queue_acquire(call, request, refuse_from_memory).await?;
         self.batcher().kick();
         let wait_ends = call.received + wait;
         let wait_ends = call.deadline.map_or(wait_ends, |deadline| deadline.min(wait_ends));

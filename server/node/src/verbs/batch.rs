@@ -44,11 +44,13 @@ enum Pending<'a> {
 
 impl Node {
     /// Runs operations in order, in as few log entries as possible. Each has its own result; the
-    /// outer error means that none was started.
+    /// outer error means that none was started. It drops `turn` as soon as [`Node::load`] counts
+    /// every acquire.
     pub async fn batch(
         &self,
         call: Call,
         operations: Vec<Operation>,
+        turn: impl Send,
     ) -> Result<AtRevision<Vec<Result<Operated, Failure>>>, Failure> {
         self.inner.replica.check_open()?;
         let mut results = Vec::with_capacity(operations.len());
@@ -73,6 +75,7 @@ impl Node {
                 self.settle_all(call, &mut pending, &mut results, &mut undelivered).await;
             }
         }
+        drop(turn);
         self.settle_all(call, &mut pending, &mut results, &mut undelivered).await;
         undelivered.iter_mut().for_each(PendingAcquire::mark_answered);
         let revision = self.table().revision();

@@ -4,6 +4,7 @@ use crate::answer::Holder;
 use crate::node::Node;
 use leasehold_core::command::Acquire;
 use leasehold_core::outcome::Grant;
+use leasehold_core::row::Got;
 use leasehold_core::{LeaseId, Owner, ResourceName, Token};
 use openraft::async_runtime::WatchReceiver as _;
 use std::sync::Arc;
@@ -59,6 +60,23 @@ impl Node {
     #[must_use]
     pub fn remembers(&self, request: &Acquire) -> bool {
         request.request_id.is_some() && self.table().remembers(request)
+    }
+
+    /// As [`Node::remembers`], after the client's requests in flight are applied.
+    pub async fn will_remember(&self, request: &Acquire) -> bool {
+        if request.request_id.is_some() {
+            self.inner.leader.quota.settled(&request.owner).await;
+        }
+        self.remembers(request)
+    }
+
+    /// The token of the live grant that an earlier request with this id got.
+    #[must_use]
+    pub fn token_of(&self, request: &Acquire) -> Option<Token> {
+        match self.table().request(&request.owner, request.request_id.as_ref()?)? {
+            Got::Grant(token) => Some(token),
+            Got::Ticket(_) => None,
+        }
     }
 
     /// The owner and the TTL of a live lease.
