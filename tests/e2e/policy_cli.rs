@@ -167,3 +167,26 @@ async fn denied_renewals_end_a_job_and_a_guard_with_their_validity() {
     assert_eq!(output.status.code(), Some(76), "{said}");
     assert!(said.contains("policy_denied: a: ") && said.contains("ask for at least"), "{said}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_policy_is_asked_once_and_a_quarantine_is_named() {
+    let server = server();
+    server.client().push("hostile");
+    json_of(&server, "policy bind b --pattern ** --policy hostile --mode enforce --set does=trap");
+    says(&server, "acquire a", 69, "the policy `hostile`");
+    let metrics = server.client().get("/metrics");
+    assert_eq!(metrics.total("leasehold_policy_failures_total", &[("kind", "trap")]), 1);
+
+    for _ in 0..4 {
+        says(&server, "acquire a", 69, "policy_unavailable");
+    }
+    says(&server, "policy show b", 0, "is quarantined");
+    let (warn, mut warnings) = tokio::sync::mpsc::unbounded_channel::<String>();
+    let builder = Client::builder().server(server.url());
+    let builder = builder.on_warning(move |line: &str| drop(warn.send(line.to_owned())));
+    let client = builder.build().expect("a client").with_budget(Duration::from_secs(60));
+    tokio::select! {
+    Some(line) = warnings.recv() => assert!(line.contains("`hostile`"), "{line}"),
+    _ = client.acquire("a").grant() => panic!("it did not announce a wait"),
+    }
+}

@@ -4,7 +4,7 @@ use crate::duration::human;
 use crate::output::escape;
 use crate::{exit, holder};
 use leasehold_client::Error;
-use leasehold_wire::Problem;
+use leasehold_wire::{Code, Problem};
 use serde::Serialize;
 use std::io;
 
@@ -134,7 +134,11 @@ fn with_fields(mut sentence: String, problem: &Problem<'_>) -> String {
     more.extend(problem.ended_at.map(|at| format!("{how} at {at}")));
     let allowed = problem.allowed.as_deref().filter(|allowed| !sentence.contains(allowed));
     more.extend(allowed.map(|allowed| format!("allowed: {}", escape(allowed))));
-    more.extend(problem.retry_after_ms.map(|ms| format!("try again in {}", human(ms))));
+    // Of the failures of a policy, only a quarantine has a known end.
+    let ends =
+        problem.code != Code::PolicyUnavailable || problem.reason.as_deref() == Some("quarantined");
+    let retry_after_ms = problem.retry_after_ms.filter(|_| ends);
+    more.extend(retry_after_ms.map(|ms| format!("try again in {}", human(ms))));
     let trace = problem.trace_id.as_deref().filter(|_| problem.status == 500);
     more.extend(trace.map(|id| format!("trace id {}", escape(id))));
     more.iter().fold(sentence, |all, one| format!("{all}; {one}"))
@@ -155,7 +159,6 @@ impl From<leasehold_fences::Error> for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use leasehold_wire::Code;
 
     fn of(code: Code) -> Failure {
         Error::from(Problem::new(400, code, "why")).into()

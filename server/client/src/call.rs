@@ -186,7 +186,10 @@ impl Client {
                 return Err(failure.into_error(call.repeat, call.request_id.as_deref(), doubt));
             }
             tracing::debug!(target = call.target, ?failure, ?pause, "repeating a call");
-            if matches!(failure, Failure::Refused(_)) {
+            if let Failure::Refused(problem) = &failure {
+                if problem.policy.is_some() {
+                    self.inner.transport.warn_once(&format!("waiting, as {}", problem.detail));
+                }
                 last_refusal = Some(failure);
             }
             sleep(pause).await;

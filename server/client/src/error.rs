@@ -26,8 +26,9 @@ pub enum Error {
     /// A quota is reached; see [`Error::retry_after`].
     #[error("{}", .0.detail)]
     Shed(Box<Problem<'static>>),
-    /// No server could serve the call before its budget was over. Nothing was done.
-    #[error("no server could serve the call in time: {detail}")]
+    /// No server could serve the call before its budget was over, or a policy failed on it.
+    /// Nothing was done.
+    #[error("{}{detail}", preface(.problem.as_deref()))]
     Unavailable {
         /// The failure of the last attempt.
         detail: String,
@@ -56,6 +57,14 @@ pub enum Error {
         /// What was wrong with the answer.
         detail: String,
     },
+}
+
+/// A policy's problem explains itself, and may end a call at once.
+fn preface(problem: Option<&Problem<'_>>) -> &'static str {
+    match problem {
+        Some(problem) if problem.code == Code::PolicyUnavailable => "",
+        _ => "no server could serve the call in time: ",
+    }
 }
 
 impl Error {

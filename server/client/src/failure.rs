@@ -36,7 +36,7 @@ impl Failure {
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::NotSent(_) | Self::Unanswered(_) | Self::Silent(_) => true,
-            Self::Refused(problem) => problem.status == 503,
+            Self::Refused(problem) => problem.status == 503 && !policy_failed(problem),
             Self::Malformed(_) => false,
         }
     }
@@ -107,6 +107,15 @@ impl Failure {
             }
         }
     }
+}
+
+/// A policy ran and failed on this request. Repeats would get it quarantined for everybody.
+fn policy_failed(problem: &Problem<'_>) -> bool {
+    problem.code == Code::PolicyUnavailable
+        && matches!(
+            problem.reason.as_deref(),
+            Some("trap" | "cpu" | "memory" | "stack" | "bad_value")
+        )
 }
 
 /// Splits a successful streamed response, or reads the refusal.

@@ -69,7 +69,7 @@ impl Transport {
         self.served.load(Ordering::Relaxed)
     }
 
-    fn warn_once(&self, warning: &str) {
+    pub(crate) fn warn_once(&self, warning: &str) {
         let mut warned = self.warned.lock();
         if warned.len() < WARNINGS_MAX && !warned.iter().any(|known| known == warning) {
             warned.push(warning.to_owned());

@@ -30,6 +30,7 @@ pub struct Ruling {
 pub(super) struct NoAnswer {
     cause: Cause,
     message: String,
+    retry_ms: u64,
 }
 
 #[derive(Debug)]
@@ -90,12 +91,17 @@ impl Link {
 
     fn call(&self, input: &PolicyInput, up_to: Tier, now: Instant) -> Result<Evaluation, NoAnswer> {
         let Some(policy) = self.module.policy() else {
-            return Err(NoAnswer { cause: Cause::NotReady, message: self.module.why_not_ready() });
+            return Err(NoAnswer {
+                cause: Cause::NotReady,
+                message: self.module.why_not_ready(),
+                retry_ms: RETRY_MS,
+            });
         };
         if self.module.tier > up_to {
             return Err(NoAnswer {
                 cause: BUSY,
                 message: "all threads for large policies are busy".into(),
+                retry_ms: RETRY_MS,
             });
         }
         let pass = self.quarantine.enter(now).map_err(|stopped| NoAnswer {
@@ -104,6 +110,7 @@ impl Link {
                 "it is quarantined, because it kept failing: {}",
                 stopped.last_failure
             ),
+            retry_ms: stopped.probe_at.duration_since(now).as_micros().div_ceil(1000) as u64,
         })?;
         let started = Instant::now();
         let result = policy.evaluate(input, &self.bound.settings);
@@ -111,6 +118,7 @@ impl Link {
         let result = result.map_err(|failure| NoAnswer {
             cause: Cause::Call(failure.kind),
             message: failure.to_string(),
+            retry_ms: RETRY_MS,
         });
         let (binding, policy) = (&*self.name, &*self.policy);
         match (&result, pass) {
@@ -121,7 +129,7 @@ impl Link {
                 self.quarantine.lift();
                 tracing::info!(binding, policy, "a quarantined policy answers again");
             }
-            (Err(NoAnswer { cause, message }), _) => {
+            (Err(NoAnswer { cause, message, .. }), _) => {
                 if self.quarantine.failed(message, *cause == Cause::Call(FailureKind::Cpu), now) {
                     tracing::warn!(binding, policy, reason = message, "a policy is quarantined");
                 }
@@ -156,10 +164,12 @@ impl Link {
         let detail = || format!("{} gave no answer: {}", self.title(), no.message);
         Err(self.signed(match on_failure {
             OnFailure::Open => return Ok(&self.failed_open),
-            OnFailure::Closed if no.cause != BUSY => {
-                Problem { reason: Some(no.cause.name().into()), ..*unavailable(detail()) }
-            }
-            OnFailure::Closed | OnFailure::Shed => shed(detail(), RETRY_MS),
+            OnFailure::Closed if no.cause != BUSY => Problem {
+                reason: Some(no.cause.name().into()),
+                retry_after_ms: Some(no.retry_ms),
+                ..*unavailable(detail())
+            },
+            OnFailure::Closed | OnFailure::Shed => shed(detail(), no.retry_ms),
         }))
     }
 

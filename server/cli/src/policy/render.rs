@@ -105,6 +105,17 @@ pub(super) fn history(one: &Binding) -> String {
     format!("{}\n\n{}", binding(one), revisions(all).without("BINDING"))
 }
 
+/// A line for each node that reports a quarantine of this binding.
+pub(super) fn quarantines(policy: &Policy, binding: &str) -> Vec<String> {
+    let named = format!("binding `{binding}`");
+    let nodes = policy.versions.iter().flat_map(|one| &one.nodes);
+    let lines = nodes.filter_map(|on| {
+        let detail = on.detail.as_deref().filter(|detail| detail.contains(&named))?;
+        Some(escape(&format!("node {}: {detail}", on.node)))
+    });
+    lines.collect()
+}
+
 fn revisions<'a>(rows: impl Iterator<Item = (&'a String, &'a BindingRevision)>) -> Table {
     let mut table = Table::new(&[
         "BINDING", "REVISION", "PATTERN", "POLICY", "MODE", "ROLE", "ORDER", "FAILS", "RENEWALS",

@@ -32,12 +32,18 @@ pub(super) async fn show(given: &ArgMatches, service: &Service) -> Result<(), Fa
     let name = text(given, "name").unwrap_or_default();
     let policy = if_found(service.client.policy(name).await)?;
     let binding = if_found(service.client.binding(name).await)?;
-    let parts: Vec<_> =
+    let mut parts: Vec<_> =
         policy.iter().map(render::policy).chain(binding.iter().map(render::history)).collect();
     if parts.is_empty() {
         return Err(not_found(format!(
             "no policy or binding is named `{name}`: see `policy list`"
         )));
+    }
+    if let Some(binding) = &binding
+        && binding.current.policy != name
+    {
+        let bound = if_found(service.client.policy(&binding.current.policy).await)?;
+        parts.extend(bound.iter().flat_map(|bound| render::quarantines(bound, name)));
     }
     service.output.show(&json!({"policy": policy, "binding": binding}), |_| parts.join("\n\n"))
 }

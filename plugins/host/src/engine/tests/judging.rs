@@ -123,7 +123,9 @@ fn a_quarantine_lasts_until_a_probe_gets_an_answer() -> Test {
     assert_eq!(node.state("p"), PolicyState::Quarantined);
     assert_eq!(node.concerns(), [(Severity::Critical, "policy_quarantined".into())]);
     node.has_metric(r#"state{policy="p",state="quarantined",version="1"} 1"#);
-    node.now += PAUSE;
+    node.now += PAUSE / 2;
+    assert_eq!(refused(node.ask(json!({})), 503, "quarantined").retry_after_ms, Some(15_000));
+    node.now += PAUSE / 2;
     assert_eq!([2000, 1].map(|ttl| reason(&node, ttl)), ["trap", "quarantined"]);
     node.now += PAUSE;
     assert_eq!([1, 2000, 1].map(|ttl| reason(&node, ttl)), ["", "trap", ""]);
