@@ -61,6 +61,9 @@ fn a_policy_is_tried_without_a_server() {
     assert!(timed["p99_us"].is_f64() && timed["fuel"].as_u64() > Some(0), "{timed}");
     assert_eq!(timed["fuel"], tested["fuel"]);
     says(&server, &format!("policy test hostile.wasm {asked} --set does=loop"), 1, "policy_failed");
+    let large = tempfile::NamedTempFile::new().expect("a file");
+    large.as_file().set_len(2 << 20).expect("a size");
+    says(&server, &format!("policy check {}", large.path().display()), 64, "--large here");
     server.thaw();
 }
 
@@ -82,6 +85,8 @@ fn a_case_that_differs_fails_and_one_that_cannot_fail_is_refused() {
         let said = text(&output.stdout) + &text(&output.stderr);
         assert!(output.status.code() == Some(code) && said.contains(part), "{cases}: {said}");
     }
+    fs::write(&file, b"\xff\xfe[\0]\0").expect("a file");
+    says(&server, &format!("policy test /dev/null --cases {}", file.display()), 64, "UTF-16");
 }
 
 #[test]
@@ -93,6 +98,7 @@ fn a_policy_goes_from_a_file_to_enforced_and_back() {
         ("policy show ../locks", 64, "is no name"),
         ("acquire pay/1", 0, "token"),
         ("policy backtest p --pattern pay/**", 0, "1 of 1 recorded"),
+        ("policy backtest p", 0, "on ** with the default settings"),
         ("policy bind b --policy p", 64, "give --pattern"),
         ("policy bind b --pattern pay/** --policy p@2", 1, "no version 2; it has 1"),
         ("policy bind b --pattern pay/** --policy p --set max_ttl_ms=1m", 0, "shadow"),
@@ -133,6 +139,16 @@ fn a_change_keeps_what_it_does_not_name_and_loses_to_an_earlier_one() {
         let line = format!("policy {verb} b --if-revision {}", first["revision"]);
         says(&server, &line, 1, "precondition_failed");
     }
+    says(
+        &server,
+        &format!("policy shadow b --if-revision {}", first["revision"]),
+        1,
+        "revision is",
+    );
+    let older =
+        with_words("policy push ttl-limits ttl-limits.wasm", |args| leasehold(&server, args));
+    let said = text(&older.stderr);
+    assert!(said.contains("still ttl-limits@2") && said.contains("ttl-limits@1"), "{said}");
 }
 
 #[test]

@@ -58,6 +58,9 @@ impl Pattern {
             return refuse("a control character");
         }
         // Such names exist, but a slip is more likely, and it would guard nothing.
+        if text.contains('\u{feff}') {
+            return refuse("a byte order mark (U+FEFF): remove it");
+        }
         if text.trim() != text {
             return refuse("a space at its start or end");
         }
@@ -151,6 +154,7 @@ mod tests {
             ("a\nb", "`a?b`, which has a control character"),
             ("pay**", "`pay**`, which has two `*`"),
             ("a/ ", "a space"),
+            ("\u{feff}a/**", "a byte order mark"),
             ("a/", "add `**`"),
             ("**/a/**", "`**` twice"),
         ] {

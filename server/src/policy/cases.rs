@@ -56,6 +56,9 @@ pub(super) fn run(given: &ArgMatches) -> Result<ExitCode, Failure> {
 
 /// Refuses a file that could not fail.
 fn parse(text: &[u8]) -> Result<Vec<Case>, String> {
+    if matches!(text, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
+        return Err("the file is UTF-16: save it as UTF-8".to_owned());
+    }
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
     let cases: Vec<Case> = serde_json::from_slice(text).map_err(|error| error.to_string())?;
     for Case { name, expect, .. } in &cases {

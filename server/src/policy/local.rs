@@ -74,7 +74,10 @@ fn object<'a, T: Shape<'a>>(given: &'a ArgMatches, flag: &str) -> Result<T, Fail
 
 pub(super) fn load(given: &ArgMatches, wasm: &[u8]) -> Result<Policy, Failure> {
     Sandbox::new(given.get_flag("large")).load(wasm).map_err(|rejection| {
-        let why = rejection.to_string();
+        let why = rejection.to_string().replace(
+            "needs --large-policies",
+            "needs --large here, and --large-policies on the nodes",
+        );
         if rejection.transient { Failure::Local(why) } else { invalid(why) }
     })
 }

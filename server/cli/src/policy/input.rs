@@ -59,7 +59,9 @@ fn kind<'a>(about: &'a PolicyAbout, key: &str) -> Result<&'a str, String> {
 }
 
 fn setting<'a>(about: &PolicyAbout, pair: &'a str) -> Result<(&'a str, SettingValue), String> {
-    let (key, text) = pair.split_once('=').ok_or("write KEY=VALUE")?;
+    let (key, text) =
+        pair.trim_start_matches('\u{feff}').split_once('=').ok_or("write KEY=VALUE")?;
+    let text = text.trim_start_matches('\u{feff}');
     let value = match kind(about, key)? {
         "flag" => SettingValue::Flag(text.parse().map_err(|_| "write true or false")?),
         "int" if key.ends_with("_ms") => {
@@ -105,6 +107,7 @@ mod tests {
             ("s=007", json!("007")),
             ("s=a=b,c", json!("a=b,c")),
             ("l=a, b", json!(["a", "b"])),
+            ("l=\u{feff}a", json!(["a"])),
             ("l=", json!([])),
             (r#"l=["a,b"]"#, json!(["a,b"])),
         ] {

@@ -27,7 +27,7 @@ pub const NAME: &str = "policy";
 
 /// Runs a subcommand that calls the service.
 pub async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
-    match given.subcommand() {
+    let done = match given.subcommand() {
         Some(("push", given)) => versions::push(given, service).await,
         Some(("list", _)) => versions::list(service).await,
         Some(("show", given)) => versions::show(given, service).await,
@@ -39,5 +39,6 @@ pub async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
         Some(("rollback", given)) => bindings::roll_back(given, service).await,
         Some(("unbind", given)) => bindings::unbind(given, service).await,
         _ => Err(Failure::Usage("see `leasehold policy --help`".to_owned())),
-    }
+    };
+    done.map_err(versions::with_upgrade_hint)
 }

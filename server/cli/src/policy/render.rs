@@ -140,7 +140,7 @@ fn revisions<'a>(rows: impl Iterator<Item = (&'a String, &'a BindingRevision)>) 
     table
 }
 
-fn settings(settings: &Settings) -> String {
+pub(super) fn settings(settings: &Settings) -> String {
     join(settings.iter().map(|(key, value)| format!("{key}={}", json!(value))), " ")
 }
 

@@ -5,6 +5,7 @@ use super::{input, render};
 use crate::args::text;
 use crate::failure::Failure;
 use crate::notice;
+use crate::output::escape;
 use crate::service::Service;
 use clap::ArgMatches;
 use leasehold_client::{Answer, Error};
@@ -17,6 +18,16 @@ pub(super) async fn push(given: &ArgMatches, service: &Service) -> Result<(), Fa
     if_found(service.client.binding(name).await)?;
     let wasm = input::file(given, "file")?;
     let pushed = service.client.upload_policy(name, wasm, text(given, "reason")).await?;
+    if !pushed.created {
+        let newest = find(service, &Named { name: name.to_owned(), version: None }).await?.version;
+        let same = pushed.version;
+        if newest != same {
+            notice::warning(&format!(
+                "the newest version is still {name}@{newest}; to use this file, run \
+                 `leasehold policy bind BINDING --policy {name}@{same}`"
+            ));
+        }
+    }
     service.output.show(&pushed.value, render::uploaded)
 }
 
@@ -73,7 +84,14 @@ pub(super) async fn backtest(given: &ArgMatches, service: &Service) -> Result<()
         let count = tested.redacted;
         notice::warning(&format!("live verdicts may differ for redacted requests: {count}"));
     }
-    service.output.show(&tested.value, render::backtested)
+    let mut used = String::new();
+    if request.binding.is_none() {
+        let pattern = escape(request.pattern.as_deref().unwrap_or("**"));
+        let set = request.settings.as_ref().filter(|set| !set.is_empty()).map(render::settings);
+        let set = escape(set.as_deref().unwrap_or("the default settings"));
+        used = format!("Tested on {pattern} with {set}. To use a binding's, give --binding.\n");
+    }
+    service.output.show(&tested.value, |tested| format!("{used}{}", render::backtested(tested)))
 }
 
 /// The named version, or else the newest.
@@ -88,11 +106,41 @@ pub(super) async fn find(service: &Service, named: &Named) -> Result<PolicyVersi
 
 pub(super) fn if_found<T>(answer: Result<Answer<T>, Error>) -> Result<Option<T>, Error> {
     match answer {
-        Err(error) if error.code() == Some(Code::NotFound) => Ok(None),
+        Err(error) if error.code() == Some(Code::NotFound) && !is_no_route(&error) => Ok(None),
         other => other.map(|answer| Some(answer.value)),
+    }
+}
+
+/// Only the text tells an unknown route from an unknown name.
+fn is_no_route(error: &Error) -> bool {
+    error.problem().is_some_and(|problem| problem.detail == "there is nothing at this address")
+}
+
+/// Explains the answer of a server that has no routes for policies.
+pub(super) fn with_upgrade_hint(failure: Failure) -> Failure {
+    match failure {
+        Failure::Service(error) if is_no_route(&error) => not_found(
+            "this server does not support policies: upgrade every node, or check the URL".into(),
+        ),
+        other => other,
     }
 }
 
 fn not_found(detail: String) -> Failure {
     Error::from(Problem::new(404, Code::NotFound, detail)).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unknown_route_hints_at_an_upgrade() {
+        let found = |detail: &'static str| {
+            if_found::<()>(Err(Problem::new(404, Code::NotFound, detail).into()))
+        };
+        assert_eq!(found("there is no binding `b`"), Ok(None));
+        let error = found("there is nothing at this address").expect_err("no route");
+        assert!(with_upgrade_hint(error.into()).detail().contains("upgrade"));
+    }
 }

@@ -8,10 +8,8 @@ use crate::request::head::Head;
 use crate::request::{Request, precondition};
 use leasehold_core::Revision;
 use leasehold_core::command::Expected;
-use leasehold_core::outcome::Refusal;
-use leasehold_node::Failure;
 use leasehold_policy_host::{Catalog, Change};
-use leasehold_wire::{self as wire, Binding};
+use leasehold_wire::{self as wire, Binding, Code, Problem};
 
 /// `GET /v1/bindings`
 pub(crate) async fn list(request: Request) -> Answered {
@@ -88,7 +86,10 @@ fn check_precondition(head: &Head, catalog: &Catalog, name: &str) -> Result<(), 
     if expected == current.map_or(Expected::Absent, Expected::Version) {
         return Ok(());
     }
-    Err(Failure::Refused(Refusal::VersionDiffers { current }).into())
+    let current = current.map_or_else(|| "none".to_owned(), |now| now.0.to_string());
+    let detail = format!("the present revision is {current}: somebody changed the binding");
+    let problem = Problem::new(412, Code::PreconditionFailed, detail);
+    Err(Problem { current: Some(current.into()), ..problem }.into())
 }
 
 /// The audit outlives the kept revisions, so it says what was bound.
