@@ -43,7 +43,7 @@ impl Policy for TtlLimits {
                 return Outcome::deny("wait_too_long", reason);
             }
         }
-        // Also for a short TTL: the cap stays with the grant, so no renewal can exceed it.
+        // Also for a short TTL: after a plain allow, no renewal could exceed the TTL asked for.
         Outcome::adjust(Changes { ttl_ms: Some(max_ttl), wait_ms, priority: None })
     }
 }
