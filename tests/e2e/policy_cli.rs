@@ -186,6 +186,7 @@ async fn denied_renewals_end_a_job_and_a_guard_with_their_validity() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_policy_is_asked_once_and_a_quarantine_is_named() {
+    static NAMED: tokio::sync::Notify = tokio::sync::Notify::const_new();
     let server = server();
     server.client().push("hostile");
     json_of(&server, "policy bind b --pattern ** --policy hostile --mode enforce --set does=trap");
@@ -197,12 +198,15 @@ async fn a_failed_policy_is_asked_once_and_a_quarantine_is_named() {
         says(&server, "acquire a", 69, "policy_unavailable");
     }
     says(&server, "policy show b", 0, "is quarantined");
-    let (warn, mut warnings) = tokio::sync::mpsc::unbounded_channel::<String>();
     let builder = Client::builder().server(server.url());
-    let builder = builder.on_warning(move |line: &str| drop(warn.send(line.to_owned())));
+    let builder = builder.on_warning(|line| {
+        if line.contains("`hostile`") {
+            NAMED.notify_one();
+        }
+    });
     let client = builder.build().expect("a client").with_budget(Duration::from_secs(60));
     tokio::select! {
-    Some(line) = warnings.recv() => assert!(line.contains("`hostile`"), "{line}"),
+    () = NAMED.notified() => {}
     _ = client.acquire("a").grant() => panic!("it did not announce a wait"),
     }
 }
