@@ -48,11 +48,15 @@ fn fails(policy: &Policy, kind: FailureKind, says: &str) {
     let failure = call(policy).expect_err(says);
     assert!(failure.kind == kind && failure.message.contains(says), "{says}: {failure:?}");
     honest_call();
+    memory_stays_flat(|| (0..4).for_each(|_| assert!(call(policy).is_err())));
 }
 
 #[track_caller]
 fn rejected(upload: &[u8], step: Step, says: &str) -> Rejection {
-    let rejection = Sandbox::new(false).load(upload).expect_err(says);
+    honest_call();
+    let mut rejection = None;
+    memory_stays_flat(|| rejection = Sandbox::new(false).load(upload).err());
+    let rejection = rejection.expect(says);
     assert!(rejection.step == step && rejection.to_string().contains(says), "{says}: {rejection}");
     assert!(!rejection.transient, "{rejection}");
     honest_call();
