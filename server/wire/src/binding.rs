@@ -2,6 +2,8 @@
 
 use crate::parse::{Field, Kind, Shape, given};
 use crate::policy::Settings;
+use crate::policy_version::PolicyState;
+use crate::rehearsal::VerdictCounts;
 use crate::schema;
 use crate::time::Time;
 use schemars::JsonSchema;
@@ -109,6 +111,24 @@ pub struct Binding {
     /// The earlier revisions that are kept, newest first; absent in a list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<BindingRevision>,
+    /// What it has done; only in a list, and absent in the mode `off`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub activity: Option<BindingActivity>,
+}
+
+/// What the current revision of a binding has done on the leader, since that node started.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BindingActivity {
+    /// The requests that were put to it, by verdict.
+    pub verdicts: VerdictCounts,
+    /// The 99th percentile of the time of a call, in microseconds; absent before the first call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub p99_us: Option<u64>,
+    /// Whether the leader can run it.
+    pub state: PolicyState,
+    /// Why not, for people.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
 }
 
 /// A binding as one change left it.

@@ -61,8 +61,8 @@ pub use acquire::{Acquire, Grant, Holding, PolicyVerdict};
 pub use audit::AuditRecord;
 pub use batch::{Batch, BatchResult, BatchResults, Operation};
 pub use binding::{
-    Binding, BindingDeleted, BindingMode, BindingRevision, BindingRole, OnFailure, Rollback,
-    SetBinding,
+    Binding, BindingActivity, BindingDeleted, BindingMode, BindingRevision, BindingRole, OnFailure,
+    Rollback, SetBinding,
 };
 pub use cancel_wait::{CancelWait, WaitCancelled};
 pub use client::ClientSummary;

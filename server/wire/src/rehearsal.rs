@@ -107,6 +107,14 @@ pub struct VerdictCounts {
     pub failed: u64,
 }
 
+impl VerdictCounts {
+    /// All calls.
+    #[must_use]
+    pub fn total(&self) -> u64 {
+        self.allow + self.deny + self.adjust + self.shed + self.failed
+    }
+}
+
 /// A recorded request that would have got another answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BacktestChange {

@@ -65,7 +65,7 @@ impl Catalog {
         }
         let earlier =
             old.into_iter().flat_map(revisions).take(REVISIONS_MAX - 1).cloned().collect();
-        let binding = Binding { name: name.to_owned(), current, earlier };
+        let binding = Binding { name: name.to_owned(), current, earlier, activity: None };
         let commit = set(&key, &binding);
         self.change(binding, commit)
     }

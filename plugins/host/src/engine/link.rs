@@ -3,6 +3,7 @@
 use super::metrics::{Cause, Metrics, Series};
 use super::module::Module;
 use super::quarantine::{Pass, Quarantine};
+use super::tally::Tally;
 use crate::catalog::Bound;
 use crate::refusal::{RETRY_MS, Refusal, unavailable};
 use crate::sandbox::{Evaluation, FailureKind};
@@ -40,6 +41,7 @@ pub(super) struct Link {
     pub bound: Arc<Bound>,
     pub module: Arc<Module>,
     pub quarantine: Quarantine,
+    pub tally: Tally,
     series: Series,
     allow: Ruling,
     adjust: Ruling,
@@ -58,6 +60,7 @@ impl Link {
         Self {
             name: bound.binding.name.as_str().into(),
             quarantine: Quarantine::default(),
+            tally: Tally::new(),
             series: metrics.series(rule),
             allow: ruling("allow"),
             adjust: ruling("adjust"),
@@ -83,9 +86,13 @@ impl Link {
         up_to: Tier,
         now: Instant,
     ) -> Result<PolicyOutcome, NoAnswer> {
-        let answer = self.call(input, up_to, now).inspect_err(|no| self.series.failed(no.cause))?;
+        let answer = self.call(input, up_to, now).inspect_err(|no| {
+            self.series.failed(no.cause);
+            self.tally.count(None);
+        })?;
         let outcome = settle(answer.outcome, &input.request);
         self.series.answered(outcome.verdict, answer.fuel);
+        self.tally.count(Some(outcome.verdict));
         Ok(outcome)
     }
 
@@ -114,7 +121,9 @@ impl Link {
         })?;
         let started = Instant::now();
         let result = policy.evaluate(input, &self.bound.settings);
-        self.series.seconds.observe(started.elapsed().as_secs_f64());
+        let took = started.elapsed();
+        self.series.seconds.observe(took.as_secs_f64());
+        self.tally.observe(took);
         let result = result.map_err(|failure| NoAnswer {
             cause: Cause::Call(failure.kind),
             message: failure.to_string(),

@@ -10,6 +10,7 @@ mod recording;
 mod rehearsal;
 mod snapshot;
 mod status;
+mod tally;
 #[cfg(test)]
 mod tests;
 

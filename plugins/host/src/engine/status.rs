@@ -2,10 +2,11 @@
 
 use super::Policies;
 use super::link::Link;
+use super::module::Module;
 use super::snapshot::Snapshot;
 use crate::catalog::json;
 use leasehold_wire::PolicyState::{self, Compiling, Failed, Quarantined, Ready, Unknown};
-use leasehold_wire::{Concern, Policy, PolicyOnNode, Severity};
+use leasehold_wire::{Binding, BindingActivity, Concern, Policy, PolicyOnNode, Severity};
 use parking_lot::RwLock;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
@@ -24,12 +25,7 @@ type States = BTreeMap<String, BTreeMap<u64, (PolicyState, Option<String>)>>;
 fn states(snapshot: &Snapshot, now: Instant) -> States {
     let mut states = States::new();
     for (name, version) in snapshot.catalog.versions() {
-        let module = &snapshot.modules[&version.sha256];
-        let state = match module.failure() {
-            Some(message) => (Failed, Some(message)),
-            None if module.policy().is_some() => (Ready, None),
-            None => (Compiling, None),
-        };
+        let state = compile_state(&snapshot.modules[&version.sha256]);
         states.entry(name.to_owned()).or_default().insert(version.version, state);
     }
     // Backwards, so that the detail of an enforced binding remains.
@@ -40,6 +36,14 @@ fn states(snapshot: &Snapshot, now: Instant) -> States {
         }
     }
     states
+}
+
+fn compile_state(module: &Module) -> (PolicyState, Option<String>) {
+    match module.failure() {
+        Some(message) => (Failed, Some(message)),
+        None if module.policy().is_some() => (Ready, None),
+        None => (Compiling, None),
+    }
 }
 
 fn enforced_first(snapshot: &Snapshot) -> impl DoubleEndedIterator<Item = &Arc<Link>> {
@@ -71,6 +75,25 @@ impl Policies {
             detail.take_if(|_| bytes > DETAIL_BYTES_MAX);
         }
         json(&states)
+    }
+
+    /// What the current revision of a binding did on this node. `None` if it is off.
+    #[must_use]
+    pub fn activity(&self, binding: &Binding, now: Instant) -> Option<BindingActivity> {
+        let snapshot = self.snapshot();
+        let wanted = (&*binding.name, binding.current.revision);
+        let link =
+            snapshot.links.iter().find(|link| (&*link.name, link.rule().revision) == wanted)?;
+        let (state, detail) = match quarantine(link, now) {
+            Some(detail) => (Quarantined, Some(detail)),
+            None => compile_state(&link.module),
+        };
+        Some(BindingActivity {
+            verdicts: link.tally.verdicts(),
+            p99_us: link.tally.p99_us(),
+            state,
+            detail,
+        })
     }
 
     /// The bindings that do not work on this node, enforced ones first.

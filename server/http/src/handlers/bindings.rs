@@ -10,6 +10,7 @@ use leasehold_core::Revision;
 use leasehold_core::command::Expected;
 use leasehold_policy_host::{Catalog, Change};
 use leasehold_wire::{self as wire, Binding, Code, Problem};
+use std::time::Instant;
 
 /// `GET /v1/bindings`
 pub(crate) async fn list(request: Request) -> Answered {
@@ -18,8 +19,12 @@ pub(crate) async fn list(request: Request) -> Answered {
         name: name.clone(),
         current: current.clone(),
         earlier: Vec::new(),
+        activity: None,
     });
-    let page = page(&request, all, |binding| &binding.name)?;
+    let mut page = page(&request, all, |binding| &binding.name)?;
+    for binding in &mut page.items {
+        binding.activity = request.app.policies.engine.activity(binding, Instant::now());
+    }
     Ok(Answer::json(&page).at(catalog.revision).no_store())
 }
 

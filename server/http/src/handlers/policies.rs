@@ -157,11 +157,11 @@ pub(super) fn operator(request: &Request) -> Result<Operator, Invalid> {
 /// The page that the query asks for, of items that are in the order of their names.
 pub(super) fn page<T>(
     request: &Request,
-    all: impl Iterator<Item = T>,
+    all: impl ExactSizeIterator<Item = T>,
     name: fn(&T) -> &str,
 ) -> Result<wire::Page<'static, T>, Invalid> {
     let query = request.query()?;
-    let limit = query.limit()?;
+    let (limit, total) = (query.limit()?, Some(all.len() as u64));
     let after = match query.text("cursor") {
         Some(text) => text.strip_prefix('p').filter(|name| is_name(name)).ok_or_else(bad_cursor)?,
         None => "",
@@ -170,7 +170,7 @@ pub(super) fn page<T>(
     let more = items.len() > limit;
     items.truncate(limit);
     let next_cursor = items.last().filter(|_| more).map(|last| format!("p{}", name(last)).into());
-    Ok(wire::Page { items, next_cursor, total: None })
+    Ok(wire::Page { items, next_cursor, total })
 }
 
 #[cfg(test)]

@@ -21,6 +21,24 @@ fn a_deleted_policy_leaves_nothing_behind() -> Test {
     Ok(())
 }
 
+#[test]
+fn each_revision_of_a_binding_has_its_own_figures() -> Test {
+    let allowed = |node: &Node| {
+        let all = node.store.0.bindings().map(|binding| node.policies.activity(binding, node.now));
+        all.map(|did| did.map(|did| (did.verdicts.allow, did.p99_us.is_some()))).collect::<Vec<_>>()
+    };
+    let mut node = Node::new();
+    node.add("p", &guest::allow(), json!({}));
+    node.ask(json!({}))?;
+    node.bind("q", json!({"policy": "p"}));
+    node.ask(json!({}))?;
+    assert_eq!(allowed(&node), [Some((2, true)), Some((1, true))]);
+    node.bind("p", json!({"mode": "shadow"}));
+    node.bind("q", json!({"policy": "p", "mode": "off"}));
+    assert_eq!(allowed(&node), [Some((0, false)), None]);
+    Ok(())
+}
+
 #[tokio::test]
 async fn after_a_restart_enforced_versions_compile_first() -> Test {
     let mut node = Node::new();

@@ -1,0 +1,72 @@
+//! The figures of one revision of a binding. The metrics go by version, and so mix bindings.
+
+use leasehold_wire::{Verdict, VerdictCounts};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+/// Buckets for each doubling of the time, so a percentile is at most 9 % too high.
+const STEPS: f64 = 8.0;
+/// The last one takes calls of a second or more.
+const BUCKETS: usize = 161;
+
+#[derive(Debug)]
+pub(super) struct Tally {
+    verdicts: [AtomicU64; Verdict::WORDS.len()],
+    failed: AtomicU64,
+    times: [AtomicU64; BUCKETS],
+}
+
+impl Tally {
+    pub(super) fn new() -> Self {
+        let times = [const { AtomicU64::new(0) }; BUCKETS];
+        Self { verdicts: Default::default(), failed: AtomicU64::new(0), times }
+    }
+
+    /// Counts a verdict, or the lack of one.
+    pub(super) fn count(&self, verdict: Option<Verdict>) {
+        verdict.map_or(&self.failed, |said| &self.verdicts[said as usize]).fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn observe(&self, took: Duration) {
+        let bucket = ((took.as_secs_f64() * 1e6).log2() * STEPS).ceil() as usize;
+        self.times[bucket.min(BUCKETS - 1)].fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn verdicts(&self) -> VerdictCounts {
+        let count = |verdict: Verdict| self.verdicts[verdict as usize].load(Relaxed);
+        VerdictCounts {
+            allow: count(Verdict::Allow),
+            deny: count(Verdict::Deny),
+            adjust: count(Verdict::Adjust),
+            shed: count(Verdict::Shed),
+            failed: self.failed.load(Relaxed),
+        }
+    }
+
+    pub(super) fn p99_us(&self) -> Option<u64> {
+        let counts = self.times.each_ref().map(|count| count.load(Relaxed));
+        let (slowest, mut seen) = (counts.iter().sum::<u64>() / 100, 0);
+        let bucket = counts.iter().rposition(|count| {
+            seen += count;
+            seen > slowest
+        })?;
+        Some((bucket as f64 / STEPS).exp2().round() as u64)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_percentile_leaves_out_the_slowest_hundredth() {
+        let tally = Tally::new();
+        assert_eq!(tally.p99_us(), None);
+        tally.observe(Duration::ZERO);
+        (0..98).for_each(|_| tally.observe(Duration::from_micros(100)));
+        tally.observe(Duration::MAX);
+        assert_eq!(tally.p99_us(), Some(108));
+        tally.observe(Duration::from_millis(1));
+        assert_eq!(tally.p99_us(), Some(1024));
+    }
+}
