@@ -6,7 +6,7 @@
 //! | [`force_release`], [`domain`], [`cluster`] | what operators ask for |
 //! | [`policy`], [`policy_version`], [`binding`], [`rehearsal`] | what policies see and say, and how they are uploaded, bound and tried |
 //! | [`lock`], [`why`], [`client`], [`page`], [`health`] | what readers get |
-//! | [`event`], [`history`], [`audit`], [`stats`] | what happened, and how things are |
+//! | [`event`], [`history`], [`audit`], [`stats`], [`performance`], [`refusals`] | what happened, and how things are |
 //! | [`code`], [`problem`] | the one error shape |
 //! | [`parse()`], `diagnose` | strict reading: first fast, then, only after a failure, precise |
 //! | [`mode`], [`metadata`], [`id`], [`time`], `words` | the pieces that several shapes share |
@@ -46,9 +46,11 @@ pub mod metadata;
 pub mod mode;
 pub mod page;
 pub mod parse;
+pub mod performance;
 pub mod policy;
 pub mod policy_version;
 pub mod problem;
+pub mod refusals;
 pub mod rehearsal;
 pub mod release;
 pub mod renew;
@@ -87,6 +89,7 @@ pub use metadata::Metadata;
 pub use mode::Mode;
 pub use page::Page;
 pub use parse::{Invalid, Shape, parse};
+pub use performance::{DomainTiming, Percentiles, Performance, Stage, StageTiming, Timing, Window};
 pub use policy::{
     PolicyAbout, PolicyHolder, PolicyInput, PolicyLoad, PolicyOperation, PolicyOutcome,
     PolicyRequest, SettingHelp, SettingProblem, SettingValue, Settings, Verdict,
@@ -96,6 +99,7 @@ pub use policy_version::{
     Tier,
 };
 pub use problem::{CycleStep, Problem};
+pub use refusals::{DomainRefusals, Refusal, RefusalKind, RefusalReason, Refusals};
 pub use rehearsal::{
     Backtest, BacktestChange, Backtested, PolicyTested, TestPolicy, VerdictCounts,
 };

@@ -1,0 +1,147 @@
+//! `GET /v1/performance`: how long requests took, over all nodes.
+
+use crate::time::Time;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Latency and load in a window of time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Performance {
+    /// The time and the nodes that the figures cover.
+    pub window: Window,
+    /// Granted acquires, from receipt to answer, without their wait.
+    pub acquire: Timing,
+    /// Releases that were not refused, from receipt to answer.
+    pub release: Timing,
+    /// Renewals and keep-alives that were not refused, from receipt to answer.
+    pub renew: Timing,
+    /// The waits of acquires that were queued, from receipt to grant or time-out.
+    pub wait: Timing,
+    /// The stages, in the order of a request. They always cover all domains.
+    pub stages: Vec<StageTiming>,
+    /// All domains with requests, most acquires first.
+    pub domains: Vec<DomainTiming>,
+    /// The most locks held or waited for in each step, over all domains; `null` if not known.
+    pub locks: Vec<Option<u64>>,
+    /// The most waiters in each step, over all domains; `null` if not known.
+    pub waiters: Vec<Option<u64>>,
+}
+
+/// Equal steps of time, oldest first. The last is still running. None is older than the oldest node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Window {
+    /// The start of the first step.
+    pub from: Time,
+    /// When the figures were collected, which is within the last step.
+    pub to: Time,
+    /// The length of a step.
+    pub step_ms: u64,
+    /// The number of steps.
+    pub steps: usize,
+    /// The nodes whose figures are included. A node loses its figures when it restarts.
+    pub nodes: Vec<u64>,
+    /// The members that did not report.
+    pub missing_nodes: Vec<u64>,
+}
+
+impl Window {
+    /// The window of a request without `window_ms`.
+    pub const DEFAULT_MS: u64 = 300_000;
+    /// The shortest `window_ms`.
+    pub const MIN_MS: u64 = 10_000;
+    /// The longest `window_ms`.
+    pub const MAX_MS: u64 = 3_600_000;
+
+    /// The start of each step.
+    pub fn times(&self) -> impl Iterator<Item = Time> {
+        (0..self.steps as u64).map(|step| Time(self.from.0 + step * self.step_ms))
+    }
+
+    /// The rate of `count` events in the whole window.
+    #[must_use]
+    pub fn per_second(&self, count: u64) -> f64 {
+        count as f64 * 1e3 / self.to.0.saturating_sub(self.from.0).max(1) as f64
+    }
+
+    /// The rate in each step. The last step has none until it has run for a second.
+    pub fn rates(&self, counts: impl IntoIterator<Item = u64>) -> Vec<Option<f64>> {
+        let spans = self.times().map(|start| self.to.0.saturating_sub(start.0).min(self.step_ms));
+        let rate = |(ms, count)| (ms >= 1_000).then(|| count as f64 * 1e3 / ms as f64);
+        spans.zip(counts).map(rate).collect()
+    }
+}
+
+/// Durations in microseconds, exact to about 3 %. Without samples there are no percentiles.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Percentiles {
+    /// The number of samples.
+    pub count: u64,
+    /// The median.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub p50_us: Option<u64>,
+    /// The 99th percentile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub p99_us: Option<u64>,
+    /// The 99.9th percentile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub p999_us: Option<u64>,
+}
+
+/// One kind of duration. Each operation of a batch counts, with the duration of the batch.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Timing {
+    /// The whole window.
+    pub total: Percentiles,
+    /// Each step.
+    pub points: Vec<Percentiles>,
+}
+
+words! {
+    /// A part of the work on a request. Stages overlap, so they do not add up.
+    Stage {
+        /// The policies judge one acquire or renewal.
+        Policy = "policy",
+        /// One command waits on the leader for its log entry.
+        Propose = "propose",
+        /// A node, leader or not, syncs one group of log writes to its disk.
+        Fsync = "fsync",
+        /// One log entry, from its proposal until the leader begins to apply it. Includes fsync.
+        Quorum = "quorum",
+        /// The leader applies one log entry to the locks.
+        Apply = "apply",
+    }
+}
+
+impl Stage {
+    /// All stages, in the order of a request.
+    pub const ALL: &'static [Self] =
+        &[Self::Policy, Self::Propose, Self::Fsync, Self::Quorum, Self::Apply];
+}
+
+/// The durations of one stage.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StageTiming {
+    /// The stage.
+    pub stage: Stage,
+    /// The whole window.
+    pub total: Percentiles,
+    /// Each step, if the query's `stage` is this one or `all`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub points: Vec<Percentiles>,
+}
+
+/// The durations of one domain in the whole window.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DomainTiming {
+    /// The domain. Absent in the row of all others: domains beyond the bound, and keep-alives.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub domain: Option<String>,
+    /// Granted acquires, without their wait.
+    pub acquire: Percentiles,
+    /// Releases.
+    pub release: Percentiles,
+    /// Renewals.
+    pub renew: Percentiles,
+    /// Waits.
+    pub wait: Percentiles,
+}
