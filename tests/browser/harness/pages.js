@@ -1,0 +1,53 @@
+// Every page of the dashboard, as the scene fills it.
+
+import { BUSY } from "./scene.js";
+
+/**
+ * Returns URLs by name.
+ * @param {import("./cluster.js").Node} node
+ * @returns {Promise<Record<string, string>>}
+ */
+export async function scenePages(node) {
+  const [{ token, lease_id, client_id }] = (await node.get("/v1/lock", { resource: BUSY })).holders;
+  const [policy, binding] = ["required-metadata", "payment-tickets"];
+  const { history } = await node.get(`/v1/bindings/${binding}`);
+  /** @type {Record<string, Record<string, string>>} */
+  const queries = {
+    locks: {},
+    lock: { resource: BUSY },
+    "force-release": { resource: BUSY, token },
+    clients: {},
+    client: { client_id },
+    leases: {},
+    revoke: { lease_id },
+    history: {},
+    performance: {},
+    shedding: {},
+    policies: {},
+    policy: { name: policy },
+    upload: {},
+    "delete-policy": { name: policy, version: "1" },
+    binding: { name: binding },
+    bind: { binding },
+    mode: { name: binding, mode: "shadow" },
+    rollback: { name: binding, revision: history.at(-1).revision },
+    unbind: { name: binding },
+    test: { binding },
+    backtest: { binding },
+    cluster: {},
+    "add-node": {},
+    "promote-node": { id: "3" },
+    "remove-node": { id: "3" },
+    transfer: {},
+    audit: {},
+    api: {},
+  };
+  return {
+    overview: node.ui(),
+    ...Object.fromEntries(
+      Object.entries(queries).map(([page, query]) => [page, node.ui(page, query)]),
+    ),
+    "lock-why": node.ui("lock", { resource: BUSY, client_id: "billing-3" }),
+    "history-at": node.ui("history", { resource: BUSY, at: new Date().toISOString() }),
+  };
+}

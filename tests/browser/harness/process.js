@@ -1,0 +1,90 @@
+// Processes, ports and directories that do not outlive the test.
+
+import { spawn } from "node:child_process";
+import { randomInt } from "node:crypto";
+import { once } from "node:events";
+import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { delimiter, join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+
+export const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
+/** The bound of every wait. It is generous, since no test asserts a time. */
+export const PATIENCE_MS = 45_000;
+
+const scratch = mkdtempSync(join(tmpdir(), "leasehold-browser-"));
+/** @type {import("node:child_process").ChildProcess[]} */
+const children = [];
+
+process.on("exit", () => {
+  for (const child of children) child.kill("SIGKILL");
+  rmSync(scratch, { recursive: true, force: true, maxRetries: 5 });
+});
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
+
+export const temporaryDirectory = () => mkdtempSync(join(scratch, "dir-"));
+
+/** @param {string} name */
+export function findProgram(name) {
+  const directories = [...(process.env.PATH ?? "").split(delimiter), "/usr/sbin"];
+  const found = directories.map((directory) => join(directory, name)).find(existsSync);
+  if (!found) throw new Error(`${name} is not on PATH: tests/run installs it`);
+  return found;
+}
+
+/** @param {string} program @param {string[]} args */
+export function startProcess(program, args) {
+  const child = spawn(program, args, { stdio: ["ignore", "ignore", "pipe"] });
+  const exited = once(child, "exit");
+  children.push(child);
+  let log = "";
+  child.stderr.on("data", (text) => (log = (log + text).slice(-4000)));
+  return {
+    /** @param {NodeJS.Signals} signal */
+    signal: (signal) => child.kill(signal),
+    /** @param {NodeJS.Signals} signal */
+    async stop(signal = "SIGKILL") {
+      child.kill(signal);
+      await exited;
+    },
+    /** Waits until `url` answers with success. @param {string} url */
+    async serves(url) {
+      await until(`${url} answers`, async () => {
+        if (child.exitCode !== null) throw new Error(`${program} has ended:\n${log}`);
+        return (await fetch(url).catch(() => null))?.ok;
+      });
+    },
+  };
+}
+
+const portsUsed = new Set();
+
+/** Stays below the ports of outgoing connections, so that a node can restart on its port. */
+export function freePort() {
+  return until("a port is free", async () => {
+    const port = randomInt(20_000, 32_000);
+    if (portsUsed.has(port)) return null;
+    portsUsed.add(port);
+    const server = createServer().listen(port, "127.0.0.1");
+    if (!(await once(server, "listening").catch(() => null))) return null;
+    await once(server.close(), "close");
+    return port;
+  });
+}
+
+/**
+ * Returns the first truthy result of `probe`.
+ * @template T
+ * @param {string} what
+ * @param {() => T | Promise<T>} probe
+ * @returns {Promise<NonNullable<T>>}
+ */
+export async function until(what, probe) {
+  for (const end = performance.now() + PATIENCE_MS; performance.now() < end; await sleep(100)) {
+    const result = await probe();
+    if (result) return result;
+  }
+  throw new Error(`gave up waiting until ${what}`);
+}
