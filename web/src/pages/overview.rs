@@ -1,0 +1,141 @@
+//! The overview: whether the service is healthy now, and where to look next.
+
+use super::cluster::{Quorum, warnings};
+use super::prelude::*;
+use crate::chart::{Chart, Kind, Series, Unit, sparkline};
+use wire::{Cluster, Percentiles, Performance, RefusalKind, Refusals, Severity};
+
+/// The most locks that the page lists.
+const ROWS: usize = 5;
+
+#[derive(Template)]
+#[template(path = "overview.html")]
+struct Overview<'a> {
+    cx: &'a Context<'a>,
+    attention: Block<wire::Attention<'a>>,
+    cluster: Block<Cluster<'a>>,
+    performance: Block<Performance>,
+    refusals: Block<Refusals>,
+    contended: Block<wire::Page<'a, wire::LockSummary<'a>>>,
+}
+
+struct Health {
+    tone: &'static str,
+    title: &'static str,
+    concerns: Vec<String>,
+}
+
+struct Tile {
+    label: &'static str,
+    href: &'static str,
+    value: Option<String>,
+    trend: String,
+}
+
+pub(super) async fn page(cx: &Context<'_>) -> Reply {
+    let (attention, cluster, performance, refusals, contended) = join!(
+        cx.get("/v1/attention").send(),
+        cx.get("/v1/cluster").send(),
+        cx.get("/v1/performance").send(),
+        cx.get("/v1/refusals").query("limit", 1).send(),
+        cx.get("/v1/locks").query("state", "contended").query("limit", ROWS).send(),
+    );
+    cx.page(Overview { cx, attention, cluster, performance, refusals, contended })
+}
+
+impl Overview<'_> {
+    /// Says "Healthy" only if every source answered and none has a concern.
+    fn health(&self) -> Health {
+        let items = self.attention.iter().flat_map(|attention| &attention.items);
+        let critical = items.clone().any(|item| item.severity == Severity::Critical);
+        let of_nodes: Vec<_> = self.cluster.iter().flat_map(warnings).collect();
+        // The cluster's warning is the better one: it names the node.
+        let items = items.filter(|item| item.code != "members_unreachable" || of_nodes.is_empty());
+        let mut concerns: Vec<_> = items.map(|item| item.message.to_string()).collect();
+        concerns.extend(of_nodes);
+        let unread = self.attention.as_ref().err().or(self.cluster.as_ref().err());
+        concerns.extend(unread.map(|failure| failure.detail.clone()));
+        let (tone, title) = if self.cluster.as_ref().is_ok_and(|cluster| cluster.leader.is_none()) {
+            ("bad", "No leader")
+        } else if critical {
+            ("bad", "Needs attention now")
+        } else if !concerns.is_empty() || self.cx.is_stale() {
+            ("warn", "Needs attention")
+        } else {
+            ("ok", "Healthy")
+        };
+        Health { tone, title, concerns }
+    }
+
+    fn quorum(cluster: &Cluster<'_>) -> String {
+        Quorum::of(cluster, |node| node.voter).words()
+    }
+
+    fn tiles(&self) -> [Tile; 6] {
+        let stats = self.cx.stats.as_ref().ok();
+        let figures = self.performance.as_ref().ok();
+        let tile = |label, href, value, trend: Option<Vec<_>>| Tile {
+            label,
+            href,
+            value,
+            trend: sparkline(&trend.unwrap_or_default()),
+        };
+        let gauge = |label, href, now: Option<u64>, steps: Option<&Vec<Option<u64>>>| {
+            let trend = steps.map(|steps| steps.iter().map(|step| Some((*step)? as f64)).collect());
+            tile(label, href, now.map(format::number), trend)
+        };
+        let latency = |label, pick: fn(&Percentiles) -> Option<u64>| {
+            let value = figures.and_then(|it| pick(&it.acquire.total)).map(format::micros);
+            tile(label, "performance", value, figures.map(|it| acquire_times(it, pick)))
+        };
+        let rate = |label, href, counts: Option<(&wire::Window, Vec<u64>)>| {
+            let mean = counts.as_ref().map(|(window, steps)| window.per_second(steps.iter().sum()));
+            let trend = counts.map(|(window, steps)| window.rates(steps));
+            tile(label, href, mean.map(|mean| Unit::PerSecond.show(mean)), trend)
+        };
+        let acquires = figures
+            .map(|it| (&it.window, it.acquire.points.iter().map(|step| step.count).collect()));
+        let shed = self.refusals.as_ref().ok().map(|it| (&it.window, shed_counts(it)));
+        [
+            gauge("Locks", "locks", stats.map(|it| it.locks), figures.map(|it| &it.locks)),
+            gauge(
+                "Waiters",
+                "locks?state=contended",
+                stats.map(|it| it.waiters),
+                figures.map(|it| &it.waiters),
+            ),
+            rate("Acquires", "performance", acquires),
+            latency("Acquire P50", |step| step.p50_us),
+            latency("Acquire P99", |step| step.p99_us),
+            rate("Shed", "shedding", shed),
+        ]
+    }
+
+    fn latency_chart(figures: &Performance) -> String {
+        let series = |name: &str, values| Series { name: name.to_owned(), values };
+        let chart = Chart {
+            id: "latency",
+            title: "Acquire time",
+            kind: Kind::Lines,
+            unit: Unit::Micros,
+            times: figures.window.times().collect(),
+            step_ms: figures.window.step_ms,
+            series: vec![
+                series("P99", acquire_times(figures, |step| step.p99_us)),
+                series("P50", acquire_times(figures, |step| step.p50_us)),
+            ],
+            empty: "No traffic",
+        };
+        chart.draw()
+    }
+}
+
+fn acquire_times(figures: &Performance, pick: fn(&Percentiles) -> Option<u64>) -> Vec<Option<f64>> {
+    figures.acquire.points.iter().map(|step| Some(pick(step)? as f64)).collect()
+}
+
+fn shed_counts(refusals: &Refusals) -> Vec<u64> {
+    let shed = refusals.reasons.iter().filter(|reason| reason.kind == RefusalKind::Shed);
+    let sum = |step| shed.clone().filter_map(|reason| reason.points.get(step)).sum();
+    (0..refusals.window.steps).map(sum).collect()
+}
