@@ -67,6 +67,8 @@ pub struct Granted {
     pub validity: Validity,
     /// From the receipt of this request to the hand-over of the granting entry.
     pub waited_ms: u64,
+    /// The same, not rounded.
+    pub waited: Duration,
     /// The state's revision at the grant or later.
     pub revision: u64,
 }

@@ -6,10 +6,46 @@ use leasehold_util::metrics::Maker;
 use prometheus::{
     Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry, exponential_buckets,
 };
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+/// A part of a command's way through the log.
+#[derive(Debug, Clone, Copy)]
+pub enum LogStage {
+    /// One command, from the queue of proposals into a batch.
+    Propose,
+    /// One sync of this node's log.
+    Fsync,
+    /// One batch of this node, from its hand-over to Raft to the start of its apply step.
+    Quorum,
+    /// That apply step, until its requests are woken.
+    Apply,
+}
+
+type Observer = Box<dyn Fn(LogStage, Duration) + Send + Sync>;
+
+/// Passes the durations of stages to their observer, once there is one.
+#[derive(Clone, Default)]
+pub(crate) struct Stages(pub(crate) Arc<OnceLock<Observer>>);
+
+impl Stages {
+    pub(crate) fn record(&self, stage: LogStage, took: Duration) {
+        if let Some(observer) = self.0.get() {
+            observer(stage, took);
+        }
+    }
+}
+
+impl std::fmt::Debug for Stages {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Stages")
+    }
+}
 
 /// The node's metrics. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Metrics {
+    pub(crate) stages: Stages,
     pub(crate) queued: Histogram,
     pub(crate) committed: Histogram,
     pub(crate) batch_commands: Histogram,
@@ -90,6 +126,7 @@ impl Metrics {
             |name, help| make.histogram(name, help, &exponential_buckets(0.000_05, 2.0, 19)?);
         let counts = |name, help| make.histogram(name, help, &exponential_buckets(1.0, 2.0, 10)?);
         let metrics = Self {
+            stages: Stages::default(),
             queued: seconds("leasehold_propose_queue_seconds", "From queued to cut into a batch")?,
             committed: seconds("leasehold_commit_seconds", "From cut to applied, a batch")?,
             batch_commands: counts("leasehold_batch_commands", "Commands in a batch")?,

@@ -1,6 +1,5 @@
 //! What nodes do with each other: founding, membership, transport, forwarding.
 
-pub(crate) mod catalog_reports;
 pub(crate) mod command_level;
 pub(crate) mod digests;
 pub(crate) mod follower_reads;
@@ -10,6 +9,7 @@ pub(crate) mod membership_state;
 pub(crate) mod peers;
 pub(crate) mod replica;
 pub(crate) mod reporter;
+pub(crate) mod reports;
 pub(crate) mod staleness;
 pub(crate) mod start_error;
 pub(crate) mod status;

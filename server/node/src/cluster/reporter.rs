@@ -53,24 +53,33 @@ impl Reporter {
     }
 }
 
-/// The longest report about the catalog. It fits into a frame.
-const CATALOG_REPORT_BYTES_MAX: usize = 256 << 10;
+/// The longest report on a [`Topic`]. It fits into a frame.
+pub const REPORT_BYTES_MAX: usize = 312 << 10;
 
-type Source = Box<dyn Fn() -> Vec<u8> + Send + Sync>;
+/// What the layers above ask each other about. Peers exchange the numbers.
+#[derive(Debug, Clone, Copy)]
+pub enum Topic {
+    /// The state of the policies.
+    Catalog = 0,
+    /// Latency and refusals.
+    Telemetry = 1,
+}
 
-/// Asks the user of the catalog for its report.
+type Source = Box<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
+
+/// The source of this node's reports on each topic.
 #[derive(Clone, Default)]
-pub(crate) struct CatalogReporter(Arc<OnceLock<Source>>);
+pub(crate) struct Sources(Arc<[OnceLock<Source>; 2]>);
 
-impl CatalogReporter {
-    pub(crate) fn set(&self, source: Source) {
-        let _ = self.0.set(source);
+impl Sources {
+    pub(crate) fn set(&self, topic: Topic, source: Source) {
+        let _ = self.0[topic as usize].set(source);
     }
 
-    pub(crate) fn report(&self) -> Option<Vec<u8>> {
-        self.0
-            .get()
-            .map(|source| source())
-            .filter(|report| report.len() <= CATALOG_REPORT_BYTES_MAX)
+    /// Runs the source on another thread: it may take milliseconds.
+    pub(crate) async fn report(&self, topic: u8, question: Vec<u8>) -> Option<Vec<u8>> {
+        let sources = Arc::clone(&self.0);
+        let report = runtime::blocking(move || sources.get(usize::from(topic))?.get()?(&question));
+        report.await?.filter(|report| report.len() <= REPORT_BYTES_MAX)
     }
 }

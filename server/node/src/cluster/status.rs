@@ -87,7 +87,7 @@ pub(crate) struct Surveyed {
 type Round = BTreeMap<u64, Surveyed>;
 
 /// A client for each other member.
-pub(super) type Lines = BTreeMap<u64, (Member, PeerClient)>;
+pub(super) type Lines<T = PeerClient> = BTreeMap<u64, (Member, T)>;
 
 /// Polls the other members over connections that it keeps open.
 pub(crate) struct Survey {
@@ -142,7 +142,11 @@ impl Survey {
 }
 
 /// Drops the clients of members that left or moved, and adds those of new ones.
-pub(super) fn follow_members(lines: &mut Lines, replica: &Replica, members: &StoredMembership) {
+pub(super) fn follow_members<T: From<PeerClient>>(
+    lines: &mut Lines<T>,
+    replica: &Replica,
+    members: &StoredMembership,
+) {
     let others: BTreeMap<u64, Member> = members
         .nodes()
         .filter(|(id, _)| **id != replica.identity.id())
@@ -150,7 +154,8 @@ pub(super) fn follow_members(lines: &mut Lines, replica: &Replica, members: &Sto
         .collect();
     lines.retain(|id, (member, _)| others.get(id) == Some(member));
     for (id, member) in &others {
-        let line = || (member.clone(), PeerClient::new(replica.identity.clone(), *id, member));
+        let line =
+            || (member.clone(), PeerClient::new(replica.identity.clone(), *id, member).into());
         lines.entry(*id).or_insert_with(line);
     }
 }

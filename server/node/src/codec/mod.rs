@@ -40,9 +40,9 @@ pub(crate) use payloads::{BackupEnd, BackupHead, KnownDigests, Parcel, Reach, To
 pub(crate) use peer::{
     AppendTiming, Hello, MembershipView, NodeInfo, PeerRequest, Reply, SnapshotRequest, Unwelcome,
     Welcome, decode_hello, decode_peer_request, decode_reply, decode_welcome, encode_append,
-    encode_catalog_report_request, encode_chunk, encode_digests_request, encode_hello,
-    encode_parcel, encode_read_index, encode_reply, encode_session, encode_snapshot,
-    encode_transfer, encode_vote_request, encode_welcome,
+    encode_chunk, encode_digests_request, encode_hello, encode_parcel, encode_read_index,
+    encode_reply, encode_report_request, encode_session, encode_snapshot, encode_transfer,
+    encode_vote_request, encode_welcome,
 };
 pub(crate) use raft::{
     SlotHead, decode_log_id, decode_slot, decode_vote, encode_log_id, encode_slot, encode_vote,

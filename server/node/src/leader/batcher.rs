@@ -9,7 +9,7 @@ use crate::config::QueueSettings;
 use crate::leader::hub::cell::{Committed, ReplyTo, Resolution};
 use crate::leader::hub::{Hub, InFlight, SILENT};
 use crate::leader::propose::{Class, Proposal, Proposals};
-use crate::metrics::Metrics;
+use crate::metrics::{LogStage, Metrics};
 use crate::runtime;
 use crate::storage::state::Shared;
 use crate::types::{Batch, CallBack, CommittedLeader, TypeConfig};
@@ -254,7 +254,9 @@ impl Batcher {
             replies.push(ReplyTo::Once(oneshot::channel().0));
         }
         for proposal in proposals {
-            self.metrics.queued.observe((cut - proposal.queued).as_secs_f64());
+            let queued = cut - proposal.queued;
+            self.metrics.queued.observe(queued.as_secs_f64());
+            self.metrics.stages.record(LogStage::Propose, queued);
             commands.push(proposal.command);
             replies.push(proposal.reply);
         }

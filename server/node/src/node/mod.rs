@@ -10,12 +10,12 @@ mod start;
 pub(crate) mod tests;
 
 use crate::answer::Failure;
-use crate::cluster::catalog_reports::CatalogReports;
 use crate::cluster::follower_reads::FollowerReads;
 use crate::cluster::membership::Reconfigurer;
 use crate::cluster::peers::Forwarder;
 use crate::cluster::replica::Replica;
 use crate::cluster::reporter::Reporter;
+use crate::cluster::reports::Collector;
 use crate::cluster::status::Survey;
 use crate::forwarded::Answers;
 use crate::leader::batcher::Batcher;
@@ -76,7 +76,7 @@ pub(crate) struct ClusterParts {
     pub(crate) forwarder: Forwarder,
     /// A second session, so that a renewal neither queues behind an upload nor lacks room for it.
     pub(crate) upload_forwarder: Forwarder,
-    pub(crate) reports: CatalogReports,
+    pub(crate) reports: Collector,
     pub(crate) reporter: Reporter,
     pub(crate) survey: Arc<Survey>,
     pub(crate) reconfigurer: Arc<Reconfigurer>,

@@ -235,6 +235,7 @@ impl Node {
                 ttl_ms: at.ttl_ms,
                 // Rounded down: the client may count only time that surely lay before the anchor.
                 waited_ms: runtime::ms(at.handed.saturating_duration_since(call.received)),
+                waited: at.handed.saturating_duration_since(call.received),
                 revision: at.revision,
             }),
             Resolution::Outcome(entry) => Err(self.explain_outcome("an acquire", entry.outcome)),

@@ -1,7 +1,6 @@
-//! Reads and writes the replicated catalog, and collects what each member reports about it.
+//! Reads and writes the replicated catalog.
 
 use crate::answer::{AtRevision, Call, Failure};
-use crate::cluster::catalog_reports::Reports;
 use crate::leader::propose::Class;
 use crate::node::Node;
 use crate::verbs::administer::Operator;
@@ -92,17 +91,5 @@ impl Node {
             self.batcher().commit(Class::End, Command::WriteCatalog(write), call.deadline).await?;
         let revision = self.expect_done("a write of the catalog", entry)?.revision;
         Ok(AtRevision { value: expected.saturating_add(1), revision })
-    }
-
-    /// Sets the source of this node's report. Only the first call has an effect. `source` must be
-    /// quick, return at most 256 KiB, and not own the node.
-    pub fn report_with(&self, source: impl Fn() -> Vec<u8> + Send + Sync + 'static) {
-        self.inner.cluster.reports.source.set(Box::new(source));
-    }
-
-    /// The reports of all members, by id; `None` for one that gave none within a second.
-    #[inline(never)]
-    pub fn reports(&self) -> BoxFuture<'_, Reports> {
-        Box::pin(self.inner.cluster.reports.collect(&self.inner.replica))
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod grants;
 pub(crate) mod lease;
 pub(crate) mod lists;
 pub(crate) mod load;
+mod observe;
 pub(crate) mod read;
 pub(crate) mod release;
 pub(crate) mod renew;

@@ -3,7 +3,7 @@
 use super::identity::Caller;
 use super::serve::serve;
 use super::{HANDSHAKE_WITHIN, Identity, framed};
-use crate::cluster::reporter::{CatalogReporter, Reporter};
+use crate::cluster::reporter::{Reporter, Sources};
 use crate::cluster::staleness::Contact;
 use crate::codec::{self, Unwelcome, Welcome};
 use crate::forwarded::Answers;
@@ -44,7 +44,7 @@ pub(crate) struct Host {
     pub(crate) metrics: Metrics,
     pub(crate) answers: Answers,
     pub(crate) reporter: Reporter,
-    pub(crate) catalog_reporter: CatalogReporter,
+    pub(crate) sources: Sources,
 }
 
 impl PeerListener {

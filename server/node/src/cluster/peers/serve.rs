@@ -149,7 +149,7 @@ impl Serving {
             // A removed node learns of its removal from the status, and may not know its cluster
             // id.
             (Admission::Everything, _) | (_, PeerRequest::Status(_)) => None,
-            (_, PeerRequest::Session | PeerRequest::ReadIndex | PeerRequest::CatalogReport) => {
+            (_, PeerRequest::Session | PeerRequest::ReadIndex | PeerRequest::Report(..)) => {
                 Some("only members of the cluster may ask that")
             }
             (Admission::Raft, _) => None,
@@ -181,8 +181,8 @@ impl Serving {
             PeerRequest::ReadIndex => Some(respond(self.host.read_index().await, Reply::ReadIndex)),
             PeerRequest::Status(ask) => Some(self.host.status(ask)),
             PeerRequest::Digests => Some(Reply::Digests(self.host.shared.digests.recent())),
-            PeerRequest::CatalogReport => {
-                Some(Reply::CatalogReport(self.host.catalog_reporter.report()))
+            PeerRequest::Report(topic, question) => {
+                Some(Reply::Report(self.host.sources.report(topic, question).await))
             }
             PeerRequest::Session => Some(Reply::Unable("a session begins with itself".to_owned())),
         }

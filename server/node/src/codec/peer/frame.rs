@@ -20,7 +20,7 @@ pub(super) const READ_INDEX: u8 = 16;
 pub(super) const PARCEL: u8 = 17;
 pub(in crate::codec) const STATUS: u8 = 18;
 pub(super) const DIGESTS: u8 = 24;
-pub(super) const CATALOG_REPORT: u8 = 25;
+pub(super) const REPORT: u8 = 25;
 
 pub(in crate::codec) fn message<T: Serialize>(kind: u8, head: &T, rest: &[u8]) -> Vec<u8> {
     let mut out = vec![MESSAGE.version, 0, 0, 0, 0, kind];

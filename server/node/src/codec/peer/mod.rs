@@ -32,8 +32,7 @@ use super::status::StatusRequest;
 use crate::codec::Parcel;
 use crate::types::{AppendRequest, TransferRequest, VoteRequest};
 use frame::{
-    APPEND, CATALOG_REPORT, CHUNK, DIGESTS, PARCEL, PRE_VOTE, READ_INDEX, SESSION, SNAPSHOT,
-    TRANSFER, VOTE,
+    APPEND, CHUNK, DIGESTS, PARCEL, PRE_VOTE, READ_INDEX, REPORT, SESSION, SNAPSHOT, TRANSFER, VOTE,
 };
 use raft::{append_in, transfer_in, vote_request_in};
 use snapshot::{parcel_in, snapshot_in};
@@ -57,8 +56,8 @@ pub(crate) enum PeerRequest {
     Status(StatusRequest),
     /// Requests the state digests that the node remembers.
     Digests,
-    /// Requests the node's report about the catalog. Sent only from command level 3 on.
-    CatalogReport,
+    /// Requests a report, by topic and question. Sent only from command level 3 on.
+    Report(u8, Vec<u8>),
 }
 
 pub(crate) fn encode_session() -> Vec<u8> {
@@ -73,8 +72,8 @@ pub(crate) fn encode_digests_request() -> Vec<u8> {
     message(DIGESTS, &(), &[])
 }
 
-pub(crate) fn encode_catalog_report_request() -> Vec<u8> {
-    message(CATALOG_REPORT, &(), &[])
+pub(crate) fn encode_report_request(topic: u8, question: &[u8]) -> Vec<u8> {
+    message(REPORT, &(topic, question), &[])
 }
 
 /// Decodes a request unless it needs a command version above `knows`.
@@ -95,7 +94,7 @@ pub(crate) fn decode_peer_request(bytes: &[u8], knows: u16) -> Result<PeerReques
         READ_INDEX => read_all(rest).map(|()| PeerRequest::ReadIndex)?,
         STATUS => PeerRequest::Status(read_all(rest)?),
         DIGESTS => read_all(rest).map(|()| PeerRequest::Digests)?,
-        CATALOG_REPORT => read_all(rest).map(|()| PeerRequest::CatalogReport)?,
+        REPORT => read_all(rest).map(|(topic, question)| PeerRequest::Report(topic, question))?,
         _ => return Err(DecodeError::Unused { what: MESSAGE.what }),
     })
 }

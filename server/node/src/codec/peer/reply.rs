@@ -23,7 +23,7 @@ pub(crate) enum Reply {
     ReadIndex(u64),
     Status(Box<Report>),
     Digests(KnownDigests),
-    CatalogReport(Option<Vec<u8>>),
+    Report(Option<Vec<u8>>),
     /// The peer is stopping or has not started.
     Unable(String),
 }
@@ -56,7 +56,7 @@ enum SentReply {
     /// Length-prefixed, so that later releases can extend it.
     Status(Vec<u8>),
     Digests(KnownDigests),
-    CatalogReport(Option<Vec<u8>>),
+    Report(Option<Vec<u8>>),
 }
 
 pub(crate) fn encode_reply(reply: &Reply) -> Vec<u8> {
@@ -94,7 +94,7 @@ fn reply_out(reply: &Reply) -> SentReply {
         Reply::GoOn => SentReply::GoOn,
         Reply::ReadIndex(index) => SentReply::ReadIndex(*index),
         Reply::Digests(digests) => SentReply::Digests(digests.clone()),
-        Reply::CatalogReport(report) => SentReply::CatalogReport(report.clone()),
+        Reply::Report(report) => SentReply::Report(report.clone()),
         Reply::Unable(why) => SentReply::Unable(why.clone()),
         Reply::Reach(reach) => SentReply::Reach(*reach),
         Reply::Status(report) => SentReply::Status(status_out(report)),
@@ -124,7 +124,7 @@ fn reply_in(sent: SentReply) -> Result<Reply, DecodeError> {
         SentReply::GoOn => Reply::GoOn,
         SentReply::ReadIndex(index) => Reply::ReadIndex(index),
         SentReply::Digests(digests) => Reply::Digests(digests),
-        SentReply::CatalogReport(report) => Reply::CatalogReport(report),
+        SentReply::Report(report) => Reply::Report(report),
         SentReply::Unable(why) => Reply::Unable(why),
         SentReply::Reach(reach) => Reply::Reach(reach),
         SentReply::Status(bytes) => Reply::Status(Box::new(status_in(&bytes)?)),

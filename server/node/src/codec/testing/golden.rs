@@ -190,8 +190,8 @@ fn what_the_third_version_adds_keeps_its_bytes() {
     }
     encodings.push(("Changes", bytes));
 
-    encodings.push(("ReportAsk", encode_catalog_report_request()));
-    encodings.push(("Report", encode_reply(&Reply::CatalogReport(Some(b"ready".to_vec())))));
+    encodings.push(("ReportAsk", encode_report_request(1, b"?")));
+    encodings.push(("Report", encode_reply(&Reply::Report(Some(b"ready".to_vec())))));
     check("third.hex", &each(&encodings, |one| one.0.to_owned(), |one| one.1.clone()));
 }
 

@@ -6,6 +6,7 @@
 use super::cell::{Acquirer, Committed, GrantedAt, Phase, ReplyTo, Resolution};
 use super::due::{Due, PassOn};
 use super::{Hub, InFlight, Memory};
+use crate::metrics::LogStage;
 use crate::runtime;
 use crate::storage::state::Sink;
 use crate::types::Batch;
@@ -17,7 +18,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 impl Sink for Hub {
-    fn applied(&self, index: u64, term: u64, batch: &Batch, applied: Applied, table: &LockTable) {
+    fn applied(
+        &self,
+        index: u64,
+        term: u64,
+        batch: &Batch,
+        applied: Applied,
+        table: &LockTable,
+        began: Instant,
+    ) {
         if cfg!(debug_assertions) {
             check_now_and_then(index, table);
         }
@@ -29,6 +38,7 @@ impl Sink for Hub {
             return;
         }
         let before = memory.due.next();
+        let proposed_here = own.is_some();
         let (handed, replies) = match own {
             Some(InFlight { handed, replies }) => (handed, replies),
             None => (runtime::now(), Vec::new()),
@@ -45,6 +55,10 @@ impl Sink for Hub {
         step.run(batch, outcomes, replies);
         let sooner = memory.due.next() != before;
         drop(memory);
+        if proposed_here {
+            self.stages.record(LogStage::Quorum, began - handed);
+            self.stages.record(LogStage::Apply, runtime::since(began));
+        }
         if sooner {
             self.changed.notify_one();
         }

@@ -10,6 +10,7 @@ pub(crate) mod due;
 pub(crate) mod losses;
 
 use crate::answer::Failure;
+use crate::metrics::Stages;
 use crate::runtime;
 use cell::{Acquirer, ReplyTo};
 use clock::LeaseClock;
@@ -36,6 +37,7 @@ pub(crate) struct Hub {
     /// Wakes the lease timer when something is due earlier.
     pub(crate) changed: Notify,
     leaving: AtomicBool,
+    stages: Stages,
 }
 
 #[derive(Debug, Default)]
@@ -82,12 +84,13 @@ pub(crate) enum CannotRenew {
 }
 
 impl Hub {
-    pub(crate) fn new() -> Arc<Self> {
+    pub(crate) fn new(stages: Stages) -> Arc<Self> {
         Arc::new(Self {
             proposer: runtime::random() as u64,
             memory: Mutex::default(),
             changed: Notify::new(),
             leaving: AtomicBool::new(false),
+            stages,
         })
     }
 
@@ -335,7 +338,7 @@ mod tests {
         };
         let open = OpenLease { lease: LEASE, owner, ttl_ms: 60_000, address: None, metadata: None };
         table.apply(Header { term: 1, at_ms: 1 }, &[Command::OpenLease(open)]);
-        let hub = Hub::new();
+        let hub = Hub::new(Stages::default());
         hub.begin(2, won_at, &table);
         hub
     }

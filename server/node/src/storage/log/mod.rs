@@ -29,7 +29,7 @@ mod tests;
 
 pub(crate) use reader::LogReader;
 
-use crate::metrics::Metrics;
+use crate::metrics::{LogStage, Metrics};
 use crate::storage::fatal::{Fatal, StorageFault};
 use crate::types::{LogId, Vote};
 use growth::Growth;
@@ -186,6 +186,9 @@ impl LogObserver for Metrics {
         self.log_queue.observe(batch.queued.as_secs_f64());
         self.log_write.observe(batch.write.as_secs_f64());
         self.sync.observe(batch.sync.as_secs_f64());
+        if batch.entries > 0 {
+            self.stages.record(LogStage::Fsync, batch.sync);
+        }
         self.sync_entries.observe(batch.entries as f64);
         self.log_bytes.inc_by(batch.bytes as u64);
     }

@@ -80,12 +80,12 @@ impl StateMachine {
     }
 
     fn apply_batch(&self, table: &mut LockTable, id: LogId, batch: &Batch) {
-        let term = id.leader_id.term;
+        let (term, began) = (id.leader_id.term, crate::runtime::now());
         let applied = table.apply(Header { term, at_ms: batch.at_ms }, &batch.commands);
         // Before the sink: a request that it wakes may look up the ended grant or the catalog at once.
         self.history.record(&applied.events, id.index);
         self.shared.publish_catalog(table);
-        self.sink.applied(id.index, term, batch, applied, table);
+        self.sink.applied(id.index, term, batch, applied, table, began);
     }
 }
 

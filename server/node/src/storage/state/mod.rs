@@ -33,6 +33,7 @@ use digests::Digests;
 use leasehold_core::{Applied, Catalog, LockTable};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
+use std::time::Instant;
 use tokio::sync::watch;
 
 pub(crate) type Snapshot = openraft::alias::SnapshotOf<crate::types::TypeConfig, SnapshotData>;
@@ -42,7 +43,16 @@ pub(crate) const FILE: &str = "state.redb";
 /// Called for each applied batch, in log order, under the table's write lock. Its effects are
 /// therefore atomic with the change, and it must be quick.
 pub(crate) trait Sink: Send + Sync + 'static {
-    fn applied(&self, index: u64, term: u64, batch: &Batch, applied: Applied, table: &LockTable);
+    /// The table `began` to apply the batch at that instant.
+    fn applied(
+        &self,
+        index: u64,
+        term: u64,
+        batch: &Batch,
+        applied: Applied,
+        table: &LockTable,
+        began: Instant,
+    );
 }
 
 /// The applied state, shared between the state machine and readers.

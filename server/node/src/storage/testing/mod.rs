@@ -61,7 +61,15 @@ impl Dice {
 pub(crate) struct Outcomes(pub(crate) Mutex<Vec<Outcome>>);
 
 impl Sink for Outcomes {
-    fn applied(&self, _: u64, _: u64, _: &Batch, applied: Applied, _: &LockTable) {
+    fn applied(
+        &self,
+        _: u64,
+        _: u64,
+        _: &Batch,
+        applied: Applied,
+        _: &LockTable,
+        _: std::time::Instant,
+    ) {
         self.0.lock().extend(applied.outcomes);
     }
 }

@@ -142,13 +142,15 @@ async fn a_stale_or_oversized_write_is_refused_and_on_a_full_disk_a_growing_one(
 
 fn report_ids(cluster: &Cluster) {
     for (&id, node) in &cluster.nodes {
-        node.report_with(move || vec![id as u8; 256 << 10]);
+        node.report_with(crate::Topic::Catalog, move |_| {
+            Some(vec![id as u8; crate::REPORT_BYTES_MAX])
+        });
     }
 }
 
 /// The first byte of each report that node 1 collects.
 async fn reported(cluster: &Cluster) -> Vec<Option<u8>> {
-    let reports = cluster.nodes[&1].reports().await;
+    let reports = cluster.nodes[&1].reports(crate::Topic::Catalog, Vec::new()).await;
     reports.into_iter().map(|(_, report)| report.map(|report| report[0])).collect()
 }
 

@@ -1,0 +1,39 @@
+//! Lets the layers above measure this node, and exchange reports with the other members.
+
+use crate::cluster::reporter::Topic;
+use crate::cluster::reports::Reports;
+use crate::metrics::LogStage;
+use crate::node::Node;
+use futures_util::future::BoxFuture;
+use std::time::Duration;
+
+impl Node {
+    /// Sets the receiver of stage durations. Only the first call has an effect. It runs under the
+    /// node's locks, so it must be quick, and must not own the node.
+    pub fn observe_stages(&self, observer: impl Fn(LogStage, Duration) + Send + Sync + 'static) {
+        let _ = self.inner.metrics.stages.0.set(Box::new(observer));
+    }
+
+    /// The numbers of locks and of waiters in this node's state.
+    #[must_use]
+    pub fn locks_and_waiters(&self) -> (u64, u64) {
+        let counts = self.table().counts();
+        (counts.locks as u64, counts.tickets as u64)
+    }
+
+    /// Sets the function that answers questions on a topic. Only the first call has an effect.
+    /// `source` must return at most [`crate::REPORT_BYTES_MAX`], and not own the node.
+    pub fn report_with(
+        &self,
+        topic: Topic,
+        source: impl Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync + 'static,
+    ) {
+        self.inner.cluster.reports.sources.set(topic, Box::new(source));
+    }
+
+    /// The reports of all members, by id; `None` for one that gave none. It waits at most a second.
+    #[inline(never)]
+    pub fn reports(&self, topic: Topic, question: Vec<u8>) -> BoxFuture<'_, Reports> {
+        Box::pin(self.inner.cluster.reports.collect(&self.inner.replica, topic, question))
+    }
+}
