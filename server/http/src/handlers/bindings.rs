@@ -92,7 +92,10 @@ fn check_precondition(head: &Head, catalog: &Catalog, name: &str) -> Result<(), 
         return Ok(());
     }
     let current = current.map_or_else(|| "none".to_owned(), |now| now.0.to_string());
-    let detail = format!("the present revision is {current}: somebody changed the binding");
+    let detail = match expected {
+        Expected::Absent => format!("the binding `{name}` exists already, at revision {current}"),
+        _ => format!("the present revision is {current}: somebody changed the binding"),
+    };
     let problem = Problem::new(412, Code::PreconditionFailed, detail);
     Err(Problem { current: Some(current.into()), ..problem }.into())
 }

@@ -6,6 +6,7 @@ use crate::request::Request;
 use crate::request::query::{bad_cursor, digits};
 use crate::{from_wire, policies};
 use leasehold_node::Operator;
+use leasehold_node::Topic;
 use leasehold_policy_host::sandbox::{Policy, Rejection, Step};
 use leasehold_policy_host::{Change, add_states};
 use leasehold_wire::policy::HOLDERS_MAX;
@@ -25,7 +26,7 @@ pub(crate) async fn get(request: Request) -> Answered {
     let name = checked_name("name", request.id())?;
     let catalog = policies::read(&request).await?;
     let mut policy = catalog.value.policy(&name)?;
-    add_states(&mut policy, &request.node().reports().await);
+    add_states(&mut policy, &request.node().reports(Topic::Catalog, Vec::new()).await);
     Ok(Answer::json(&policy).at(catalog.revision).no_store())
 }
 
@@ -70,7 +71,7 @@ fn rejected(why: &Rejection, file: &[u8]) -> Fault {
     }
     let mut detail = format!("the policy fails at step {why}");
     // `curl -d @FILE` drops zero bytes and line ends.
-    if !file.starts_with(b"\0asm") {
+    if file.is_empty() || file.starts_with(b"asm") {
         detail.push_str(" (with curl, send the file with --data-binary @FILE)");
     }
     let max = why.problems.iter().find_map(|problem| problem.limit);

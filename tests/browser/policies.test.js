@@ -1,0 +1,145 @@
+// A policy from its upload to its deletion, and what can go wrong on the way.
+
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { assertAccessible, enter, guest, open, shows, startCluster, type } from "./harness/index.js";
+
+/** @typedef {import("playwright-core").Page} Page */
+
+const cluster = await startCluster(1);
+after(cluster.stop);
+const [node] = cluster.nodes;
+const ODD = `<script>alert("x")</script>'&שלום🔒`;
+
+/** @param {Page} page @param {string} name */
+const follow = (page, name) => enter(page.getByRole("link", { name, exact: true }).first());
+
+/** @param {Page} page @param {string} label */
+const field = (page, label) => page.getByLabel(label, { exact: true });
+
+/** @param {Page} page @param {string} name @param {Record<string, string>} fields */
+async function submit(page, name, fields = {}) {
+  for (const [label, text] of Object.entries(fields)) await type(field(page, label), text);
+  await enter(page.getByRole("button", { name, exact: true }));
+}
+
+/** @param {string} resource */
+async function acquire(resource) {
+  const request = { resource, client_id: "worker", ttl_ms: 5_000 };
+  return (await node.call("POST", "/v1/acquire-lock", request)).status;
+}
+
+/** Enforces a ready policy on `name/**`. @param {string} name @param {string[]} flags */
+async function enforce(name, ...flags) {
+  await node.command("policy", "push", name, guest(name));
+  const rule = [`--policy=${name}`, `--pattern=${name}/**`, "--mode=enforce"];
+  await node.command("policy", "bind", name, ...rule, ...flags);
+}
+
+for (const js of [true, false]) {
+  test(`a policy goes from upload to deletion ${js ? "with" : "without"} JavaScript`, async (t) => {
+    const name = `ttl-${js}`;
+    const page = await open(t, node.ui("upload"), { js });
+    await field(page, "WebAssembly file").setInputFiles(guest("ttl-limits"));
+    await submit(page, "Check and upload", { "Policy name": name });
+    await shows(page, `Uploaded as ${name}@1`);
+    assert.equal(await page.locator(".checks .ok").count(), 7);
+
+    await follow(page, "Bind");
+    const rule = { "Binding name": name, Pattern: ` ${name}/** `, min_ttl_ms: "10s" };
+    await submit(page, "Save binding", { ...rule, Reason: ODD });
+    assert.equal(await acquire(`${name}/shadow`), 200);
+
+    await follow(page, "Enforce");
+    await shows(page, "Of 1 request so far, it would deny 1,");
+    await submit(page, "Enforce", { Reason: "as expected" });
+    assert.equal(await acquire(`${name}/${ODD}`), 403);
+    if (!js) await page.reload();
+    await shows(page, `${name}/${ODD}`);
+
+    await follow(page, "Test a request");
+    await submit(page, "Run test", { Resource: ODD, TTL: "2h" });
+    await shows(page, "TTL at most 1 min");
+    if (js) await assertAccessible(page);
+
+    await page.goto(node.ui("backtest", { binding: name }));
+    await submit(page, "Run back-test", { min_ttl_ms: "" });
+    await shows(page, "2 of 2 requests would get another verdict");
+    if (js) await assertAccessible(page);
+    await submit(page, "Bind with these settings");
+    await submit(page, "Save binding", { Reason: "too strict" });
+    assert.equal(await acquire(`${name}/relaxed`), 200);
+
+    await follow(page, "Roll back to 2");
+    await shows(page, "min_ttl_ms not set → 10000");
+    await submit(page, "Roll back", { Reason: "too lax" });
+    assert.equal(await acquire(`${name}/strict`), 403);
+
+    await follow(page, "Unbind");
+    await submit(page, "Unbind", { Reason: "retired" });
+    await page.goto(node.ui("policy", { name }));
+    await follow(page, "Delete");
+    await submit(page, "Delete version", { Reason: "unused" });
+    await shows(page, "No policies");
+    /** @type {{items: {reason: string}[]}} */
+    const audit = await node.get("/v1/audit", { limit: "6" });
+    const reasons = ["unused", "retired", "too lax", "too strict", "as expected", ODD];
+    assert.deepEqual(
+      audit.items.map((record) => record.reason),
+      reasons,
+    );
+  });
+}
+
+test("a refused upload shows the check that failed", async (t) => {
+  const page = await open(t, node.ui("upload"));
+  await field(page, "Policy name").fill("broken");
+  const files = { Size: "x".repeat(2 ** 20 + 1), Parse: ODD, Link: "\0asm\r\0\x01\0" };
+  for (const [step, text] of Object.entries(files)) {
+    const file = { name: "a.wasm", mimeType: "application/wasm", buffer: Buffer.from(text) };
+    await field(page, "WebAssembly file").setInputFiles(file);
+    await submit(page, "Check and upload");
+    assert.equal(await page.innerText(".checks .bad strong"), step);
+    assert.equal(await field(page, "Policy name").inputValue(), "broken");
+  }
+  await assertAccessible(page);
+  assert.equal((await node.call("GET", "/v1/policies/broken")).status, 404);
+});
+
+test("an edit keeps odd settings and what was typed, and shows a concurrent change", async (t) => {
+  const clients = [ODD, "a,b", " c"];
+  await enforce("allow-list", `--set=clients=${JSON.stringify(clients)}`, "--on-failure=open");
+  const stored = () => node.get("/v1/bindings/allow-list");
+  const page = await open(t, node.ui("bind", { binding: "allow-list" }));
+  await submit(page, "Save binding", { principals: "[ops", Reason: "add ops" });
+  await shows(page, /principals must be a list.*\[ops/);
+
+  await node.command("policy", "shadow", "allow-list");
+  await submit(page, "Save binding", { principals: "ops, sre" });
+  await shows(page, "Mode enforce → shadow");
+  await assertAccessible(page);
+  assert.equal((await stored()).revision, 2);
+
+  await submit(page, "Save binding");
+  const { settings, mode, on_failure } = await stored();
+  assert.deepEqual(settings, { clients, principals: ["ops", "sre"] });
+  assert.deepEqual([mode, on_failure], ["enforce", "open"]);
+
+  await page.goto(node.ui("bind", { policy: "allow-list", name: "allow-list", pattern: "**" }));
+  await submit(page, "Save binding", { Reason: "the name is taken" });
+  await shows(page, "exists already");
+  assert.equal((await stored()).revision, 3);
+});
+
+test("a quarantine shows, and the binding can be turned off", async (t) => {
+  await enforce("hostile", "--set=does=trap");
+  for (let call = 0; call < 6; call++) assert.equal(await acquire("hostile/1"), 503);
+  const page = await open(t, node.ui("policies"));
+  await shows(page, "Quarantined");
+  await follow(page, "hostile");
+  await shows(page, "Acquires are refused meanwhile");
+  await shows(page, /Failed\s*6/);
+  await follow(page, "Turn off");
+  await submit(page, "Turn off", { Reason: "it traps" });
+  assert.equal(await acquire("hostile/1"), 200);
+});

@@ -1,0 +1,128 @@
+//! Changes of a binding. Each is conditional on the revision that its form showed.
+
+use super::subject::Subject;
+use super::{binding_path, binding_with_activity, diff, fields};
+use crate::call::Call;
+use crate::pages::prelude::*;
+use serde::de::IgnoredAny;
+
+/// The field `seen` is empty for a new binding.
+async fn change(cx: &Context<'_>, call: Call<'_>) -> Block<IgnoredAny> {
+    let call = match cx.number("seen")? {
+        Some(seen) => call.header("if-match", format!("\"{seen}\"")),
+        None => call.header("if-none-match", "*"),
+    };
+    call.query("reason", cx.required("reason")?).send().await
+}
+
+fn revision(binding: &wire::Binding, number: Option<u64>) -> Option<&wire::BindingRevision> {
+    binding.earlier.iter().find(|kept| Some(kept.revision) == number)
+}
+
+#[derive(Template)]
+#[template(path = "policies/bind.html")]
+struct Bind<'a> {
+    cx: &'a Context<'a>,
+    subject: Subject,
+    back: Link,
+    /// What others changed while the form was open. Once it is shown, saving may overwrite it.
+    meanwhile: Vec<diff::Difference>,
+}
+
+pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
+    let subject = Subject::read(cx).await?;
+    let name = cx.required("binding").or_else(|_| cx.required("name"));
+    let save = async {
+        let rule = json!({
+            "pattern": pattern(cx, &subject),
+            "policy": subject.policy.name,
+            "version": subject.version,
+            "settings": subject.settings(cx)?,
+            "mode": cx.required("mode")?,
+            "role": cx.required("role")?,
+            "order": cx.number("order")?,
+            "on_failure": cx.required("on_failure")?,
+            "on_renew": fields::read(cx, "on_renew", "flag")?,
+        });
+        change(cx, cx.put(binding_path(name.clone()?)).json(rule)).await
+    };
+    if cx.attempt(save).await.is_some() {
+        return cx.done(link("binding").with("name", name?), Notice::Bound);
+    }
+    let seen = cx.number("seen")?;
+    let meanwhile = subject.binding.as_ref().and_then(|binding| {
+        revision(binding, seen).map(|seen| diff::between(seen, &binding.current))
+    });
+    let back = match &subject.binding {
+        Some(binding) => link("binding").with("name", &binding.name),
+        None => link("policy").with("name", &subject.policy.name),
+    };
+    cx.page(Bind { cx, subject, back, meanwhile: meanwhile.unwrap_or_default() })
+}
+
+/// Spaces around a pasted pattern are dropped, but those of the bound one are part of it.
+pub(super) fn pattern<'a>(cx: &'a Context<'_>, subject: &Subject) -> &'a str {
+    let typed = cx.raw("pattern");
+    if typed == subject.rule().pattern { typed } else { cx.value("pattern") }
+}
+
+#[derive(Template)]
+#[template(path = "policies/mode.html")]
+struct Mode<'a> {
+    cx: &'a Context<'a>,
+    binding: wire::Binding,
+    mode: wire::BindingMode,
+    verb: &'static str,
+}
+
+pub(crate) async fn mode(cx: &Context<'_>) -> Reply {
+    let (name, word) = (cx.required("name")?, cx.required("mode")?);
+    let invalid = |rule| Failure::invalid("mode", format!("`mode` {rule}, not `{word:.64}`."));
+    let mode = word.parse().map_err(invalid)?;
+    let verb = match mode {
+        wire::BindingMode::Enforce => "Enforce",
+        wire::BindingMode::Shadow => "Shadow",
+        wire::BindingMode::Off => "Turn off",
+    };
+    let binding = binding_with_activity(cx, name).await?;
+    let rule = wire::SetBinding { mode: Some(mode), ..binding.current.clone().into() };
+    match cx.attempt(change(cx, cx.put(binding_path(name)).json(rule))).await {
+        Some(_) => cx.done(link("binding").with("name", name), Notice::Bound),
+        None => cx.page(Mode { cx, binding, mode, verb }),
+    }
+}
+
+#[derive(Template)]
+#[template(path = "policies/rollback.html")]
+struct Rollback<'a> {
+    cx: &'a Context<'a>,
+    binding: &'a wire::Binding,
+    target: &'a wire::BindingRevision,
+}
+
+pub(crate) async fn rollback(cx: &Context<'_>) -> Reply {
+    let (name, typed) = (cx.required("name")?, cx.required("revision")?);
+    let number = cx.number("revision")?;
+    let call = cx.post(binding_path(name) + "/rollback").json(json!({"revision": number}));
+    if cx.attempt(change(cx, call)).await.is_some() {
+        return cx.done(link("binding").with("name", name), Notice::RolledBack);
+    }
+    let binding = &cx.get(binding_path(name)).send().await?;
+    let missing = || Failure::not_found(format!("`{name}` has no earlier revision {typed}."));
+    cx.page(Rollback { cx, binding, target: revision(binding, number).ok_or_else(missing)? })
+}
+
+#[derive(Template)]
+#[template(path = "policies/unbind.html")]
+struct Unbind<'a> {
+    cx: &'a Context<'a>,
+    binding: wire::Binding,
+}
+
+pub(crate) async fn unbind(cx: &Context<'_>) -> Reply {
+    let path = binding_path(cx.required("name")?);
+    match cx.attempt(change(cx, cx.delete(&path))).await {
+        Some(_) => cx.done(link("policies"), Notice::Unbound),
+        None => cx.page(Unbind { cx, binding: cx.get(path).send().await? }),
+    }
+}

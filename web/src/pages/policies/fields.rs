@@ -1,0 +1,90 @@
+//! The value of a setting as one line of text, in the forms of `--set`.
+
+use crate::pages::prelude::*;
+use wire::SettingValue::{self, Flag, Int, Text, Texts};
+
+pub(super) fn kind(value: &SettingValue) -> &'static str {
+    match value {
+        Flag(_) => "flag",
+        Int(_) => "int",
+        Text(_) => "text",
+        Texts(_) => "texts",
+    }
+}
+
+/// Plain text, or JSON where plain text would come back from a form as another value.
+pub(super) fn show(value: &SettingValue) -> String {
+    let plain = match value {
+        Text(text) => text.clone(),
+        Texts(texts) => texts.join(", "),
+        Flag(_) | Int(_) => return json!(value).to_string(),
+    };
+    let survives = !plain.is_empty()
+        && !plain.contains(|c: char| c.is_control() || c == '\u{feff}')
+        && parse("", kind(value), plain.trim()).as_ref() == Ok(value);
+    if survives { plain } else { json!(value).to_string() }
+}
+
+/// The value in the form's field `name`, unless that is empty.
+pub(super) fn read(cx: &Context<'_>, name: &str, kind: &str) -> Block<Option<SettingValue>> {
+    let (key, text) = (name.strip_prefix("set.").unwrap_or(name), cx.value(name));
+    let value = (!text.is_empty()).then(|| parse(key, kind, text)).transpose();
+    value.map_err(|form| {
+        Failure::invalid(name, format!("`{key}` must be {form}, not `{text:.64}`."))
+    })
+}
+
+fn parse(key: &str, kind: &str, text: &str) -> Result<SettingValue, &'static str> {
+    match kind {
+        "flag" => text.parse().map(Flag).or(Err("true or false")),
+        "int" if key.ends_with("_ms") => {
+            milliseconds(text).map(Int).ok_or("a whole number of ms, s, m, h or d")
+        }
+        "int" => text.parse().map(Int).or(Err("a whole number")),
+        "texts" if text.starts_with('[') => {
+            serde_json::from_str(text).map(Texts).or(Err(r#"a list like `a, b` or `["a", "b"]`"#))
+        }
+        "texts" => {
+            let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
+            Ok(Texts(items.map(str::to_owned).collect()))
+        }
+        _ => Ok(Text(serde_json::from_str(text).unwrap_or_else(|_| text.to_owned()))),
+    }
+}
+
+fn milliseconds(text: &str) -> Option<i64> {
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    number.trim().parse::<i64>().ok()?.checked_mul(match unit {
+        "" | "ms" => 1,
+        "s" => 1_000,
+        "m" | "min" => 60_000,
+        "h" => 3_600_000,
+        "d" => 86_400_000,
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_untouched_field_keeps_its_value() {
+        let texts = ["", "a", " a", "a,b", "a\r\nb", "\"a\"", "\"", "[a]", "[]", "7"];
+        let values =
+            texts.into_iter().flat_map(|text| [Text(text.into()), Texts(vec![text.into()])]);
+        for value in values.chain([Texts(Vec::new()), Flag(false), Int(i64::MIN)]) {
+            let posted = show(&value).trim().replace(['\r', '\n'], "");
+            assert!(!posted.is_empty(), "{value:?}");
+            assert_eq!(parse("a_ms", kind(&value), &posted), Ok(value));
+        }
+    }
+
+    #[test]
+    fn only_a_time_has_a_unit() {
+        assert_eq!(parse("a_ms", "int", "2 min"), Ok(Int(120_000)));
+        for (key, text) in [("a", "2s"), ("a_ms", "1m30"), ("a_ms", "9223372036854775807s")] {
+            assert!(parse(key, "int", text).is_err(), "{text}");
+        }
+    }
+}

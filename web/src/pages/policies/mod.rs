@@ -1,0 +1,97 @@
+//! Policies and bindings: the pages that show them, and the reads that their forms share.
+
+mod changes;
+mod diff;
+mod fields;
+mod rehearsal;
+mod subject;
+mod versions;
+
+pub(super) use changes::{bind, mode, rollback, unbind};
+pub(super) use rehearsal::{backtest, test};
+pub(super) use versions::{delete, upload};
+
+use super::prelude::*;
+
+/// The service keeps no more bindings than this, and fewer policies.
+const CATALOG_MAX: usize = 1_024;
+
+#[derive(Template)]
+#[template(path = "policies/list.html")]
+struct Catalog<'a> {
+    cx: &'a Context<'a>,
+    bindings: Block<List<wire::Binding>>,
+    policies: Block<Vec<wire::Policy>>,
+}
+
+pub(super) async fn list(cx: &Context<'_>) -> Reply {
+    let (bindings, policies) = join!(cx.get("/v1/bindings").list(), all_policies(cx));
+    cx.page(Catalog { cx, bindings, policies })
+}
+
+#[derive(Template)]
+#[template(path = "policies/policy.html")]
+struct PolicyPage<'a> {
+    cx: &'a Context<'a>,
+    policy: wire::Policy,
+    bindings: Block<Vec<wire::Binding>>,
+    refusals: Block<wire::Refusals>,
+}
+
+pub(super) async fn page(cx: &Context<'_>) -> Reply {
+    let name = cx.required("name")?;
+    let (policy, mut bindings, refusals) =
+        join!(cx.get(policy_path(name)).send(), all_bindings(cx), refusals(cx, name));
+    if let Ok(bindings) = &mut bindings {
+        bindings.retain(|binding| binding.current.policy == name);
+    }
+    cx.page(PolicyPage { cx, policy: policy?, bindings, refusals })
+}
+
+#[derive(Template)]
+#[template(path = "policies/binding.html")]
+struct BindingPage<'a> {
+    cx: &'a Context<'a>,
+    binding: wire::Binding,
+    refusals: Block<wire::Refusals>,
+}
+
+pub(super) async fn binding(cx: &Context<'_>) -> Reply {
+    let binding = binding_with_activity(cx, cx.required("name")?).await?;
+    let refusals = refusals(cx, &binding.current.policy).await;
+    cx.page(BindingPage { cx, binding, refusals })
+}
+
+fn verdicts(counts: &wire::VerdictCounts) -> [(&'static str, u64); 5] {
+    let wire::VerdictCounts { allow, adjust, deny, shed, failed } = *counts;
+    [("Allowed", allow), ("Adjusted", adjust), ("Denied", deny), ("Shed", shed), ("Failed", failed)]
+}
+
+fn policy_path(name: &str) -> String {
+    format!("/v1/policies/{}", segment(name))
+}
+
+fn binding_path(name: &str) -> String {
+    format!("/v1/bindings/{}", segment(name))
+}
+
+async fn all_policies(cx: &Context<'_>) -> Block<Vec<wire::Policy>> {
+    cx.get("/v1/policies").all(CATALOG_MAX).await
+}
+
+async fn all_bindings(cx: &Context<'_>) -> Block<Vec<wire::Binding>> {
+    cx.get("/v1/bindings").all(CATALOG_MAX).await
+}
+
+/// Only a single binding has its revisions, and only the list has its activity.
+async fn binding_with_activity(cx: &Context<'_>, name: &str) -> Block<wire::Binding> {
+    let (binding, all) = join!(cx.get(binding_path(name)).send(), all_bindings(cx));
+    let binding: wire::Binding = binding?;
+    let listed = all?.into_iter().find(|one| one.name == name && one.current == binding.current);
+    Ok(wire::Binding { activity: listed.and_then(|listed| listed.activity), ..binding })
+}
+
+async fn refusals(cx: &Context<'_>, policy: &str) -> Block<wire::Refusals> {
+    let last_hour = cx.get("/v1/refusals").query("window_ms", 3_600_000);
+    last_hour.query("policy", policy).query("limit", 10).send().await
+}

@@ -1,0 +1,87 @@
+//! The version that a form binds or tries, with the settings that it describes.
+
+use super::{all_policies, binding_path, fields, policy_path};
+use crate::pages::prelude::*;
+
+pub(super) struct Subject {
+    /// The binding that fills the form at first.
+    pub(super) binding: Option<wire::Binding>,
+    pub(super) policy: wire::Policy,
+    pub(super) version: u64,
+    pub(super) summary: String,
+    /// Each setting, and the text in its field.
+    pub(super) fields: Vec<(wire::SettingHelp, String)>,
+}
+
+impl Subject {
+    /// Reads `binding`, `policy` and `version`. The version is the bound one, or else the newest.
+    pub(super) async fn read(cx: &Context<'_>) -> Block<Self> {
+        let binding: Option<wire::Binding> = match cx.value("binding") {
+            "" => None,
+            name => Some(cx.get(binding_path(name)).send().await?),
+        };
+        let bound = binding.as_ref().map(|binding| &binding.current);
+        let name = cx.required("policy").or_else(|e| bound.map(|b| &*b.policy).ok_or(e))?;
+        let bound = bound.filter(|bound| bound.policy == name);
+        let (policy, chosen) =
+            find_version(cx, name, cx.number("version")?.or(bound.map(|b| b.version))).await?;
+        let wire::PolicyAbout { summary, mut settings, .. } = chosen.about;
+        // Without a field, saving the form would drop such a setting unseen.
+        for (key, value) in bound.into_iter().flat_map(|bound| &bound.settings) {
+            if settings.iter().all(|described| described.key != *key) {
+                let (key, kind) = (key.clone(), fields::kind(value).into());
+                let help = "This version does not describe it.".into();
+                settings.push(wire::SettingHelp {
+                    key,
+                    kind,
+                    required: false,
+                    default: None,
+                    help,
+                });
+            }
+        }
+        let fields = settings.into_iter().map(|setting| {
+            let stored = bound.and_then(|bound| bound.settings.get(&setting.key)).map(fields::show);
+            let text = cx.value_or(&format!("set.{}", setting.key), stored.unwrap_or_default());
+            (setting, text)
+        });
+        Ok(Self { fields: fields.collect(), binding, policy, version: chosen.version, summary })
+    }
+
+    /// The settings that were posted. An empty field leaves the policy its default.
+    pub(super) fn settings(&self, cx: &Context<'_>) -> Block<wire::Settings> {
+        let mut settings = wire::Settings::new();
+        for (wire::SettingHelp { key, kind, .. }, _) in &self.fields {
+            if let Some(value) = fields::read(cx, &format!("set.{key}"), kind)? {
+                settings.insert(key.clone(), value);
+            }
+        }
+        Ok(settings)
+    }
+
+    /// The binding as it is now, or the defaults of a new one.
+    pub(super) fn rule(&self) -> wire::SetBinding {
+        self.binding.as_ref().map(|binding| binding.current.clone().into()).unwrap_or_default()
+    }
+
+    pub(super) fn path(&self, action: &str) -> String {
+        format!("{}/versions/{}/{action}", policy_path(&self.policy.name), self.version)
+    }
+}
+
+/// Reads the list: a single policy would wait for the report of every node.
+pub(super) async fn find_version(
+    cx: &Context<'_>,
+    name: &str,
+    number: Option<u64>,
+) -> Block<(wire::Policy, wire::PolicyVersion)> {
+    let policy = all_policies(cx).await?.into_iter().find(|policy| policy.name == name);
+    let policy =
+        policy.ok_or_else(|| Failure::not_found(format!("There is no policy `{name:.64}`.")))?;
+    match policy.versions.iter().rfind(|kept| number.is_none_or(|n| n == kept.version)).cloned() {
+        Some(version) => Ok((policy, version)),
+        None => {
+            Err(Failure::not_found(format!("`{name}` has no version {}.", number.unwrap_or(1))))
+        }
+    }
+}

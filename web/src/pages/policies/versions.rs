@@ -1,0 +1,58 @@
+//! Uploading and deleting versions of a policy.
+
+use super::policy_path;
+use super::subject::find_version;
+use crate::pages::prelude::*;
+
+/// The checks of an upload, in their order. A refusal names only the one that failed.
+const STEPS: [&str; 7] = ["size", "parse", "structure", "component", "compile", "link", "describe"];
+
+#[derive(Template)]
+#[template(path = "policies/upload.html")]
+struct Upload<'a> {
+    cx: &'a Context<'a>,
+    uploaded: Option<wire::PolicyUploaded>,
+    /// The index of the check that failed, and what it found.
+    rejected: Option<(usize, &'a str)>,
+}
+
+/// Shows the checks instead of redirecting. A reload is harmless: equal bytes are one version.
+pub(crate) async fn upload(cx: &Context<'_>) -> Reply {
+    let upload = async {
+        let file = cx.file("file").ok_or_else(|| Failure::invalid("file", "Choose a file."))?;
+        let name = cx.required("name").unwrap_or(file.name.trim_end_matches(".wasm"));
+        let call = cx.post(policy_path(name) + "/versions").pass(&["reason"]);
+        call.bytes("application/wasm", file.bytes.clone()).send().await
+    };
+    let uploaded = cx.attempt(upload).await;
+    cx.page(Upload { cx, uploaded, rejected: cx.failure().and_then(failed_check) })
+}
+
+fn failed_check(failure: &Failure) -> Option<(usize, &str)> {
+    let step = failure.reason.as_ref().filter(|_| failure.code == wire::Code::InvalidPolicy)?;
+    let found = failure.detail.trim_start_matches(&format!("the policy fails at step {step}: "));
+    Some((STEPS.iter().position(|known| known == step)?, found))
+}
+
+#[derive(Template)]
+#[template(path = "policies/delete.html")]
+struct Delete<'a> {
+    cx: &'a Context<'a>,
+    policy: wire::Policy,
+    version: wire::PolicyVersion,
+}
+
+pub(crate) async fn delete(cx: &Context<'_>) -> Reply {
+    let name = cx.required("name")?;
+    cx.required("version")?;
+    let (policy, version) = find_version(cx, name, cx.number("version")?).await?;
+    let delete = async {
+        let call = cx.delete(format!("{}/versions/{}", policy_path(name), version.version));
+        call.query("reason", cx.required("reason")?).send::<wire::PolicyDeleted>().await
+    };
+    match cx.attempt(delete).await {
+        Some(_) if policy.versions.len() == 1 => cx.done(link("policies"), Notice::Deleted),
+        Some(_) => cx.done(link("policy").with("name", name), Notice::Deleted),
+        None => cx.page(Delete { cx, policy, version }),
+    }
+}
