@@ -1,0 +1,258 @@
+//! Charts as SVG: sparklines, lines and stacked bars over time.
+//!
+//! Marks lie in a square that stretches to the page. Labels lie outside it, at percentages, so
+//! text has the same size on every screen.
+
+use askama::Template;
+use leasehold_wire::Time;
+
+/// The side of the square.
+const SIDE: f64 = 1_000.0;
+
+/// How a chart draws its series.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Lines,
+    Stacked,
+}
+
+/// What a chart's values measure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unit {
+    Micros,
+    PerSecond,
+}
+
+impl Unit {
+    /// Writes up to three significant digits, with the unit.
+    pub(crate) fn show(self, value: f64) -> String {
+        let (value, unit) = match self {
+            _ if value <= 0.0 => return "0".to_owned(),
+            Self::Micros if value >= 999_500.0 => (value / 1e6, " s"),
+            Self::Micros => (value / 1e3, " ms"),
+            Self::PerSecond if value >= 999.5 => (value / 1e3, "k/s"),
+            Self::PerSecond => (value, "/s"),
+        };
+        let scale = 10_f64.powf((2.0 - value.log10().floor()).clamp(0.0, 3.0));
+        format!("{}{unit}", (value * scale).round().max(1.0) / scale)
+    }
+}
+
+/// One line, or one layer of a stack. `None` is a step without traffic.
+#[derive(Debug)]
+pub(crate) struct Series {
+    pub(crate) name: String,
+    pub(crate) values: Vec<Option<f64>>,
+}
+
+/// A figure with a legend, axes and a data table.
+#[derive(Debug, Template)]
+#[template(path = "chart.html")]
+pub(crate) struct Chart<'a> {
+    pub(crate) id: &'static str,
+    pub(crate) title: &'a str,
+    pub(crate) kind: Kind,
+    pub(crate) unit: Unit,
+    /// The start of each step, oldest first, `step_ms` apart.
+    pub(crate) times: Vec<Time>,
+    pub(crate) step_ms: u64,
+    pub(crate) series: Vec<Series>,
+    /// Shown instead of the marks when there are none.
+    pub(crate) empty: &'static str,
+}
+
+impl Chart<'_> {
+    pub(crate) fn draw(&self) -> String {
+        self.to_string()
+    }
+
+    fn values_at(&self, step: usize) -> impl Iterator<Item = Option<f64>> {
+        self.series.iter().map(move |series| *series.values.get(step)?)
+    }
+
+    fn axis(&self) -> Option<Axis> {
+        let steps = (0..self.times.len()).map(|step| self.values_at(step).flatten());
+        let mut values: Vec<f64> = match self.kind {
+            Kind::Lines => steps.flatten().collect(),
+            Kind::Stacked => steps.map(Iterator::sum).collect(),
+        };
+        values.retain(|value| value.is_normal() && *value > 0.0);
+        let low = values.iter().copied().reduce(f64::min)?;
+        let high = values.iter().copied().reduce(f64::max)?;
+        // On a linear axis one election would flatten an hour of latencies.
+        let spread = self.kind == Kind::Lines && self.unit == Unit::Micros && high > low * 50.0;
+        Some(if spread { Axis::decades(low, high) } else { Axis::linear(high) })
+    }
+
+    /// The path of each series.
+    fn paths(&self, axis: &Axis) -> Vec<String> {
+        let width = SIDE / self.times.len() as f64;
+        let mut stacks = vec![0.0; self.times.len()];
+        let path = |series: &Series| {
+            if self.kind == Kind::Lines {
+                return line(&series.values, axis);
+            }
+            let steps = series.values.iter().zip(&mut stacks).enumerate();
+            let bars = steps.filter_map(|(step, (value, stack))| {
+                let (left, bottom) = ((step as f64 + 0.1) * width, axis.y(*stack));
+                *stack += value.filter(|value| *value > 0.0)?;
+                let (top, width) = (axis.y(*stack), width * 0.8);
+                Some(format!("M{left:.1} {bottom:.0}V{top:.0}h{width:.1}V{bottom:.0}z"))
+            });
+            bars.collect()
+        };
+        self.series.iter().map(path).collect()
+    }
+
+    /// Round values, each with its distance from the top in percent.
+    fn value_ticks(&self, axis: &Axis) -> Vec<(f64, String)> {
+        let tick = |value: &f64| (axis.y(*value).round() * 100.0 / SIDE, self.unit.show(*value));
+        axis.ticks.iter().map(tick).collect()
+    }
+
+    /// Round times, each with its distance from the left in percent. Four fit a phone.
+    fn time_ticks(&self) -> Vec<(f64, String)> {
+        const SECONDS: [u64; 12] = [5, 10, 20, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200];
+        let start = self.times.first().map_or(0, |time| time.0);
+        let span = self.step_ms.saturating_mul(self.times.len() as u64);
+        let gap = SECONDS.into_iter().find(|gap| gap * 4_000 >= span).unwrap_or(21_600) * 1_000;
+        let ticks = (0..4).map(|tick| (start.div_ceil(gap) + tick) * gap);
+        ticks
+            .map(|at| ((at - start) as f64 * 100.0 / span as f64, clock(Time(at), gap)))
+            // A label at the very edge would stick out.
+            .filter(|(percent, _)| (2.0..=96.0).contains(percent))
+            .collect()
+    }
+
+    /// The steps that have data, newest first.
+    fn rows(&self) -> Vec<Row> {
+        let width = SIDE / self.times.len() as f64;
+        let cell =
+            |value: Option<f64>| value.map_or("–".to_owned(), |value| self.unit.show(value));
+        let steps = self.times.iter().enumerate().rev();
+        steps
+            .filter(|(step, _)| self.values_at(*step).flatten().any(|value| value > 0.0))
+            .map(|(step, time)| Row {
+                time: clock(*time, self.step_ms),
+                area: format!("M{:.1} 0h{width:.1}v{SIDE}h-{width:.1}z", step as f64 * width),
+                cells: self.values_at(step).map(cell).collect(),
+            })
+            .collect()
+    }
+}
+
+/// One step: a row of the data table, and the area that shows it as a tooltip.
+struct Row {
+    time: String,
+    area: String,
+    cells: Vec<String>,
+}
+
+/// The vertical axis. It runs from its first tick to its last.
+struct Axis {
+    ticks: Vec<f64>,
+    logarithmic: bool,
+}
+
+impl Axis {
+    /// From zero, in at most five steps of 1, 2 or 5 times a power of ten.
+    fn linear(high: f64) -> Self {
+        let power = 10_f64.powf((high / 5.0).log10().floor());
+        let factor = [1.0, 2.0, 5.0].into_iter().find(|factor| factor * power * 5.0 >= high);
+        let gap = factor.unwrap_or(10.0) * power;
+        let ticks = (0..=(high / gap).ceil() as u8).map(|tick| f64::from(tick) * gap);
+        Self { ticks: ticks.collect(), logarithmic: false }
+    }
+
+    fn decades(low: f64, high: f64) -> Self {
+        let powers = low.log10().floor() as i32..=high.log10().ceil() as i32;
+        Self { ticks: powers.map(|power| 10_f64.powi(power)).collect(), logarithmic: true }
+    }
+
+    fn y(&self, value: f64) -> f64 {
+        let [low, .., high] = self.ticks[..] else { return SIDE };
+        let share = if self.logarithmic { (value / low).log(high / low) } else { value / high };
+        SIDE * (1.0 - share.clamp(0.0, 1.0))
+    }
+}
+
+/// The time of day, with seconds only where times `gap_ms` apart need them.
+fn clock(time: Time, gap_ms: u64) -> String {
+    time.to_string()[11..if gap_ms.is_multiple_of(60_000) { 16 } else { 19 }].to_owned()
+}
+
+/// A path through the middle of each step, broken where there is no value.
+fn line(values: &[Option<f64>], axis: &Axis) -> String {
+    let width = SIDE / values.len() as f64;
+    let points = values.iter().enumerate().filter_map(|(step, value)| {
+        let (x, y) = ((step as f64 + 0.5) * width, axis.y((*value)?));
+        Some(match (values[..step].last(), values.get(step + 1)) {
+            (Some(Some(_)), _) => format!("L{x:.0} {y:.0}"),
+            (_, Some(Some(_))) => format!("M{x:.0} {y:.0}"),
+            // A value without neighbours becomes a dash.
+            _ => format!("M{:.0} {y:.0}h{:.0}", x - width * 0.4, width * 0.8),
+        })
+    });
+    points.collect()
+}
+
+/// A small line without axes. Screen readers skip it: the figure beside it has the value.
+pub(crate) fn sparkline(values: &[Option<f64>]) -> String {
+    let high = values.iter().flatten().copied().fold(f64::MIN_POSITIVE, f64::max);
+    let path = line(values, &Axis { ticks: vec![0.0, high * 1.1], logarithmic: false });
+    format!(
+        "<svg class=\"sparkline\" viewBox=\"0 0 {SIDE} {SIDE}\" preserveAspectRatio=\"none\" \
+         aria-hidden=\"true\"><path class=\"chart-rule\" d=\"M0 {SIDE}h{SIDE}\"/>\
+         <path d=\"{path}\"/></svg>"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chart(kind: Kind, unit: Unit, series: &[&[Option<f64>]]) -> Chart<'static> {
+        let times = (0..series[0].len() as u64).map(|step| Time((step + 1) * 10_000)).collect();
+        let series = series.iter().map(|it| Series { name: "<b>".into(), values: it.to_vec() });
+        let series = series.collect();
+        Chart { id: "c", title: "C", kind, unit, times, step_ms: 10_000, series, empty: "Idle" }
+    }
+
+    fn labels(ticks: Vec<(f64, String)>) -> String {
+        ticks.into_iter().map(|tick| tick.1).collect::<Vec<_>>().join(", ")
+    }
+
+    #[test]
+    fn ticks_are_round_and_cover_the_values() {
+        for (unit, low, high, expected) in [
+            (Unit::PerSecond, 0.1, 0.27, "0, 0.1/s, 0.2/s, 0.3/s"),
+            (Unit::PerSecond, 1.0, 5_001.0, "0, 2k/s, 4k/s, 6k/s"),
+            (Unit::Micros, 900.0, 1_400.0, "0, 0.5 ms, 1 ms, 1.5 ms"),
+            (Unit::Micros, 1_200.0, 800_000.0, "1 ms, 10 ms, 100 ms, 1 s"),
+        ] {
+            let chart = chart(Kind::Lines, unit, &[&[Some(low), Some(high)]]);
+            assert_eq!(labels(chart.value_ticks(&chart.axis().expect("values"))), expected);
+        }
+        let ticks = |steps| chart(Kind::Lines, Unit::Micros, &[&vec![None; steps]]).time_ticks();
+        assert_eq!(labels(ticks(6)), "00:00:20, 00:00:40, 00:01:00");
+        assert_eq!(labels(ticks(360)), "00:15, 00:30, 00:45");
+    }
+
+    #[test]
+    fn lines_break_at_gaps_and_bars_stack() {
+        let values = [Some(1.0), Some(2.0), None, Some(4.0), None];
+        assert_eq!(line(&values, &Axis::linear(4.0)), "M100 750L300 500M620 0h160");
+        let stack = chart(Kind::Stacked, Unit::PerSecond, &[&[Some(1.0)], &[Some(3.0)]]);
+        let paths = stack.paths(&stack.axis().expect("values"));
+        assert_eq!(paths, ["M100.0 1000V750h800.0V1000z", "M100.0 750V0h800.0V750z"]);
+        assert!(!stack.draw().contains("<b>"));
+    }
+
+    #[test]
+    fn no_data_is_said_in_words() {
+        for values in [&[][..], &[None], &[Some(0.0)]] {
+            let html = chart(Kind::Lines, Unit::Micros, &[values]).draw() + &sparkline(values);
+            assert!(html.contains("Idle") && !html.contains("NaN"), "{html}");
+        }
+    }
+}

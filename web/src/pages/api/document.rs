@@ -1,0 +1,161 @@
+//! Reads the OpenAPI document: operations, the fields of schemas, and example commands.
+
+use serde_json::{Map, Value, json};
+
+pub(super) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+pub(super) fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+pub(super) fn entries(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    value.as_object().into_iter().flatten()
+}
+
+pub(super) struct Document(pub(super) Value);
+
+pub(super) struct Operation<'a> {
+    pub(super) id: &'a str,
+    pub(super) method: String,
+    pub(super) path: &'a str,
+    pub(super) summary: &'a str,
+    pub(super) spec: &'a Value,
+}
+
+/// A parameter, a header or a member of an object.
+pub(super) struct Field<'a> {
+    pub(super) name: &'a str,
+    pub(super) required: bool,
+    /// The type in words. `schema` completes it, as in "list of" and "Holder".
+    pub(super) kind: String,
+    pub(super) schema: Option<&'a str>,
+    pub(super) description: &'a str,
+}
+
+/// The media type and the schema of a request body or a response.
+pub(super) fn content(message: &Value) -> Option<(&str, &Value)> {
+    entries(&message["content"]).next().map(|(media, body)| (media.as_str(), &body["schema"]))
+}
+
+fn reference(schema: &Value) -> Option<&str> {
+    schema["$ref"].as_str()?.rsplit('/').next()
+}
+
+impl Document {
+    pub(super) fn operations(&self) -> impl Iterator<Item = Operation<'_>> {
+        entries(&self.0["paths"]).flat_map(|(path, methods)| {
+            entries(methods).map(move |(method, spec)| Operation {
+                id: text(&spec["operationId"]),
+                method: method.to_uppercase(),
+                path,
+                summary: text(&spec["summary"]),
+                spec,
+            })
+        })
+    }
+
+    pub(super) fn schemas(&self) -> &Value {
+        &self.0["components"]["schemas"]
+    }
+
+    fn resolve<'a>(&'a self, schema: &'a Value) -> &'a Value {
+        reference(schema).map_or(schema, |name| &self.schemas()[name])
+    }
+
+    /// The members of an object, required ones first, or the alternatives of a union.
+    pub(super) fn fields<'a>(&'a self, schema: &'a Value) -> Vec<Field<'a>> {
+        let schema = self.resolve(schema);
+        let members = entries(&schema["properties"]).map(|(name, member)| Field {
+            required: items(&schema["required"]).any(|required| required == name),
+            ..self.field(name, member)
+        });
+        let union = items(&schema["oneOf"]).chain(items(&schema["anyOf"]));
+        let mut fields: Vec<_> = members.chain(union.map(|it| self.field("one of", it))).collect();
+        fields.sort_by_key(|field| !field.required);
+        fields
+    }
+
+    /// `spec` is a schema, or a parameter or header that has one.
+    pub(super) fn field<'a>(&'a self, name: &'a str, spec: &'a Value) -> Field<'a> {
+        let (kind, schema) = self.kind(spec.get("schema").unwrap_or(spec));
+        let description = text(&spec["description"]);
+        Field { name, required: spec["required"] == true, kind, schema, description }
+    }
+
+    fn kind<'a>(&'a self, schema: &'a Value) -> (String, Option<&'a str>) {
+        for (key, words) in [("items", "list of "), ("additionalProperties", "map of ")] {
+            if schema[key].is_object() {
+                let (kind, name) = self.kind(&schema[key]);
+                return (format!("{words}{kind}"), name);
+            }
+        }
+        let values = items(&schema["enum"]).chain(schema.get("const"));
+        let mut words: Vec<_> = values.map(Value::to_string).collect();
+        if words.is_empty() {
+            let types = items(&schema["type"]).map(text).chain(schema["type"].as_str());
+            words.extend(types.map(str::to_owned));
+        }
+        (words.join(" or "), reference(schema))
+    }
+
+    /// A `curl` command with the required input. `origin` must be safe inside single quotes.
+    pub(super) fn command(&self, operation: &Operation<'_>, origin: &str) -> String {
+        let mut url = format!("{origin}{}", operation.path);
+        for parameter in items(&operation.spec["parameters"]).filter(|it| it["required"] == true) {
+            let name = text(&parameter["name"]);
+            let value = self.example(name, &parameter["schema"]).to_string().replace('"', "");
+            url = match text(&parameter["in"]) {
+                "query" => {
+                    format!("{url}{}{name}={value}", if url.contains('?') { '&' } else { '?' })
+                }
+                _ => url.replace(&format!("{{{name}}}"), &value),
+            };
+        }
+        let flags = match (&*operation.method, content(&operation.spec["responses"]["200"])) {
+            (_, Some(("text/event-stream", _))) => "-N ".to_owned(),
+            (_, Some(("application/octet-stream", _))) => "-f -o leasehold.backup ".to_owned(),
+            ("GET", _) => String::new(),
+            (method, _) => format!("-X {method} "),
+        };
+        let mut lines = vec![format!("curl {flags}'{url}'")];
+        if let Some((media, schema)) = content(&operation.spec["requestBody"]) {
+            lines.push(format!("-H 'Content-Type: {media}'"));
+            lines.push(match media {
+                "application/json" => format!("-d '{}'", self.example("", schema)),
+                _ => "--data-binary @policy.wasm".to_owned(),
+            });
+        }
+        lines.join(" \\\n  ")
+    }
+
+    /// A valid value. The names are ones that a service in use is unlikely to have.
+    fn example(&self, name: &str, schema: &Value) -> Value {
+        let schema = self.resolve(schema);
+        if let Some(first) = items(&schema["oneOf"]).next() {
+            return self.example(name, first);
+        }
+        if let Some(only) = items(&schema["enum"]).chain(schema.get("const")).next() {
+            return only.clone();
+        }
+        match (name, text(&schema["type"])) {
+            (_, "object") => {
+                let required = items(&schema["required"]).chain(items(&schema["else"]["required"]));
+                let member =
+                    |name: &str| (name.into(), self.example(name, &schema["properties"][name]));
+                required.map(text).map(member).collect::<Map<_, _>>().into()
+            }
+            (_, "array") => json!([self.example(name, &schema["items"])]),
+            ("ttl_ms", _) => json!(30_000),
+            ("id", "integer") => json!(99),
+            (_, "integer") => json!(1),
+            ("id" | "lease_ids", _) => json!("0123456789abcdef0123456789abcdef"),
+            ("resource", _) => json!("example/report"),
+            ("pattern", _) => json!("example/*"),
+            ("client_id", _) => json!("example-worker"),
+            ("peer_addr", _) => json!("127.0.0.1:7199"),
+            _ => json!("example"),
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! The API reference: an index, and a page for each operation and each type.
+
+mod document;
+
+use super::prelude::*;
+use document::{Document, Field, Operation, content, entries, items, text};
+
+#[derive(Template)]
+#[template(path = "api.html")]
+struct Index<'a> {
+    cx: &'a Context<'a>,
+    description: &'a str,
+    /// Name, description, operations.
+    groups: Vec<(&'a str, &'a str, Vec<Operation<'a>>)>,
+    types: Vec<&'a String>,
+    example: Option<String>,
+}
+
+#[derive(Template)]
+#[template(path = "api_entry.html")]
+struct Entry<'a> {
+    cx: &'a Context<'a>,
+    title: &'a str,
+    description: &'a str,
+    /// With its example.
+    operation: Option<(Operation<'a>, String)>,
+    /// Heading, media type, fields.
+    tables: Vec<(&'a str, &'a str, Vec<Field<'a>>)>,
+    /// Status, and the meanings of its codes.
+    errors: Vec<(&'a String, &'a str)>,
+}
+
+pub(super) async fn page(cx: &Context<'_>) -> Reply {
+    let document = Document(cx.get("/v1/openapi.json").send().await?);
+    let find = |id: &str| document.operations().find(|operation| operation.id == id);
+    let unknown = |what, name| Failure::not_found(format!("The API has no {what} `{name}`."));
+    match (cx.value("operation"), cx.value("type")) {
+        ("", "") => {
+            let groups = items(&document.0["tags"]).map(|tag| {
+                let tagged = document.operations().filter(|it| it.spec["tags"][0] == tag["name"]);
+                let mut operations: Vec<_> = tagged.collect();
+                // Aliases without a version come last.
+                operations.sort_by_key(|operation| !operation.path.starts_with("/v1/"));
+                (text(&tag["name"]), text(&tag["description"]), operations)
+            });
+            cx.page(Index {
+                cx,
+                description: text(&document.0["info"]["description"]),
+                groups: groups.collect(),
+                types: entries(document.schemas()).map(|(name, _)| name).collect(),
+                example: find("acquireLock").map(|it| document.command(&it, &origin(cx))),
+            })
+        }
+        ("", title) => {
+            let schema = document.schemas().get(title).ok_or_else(|| unknown("type", title))?;
+            let mut fields = document.fields(schema);
+            if fields.is_empty() {
+                fields.push(Field { description: "", ..document.field(title, schema) });
+            }
+            let (description, tables) = (text(&schema["description"]), vec![("Shape", "", fields)]);
+            cx.page(Entry { cx, title, description, operation: None, tables, errors: Vec::new() })
+        }
+        (id, _) => {
+            cx.page(describe(cx, &document, find(id).ok_or_else(|| unknown("operation", id))?))
+        }
+    }
+}
+
+fn describe<'a>(
+    cx: &'a Context<'a>,
+    document: &'a Document,
+    operation: Operation<'a>,
+) -> Entry<'a> {
+    let spec = operation.spec;
+    let parameters = |heading, place: &str| {
+        let here = items(&spec["parameters"]).filter(|parameter| parameter["in"] == place);
+        (heading, "", here.map(|it| document.field(text(&it["name"]), it)).collect())
+    };
+    let body = |heading, message| match content(message) {
+        Some((media, schema)) => (heading, media, document.fields(schema)),
+        None => (heading, "", Vec::new()),
+    };
+    let success = &spec["responses"]["200"];
+    let headers = entries(&success["headers"]).map(|(name, header)| document.field(name, header));
+    let mut tables = vec![
+        parameters("Path", "path"),
+        parameters("Query", "query"),
+        body("Request body", &spec["requestBody"]),
+        parameters("Request headers", "header"),
+        body("Response", success),
+        ("Response headers", "", headers.collect()),
+    ];
+    tables.retain(|(_, media, fields)| !media.is_empty() || !fields.is_empty());
+    let errors = entries(&spec["responses"]).filter(|(status, _)| *status != "200");
+    let example = document.command(&operation, &origin(cx));
+    Entry {
+        cx,
+        title: operation.summary,
+        description: text(&spec["description"]),
+        operation: Some((operation, example)),
+        tables,
+        errors: errors.map(|(status, error)| (status, text(&error["description"]))).collect(),
+    }
+}
+
+/// The address that the browser used. It goes into a shell command, so an odd one is dropped.
+fn origin(cx: &Context<'_>) -> String {
+    let plain =
+        |text: &&str| text.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]/".contains(c));
+    let header = |name| cx.header(name).filter(plain);
+    format!(
+        "{}://{}{}",
+        header("x-forwarded-proto").unwrap_or("http"),
+        header("x-forwarded-host").or(header("host")).unwrap_or("127.0.0.1:7070"),
+        header("x-forwarded-prefix").unwrap_or_default().trim_end_matches('/'),
+    )
+}

@@ -1,0 +1,105 @@
+//! The cluster: its quorum in words, and each node.
+
+use super::prelude::*;
+use wire::{Cluster, ClusterNode, NodeRole};
+
+/// How many voters there are, and how many of them answer.
+#[derive(Clone, Copy)]
+pub(super) struct Quorum {
+    pub(super) voters: usize,
+    pub(super) up: usize,
+}
+
+impl Quorum {
+    /// Counts the nodes that `votes` selects, so it can also describe a planned membership.
+    pub(super) fn of(cluster: &Cluster<'_>, votes: impl Fn(&ClusterNode<'_>) -> bool) -> Self {
+        let voters = || cluster.nodes.iter().filter(|node| votes(node));
+        let up = voters().filter(|node| node.role != NodeRole::Unreachable).count();
+        Self { voters: voters().count(), up }
+    }
+
+    /// How many more voters may fail. `None` without a quorum.
+    pub(super) fn spare(self) -> Option<usize> {
+        self.up.checked_sub(self.voters / 2 + 1)
+    }
+
+    pub(super) fn words(self) -> String {
+        let Self { voters, up } = self;
+        let margin = match (voters, self.spare()) {
+            (0, _) => return "There is no voter.".to_owned(),
+            (1, Some(_)) => {
+                return "There is one voter. If it fails, the service stops.".to_owned();
+            }
+            (_, None) => "nothing can be granted or renewed".to_owned(),
+            (_, Some(0)) => "the next failure stops the service".to_owned(),
+            (_, Some(spare)) => format!("{spare} may fail"),
+        };
+        let verb = if up == 1 { "is" } else { "are" };
+        format!(
+            "{up} of {voters} voters {verb} up. A quorum needs {}, so {margin}.",
+            voters / 2 + 1
+        )
+    }
+}
+
+#[derive(Template)]
+#[template(path = "cluster.html")]
+struct Page<'a> {
+    cx: &'a Context<'a>,
+    cluster: Cluster<'a>,
+    quorum: Quorum,
+}
+
+impl Page<'_> {
+    /// Committed entries that the node has not applied yet.
+    fn lag(&self, node: &ClusterNode<'_>) -> Option<u64> {
+        let committed = self.cluster.nodes.iter().filter_map(|node| node.committed_index).max()?;
+        Some(committed.saturating_sub(node.applied_index?))
+    }
+}
+
+/// What is wrong with single nodes, and where nodes differ although they should not.
+pub(super) fn warnings(cluster: &Cluster<'_>) -> Vec<String> {
+    let nodes = &cluster.nodes;
+    let mut warnings = Vec::new();
+    for ClusterNode { id, unreachable, waits_for, storage_full, .. } in nodes {
+        warnings.extend(unreachable.iter().map(|why| format!("Node {id} is unreachable: {why}")));
+        warnings.extend(waits_for.iter().map(|why| format!("Node {id} is not ready: {why}")));
+        if *storage_full == Some(true) {
+            warnings.push(format!("The disk of node {id} is full."));
+        }
+    }
+    let builds = nodes.iter().filter_map(|node| Some((node.version.as_ref()?, &node.commit)));
+    if builds.clone().min() != builds.max() {
+        warnings.push("The nodes run different versions. Finish the upgrade.".to_owned());
+    }
+    let profiles = nodes.iter().filter_map(|node| node.raft_profile.as_ref());
+    if profiles.clone().min() != profiles.max() {
+        warnings.push("The nodes differ in `--raft-profile`. Give them the same.".to_owned());
+    }
+    warnings
+}
+
+pub(super) async fn page(cx: &Context<'_>) -> Reply {
+    let cluster = cx.get("/v1/cluster").send().await?;
+    cx.page(Page { cx, quorum: Quorum::of(&cluster, |node| node.voter), cluster })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Quorum;
+
+    #[test]
+    fn the_quorum_is_a_majority_of_all_voters() {
+        for (voters, up, end) in [
+            (1, 1, "If it fails, the service stops."),
+            (2, 2, "needs 2, so the next failure stops the service."),
+            (3, 3, "needs 2, so 1 may fail."),
+            (4, 2, "needs 3, so nothing can be granted or renewed."),
+            (5, 4, "needs 3, so 1 may fail."),
+        ] {
+            let words = Quorum { voters, up }.words();
+            assert!(words.ends_with(end), "{words}");
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Actions on the cluster: add, promote and remove a node, and transfer leadership.
+
+use super::cluster::Quorum;
+use super::prelude::*;
+use wire::{Cluster, ClusterNode, NodeRole};
+
+#[derive(Template)]
+#[template(path = "members.html")]
+struct Confirmation<'a> {
+    cx: &'a Context<'a>,
+    title: String,
+    cluster: &'a Cluster<'a>,
+    /// The node to promote or remove, and the quorum after that.
+    change: Option<(&'a ClusterNode<'a>, Quorum)>,
+}
+
+impl Confirmation<'_> {
+    /// The options for the next leader. The first leaves the choice to the cluster.
+    fn targets(&self) -> Vec<(String, String)> {
+        let followers = self.cluster.nodes.iter().filter(|node| node.role == NodeRole::Follower);
+        let mut targets = vec![(String::new(), "The most up-to-date voter".to_owned())];
+        targets.extend(followers.map(|node| (node.id.to_string(), format!("Node {}", node.id))));
+        targets
+    }
+}
+
+pub(super) async fn add(cx: &Context<'_>) -> Reply {
+    let body = || Ok(json!({ "id": id(cx)?, "peer_addr": cx.required("peer_addr")? }));
+    if act(cx, "/v1/cluster/add", body).await {
+        return cx.done(link("cluster"), Notice::NodeAdded);
+    }
+    confirm(cx, "Add a node".to_owned(), None).await
+}
+
+pub(super) async fn promote(cx: &Context<'_>) -> Reply {
+    let id = id(cx)?;
+    if act(cx, "/v1/cluster/promote", || Ok(json!({ "id": id }))).await {
+        return cx.done(link("cluster"), Notice::NodePromoted);
+    }
+    confirm(cx, format!("Promote node {id}"), Some((id, true))).await
+}
+
+pub(super) async fn remove(cx: &Context<'_>) -> Reply {
+    let id = id(cx)?;
+    if act(cx, "/v1/cluster/remove", || Ok(json!({ "id": id }))).await {
+        return cx.done(link("cluster"), Notice::NodeRemoved);
+    }
+    confirm(cx, format!("Remove node {id}"), Some((id, false))).await
+}
+
+pub(super) async fn transfer(cx: &Context<'_>) -> Reply {
+    let body = || Ok(json!({ "to": cx.number("to")? }));
+    if act(cx, "/v1/cluster/transfer", body).await {
+        return cx.done(link("cluster"), Notice::Transferred);
+    }
+    confirm(cx, "Transfer leadership".to_owned(), None).await
+}
+
+fn id(cx: &Context<'_>) -> Block<u64> {
+    cx.number("id")?.ok_or_else(|| Failure::invalid("id", "The node's id is missing."))
+}
+
+/// On a POST, sends the body with the form's reason. Returns whether that succeeded.
+async fn act(cx: &Context<'_>, path: &str, body: impl Fn() -> Block<serde_json::Value>) -> bool {
+    let call = async {
+        let mut body = body()?;
+        body["reason"] = cx.required("reason")?.into();
+        cx.post(path).json(body).send::<serde_json::Value>().await
+    };
+    cx.attempt(call).await.is_some()
+}
+
+/// `change` is a node's id, and whether it votes afterwards.
+async fn confirm(cx: &Context<'_>, title: String, change: Option<(u64, bool)>) -> Reply {
+    let cluster: &Cluster<'_> = &cx.get("/v1/cluster").send().await?;
+    let change = change.map(|(id, votes)| {
+        let quorum = Quorum::of(cluster, |node| if node.id == id { votes } else { node.voter });
+        let node = cluster.nodes.iter().find(|node| node.id == id);
+        node.map(|node| (node, quorum)).ok_or_else(|| {
+            Failure::not_found(format!("Node {id} is not a member of this cluster."))
+        })
+    });
+    cx.page(Confirmation { cx, title, cluster, change: change.transpose()? })
+}

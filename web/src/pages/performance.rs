@@ -1,0 +1,115 @@
+//! What is slow: latency by operation, stage and domain.
+
+use super::prelude::*;
+use crate::chart::{Chart, Kind, Series, Unit};
+use wire::{Percentiles, Performance, Stage};
+
+#[derive(Template)]
+#[template(path = "performance.html")]
+struct Page<'a> {
+    cx: &'a Context<'a>,
+    figures: &'a Performance,
+    operations: Vec<Row<'a>>,
+    stages: Vec<Row<'a>>,
+}
+
+/// An operation or a stage.
+struct Row<'a> {
+    /// The value of `chart` in the query that selects it.
+    key: &'static str,
+    name: &'static str,
+    meaning: &'static str,
+    total: Percentiles,
+    points: &'a [Percentiles],
+}
+
+pub(super) async fn page(cx: &Context<'_>) -> Reply {
+    let stage = Stage::ALL.iter().map(|stage| stage.as_str()).find(|it| *it == cx.value("chart"));
+    let call = cx.get("/v1/performance").pass(&["window_ms", "domain"]);
+    let figures: &Performance = &call.query("stage", stage.unwrap_or_default()).send().await?;
+    let operations = [
+        ("acquire", "Acquire", "Granted, without the wait", &figures.acquire),
+        ("renew", "Renew", "Renewals and keep-alives", &figures.renew),
+        ("release", "Release", "From receipt to answer", &figures.release),
+        ("wait", "Wait", "Queued behind another holder", &figures.wait),
+    ];
+    let operations = operations.map(|(key, name, meaning, timing)| Row {
+        key,
+        name,
+        meaning,
+        total: timing.total,
+        points: &timing.points,
+    });
+    let stages = figures.stages.iter().map(|timing| {
+        let (name, meaning) = match timing.stage {
+            Stage::Policy => ("Policy", "Policies judge the request"),
+            Stage::Propose => ("Propose", "Waiting for the next log entry"),
+            Stage::Fsync => ("Fsync", "A node syncs its disk"),
+            Stage::Quorum => ("Quorum", "A majority stores it: network and fsync"),
+            Stage::Apply => ("Apply", "The leader updates the locks"),
+        };
+        Row {
+            key: timing.stage.as_str(),
+            name,
+            meaning,
+            total: timing.total,
+            points: &timing.points,
+        }
+    });
+    cx.page(Page { cx, figures, operations: operations.into(), stages: stages.collect() })
+}
+
+impl Page<'_> {
+    fn slowest_stage(&self) -> Option<&Row<'_>> {
+        self.stages.iter().filter(|row| row.total.count > 0).max_by_key(|row| row.total.p99_us)
+    }
+
+    fn rate(&self, timing: &Percentiles) -> String {
+        Unit::PerSecond.show(self.figures.window.per_second(timing.count))
+    }
+
+    fn latency(&self) -> String {
+        let mut rows = self.operations.iter().chain(&self.stages);
+        let row = rows.find(|row| row.key == self.cx.value("chart")).unwrap_or(&self.operations[0]);
+        let series = |name: &str, pick: fn(&Percentiles) -> Option<u64>| Series {
+            name: name.to_owned(),
+            values: row.points.iter().map(|point| Some(pick(point)? as f64)).collect(),
+        };
+        let series = vec![
+            series("P99", |point| point.p99_us),
+            series("P50", |point| point.p50_us),
+            series("P99.9", |point| point.p999_us),
+        ];
+        Chart {
+            id: "latency",
+            title: &format!("{} time", row.name),
+            kind: Kind::Lines,
+            unit: Unit::Micros,
+            times: self.figures.window.times().collect(),
+            step_ms: self.figures.window.step_ms,
+            series,
+            empty: "No traffic",
+        }
+        .draw()
+    }
+
+    fn throughput(&self) -> String {
+        let window = &self.figures.window;
+        // A wait is a part of an acquire, and no request of its own.
+        let series = self.operations.iter().filter(|row| row.key != "wait").map(|row| Series {
+            name: row.name.to_owned(),
+            values: window.rates(row.points.iter().map(|point| point.count)),
+        });
+        Chart {
+            id: "throughput",
+            title: "Requests served",
+            kind: Kind::Stacked,
+            unit: Unit::PerSecond,
+            times: window.times().collect(),
+            step_ms: window.step_ms,
+            series: series.collect(),
+            empty: "No traffic",
+        }
+        .draw()
+    }
+}

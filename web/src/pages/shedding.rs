@@ -1,0 +1,94 @@
+//! What is refused and why: by reason, by domain, and single requests with their policy.
+
+use super::prelude::*;
+use crate::chart::{Chart, Kind, Series, Unit};
+use wire::{Code, RefusalKind, Refusals, Window};
+
+const FILTERS: [&str; 4] = ["resource", "client_id", "policy", "kind"];
+/// The style sheet has one more colour, for all other reasons.
+const CHARTED_MAX: usize = 5;
+
+#[derive(Template)]
+#[template(path = "shedding.html")]
+struct Page<'a> {
+    cx: &'a Context<'a>,
+    refusals: Refusals,
+    window_ms: u64,
+    limit: u64,
+    filtered: bool,
+}
+
+pub(super) async fn page(cx: &Context<'_>) -> Reply {
+    let filtered = cx.has_any(&FILTERS);
+    // A search for one request looks as far back as it can.
+    let default_ms = if filtered { Window::MAX_MS } else { Window::DEFAULT_MS };
+    let window_ms = cx.number("window_ms")?.unwrap_or(default_ms);
+    let limit = cx.number("limit")?.unwrap_or(10);
+    let call = cx.get("/v1/refusals").pass(&FILTERS).pass(&["domain"]);
+    let refusals = call.query("window_ms", window_ms).query("limit", limit).send().await?;
+    cx.page(Page { cx, refusals, window_ms, limit, filtered })
+}
+
+/// A reason's name and meaning.
+pub(super) fn explain(reason: &str) -> (&str, &'static str) {
+    match reason {
+        "queue_full" => ("Queue full", "Too many waiters for one lock"),
+        "client" => ("Client limit", "Too many waiters from one client"),
+        "capacity" => ("At capacity", "Too many grants, leases or waiters"),
+        "connections" => ("Connection limit", "Too many connections to a node"),
+        "overloaded" => ("Overloaded", "A node had too much work"),
+        "policy" => ("Shed by policy", "A policy told the client to retry later"),
+        "policy_denied" => ("Denied by policy", "The request broke a rule"),
+        "policy_unavailable" => ("Policy failed", "A policy gave no verdict"),
+        "held" => ("Lock held", "The client chose not to wait"),
+        "wait_timeout" => ("Wait timed out", "The lock stayed held"),
+        _ => {
+            let code = Code::ALL.iter().find(|code| code.as_str() == reason);
+            (code.map_or(reason, |code| code.title()), "")
+        }
+    }
+}
+
+impl Page<'_> {
+    fn total(&self, kind: &str) -> u64 {
+        let reasons = self.refusals.reasons.iter().filter(|reason| reason.kind.as_str() == kind);
+        reasons.map(|reason| reason.count).sum()
+    }
+
+    fn share(&self, count: &u64) -> String {
+        format::percent(*count as f64 / self.refusals.requests.max(*count) as f64)
+    }
+
+    /// Identifies a recent refusal. A batch can yield several equal ones.
+    fn key(&self, index: &usize) -> String {
+        let rest = &self.refusals.recent[*index..];
+        format!("{:?}{}", rest[0], rest.iter().filter(|other| **other == rest[0]).count())
+    }
+}
+
+/// Leaves out contention: it is normal, and would dwarf the rest.
+pub(super) fn chart(refusals: &Refusals) -> String {
+    let Refusals { window, reasons, .. } = refusals;
+    let mut reasons: Vec<_> =
+        reasons.iter().filter(|it| it.kind != RefusalKind::Contention).collect();
+    let others = reasons.split_off(reasons.len().min(CHARTED_MAX));
+    // Colours must not swap when one reason overtakes another.
+    reasons.sort_by_key(|it| (it.kind, &it.reason));
+    let named = reasons.chunks(1).map(|one| (explain(&one[0].reason).0, one));
+    let groups = named.chain((!others.is_empty()).then_some(("Other", &others[..])));
+    let series = groups.map(|(name, group)| {
+        let sum = |step: usize| group.iter().filter_map(|it| it.points.get(step)).sum();
+        Series { name: name.to_owned(), values: window.rates((0..window.steps).map(sum)) }
+    });
+    Chart {
+        id: "refusals",
+        title: "Refusals, without contention",
+        kind: Kind::Stacked,
+        unit: Unit::PerSecond,
+        times: window.times().collect(),
+        step_ms: window.step_ms,
+        series: series.collect(),
+        empty: "Nothing shed or denied",
+    }
+    .draw()
+}
