@@ -1,0 +1,188 @@
+// The journeys through locks, clients, leases, the history and the audit.
+
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { ODD_NAMES, assertAccessible, enter, guest, open, shows } from "./harness/index.js";
+import { startCluster, tabTo, type, until } from "./harness/index.js";
+
+/** @typedef {import("playwright-core").Page} Page */
+
+const cluster = await startCluster(1);
+after(cluster.stop);
+const [node] = cluster.nodes;
+
+/** @param {Page} page @param {string} name */
+const follow = (page, name) => enter(page.locator("main").getByRole("link", { name }).first());
+/** @param {string} resource */
+const holders = async (resource) => (await node.get("/v1/lock", { resource })).holders;
+/** @param {Page} page */
+const listed = (page) => page.locator("tbody td:first-child").allTextContents();
+
+/** @param {Page} page @param {string} name @param {string} text */
+async function submit(page, name, text) {
+  const field = page.getByRole("textbox", { name });
+  await type(field, text);
+  await enter(field);
+}
+
+for (const js of [true, false]) {
+  const mode = `JavaScript ${js ? "on" : "off"}`;
+
+  test(`a stuck lock is drained, then ended at once, ${mode}`, async (t) => {
+    const resource = `stuck/${js}`;
+    const { token } = await node.acquire(resource, "hung");
+    await node.enqueue(resource, "next");
+    const page = await open(t, node.ui("lock", { resource }), { js });
+    await follow(page, "Force release");
+    await shows(page, "cannot stop the holder's process");
+    await submit(page, "Reason", "It hangs");
+    await shows(page, "hung holds the lock, but is draining");
+    assert.equal((await holders(resource))[0].token, token);
+
+    await follow(page, "Force release");
+    await tabTo(page.getByRole("radio", { name: /^Drain/ }));
+    await page.keyboard.press("ArrowDown");
+    await submit(page, "Reason", "x".repeat(513));
+    await shows(page, "512");
+    assert.equal(await page.getByLabel("Reason").inputValue(), "x".repeat(513));
+    if (js) await assertAccessible(page);
+    await submit(page, "Reason", "<b>Host</b> is down");
+    assert.equal((await holders(resource))[0].client_id, "next");
+    assert.match(await page.innerText(`#grant-${token}`), /hung.*Force-released\s+<b>Host<\/b>/s);
+    await page.goto(node.ui("audit"));
+    assert.match(await page.innerText("tbody tr"), /now.*stuck.*is down.*127\.0\.0\.1.*Done/s);
+  });
+
+  test(`a lease is revoked, but not without a reason, ${mode}`, async (t) => {
+    const [client_id, resource] = [`batch-${js}`, `batch/${js}`];
+    const { lease_id } = await node.post("/v1/leases", { client_id, ttl_ms: 600_000 });
+    await node.acquire(resource, client_id, { lease_id });
+    const page = await open(t, node.ui("clients", { client_id }), { js });
+    await follow(page, client_id);
+    await follow(page, "Revoke");
+    await shows(page, resource);
+    await submit(page, "Reason", " ");
+    await shows(page, "is required");
+    assert.equal((await holders(resource)).length, 1);
+    await submit(page, "Reason", "Retired");
+    await shows(page, "Lease revoked");
+    assert.equal((await node.get("/v1/grants", { resource })).items[0].ended_by.reason, "Retired");
+    await page.goto(node.ui("revoke", { lease_id }));
+    assert.equal(await page.getByRole("button", { name: "Revoke" }).count(), 0);
+  });
+}
+
+test("a forced release spares a holder that came after the form", async (t) => {
+  const old = await node.acquire("raced", "old");
+  const page = await open(t, node.ui("force-release", { resource: "raced", token: old.token }));
+  await node.release(old);
+  await node.acquire("raced", "new");
+  await submit(page, "Reason", "Too late");
+  await shows(page, `Token ${old.token} no longer holds this lock`);
+  const [holder] = await holders("raced");
+  assert.deepEqual([holder.client_id, Boolean(holder.draining)], ["new", false]);
+});
+
+test("a lock shows renewals, its policy, why a client waits, and a deadlock", async (t) => {
+  await node.command("policy", "push", "limits", guest("ttl-limits"));
+  const binding = ["--pattern=why/**", "--policy=limits", "--set=max_ttl_ms=3600000"];
+  await node.command("policy", "bind", "why", ...binding, "--reason=Test");
+  await node.command("policy", "enforce", "why", "--reason=Test");
+  const { resource, token } = await node.acquire("why/a", "a");
+  await node.acquire("why/b", "b");
+  await node.enqueue("why/a", "c");
+  await node.enqueue("why/a", "b");
+  const page = await open(t, node.ui("client", { client_id: "b" }), { js: false });
+  await follow(page, "Why?");
+  await shows(page, "b is behind 1 waiter: c.");
+  await shows(page, "None seen");
+  await shows(page, "limits v1");
+  await node.post("/v1/renew-lock", { resource, token });
+  await node.enqueue("why/b", "a");
+  await page.reload();
+  assert.match(await page.innerText("#holders"), /Renewed\s+\d+ s ago/);
+  assert.match(await page.innerText("#queue"), /Possible deadlock.*a waits for why\/b/);
+});
+
+test("the history answers for an instant, to the millisecond", async (t) => {
+  const resource = "past";
+  const { token } = await node.acquire(resource, "night-job", { ttl_ms: 1600 });
+  await until("it expires", async () => (await holders(resource)).length === 0);
+  const [{ granted_at, ended_at }] = (await node.get("/v1/grants", { token })).items;
+  const before = new Date(Date.parse(granted_at) - 1).toISOString();
+  const page = await open(t, node.ui("lock", { resource }), { js: false });
+  await shows(page, "Expired");
+  await submit(page, "Who held it at", ` ${granted_at.slice(11, -1)} `);
+  await shows(page, `night-job held past with token ${token}`);
+  assert(page.url().includes(granted_at.slice(0, 10)), "the link keeps the day");
+
+  /** @type {[Record<string, string>, RegExp][]} */
+  const questions = [
+    [{ resource, at: before }, /Nobody held past.*next minute.*night-job/s],
+    [{ resource: "psat", at: before }, /check the name/],
+    [{ token, at: before }, /was not valid.*not been granted yet/s],
+    [{ token, at: granted_at }, /Token \d+ was valid/],
+    [{ token, at: ended_at }, /was not valid.*already ended/s],
+    [{ token, at: granted_at, resource: "other" }, /belongs to another lock/],
+    [{ token: "999999" }, /never issued token 999999/],
+    [{ token, at: "2999-01-01 03:12" }, /is in the future/],
+    [{ token, at: "teatime" }, /teatime is not a time/],
+  ];
+  for (const [query, answer] of questions) {
+    await page.goto(node.ui("history", query));
+    assert.match(await page.innerText("main"), answer);
+  }
+});
+
+test("the history says when it no longer knows", async (t) => {
+  const forgetful = await startCluster(1, { flags: ["--history-max=1"] });
+  t.after(forgetful.stop);
+  const [small] = forgetful.nodes;
+  await until("the first grant is trimmed", async () => {
+    await small.release(await small.acquire("old", "a"));
+    return (await small.call("GET", "/v1/grants?token=1")).status === 404;
+  });
+  const page = await open(t, small.ui("history", { token: "1", at: "1 h ago" }), { js: false });
+  await shows(page, "Unknown: the history does not cover this token");
+  await page.goto(small.ui("history", { resource: "old", at: "1 h ago" }));
+  await shows(page, "Unknown: the history does not cover this time");
+});
+
+test("search and order survive paging and reach the export", async (t) => {
+  for (const name of ["b", "c", "a"]) await node.acquire(`x/paged/${name}`, "pager");
+  const page = await open(t, node.ui("locks", { sort: "newest", limit: "2" }), { js: false });
+  await submit(page, "Search", "PAGED");
+  assert.deepEqual(await listed(page), ["x/paged/a", "x/paged/c"]);
+  await follow(page, "Next");
+  assert.deepEqual(await listed(page), ["x/paged/b"]);
+  const href = await page.getByRole("link", { name: "Export CSV" }).getAttribute("href");
+  const file = await (await fetch(node.ui(String(href)))).text();
+  assert.deepEqual(file.match(/^"[^"]*"/gm), ['"x/paged/a"', '"x/paged/c"', '"x/paged/b"']);
+});
+
+test("odd names are found, shown, exported and released", async (t) => {
+  const page = await open(t, node.ui("locks"));
+  for (const resource of ODD_NAMES) {
+    /** @param {string} file */
+    const assertExported = async (file) => {
+      const cell = `"${resource.replace(/^=/, "'=").replaceAll('"', '""')}"`;
+      assert((await (await fetch(node.ui(file))).text()).includes(cell), `${cell} in ${file}`);
+    };
+    const client = resource.slice(0, 256);
+    await node.acquire(resource, client);
+    await assertExported("locks.csv");
+    await page.goto(node.ui("locks", { search: resource }));
+    assert.deepEqual(await listed(page), [resource]);
+    for (const [target, heading] of Object.entries({ client, lock: resource })) {
+      await page.press(`tbody a[href^="${target}?"]`, "Enter");
+      await page.waitForURL(new RegExp(`/${target}\\?`));
+      assert.equal(await page.textContent("h1"), heading);
+    }
+    await page.getByRole("link", { name: "Force release" }).click();
+    await page.getByRole("radio", { name: /^Now/ }).check();
+    await submit(page, "Reason", "Odd");
+    assert.deepEqual(await holders(resource), []);
+    await assertExported("history.csv");
+    await assertExported("audit.csv");
+  }
+});

@@ -1,0 +1,51 @@
+//! The list of clients, and what one client holds and waits for.
+
+use super::grants;
+use super::prelude::*;
+
+/// The list of leases has the rest.
+const LEASES_SHOWN: usize = 10;
+
+#[derive(Template)]
+#[template(path = "locks/clients.html")]
+struct Clients<'a> {
+    cx: &'a Context<'a>,
+    clients: Block<List<wire::ClientSummary<'a>>>,
+}
+
+pub(super) async fn list(cx: &Context<'_>) -> Reply {
+    cx.page(Clients { cx, clients: cx.get("/v1/clients").pass(&["client_id"]).list().await })
+}
+
+#[derive(Template)]
+#[template(path = "locks/client.html")]
+struct Client<'a> {
+    cx: &'a Context<'a>,
+    name: &'a str,
+    /// One for each principal that uses the name.
+    summaries: Block<wire::Page<'a, wire::ClientSummary<'a>>>,
+    locks: Block<List<wire::LockSummary<'a>>>,
+    leases: Block<wire::Page<'a, wire::Lease<'a>>>,
+    refusals: Block<Vec<wire::Refusal>>,
+}
+
+impl Client<'_> {
+    fn grant_on<'a>(&self, lock: &'a wire::LockSummary<'_>) -> Option<&'a wire::Holder<'a>> {
+        lock.holders.iter().find(|holder| holder.client_id == self.name)
+    }
+}
+
+pub(super) async fn page(cx: &Context<'_>) -> Reply {
+    let name = cx.required("client_id")?;
+    let get = |path| cx.get(path).query("client_id", name);
+    let (summaries, locks, leases, refusals) = join!(
+        get("/v1/clients").send(),
+        get("/v1/locks").list(),
+        get("/v1/leases").query("limit", LEASES_SHOWN).send(),
+        grants::refusals(cx),
+    );
+    match summaries {
+        Err(failure) if failure.status == 400 => Err(failure),
+        _ => cx.page(Client { cx, name, summaries, locks, leases, refusals }),
+    }
+}

@@ -1,0 +1,58 @@
+//! What the pages of locks, clients and the history share.
+
+use super::prelude::*;
+use wire::{EndedHow, GrantRecord, Time};
+
+/// What templates ask of a record.
+pub(super) trait Grant {
+    /// How it ended, and the tone of that word.
+    fn outcome(&self) -> (&'static str, &'static str);
+
+    fn held_ms(&self, now: &Time) -> u64;
+
+    /// The start and width of its bar, in percent of the time that `all` span.
+    fn bar(&self, all: &[GrantRecord<'_>], now: &Time) -> (f64, f64);
+}
+
+impl Grant for GrantRecord<'_> {
+    fn outcome(&self) -> (&'static str, &'static str) {
+        match self.how {
+            None => ("Held", "ok"),
+            Some(EndedHow::Released) => ("Released", ""),
+            Some(EndedHow::Cancelled) => ("Cancelled", ""),
+            Some(EndedHow::PassedOn) => ("Never claimed", ""),
+            Some(EndedHow::Expired) => ("Expired", "warn"),
+            Some(EndedHow::Restored) => ("Ended by restore", "warn"),
+            Some(EndedHow::Forced) => ("Force-released", "bad"),
+            Some(EndedHow::Revoked) => ("Revoked", "bad"),
+        }
+    }
+
+    fn held_ms(&self, now: &Time) -> u64 {
+        self.ended_at.unwrap_or(*now).0.saturating_sub(self.granted_at.0)
+    }
+
+    fn bar(&self, all: &[GrantRecord<'_>], now: &Time) -> (f64, f64) {
+        const WIDTH_MIN: f64 = 2.0;
+        let from = all.iter().map(|grant| grant.granted_at).min().unwrap_or(*now);
+        let to = all.iter().map(|grant| grant.ended_at.unwrap_or(*now)).max().unwrap_or(*now);
+        let scale = (100.0 - WIDTH_MIN) / to.0.saturating_sub(from.0).max(1) as f64;
+        let start = self.granted_at.0.saturating_sub(from.0) as f64 * scale;
+        (start, self.held_ms(now) as f64 * scale + WIDTH_MIN)
+    }
+}
+
+/// A field of an export, as the API writes it; empty if it is absent.
+pub(super) fn cell(value: impl serde::Serialize) -> String {
+    match serde_json::to_value(value).unwrap_or_default() {
+        serde_json::Value::Null => String::new(),
+        serde_json::Value::String(text) => text,
+        other => other.to_string(),
+    }
+}
+
+/// The newest refusals of the page's resource and client.
+pub(super) async fn refusals(cx: &Context<'_>) -> Block<Vec<wire::Refusal>> {
+    let call = cx.get("/v1/refusals").pass(&["resource", "client_id"]);
+    Ok(call.query("window_ms", 3_600_000).query("limit", 5).send::<wire::Refusals>().await?.recent)
+}

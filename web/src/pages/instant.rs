@@ -1,0 +1,131 @@
+//! Times in the past, as people type them. Without a zone they are UTC, as on every page.
+
+use crate::format;
+use leasehold_wire::Time;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// Reads `03:12`, `yesterday 3:12 pm`, `2026-05-04 03:12:07.5 +01:00`, `10 min ago`, `now` and
+/// Unix time. Forms with two meanings, such as `04/05` or `03:12 CST`, are refused.
+pub(super) fn read(text: &str, now: Time) -> Option<Time> {
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ").to_ascii_uppercase();
+    if let Some(age) = text.strip_suffix("AGO") {
+        return now.0.checked_sub(read_age(age)?).map(Time);
+    }
+    match (text.parse::<u64>(), text.len()) {
+        (Ok(seconds), 10) => return Some(Time(seconds * 1_000)),
+        (Ok(ms), 13) => return Some(Time(ms)),
+        _ if text == "NOW" => return Some(now),
+        _ => {}
+    }
+    if text.get(4..5) == Some("-") && text.get(7..8) == Some("-") {
+        let (date, clock) = text.split_at_checked(10)?;
+        let (clock, zone) = read_clock(clock.strip_prefix(['T', ' '])?)?;
+        return Time::read(&format!("{date} {clock}{zone}"));
+    }
+    let (days_back, clock) = match text.split_once(' ') {
+        Some(("TODAY", clock)) => (Some(0), clock),
+        Some(("YESTERDAY", clock)) => (Some(1), clock),
+        _ => (None, &*text),
+    };
+    let (clock, zone) = read_clock(clock)?;
+    // Any date gives the time of day, and a midnight in the zone.
+    let midnight = Time::read(&format!("2000-01-01 00:00:00{zone}"))?.0;
+    let of_day = Time::read(&format!("2000-01-01 {clock}{zone}"))?.0.checked_sub(midnight)?;
+    let today = now.0 - now.0.checked_sub(midnight)? % DAY_MS + of_day;
+    Some(Time(today - days_back.unwrap_or((today > now.0).into()) * DAY_MS))
+}
+
+/// With milliseconds: a time cut to the second may lie before the grant that it dates.
+pub(super) fn write(at: Time) -> String {
+    format!("{}.{:03}", format::time(at), at.0 % 1_000)
+}
+
+/// Returns `HH:MM:SS` and the zone, for [`Time::read`] to check.
+fn read_clock(text: &str) -> Option<(String, &str)> {
+    let (clock, rest) = split_while(text, |c| c.is_ascii_digit() || ":.,".contains(c));
+    let (hour, minutes) = clock.split_once(':').unwrap_or((clock, "00"));
+    let (hour, zone) = match (hour.parse::<u8>().ok()?, rest.split_at_checked(2)) {
+        (hour @ 1..=12, Some(("AM", zone))) => (hour % 12, zone),
+        (hour @ 1..=12, Some(("PM", zone))) => (hour % 12 + 12, zone),
+        (hour, _) if clock.contains(':') => (hour, rest),
+        _ => return None,
+    };
+    let zone = match zone.trim() {
+        "" | "Z" | "UTC" | "GMT" => "Z",
+        offset if offset.starts_with(['+', '-']) => offset,
+        _ => return None,
+    };
+    let seconds = if minutes.contains(':') { "" } else { ":00" };
+    Some((format!("{hour:02}:{minutes}{seconds}"), zone))
+}
+
+/// `1 H 30 MIN` in milliseconds.
+fn read_age(mut text: &str) -> Option<u64> {
+    let mut total = 0_u64;
+    loop {
+        let (count, rest) = split_while(text, |c| c.is_ascii_digit());
+        let (unit, rest) = split_while(rest, |c| c.is_ascii_alphabetic());
+        let unit_ms = match unit {
+            "S" | "SEC" | "SECOND" | "SECONDS" => 1_000,
+            "M" | "MIN" | "MINS" | "MINUTE" | "MINUTES" => 60_000,
+            "H" | "HOUR" | "HOURS" => 3_600_000,
+            "D" | "DAY" | "DAYS" => DAY_MS,
+            _ => return None,
+        };
+        total = total.checked_add(unit_ms.checked_mul(count.parse().ok()?)?)?;
+        if rest.is_empty() {
+            return Some(total);
+        }
+        text = rest;
+    }
+}
+
+fn split_while(text: &str, keep: fn(char) -> bool) -> (&str, &str) {
+    let (head, rest) = text.split_at(text.find(|c| !keep(c)).unwrap_or(text.len()));
+    (head, rest.trim_start())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pinned(text: &str) -> Option<String> {
+        read(text, Time::parse("2026-05-04T10:00:00.000Z").expect("a time")).map(write)
+    }
+
+    #[test]
+    fn reads_times_as_people_type_them() {
+        for (text, expected) in [
+            ("03:12", "2026-05-04 03:12:00.000"),
+            ("3:12:07,5 utc", "2026-05-04 03:12:07.500"),
+            ("10:00", "2026-05-04 10:00:00.000"),
+            ("10:01", "2026-05-03 10:01:00.000"),
+            ("today 10:01", "2026-05-04 10:01:00.000"),
+            ("Yesterday  3:12\u{202f}pm", "2026-05-03 15:12:00.000"),
+            ("12am", "2026-05-04 00:00:00.000"),
+            ("12:30 PM", "2026-05-03 12:30:00.000"),
+            ("11:30 +02:00", "2026-05-04 09:30:00.000"),
+            ("3:12-05", "2026-05-04 08:12:00.000"),
+            ("today 22:00 -11:00", "2026-05-04 09:00:00.000"),
+            ("2026-02-28 3:12", "2026-02-28 03:12:00.000"),
+            ("2026-05-04T03:12:07.123456+0100", "2026-05-04 02:12:07.123"),
+            ("1h 30 min ago", "2026-05-04 08:30:00.000"),
+            ("now", "2026-05-04 10:00:00.000"),
+            ("1700000000", "2023-11-14 22:13:20.000"),
+            ("1700000000123", "2023-11-14 22:13:20.123"),
+        ] {
+            assert_eq!(pinned(text).as_deref(), Some(expected), "{text}");
+            assert_eq!(pinned(expected).as_deref(), Some(expected), "a redirect must not loop");
+        }
+    }
+
+    #[test]
+    fn refuses_what_it_would_have_to_guess() {
+        let texts = "|3|0312|24:00|3:1|13:00 pm|03:12 07|03:12 CST|03:12:0001|04/05/2026 03:12\
+            |2026-05-04|2026-02-30 03:12|2026-05-0é|yesterday|ago|5 ms ago|99999999999999999 d ago";
+        for text in texts.split('|') {
+            assert_eq!(pinned(text), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! The list of leases, and the revocation of one.
+
+use super::prelude::*;
+
+const LOCKS_SHOWN: usize = 20;
+
+#[derive(Template)]
+#[template(path = "locks/leases.html")]
+struct Leases<'a> {
+    cx: &'a Context<'a>,
+    leases: Block<List<wire::Lease<'a>>>,
+}
+
+pub(super) async fn list(cx: &Context<'_>) -> Reply {
+    cx.page(Leases { cx, leases: cx.get("/v1/leases").pass(&["client_id"]).list().await })
+}
+
+#[derive(Template)]
+#[template(path = "locks/revoke.html")]
+struct Revoke<'a> {
+    cx: &'a Context<'a>,
+    lease: Block<wire::Lease<'a>>,
+    /// Whether the lease may still exist.
+    revocable: bool,
+}
+
+pub(super) async fn revoke(cx: &Context<'_>) -> Reply {
+    let path = format!("/v1/leases/{}", segment(cx.required("lease_id")?));
+    // Without a reason the API would end the lease as its owner, with no audit record.
+    let action = async {
+        cx.delete(&path).query("reason", cx.required("reason")?).send::<wire::LeaseEnded>().await
+    };
+    if cx.attempt(action).await.is_some() {
+        return cx.done(link("leases"), Notice::Revoked);
+    }
+    let lease = cx.get(&path).send().await;
+    let revocable = !matches!(lease, Err(Failure { status: 400 | 404 | 410, .. }));
+    cx.page(Revoke { cx, lease, revocable })
+}

@@ -1,0 +1,85 @@
+//! One lock with its holders, queue and timeline, and the forced release.
+
+use super::grants::{self, Grant};
+use super::prelude::*;
+
+/// The history has the rest.
+const TIMELINE_ROWS: usize = 20;
+const HOLDERS_SHOWN: usize = 50;
+
+#[derive(Template)]
+#[template(path = "locks/lock.html")]
+struct Lock<'a> {
+    cx: &'a Context<'a>,
+    resource: &'a str,
+    lock: Block<wire::Lock<'a>>,
+    /// For the client that was asked about, or else the first in the queue.
+    why: Option<Block<wire::Why<'a>>>,
+    timeline: Block<wire::Page<'a, wire::GrantRecord<'a>>>,
+    refusals: Block<Vec<wire::Refusal>>,
+}
+
+pub(super) async fn page(cx: &Context<'_>) -> Reply {
+    let resource = cx.required("resource")?;
+    let get = |path| cx.get(path).query("resource", resource);
+    let (lock, timeline, refusals) = join!(
+        get("/v1/lock").send::<wire::Lock<'_>>(),
+        get("/v1/grants").query("limit", TIMELINE_ROWS).send(),
+        grants::refusals(cx),
+    );
+    let client = match (&lock, cx.value("client_id")) {
+        (Err(failure), _) if failure.status == 400 => return Err(failure.clone()),
+        (Ok(lock), "") => lock.queue.first().map_or("", |waiter| &waiter.client_id),
+        (_, client) => client,
+    };
+    let why = match client {
+        "" => None,
+        _ => Some(get("/v1/lock/why").query("client_id", client).send().await),
+    };
+    cx.page(Lock { cx, resource, lock, why, timeline, refusals })
+}
+
+/// The earlier tickets of the same client. Tickets have no public id, and a position changes.
+fn repeats(queue: &[wire::Waiter<'_>], waiter: &wire::Waiter<'_>) -> usize {
+    let ahead = queue.iter().take_while(|other| other.position < waiter.position);
+    ahead.filter(|other| other.client_id == waiter.client_id).count()
+}
+
+#[derive(Template)]
+#[template(path = "locks/force-release.html")]
+struct ForceRelease<'a> {
+    cx: &'a Context<'a>,
+    resource: &'a str,
+    token: u64,
+    grant: Block<wire::Page<'a, wire::GrantRecord<'a>>>,
+    lock: Block<wire::Lock<'a>>,
+    /// Whether the grant may still be live.
+    releasable: bool,
+    shared: bool,
+}
+
+pub(super) async fn force_release(cx: &Context<'_>) -> Reply {
+    let resource = cx.required("resource")?;
+    let back = link("lock").with("resource", resource);
+    // No default: the holder may have changed since the operator looked.
+    let token = cx.required("token").and(cx.number("token"))?.unwrap_or_default();
+    let action = async {
+        let (reason, when) = (cx.required("reason")?, cx.value_or("when", "drain"));
+        let body = json!({"resource": resource, "token": token, "reason": reason, "when": when});
+        cx.post("/v1/lock/force-release").json(body).send::<wire::ForceReleased>().await
+    };
+    if let Some(answer) = cx.attempt(action).await {
+        return cx.done(back, if answer.ended { Notice::Released } else { Notice::Draining });
+    }
+    let get = |path| cx.get(path).query("resource", resource);
+    let (grant, lock) = join!(
+        get("/v1/grants").query("token", token).send::<wire::Page<'_, wire::GrantRecord<'_>>>(),
+        get("/v1/lock").send(),
+    );
+    let releasable = match &grant {
+        Ok(found) => found.items.iter().any(|grant| grant.ended_at.is_none()),
+        Err(failure) => !matches!(failure.status, 400 | 404),
+    };
+    let shared = grant.iter().flat_map(|found| &found.items).any(|g| g.mode == wire::Mode::Shared);
+    cx.page(ForceRelease { cx, resource, token, grant, lock, releasable, shared })
+}

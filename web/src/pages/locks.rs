@@ -1,0 +1,62 @@
+//! The list of locks, and its export.
+
+use super::grants::cell;
+use super::prelude::*;
+use crate::call::Call;
+use crate::csv::ROWS_MAX;
+
+const FILTERS: &[&str] = &["search", "prefix", "domain", "client_id", "state"];
+
+#[derive(Template)]
+#[template(path = "locks/locks.html")]
+struct Locks<'a> {
+    cx: &'a Context<'a>,
+    locks: Block<List<wire::LockSummary<'a>>>,
+    filtered: bool,
+}
+
+pub(super) async fn list(cx: &Context<'_>) -> Reply {
+    let locks = search(cx).list().await;
+    cx.page(Locks { cx, locks, filtered: cx.has_any(FILTERS) })
+}
+
+fn search<'a>(cx: &'a Context<'_>) -> Call<'a> {
+    // The API orders by name, except the locks of one client.
+    let sort = if cx.has_any(&["client_id"]) && !cx.has_any(&["sort"]) {
+        "name"
+    } else {
+        cx.value("sort")
+    };
+    cx.get("/v1/locks").pass(FILTERS).query("sort", sort)
+}
+
+/// One row a lock. The API lists only some holders of a shared lock, so the row names the first
+/// and counts all.
+pub(super) async fn export(cx: &Context<'_>) -> Reply {
+    let rows = search(cx).all::<wire::LockSummary<'_>>(ROWS_MAX).await?.into_iter().map(|lock| {
+        let first = lock.holders.first();
+        [
+            cell(&lock.resource),
+            cell(lock.holders_total),
+            cell(lock.queue_length),
+            cell(first.map(|holder| &holder.client_id)),
+            cell(first.map(|holder| holder.token)),
+            cell(first.map(|holder| holder.mode)),
+            cell(first.map(|holder| holder.granted_at)),
+            cell(first.map(|holder| holder.renewed_at)),
+        ]
+    });
+    cx.csv(
+        [
+            "resource",
+            "holders",
+            "waiters",
+            "first_holder",
+            "token",
+            "mode",
+            "granted_at",
+            "renewed_at",
+        ],
+        rows,
+    )
+}
