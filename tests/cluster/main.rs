@@ -12,6 +12,7 @@ mod policies;
 mod restore;
 mod silence;
 mod storm;
+mod telemetry;
 mod watch_moves;
 
 use std::time::Duration;

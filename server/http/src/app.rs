@@ -1,6 +1,7 @@
 //! What all handlers share.
 
 use crate::admission::{Admission, Latency, Turns};
+use crate::dashboard::Dashboard;
 use crate::forward::Forwarder;
 use crate::metrics::Metrics;
 use crate::policies::Host;
@@ -8,6 +9,7 @@ use crate::request::caller::Caller;
 use crate::request::upload::Uploads;
 use crate::server::watchdog::Watchdog;
 use crate::settings::Settings;
+use crate::telemetry::Telemetry;
 use leasehold_core::Limits;
 use leasehold_node::Node;
 use leasehold_wire::Setting;
@@ -43,6 +45,7 @@ pub(crate) struct App {
     pub(crate) policies: Arc<Host>,
     pub(crate) turns: Turns,
     pub(crate) latency: Latency,
+    pub(crate) telemetry: Telemetry,
     pub(crate) forwarder: Arc<dyn Forwarder>,
     pub(crate) settings: Settings,
     pub(crate) metrics: Metrics,
@@ -57,6 +60,7 @@ pub(crate) struct App {
     /// Permits to build a page of a list.
     pub(crate) pages: Semaphore,
     pub(crate) uploads: Uploads,
+    pub(crate) dashboard: Dashboard,
     /// Whether the warning about unchecked credentials was logged.
     pub(crate) logged_credential: AtomicBool,
     /// Whether a refused host name was logged.
@@ -71,11 +75,13 @@ impl App {
         let (anonymous, forwarder) = (Caller::anonymous(), Arc::new(node.clone()));
         let (stopping, started) = (watch::Sender::new(false), Instant::now());
         Ok(Self {
+            telemetry: Telemetry::new(node.clone()),
             node,
             admission,
             policies: Arc::new(Host::new(&settings, &registry)?),
             turns: Turns::default(),
             latency: Latency::new(started),
+            dashboard: Dashboard::new(&settings, &metrics),
             forwarder,
             settings,
             metrics,

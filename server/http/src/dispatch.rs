@@ -4,6 +4,7 @@ use crate::answer::{self, Answer, Answered};
 use crate::app::App;
 use crate::connection::outgoing::{Charge, Outgoing};
 use crate::connection::progress::Progress;
+use crate::dashboard;
 use crate::failure::Fault;
 use crate::forward::{self, Relayed};
 use crate::metrics::{Metrics, RouteMetrics, UNKNOWN_ROUTE};
@@ -13,15 +14,15 @@ use crate::request::head::{Head, TRACE_PARENT};
 use crate::request::trace::TraceId;
 use crate::request::{self, Request, accept, body, browser, deadline, ignored, upload};
 use crate::routes::{Body, Draining, Effect, Route};
+use crate::telemetry::Cause;
 use actix_web::dev::Payload;
-use actix_web::http::header::HeaderValue;
+use actix_web::http::header::{HeaderMap, HeaderValue};
 use actix_web::http::{ConnectionType, Method, Version, header};
 use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use leasehold_node::{Call, Failure, ForwardedAnswer};
 use leasehold_wire::Code;
-use serde::Deserialize;
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
@@ -75,9 +76,24 @@ impl Endpoint {
 }
 
 /// An answer, and the node that made it.
-enum Served {
+pub(crate) enum Served {
     Own(Answer),
     Relayed { leader: u64, answer: ForwardedAnswer },
+    Page(leasehold_web::Response),
+}
+
+impl Served {
+    pub(crate) fn respond(self) -> HttpResponse {
+        match self {
+            Self::Own(answer) => answer.respond(),
+            Self::Relayed { leader, answer } => {
+                let mut response = answer::from_leader(answer);
+                answer::name_leader(&mut response, leader);
+                response
+            }
+            Self::Page(page) => dashboard::respond(page),
+        }
+    }
 }
 
 /// Answers one request.
@@ -97,10 +113,19 @@ pub(crate) async fn dispatch(
         progress.entered(http.headers().contains_key(header::TRANSFER_ENCODING));
     }
     let timer = endpoint.metrics[index].timer(received);
+    let mut body = Bytes::new();
     let mut served = match route {
         Ok(index) => {
-            serve(&app, &endpoint.routes[index], &http, progress.as_deref(), payload, received)
-                .await
+            serve(
+                &app,
+                &endpoint.routes[index],
+                &http,
+                progress.as_deref(),
+                payload,
+                received,
+                &mut body,
+            )
+            .await
         }
         Err(fault) => refuse(&app, fault, &http, payload).await,
     };
@@ -110,6 +135,7 @@ pub(crate) async fn dispatch(
     let size = match &served {
         Ok(Served::Own(answer)) => answer.size(),
         Ok(Served::Relayed { answer, .. }) => answer.body.len(),
+        Ok(Served::Page(page)) => page.body.len(),
         Err(_) => 0,
     };
     let mut charge = Charge::of(&app, size);
@@ -118,17 +144,19 @@ pub(crate) async fn dispatch(
     if charge.take_if(|charge| !charge.fits && may_refuse(&endpoint.routes[index])).is_some() {
         served = Err(overload::refuse_answer(&app));
     }
-    timer.end(code(&served));
-    let mut response = match served {
-        Ok(Served::Own(answer)) => answer.respond(),
-        Ok(Served::Relayed { leader, answer }) => {
-            let mut response = answer::from_leader(answer);
-            answer::name_leader(&mut response, leader);
-            response
-        }
-        Err(fault) => respond_with_fault(&app, fault, &LogContext::of(&http)),
-    };
-    if let Some(route) = endpoint.routes.get(index) {
+    let cause = cause(&served);
+    timer.end(cause.as_ref().map(|cause| cause.code));
+    if let Some(cause) = cause
+        && endpoint.routes.get(index).is_some_and(Route::is_counted)
+    {
+        app.telemetry.refused(&body, &cause);
+    }
+    let is_dashboard = endpoint.routes.first().is_some_and(Route::is_dashboard);
+    let mut response = served.map(Served::respond).unwrap_or_else(|fault| {
+        let response = respond_with_fault(&app, fault, &LogContext::of(&http));
+        if is_dashboard { dashboard::show_problem(&app, http.path(), response) } else { response }
+    });
+    if let Some(route) = endpoint.routes.get(index).filter(|_| !is_dashboard) {
         answer::warn(&mut response, &ignored::in_head(&app, route, &http));
     }
     let Some(progress) = progress else { return response };
@@ -141,23 +169,20 @@ pub(crate) async fn dispatch(
     response.map_body(|_, body| Outgoing::new(body, progress, charge)).map_into_boxed_body()
 }
 
-/// The problem code of an answer, if it failed.
-fn code(served: &Result<Served, Fault>) -> Option<Code> {
-    #[derive(Deserialize)]
-    struct Coded {
-        code: Code,
-    }
+/// The problem of an answer, if it failed.
+fn cause(served: &Result<Served, Fault>) -> Option<Cause<'_>> {
     match served {
         Ok(Served::Relayed { answer, .. }) if answer.status >= 400 => {
-            // The leader may be of a later version, with codes that are not known here.
-            let coded = serde_json::from_slice::<Coded>(&answer.body);
-            Some(coded.map_or(Code::Internal, |coded| coded.code))
+            Some(Cause::parse(&answer.body))
         }
+        // Any other page has done its job, also if it shows a refusal of the API.
+        Ok(Served::Page(page)) if page.status == 500 => Some(Cause::parse(&page.body)),
         Ok(_) => None,
-        Err(fault) => Some(fault.problem.code),
+        Err(fault) => Some(Cause::of(&fault.problem)),
     }
 }
 
+/// Leaves the body of a counted route in `kept`: it has the names for the record of a refusal.
 async fn serve(
     app: &Arc<App>,
     route: &'static Route,
@@ -165,16 +190,29 @@ async fn serve(
     progress: Option<&Progress>,
     mut payload: Payload,
     received: Instant,
+    kept: &mut Bytes,
 ) -> Result<Served, Fault> {
     let (caller, call) = match enter(app, route, http, progress, received) {
         Ok(entered) => entered,
         Err(fault) => return refuse(app, fault, http, payload).await,
     };
-    let body = whole_body(app, route, http, &mut payload).await?;
+    let body = whole_body(app, route, http.headers(), &mut payload).await?;
+    if route.is_counted() {
+        kept.clone_from(&body);
+    }
     if let Some(progress) = progress {
         progress.serving();
     }
     let request = Request { app: Arc::clone(app), route, head: Head::of(http), body, caller, call };
+    if route.is_dashboard() {
+        return Box::pin(dashboard::page(request, http)).await.map(Served::Page);
+    }
+    run(app, request).await
+}
+
+/// Serves a checked request, here or on the leader.
+pub(crate) async fn run(app: &Arc<App>, request: Request) -> Result<Served, Fault> {
+    let route = request.route;
     // The rare paths are boxed: their size would be copied with every request.
     let _permit = match overload::is_page(route, &request.head) {
         true => Some(Box::pin(deadline::keep(&request, overload::page_permit(app))).await?),
@@ -198,16 +236,18 @@ async fn to_leader(app: &Arc<App>, request: Request, leader: u64) -> Result<Serv
 }
 
 /// The whole body, within the route's limits of size and time.
-async fn whole_body(
+pub(crate) async fn whole_body(
     app: &App,
     route: &Route,
-    http: &HttpRequest,
+    headers: &HeaderMap,
     payload: &mut Payload,
 ) -> Result<Bytes, Fault> {
-    let (settings, headers) = (&app.settings, http.headers());
+    let settings = &app.settings;
     let size_max = match route.body {
         Body::None => return Ok(Bytes::new()),
-        Body::Wasm => return Box::pin(upload::read(app, headers, payload)).await,
+        Body::Wasm | Body::Form | Body::FormWithWasm => {
+            return Box::pin(upload::read(app, route.body, headers, payload)).await;
+        }
         Body::Single(_) => settings.body_max,
         Body::Bulk(_) => settings.bulk_body_max,
     };
@@ -255,9 +295,7 @@ fn enter(
     if progress.is_some_and(|progress| progress.surplus) {
         overload::admit_surplus(app, route)?;
     }
-    if head_size(http) > app.settings.head_max {
-        return Err(Fault::headers_too_large(app.settings.head_max));
-    }
+    check_head_size(app, http.path(), http.query_string(), headers)?;
     // Probes and scrapers reach a node by any name, and learn nothing about locks.
     if !route.is_ops() {
         browser::check_host(http.method(), headers, &app.settings.hosts).inspect_err(|fault| {
@@ -279,8 +317,9 @@ fn enter(
 
 /// Checks readiness, permission and draining. A forwarded request passes this on both nodes.
 pub(crate) fn authorize(app: &App, route: &Route, caller: &Caller) -> Result<(), Fault> {
-    // Never answer from a state that has not caught up with the log.
+    // Never answer from a state that has not caught up with the log. A page reads none itself.
     if !route.is_ops()
+        && !route.is_dashboard()
         && let Some(what) = app.node.waits_for()
     {
         return Err(Fault::not_ready(&what));
@@ -294,9 +333,17 @@ pub(crate) fn authorize(app: &App, route: &Route, caller: &Caller) -> Result<(),
     Ok(())
 }
 
-fn head_size(http: &HttpRequest) -> usize {
-    let fields = http.headers().iter().map(|(name, value)| name.as_str().len() + value.len());
-    http.path().len() + http.query_string().len() + fields.sum::<usize>()
+pub(crate) fn check_head_size(
+    app: &App,
+    path: &str,
+    query: &str,
+    headers: &HeaderMap,
+) -> Result<(), Fault> {
+    let fields = headers.iter().map(|(name, value)| name.as_str().len() + value.len());
+    if path.len() + query.len() + fields.sum::<usize>() > app.settings.head_max {
+        return Err(Fault::headers_too_large(app.settings.head_max));
+    }
+    Ok(())
 }
 
 async fn refuse<T>(

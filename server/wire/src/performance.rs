@@ -27,7 +27,8 @@ pub struct Performance {
     pub waiters: Vec<Option<u64>>,
 }
 
-/// Equal steps of time, oldest first. The last is still running. None is older than the oldest node.
+/// Equal steps of time, oldest first. The last is still running. They reach back at most to
+/// the start of the oldest node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Window {
     /// The start of the first step.
@@ -42,6 +43,9 @@ pub struct Window {
     pub nodes: Vec<u64>,
     /// The members that did not report.
     pub missing_nodes: Vec<u64>,
+    /// More than 32 domains had requests. Some are counted among the others, wholly or in part.
+    #[serde(default)]
+    pub domains_capped: bool,
 }
 
 impl Window {
@@ -103,7 +107,7 @@ words! {
         Policy = "policy",
         /// One command waits on the leader for its log entry.
         Propose = "propose",
-        /// A node, leader or not, syncs one group of log writes to its disk.
+        /// A node, leader or not, syncs one group of log entries to its disk.
         Fsync = "fsync",
         /// One log entry, from its proposal until the leader begins to apply it. Includes fsync.
         Quorum = "quorum",

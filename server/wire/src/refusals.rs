@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 pub struct Refusals {
     /// The time and the nodes that the figures cover.
     pub window: Window,
-    /// All answered acquires, renewals, releases and openings of leases, refused or not.
+    /// All answered requests to acquire, renew, release, open a lease or cancel a wait.
     pub requests: u64,
     /// The same in each step.
     pub request_points: Vec<u64>,
     /// The reasons that occurred, most frequent first.
     pub reasons: Vec<RefusalReason>,
-    /// The refusals by domain and reason, most frequent first.
+    /// The refusals of all domains by reason, most frequent first.
     pub domains: Vec<DomainRefusals>,
     /// Examples from the window, newest first. Each node keeps the last few of each reason and
     /// policy. The filters `resource`, `client_id`, `policy` and `kind` apply only to this list.

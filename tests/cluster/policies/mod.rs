@@ -15,7 +15,7 @@ fn with_ticket(resource: &str) -> Value {
 }
 
 /// Waits until `members` nodes have compiled the newest version.
-fn await_ready(client: &mut Client, policy: &str, members: usize) {
+pub(crate) fn await_ready(client: &mut Client, policy: &str, members: usize) {
     within(PATIENCE * 3, &format!("{policy} is ready on {members} nodes"), || {
         let states = client.policy_states(policy);
         assert!(!states.contains(&json!("failed")), "{policy}: {states:?}");

@@ -9,7 +9,7 @@ use leasehold_core::command::Acquire;
 use leasehold_node::{Failure, Granted};
 use leasehold_util::metrics::GaugeGuard;
 use leasehold_wire::Code;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 pub(crate) async fn acquire(
     request: &Request,
@@ -81,7 +81,7 @@ async fn timed(
     let mut since = Instant::now();
     let granted = propose(request, acquire, wait_ms, turn).await?;
     if granted.grant.ticket.is_some() {
-        since = since.max(request.call.received + Duration::from_millis(granted.waited_ms));
+        since = since.max(request.call.received + granted.waited);
     }
     let now = Instant::now();
     request.app.latency.record(now - since, now);

@@ -6,8 +6,8 @@ use leasehold_core::command::{Acquire, PolicyVerdict};
 use leasehold_core::outcome::Refusal;
 use leasehold_node::{Failure, Node};
 use leasehold_policy_host::{Admitted, Chain, Ruling};
-use leasehold_wire::{Code, PolicyOperation, Problem};
-use std::time::Duration;
+use leasehold_wire::{Code, PolicyInput, PolicyOperation, Problem, Stage};
+use std::time::{Duration, Instant};
 
 /// How long a request waits for an enforced version that is being compiled.
 const COMPILE_WAIT: Duration = Duration::from_secs(2);
@@ -56,7 +56,7 @@ pub(super) async fn acquire(
     let mut input = input::of_acquire(request, acquire, wait_ms);
     input.load.client_held = input.load.client_held.saturating_add(earlier);
     let judged_ttl_ms = input.request.ttl_ms;
-    let mut terms = request.app.policies.judge(chain, input).await?;
+    let mut terms = run(request, chain, input).await?;
     if !terms.verdicts.is_empty() {
         // Otherwise a renewal could raise the TTL to one that a policy would have denied.
         terms.ttl_cap_ms.get_or_insert(judged_ttl_ms);
@@ -71,6 +71,16 @@ pub(super) async fn acquire(
         acquire.policies = Some(terms.verdicts.drain(..).map(record).collect());
     }
     Ok(terms)
+}
+
+/// Runs a chain, and times it if it has a policy.
+pub(super) async fn run(request: &Request, chain: Chain, input: PolicyInput) -> Verdict<Admitted> {
+    let began = (!chain.is_empty()).then(Instant::now);
+    let verdict = request.app.policies.judge(chain, input).await;
+    if let Some(began) = began {
+        request.app.telemetry.recorder.stage(Stage::Policy, began.elapsed());
+    }
+    verdict
 }
 
 /// No policy gets a lease below the shortest TTL.

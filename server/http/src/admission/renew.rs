@@ -113,7 +113,7 @@ impl<'a> Renewals<'a> {
         // Other requests of this thread wait for one chain at most.
         tokio::task::yield_now().await;
         let input = input::of_renewal(request, grant, new_ttl_ms.unwrap_or(ttl_ms));
-        let Ok(judged) = timeout_at(self.until, host.judge(chain, input)).await else {
+        let Ok(judged) = timeout_at(self.until, judge::run(request, chain, input)).await else {
             return self.pass_unjudged();
         };
         let terms = judged?;

@@ -21,6 +21,7 @@ pub(crate) async fn post(request: Request) -> Answered {
         wait_ms = max;
     }
     let answered = admission::acquire(&request, command, wait_ms).await.map(|granted| {
+        request.app.telemetry.granted(&granted, request.call.received.elapsed());
         let answer = Answer::json(&to_wire::granted(&granted));
         answer.with_token(to_wire::fencing_token(&granted.grant)).at(granted.revision)
     });

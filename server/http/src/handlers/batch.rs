@@ -3,6 +3,7 @@
 use crate::admission::{self, Verdict};
 use crate::answer::{self, Answer, Answered};
 use crate::request::{Request, ignored};
+use crate::telemetry::{Measure, Subject};
 use crate::{from_wire, to_wire};
 use leasehold_node::{Operated, Operation};
 use leasehold_wire::{self as wire, BatchResult};
@@ -17,12 +18,25 @@ pub(crate) async fn post(request: Request) -> Answered {
             warnings.extend(found.map(|warning| format!("operations[{index}]: {warning}")));
         }
     }
+    let subjects: Vec<_> = operations.iter().map(Subject::of).collect();
     let operated = admission::batch(&request, operations).await?;
+    let took = request.call.received.elapsed();
+    for (subject, result) in subjects.iter().zip(&operated.value) {
+        request.app.telemetry.operated(subject, result, measure, took);
+    }
     let results = operated.value.iter().map(result).collect();
     answer::with_warnings(
         Ok(Answer::json(&wire::BatchResults { results }).at(operated.revision)),
         warnings,
     )
+}
+
+fn measure(operated: &Operated) -> Measure {
+    match operated {
+        Operated::Granted(_) => Measure::Acquire,
+        Operated::Renewed(_) => Measure::Renew,
+        Operated::Released(_) => Measure::Release,
+    }
 }
 
 fn result(operated: &Verdict<Operated>) -> BatchResult<'_> {

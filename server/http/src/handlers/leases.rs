@@ -6,6 +6,7 @@ use crate::failure::Fault;
 use crate::request::Request;
 use crate::request::caller::Permission;
 use crate::request::query::bad_cursor;
+use crate::telemetry::{Measure, Subject};
 use crate::{from_wire, to_wire};
 use leasehold_core::LeaseId;
 use leasehold_node::{LeasesFilter, Opened, Renewed};
@@ -17,6 +18,7 @@ pub(crate) async fn open(request: Request) -> Answered {
     let command = from_wire::open_lease(shape, &request.rules())?;
     let (lease, client) = (command.lease, command.owner.client.clone());
     let opened = request.node().open_lease(request.call, command).await?;
+    request.app.telemetry.recorder.served(None, &[]);
     let Opened { validity, ttl_ms } = opened.value;
     let shape = wire::LeaseOpened {
         lease_id: to_wire::hex(lease),
@@ -41,6 +43,8 @@ pub(crate) async fn keep_alive(request: Request) -> Answered {
     let mut results = admission::keep_alive(&request, caller, vec![lease]).await?;
     let renewed =
         results.pop().ok_or_else(|| Fault::internal("no result for the lease".to_owned()))??;
+    let timing = (Measure::Renew, request.call.received.elapsed());
+    request.app.telemetry.recorder.served(None, &[timing]);
     let revision = renewed.revision;
     Ok(Answer::json(&kept_alive(lease, &Ok(renewed))).at(revision))
 }
@@ -50,7 +54,12 @@ pub(crate) async fn keep_alive_many(request: Request) -> Answered {
     let shape: wire::KeepAliveMany<'_> = wire::parse(&request.body)?;
     let (caller, leases) = from_wire::keep_alive_many(&shape, &request.caller)?;
     let before = request.node().revision();
+    let subject = Subject { resource: None, client: caller.client.clone() };
     let renewed = admission::keep_alive(&request, caller, leases.clone()).await?;
+    let took = request.call.received.elapsed();
+    for result in &renewed {
+        request.app.telemetry.operated(&subject, result, |_| Measure::Renew, took);
+    }
     // Report the lowest revision: every result reflects at least that one.
     let seen = renewed.iter().flatten().map(|renewed| renewed.revision).min();
     let results =

@@ -1,6 +1,8 @@
 //! OpenAPI entries for health, metrics, statistics and this document.
 
-use super::entry::{Entry, Tag};
+use super::entry::{Entry, Parameter, Tag};
+use super::parameters::{client_id, domain, limit, query, resource, text, words};
+use crate::handlers::telemetry::stage_words;
 use leasehold_wire::{self as wire, Code};
 use serde_json::json;
 
@@ -23,11 +25,55 @@ pub(super) fn entries() -> Vec<Entry> {
             .gives_as("application/json", |_| json!({ "type": "object" })),
         Entry::new("stats", Tag::Service, "Numbers", "What there is, and how long requests take.")
             .gives::<wire::Stats<'static>>(),
+        Entry::new(
+            "performance",
+            Tag::Service,
+            "Latency over time",
+            "Percentiles by operation, stage and domain, from the merged histograms of all nodes. \
+             They may be two seconds old.",
+        )
+        .query([
+            window(),
+            domain("Restricts `acquire`, `release`, `renew` and `wait` to this domain."),
+            query(
+                "stage",
+                "The stage that comes with its `points`.",
+                json!({ "type": "string", "enum": stage_words() }),
+            ),
+        ])
+        .gives::<wire::Performance>(),
+        Entry::new(
+            "refusals",
+            Tag::Service,
+            "Refusals over time",
+            "Counts by reason and domain, and recent examples, from all nodes. They may be two \
+             seconds old.",
+        )
+        .query([
+            window(),
+            domain("Restricts all but `domains` to this domain."),
+            resource("Only examples of this resource."),
+            client_id("Only examples of this client."),
+            text("policy", "Only examples that this policy caused."),
+            words("kind", "Only examples of this kind.", wire::RefusalKind::WORDS),
+            Parameter { description: "The most examples.", ..limit() },
+        ])
+        .gives::<wire::Refusals>(),
         Entry::new("attention", Tag::Service, "What needs somebody now", "The worst first.")
             .gives::<wire::Attention<'static>>(),
         Entry::new("config", Tag::Service, "Settings in force", "Secrets are left out.")
             .gives::<wire::Config<'static>>(),
     ]
+}
+
+fn window() -> Parameter {
+    let schema = json!({
+        "type": "integer",
+        "minimum": wire::Window::MIN_MS,
+        "maximum": wire::Window::MAX_MS,
+        "default": wire::Window::DEFAULT_MS,
+    });
+    query("window_ms", "How far to look back. It is rounded up to whole steps.", schema)
 }
 
 fn live(name: &'static str) -> Entry {

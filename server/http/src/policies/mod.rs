@@ -12,7 +12,7 @@ use crate::failure::Fault;
 use crate::request::Request;
 use crate::settings::Settings;
 use lane::Lane;
-use leasehold_node::{AtRevision, Failure, Node};
+use leasehold_node::{AtRevision, Failure, Node, Topic};
 use leasehold_policy_host::sandbox::{Policy, Rejection, Sandbox};
 use leasehold_policy_host::{Admitted, Catalog, Chain, Options, Policies, Refusal};
 use leasehold_wire::PolicyInput;
@@ -54,7 +54,7 @@ impl Host {
     /// Follows the catalog until the node stops, and reports the engine's state to other members.
     pub(crate) fn follow(self: &Arc<Self>, node: Node) {
         let (host, reporter) = (Arc::clone(self), Arc::clone(self));
-        node.report_with(move || reporter.engine.report(Instant::now()));
+        node.report_with(Topic::Catalog, move |_| Some(reporter.engine.report(Instant::now())));
         tokio::spawn(async move {
             let mut seen = 0;
             while let Some(catalog) = node.catalog_changed(seen).await {

@@ -42,7 +42,7 @@ impl Query {
     }
 
     /// A whole number within a range.
-    fn number(
+    pub(crate) fn number(
         &self,
         name: &'static str,
         range: RangeInclusive<u64>,

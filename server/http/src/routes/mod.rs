@@ -53,6 +53,15 @@ impl Route {
         self.class == Class::Ops
     }
 
+    /// Whether telemetry counts its requests. The handler counts those that succeed.
+    pub(crate) fn is_counted(&self) -> bool {
+        self.permission == Permission::Lock && self.method == Method::POST
+    }
+
+    pub(crate) fn is_dashboard(&self) -> bool {
+        matches!(self.gives, Gives::Html | Gives::Dashboard)
+    }
+
     pub(crate) fn has_body(&self) -> bool {
         !matches!(self.body, Body::None)
     }
@@ -104,6 +113,9 @@ pub(crate) enum Body {
     Bulk(&'static [Field]),
     /// The bytes of a policy.
     Wasm,
+    /// A form of the dashboard.
+    Form,
+    FormWithWasm,
 }
 
 /// Which node answers.

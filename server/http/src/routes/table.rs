@@ -2,9 +2,10 @@
 
 use super::Body::{self, Bulk, Single};
 use super::{Answers, Class, Draining, Effect, Repeat, Route};
+use crate::dashboard;
 use crate::handlers::{
     about, acquire, audit, backup, batch, bindings, cancel_wait, clients, cluster, domains, fence,
-    force_release, grants, health, leases, locks, pages, policies, release, renew, watch, why,
+    force_release, grants, health, leases, locks, policies, release, renew, telemetry, watch, why,
 };
 use crate::openapi;
 use crate::request::accept::Gives;
@@ -77,7 +78,10 @@ pub(crate) static TABLE: &[Route] = table! {
         "why" => why::get, query: &["resource", "client_id", "request_id"];
     GET    "/v1/locks"                  Read       Read    Read   Serve    Always Either
         "locks" => locks::list, paged: true, warning: ignored::prefix_outside_domain,
-        query: &["prefix", "domain", "client_id", "state", "limit", "cursor", "consistency"];
+        query: &[
+            "prefix", "domain", "client_id", "state", "search", "sort", "limit", "cursor",
+            "consistency",
+        ];
     GET    "/v1/watch"                  Read       Read    Read   Serve    Always Here
         "watch" => watch::get, gives: Gives::Events, headers: &["last-event-id"],
         query: &["resource", "prefix", "domain", "from"];
@@ -117,6 +121,11 @@ pub(crate) static TABLE: &[Route] = table! {
         "backup" => backup::get, gives: Gives::File;
     GET    "/v1/stats"                  Read       Read    Read   Serve    Always Here
         "stats" => about::stats;
+    GET    "/v1/performance"            Read       Read    Read   Serve    Always Here
+        "performance" => telemetry::performance, query: &["window_ms", "domain", "stage"];
+    GET    "/v1/refusals"               Read       Read    Read   Serve    Always Here
+        "refusals" => telemetry::refusals,
+        query: &["window_ms", "domain", "resource", "client_id", "policy", "kind", "limit"];
     GET    "/v1/attention"              Read       Read    Read   Serve    Always Here
         "attention" => about::attention, on_surplus: true;
     GET    "/v1/config"                 Operate    Read    Read   Serve    Always Here
@@ -171,10 +180,20 @@ pub(crate) static TABLE: &[Route] = table! {
         headers: &["if-match", "if-none-match"], query: &["reason"];
 };
 
-/// The web pages. They pass the same checks as the API, but are not in its OpenAPI document.
+/// The dashboard. A page needs no permission: each of its calls needs that of its row above.
 pub(super) static PAGES: &[Route] = table! {
-    GET    "/"                          Read       Read    Read   Serve    Always Here
-        "status-page" => pages::status, gives: Gives::Html;
-    GET    "/ui/style.css"              None       Read    Read   Serve    Always Here
-        "style" => pages::style, gives: Gives::Css;
+    GET    "/ui/events"                 Read       Read    Read   Refuse   Always Here
+        "dashboard" => dashboard::events::get, gives: Gives::Events;
+    GET    "/"                          None       Read    Read   Serve    Always Here
+        "dashboard" => dashboard::forwarded, gives: Gives::Html;
+    GET    "/ui"                        None       Read    Read   Serve    Always Here
+        "dashboard" => dashboard::forwarded, gives: Gives::Dashboard;
+    GET    "/ui/upload"                 None       Read    Read   Serve    Always Here
+        "dashboard" => dashboard::forwarded, gives: Gives::Dashboard;
+    POST   "/ui/upload"                 None       Release Write  Serve    Never  Here
+        "dashboard" => dashboard::forwarded, gives: Gives::Dashboard, body: Body::FormWithWasm;
+    GET    "/ui/{page:.*}"              None       Read    Read   Serve    Always Here
+        "dashboard" => dashboard::forwarded, gives: Gives::Dashboard;
+    POST   "/ui/{page:.*}"              None       Release Write  Serve    Never  Here
+        "dashboard" => dashboard::forwarded, gives: Gives::Dashboard, body: Body::Form;
 };

@@ -162,6 +162,13 @@ pub fn start(sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
     let server = serve(Arc::clone(&app), sockets)?;
     app.policies.follow(app.node.clone());
     app.node.answer_forwarded_with(inbound::answer_forwarded(&app));
+    tokio::spawn(async move {
+        let mut stopping = app.stop_signal();
+        tokio::select! {
+            () = app.telemetry.run() => {}
+            _ = stopping.wait_for(|stopping| *stopping) => {}
+        }
+    });
     Ok(server)
 }
 

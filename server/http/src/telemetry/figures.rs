@@ -1,0 +1,105 @@
+//! What is counted in a span of time. All of it can be added up, over time and over nodes.
+
+use super::histogram::Histogram;
+use leasehold_wire::{RefusalKind, Stage};
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// The domains that have figures of their own at one time, and in one answer.
+pub(super) const DOMAINS_MAX: usize = 32;
+/// Stands for all other domains. No domain has this name.
+pub(super) const OTHER: &str = "";
+
+/// A duration that is measured by domain.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Measure {
+    Acquire,
+    Release,
+    Renew,
+    Wait,
+}
+
+/// One of a closed set of words, with its kind.
+pub(super) type Reason = (RefusalKind, Cow<'static, str>);
+
+/// The requests of one domain, or of several.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Tally {
+    pub(super) requests: u64,
+    pub(super) refused: BTreeMap<Reason, u64>,
+    /// By [`Measure`].
+    pub(super) timings: [Histogram; 4],
+}
+
+impl Tally {
+    pub(super) fn merge(&mut self, other: &Self) {
+        self.merge_timings(other);
+        self.add_refused(other);
+    }
+
+    /// Merges all but the timings.
+    pub(super) fn merge_counts(&mut self, other: &Self) {
+        self.requests = self.requests.saturating_add(other.requests);
+        self.add_refused(other);
+    }
+
+    /// Merges all but the refusals.
+    pub(super) fn merge_timings(&mut self, other: &Self) {
+        self.requests = self.requests.saturating_add(other.requests);
+        self.timings.iter_mut().zip(&other.timings).for_each(|(own, more)| own.merge(more));
+    }
+
+    fn add_refused(&mut self, other: &Self) {
+        for (reason, more) in &other.refused {
+            let count = self.refused.entry(reason.clone()).or_default();
+            *count = count.saturating_add(*more);
+        }
+    }
+}
+
+/// The figures that belong to no domain.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Service {
+    pub(super) stages: [Histogram; Stage::ALL.len()],
+    pub(super) locks: Option<u64>,
+    pub(super) waiters: Option<u64>,
+}
+
+impl Service {
+    pub(super) fn merge(&mut self, other: &Self) {
+        self.stages.iter_mut().zip(&other.stages).for_each(|(own, more)| own.merge(more));
+        // Every node sees the same locks.
+        self.locks = self.locks.max(other.locks);
+        self.waiters = self.waiters.max(other.waiters);
+    }
+}
+
+/// Tallies by domain.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Domains {
+    pub(super) tallies: BTreeMap<String, Tally>,
+    /// Whether a domain was counted as [`OTHER`].
+    pub(super) capped: bool,
+}
+
+impl Domains {
+    pub(super) fn merge(&mut self, other: &Self, merge: fn(&mut Tally, &Tally)) {
+        self.capped |= other.capped;
+        for (domain, tally) in &other.tallies {
+            merge(self.tallies.entry(domain.clone()).or_default(), tally);
+        }
+    }
+
+    /// Counts all but the busiest domains as [`OTHER`].
+    pub(super) fn cap(&mut self) {
+        let mut all: Vec<_> = std::mem::take(&mut self.tallies).into_iter().collect();
+        all.sort_by_key(|(domain, tally)| (domain == OTHER, Reverse(tally.requests)));
+        for (domain, tally) in all.split_off(all.len().min(DOMAINS_MAX)) {
+            self.capped |= domain != OTHER;
+            self.tallies.entry(OTHER.to_owned()).or_default().merge(&tally);
+        }
+        self.tallies.extend(all);
+    }
+}

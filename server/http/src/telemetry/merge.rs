@@ -1,0 +1,146 @@
+//! Merges the reports of all nodes by age, and turns them into the API's shapes.
+
+use super::figures::{Domains, Measure, OTHER, Tally};
+use super::histogram::Histogram;
+use super::recent::Example;
+use super::report::{Question, Report, Step};
+use leasehold_wire::{
+    DomainRefusals, DomainTiming, Performance, Refusal, RefusalReason, Refusals, Stage,
+    StageTiming, Time, Timing, Window,
+};
+use std::cmp::Reverse;
+
+pub(super) struct Merged {
+    window: Window,
+    /// Oldest first.
+    steps: Vec<Step>,
+    total: Step,
+    domains: Domains,
+    recent: Vec<Refusal>,
+}
+
+impl Merged {
+    /// Merges reports that were all made at about `now`.
+    pub(super) fn of(question: &Question, now: Time, reports: Vec<(u64, Option<Report>)>) -> Self {
+        let step_ms = question.step_ms;
+        // The busiest node sets the steps. A step of another goes to the one nearest in age.
+        let load = |report: &&Report| report.steps.iter().take(2).map(|it| it.tally.requests).max();
+        let busiest = reports.iter().filter_map(|(_, report)| report.as_ref()).max_by_key(load);
+        let running_ms = busiest.map_or(0, |report| report.now_ms % step_ms);
+
+        let (mut nodes, mut missing_nodes, mut recent) = (Vec::new(), Vec::new(), Vec::new());
+        let mut steps = vec![Step::default()];
+        let (mut total, mut domains) = (Step::default(), Domains::default());
+        for (id, report) in reports {
+            let Some(report) = report else {
+                missing_nodes.push(id);
+                continue;
+            };
+            nodes.push(id);
+            for (step, back) in report.steps.iter().zip(0..) {
+                let age_ms = report.now_ms % step_ms + back * step_ms;
+                let index = ((age_ms + step_ms / 2).saturating_sub(running_ms) / step_ms) as usize;
+                if index < question.steps {
+                    steps.resize_with(steps.len().max(index + 1), Step::default);
+                    steps[index].merge(step);
+                }
+                total.merge(step);
+            }
+            domains.merge(&report.domains, Tally::merge);
+            recent.extend(report.recent.into_iter().map(|it| refusal(it, report.now_ms, now)));
+        }
+        steps.reverse();
+        domains.cap();
+        recent.sort_by_key(|refusal| Reverse(refusal.at.0));
+        let window = Window {
+            from: Time(now.0.saturating_sub(running_ms + (steps.len() as u64 - 1) * step_ms)),
+            to: now,
+            step_ms,
+            steps: steps.len(),
+            nodes,
+            missing_nodes,
+            domains_capped: domains.capped,
+        };
+        Self { window, steps, total, domains, recent }
+    }
+
+    fn points<T>(&self, pick: impl Fn(&Step) -> T) -> Vec<T> {
+        self.steps.iter().map(pick).collect()
+    }
+
+    fn timing(&self, pick: impl Fn(&Step) -> &Histogram) -> Timing {
+        let points = self.points(|step| pick(step).percentiles());
+        Timing { total: pick(&self.total).percentiles(), points }
+    }
+
+    fn domains(&self) -> impl Iterator<Item = (Option<String>, &Tally)> {
+        let tallies = self.domains.tallies.iter();
+        tallies.map(|(domain, tally)| ((domain != OTHER).then(|| domain.clone()), tally))
+    }
+
+    pub(super) fn into_performance(self) -> Performance {
+        let timing = |measure: Measure| self.timing(|step| &step.tally.timings[measure as usize]);
+        let stages = Stage::ALL.iter().map(|&stage| {
+            let Timing { total, points } = self.timing(|step| &step.service.stages[stage as usize]);
+            StageTiming { stage, total, points }
+        });
+        let mut domains = Vec::new();
+        for (domain, tally) in self.domains() {
+            let timings = tally.timings.each_ref().map(Histogram::percentiles);
+            if timings.iter().any(|timing| timing.count > 0) {
+                let [acquire, release, renew, wait] = timings;
+                domains.push(DomainTiming { domain, acquire, release, renew, wait });
+            }
+        }
+        domains.sort_by_key(|row| (row.domain.is_none(), Reverse(row.acquire.count)));
+        Performance {
+            acquire: timing(Measure::Acquire),
+            release: timing(Measure::Release),
+            renew: timing(Measure::Renew),
+            wait: timing(Measure::Wait),
+            stages: stages.collect(),
+            domains,
+            locks: self.points(|step| step.service.locks),
+            waiters: self.points(|step| step.service.waiters),
+            window: self.window,
+        }
+    }
+
+    pub(super) fn into_refusals(self) -> Refusals {
+        let (mut reasons, mut domains) = (Vec::new(), Vec::new());
+        for (key @ (kind, reason), &count) in &self.total.tally.refused {
+            let points = self.points(|step| step.tally.refused.get(key).copied().unwrap_or(0));
+            reasons.push(RefusalReason { kind: *kind, reason: reason.to_string(), count, points });
+        }
+        for (domain, tally) in self.domains() {
+            for ((kind, reason), &count) in &tally.refused {
+                let (domain, reason) = (domain.clone(), reason.to_string());
+                domains.push(DomainRefusals { domain, kind: *kind, reason, count });
+            }
+        }
+        reasons.sort_by_key(|row| Reverse(row.count));
+        domains.sort_by_key(|row| Reverse(row.count));
+        Refusals {
+            requests: self.total.tally.requests,
+            request_points: self.points(|step| step.tally.requests),
+            reasons,
+            domains,
+            recent: self.recent,
+            window: self.window,
+        }
+    }
+}
+
+fn refusal(example: Example, reported_ms: u64, now: Time) -> Refusal {
+    Refusal {
+        at: Time(now.0.saturating_sub(reported_ms.saturating_sub(example.at_ms))),
+        kind: example.reason.0,
+        reason: example.reason.1.into_owned(),
+        code: example.code,
+        detail: example.detail,
+        resource: example.resource.map(|name| name.to_string()),
+        client_id: example.client.map(|name| name.to_string()),
+        policy: example.policy,
+        version: example.version,
+    }
+}

@@ -1,0 +1,144 @@
+//! Latency and refusals of the last hour, kept in memory on each node and merged on demand.
+//!
+//! A request is counted once. The leader counts what it answers with 200, operation by operation.
+//! Any other answer is counted by the node that sends it to the client: only that node knows which
+//! of several attempts was the last. A request whose client hangs up is not counted.
+
+mod figures;
+mod histogram;
+mod merge;
+mod recent;
+mod recorder;
+mod refusal;
+mod report;
+mod ring;
+
+pub(crate) use figures::Measure;
+pub(crate) use histogram::Histogram;
+pub(crate) use refusal::{Cause, Subject};
+pub(crate) use ring::Ring;
+
+use leasehold_node::{Granted, LogStage, Node, Topic};
+use leasehold_wire::{Performance, Problem, Refusals, Stage, Time};
+use merge::Merged;
+use recorder::Recorder;
+use report::{Question, decode, encode};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::Mutex;
+
+/// How long readers share a result. Less than the dashboard's tick, so that each shows news.
+const SHARED_FOR: Duration = Duration::from_millis(1_800);
+const SHARED_MAX: usize = 16;
+/// A node that is further behind does not sample its locks.
+const STALENESS_MAX: Duration = Duration::from_secs(2);
+
+/// Results, newest first. Locked during a collection, so that only one runs.
+type Results<T> = Mutex<VecDeque<(Question, Instant, Arc<T>)>>;
+
+pub(crate) struct Telemetry {
+    pub(crate) recorder: Arc<Recorder>,
+    node: Node,
+    performance: Results<Performance>,
+    refusals: Results<Refusals>,
+}
+
+impl Telemetry {
+    /// Subscribes to the node's stages, and reports to the other members.
+    pub(crate) fn new(node: Node) -> Self {
+        let recorder = Arc::new(Recorder::new(node.wall_clock_ms()));
+        let (observer, source) = (Arc::clone(&recorder), Arc::clone(&recorder));
+        node.observe_stages(move |stage, took| {
+            let stage = match stage {
+                LogStage::Propose => Stage::Propose,
+                LogStage::Fsync => Stage::Fsync,
+                LogStage::Quorum => Stage::Quorum,
+                LogStage::Apply => Stage::Apply,
+            };
+            observer.stage(stage, took);
+        });
+        node.report_with(Topic::Telemetry, move |question| {
+            Some(encode(&source.report(&decode(question)?, source.now_ms())?))
+        });
+        Self { recorder, node, performance: Mutex::default(), refusals: Mutex::default() }
+    }
+
+    /// Ticks at the start of every second. It never returns.
+    pub(crate) async fn run(&self) {
+        let Self { recorder, node, .. } = self;
+        loop {
+            let current = node.age().is_some_and(|age| age < STALENESS_MAX);
+            let sizes = current.then(|| node.locks_and_waiters());
+            recorder.tick(recorder.now_ms(), sizes);
+            tokio::time::sleep(Duration::from_millis(1_000 - recorder.now_ms() % 1_000)).await;
+        }
+    }
+
+    /// Counts a granted acquire. Its wait ends when the entry that grants it is proposed.
+    pub(crate) fn granted(&self, granted: &Granted, took: Duration) {
+        let (domain, wait) = (Some(granted.grant.resource.domain()), granted.waited);
+        if granted.grant.ticket.is_some() {
+            let rest = took.saturating_sub(wait);
+            self.recorder.served(domain, &[(Measure::Wait, wait), (Measure::Acquire, rest)]);
+        } else {
+            self.recorder.served(domain, &[(Measure::Acquire, took)]);
+        }
+    }
+
+    /// Counts one operation of many.
+    pub(crate) fn operated<T>(
+        &self,
+        subject: &Subject,
+        result: &Result<T, Box<Problem<'_>>>,
+        measure: fn(&T) -> Measure,
+        took: Duration,
+    ) {
+        match result {
+            Ok(value) => self.recorder.served(subject.domain(), &[(measure(value), took)]),
+            Err(problem) => self.recorder.refused(subject, &Cause::of(problem)),
+        }
+    }
+
+    /// Counts every operation of a request that was refused as a whole.
+    pub(crate) fn refused(&self, body: &[u8], cause: &Cause<'_>) {
+        Subject::all_in(body).iter().for_each(|subject| self.recorder.refused(subject, cause));
+    }
+
+    pub(crate) async fn performance(
+        &self,
+        window_ms: u64,
+        domain: Option<&str>,
+    ) -> Arc<Performance> {
+        let question = Question::new(window_ms, domain, true);
+        self.collect(&self.performance, question, Merged::into_performance).await
+    }
+
+    pub(crate) async fn refusals(&self, window_ms: u64, domain: Option<&str>) -> Arc<Refusals> {
+        let question = Question::new(window_ms, domain, false);
+        self.collect(&self.refusals, question, Merged::into_refusals).await
+    }
+
+    async fn collect<T>(
+        &self,
+        results: &Results<T>,
+        question: Question,
+        shape: fn(Merged) -> T,
+    ) -> Arc<T> {
+        let mut results = results.lock().await;
+        results.retain(|(_, at, _)| at.elapsed() < SHARED_FOR);
+        if let Some((.., result)) = results.iter().find(|(earlier, ..)| *earlier == question) {
+            return Arc::clone(result);
+        }
+        let (began, now) = (Instant::now(), Time(self.node.wall_clock_ms()));
+        let reports = self.node.reports(Topic::Telemetry, encode(&question)).await;
+        let reports = reports.iter().map(|(id, bytes)| (*id, bytes.as_deref().and_then(decode)));
+        let result = Arc::new(shape(Merged::of(&question, now, reports.collect())));
+        results.truncate(SHARED_MAX - 1);
+        results.push_front((question, began, Arc::clone(&result)));
+        result
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,59 @@
+//! Recent refusals. A flood pushes out its own examples: of its client, reason and policy.
+
+use super::figures::Reason;
+use leasehold_core::{ClientId, ResourceName};
+use leasehold_wire::Code;
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+
+/// With the longest names, this many still fit into a report.
+pub(super) const TOTAL_MAX: usize = 192;
+const GROUP_MAX: usize = 64;
+/// Of one client in one group.
+const CLIENT_MAX: usize = 8;
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Example {
+    /// On the clock of the recorder.
+    pub(super) at_ms: u64,
+    pub(super) reason: Reason,
+    pub(super) code: Code,
+    pub(super) detail: String,
+    pub(super) resource: Option<ResourceName>,
+    pub(super) client: Option<ClientId>,
+    pub(super) policy: Option<String>,
+    pub(super) version: Option<String>,
+}
+
+/// A group for each reason and policy, newest example first. No group is empty.
+#[derive(Default)]
+pub(super) struct Recent(Vec<VecDeque<Example>>);
+
+impl Recent {
+    pub(super) fn push(&mut self, new: Example) {
+        let alike = |old: &Example| old.reason == new.reason && old.policy == new.policy;
+        if let Some(group) = self.0.iter_mut().find(|group| alike(&group[0])) {
+            let mut own = (0..group.len()).filter(|index| group[*index].client == new.client);
+            let surplus = own.nth(CLIENT_MAX - 1).unwrap_or(GROUP_MAX - 1);
+            group.remove(surplus);
+            group.push_front(new);
+        } else {
+            self.0.push([new].into());
+        }
+        if self.0.iter().map(VecDeque::len).sum::<usize>() > TOTAL_MAX {
+            let groups = self.0.iter_mut();
+            let largest = groups.max_by_key(|group| (group.len(), Reverse(group[0].at_ms)));
+            largest.and_then(VecDeque::pop_back);
+            self.0.retain(|group| !group.is_empty());
+        }
+    }
+
+    pub(super) fn select(&self, from_ms: u64, domain: Option<&str>) -> Vec<Example> {
+        let in_domain = |example: &&Example| {
+            domain.is_none() || example.resource.as_ref().map(ResourceName::domain) == domain
+        };
+        let in_window = self.0.iter().flatten().filter(|example| example.at_ms >= from_ms);
+        in_window.filter(in_domain).cloned().collect()
+    }
+}

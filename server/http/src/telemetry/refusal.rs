@@ -1,0 +1,126 @@
+//! Reads who was refused from a request, and why from its problem.
+
+use super::figures::Reason;
+use leasehold_core::{ClientId, ResourceName};
+use leasehold_node::Operation;
+use leasehold_wire::parse::without_bom;
+use leasehold_wire::{Batch, Code, KeepAliveMany, Problem, RefusalKind};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use std::borrow::Cow;
+
+const WORDS_BYTES_MAX: usize = 256;
+/// The values of a problem's `reason` that mean shedding.
+const SHED_REASONS: [&str; 5] = ["queue_full", "client", "capacity", "connections", "policy"];
+
+/// The valid names in a request, or in one operation of it.
+#[derive(Clone, Default)]
+pub(crate) struct Subject {
+    pub(crate) resource: Option<ResourceName>,
+    pub(crate) client: Option<ClientId>,
+}
+
+/// The body of any request for locks or leases.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Names<T: Default = IgnoredAny> {
+    resource: String,
+    client_id: String,
+    operations: Vec<T>,
+    lease_ids: Vec<IgnoredAny>,
+}
+
+impl Subject {
+    pub(crate) fn of(operation: &Operation) -> Self {
+        let (resource, client) = match operation {
+            Operation::Acquire(acquire) => (&acquire.resource, Some(&acquire.owner.client)),
+            Operation::Renew(grant, _) | Operation::Release(grant) => {
+                (&grant.resource, grant.caller.client.as_ref())
+            }
+        };
+        Self { resource: Some(resource.clone()), client: client.cloned() }
+    }
+
+    /// One for each operation or lease of a body that may be invalid, and at least one.
+    pub(super) fn all_in(body: &[u8]) -> Vec<Self> {
+        let subject = |names: &Names| Self {
+            resource: ResourceName::parse(&names.resource).ok(),
+            client: ClientId::parse(&names.client_id).ok(),
+        };
+        let body = without_bom(body);
+        // The first pass only counts the operations, which takes no memory.
+        let names: Names = serde_json::from_slice(body).unwrap_or_default();
+        if (1..=Batch::OPERATIONS_MAX).contains(&names.operations.len())
+            && let Ok(batch) = serde_json::from_slice::<Names<Names>>(body)
+        {
+            return batch.operations.iter().map(subject).collect();
+        }
+        vec![subject(&names); names.lease_ids.len().clamp(1, KeepAliveMany::LEASES_MAX)]
+    }
+
+    pub(super) fn domain(&self) -> Option<&str> {
+        self.resource.as_ref().map(ResourceName::domain)
+    }
+}
+
+/// The fields of a problem that are recorded.
+#[derive(Deserialize)]
+pub(crate) struct Cause<'a> {
+    pub(crate) code: Code,
+    #[serde(borrow, default)]
+    detail: Cow<'a, str>,
+    reason: Option<Cow<'a, str>>,
+    pub(super) policy: Option<Cow<'a, str>>,
+    pub(super) version: Option<Cow<'a, str>>,
+    pub(super) waited_ms: Option<u64>,
+}
+
+impl<'a> Cause<'a> {
+    pub(crate) fn of(problem: &'a Problem<'_>) -> Self {
+        Self {
+            code: problem.code,
+            detail: Cow::Borrowed(&problem.detail),
+            reason: problem.reason.as_deref().map(Cow::Borrowed),
+            policy: problem.policy.as_deref().map(Cow::Borrowed),
+            version: problem.version.as_deref().map(Cow::Borrowed),
+            waited_ms: problem.waited_ms,
+        }
+    }
+
+    /// Reads the leader's problem. A later release may have codes that are not known here.
+    pub(crate) fn parse(body: &'a [u8]) -> Self {
+        serde_json::from_slice(body).unwrap_or(Self {
+            code: Code::Internal,
+            detail: Cow::Borrowed("this node cannot read the leader's answer"),
+            reason: None,
+            policy: None,
+            version: None,
+            waited_ms: None,
+        })
+    }
+
+    pub(super) fn classify(&self) -> Reason {
+        let shed = SHED_REASONS.into_iter().find(|word| self.reason.as_deref() == Some(word));
+        let kind = match (self.code, shed) {
+            (Code::Shed | Code::Overloaded | Code::NotReady, Some(word)) => {
+                return (RefusalKind::Shed, word.into());
+            }
+            (Code::Shed | Code::Overloaded, _) => RefusalKind::Shed,
+            (Code::PolicyDenied | Code::PolicyUnavailable, _) => RefusalKind::Policy,
+            (Code::Held | Code::WaitTimeout | Code::WouldDeadlock, _) => RefusalKind::Contention,
+            (Code::NoLeader | Code::NotReady | Code::ShuttingDown | Code::StorageFull, _)
+            | (Code::OutcomeUnknown | Code::RequestTimeout | Code::Internal, _) => {
+                RefusalKind::Unavailable
+            }
+            _ => RefusalKind::Client,
+        };
+        (kind, self.code.as_str().into())
+    }
+
+    /// The explanation for people.
+    pub(super) fn words(&self) -> &str {
+        let of_policy = self.reason.as_deref().filter(|_| self.code == Code::PolicyDenied);
+        let words = of_policy.filter(|words| !words.is_empty()).unwrap_or(&self.detail);
+        &words[..words.floor_char_boundary(WORDS_BYTES_MAX)]
+    }
+}

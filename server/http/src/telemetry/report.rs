@@ -1,0 +1,97 @@
+//! What nodes ask each other, and what they report.
+
+use super::figures::{Domains, Service, Tally};
+use super::recent::Example;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// The first byte of a question or a report; postcard follows. Raise it when their fields or
+/// variants change. A member with another format counts as missing.
+const FORMAT: u8 = 1;
+
+/// The step of each ring.
+pub(super) const STEPS_MS: [u64; 4] = [1_000, 5_000, 15_000, 60_000];
+/// Sixty whole steps and the running one.
+pub(super) const STEPS_MAX: usize = 61;
+
+#[derive(PartialEq, Serialize, Deserialize)]
+pub(super) struct Question {
+    pub(super) step_ms: u64,
+    pub(super) steps: usize,
+    pub(super) domain: Option<String>,
+    /// Asks for durations instead of refusals. Both would not fit into one report.
+    pub(super) timings: bool,
+}
+
+impl Question {
+    /// Asks the finest ring that covers the window.
+    pub(super) fn new(window_ms: u64, domain: Option<&str>, timings: bool) -> Self {
+        let steps = |step_ms| window_ms.div_ceil(step_ms) as usize + 1;
+        let [finer @ .., coarsest] = STEPS_MS;
+        let step_ms = finer.into_iter().find(|ms| steps(*ms) <= STEPS_MAX).unwrap_or(coarsest);
+        Self { step_ms, steps: steps(step_ms), domain: domain.map(str::to_owned), timings }
+    }
+}
+
+/// The figures of one step, for the domain in question or for all.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Step {
+    pub(super) tally: Tally,
+    pub(super) service: Service,
+}
+
+impl Step {
+    pub(super) fn merge(&mut self, other: &Self) {
+        self.tally.merge(&other.tally);
+        self.service.merge(&other.service);
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Report {
+    /// The recorder's clock. It gives the ages of steps and examples.
+    pub(super) now_ms: u64,
+    /// Newest first.
+    pub(super) steps: Vec<Step>,
+    pub(super) domains: Domains,
+    pub(super) recent: Vec<Example>,
+}
+
+impl Report {
+    pub(super) fn of<'a>(
+        question: &Question,
+        now_ms: u64,
+        ring: impl Iterator<Item = &'a (Domains, Service)>,
+    ) -> Self {
+        let merge = if question.timings { Tally::merge_timings } else { Tally::merge_counts };
+        let mut report = Self { now_ms, ..Self::default() };
+        for (domains, service) in ring.take(question.steps) {
+            let mut step = Step::default();
+            for (domain, tally) in &domains.tallies {
+                if question.domain.as_ref().is_none_or(|only| only == domain) {
+                    merge(&mut step.tally, tally);
+                }
+            }
+            if question.timings {
+                step.service.merge(service);
+            }
+            report.steps.push(step);
+            report.domains.merge(domains, merge);
+        }
+        report.domains.cap();
+        report
+    }
+
+    /// The age of the oldest step.
+    pub(super) fn span_ms(&self, step_ms: u64) -> u64 {
+        self.now_ms % step_ms + self.steps.len().saturating_sub(1) as u64 * step_ms
+    }
+}
+
+pub(super) fn encode(message: &impl Serialize) -> Vec<u8> {
+    postcard::to_extend(message, vec![FORMAT]).unwrap_or_default()
+}
+
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    postcard::from_bytes(bytes.strip_prefix(&[FORMAT])?).ok()
+}

@@ -1,0 +1,151 @@
+//! Recorders on given clocks, read through the bytes that peers exchange.
+
+use super::figures::DOMAINS_MAX;
+use super::*;
+use leasehold_node::REPORT_BYTES_MAX;
+use leasehold_wire::{Code, RefusalKind, Window};
+use serde_json::json;
+
+const NOW: Time = Time(1_000_000_000);
+
+/// Each recorder comes with the time on its own clock.
+fn merged(question: &Question, recorders: &[(&Recorder, u64)]) -> Merged {
+    let reports = recorders.iter().map(|(recorder, now_ms)| {
+        let bytes = encode(&recorder.report(question, *now_ms).expect("a ring"));
+        assert!(bytes.len() <= REPORT_BYTES_MAX, "{}", bytes.len());
+        decode(&bytes)
+    });
+    Merged::of(question, NOW, (1..).zip(reports).collect())
+}
+
+fn performance(window_ms: u64, recorders: &[(&Recorder, u64)]) -> Performance {
+    merged(&Question::new(window_ms, None, true), recorders).into_performance()
+}
+
+fn refusals(recorder: &Recorder) -> Refusals {
+    let question = Question::new(Window::MAX_MS, None, false);
+    merged(&question, &[(recorder, recorder.now_ms())]).into_refusals()
+}
+
+fn acquire(recorder: &Recorder, domain: &str, micros: u64) {
+    recorder.served(Some(domain), &[(Measure::Acquire, Duration::from_micros(micros))]);
+}
+
+fn refuse(recorder: &Recorder, resource: &str, client: &str, problem: &serde_json::Value) {
+    let body = json!({ "resource": resource, "client_id": client }).to_string();
+    let problem = problem.to_string();
+    recorder.refused(&Subject::all_in(body.as_bytes())[0], &Cause::parse(problem.as_bytes()));
+}
+
+#[test]
+fn nodes_are_merged_by_age_whatever_their_clocks_say() {
+    // The second clock is a day ahead, and only its step has just turned.
+    let starts = [0, 86_400_200];
+    let [one, two] = starts.map(Recorder::new);
+    for (recorder, start, micros) in [(&one, starts[0], 10), (&two, starts[1], 30)] {
+        recorder.tick(start + 6_000, Some((7, micros)));
+        acquire(recorder, "pay", micros);
+        recorder.tick(start + 16_000, None);
+    }
+    acquire(&one, "pay", 20);
+    let seen = performance(300_000, &[(&one, 19_900), (&two, starts[1] + 19_900)]);
+    let points: Vec<_> = seen.acquire.points.iter().map(|it| (it.count, it.p99_us)).collect();
+    assert_eq!(points, [(0, None), (2, Some(30)), (0, None), (1, Some(20))]);
+    assert_eq!(seen.acquire.total.p50_us, Some(20));
+    assert_eq!((seen.locks, seen.waiters[1]), (vec![None, Some(7), None, None], Some(30)));
+    assert_eq!(seen.window.from, Time(NOW.0 - 19_900));
+}
+
+#[test]
+fn a_sample_stays_for_the_window_and_leaves_within_a_step() {
+    for (window_ms, step_ms) in [(60_000, 1_000), (900_000, 15_000), (Window::MAX_MS, 60_000)] {
+        let recorder = Recorder::new(0);
+        acquire(&recorder, "pay", 10);
+        for (now_ms, count) in [(window_ms, 1), (window_ms + step_ms, 0), (1 << 50, 0)] {
+            let Performance { window, acquire, .. } =
+                performance(window_ms, &[(&recorder, now_ms)]);
+            assert_eq!((acquire.total.count, window.steps, window.step_ms), (count, 61, step_ms));
+        }
+    }
+}
+
+#[test]
+fn domains_beyond_the_bound_count_as_other_until_one_is_idle() {
+    let recorder = Recorder::new(0);
+    (0..DOMAINS_MAX + 5).for_each(|n| acquire(&recorder, &n.to_string(), 10));
+    let full = performance(300_000, &[(&recorder, 0)]);
+    let other = &full.domains[DOMAINS_MAX];
+    assert_eq!((&other.domain, other.acquire.count, full.window.domains_capped), (&None, 5, true));
+
+    recorder.tick(60_000, None);
+    (0..2).for_each(|_| acquire(&recorder, "late", 10));
+    let later = performance(300_000, &[(&recorder, 60_000)]).domains;
+    assert_eq!((later[0].domain.as_deref(), later[DOMAINS_MAX].acquire.count), (Some("late"), 6));
+    assert!(!performance(10_000, &[(&recorder, 60_000)]).window.domains_capped);
+}
+
+#[test]
+fn a_flood_pushes_out_no_other_reason_policy_or_client() {
+    let recorder = Recorder::new(0);
+    let denied = |policy| json!({ "code": "policy_denied", "policy": policy, "reason": "client" });
+    refuse(&recorder, "pay/1", "quiet", &denied("hours"));
+    for client in (0..500).map(|n| n.to_string()) {
+        refuse(&recorder, "pay/1", "loud", &denied("hours"));
+        refuse(&recorder, "pay/1", &client, &denied("quota"));
+        refuse(&recorder, "pay/1", &client, &json!({ "code": "held" }));
+        refuse(
+            &recorder,
+            "pay/1",
+            &client,
+            &json!({ "code": "not_ready", "reason": "connections" }),
+        );
+    }
+    let Refusals { recent, reasons, .. } = refusals(&recorder);
+    assert_eq!(recent.len(), recent::TOTAL_MAX);
+    assert!(recent.iter().any(|it| it.client_id.as_deref() == Some("quiet")));
+    let reasons: Vec<_> = reasons.iter().map(|it| (it.kind, &*it.reason, it.count)).collect();
+    let expected = [
+        (RefusalKind::Policy, "policy_denied", 1_001),
+        (RefusalKind::Shed, "connections", 500),
+        (RefusalKind::Contention, "held", 500),
+    ];
+    assert_eq!(reasons, expected);
+}
+
+#[test]
+fn a_refused_body_counts_for_each_of_its_operations() {
+    let domains = |body: &str| -> Vec<String> {
+        Subject::all_in(body.as_bytes())
+            .iter()
+            .map(|it| it.domain().unwrap_or("-").into())
+            .collect()
+    };
+    assert_eq!(domains("\u{feff}{\"resource\":\"a\\/b\"}"), ["a"]);
+    assert_eq!(domains(r#"{"operations":[{"resource":"a/1"},{"resource":"\n"}]}"#), ["a", "-"]);
+    assert_eq!(domains(r#"{"lease_ids":["1","2"]}"#), ["-", "-"]);
+    let oversized = json!({ "operations": vec![json!({}); 100_000] }).to_string();
+    for body in ["", "{", r#"{"resource":1}"#, r#"{"operations":[1]}"#, &oversized] {
+        assert_eq!(domains(body), ["-"]);
+    }
+}
+
+#[test]
+fn an_hour_of_long_names_and_widely_spread_durations_fits_into_a_report() {
+    let recorder = Recorder::new(0);
+    let measures = [Measure::Acquire, Measure::Release, Measure::Renew, Measure::Wait];
+    for minute in 0..=60 {
+        recorder.tick(minute * 60_000, None);
+        for (n, code) in Code::ALL.iter().enumerate() {
+            let domain = format!("{n:0510}");
+            for took in [Duration::ZERO, Duration::from_secs(60)] {
+                recorder.served(Some(&domain), &measures.map(|measure| (measure, took)));
+                Stage::ALL.iter().for_each(|stage| recorder.stage(*stage, took));
+            }
+            let policy = format!("{minute:064}");
+            let problem = json!({ "code": code, "policy": policy, "detail": "€".repeat(200) });
+            refuse(&recorder, &format!("{domain}/r"), &"c".repeat(256), &problem);
+        }
+    }
+    assert_eq!(performance(Window::MAX_MS, &[(&recorder, Window::MAX_MS)]).window.steps, 61);
+    assert_eq!(refusals(&recorder).recent.len(), recent::TOTAL_MAX);
+}
