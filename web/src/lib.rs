@@ -1,80 +1,66 @@
-//! The web pages: pure functions from the API's shapes to HTML. No I/O, no clock, no JavaScript.
+//! The dashboard: a client of the API that renders pages. It has no I/O and no clock of its own.
 //!
-//! A page shows only what the API also returns. Templates escape every value.
+//! So a page shows only what the API says, and an action passes the API's own checks.
+//!
+//! | file | holds |
+//! | --- | --- |
+//! | `pages` | the routes and their handlers |
+//! | `context`, `input` | one request: what was typed, and how a handler replies |
+//! | `call`, `failure` | typed calls of the API, lists and errors |
+//! | `filters`, `format`, `text`, `chart` | how values are shown |
+//! | `link`, `notice`, `csv`, `assets` | URLs, results of actions, exports, embedded files |
+//!
+//! URLs are flat and links are relative, so the pages work below any prefix of a proxy.
 
-use askama::Template;
-use leasehold_wire::{Attention, Severity, Stats};
+mod assets;
+mod call;
+mod chart;
+mod context;
+mod csv;
+mod failure;
+mod filters;
+mod format;
+mod input;
+mod link;
+mod message;
+mod notice;
+mod pages;
+#[cfg(test)]
+mod tests;
+mod text;
 
-/// The style sheet, which pages load from `ui/style.css`.
-pub const STYLE: &str = include_str!("../style.css");
+use leasehold_wire::{Problem, Time};
+pub use message::{Api, Request, Response};
 
-/// The security headers of every page. The policy allows only what the templates use.
+/// The security headers of every response.
 pub const HEADERS: &[(&str, &str)] = &[
     (
         "content-security-policy",
-        "default-src 'none'; style-src 'self'; img-src data:; base-uri 'none'; \
-         form-action 'none'; frame-ancestors 'none'",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+         font-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; \
+         frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types default",
     ),
     ("cross-origin-resource-policy", "same-origin"),
-    ("referrer-policy", "no-referrer"),
+    // With `no-referrer` a browser posts forms with `Origin: null`, which the server refuses.
+    ("referrer-policy", "same-origin"),
     ("x-content-type-options", "nosniff"),
 ];
 
-/// The status of one node. `Display` renders it.
-#[derive(Debug, Template)]
-#[template(path = "status.html")]
-pub struct StatusPage<'a> {
-    /// The answer of `GET /v1/stats`.
-    pub stats: Stats<'a>,
-    /// The answer of `GET /v1/attention`.
-    pub attention: Attention<'a>,
-    /// When both were read.
-    pub as_of: leasehold_wire::Time,
+/// Answers a request below `/ui/`. The caller bounds the body and refuses cross-site posts.
+pub async fn respond(request: Request, api: &dyn Api) -> Response {
+    secure(match assets::serve(&request) {
+        Some(asset) => asset,
+        None => pages::serve(&request, api).await.with("cache-control", "no-store"),
+    })
 }
 
-impl StatusPage<'_> {
-    /// The CSS class and the headline.
-    fn health(&self) -> (&str, &str) {
-        match self.attention.items.iter().map(|item| item.severity).min() {
-            Some(Severity::Critical) => ("critical", "Needs attention now"),
-            Some(Severity::Warning) => ("warning", "Needs attention"),
-            None => ("healthy", "Healthy"),
-        }
-    }
-
-    fn leader(&self) -> String {
-        match self.stats.leader {
-            Some(id) if id == self.stats.node_id => "This node".to_owned(),
-            Some(id) => format!("Node {id}"),
-            None => "None".to_owned(),
-        }
-    }
-
-    fn counts(&self) -> [(&str, String); 5] {
-        let Stats { locks, grants, waiters, leases, clients, .. } = self.stats;
-        [
-            ("Locks", locks),
-            ("Grants", grants),
-            ("Waiting", waiters),
-            ("Leases", leases),
-            ("Clients", clients),
-        ]
-        .map(|(label, count)| (label, group_digits(count)))
-    }
-
-    fn uptime(&self) -> String {
-        match self.stats.uptime_ms / 1_000 {
-            s @ ..60 => format!("{s} s"),
-            s @ 60..3_600 => format!("{} min", s / 60),
-            s @ 3_600..86_400 => format!("{} h {} min", s / 3_600, s / 60 % 60),
-            s => format!("{} d {} h", s / 86_400, s / 3_600 % 24),
-        }
-    }
+/// The error page for a request that the server refused before [`respond`].
+#[must_use]
+pub fn refusal(path: &str, problem: &Problem<'_>, now: Time) -> Response {
+    let request = Request { path: path.to_owned(), ..Request::default() };
+    secure(pages::refuse(&request, problem.clone().into(), now).with("cache-control", "no-store"))
 }
 
-fn group_digits(number: u64) -> String {
-    match number / 1_000 {
-        0 => number.to_string(),
-        thousands => format!("{},{:03}", group_digits(thousands), number % 1_000),
-    }
+fn secure(response: Response) -> Response {
+    HEADERS.iter().fold(response, |response, (name, value)| response.with(name, value))
 }

@@ -1,0 +1,132 @@
+//! One request for a page: what handlers and templates know, and the ways to reply.
+
+use crate::call::{Call, Client};
+use crate::failure::{Block, Failure};
+use crate::input::Input;
+use crate::link::{Link, link};
+use crate::message::{Request, Response, find};
+use crate::notice::{self, Notice};
+use crate::{assets, csv};
+use askama::Template;
+use leasehold_wire::{Code, Stats, Time};
+use std::cell::OnceCell;
+use std::fmt::Display;
+use std::ops::Deref;
+
+/// A failure becomes the error page.
+pub(crate) type Reply = Block<Response>;
+
+/// Every template has it as `cx`. It also has the methods of [`Input`].
+pub(crate) struct Context<'a> {
+    /// The page's name in URLs.
+    pub(crate) name: &'static str,
+    /// Its entry in the navigation.
+    pub(crate) section: &'static str,
+    pub(crate) now: Time,
+    pub(crate) stats: Block<Stats<'static>>,
+    pub(crate) client: Client<'a>,
+    pub(crate) input: Input,
+    pub(crate) request: &'a Request,
+    pub(crate) live: bool,
+    pub(crate) failure: OnceCell<Failure>,
+}
+
+impl Deref for Context<'_> {
+    type Target = Input;
+
+    fn deref(&self) -> &Input {
+        &self.input
+    }
+}
+
+impl Context<'_> {
+    pub(crate) fn get(&self, path: impl Display) -> Call<'_> {
+        self.call("GET", path)
+    }
+
+    pub(crate) fn post(&self, path: impl Display) -> Call<'_> {
+        self.call("POST", path)
+    }
+
+    pub(crate) fn put(&self, path: impl Display) -> Call<'_> {
+        self.call("PUT", path)
+    }
+
+    pub(crate) fn delete(&self, path: impl Display) -> Call<'_> {
+        self.call("DELETE", path)
+    }
+
+    fn call(&self, method: &str, path: impl Display) -> Call<'_> {
+        Call::new(&self.client, &self.input, self.here(), method, link(path))
+    }
+
+    /// Runs `action` if the form was posted. A failure is kept for the form to show.
+    pub(crate) async fn attempt<T>(&self, action: impl Future<Output = Block<T>>) -> Option<T> {
+        if !self.is_post() {
+            return None;
+        }
+        action.await.map_err(|failure| self.failure.get_or_init(|| failure)).ok()
+    }
+
+    /// Why the action failed.
+    pub(crate) fn failure(&self) -> Option<&Failure> {
+        self.failure.get()
+    }
+
+    pub(crate) fn is_post(&self) -> bool {
+        self.request.method == "POST"
+    }
+
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        find(&self.request.headers, name)
+    }
+
+    /// Whether the page may refresh itself.
+    pub(crate) fn is_live(&self) -> bool {
+        self.live
+    }
+
+    /// Whether a block came from this node's copy, because the leader did not answer.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.client.stale.get()
+    }
+
+    /// The result of the action that led here.
+    pub(crate) fn notice(&self) -> Option<&'static str> {
+        notice::text(self.value(notice::KEY))
+    }
+
+    /// This page with its filters, at the start of its list.
+    pub(crate) fn here(&self) -> Link {
+        let here = Link { pairs: self.query.clone(), ..link(self.name) };
+        here.with("cursor", "").with(notice::KEY, "")
+    }
+
+    pub(crate) fn link(&self, page: &str) -> Link {
+        link(page)
+    }
+
+    pub(crate) fn asset(&self, name: &str) -> String {
+        assets::url(name)
+    }
+
+    pub(crate) fn page(&self, page: impl Template) -> Reply {
+        let html = page.render().map_err(|e| Failure::new(500, Code::Internal, e.to_string()))?;
+        let status = self.failure().map_or(200, |failure| failure.status);
+        Ok(Response::new(status, "text/html; charset=utf-8", html))
+    }
+
+    /// Ends an action with a redirect, so that a reload does not repeat it.
+    pub(crate) fn done(&self, to: Link, notice: Notice) -> Reply {
+        Ok(Response::redirect(to.with(notice::KEY, notice.key())))
+    }
+
+    pub(crate) fn csv<const N: usize>(
+        &self,
+        head: [&str; N],
+        rows: impl IntoIterator<Item = [String; N]>,
+    ) -> Reply {
+        Ok(Response::new(200, "text/csv; charset=utf-8", csv::write(head, rows))
+            .with("content-disposition", format!("attachment; filename=\"{}\"", self.name)))
+    }
+}

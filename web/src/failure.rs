@@ -1,0 +1,52 @@
+//! Why a block of a page, or an action, failed.
+
+use leasehold_wire::{Code, Problem};
+
+/// One part of a page. It fails alone: the other parts are still shown.
+pub(crate) type Block<T> = Result<T, Failure>;
+
+/// What a page shows of a [`Problem`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Failure {
+    pub(crate) status: u16,
+    pub(crate) code: Code,
+    pub(crate) title: &'static str,
+    pub(crate) detail: String,
+    pub(crate) field: Option<String>,
+    pub(crate) reason: Option<String>,
+    pub(crate) trace_id: Option<String>,
+}
+
+impl Failure {
+    pub(crate) fn new(status: u16, code: Code, detail: impl Into<String>) -> Self {
+        Problem::new(status, code, detail.into()).into()
+    }
+
+    /// `detail` is a whole sentence.
+    pub(crate) fn invalid(field: &str, detail: impl Into<String>) -> Self {
+        Self { field: Some(field.to_owned()), ..Self::new(400, Code::InvalidRequest, detail) }
+    }
+
+    pub(crate) fn not_found(detail: impl Into<String>) -> Self {
+        Self::new(404, Code::NotFound, detail)
+    }
+
+    /// Whether the action may have taken effect.
+    pub(crate) fn is_unknown(&self) -> bool {
+        self.code == Code::OutcomeUnknown
+    }
+}
+
+impl From<Problem<'_>> for Failure {
+    fn from(problem: Problem<'_>) -> Self {
+        Self {
+            status: problem.status,
+            code: problem.code,
+            title: problem.code.title(),
+            detail: problem.detail.into(),
+            field: problem.field.map(Into::into),
+            reason: problem.reason.map(Into::into),
+            trace_id: problem.trace_id.map(Into::into),
+        }
+    }
+}

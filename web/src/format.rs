@@ -1,0 +1,71 @@
+//! Numbers, durations and times as plain text.
+
+use leasehold_wire::Time;
+
+/// `1,234`
+pub(crate) fn number(value: u64) -> String {
+    match value / 1_000 {
+        0 => value.to_string(),
+        thousands => format!("{},{:03}", number(thousands), value % 1_000),
+    }
+}
+
+/// `1 lock`, `2 locks`, `2 policies`
+pub(crate) fn count(value: u64, noun: &str) -> String {
+    match noun.strip_suffix('y').filter(|stem| !stem.ends_with(['a', 'e'])) {
+        _ if value == 1 => format!("1 {noun}"),
+        Some(stem) => format!("{} {stem}ies", number(value)),
+        None => format!("{} {noun}s", number(value)),
+    }
+}
+
+/// `250 ms`, `4 s`, `3 min 10 s`: at most two units, rounded down.
+pub(crate) fn duration(ms: u64) -> String {
+    let two = |large: u64, unit: &str, small: u64, subunit: &str| match small {
+        0 => format!("{large} {unit}"),
+        _ => format!("{large} {unit} {small} {subunit}"),
+    };
+    match ms / 1_000 {
+        0 if ms > 0 => format!("{ms} ms"),
+        s @ ..60 => format!("{s} s"),
+        s @ 60..3_600 => two(s / 60, "min", s % 60, "s"),
+        s @ 3_600..86_400 => two(s / 3_600, "h", s / 60 % 60, "min"),
+        s => two(s / 86_400, "d", s / 3_600 % 24, "h"),
+    }
+}
+
+/// A latency, as the charts write it.
+pub(crate) fn micros(value: u64) -> String {
+    crate::chart::Unit::Micros.show(value as f64)
+}
+
+/// `512 B`, `1.5 MiB`
+pub(crate) fn bytes(value: u64) -> String {
+    match (value.max(1).ilog2() / 10).min(4) {
+        0 => format!("{value} B"),
+        power => {
+            let unit = ["KiB", "MiB", "GiB", "TiB"][power as usize - 1];
+            format!("{} {unit}", (value as f64 / 1024_f64.powf(power.into()) * 10.0).round() / 10.0)
+        }
+    }
+}
+
+/// A share from 0 to 1. Only none is `0%`, and only all is `100%`.
+pub(crate) fn percent(share: f64) -> String {
+    match share * 100.0 {
+        percent if percent.is_nan() => "0%".to_owned(),
+        percent if percent > 0.0 && percent < 0.1 => "<0.1%".to_owned(),
+        percent if percent > 99.9 && percent < 100.0 => ">99.9%".to_owned(),
+        percent => format!("{}%", (percent * 10.0).round() / 10.0),
+    }
+}
+
+/// `2026-05-04 03:02:01`, in UTC.
+pub(crate) fn time(at: Time) -> String {
+    format!("{:.19}", at.to_string()).replace('T', " ")
+}
+
+/// `03:02:01`, in UTC.
+pub(crate) fn clock(at: Time) -> String {
+    time(at).split_off("2026-05-04 ".len())
+}

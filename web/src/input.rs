@@ -1,0 +1,157 @@
+//! What the browser sent: the query and the form, plain or multipart.
+
+use crate::failure::{Block, Failure};
+use crate::format;
+use crate::message::{Request, find};
+use bytes::Bytes;
+use futures_util::stream;
+use leasehold_wire::Code;
+use percent_encoding::percent_decode;
+use std::convert::Infallible;
+
+const FIELDS_MAX: usize = 256;
+/// Pages repeat what was typed, so this also bounds their size.
+const TEXT_BYTES_MAX: usize = 256 << 10;
+/// Fields that are never trimmed: `a` and `a ` are two locks.
+const NAMES: [&str; 4] = ["resource", "prefix", "domain", "client_id"];
+
+/// An uploaded file.
+#[derive(Debug)]
+pub(crate) struct File {
+    pub(crate) name: String,
+    pub(crate) bytes: Bytes,
+}
+
+/// The fields of one request. A field of the form hides that of the query.
+#[derive(Debug, Default)]
+pub(crate) struct Input {
+    pub(crate) query: Vec<(String, String)>,
+    pub(crate) form: Vec<(String, String)>,
+    files: Vec<(String, File)>,
+}
+
+impl Input {
+    pub(crate) async fn read(request: &Request) -> Block<Self> {
+        let mut input = Self { query: decode(request.query.as_bytes())?, ..Self::default() };
+        if request.method != "POST" {
+            return Ok(input);
+        }
+        let kind = find(&request.headers, "content-type").unwrap_or_default();
+        if let Ok(boundary) = multer::parse_boundary(kind) {
+            input.read_parts(request.body.clone(), boundary).await?;
+        } else if kind.to_ascii_lowercase().starts_with("application/x-www-form-urlencoded") {
+            input.form = decode(&request.body)?;
+        } else {
+            let detail = format!("This page takes a form, not `{kind:.64}`.");
+            return Err(Failure::new(415, Code::UnsupportedMediaType, detail));
+        }
+        Ok(input)
+    }
+
+    async fn read_parts(&mut self, body: Bytes, boundary: String) -> Block<()> {
+        let broken = |error| Failure::invalid("form", format!("The form is broken: {error}."));
+        let mut parts = multer::Multipart::new(stream::iter([Ok::<_, Infallible>(body)]), boundary);
+        let mut text_bytes = 0;
+        while let Some(part) = parts.next_field().await.map_err(broken)? {
+            let key = part.name().unwrap_or_default().to_owned();
+            let file_name = part.file_name().map(str::to_owned);
+            let bytes = part.bytes().await.map_err(broken)?;
+            text_bytes += key.len() + file_name.as_ref().map_or(bytes.len(), String::len);
+            check_size(self.form.len() + self.files.len() + 1, text_bytes)?;
+            match file_name {
+                Some(name) => self.files.push((key, File { name, bytes })),
+                None => self.form.push((key, utf8(bytes.into())?)),
+            }
+        }
+        Ok(())
+    }
+
+    fn find(&self, key: &str) -> Option<&str> {
+        find(&self.form, key).or_else(|| find(&self.query, key))
+    }
+
+    /// The field as it was typed; empty if it is absent.
+    pub(crate) fn raw(&self, key: &str) -> &str {
+        self.find(key).unwrap_or_default()
+    }
+
+    /// The field without what pasting adds around it, unless it is one of [`NAMES`].
+    pub(crate) fn value(&self, key: &str) -> &str {
+        if NAMES.contains(&key) { self.raw(key) } else { trim(self.raw(key)) }
+    }
+
+    /// A field that was emptied stays empty: only an absent one has the default.
+    pub(crate) fn value_or(&self, key: &str, default: impl ToString) -> String {
+        self.find(key).map_or_else(|| default.to_string(), |_| self.value(key).to_owned())
+    }
+
+    pub(crate) fn has_any(&self, keys: &[&str]) -> bool {
+        keys.iter().any(|key| !self.value(key).is_empty())
+    }
+
+    /// A name with spaces around it. The page points it out, since it may be a slip.
+    pub(crate) fn padded_name(&self) -> Option<&str> {
+        NAMES.iter().map(|key| self.raw(key)).find(|name| trim(name) != *name)
+    }
+
+    pub(crate) fn required(&self, key: &str) -> Block<&str> {
+        match self.value(key) {
+            "" => Err(Failure::invalid(key, format!("`{key}` is required."))),
+            value => Ok(value),
+        }
+    }
+
+    /// Also reads `1,234`, as the pages write it.
+    pub(crate) fn number(&self, key: &str) -> Block<Option<u64>> {
+        let text = self.value(key);
+        match text.replace(',', "").parse() {
+            Ok(number) if !text.contains(',') || format::number(number) == text => Ok(Some(number)),
+            _ if text.is_empty() => Ok(None),
+            _ => {
+                let detail = format!("`{key}` must be a whole number, not `{text:.64}`.");
+                Err(Failure::invalid(key, detail))
+            }
+        }
+    }
+
+    /// A browser sends a file without a name if none was chosen.
+    pub(crate) fn file(&self, key: &str) -> Option<&File> {
+        let (_, file) = self.files.iter().find(|(other, _)| other == key)?;
+        (!file.name.is_empty()).then_some(file)
+    }
+}
+
+fn trim(text: &str) -> &str {
+    text.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}')
+}
+
+/// Reads a query or a plain form. It repairs nothing: a repaired name would be another name.
+pub(crate) fn decode(encoded: &[u8]) -> Block<Vec<(String, String)>> {
+    let pairs = encoded.split(|byte| *byte == b'&').filter(|pair| !pair.is_empty());
+    check_size(0, encoded.len())?;
+    check_size(pairs.clone().count(), 0)?;
+    let read = |text: &str| utf8(percent_decode(text.as_bytes()).collect());
+    pairs
+        .map(|pair| {
+            let pair = utf8(pair.into())?.replace('+', " ");
+            let (key, value) = pair.split_once('=').unwrap_or((&pair, ""));
+            Ok((read(key)?, read(value)?))
+        })
+        .collect()
+}
+
+fn utf8(bytes: Vec<u8>) -> Block<String> {
+    String::from_utf8(bytes).map_err(|error| {
+        let shown = String::from_utf8_lossy(error.as_bytes());
+        Failure::invalid("form", format!("`{shown:.64}` is not UTF-8."))
+    })
+}
+
+fn check_size(fields: usize, text_bytes: usize) -> Block<()> {
+    if fields <= FIELDS_MAX && text_bytes <= TEXT_BYTES_MAX {
+        return Ok(());
+    }
+    let kib = TEXT_BYTES_MAX >> 10;
+    let detail = format!("A form takes at most {FIELDS_MAX} fields and {kib} KiB of text.");
+    Err(Failure::new(413, Code::TooLarge, detail))
+}

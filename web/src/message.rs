@@ -1,0 +1,66 @@
+//! HTTP messages, from the browser to the dashboard and from the dashboard to the API.
+
+use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
+use leasehold_wire::Time;
+
+/// The API, as the person at the browser may use it.
+pub trait Api {
+    /// Answers within the request's `leasehold-timeout-ms`.
+    fn call(&self, request: Request) -> LocalBoxFuture<'_, Response>;
+    /// The wall clock.
+    fn now(&self) -> Time;
+}
+
+/// A whole request.
+#[derive(Debug, Clone, Default)]
+pub struct Request {
+    /// In upper case.
+    pub method: String,
+    /// Percent-encoded, from the root.
+    pub path: String,
+    /// Percent-encoded, without the `?`.
+    pub query: String,
+    /// Names are in lower case.
+    pub headers: Vec<(String, String)>,
+    /// Empty if there is none.
+    pub body: Bytes,
+}
+
+impl Request {
+    /// The name of the page or asset.
+    pub(crate) fn page(&self) -> &str {
+        self.path.strip_prefix("/ui/").unwrap_or(&self.path)
+    }
+}
+
+/// A whole response.
+#[derive(Debug, Clone)]
+pub struct Response {
+    /// The HTTP status.
+    pub status: u16,
+    /// Names are in lower case.
+    pub headers: Vec<(String, String)>,
+    /// Empty if there is none.
+    pub body: Bytes,
+}
+
+impl Response {
+    pub(crate) fn new(status: u16, content_type: &str, body: impl Into<Bytes>) -> Self {
+        Self { status, headers: Vec::new(), body: body.into() }.with("content-type", content_type)
+    }
+
+    pub(crate) fn redirect(to: impl ToString) -> Self {
+        Self::new(303, "text/plain", "").with("location", to)
+    }
+
+    pub(crate) fn with(mut self, name: &str, value: impl ToString) -> Self {
+        self.headers.push((name.to_owned(), value.to_string()));
+        self
+    }
+}
+
+/// The first value of `name` among headers or fields.
+pub(crate) fn find<'a>(pairs: &'a [(String, String)], name: &str) -> Option<&'a str> {
+    pairs.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+}

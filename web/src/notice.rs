@@ -1,0 +1,39 @@
+//! What a page says after an action. The URL carries only a key, so a link cannot add text.
+
+/// The key of the query.
+pub(crate) const KEY: &str = "done";
+
+macro_rules! notices {
+    ($($variant:ident $key:literal $text:literal;)+) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(crate) enum Notice {
+            $($variant,)+
+        }
+
+        const NOTICES: &[(&str, &str)] = &[$(($key, $text),)+];
+    };
+}
+
+notices! {
+    Released "released" "Grant ended.";
+    Draining "draining" "Renewals stopped. The grant ends when its time runs out.";
+    Revoked "revoked" "Lease revoked.";
+    Deleted "deleted" "Version deleted.";
+    Bound "bound" "Binding saved.";
+    RolledBack "rolled-back" "Binding rolled back.";
+    Unbound "unbound" "Binding removed.";
+    NodeAdded "added" "Node added.";
+    NodePromoted "promoted" "Node promoted to voter.";
+    NodeRemoved "removed" "Node removed.";
+    Transferred "transferred" "Leadership transferred.";
+}
+
+impl Notice {
+    pub(crate) fn key(self) -> &'static str {
+        NOTICES[self as usize].0
+    }
+}
+
+pub(crate) fn text(key: &str) -> Option<&'static str> {
+    NOTICES.iter().find(|(known, _)| *known == key).map(|(_, text)| *text)
+}

@@ -1,0 +1,231 @@
+//! What holds for every route, whatever the API answers and whatever was typed.
+
+use super::fake::{
+    ODD_NAMES, Visit, answer, form, get, multipart, problem, sample, unescape, url, visit,
+};
+use super::values::random_texts;
+use crate::message::find;
+use crate::pages::{Kind, ROUTES};
+use crate::{Request, Response};
+use leasehold_wire::Code;
+use serde_json::{Value, json};
+
+const MARKUP: &str = ODD_NAMES[1];
+const REASON: &str = "the \"job\" is <odd>";
+
+/// Fields that satisfy every page.
+fn fields(name: &str) -> Vec<(&str, &str)> {
+    let names = "resource client_id lease_id name policy binding pattern peer_addr role on_failure";
+    let numbers = "token id version revision seen".split(' ').map(|key| (key, "1"));
+    names.split(' ').map(|key| (key, name)).chain(numbers).chain([("mode", "shadow")]).collect()
+}
+
+fn submit(page: &str, reason: &str) -> Request {
+    multipart(&url(page, &fields(MARKUP)).to_string(), &[("reason", reason)], b"\0asm")
+}
+
+/// The forms that change something.
+fn actions() -> impl Iterator<Item = &'static str> {
+    let forms = ROUTES.iter().filter(|route| route.kind == Kind::Form);
+    forms.map(|route| route.name).filter(|name| !matches!(*name, "test" | "backtest"))
+}
+
+fn healthy(call: &Request) -> Response {
+    sample(call, MARKUP, 0)
+}
+
+fn assert_sound(name: &str, page: &Visit) {
+    assert!(page.header("content-security-policy").starts_with("default-src 'none'"), "{name}");
+    assert_eq!(page.header("cache-control"), "no-store", "{name}");
+    assert!(page.calls.iter().all(|call| find(&call.headers, "leasehold-timeout-ms").is_some()));
+    if page.header("content-type").starts_with("text/html") {
+        for fault in ["<odd>", "NaN", " style="] {
+            assert_eq!(page.body.lines().find(|line| line.contains(fault)), None, "{name}");
+        }
+        for link in page.links().map(get) {
+            let known = ROUTES.iter().any(|route| route.name == link.page())
+                || crate::assets::serve(&link).is_some()
+                || link.page().starts_with("../");
+            assert!(known, "{name} links to {}", link.page());
+        }
+    }
+}
+
+#[test]
+fn every_page_shows_any_answer_as_text_and_changes_nothing() {
+    let name = format!("{MARKUP}\u{202e}");
+    for (route, seed) in ROUTES.iter().flat_map(|route| (0..25).map(move |seed| (route, seed))) {
+        let mut address = url(route.name, &fields(&name));
+        if seed % 2 == 1 && route.kind == Kind::View {
+            address = address.with("token", "");
+        }
+        let page = visit(get(address), |call| sample(call, &name, seed));
+        assert_sound(route.name, &page);
+        assert!(page.writes().is_empty(), "{}", route.name);
+        assert_eq!(page.body.lines().find(|line| line.contains("cannot be read")), None);
+        // The fake has no OpenAPI document.
+        assert!(page.status == 200 || seed > 0 || route.name == "api", "{}: {page:?}", route.name);
+        if route.kind != Kind::Export {
+            let mut texts = page.body.split('<').filter_map(|rest| rest.split_once('>'));
+            assert_eq!(texts.find(|(_, text)| text.contains('\u{202e}')), None, "{}", route.name);
+        }
+    }
+}
+
+#[test]
+fn every_page_says_that_the_api_failed() {
+    for (response, words) in [
+        (problem(503, Code::NoLeader), "It went"),
+        (problem(403, Code::Forbidden), "It went"),
+        (Response::new(200, "text/html", "<odd>"), "cannot be read"),
+    ] {
+        for route in ROUTES {
+            let page = visit(get(url(route.name, &fields(MARKUP))), |_| response.clone());
+            assert_sound(route.name, &page);
+            // The form of an upload reads nothing.
+            assert!(page.body.contains(words) || route.name == "upload", "{}", route.name);
+            assert!(
+                page.body.contains("As of") && !page.body.contains("Healthy"),
+                "{}",
+                route.name
+            );
+        }
+    }
+}
+
+#[test]
+fn no_typed_value_breaks_a_page() {
+    let keys =
+        ["at", "token", "limit", "cursor", "window_ms", "ttl_ms", "metadata", "mode", "name"];
+    let mut rng = fastrand::Rng::with_seed(3);
+    for (text, route) in random_texts(1_500).zip(ROUTES.iter().cycle()) {
+        let address = url(route.name, &fields(MARKUP)).with(keys[rng.usize(..keys.len())], &text);
+        let request = match route.kind {
+            Kind::Form => form(&address.to_string(), &[("reason", &text)]),
+            _ => get(address),
+        };
+        let page = visit(request, healthy);
+        assert_sound(route.name, &page);
+        assert_ne!(page.status, 500, "{}: {text:?}", route.name);
+    }
+}
+
+#[test]
+fn an_unknown_outcome_is_said_and_never_repeated() {
+    for name in actions() {
+        for outcome in [problem(503, Code::OutcomeUnknown), Response::new(200, "text/plain", "{")] {
+            for leader_dies in [false, true] {
+                let dead = std::cell::Cell::new(false);
+                let page = visit(submit(name, REASON), |call| match &*call.method {
+                    "GET" if dead.get() => problem(503, Code::NoLeader),
+                    "GET" => healthy(call),
+                    _ => {
+                        dead.set(leader_dies);
+                        outcome.clone()
+                    }
+                });
+                assert_sound(name, &page);
+                assert_eq!(page.writes().len(), 1, "{name}");
+                assert!(
+                    page.status >= 500 && page.body.contains("may have taken effect"),
+                    "{name}"
+                );
+                assert!(unescape(&page.body).contains(REASON), "{name} lost what was typed");
+            }
+        }
+    }
+}
+
+#[test]
+fn an_action_needs_a_reason_and_keeps_it_without_a_leader() {
+    for name in actions() {
+        let page = visit(submit(name, REASON), |_| problem(503, Code::NoLeader));
+        assert!(page.status == 503 && unescape(&page.body).contains(REASON), "{name}");
+        // An upload has no effect until it is bound.
+        let page = visit(submit(name, " "), healthy);
+        assert!(page.status == 400 && page.writes().is_empty() || name == "upload", "{name}");
+    }
+}
+
+#[test]
+fn an_odd_name_goes_from_the_list_to_its_release_and_back() {
+    for name in ODD_NAMES.into_iter().chain([&*"é".repeat(256)]) {
+        let api = |call: &Request| sample(call, name, 0);
+        let lock = visit(get("locks"), api).link("lock?");
+        let release = visit(get(&lock), api).link("force-release?");
+        let released = answer(&json!({"ended": true, "expires_in_ms": 0, "overlap": true}));
+        let done = visit(form(&release, &[("reason", REASON)]), |_| released.clone());
+        let sent: Value = serde_json::from_slice(&done.writes()[0].body).expect("JSON");
+        assert_eq!(
+            json!([sent["resource"], sent["token"], sent["reason"]]),
+            json!([name, 1, REASON])
+        );
+        assert_eq!((done.status, done.header("location")), (303, &*(lock + "&done=released")));
+    }
+}
+
+#[test]
+fn a_link_cannot_write_a_notice() {
+    assert!(visit(get("leases?done=revoked"), healthy).body.contains("Lease revoked."));
+    assert_eq!(visit(get("leases?done=Pay"), healthy).body, visit(get("leases"), healthy).body);
+}
+
+#[test]
+fn without_a_leader_a_list_shows_the_copy_and_says_so() {
+    let follower = |call: &Request| match call.query.contains("consistency=stale") {
+        true => sample(call, "ledger", 0),
+        false => problem(503, Code::NoLeader),
+    };
+    for name in ["locks", "lock?resource=a", "leases", "clients"] {
+        let page = visit(get(name), follower);
+        assert!(page.body.contains("ledger") && page.body.contains("out of date"), "{name}");
+        assert!(!visit(get(name), healthy).body.contains("out of date"), "{name}");
+    }
+    assert_eq!(visit(get("locks.csv"), follower).status, 503, "a file has no banner");
+}
+
+/// Has `total` locks, and gives at most `size` at a time.
+fn paged(total: usize, size: usize) -> impl Fn(&Request) -> Response {
+    move |call| {
+        let query = crate::input::decode(call.query.as_bytes()).expect("a query");
+        let from = find(&query, "cursor").map_or(0, |at| at.parse().expect("a cursor"));
+        let to = total.min(from + size);
+        let lock = json!({
+            "resource": "a", "state": "free", "holders": [], "holders_total": 0, "queue_length": 1,
+        });
+        let next = (to < total).then(|| to.to_string());
+        answer(&json!({"items": vec![lock; to - from], "next_cursor": next}))
+    }
+}
+
+#[test]
+fn the_pager_keeps_the_filters() {
+    let page = visit(get("locks?prefix=a%26&cursor=2&done=released"), paged(5, 2));
+    for rest in ["", "&cursor=4", "&limit=200"] {
+        assert!(page.links().any(|link| link == format!("locks?prefix=a%26{rest}")), "{rest}");
+    }
+}
+
+#[test]
+fn an_export_is_whole_or_refused() {
+    let export = |total, size| visit(get("locks.csv"), paged(total, size));
+    assert_eq!(export(10_000, 1_000).body.lines().count(), 10_001);
+    for refused in [export(10_001, 1_000), export(1, 0)] {
+        assert!(refused.status == 422 && refused.body.contains("10,000 rows"));
+    }
+}
+
+#[test]
+fn a_wrong_address_leads_back() {
+    assert_eq!(visit(get("nothing"), healthy).status, 404);
+    assert_eq!(visit(get("locks/?prefix=a"), healthy).header("location"), "../locks?prefix=a");
+    let page = visit(form("locks", &[]), healthy);
+    assert_eq!((page.status, page.header("allow")), (405, "GET, HEAD"));
+}
+
+#[test]
+fn only_the_assets_of_this_build_are_cached() {
+    let style = visit(get(""), healthy).link("style.css");
+    assert!(visit(get(style), healthy).header("cache-control").contains("immutable"));
+    assert_eq!(visit(get("style.css?v=0"), healthy).header("cache-control"), "no-cache");
+}
