@@ -34,6 +34,16 @@ fn healthy(call: &Request) -> Response {
     sample(call, MARKUP, 0)
 }
 
+/// Puts a right-to-left override into the fields that can hold any text.
+fn reorder(response: Response) -> Response {
+    let mut body = String::from_utf8_lossy(&response.body).into_owned();
+    for key in ["resource", "client_id", "domain", "pattern", "target", "summary", "help"] {
+        let start = format!("\"{key}\":\"");
+        body = body.replace(&start, &format!("{start}\u{202e}"));
+    }
+    Response { body: body.into(), ..response }
+}
+
 fn assert_sound(name: &str, page: &Visit) {
     assert!(page.header("content-security-policy").starts_with("default-src 'none'"), "{name}");
     assert_eq!(page.header("cache-control"), "no-store", "{name}");
@@ -53,13 +63,12 @@ fn assert_sound(name: &str, page: &Visit) {
 
 #[test]
 fn every_page_shows_any_answer_as_text_and_changes_nothing() {
-    let name = format!("{MARKUP}\u{202e}");
     for (route, seed) in ROUTES.iter().flat_map(|route| (0..25).map(move |seed| (route, seed))) {
-        let mut address = url(route.name, &fields(&name));
+        let mut address = url(route.name, &fields(MARKUP));
         if seed % 2 == 1 && route.kind == Kind::View {
             address = address.with("token", "");
         }
-        let page = visit(get(address), |call| sample(call, &name, seed));
+        let page = visit(get(address), |call| reorder(sample(call, MARKUP, seed)));
         assert_sound(route.name, &page);
         assert!(page.writes().is_empty(), "{}", route.name);
         assert_eq!(page.body.lines().find(|line| line.contains("cannot be read")), None);
