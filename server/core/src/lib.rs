@@ -58,6 +58,7 @@ mod renew;
 mod requests;
 pub mod restore;
 pub mod row;
+pub mod search;
 mod snapshot;
 mod sound;
 mod state;

@@ -18,7 +18,7 @@ pub(crate) const SCAN_MAX: usize = 10_000;
 /// Skipping a domain takes a new search, which counts as this many scanned entries.
 const JUMP_COST: usize = 10;
 /// Holders of a lock that a list shows.
-const HOLDERS_SHOWN: usize = 8;
+pub(crate) const HOLDERS_SHOWN: usize = 8;
 
 /// Selects the locks that meet all conditions.
 #[derive(Debug, Clone, Default)]
@@ -79,20 +79,25 @@ pub struct ClientView {
 }
 
 /// A page being filled.
-struct Page<T, K> {
+pub(crate) struct Page<T, K> {
     items: Vec<T>,
     limit: usize,
     scanned: usize,
+    scan_max: usize,
     last: Option<K>,
 }
 
 impl<T, K> Page<T, K> {
     fn new(limit: usize) -> Self {
-        Self { items: Vec::new(), limit, scanned: 0, last: None }
+        Self::bounded(limit, SCAN_MAX)
+    }
+
+    pub(crate) fn bounded(limit: usize, scan_max: usize) -> Self {
+        Self { items: Vec::new(), limit, scanned: 0, scan_max, last: None }
     }
 
     fn is_full(&self) -> bool {
-        self.items.len() >= self.limit || self.scanned >= SCAN_MAX
+        self.items.len() >= self.limit || self.scanned >= self.scan_max
     }
 
     fn advance(&mut self, key: K, scanned: usize) {
@@ -114,23 +119,45 @@ impl LockTable {
     /// has several items appears once per page, but may appear on several pages.
     #[must_use]
     pub fn locks(&self, filter: &LockFilter, limit: usize) -> Slice<LockView, LocksAfter> {
+        let view = |name, lock| Some(self.view_of(name, lock, HOLDERS_SHOWN, 0));
+        self.scan_locks(filter, Page::new(limit), view)
+    }
+
+    /// Fills `page` with what `pick` makes of the locks that match.
+    pub(crate) fn scan_locks<'a, T>(
+        &'a self,
+        filter: &LockFilter,
+        page: Page<T, LocksAfter>,
+        pick: impl Fn(&'a ResourceName, &'a Lock) -> Option<T>,
+    ) -> Slice<T, LocksAfter> {
         match &filter.client {
-            Some(client) => self.locks_of(client, filter, limit),
-            None => self.locks_by_name(filter, limit),
+            Some(client) => self.locks_of(client, filter, page, pick),
+            None => self.locks_by_name(filter, page, pick),
         }
     }
 
-    fn locks_of(
-        &self,
+    /// How many locks match, if that is known without a scan.
+    #[must_use]
+    pub fn locks_total(&self, filter: &LockFilter) -> Option<usize> {
+        let LockFilter { prefix: None, domain: None, client: None, held: false, .. } = filter
+        else {
+            return None;
+        };
+        let state = &self.state;
+        Some(if filter.contended { state.index.contended.len() } else { state.locks.len() })
+    }
+
+    fn locks_of<'a, T>(
+        &'a self,
         client: &ClientId,
         filter: &LockFilter,
-        limit: usize,
-    ) -> Slice<LockView, LocksAfter> {
+        mut page: Page<T, LocksAfter>,
+        pick: impl Fn(&'a ResourceName, &'a Lock) -> Option<T>,
+    ) -> Slice<T, LocksAfter> {
         let after = match filter.after {
             Some(LocksAfter::Piece(piece)) => Some(piece),
             _ => None,
         };
-        let mut page = Page::new(limit);
         let mut seen = BTreeSet::new();
         for piece in self.state.index.items_of(client, after) {
             if page.is_full() {
@@ -139,7 +166,7 @@ impl LockTable {
             page.advance(LocksAfter::Piece(piece), 1);
             let Some((name, lock)) = self.lock_of(piece) else { continue };
             if seen.insert(name) && filter.matches(name, lock) {
-                page.items.push(self.view_of(name, lock, HOLDERS_SHOWN, 0));
+                page.items.extend(pick(name, lock));
             }
         }
         page.end()
@@ -153,8 +180,12 @@ impl LockTable {
         Some((name, self.state.locks.get(name)?))
     }
 
-    fn locks_by_name(&self, filter: &LockFilter, limit: usize) -> Slice<LockView, LocksAfter> {
-        let mut page = Page::new(limit);
+    fn locks_by_name<'a, T>(
+        &'a self,
+        filter: &LockFilter,
+        mut page: Page<T, LocksAfter>,
+        pick: impl Fn(&'a ResourceName, &'a Lock) -> Option<T>,
+    ) -> Slice<T, LocksAfter> {
         let Some(prefix) = filter.common_prefix() else { return page.end() };
         let after = match &filter.after {
             Some(LocksAfter::Name(name)) if name.as_str() >= prefix.as_str() => Some(name.as_str()),
@@ -171,13 +202,16 @@ impl LockTable {
                 // resources.
                 let (all, end) = (format!("{foreign}/"), format!("{foreign}0"));
                 names = self.names(filter.contended, Bound::Included(&end));
-                page.scanned += JUMP_COST;
+                // The cursor's own domain is skipped again. That is free, so every page advances.
+                if after != Some(all.as_str()) {
+                    page.scanned += JUMP_COST;
+                }
                 page.last = ResourceName::parse(&all).ok().map(LocksAfter::Name).or(page.last);
                 continue;
             }
             page.advance(LocksAfter::Name(name.clone()), 1);
             if filter.matches(name, lock) {
-                page.items.push(self.view_of(name, lock, HOLDERS_SHOWN, 0));
+                page.items.extend(pick(name, lock));
             }
         }
         page.end()
@@ -306,9 +340,13 @@ impl LockFilter {
         Some(name.domain()).filter(|domain| *domain != wanted)
     }
 
-    fn matches(&self, name: &ResourceName, lock: &Lock) -> bool {
+    pub(crate) fn matches_name(&self, name: &ResourceName) -> bool {
         self.prefix.as_deref().is_none_or(|prefix| name.starts_with(prefix))
             && self.domain.as_deref().is_none_or(|domain| name.domain() == domain)
+    }
+
+    fn matches(&self, name: &ResourceName, lock: &Lock) -> bool {
+        self.matches_name(name)
             && (!self.held || !lock.holders.is_empty())
             && (!self.contended || lock.queue.is_some())
     }

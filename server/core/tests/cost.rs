@@ -13,6 +13,7 @@ use leasehold_core::command::Command;
 use leasehold_core::limits::Limits;
 use leasehold_core::list::LockFilter;
 use leasehold_core::outcome::Outcome;
+use leasehold_core::search::{LockOrder, LockSearch};
 use leasehold_core::{ClientId, Header, LeaseId, LockTable};
 use std::time::{Duration, Instant};
 
@@ -66,6 +67,20 @@ fn cycle_time(table: &mut LockTable) -> Duration {
         }
     });
     best / CYCLES
+}
+
+#[test]
+fn a_sorted_page_reads_only_itself_and_a_search_runs_in_steps() {
+    let table = table(2_000);
+    let steps = |text, order| {
+        let mut search = LockSearch::new(LockFilter::default(), text, order, None, 50);
+        (1..100).find(|_| search.step(&table, 100).is_some())
+    };
+    for order in [LockOrder::Name, LockOrder::Oldest, LockOrder::Newest] {
+        assert_eq!(steps("HELD", order), Some(1), "{order:?}");
+        assert!(steps("nothing", order) >= Some(20), "{order:?}");
+    }
+    assert_eq!(steps("", LockOrder::Waiters), Some(2));
 }
 
 #[test]

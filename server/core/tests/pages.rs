@@ -5,6 +5,7 @@ use leasehold_core::client_position::{ClientPosition, Subject};
 use leasehold_core::list::{LeasesAfter, LockFilter, LocksAfter};
 use leasehold_core::outcome::Grant;
 use leasehold_core::row::Ticket;
+use leasehold_core::search::{LockOrder, LockSearch};
 use leasehold_core::view::LockView;
 use leasehold_core::{
     ClientId, LeaseId, Limits, LockTable, Owner, Piece, RequestId, ResourceName, TicketId,
@@ -57,6 +58,7 @@ pub(crate) fn difference(table: &LockTable, naive: &Naive) -> Option<String> {
         .or_else(|| leases(table, naive, who.as_ref(), limit))
         .or_else(|| clients(table, naive, who.as_ref(), limit))
         .or_else(|| client_position(table, naive, &mut choice))
+        .or_else(|| search(table, naive, limit, &mut choice))
 }
 
 /// All pages of all lists, for comparing two tables.
@@ -135,6 +137,35 @@ fn locks(table: &LockTable, naive: &Naive, filter: &LockFilter, limit: usize) ->
         return Some(format!("{asked}\n  table: {pages:?}\n  naive: {want:?}"));
     }
     pages.iter().flatten().find_map(|view| lock(naive, view))
+}
+
+fn search(table: &LockTable, naive: &Naive, limit: usize, choice: &mut Choice) -> Option<String> {
+    use LockOrder::{Name, Newest, Oldest, Waiters};
+    let filter = if choice.of(2) == 0 { choice.filter() } else { LockFilter::default() };
+    let text = choice.maybe(&["X", "/", "d/", "nothing"]).unwrap_or_default();
+    let (order, entries) = ([Name, Waiters, Oldest, Newest][choice.of(4)], 1 + choice.of(4));
+    let pages = walk(limit, |after| {
+        let mut search = LockSearch::new(filter.clone(), text, order, after, limit);
+        (0..100_000).find_map(|_| search.step(table, entries)).expect("a search ends")
+    });
+    let of_grants = naive.grants().iter().map(|grant| &grant.resource);
+    let names = of_grants.chain(naive.tickets().iter().map(|ticket| &ticket.resource));
+    let found = names.filter(|name| name.as_str().to_lowercase().contains(&text.to_lowercase()));
+    let mut want = Vec::from_iter(BTreeSet::from_iter(found.cloned()));
+    want.retain(|name| wanted(naive, &filter, name));
+    want.sort_by_cached_key(|name| {
+        let tokens = naive.holders(name).into_iter().map(|grant| i128::from(grant.token.0));
+        match order {
+            Name => 0,
+            Waiters => -(naive.line(name).len() as i128),
+            Oldest => tokens.min().unwrap_or(i128::MAX),
+            Newest => -tokens.max().unwrap_or(0),
+        }
+    });
+    let got =
+        pages.map(|all| (all.len(), all.concat().into_iter().map(|it| it.resource).collect()));
+    let want = Ok((want.len().div_ceil(limit).max(1), want));
+    unequal(&format!("search {text:?} in {filter:?}, {order:?} by {limit}"), &got, &want)
 }
 
 fn lock(naive: &Naive, view: &LockView) -> Option<String> {

@@ -235,9 +235,14 @@ pub(crate) fn domain(text: &str) -> Result<Arc<str>, Invalid> {
 
 /// The start of a resource's name. An empty prefix matches every name.
 pub(crate) fn prefix(text: &str) -> Result<String, Invalid> {
+    name_part("prefix", text)
+}
+
+/// A part of a resource's name, which may be empty.
+pub(crate) fn name_part(field: &'static str, text: &str) -> Result<String, Invalid> {
     match ResourceName::parse(text) {
         Ok(_) | Err(NameError::Empty) => Ok(text.to_owned()),
-        Err(cause) => Err(name("prefix", cause, ResourceName::MAX_BYTES)),
+        Err(cause) => Err(name(field, cause, ResourceName::MAX_BYTES)),
     }
 }
 

@@ -4,12 +4,20 @@ use crate::answer::{Answer, Answered};
 use crate::request::Request;
 use crate::request::query::bad_cursor;
 use crate::{from_wire, to_wire};
+use leasehold_core::search::LockOrder;
 use leasehold_node::{LockState, LocksFilter};
 use leasehold_wire::Invalid;
 use std::time::{Duration, Instant};
 
 /// Waiters that one lock's answer lists; its `queue_length` counts them all.
 const QUEUE_SHOWN: usize = 256;
+
+const ORDERS: [(&str, LockOrder); 4] = [
+    ("name", LockOrder::Name),
+    ("waiters", LockOrder::Waiters),
+    ("oldest", LockOrder::Oldest),
+    ("newest", LockOrder::Newest),
+];
 
 /// `GET /v1/lock?resource=`
 pub(crate) async fn one(request: Request) -> Answered {
@@ -36,6 +44,8 @@ fn filter(request: &Request) -> Result<LocksFilter, Invalid> {
         domain: query.text("domain").map(from_wire::domain).transpose()?.map(|d| d.to_string()),
         client: query.client()?,
         state: query.choice("state", &states)?,
+        search: query.text("search").map(|it| from_wire::name_part("search", it)).transpose()?,
+        sort: query.choice("sort", &ORDERS)?,
         limit: query.limit()?,
         ..LocksFilter::default()
     };

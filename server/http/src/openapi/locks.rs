@@ -2,8 +2,8 @@
 
 use super::entry::{Entry, Revision, Tag};
 use super::parameters::{
-    client_filter, client_id, consistency, cursor, domain, idempotency_key, limit, prefix,
-    resource, words,
+    client_filter, client_id, consistency, cursor, domain, idempotency_key, limit, name_part,
+    prefix, resource, words,
 };
 use leasehold_wire::schema::{self, REQUEST_ID_MAX};
 use leasehold_wire::{self as wire, Code};
@@ -129,6 +129,18 @@ pub(super) fn entries() -> Vec<Entry> {
                 "state",
                 "`held`: somebody holds it; `contended`: somebody waits for it.",
                 &["held", "contended"],
+            ),
+            name_part(
+                "search",
+                "Only those whose name contains this, in any case. Unlike `prefix`, it may have to \
+                 read every name.",
+            ),
+            words(
+                "sort",
+                "`waiters`: the longest queue first; `oldest`: the longest held first; `newest`: \
+                 the latest grant first. A lock that changes its place meanwhile may be missed or \
+                 repeated.",
+                &["name", "waiters", "oldest", "newest"],
             ),
             limit(),
             cursor(),

@@ -18,9 +18,13 @@ pub(super) fn resource(description: &'static str) -> Parameter {
 }
 
 pub(super) fn prefix(description: &'static str) -> Parameter {
+    name_part("prefix", description)
+}
+
+pub(super) fn name_part(name: &'static str, description: &'static str) -> Parameter {
     let schema =
         json!({ "type": "string", "maxLength": RESOURCE_MAX, "pattern": schema::NO_CONTROL });
-    query("prefix", description, schema)
+    query(name, description, schema)
 }
 
 pub(super) fn domain(description: &'static str) -> Parameter {

@@ -7,7 +7,12 @@ use crate::answer::{AtRevision, Failure, Holder, LeaseStatus, Page};
 use crate::node::Node;
 use crate::runtime;
 use leasehold_core::list::{ClientView, LeasesAfter, LockFilter, LocksAfter};
-use leasehold_core::{ClientId, LeaseId, Owner, Piece, Principal, ResourceName};
+use leasehold_core::search::{LockOrder, LockSearch, SortKey};
+use leasehold_core::view::LockView;
+use leasehold_core::{ClientId, LeaseId, LockTable, Owner, Piece, Principal, ResourceName};
+
+/// Index entries that a search reads while it holds the table.
+const SEARCH_STEP: usize = 500;
 
 /// Which locks are listed.
 #[derive(Debug, Clone, Default)]
@@ -20,10 +25,16 @@ pub struct LocksFilter {
     pub client: Option<ClientId>,
     /// Only locks in this state.
     pub state: Option<LockState>,
+    /// Only names that contain this, in any case.
+    pub search: Option<String>,
+    /// The order. Without one, a search goes by name and other lists by their index.
+    pub sort: Option<LockOrder>,
     /// How many a page has at most.
     pub limit: usize,
     /// Where the page before ended.
     pub after: Option<LocksAfter>,
+    /// Where the page before ended, with `search` or `sort`.
+    pub after_key: Option<SortKey>,
 }
 
 /// The states that a list can ask for. A free lock leaves no trace and is never listed.
@@ -86,6 +97,11 @@ impl LocksFilter {
     /// Continues after `cursor`; `None` if it is not a cursor of this list.
     #[must_use]
     pub fn go_on(self, cursor: &str) -> Option<Self> {
+        if let Some(order) = self.order() {
+            let (rank, name) = cursor.strip_prefix(cursor_kind(order))?.split_once('.')?;
+            let after_key = Some((rank.parse().ok()?, ResourceName::parse(name).ok()?));
+            return Some(Self { after_key, ..self });
+        }
         let (kind, rest) = cursor.split_at_checked(1)?;
         let after = match (kind, &self.client) {
             ("p", Some(_)) => LocksAfter::Piece(Piece::parse(rest)?),
@@ -95,11 +111,8 @@ impl LocksFilter {
         Some(Self { after: Some(after), ..self })
     }
 
-    fn is_everything(&self) -> bool {
-        self.prefix.is_none()
-            && self.domain.is_none()
-            && self.client.is_none()
-            && self.state.is_none()
+    fn order(&self) -> Option<LockOrder> {
+        self.sort.or(self.search.as_ref().map(|_| LockOrder::Name))
     }
 
     fn filter(self) -> LockFilter {
@@ -139,6 +152,15 @@ impl ClientsFilter {
     }
 }
 
+fn cursor_kind(order: LockOrder) -> char {
+    match order {
+        LockOrder::Name => 's',
+        LockOrder::Waiters => 'w',
+        LockOrder::Oldest => 'o',
+        LockOrder::Newest => 'l',
+    }
+}
+
 fn write_locks(after: &LocksAfter) -> String {
     match after {
         LocksAfter::Name(name) => format!("n{name}"),
@@ -167,41 +189,71 @@ fn read_owner(cursor: &str) -> Option<Owner> {
 }
 
 impl Node {
-    /// A page of locks, by name or, for one client, in request order. An empty page is the last.
+    /// A page of locks, by default by name or, for one client, in request order. An empty page is
+    /// the last.
     pub async fn locks(
         &self,
         filter: LocksFilter,
         stale: bool,
     ) -> Result<AtRevision<Page<LockSummary>>, Failure> {
         self.confirm_read(stale).await?;
-        let (limit, everything) = (filter.limit, filter.is_everything());
-        let mut filter = filter.filter();
-        // The oldest revision that was read, so that a watch from it misses nothing.
-        let mut first_revision = None;
-        let (slice, revision, total) = loop {
-            {
-                let table = self.table();
-                let revision = *first_revision.get_or_insert(table.revision());
-                let slice = table.locks(&filter, limit);
-                if !slice.items.is_empty() || slice.next.is_none() {
-                    break (slice, revision, table.counts().locks as u64);
-                }
-                filter.after = slice.next;
+        let LocksFilter { limit, search, after_key, .. } = filter.clone();
+        let (order, filter) = (filter.order(), filter.filter());
+        let total = self.table().locks_total(&filter).filter(|_| search.is_none());
+        let AtRevision { value: (views, next), revision } = match order {
+            Some(order) => {
+                let text = search.unwrap_or_default();
+                let mut search = LockSearch::new(filter, &text, order, after_key, limit);
+                let cursor = |(rank, name)| format!("{}{rank}.{name}", cursor_kind(order));
+                self.read_in_steps(|table| {
+                    let slice = search.step(table, SEARCH_STEP)?;
+                    Some((slice.items, slice.next.map(cursor)))
+                })
+                .await
             }
-            runtime::yield_now().await;
+            None => self.locks_by_index(filter, limit).await,
         };
-        let items = slice.items.into_iter().map(|view| LockSummary {
+        let items = views.into_iter().map(|view| LockSummary {
             holders: view.holders.iter().map(|grant| self.holder(grant)).collect(),
             holders_total: view.holders_total,
             queue_length: view.queue_length,
             resource: view.resource,
         });
-        let value = Page {
-            items: items.collect(),
-            next: slice.next.as_ref().map(write_locks),
-            total: everything.then_some(total),
-        };
+        let value = Page { items: items.collect(), next, total: total.map(|total| total as u64) };
         Ok(AtRevision { value, revision })
+    }
+
+    async fn locks_by_index(
+        &self,
+        mut filter: LockFilter,
+        limit: usize,
+    ) -> AtRevision<(Vec<LockView>, Option<String>)> {
+        self.read_in_steps(|table| {
+            let slice = table.locks(&filter, limit);
+            filter.after = slice.next;
+            let done = !slice.items.is_empty() || filter.after.is_none();
+            done.then(|| (slice.items, filter.after.as_ref().map(write_locks)))
+        })
+        .await
+    }
+
+    /// Releases the table between steps. The revision is that of the first, so that a watch from it
+    /// misses nothing.
+    async fn read_in_steps<T>(
+        &self,
+        mut step: impl FnMut(&LockTable) -> Option<T>,
+    ) -> AtRevision<T> {
+        let mut first_revision = None;
+        loop {
+            {
+                let table = self.table();
+                let revision = *first_revision.get_or_insert(table.revision());
+                if let Some(value) = step(&table) {
+                    return AtRevision { value, revision };
+                }
+            }
+            runtime::yield_now().await;
+        }
     }
 
     /// A page of leases, without their grants and tickets.
