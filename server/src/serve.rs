@@ -202,6 +202,11 @@ fn listen(
     if let Some(address) = server.ops_address() {
         say(&format!("health and metrics on http://{address}"));
     }
+    if let Some(address) = server.addresses().first() {
+        // Browsers refuse to open 0.0.0.0.
+        let local = address.ip().is_unspecified().then(|| format!("localhost:{}", address.port()));
+        say(&format!("dashboard at http://{}/ui/", local.unwrap_or_else(|| address.to_string())));
+    }
     let dir = &settings.node.dir;
     say(&format!("data in {}", std::path::absolute(dir).as_ref().unwrap_or(dir).display()));
     Ok(server)

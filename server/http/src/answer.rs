@@ -42,7 +42,6 @@ pub(crate) struct Answer {
     age_ms: Option<u64>,
     tag: Option<u64>,
     stored: bool,
-    headers: &'static [(&'static str, &'static str)],
     warnings: Vec<String>,
 }
 
@@ -86,7 +85,6 @@ impl Answer {
             age_ms: None,
             tag: None,
             stored: true,
-            headers: &[],
             warnings: Vec::new(),
         }
     }
@@ -109,11 +107,6 @@ impl Answer {
     /// Sets the upper bound on staleness.
     pub(crate) fn aged(self, age_ms: Option<u64>) -> Self {
         Self { age_ms, ..self }
-    }
-
-    /// Adds constant headers, whose names are in lower case.
-    pub(crate) fn with_headers(self, headers: &'static [(&'static str, &'static str)]) -> Self {
-        Self { headers, ..self }
     }
 
     /// Forbids caching.
@@ -148,9 +141,6 @@ impl Answer {
             if let Some(number) = number {
                 headers.insert(name, HeaderValue::from(number));
             }
-        }
-        for (name, value) in self.headers {
-            headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
         }
         if !self.stored {
             headers.insert(header::CACHE_CONTROL, NO_STORE);

@@ -8,6 +8,7 @@ use crate::app::App;
 use crate::dispatch::{self, Endpoint, LogContext};
 use crate::failure::Fault;
 use crate::forward;
+use crate::metrics::Metrics;
 use crate::request::Request;
 use crate::request::accept::Gives;
 use crate::request::caller::{Caller, Role};
@@ -25,7 +26,7 @@ use std::time::Instant;
 
 /// The node's callback for forwarded requests.
 pub(crate) fn answer_forwarded(app: &Arc<App>) -> Arc<dyn AnswerForwarded> {
-    Arc::new(Inbound { app: Arc::downgrade(app), paths: Arc::new(Paths::new(app)) })
+    Arc::new(Inbound { app: Arc::downgrade(app), paths: Arc::new(Paths::new(&app.metrics)) })
 }
 
 struct Inbound {
@@ -74,8 +75,8 @@ fn log_context(forwarded: &Forwarded) -> LogContext<'_> {
 pub(crate) struct Paths(Vec<(ResourceDef, Arc<Endpoint>)>);
 
 impl Paths {
-    pub(crate) fn new(app: &App) -> Self {
-        let endpoints = routes::endpoints(Serves::OnlyApi, &app.metrics);
+    pub(crate) fn new(metrics: &Metrics) -> Self {
+        let endpoints = routes::endpoints(Serves::OnlyApi, metrics);
         Self(
             endpoints
                 .into_iter()

@@ -14,7 +14,7 @@ pub(crate) async fn stats(request: Request) -> Answered {
     Ok(Answer::json(&to_stats(&request, &request.node().stats().await?)).no_store())
 }
 
-pub(super) fn to_stats(request: &Request, stats: &Stats) -> wire::Stats<'static> {
+fn to_stats(request: &Request, stats: &Stats) -> wire::Stats<'static> {
     let (app, node) = (&request.app, request.node());
     let counts = &stats.counts;
     wire::Stats {
@@ -43,7 +43,7 @@ pub(crate) async fn attention(request: Request) -> Answered {
     Ok(Answer::json(&to_attention(&request, &request.node().stats().await?)).no_store())
 }
 
-pub(super) fn to_attention(request: &Request, stats: &Stats) -> wire::Attention<'static> {
+fn to_attention(request: &Request, stats: &Stats) -> wire::Attention<'static> {
     let own = own_usage(request);
     let usage: Vec<Usage> = stats.usage.iter().chain(&own).copied().collect();
     let seen = Seen {

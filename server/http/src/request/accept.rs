@@ -11,8 +11,10 @@ pub(crate) enum Gives {
     /// Server-sent events.
     Events,
     File,
+    /// The way to the dashboard, which only browsers see.
     Html,
-    Css,
+    /// A page, an asset or an export, whatever the caller accepts.
+    Dashboard,
 }
 
 impl Gives {
@@ -23,8 +25,7 @@ impl Gives {
             Self::Events => {
                 &["*/*", "text/*", "text/event-stream", "application/*", "application/json"]
             }
-            Self::Html => &["text/html"],
-            Self::Css => &["*/*", "text/*", "text/css"],
+            Self::Html | Self::Dashboard => &["text/html"],
             Self::File => &["*/*", "application/*", "application/octet-stream", "application/json"],
         }
     }
@@ -33,8 +34,7 @@ impl Gives {
         match self {
             Self::Json => ("the answer is JSON", "application/json, application/problem+json"),
             Self::Events => ("the answer is a stream of events", "text/event-stream"),
-            Self::Html => ("the answer is a web page", "text/html"),
-            Self::Css => ("the answer is a style sheet", "text/css"),
+            Self::Html | Self::Dashboard => ("the answer is a web page", "text/html"),
             Self::File => ("the answer is a file", "application/octet-stream"),
         }
     }
@@ -44,6 +44,7 @@ impl Gives {
 pub(crate) fn check(headers: &HeaderMap, gives: Gives) -> Result<(), Fault> {
     let mut values = headers.get_all(header::ACCEPT).peekable();
     if values.peek().is_none()
+        || gives == Gives::Dashboard
         || values.any(|value| value.to_str().is_ok_and(|accept| takes(accept, gives)))
     {
         return Ok(());

@@ -17,15 +17,18 @@ pub(crate) fn check_origin(method: &Method, headers: &HeaderMap) -> Result<(), F
     if *method == Method::GET || *method == Method::HEAD {
         return Ok(());
     }
-    if let Some(site) = headers.get(FETCH_SITE)
-        && !matches!(site.as_bytes(), b"same-origin" | b"none")
-    {
-        return Err(forbidden("the request was made by a page of another site"));
+    match headers.get(FETCH_SITE).map(header::HeaderValue::as_bytes) {
+        // No page can set this, and it stays true behind a proxy that rewrites `Host`. Browsers
+        // send it only over HTTPS and to localhost, where a name cannot be rebound.
+        Some(b"same-origin") => return Ok(()),
+        None | Some(b"none") => {}
+        Some(_) => return Err(forbidden("the request was made by a page of another site")),
     }
     match headers.get(header::ORIGIN) {
-        Some(origin) if !is_own(origin.as_bytes(), headers) => {
-            Err(forbidden("the origin of the request is another site"))
-        }
+        Some(origin) if !is_own(origin.as_bytes(), headers) => Err(forbidden(
+            "the origin of the request is another site; a proxy has to pass the `Host` header on \
+             unchanged, with its port",
+        )),
         _ => Ok(()),
     }
 }
@@ -131,6 +134,8 @@ mod tests {
         assert!(write(&[host, ("origin", "http://localhost:7070")]));
         assert!(write(&[host, ("sec-fetch-site", "same-origin")]));
         assert!(write(&[host, ("sec-fetch-site", "none")]));
+        let of_proxy = ("origin", "https://locks.example");
+        assert!(write(&[host, of_proxy, ("sec-fetch-site", "same-origin")]));
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use actix_web::HttpRequest;
 use actix_web::dev::{Path, Url};
-use actix_web::http::header::{self, HeaderName, HeaderValue};
+use actix_web::http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use actix_web::http::{Method, Uri, Version};
 
 #[derive(Debug, Clone)]
@@ -60,6 +60,17 @@ impl Head {
             headers,
             has_user_agent,
         }
+    }
+
+    /// The head of a call that the dashboard makes.
+    pub(crate) fn in_process(
+        method: Method,
+        uri: Uri,
+        segments: Vec<String>,
+        all: HeaderMap,
+    ) -> Self {
+        let headers = all.into_iter().filter(|(name, _)| KEPT.contains(&name.as_str())).collect();
+        Self { method, uri, segments, headers, has_user_agent: true }
     }
 
     pub(crate) fn is_proxied(&self) -> bool {

@@ -1,9 +1,11 @@
-//! Reads the bytes of a policy, within limits of size, time and uploads at once.
+//! Reads a policy or a form, within limits of size, time and uploads at once.
 
 use super::body;
 use crate::app::App;
+use crate::dashboard::FORM_MAX;
 use crate::failure::Fault;
 use crate::overload::SHORT_TIMEOUT;
+use crate::routes::Body;
 use actix_web::dev::Payload;
 use actix_web::http::header::{self, HeaderMap};
 use bytes::Bytes;
@@ -68,10 +70,11 @@ impl AsRef<[u8]> for Room {
 /// The whole upload.
 pub(crate) async fn read(
     app: &App,
+    kind: Body,
     headers: &HeaderMap,
     payload: &mut Payload,
 ) -> Result<Bytes, Fault> {
-    let read = within_limits(app, headers, payload).await;
+    let read = within_limits(app, kind, headers, payload).await;
     let cut_off = |fault: &Fault| matches!(fault.problem.status, 400 | 408);
     if read.as_ref().is_err_and(|fault| !cut_off(fault)) {
         // Many clients send all before they read, and would see a reset instead of the refusal.
@@ -82,17 +85,27 @@ pub(crate) async fn read(
 
 async fn within_limits(
     app: &App,
+    kind: Body,
     headers: &HeaderMap,
     payload: &mut Payload,
 ) -> Result<Bytes, Fault> {
-    check_type(headers)?;
+    let (uploads, fields_max) = match kind {
+        Body::Form => {
+            return body::read(headers, payload, FORM_MAX, app.settings.body_timeout).await;
+        }
+        Body::FormWithWasm => (&app.dashboard.uploads, FORM_MAX),
+        _ => check_type(headers).map(|()| (&app.uploads, 0))?,
+    };
     let tier = if app.settings.large_policies { Tier::Large } else { Tier::Standard };
     let (size, size_max) = (body::announced(headers), tier.limits().upload_bytes);
     let mib = size.unwrap_or(size_max).min(size_max) >> 20;
     let within = app.settings.body_timeout + TIME_A_MIB * mib as u32;
-    let room = app.uploads.take()?;
-    match body::read(headers, payload, size_max, within).await {
-        Err(fault) if fault.problem.code == Code::TooLarge => Err(too_large(size, size_max)),
+    let room = uploads.take()?;
+    match body::read(headers, payload, size_max + fields_max, within).await {
+        Err(fault) if fault.problem.code == Code::TooLarge => {
+            // The size of a form is not that of its file.
+            Err(too_large(size.filter(|_| fields_max == 0), size_max))
+        }
         read => Ok(room.fill(read?)),
     }
 }

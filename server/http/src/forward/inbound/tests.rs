@@ -56,7 +56,7 @@ fn targets() -> BTreeSet<String> {
 #[actix_web::test]
 async fn paths_are_matched_as_the_workers_match_them() {
     let alone = alone(Leader::Here).await;
-    let paths = Paths::new(&alone.app);
+    let paths = Paths::new(&alone.app.metrics);
     let mut workers = actix_web::App::new();
     for endpoint in routes::endpoints(Serves::OnlyApi, &alone.app.metrics) {
         let path = endpoint.path();
