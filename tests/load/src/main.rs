@@ -6,6 +6,7 @@ mod compare;
 mod compare3;
 mod connection;
 mod constant;
+mod dashboard;
 mod drive;
 mod etcd;
 mod failover;
@@ -71,6 +72,8 @@ enum Command {
     Transport(Guard),
     /// Compare cycles with and without watchers of other resources.
     Watchers(watchers::Args),
+    /// Time the pages on a full node, and compare cycles with and without open dashboards.
+    Dashboard(dashboard::Args),
     /// Measure what policies cost, and what a hostile one costs other resources.
     Policies(policies::Args),
     /// Compare two builds of the server in alternated pairs.
@@ -192,6 +195,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Proxy(args) => proxy::run(&args).await?,
         Command::Transport(args) => transport::run(&args).await?,
         Command::Watchers(args) => watchers::run(&args).await?,
+        Command::Dashboard(args) => dashboard::run(&args).await?,
         Command::Policies(args) => policies::run(&args).await?,
         Command::Versus(args) => versus::run(&args).await?,
         Command::Compare3(args) => compare3::run(&args).await?,

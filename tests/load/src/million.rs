@@ -61,10 +61,21 @@ fn name(i: u64) -> String {
     format!("million/lock-{i:07}")
 }
 
-/// Acquires `locks` locks for a day each, in full batches over a few connections.
 fn fill(addr: SocketAddr, locks: u64) {
-    let acquire =
-        |i| with(ask(&name(i), &format!("m{}", i % 1_000), 86_400_000), json!({"op": "acquire"}));
+    fill_with(addr, locks, |i| (name(i), format!("m{}", i % 1_000)));
+}
+
+/// Acquires `locks` locks for a day each, in full batches over a few connections. `names` gives the
+/// resource and the client.
+pub(crate) fn fill_with(
+    addr: SocketAddr,
+    locks: u64,
+    names: impl Fn(u64) -> (String, String) + Sync,
+) {
+    let acquire = |i| {
+        let (resource, client) = names(i);
+        with(ask(&resource, &client, 86_400_000), json!({"op": "acquire"}))
+    };
     let work = |filler: u64| {
         let mut client = Client::new(addr);
         for start in (filler * BATCH..locks).step_by((FILLERS * BATCH) as usize) {

@@ -108,6 +108,7 @@ fn asks(known: &Known) -> Vec<(&'static str, ReadRequest)> {
         ("locks, client", get("locks?client_id=probe")),
         ("locks, client and domain", get("locks?client_id=probe&domain=probe")),
         ("locks, contended", get("locks?state=contended")),
+        ("locks, longest held", get("locks?sort=oldest")),
         ("lock", get("lock?resource=probe/lock-050")),
         ("lock, contended", get("lock?resource=probe/lock-007")),
         ("lock, free", get("lock?resource=nobody/has-this")),
