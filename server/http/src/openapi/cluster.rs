@@ -8,7 +8,7 @@ pub(super) fn entries() -> Vec<Entry> {
         Entry::new(
             "cluster",
             Tag::Cluster,
-            "Nodes, and how they are",
+            "Cluster status",
             "The answering node asks all others at once; one that does not answer within a \
              second is `unreachable`. Needs no leader.",
         )
@@ -27,7 +27,7 @@ pub(super) fn entries() -> Vec<Entry> {
         Entry::new(
             "promote-node",
             Tag::Cluster,
-            "Give a learner a vote",
+            "Promote a learner",
             "Once it has caught up. A voter stays one. Goes into the audit.",
         )
         .takes::<wire::ChangeNode<'static>>()
@@ -46,7 +46,7 @@ pub(super) fn entries() -> Vec<Entry> {
         Entry::new(
             "transfer-leadership",
             Tag::Cluster,
-            "Have another node lead",
+            "Transfer leadership",
             "What is on its way is answered first, so it costs clients less than an election. \
              The body may be left out: the voter that has caught up furthest takes over. Goes \
              into the audit.",

@@ -18,7 +18,7 @@ pub(super) fn entries() -> Vec<Entry> {
         Entry::new(
             "watch",
             Tag::History,
-            "Watch what happens",
+            "Watch changes",
             "Server-sent events, in order and without holes, of at most one of `resource`, \
              `prefix` and `domain`. `id:` is the revision, `event:` the kind, `data:` an `Event`. \
              Where changes cannot be told any more, the kind is `gap` and the data a `Gap`. A \
@@ -60,7 +60,7 @@ pub(super) fn entries() -> Vec<Entry> {
         .gives::<wire::Page<'static, wire::GrantRecord<'static>>>()
         .revised(Revision::Always)
         .fails([(404, Code::NotFound)]),
-        Entry::new("audit", Tag::Operators, "Who did what", "Newest first.")
+        Entry::new("audit", Tag::Operators, "List audit records", "Newest first.")
             .query([limit(), cursor()])
             .gives::<wire::Page<'static, wire::AuditRecord<'static>>>()
             .revised(Revision::Always),

@@ -16,7 +16,7 @@ pub(super) fn entries() -> Vec<Entry> {
         .gives::<wire::LeaseOpened<'static>>()
         .revised(Revision::Always)
         .fails([(429, Code::Shed)]),
-        Entry::new("keep-alive", Tag::Leases, "Keep a lease", "The body may be left out.")
+        Entry::new("keep-alive", Tag::Leases, "Renew a lease", "The body may be left out.")
             .with(lease_id())
             .may_take::<wire::KeepAlive<'static>>()
             .gives::<wire::KeptAlive<'static>>()
@@ -30,22 +30,17 @@ pub(super) fn entries() -> Vec<Entry> {
         Entry::new(
             "keep-alive-many",
             Tag::Leases,
-            "Keep many leases",
+            "Renew many leases",
             "Each has an outcome of its own, in the order of the request.",
         )
         .takes::<wire::KeepAliveMany<'static>>()
         .gives::<wire::KeptAliveMany<'static>>()
         .revised(Revision::Always),
-        Entry::new(
-            "lease",
-            Tag::Leases,
-            "Look at a lease",
-            "With its grants and what it waits for.",
-        )
-        .with(lease_id())
-        .gives::<wire::Lease<'static>>()
-        .revised(Revision::Always)
-        .fails([(404, Code::NotFound), (410, Code::LeaseEnded)]),
+        Entry::new("lease", Tag::Leases, "Get a lease", "With its grants and what it waits for.")
+            .with(lease_id())
+            .gives::<wire::Lease<'static>>()
+            .revised(Revision::Always)
+            .fails([(404, Code::NotFound), (410, Code::LeaseEnded)]),
         Entry::new("leases", Tag::Leases, "List leases", "Everybody's; for operators.")
             .query([client_filter(), limit(), cursor(), consistency()])
             .gives::<wire::Page<'static, wire::Lease<'static>>>()

@@ -13,7 +13,7 @@ pub(super) fn entries() -> Vec<Entry> {
         Entry::new(
             "acquire-lock",
             Tag::Locks,
-            "Take a lock",
+            "Acquire a lock",
             "Tries once, or stands in line for up to `wait_ms`. Either `ttl_ms` opens a lease \
              for this grant alone, or `lease_id` attaches it to one that is open. With a \
              `request_id` the request can be repeated: it gets the same grant, never a second \
@@ -49,7 +49,7 @@ pub(super) fn entries() -> Vec<Entry> {
         Entry::new(
             "renew-lock",
             Tag::Locks,
-            "Keep a lock",
+            "Renew a lock",
             "Moves the end of the grant's lease to a full time to live from now.",
         )
         .takes::<wire::Renew<'static>>()
@@ -65,7 +65,7 @@ pub(super) fn entries() -> Vec<Entry> {
         Entry::new(
             "release-lock",
             Tag::Locks,
-            "Give a lock back",
+            "Release a lock",
             "May be repeated: whoever gave it back before is told so.",
         )
         .takes::<wire::Release<'static>>()
@@ -75,7 +75,7 @@ pub(super) fn entries() -> Vec<Entry> {
         Entry::new(
             "cancel-wait",
             Tag::Locks,
-            "Leave the line",
+            "Cancel a wait",
             "Ends the wait of a request that was sent with a `request_id`, and gives up its \
              place.",
         )
@@ -86,21 +86,21 @@ pub(super) fn entries() -> Vec<Entry> {
         Entry::new(
             "batch",
             Tag::Locks,
-            "Do several things in one request",
+            "Run a batch",
             "Operations in order, without waits, each with an outcome of its own. A batch with a \
              mistake in it is not begun.",
         )
         .takes::<wire::Batch<'static>>()
         .gives::<wire::BatchResults<'static>>()
         .revised(Revision::Always),
-        Entry::new("lock", Tag::Locks, "Look at one lock", "Who holds it and who stands in line.")
+        Entry::new("lock", Tag::Locks, "Get a lock", "Who holds it and who stands in line.")
             .query([resource("Which lock.").required(), consistency()])
             .gives::<wire::Lock<'static>>()
             .revised(Revision::UnlessStale),
         Entry::new(
             "why",
             Tag::Locks,
-            "Ask why a client waits",
+            "Explain a wait",
             "Where a client stands with a lock, and what is in its way. Names the client, the \
              request, or both.",
         )
@@ -151,7 +151,7 @@ pub(super) fn entries() -> Vec<Entry> {
         Entry::new(
             "fence-check",
             Tag::Locks,
-            "Ask whether a token is current",
+            "Check a token",
             "For storage that cannot remember the largest token that it saw. Weaker than a check \
              inside the write itself: between the answer and the write the grant may end.",
         )

@@ -18,7 +18,7 @@ pub(super) fn entries() -> Vec<Entry> {
         Entry::new(
             "domains",
             Tag::Operators,
-            "Settings of domains",
+            "Get domain settings",
             "Of one domain if it is named; otherwise a page of all that have any.",
         )
         .query([domain_name(), limit(), cursor()])
@@ -29,7 +29,7 @@ pub(super) fn entries() -> Vec<Entry> {
         Entry::new(
             "set-domain",
             Tag::Operators,
-            "Replace the settings of a domain",
+            "Set domain settings",
             "What is left out is as the service has it. Goes into the audit.",
         )
         .query([domain_name().required(), reason("Why, for the audit.")])
@@ -48,7 +48,7 @@ pub(super) fn entries() -> Vec<Entry> {
         Entry::new(
             "reset-domain",
             Tag::Operators,
-            "Drop the settings of a domain",
+            "Reset domain settings",
             "From then on it is as the service has it. Goes into the audit.",
         )
         .query([domain_name().required(), reason("Why, for the audit.")])
@@ -63,7 +63,7 @@ pub(super) fn entries() -> Vec<Entry> {
         Entry::new(
             "force-release",
             Tag::Operators,
-            "End a grant against its holder's will",
+            "Force release a lock",
             "`drain` lets it run to its deadline, so that nobody overlaps; `now` lets the next \
              client in at once, and then only fencing stops the old holder. Goes into the audit.",
         )
@@ -74,7 +74,7 @@ pub(super) fn entries() -> Vec<Entry> {
         Entry::new(
             "backup",
             Tag::Operators,
-            "A backup of everything",
+            "Download a backup",
             "All that was answered before this was asked for, by any node. The file has \
              checksums and an end of its own, so one that was cut off is seen as such; `leasehold \
              restore` takes it.",

@@ -19,7 +19,7 @@ pub(super) fn entries() -> Vec<Entry> {
     );
     vec![
         list("policies", "List policies").gives::<wire::Page<'static, wire::Policy>>(),
-        one("policy", "Look at one policy", "Its versions, and their state on each node.")
+        one("policy", "Get a policy", "Its versions, and their state on each node.")
             .gives::<wire::Policy>(),
         Entry { request: Some(|_| json!({ "type": "string", "format": "binary" })), ..upload }
             .gives::<wire::PolicyUploaded>()
@@ -27,14 +27,14 @@ pub(super) fn entries() -> Vec<Entry> {
         change("delete-policy", "Delete a version of a policy", "Not while a binding uses it.")
             .with(version())
             .gives::<wire::PolicyDeleted>(),
-        one("test-policy", "Ask a version about one request", "Nothing is locked or recorded.")
+        one("test-policy", "Test a policy", "Nothing is locked or recorded.")
             .with(version())
             .takes::<wire::TestPolicy>()
             .gives::<wire::PolicyTested>()
             .fails(CALL),
         one(
             "backtest-policy",
-            "Ask a version about the recorded requests",
+            "Back-test a policy",
             "Shows which of the leader's recent verdicts it would have changed.",
         )
         .with(version())
@@ -56,7 +56,7 @@ pub(super) fn binding_entries() -> Vec<Entry> {
     };
     vec![
         list("bindings", "List bindings").gives::<wire::Page<'static, wire::Binding>>(),
-        tagged(one("binding", "Look at one binding", "With its earlier revisions.")),
+        tagged(one("binding", "Get a binding", "With its earlier revisions.")),
         tagged(conditional(
             "set-binding",
             "Bind a policy to resources",
@@ -69,7 +69,7 @@ pub(super) fn binding_entries() -> Vec<Entry> {
             .gives::<wire::BindingDeleted>(),
         tagged(conditional(
             "rollback-binding",
-            "Go back to an earlier revision of a binding",
+            "Roll back a binding",
             "One write that runs no policy, so it also works while the current one fails.",
         ))
         .may_take::<wire::Rollback>(),

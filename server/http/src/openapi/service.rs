@@ -13,7 +13,7 @@ pub(super) fn entries() -> Vec<Entry> {
         Entry::new(
             "readyz",
             Tag::Health,
-            "Whether the node should get requests",
+            "Readiness",
             "It has applied its log, has no stuck thread, and has not been without a leader for \
              long.",
         )
@@ -21,10 +21,15 @@ pub(super) fn entries() -> Vec<Entry> {
         .fails([(503, Code::NotReady)]),
         Entry::new("metrics", Tag::Health, "Metrics", "In the text format of Prometheus.")
             .gives_as("text/plain", |_| json!({ "type": "string" })),
-        Entry::new("openapi", Tag::Service, "This document", "OpenAPI 3.1, for anybody.")
+        Entry::new("openapi", Tag::Service, "OpenAPI document", "OpenAPI 3.1, for anybody.")
             .gives_as("application/json", |_| json!({ "type": "object" })),
-        Entry::new("stats", Tag::Service, "Numbers", "What there is, and how long requests take.")
-            .gives::<wire::Stats<'static>>(),
+        Entry::new(
+            "stats",
+            Tag::Service,
+            "Statistics",
+            "What there is, and how long requests take.",
+        )
+        .gives::<wire::Stats<'static>>(),
         Entry::new(
             "performance",
             Tag::Service,
@@ -59,7 +64,7 @@ pub(super) fn entries() -> Vec<Entry> {
             Parameter { description: "The most examples.", ..limit() },
         ])
         .gives::<wire::Refusals>(),
-        Entry::new("attention", Tag::Service, "What needs somebody now", "The worst first.")
+        Entry::new("attention", Tag::Service, "What needs attention", "The worst first.")
             .gives::<wire::Attention<'static>>(),
         Entry::new("config", Tag::Service, "Settings in force", "Secrets are left out.")
             .gives::<wire::Config<'static>>(),
@@ -80,7 +85,7 @@ fn live(name: &'static str) -> Entry {
     Entry::new(
         name,
         Tag::Health,
-        "Whether the process works",
+        "Liveness",
         "It fails, with the `reason` `stuck`, while an HTTP worker or a thread of the node's \
          runtime has made no progress for 10 seconds.",
     )
