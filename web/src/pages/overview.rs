@@ -2,7 +2,7 @@
 
 use super::cluster::{Quorum, warnings};
 use super::prelude::*;
-use crate::chart::{Chart, Kind, Series, Unit, sparkline};
+use crate::chart::{Unit, sparkline};
 use wire::{Cluster, Percentiles, Performance, RefusalKind, Refusals, Severity};
 
 /// The most locks that the page lists.
@@ -38,9 +38,18 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
         cx.get("/v1/cluster").send(),
         cx.get("/v1/performance").send(),
         cx.get("/v1/refusals").query("limit", 1).send(),
-        cx.get("/v1/locks").query("state", "contended").query("limit", ROWS).send(),
+        contended(cx),
     );
     cx.page(Overview { cx, attention, cluster, performance, refusals, contended })
+}
+
+async fn contended<'a>(cx: &Context<'_>) -> Block<wire::Page<'a, wire::LockSummary<'a>>> {
+    let call = cx.get("/v1/locks").query("state", "contended").query("limit", ROWS);
+    match call.clone().query("sort", "waiters").send().await {
+        // A leader of an earlier release cannot sort.
+        Err(failure) if failure.field.as_deref() == Some("sort") => call.send().await,
+        sorted => sorted,
+    }
 }
 
 impl Overview<'_> {
@@ -100,7 +109,7 @@ impl Overview<'_> {
             gauge("Locks", "locks", stats.map(|it| it.locks), figures.map(|it| &it.locks)),
             gauge(
                 "Waiters",
-                "locks?state=contended",
+                "locks?state=contended&sort=waiters",
                 stats.map(|it| it.waiters),
                 figures.map(|it| &it.waiters),
             ),
@@ -109,24 +118,6 @@ impl Overview<'_> {
             latency("Acquire P99", |step| step.p99_us),
             rate("Shed", "shedding", shed),
         ]
-    }
-
-    fn latency_chart(figures: &Performance) -> String {
-        let series = |name: &str, values| Series { name: name.to_owned(), values };
-        let chart = Chart {
-            id: "latency",
-            title: "Acquire time",
-            kind: Kind::Lines,
-            unit: Unit::Micros,
-            times: figures.window.times().collect(),
-            step_ms: figures.window.step_ms,
-            series: vec![
-                series("P99", acquire_times(figures, |step| step.p99_us)),
-                series("P50", acquire_times(figures, |step| step.p50_us)),
-            ],
-            empty: "No traffic",
-        };
-        chart.draw()
     }
 }
 
