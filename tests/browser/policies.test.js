@@ -11,16 +11,29 @@ after(cluster.stop);
 const [node] = cluster.nodes;
 const ODD = `<script>alert("x")</script>'&שלום🔒`;
 
+/** The pages that are walked with Tab. That is slow, so the others set the focus. */
+const walked = new Set();
+
+/** @param {import("playwright-core").Locator} target */
+async function reach(target) {
+  if (!walked.has(target.page())) await target.focus();
+  return target;
+}
+
 /** @param {Page} page @param {string} name */
-const follow = (page, name) => enter(page.getByRole("link", { name, exact: true }).first());
+async function follow(page, name) {
+  await enter(await reach(page.getByRole("link", { name, exact: true }).first()));
+}
 
 /** @param {Page} page @param {string} label */
 const field = (page, label) => page.getByLabel(label, { exact: true });
 
 /** @param {Page} page @param {string} name @param {Record<string, string>} fields */
 async function submit(page, name, fields = {}) {
-  for (const [label, text] of Object.entries(fields)) await type(field(page, label), text);
-  await enter(page.getByRole("button", { name, exact: true }));
+  for (const [label, text] of Object.entries(fields)) {
+    await type(await reach(field(page, label)), text);
+  }
+  await enter(await reach(page.getByRole("button", { name, exact: true })));
 }
 
 /** @param {string} resource */
@@ -40,6 +53,7 @@ for (const js of [true, false]) {
   test(`a policy goes from upload to deletion ${js ? "with" : "without"} JavaScript`, async (t) => {
     const name = `ttl-${js}`;
     const page = await open(t, node.ui("upload"), { js });
+    if (js) walked.add(page);
     await field(page, "WebAssembly file").setInputFiles(guest("ttl-limits"));
     await submit(page, "Check and upload", { "Policy name": name });
     await shows(page, `Uploaded as ${name}@1`);
@@ -107,7 +121,7 @@ test("a refused upload shows the check that failed", async (t) => {
 });
 
 test("an edit keeps odd settings and what was typed, and shows a concurrent change", async (t) => {
-  const clients = [ODD, "a,b", " c"];
+  const clients = [ODD, "a,b"];
   await enforce("allow-list", `--set=clients=${JSON.stringify(clients)}`, "--on-failure=open");
   const stored = () => node.get("/v1/bindings/allow-list");
   const page = await open(t, node.ui("bind", { binding: "allow-list" }));

@@ -6,6 +6,13 @@ use crate::call::Call;
 use crate::pages::prelude::*;
 use serde::de::IgnoredAny;
 
+/// Each mode, and the button that leads to it.
+pub(super) const SWITCHES: [(wire::BindingMode, &str); 3] = [
+    (wire::BindingMode::Enforce, "Enforce"),
+    (wire::BindingMode::Shadow, "Switch to shadow"),
+    (wire::BindingMode::Off, "Turn off"),
+];
+
 /// The field `seen` is empty for a new binding.
 async fn change(cx: &Context<'_>, call: Call<'_>) -> Block<IgnoredAny> {
     let call = match cx.number("seen")? {
@@ -25,8 +32,10 @@ struct Bind<'a> {
     cx: &'a Context<'a>,
     subject: Subject,
     back: Link,
-    /// What others changed while the form was open. Once it is shown, saving may overwrite it.
-    meanwhile: Vec<diff::Difference>,
+    /// The binding changed while the form was open. Once that is shown, saving may overwrite it.
+    overtaken: bool,
+    /// What changed, if the form's revision is still kept.
+    meanwhile: Option<Vec<diff::Difference>>,
 }
 
 pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
@@ -50,6 +59,8 @@ pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
         return cx.done(link("binding").with("name", name?), Notice::Bound);
     }
     let seen = cx.number("seen")?;
+    let overtaken =
+        subject.binding.as_ref().zip(seen).is_some_and(|(now, seen)| now.current.revision != seen);
     let meanwhile = subject.binding.as_ref().and_then(|binding| {
         revision(binding, seen).map(|seen| diff::between(seen, &binding.current))
     });
@@ -57,7 +68,7 @@ pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
         Some(binding) => link("binding").with("name", &binding.name),
         None => link("policy").with("name", &subject.policy.name),
     };
-    cx.page(Bind { cx, subject, back, meanwhile: meanwhile.unwrap_or_default() })
+    cx.page(Bind { cx, subject, back, overtaken, meanwhile })
 }
 
 /// Spaces around a pasted pattern are dropped, but those of the bound one are part of it.
@@ -77,13 +88,9 @@ struct Mode<'a> {
 
 pub(crate) async fn mode(cx: &Context<'_>) -> Reply {
     let (name, word) = (cx.required("name")?, cx.required("mode")?);
-    let invalid = |rule| Failure::invalid("mode", format!("`mode` {rule}, not `{word:.64}`."));
-    let mode = word.parse().map_err(invalid)?;
-    let verb = match mode {
-        wire::BindingMode::Enforce => "Enforce",
-        wire::BindingMode::Shadow => "Shadow",
-        wire::BindingMode::Off => "Turn off",
-    };
+    let invalid = || Failure::invalid("mode", format!("There is no mode `{word:.64}`."));
+    let (mode, verb) =
+        SWITCHES.into_iter().find(|(mode, _)| mode.as_str() == word).ok_or_else(invalid)?;
     let binding = binding_with_activity(cx, name).await?;
     let rule = wire::SetBinding { mode: Some(mode), ..binding.current.clone().into() };
     match cx.attempt(change(cx, cx.put(binding_path(name)).json(rule))).await {

@@ -23,7 +23,7 @@ pub(super) fn between(old: &BindingRevision, new: &BindingRevision) -> Vec<Diffe
         compare("Policy", &|of| Some(format!("{}@{}", of.policy, of.version))),
         compare("Pattern", &|of| Some(of.pattern.clone())),
         compare("On failure", &|of| Some(of.on_failure.to_string())),
-        compare("Judges renewals", &|of| Some(of.on_renew.to_string())),
+        compare("Applies to renewals", &|of| Some(of.on_renew.to_string())),
         compare("Role", &|of| Some(of.role.to_string())),
         compare("Order", &|of| Some(of.order.to_string())),
     ];

@@ -92,6 +92,6 @@ async fn binding_with_activity(cx: &Context<'_>, name: &str) -> Block<wire::Bind
 }
 
 async fn refusals(cx: &Context<'_>, policy: &str) -> Block<wire::Refusals> {
-    let last_hour = cx.get("/v1/refusals").query("window_ms", 3_600_000);
-    last_hour.query("policy", policy).query("limit", 10).send().await
+    let last_hour = cx.get("/v1/refusals").query("window_ms", wire::Window::MAX_MS);
+    last_hour.query("policy", policy).query("limit", 5).send().await
 }
