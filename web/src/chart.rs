@@ -4,7 +4,7 @@
 //! text has the same size on every screen.
 
 use askama::Template;
-use leasehold_wire::Time;
+use leasehold_wire::{Time, Window};
 
 /// The side of the square.
 const SIDE: f64 = 1_000.0;
@@ -24,17 +24,31 @@ pub(crate) enum Unit {
 }
 
 impl Unit {
-    /// Writes up to three significant digits, with the unit.
-    pub(crate) fn show(self, value: f64) -> String {
-        let (value, unit) = match self {
-            _ if value <= 0.0 => return "0".to_owned(),
+    fn scale(self, value: f64) -> (f64, &'static str) {
+        match self {
             Self::Micros if value >= 999_500.0 => (value / 1e6, " s"),
             Self::Micros => (value / 1e3, " ms"),
             Self::PerSecond if value >= 999.5 => (value / 1e3, "k/s"),
             Self::PerSecond => (value, "/s"),
-        };
-        let scale = 10_f64.powf((2.0 - value.log10().floor()).clamp(0.0, 3.0));
-        format!("{}{unit}", (value * scale).round().max(1.0) / scale)
+        }
+    }
+
+    /// Writes three digits, so that columns line up, and the unit.
+    pub(crate) fn show(self, value: f64) -> String {
+        let (value, unit) = self.scale(value);
+        match value {
+            ..=0.0 => format!("0{unit}"),
+            ..0.005 => format!("<0.01{unit}"),
+            ..9.995 => format!("{value:.2}{unit}"),
+            ..99.95 => format!("{value:.1}{unit}"),
+            _ => format!("{value:.0}{unit}"),
+        }
+    }
+
+    /// Writes a round value without trailing zeros.
+    fn tick(self, value: f64) -> String {
+        let (value, unit) = self.scale(value);
+        format!("{}{}", value as f32, if value > 0.0 { unit } else { "" })
     }
 }
 
@@ -51,11 +65,10 @@ pub(crate) struct Series {
 pub(crate) struct Chart<'a> {
     pub(crate) id: &'static str,
     pub(crate) title: &'a str,
+    pub(crate) note: &'static str,
     pub(crate) kind: Kind,
     pub(crate) unit: Unit,
-    /// The start of each step, oldest first, `step_ms` apart.
-    pub(crate) times: Vec<Time>,
-    pub(crate) step_ms: u64,
+    pub(crate) window: &'a Window,
     pub(crate) series: Vec<Series>,
     /// Shown instead of the marks when there are none.
     pub(crate) empty: &'static str,
@@ -71,7 +84,7 @@ impl Chart<'_> {
     }
 
     fn axis(&self) -> Option<Axis> {
-        let steps = (0..self.times.len()).map(|step| self.values_at(step).flatten());
+        let steps = (0..self.window.steps).map(|step| self.values_at(step).flatten());
         let mut values: Vec<f64> = match self.kind {
             Kind::Lines => steps.flatten().collect(),
             Kind::Stacked => steps.map(Iterator::sum).collect(),
@@ -86,18 +99,20 @@ impl Chart<'_> {
 
     /// The path of each series.
     fn paths(&self, axis: &Axis) -> Vec<String> {
-        let width = SIDE / self.times.len() as f64;
-        let mut stacks = vec![0.0; self.times.len()];
+        let width = SIDE / self.window.steps as f64;
+        // A node that has just started has few steps, which would make slabs.
+        let bar = (width * 0.75).min(SIDE / 25.0);
+        let mut stacks = vec![0.0; self.window.steps];
         let path = |series: &Series| {
             if self.kind == Kind::Lines {
                 return line(&series.values, axis);
             }
             let steps = series.values.iter().zip(&mut stacks).enumerate();
             let bars = steps.filter_map(|(step, (value, stack))| {
-                let (left, bottom) = ((step as f64 + 0.1) * width, axis.y(*stack));
+                let (left, bottom) = ((step as f64 + 0.5) * width - bar / 2.0, axis.y(*stack));
                 *stack += value.filter(|value| *value > 0.0)?;
-                let (top, width) = (axis.y(*stack), width * 0.8);
-                Some(format!("M{left:.1} {bottom:.0}V{top:.0}h{width:.1}V{bottom:.0}z"))
+                let top = axis.y(*stack);
+                Some(format!("M{left:.1} {bottom:.0}V{top:.0}h{bar:.1}V{bottom:.0}z"))
             });
             bars.collect()
         };
@@ -106,17 +121,19 @@ impl Chart<'_> {
 
     /// Round values, each with its distance from the top in percent.
     fn value_ticks(&self, axis: &Axis) -> Vec<(f64, String)> {
-        let tick = |value: &f64| (axis.y(*value).round() * 100.0 / SIDE, self.unit.show(*value));
+        let tick = |value: &f64| (axis.y(*value).round() * 100.0 / SIDE, self.unit.tick(*value));
         axis.ticks.iter().map(tick).collect()
     }
 
-    /// Round times, each with its distance from the left in percent. Four fit a phone.
+    /// Round times, each with its distance from the left in percent. They fit a phone.
     fn time_ticks(&self) -> Vec<(f64, String)> {
-        const SECONDS: [u64; 12] = [5, 10, 20, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200];
-        let start = self.times.first().map_or(0, |time| time.0);
-        let span = self.step_ms.saturating_mul(self.times.len() as u64);
-        let gap = SECONDS.into_iter().find(|gap| gap * 4_000 >= span).unwrap_or(21_600) * 1_000;
-        let ticks = (0..4).map(|tick| (start.div_ceil(gap) + tick) * gap);
+        const SECONDS: [u64; 14] =
+            [1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200];
+        let start = self.window.from.0;
+        let span = self.window.step_ms.saturating_mul(self.window.steps as u64);
+        let fits = |gap: &u64| gap * if *gap < 60 { 4_000 } else { 5_100 } >= span;
+        let gap = SECONDS.into_iter().find(fits).unwrap_or(21_600) * 1_000;
+        let ticks = (0..6).map(|tick| (start.div_ceil(gap) + tick) * gap);
         ticks
             .map(|at| ((at - start) as f64 * 100.0 / span as f64, clock(Time(at), gap)))
             // A label at the very edge would stick out.
@@ -126,14 +143,15 @@ impl Chart<'_> {
 
     /// The steps that have data, newest first.
     fn rows(&self) -> Vec<Row> {
-        let width = SIDE / self.times.len() as f64;
+        let width = SIDE / self.window.steps as f64;
         let cell =
             |value: Option<f64>| value.map_or("–".to_owned(), |value| self.unit.show(value));
-        let steps = self.times.iter().enumerate().rev();
+        let times: Vec<_> = self.window.times().collect();
+        let steps = times.iter().enumerate().rev();
         steps
             .filter(|(step, _)| self.values_at(*step).flatten().any(|value| value > 0.0))
             .map(|(step, time)| Row {
-                time: clock(*time, self.step_ms),
+                time: clock(*time, self.window.step_ms),
                 area: format!("M{:.1} 0h{width:.1}v{SIDE}h-{width:.1}z", step as f64 * width),
                 cells: self.values_at(step).map(cell).collect(),
             })
@@ -200,10 +218,12 @@ fn line(values: &[Option<f64>], axis: &Axis) -> String {
 pub(crate) fn sparkline(values: &[Option<f64>]) -> String {
     let high = values.iter().flatten().copied().fold(f64::MIN_POSITIVE, f64::max);
     let path = line(values, &Axis { ticks: vec![0.0, high * 1.1], logarithmic: false });
+    let close = |run: &str| Some(format!("M{run}V{SIDE}H{}z", run.split_once(' ')?.0));
+    let area: String = path.split('M').filter_map(close).collect();
     format!(
         "<svg class=\"sparkline\" viewBox=\"0 0 {SIDE} {SIDE}\" preserveAspectRatio=\"none\" \
          aria-hidden=\"true\"><path class=\"chart-rule\" d=\"M0 {SIDE}h{SIDE}\"/>\
-         <path d=\"{path}\"/></svg>"
+         <path class=\"chart-area\" d=\"{area}\"/><path d=\"{path}\"/></svg>"
     )
 }
 
@@ -212,10 +232,19 @@ mod tests {
     use super::*;
 
     fn chart(kind: Kind, unit: Unit, series: &[&[Option<f64>]]) -> Chart<'static> {
-        let times = (0..series[0].len() as u64).map(|step| Time((step + 1) * 10_000)).collect();
+        let (from, steps) = (Time(10_000), series[0].len());
+        let window = Window {
+            from,
+            to: from,
+            step_ms: 10_000,
+            steps,
+            nodes: vec![],
+            missing_nodes: vec![],
+            domains_capped: false,
+        };
         let series = series.iter().map(|it| Series { name: "<b>".into(), values: it.to_vec() });
-        let series = series.collect();
-        Chart { id: "c", title: "C", kind, unit, times, step_ms: 10_000, series, empty: "Idle" }
+        let (window, series) = (Box::leak(Box::new(window)), series.collect());
+        Chart { id: "c", title: "C", note: "", kind, unit, window, series, empty: "Idle" }
     }
 
     fn labels(ticks: Vec<(f64, String)>) -> String {
@@ -244,7 +273,7 @@ mod tests {
         assert_eq!(line(&values, &Axis::linear(4.0)), "M100 750L300 500M620 0h160");
         let stack = chart(Kind::Stacked, Unit::PerSecond, &[&[Some(1.0)], &[Some(3.0)]]);
         let paths = stack.paths(&stack.axis().expect("values"));
-        assert_eq!(paths, ["M100.0 1000V750h800.0V1000z", "M100.0 750V0h800.0V750z"]);
+        assert_eq!(paths, ["M480.0 1000V750h40.0V1000z", "M480.0 750V0h40.0V750z"]);
         assert!(!stack.draw().contains("<b>"));
     }
 

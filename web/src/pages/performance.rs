@@ -2,13 +2,14 @@
 
 use super::prelude::*;
 use crate::chart::{Chart, Kind, Series, Unit};
-use wire::{Percentiles, Performance, Stage};
+use wire::{Percentiles, Performance, Stage, Window};
 
 #[derive(Template)]
 #[template(path = "performance.html")]
 struct Page<'a> {
     cx: &'a Context<'a>,
     figures: &'a Performance,
+    window_ms: u64,
     operations: Vec<Row<'a>>,
     stages: Vec<Row<'a>>,
 }
@@ -25,7 +26,8 @@ struct Row<'a> {
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let stage = Stage::ALL.iter().map(|stage| stage.as_str()).find(|it| *it == cx.value("chart"));
-    let call = cx.get("/v1/performance").pass(&["window_ms", "domain"]);
+    let window_ms = cx.number("window_ms")?.unwrap_or(Window::DEFAULT_MS);
+    let call = cx.get("/v1/performance").pass(&["domain"]).query("window_ms", window_ms);
     let figures: &Performance = &call.query("stage", stage.unwrap_or_default()).send().await?;
     let operations = [
         ("acquire", "Acquire", "Granted, without the wait", &figures.acquire),
@@ -56,7 +58,37 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
             points: &timing.points,
         }
     });
-    cx.page(Page { cx, figures, operations: operations.into(), stages: stages.collect() })
+    cx.page(Page {
+        cx,
+        figures,
+        window_ms,
+        operations: operations.into(),
+        stages: stages.collect(),
+    })
+}
+
+/// The chart of P50, P99 and P99.9.
+pub(super) fn latency(title: &str, window: &Window, points: &[Percentiles]) -> String {
+    let series = |name: &str, pick: fn(&Percentiles) -> Option<u64>| Series {
+        name: name.to_owned(),
+        values: points.iter().map(|point| Some(pick(point)? as f64)).collect(),
+    };
+    let series = vec![
+        series("P50", |point| point.p50_us),
+        series("P99", |point| point.p99_us),
+        series("P99.9", |point| point.p999_us),
+    ];
+    Chart {
+        id: "latency",
+        title,
+        note: "",
+        kind: Kind::Lines,
+        unit: Unit::Micros,
+        window,
+        series,
+        empty: "No traffic",
+    }
+    .draw()
 }
 
 impl Page<'_> {
@@ -71,26 +103,7 @@ impl Page<'_> {
     fn latency(&self) -> String {
         let mut rows = self.operations.iter().chain(&self.stages);
         let row = rows.find(|row| row.key == self.cx.value("chart")).unwrap_or(&self.operations[0]);
-        let series = |name: &str, pick: fn(&Percentiles) -> Option<u64>| Series {
-            name: name.to_owned(),
-            values: row.points.iter().map(|point| Some(pick(point)? as f64)).collect(),
-        };
-        let series = vec![
-            series("P99", |point| point.p99_us),
-            series("P50", |point| point.p50_us),
-            series("P99.9", |point| point.p999_us),
-        ];
-        Chart {
-            id: "latency",
-            title: &format!("{} time", row.name),
-            kind: Kind::Lines,
-            unit: Unit::Micros,
-            times: self.figures.window.times().collect(),
-            step_ms: self.figures.window.step_ms,
-            series,
-            empty: "No traffic",
-        }
-        .draw()
+        latency(&format!("{} time", row.name), &self.figures.window, row.points)
     }
 
     fn throughput(&self) -> String {
@@ -103,10 +116,10 @@ impl Page<'_> {
         Chart {
             id: "throughput",
             title: "Requests served",
+            note: "",
             kind: Kind::Stacked,
             unit: Unit::PerSecond,
-            times: window.times().collect(),
-            step_ms: window.step_ms,
+            window,
             series: series.collect(),
             empty: "No traffic",
         }

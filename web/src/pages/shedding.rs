@@ -58,12 +58,12 @@ impl Page<'_> {
     fn share(&self, count: &u64) -> String {
         format::percent(*count as f64 / self.refusals.requests.max(*count) as f64)
     }
+}
 
-    /// Identifies a recent refusal. A batch can yield several equal ones.
-    fn key(&self, index: &usize) -> String {
-        let rest = &self.refusals.recent[*index..];
-        format!("{:?}{}", rest[0], rest.iter().filter(|other| **other == rest[0]).count())
-    }
+/// Identifies a recent refusal. A batch can yield several equal ones.
+pub(super) fn key(recent: &[wire::Refusal], index: &usize) -> String {
+    let rest = &recent[*index..];
+    format!("{:?}{}", rest[0], rest.iter().filter(|other| **other == rest[0]).count())
 }
 
 /// Leaves out contention: it is normal, and would dwarf the rest.
@@ -82,11 +82,11 @@ pub(super) fn chart(refusals: &Refusals) -> String {
     });
     Chart {
         id: "refusals",
-        title: "Refusals, without contention",
+        title: "Refusals",
+        note: "Excluding contention",
         kind: Kind::Stacked,
         unit: Unit::PerSecond,
-        times: window.times().collect(),
-        step_ms: window.step_ms,
+        window,
         series: series.collect(),
         empty: "Nothing shed or denied",
     }
