@@ -59,7 +59,9 @@ async fn probe(alone: &Alone, route: &Route, forwarded: bool) -> (bool, bool) {
             let request = TestRequest::with_uri(&path).method(route.method.clone());
             exchange(alone, request.set_payload(body)).await.body
         };
-        refused |= String::from_utf8_lossy(&answer).contains("stand-in");
+        // The list of recent refusals quotes the words too, but without a status.
+        let answer = String::from_utf8_lossy(&answer);
+        refused |= answer.contains("stand-in") && answer.contains(r#""status":403"#);
     }
     (last_token(alone).await > before, refused)
 }
