@@ -15,10 +15,14 @@ use std::fmt::Display;
 const READ_MS: u64 = 2_000;
 /// For reads while the leader is away, so that a page does not wait for it block by block.
 const HURRIED_MS: u64 = 250;
+/// For [`LOCAL`] reads, which wait up to two seconds for silent nodes and then name them.
+const LOCAL_MS: u64 = 4_000;
 /// An upload compiles, and a new voter catches up.
 const ACTION_MS: u64 = 60_000;
 /// The routes that take `consistency=stale`.
 const COPIED: [&str; 4] = ["/v1/lock", "/v1/locks", "/v1/leases", "/v1/clients"];
+/// The routes that need no leader.
+const LOCAL: [&str; 4] = ["/v1/attention", "/v1/cluster", "/v1/performance", "/v1/refusals"];
 const PAGE_SIZES: [u64; 3] = [25, 50, 200];
 const PAGE_SIZE_DEFAULT: u64 = 50;
 const API_PAGE_SIZE_MAX: usize = 1_000;
@@ -146,7 +150,7 @@ impl<'a> Call<'a> {
             return self.send_within(ACTION_MS).await;
         }
         let Client { hurried, stale, .. } = self.client;
-        let read = self.send_within(if hurried.get() { HURRIED_MS } else { READ_MS }).await;
+        let read = self.send_within(self.read_ms()).await;
         if !matches!(read, Err(Failure { status: 503, .. })) {
             return read;
         }
@@ -156,6 +160,13 @@ impl<'a> Call<'a> {
         }
         let copy = self.query("consistency", "stale").send_within(READ_MS).await;
         copy.inspect(|_| stale.set(true)).or(read)
+    }
+
+    fn read_ms(&self) -> u64 {
+        if LOCAL.contains(&self.request.path.as_str()) {
+            return LOCAL_MS;
+        }
+        if self.client.hurried.get() { HURRIED_MS } else { READ_MS }
     }
 
     async fn send_within<T: DeserializeOwned>(&self, timeout_ms: u64) -> Block<T> {
@@ -180,11 +191,10 @@ impl<'a> Call<'a> {
 
     /// The whole list from the leader, or a failure: never a part of it, nor a stale copy.
     pub(crate) async fn all<T: DeserializeOwned>(self, max: usize) -> Block<Vec<T>> {
-        let timeout_ms = if self.client.hurried.get() { HURRIED_MS } else { READ_MS };
         let mut call = self.query("limit", API_PAGE_SIZE_MAX);
         let mut items = Vec::new();
         for _ in 0..PAGES_MAX {
-            let page: Page<'_, T> = call.send_within(timeout_ms).await?;
+            let page: Page<'_, T> = call.send_within(call.read_ms()).await?;
             items.extend(page.items);
             match page.next_cursor {
                 _ if items.len() > max => break,

@@ -43,6 +43,8 @@ pub(crate) enum Kind {
     View,
     /// GET shows a form, and POST acts.
     Form,
+    /// Changes only with the release.
+    Fixed,
     Export,
 }
 
@@ -96,7 +98,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     "transfer"      Form   cluster     members::transfer;
     "audit"         View   audit       audit::list;
     "audit.csv"     Export audit       audit::export;
-    "api"           View   api         api::page;
+    "api"           Fixed  api         api::page;
 };
 
 #[derive(Template)]

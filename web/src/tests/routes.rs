@@ -193,6 +193,18 @@ fn without_a_leader_a_list_shows_the_copy_and_says_so() {
     assert_eq!(visit(get("locks.csv"), follower).status, 503, "a file has no banner");
 }
 
+#[test]
+fn without_a_leader_only_reads_from_the_leader_are_hurried() {
+    let leaderless = |call: &Request| {
+        let mut body: Value = serde_json::from_slice(&healthy(call).body).expect("JSON");
+        body["leader"] = Value::Null;
+        answer(&body)
+    };
+    let mut calls = visit(get(""), leaderless).calls;
+    calls.retain(|call| find(&call.headers, "leasehold-timeout-ms") == Some("250"));
+    assert_eq!(calls.iter().map(|call| &call.path).collect::<Vec<_>>(), ["/v1/locks"]);
+}
+
 /// Has `total` locks, and gives at most `size` at a time.
 fn paged(total: usize, size: usize) -> impl Fn(&Request) -> Response {
     move |call| {
