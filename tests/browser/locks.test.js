@@ -96,9 +96,9 @@ test("a lock shows renewals, its policy, why a client waits, and a deadlock", as
   await follow(page, "Why?");
   await shows(page, "b is behind 1 waiter: c.");
   await shows(page, "None seen");
-  await shows(page, "limits v1");
+  await shows(page, "limits@1");
   await node.post("/v1/renew-lock", { resource, token });
-  await node.enqueue("why/b", "a");
+  await node.enqueue("why/b", "a", { holding: [{ resource, token }] });
   await page.reload();
   assert.match(await page.innerText("#holders"), /Renewed\s+\d+ s ago/);
   assert.match(await page.innerText("#queue"), /Possible deadlock.*a waits for why\/b/);
@@ -135,7 +135,7 @@ test("the history answers for an instant, to the millisecond", async (t) => {
 });
 
 test("the history says when it no longer knows", async (t) => {
-  const forgetful = await startCluster(1, { flags: ["--history-max=1"] });
+  const forgetful = await startCluster(1, { flags: ["--history-ms=1000"] });
   t.after(forgetful.stop);
   const [small] = forgetful.nodes;
   await until("the first grant is trimmed", async () => {

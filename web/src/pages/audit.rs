@@ -17,8 +17,8 @@ pub(super) async fn list(cx: &Context<'_>) -> Reply {
 
 fn action_label(action: &str) -> String {
     match action {
-        "force_release_now" => "Force-release now".to_owned(),
-        "force_release_drain" => "Drain".to_owned(),
+        "force_release_now" => "Force release now".to_owned(),
+        "force_release_drain" => "Force release by drain".to_owned(),
         "rollback_binding" => "Roll back binding".to_owned(),
         _ => action.replace('_', " "),
     }
@@ -38,8 +38,23 @@ fn result_label(result: &str) -> (&str, &'static str) {
     }
 }
 
+/// The audit has no filter to narrow it. So a long one comes in parts, and the last row of a part
+/// names the next.
 pub(super) async fn export(cx: &Context<'_>) -> Reply {
-    let records = cx.get("/v1/audit").all::<wire::AuditRecord<'_>>(ROWS_MAX).await?;
+    const PAGE: usize = 1_000;
+    let (mut records, mut cursor) = (Vec::new(), Some(cx.value("cursor").into()));
+    for _ in 0..ROWS_MAX / PAGE {
+        let Some(from) = &cursor else { break };
+        let call = cx.get("/v1/audit").query("limit", PAGE).query("cursor", from);
+        let page: wire::Page<'_, wire::AuditRecord<'_>> = call.send().await?;
+        records.extend(page.items);
+        cursor = page.next_cursor;
+    }
+    let more = cursor.map(|cursor| {
+        let mut row = <[String; 8]>::default();
+        row[0] = format!("Continued in {}", cx.here().with("cursor", cursor));
+        row
+    });
     let rows = records.into_iter().map(|record| {
         [
             cell(record.happened_at),
@@ -54,6 +69,6 @@ pub(super) async fn export(cx: &Context<'_>) -> Reply {
     });
     cx.csv(
         ["happened_at", "action", "target", "token", "result", "reason", "principal", "source"],
-        rows,
+        rows.chain(more),
     )
 }

@@ -71,6 +71,7 @@ fn keep_nearby<'a>(mut page: Page<'a, GrantRecord<'a>>, at: Time) -> Page<'a, Gr
         page.next_cursor = None;
     }
     page.items.retain(|grant| grant.granted_at > at && grant.granted_at.0 < at.0 + NEARBY_MS);
+    page.items.sort_by_key(|grant| grant.token);
     page
 }
 

@@ -2,7 +2,6 @@
 
 use super::grants::cell;
 use super::prelude::*;
-use crate::call::Call;
 use crate::csv::ROWS_MAX;
 
 const FILTERS: &[&str] = &["search", "prefix", "domain", "client_id", "state"];
@@ -13,27 +12,21 @@ struct Locks<'a> {
     cx: &'a Context<'a>,
     locks: Block<List<wire::LockSummary<'a>>>,
     filtered: bool,
+    /// The API's order without `sort`.
+    order: &'static str,
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
-    let locks = search(cx).list().await;
-    cx.page(Locks { cx, locks, filtered: cx.has_any(FILTERS) })
-}
-
-fn search<'a>(cx: &'a Context<'_>) -> Call<'a> {
-    // The API orders by name, except the locks of one client.
-    let sort = if cx.has_any(&["client_id"]) && !cx.has_any(&["sort"]) {
-        "name"
-    } else {
-        cx.value("sort")
-    };
-    cx.get("/v1/locks").pass(FILTERS).query("sort", sort)
+    let locks = cx.get("/v1/locks").pass(FILTERS).pass(&["sort"]).list().await;
+    let order = if cx.has_any(&["client_id"]) { "Unsorted" } else { "Name" };
+    cx.page(Locks { cx, locks, order, filtered: cx.has_any(FILTERS) })
 }
 
 /// One row a lock. The API lists only some holders of a shared lock, so the row names the first
 /// and counts all.
 pub(super) async fn export(cx: &Context<'_>) -> Reply {
-    let rows = search(cx).all::<wire::LockSummary<'_>>(ROWS_MAX).await?.into_iter().map(|lock| {
+    let call = cx.get("/v1/locks").pass(FILTERS).pass(&["sort"]);
+    let rows = call.all::<wire::LockSummary<'_>>(ROWS_MAX).await?.into_iter().map(|lock| {
         let first = lock.holders.first();
         [
             cell(&lock.resource),
