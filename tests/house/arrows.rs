@@ -116,5 +116,8 @@ fn the_pure_packages_depend_on_nothing_that_has_effects() {
         arrows["server/wire"].is_subset(&wire),
         "the wire needs serde, and what describes its shapes"
     );
-    assert_eq!(arrows["web"], BTreeSet::from(["askama", "leasehold-wire"].map(str::to_owned)));
+    // Of tokio it uses only `join!`.
+    let web =
+        "askama bytes futures-util leasehold-wire multer percent-encoding serde serde_json tokio";
+    assert_eq!(arrows["web"], web.split(' ').map(str::to_owned).collect());
 }
