@@ -34,6 +34,6 @@ pub(super) async fn revoke(cx: &Context<'_>) -> Reply {
         return cx.done(link("leases"), Notice::Revoked);
     }
     let lease = cx.get(&path).send().await;
-    let revocable = !matches!(lease, Err(Failure { status: 400 | 404 | 410, .. }));
+    let revocable = !matches!(lease, Err(Failure { status: 400 | 404 | 405 | 410, .. }));
     cx.page(Revoke { cx, lease, revocable })
 }
