@@ -58,13 +58,15 @@ impl Overview<'_> {
         let items = self.attention.iter().flat_map(|attention| &attention.items);
         let critical = items.clone().any(|item| item.severity == Severity::Critical);
         let of_nodes: Vec<_> = self.cluster.iter().flat_map(warnings).collect();
-        // The cluster's warning is the better one: it names the node.
+        // The title and the cluster's warnings say these better: they name the nodes.
+        let leaderless = self.cluster.as_ref().is_ok_and(|cluster| cluster.leader.is_none());
+        let items = items.filter(|item| item.code != "no_leader" || !leaderless);
         let items = items.filter(|item| item.code != "members_unreachable" || of_nodes.is_empty());
         let mut concerns: Vec<_> = items.map(|item| item.message.to_string()).collect();
         concerns.extend(of_nodes);
         let unread = self.attention.as_ref().err().or(self.cluster.as_ref().err());
         concerns.extend(unread.map(|failure| failure.detail.clone()));
-        let (tone, title) = if self.cluster.as_ref().is_ok_and(|cluster| cluster.leader.is_none()) {
+        let (tone, title) = if leaderless {
             ("bad", "No leader")
         } else if critical {
             ("bad", "Needs attention now")
