@@ -29,7 +29,7 @@ pub(super) async fn add(cx: &Context<'_>) -> Reply {
     if act(cx, "/v1/cluster/add", body).await {
         return cx.done(link("cluster"), Notice::NodeAdded);
     }
-    confirm(cx, "Add a node".to_owned(), None).await
+    confirm(cx, "Add node".to_owned(), None).await
 }
 
 pub(super) async fn promote(cx: &Context<'_>) -> Reply {

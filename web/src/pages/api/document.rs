@@ -103,7 +103,11 @@ impl Document {
     /// A `curl` command with the required input. `origin` must be safe inside single quotes.
     pub(super) fn command(&self, operation: &Operation<'_>, origin: &str) -> String {
         let mut url = format!("{origin}{}", operation.path);
-        for parameter in items(&operation.spec["parameters"]).filter(|it| it["required"] == true) {
+        // `why` needs a client or a request id, which a list of parameters cannot express.
+        let needed = |it: &&Value| {
+            it["required"] == true || (operation.id == "why" && it["name"] == "client_id")
+        };
+        for parameter in items(&operation.spec["parameters"]).filter(needed) {
             let name = text(&parameter["name"]);
             let value = self.example(name, &parameter["schema"]).to_string().replace('"', "");
             url = match text(&parameter["in"]) {
@@ -120,6 +124,11 @@ impl Document {
             (method, _) => format!("-X {method} "),
         };
         let mut lines = vec![format!("curl {flags}'{url}'")];
+        // A conditional change needs one of these, so the document requires neither.
+        let takes = |name: &str| items(&operation.spec["parameters"]).any(|it| it["name"] == name);
+        let conditions = [("If-None-Match", "*"), ("If-Match", "\"1\"")];
+        let condition = conditions.into_iter().find(|(name, _)| takes(name));
+        lines.extend(condition.map(|(name, value)| format!("-H '{name}: {value}'")));
         if let Some((media, schema)) = content(&operation.spec["requestBody"]) {
             lines.push(format!("-H 'Content-Type: {media}'"));
             lines.push(match media {
