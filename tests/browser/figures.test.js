@@ -1,0 +1,63 @@
+// The performance and shedding pages.
+
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { enter, guest, open, shows, startCluster, tabTo, type } from "./harness/index.js";
+
+const cluster = await startCluster(1);
+after(cluster.stop);
+const [node] = cluster.nodes;
+
+/** @param {string} resource @param {string} client_id */
+const ask = async (resource, client_id) =>
+  (await node.call("POST", "/v1/acquire-lock", { resource, client_id, ttl_ms: 9000 })).body.code;
+
+test("an idle node shows no figures, and an open data table fills with traffic", async (t) => {
+  const page = await open(t, node.ui("shedding"));
+  await shows(page, "Nothing was refused");
+  await page.goto(node.ui("performance"));
+  assert.doesNotMatch(await page.innerText("#operations"), /\d ms/);
+  await tabTo(page.locator("#latency summary"));
+  await page.keyboard.press("Enter");
+  await node.acquire("first/lock", "worker");
+  await page.locator("#latency td", { hasText: /\d m?s/ }).first().waitFor();
+  assert.match(String(await page.getAttribute("#latency .chart-line", "d")), /^M\d+ \d+/);
+});
+
+for (const js of [true, false]) {
+  const mode = js ? "with JavaScript" : "without JavaScript";
+  const odd = `<img src=x>"&#%+🔒${js}`;
+
+  test(`latency narrows to a domain, a stage and a window ${mode}`, async (t) => {
+    for (const lock of ["a", "b", "c"]) await node.acquire(`${odd}/${lock}`, "worker");
+    const page = await open(t, node.ui("performance"), { js });
+    for (const name of [odd, "Fsync", "15 min"]) await enter(page.getByRole("link", { name }));
+    await shows(page, `Domain ${odd}`);
+    await shows(page, "Fsync time");
+    await shows(page, "3 granted");
+    assert.equal(await page.locator("#latency .chart-line").count(), 3);
+    assert.equal(await page.innerText(".segments [aria-current]"), "15 min");
+  });
+
+  test(`a client's denial leads to its policy ${mode}`, async (t) => {
+    const policy = `tickets-${js}`;
+    await node.command("policy", "push", policy, guest("required-metadata"));
+    const binding = [`--pattern=${policy}/**`, `--policy=${policy}`, "--set=keys=incident"];
+    await node.command("policy", "bind", policy, ...binding);
+    await node.command("policy", "enforce", policy);
+    assert.equal(await ask(`${policy}/ledger`, odd), "policy_denied");
+    await node.acquire(`busy/${js}`, "worker");
+    assert.equal(await ask(`busy/${js}`, "latecomer"), "held");
+
+    const page = await open(t, node.ui("shedding"), { js });
+    await shows(page, "latecomer");
+    assert.equal(await page.innerText(".chart-legend"), "Denied by policy");
+    await type(page.getByLabel("Client", { exact: true }), odd);
+    await enter(page.getByRole("button", { name: "Filter" }));
+    const row = page.locator("#recent tbody tr");
+    const text = await row.innerText();
+    for (const part of [odd, `${policy}@1`, "incident"]) assert(text.includes(part), text);
+    await enter(row.getByRole("link", { name: `${policy}@1` }));
+    assert((await page.innerText("h1")).includes(policy));
+  });
+}
