@@ -7,6 +7,8 @@ use wire::{Cluster, Percentiles, Performance, RefusalKind, Refusals, Severity};
 
 /// The most locks that the page lists.
 const ROWS: usize = 5;
+/// Above this many contended locks, the list is in the order of names.
+const SORTED_MAX: u64 = 500;
 
 #[derive(Template)]
 #[template(path = "overview.html")]
@@ -45,10 +47,11 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
 
 async fn contended<'a>(cx: &Context<'_>) -> Block<wire::Page<'a, wire::LockSummary<'a>>> {
     let call = cx.get("/v1/locks").query("state", "contended").query("limit", ROWS);
-    match call.clone().query("sort", "waiters").send().await {
-        // A leader of an earlier release cannot sort.
-        Err(failure) if failure.field.as_deref() == Some("sort") => call.send().await,
-        sorted => sorted,
+    let by_name: wire::Page<'_, _> = call.clone().send().await?;
+    // Sorting reads every contended lock. A leader that cannot sort gives no total.
+    match by_name.total {
+        Some(2..=SORTED_MAX) => call.query("sort", "waiters").send().await,
+        _ => Ok(by_name),
     }
 }
 
