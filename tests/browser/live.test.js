@@ -47,7 +47,7 @@ test("htmx and its licence are those of the pinned package", () => {
 });
 
 // These tests mostly wait for ticks.
-describe("a live page", { concurrency: 4 }, () => {
+describe("a live page", { concurrency: 5 }, () => {
   test("shows locks come and go, and keeps half-typed text with its caret", async (t) => {
     const { page, acquire, link, b } = await openList(t, "typing");
     const field = page.locator("main [name=search]");
@@ -59,6 +59,19 @@ describe("a live page", { concurrency: 4 }, () => {
     await link("a").waitFor();
     assert.equal(await link("b").count(), 0);
     await page.keyboard.type("a");
+    assert.equal(await field.inputValue(), "half");
+  });
+
+  test("gives half-typed text back after an error page", async (t) => {
+    const { page, link } = await openList(t, "error");
+    const field = page.locator("main [name=search]");
+    await type(field, "half");
+    const body = await (await fetch(node.ui("nowhere"))).text();
+    await page.route("**/locks?*", (route) => route.fulfill({ body }));
+    await field.waitFor({ state: "detached" });
+    await shows(page, "Not found");
+    await page.unrouteAll();
+    await link("b").waitFor();
     assert.equal(await field.inputValue(), "half");
   });
 
@@ -93,7 +106,7 @@ describe("a live page", { concurrency: 4 }, () => {
     await updates(page, 2);
     await shows(page, "Updates wait while text is selected");
     assert.equal(await page.evaluate(() => String(getSelection())), c.resource);
-    await page.evaluate(() => getSelection()?.removeAllRanges());
+    await page.click("h1");
     await link("c").waitFor({ state: "detached" });
   });
 

@@ -11,6 +11,7 @@ import {
   open,
   playScene,
   startCluster,
+  until,
   updates,
 } from "./harness/index.js";
 import { scenePages } from "./harness/pages.js";
@@ -50,7 +51,7 @@ const states = {
   ),
 };
 const router = readFileSync(new URL("../../web/src/pages/mod.rs", import.meta.url), "utf8");
-const routes = [...router.matchAll(/^ +"(.*)" +(View|Form) /gm)].map(([, name, kind]) => ({
+const routes = [...router.matchAll(/^ +"(.*)" +(?!Export)(\w+) /gm)].map(([, name, kind]) => ({
   name: name || "overview",
   kind,
 }));
@@ -66,8 +67,8 @@ test("the sweep knows every route", () => {
 /** @param {Page} page @param {number} width */
 async function assertFits(page, width) {
   await page.setViewportSize({ width, height: 900 });
-  const needed = await page.evaluate(() => document.documentElement.scrollWidth);
-  assert(needed <= width, `the page is ${needed} px wide in a window of ${width} px`);
+  const excess = await page.$eval("html", (root) => root.scrollWidth - root.offsetWidth);
+  assert(excess <= 0, `the page is ${excess} px wider than a window of ${width} px`);
 }
 
 /** Tab reaches every control, and the focus is seen on each. @param {Page} page */
@@ -79,7 +80,7 @@ async function assertKeyboard(page) {
     const left = new Set(
       all.filter((control) => control.checkVisibility({ visibilityProperty: true })),
     );
-    addEventListener("keyup", () => {
+    addEventListener("keydown", () => {
       const control = document.activeElement ?? document.body;
       const { top, bottom, right, left: start } = control.getBoundingClientRect();
       const inView = bottom > 0 && top < innerHeight && right > 0 && start < innerWidth;
@@ -91,7 +92,7 @@ async function assertKeyboard(page) {
   for (let round = 0; round < 40; round++) {
     const count = await missed.evaluate((left) => left.size);
     if (count === 0) break;
-    await Promise.all(Array.from({ length: count }, () => page.keyboard.press("Tab")));
+    await Promise.all(Array.from({ length: count }, () => page.keyboard.down("Tab")));
   }
   assert.deepEqual(await missed.evaluate((left) => [...left].map((one) => one.outerHTML)), []);
 }
@@ -115,7 +116,7 @@ async function assertLinks(page) {
     if (followed.has(form)) continue;
     followed.add(form);
     const response = await fetch(url);
-    assert.doesNotMatch(await response.text(), /role="alert"/, url.href);
+    assert(!(await response.text()).includes(`role="alert"`), `${url} shows an error`);
     assert.equal(response.status, 200, url.href);
   }
 }
@@ -169,7 +170,14 @@ describe("no layout shift", { concurrency: 5 }, () => {
         }).observe({ type: "layout-shift" });
         return seen;
       });
-      await updates(page, FULL ? 10 : 2);
+      // A row that enters or leaves a time window has to move what is below it.
+      const rows = () => page.locator("main :is(tr, li)").count();
+      await until("updates keep the number of rows", async () => {
+        const before = await rows();
+        await shifts.evaluate((seen) => seen.splice(0));
+        await updates(page, FULL ? 10 : 2);
+        return (await rows()) === before;
+      });
       assert.deepEqual(await shifts.jsonValue(), []);
     });
   }

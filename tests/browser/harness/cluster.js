@@ -108,7 +108,7 @@ function success({ status, body }) {
 
 /** @typedef {Awaited<ReturnType<typeof startCluster>>} Cluster */
 
-/** @param {{flags?: string[], ports?: number[]}} options */
+/** @param {number} size @param {{flags?: string[], ports?: number[]}} options */
 export async function startCluster(size = 1, { flags = [], ports = [] } = {}) {
   const ids = Array.from({ length: size }, (_, index) => index + 1);
   const peers = await Promise.all(ids.map(async (id) => `${id}=127.0.0.1:${await freePort()}`));

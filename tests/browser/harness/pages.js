@@ -8,9 +8,10 @@ import { BUSY } from "./scene.js";
  * @returns {Promise<Record<string, string>>}
  */
 export async function scenePages(node) {
-  const [{ token, lease_id, client_id }] = (await node.get("/v1/lock", { resource: BUSY })).holders;
+  const [{ token, client_id }] = (await node.get("/v1/lock", { resource: BUSY })).holders;
+  const [{ lease_id }] = (await node.get("/v1/leases", { client_id })).items;
   const [policy, binding] = ["required-metadata", "payment-tickets"];
-  const { history } = await node.get(`/v1/bindings/${binding}`);
+  const { earlier } = await node.get(`/v1/bindings/${binding}`);
   /** @type {Record<string, Record<string, string>>} */
   const queries = {
     locks: {},
@@ -30,7 +31,7 @@ export async function scenePages(node) {
     binding: { name: binding },
     bind: { binding },
     mode: { name: binding, mode: "shadow" },
-    rollback: { name: binding, revision: history.at(-1).revision },
+    rollback: { name: binding, revision: earlier[0].revision },
     unbind: { name: binding },
     test: { binding },
     backtest: { binding },
