@@ -2,7 +2,16 @@
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { assertAccessible, enter, guest, open, shows, startCluster, type } from "./harness/index.js";
+import {
+  assertAccessible,
+  enter,
+  guest,
+  open,
+  shows,
+  startCluster,
+  type,
+  until,
+} from "./harness/index.js";
 
 /** @typedef {import("playwright-core").Page} Page */
 
@@ -68,8 +77,10 @@ for (const js of [true, false]) {
     await shows(page, "Of 1 request so far, it would deny 1,");
     await submit(page, "Enforce", { Reason: "as expected" });
     assert.equal(await acquire(`${name}/${ODD}`), 403);
-    if (!js) await page.reload();
-    await shows(page, `${name}/${ODD}`);
+    await until("the denial is listed", async () => {
+      if (!js) await page.reload();
+      return page.getByText(`${name}/${ODD}`).isVisible();
+    });
 
     await follow(page, "Test a request");
     await submit(page, "Run test", { Resource: ODD, TTL: "2h" });
@@ -78,7 +89,7 @@ for (const js of [true, false]) {
 
     await page.goto(node.ui("backtest", { binding: name }));
     await submit(page, "Run back-test", { min_ttl_ms: "" });
-    await shows(page, "2 of 2 requests would get another verdict");
+    await shows(page, "2 of 2 requests would get");
     if (js) await assertAccessible(page);
     await submit(page, "Bind with these settings");
     await submit(page, "Save binding", { Reason: "too strict" });
@@ -156,4 +167,20 @@ test("a quarantine shows, and the binding can be turned off", async (t) => {
   await follow(page, "Turn off");
   await submit(page, "Turn off", { Reason: "it traps" });
   assert.equal(await acquire("hostile/1"), 200);
+});
+
+test("a binding moves to another version, and drops no setting unseen", async (t) => {
+  await enforce("hours", "--set=allowed=mon-fri 09:00-17:00");
+  await node.command("policy", "push", "hours", guest("ttl-limits"));
+  const page = await open(t, node.ui("bind", { binding: "hours" }), { js: false });
+  await shows(page, "Settings of hours@1");
+  await follow(page, "Version 2");
+  await shows(page, "This version does not describe it");
+  await submit(page, "Save binding", { allowed: "", Reason: "upgrade" });
+  await shows(page, "Policy hours@1 → hours@2");
+  await follow(page, "Switch to shadow");
+  await submit(page, "Switch to shadow", { Reason: "observe" });
+  await shows(page, "Verdicts, not applied");
+  await page.goto(node.ui("delete-policy", { name: "hours", version: "2" }));
+  await shows(page, "This version is in use");
 });

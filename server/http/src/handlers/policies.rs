@@ -71,7 +71,7 @@ fn rejected(why: &Rejection, file: &[u8]) -> Fault {
     }
     let mut detail = format!("the policy fails at step {why}");
     // `curl -d @FILE` drops zero bytes and line ends.
-    if file.is_empty() || file.starts_with(b"asm") {
+    if !file.starts_with(b"\0asm") {
         detail.push_str(" (with curl, send the file with --data-binary @FILE)");
     }
     let max = why.problems.iter().find_map(|problem| problem.limit);

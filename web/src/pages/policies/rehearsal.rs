@@ -18,6 +18,17 @@ const LOAD: [(&str, &str); 8] = [
     ("p99_us", "Acquire P99 (µs)"),
 ];
 
+/// The tone and the word of an answer, or of the lack of one.
+fn label(outcome: &Option<wire::PolicyOutcome>) -> (&'static str, &'static str) {
+    match outcome.as_ref().map(|outcome| outcome.verdict) {
+        Some(wire::Verdict::Allow) => ("ok", "Allowed"),
+        Some(wire::Verdict::Adjust) => ("info", "Adjusted"),
+        Some(wire::Verdict::Deny) => ("bad", "Denied"),
+        Some(wire::Verdict::Shed) => ("warn", "Shed"),
+        None => ("bad", "Failed"),
+    }
+}
+
 #[derive(Template)]
 #[template(path = "policies/test.html")]
 struct Test<'a> {

@@ -31,6 +31,7 @@ pub(crate) async fn upload(cx: &Context<'_>) -> Reply {
 fn failed_check(failure: &Failure) -> Option<(usize, &str)> {
     let step = failure.reason.as_ref().filter(|_| failure.code == wire::Code::InvalidPolicy)?;
     let found = failure.detail.trim_start_matches(&format!("the policy fails at step {step}: "));
+    let found = found.split(" (with curl").next()?;
     Some((STEPS.iter().position(|known| known == step)?, found))
 }
 
