@@ -1,0 +1,273 @@
+# Alerts. They need recording.yml, and one job for each cluster with "leasehold" in its name.
+# Page on `critical`; a `warning` can wait for the morning.
+#
+# A change of leader must neither raise nor clear an alert. So `for` outlasts the burst of errors in
+# a rate, and a gauge of the leader is read by job, over a minute.
+
+groups:
+  - name: leasehold-cluster
+    rules:
+      # Looks back, because service discovery may drop the targets of a dead cluster.
+      - alert: LeaseholdClusterDown
+        expr: |
+          group by (job) (last_over_time(up{job=~".*leasehold.*", job!~".*-resources"}[1d]))
+          unless on (job) up{job=~".*leasehold.*"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: No node of {{ $labels.job }} answers Prometheus.
+          description: If clients cannot reach them either, no lock is granted or renewed.
+          runbook_url: docs/runbooks.md#leaseholdclusterdown
+
+      # A follower may know a leader that Prometheus cannot reach.
+      - alert: LeaseholdNoLeader
+        expr: |
+          max by (job) (leasehold_leading) == 0
+          unless on (job) leasehold_attention{code="no_leader"} == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Cluster {{ $labels.job }} has no leader.
+          description: No lock is granted, renewed or released.
+          runbook_url: docs/runbooks.md#leaseholdnoleader
+
+      - alert: LeaseholdTwoLeaders
+        expr: sum by (job) (leasehold_leading) > 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: More than one node of {{ $labels.job }} leads.
+          description: There are {{ $value | printf "%.0f" }} leaders. Separate clusters may grant the same lock.
+          runbook_url: docs/runbooks.md#leaseholdtwoleaders
+
+      # A rolling restart of five nodes can move the leader five times.
+      - alert: LeaseholdLeaderFlapping
+        expr: sum by (job) (increase(leasehold_leader_changes_total[15m])) > 6
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: The leader of {{ $labels.job }} keeps changing.
+          description: About {{ $value | printf "%.0f" }} changes in 15 minutes. Each interrupts requests.
+          runbook_url: docs/runbooks.md#leaseholdleaderflapping
+
+      # Only members that LeaseholdNodeDown does not explain.
+      - alert: LeaseholdMemberUnreachable
+        expr: max by (job) (leasehold_members_unreachable) > sum by (job) (1 - up{job=~".*leasehold.*"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Members of {{ $labels.job }} cannot reach each other.
+          description: A node gets no answer from {{ $value | printf "%.0f" }} of the others.
+          runbook_url: docs/runbooks.md#leaseholdmemberunreachable
+
+      - alert: LeaseholdMemberLagging
+        expr: |
+          max by (job, node) (max_over_time(leasehold_member_lag_entries[1m])) > 5000
+          unless on (job) leasehold_members_unreachable > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Node {{ $labels.node }} of {{ $labels.job }} does not keep up.
+          description: It lacks {{ $value | printf "%.0f" }} log entries.
+          runbook_url: docs/runbooks.md#leaseholdmemberlagging
+
+      - alert: LeaseholdTwoVoters
+        expr: max by (job) (leasehold_voters) == 2
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: Cluster {{ $labels.job }} has two voters.
+          description: The loss of either stops the service.
+          runbook_url: docs/runbooks.md#leaseholdtwovoters
+
+      - alert: LeaseholdVersionSkew
+        expr: count by (job) (group by (job, version) (leasehold_build_info)) > 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: An upgrade of {{ $labels.job }} is unfinished.
+          description: Its nodes run {{ $value | printf "%.0f" }} different releases.
+          runbook_url: docs/runbooks.md#leaseholdversionskew
+
+      - alert: LeaseholdNotMonitored
+        expr: absent(up{job=~".*leasehold.*", job!~".*-resources"}) or group by (job) (leasehold_leading{job!~".*leasehold.*"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A Leasehold cluster could stop without an alert.
+          description: Scrape each cluster in a job with "leasehold" in its name.
+          runbook_url: docs/runbooks.md#leaseholdnotmonitored
+
+  - name: leasehold-nodes
+    rules:
+      - alert: LeaseholdNodeDown
+        expr: max by (job, instance) (up{job=~".*leasehold.*", job!~".*-resources"}) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} does not answer Prometheus.
+          description: The cluster serves only while a majority of its voters runs.
+          runbook_url: docs/runbooks.md#leaseholdnodedown
+
+      - alert: LeaseholdNodeRestarting
+        expr: max by (job, instance) (changes(process_start_time_seconds{job=~".*leasehold.*"}[30m])) >= 3
+        labels: { severity: warning }
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} keeps restarting.
+          description: It restarted {{ $value | printf "%.0f" }} times in 30 minutes.
+          runbook_url: docs/runbooks.md#leaseholdnoderestarting
+
+      - alert: LeaseholdFsyncSlow
+        expr: |
+          (instance:leasehold_fsyncs_slow:increase5m >= 10)
+          / sum by (job, instance) (increase(leasehold_stage_seconds_count{stage="fsync"}[5m])) > 0.01
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: The disk of {{ $labels.instance }} in {{ $labels.job }} is slow.
+          description: Of its syncs, {{ $value | humanizePercentage }} take over 100 ms.
+          runbook_url: docs/runbooks.md#leaseholdfsyncslow
+
+      - alert: LeaseholdDiskLow
+        expr: |
+          min by (job, instance) (
+            leasehold_storage_free_bytes < 0.1 * leasehold_storage_size_bytes < 5 * 2^30
+            or leasehold_storage_free_bytes and on (job, instance) leasehold_attention{code="storage_low"} == 1
+          )
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The disk of {{ $labels.instance }} in {{ $labels.job }} is nearly full.
+          description: It has {{ $value | humanize1024 }}B left.
+          runbook_url: docs/runbooks.md#leaseholddisklow
+
+      - alert: LeaseholdDiskFull
+        expr: max by (job, instance) (leasehold_storage_full) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The disk of {{ $labels.instance }} in {{ $labels.job }} is full.
+          description: Acquires are refused unless a majority of the voters has space.
+          runbook_url: docs/runbooks.md#leaseholddiskfull
+
+      # What no other alert covers, such as a policy that only a follower cannot compile.
+      - alert: LeaseholdNeedsAttention
+        expr: |
+          max by (job, instance, code) (leasehold_attention{
+            code=~"tokens_behind|on_hold|clock_jumped|stamps_ahead|handler_panicked|.+_refused|policy_not_compiled|policy_unreadable"
+          }) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Node {{ $labels.instance }} of {{ $labels.job }} reports {{ $labels.code }}.
+          description: Run `leasehold attention` against that node for the details.
+          runbook_url: docs/runbooks.md#leaseholdneedsattention
+
+  - name: leasehold-service
+    rules:
+      - alert: LeaseholdOperationsFailing
+        expr: job:leasehold_operations_failed:ratio_rate2m > 0.05
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: Cluster {{ $labels.job }} fails its clients.
+          description: It is unavailable or out of capacity for {{ $value | humanizePercentage }} of the operations.
+          runbook_url: docs/runbooks.md#leaseholdoperationsfailing
+
+      # Six times the failures that an objective of 99.9 % allows, and not over yet.
+      - alert: LeaseholdErrorBudgetBurn
+        expr: |
+          job:leasehold_operations_failed:ratio_rate1h > 6 * 0.001
+          and max_over_time(job:leasehold_operations_failed:ratio_rate2m[5m]) > 6 * 0.001
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Cluster {{ $labels.job }} keeps failing some operations.
+          description: In the last hour {{ $value | humanizePercentage }} failed. The objective is 0.1%.
+          runbook_url: docs/runbooks.md#leaseholderrorbudgetburn
+
+      - alert: LeaseholdShedding
+        expr: max by (job) (sum by (job, instance) (increase(leasehold_shed_total[5m]))) >= 100
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Cluster {{ $labels.job }} sheds operations.
+          description: One node shed {{ $value | printf "%.0f" }} in 5 minutes.
+          runbook_url: docs/runbooks.md#leaseholdshedding
+
+      - alert: LeaseholdAcquireSlow
+        expr: |
+          (job:leasehold_acquires_slow:increase5m >= 10)
+          / sum by (job) (increase(leasehold_operation_seconds_count{operation="acquire"}[5m])) > 0.01
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Acquires in {{ $labels.job }} are slow.
+          description: Without their wait in the queue, {{ $value | humanizePercentage }} take over 250 ms.
+          runbook_url: docs/runbooks.md#leaseholdacquireslow
+
+      - alert: LeaseholdBoundNear
+        expr: max_over_time(job_bound:leasehold_bound_used:ratio[1m]) >= 0.8
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Cluster {{ $labels.job }} is near its bound {{ $labels.bound }}.
+          description: It uses {{ $value | humanizePercentage }} of it.
+          runbook_url: docs/runbooks.md#leaseholdboundnear
+
+      - alert: LeaseholdBoundReached
+        expr: max_over_time(job_bound:leasehold_bound_used:ratio[1m]) >= 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: Cluster {{ $labels.job }} has reached its bound {{ $labels.bound }}.
+          description: Requests that need more are refused.
+          runbook_url: docs/runbooks.md#leaseholdboundreached
+
+      - alert: LeaseholdOldWaiter
+        expr: max by (job) (max_over_time(leasehold_oldest_waiter_age_seconds[1m])) > 900
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: A client of {{ $labels.job }} does not get its lock.
+          description: It has waited for {{ $value | humanizeDuration }}.
+          runbook_url: docs/runbooks.md#leaseholdoldwaiter
+
+      - alert: LeaseholdExpiriesHigh
+        expr: |
+          (sum by (job) (increase(leasehold_grants_ended_total{how="expired"}[5m])) >= 10)
+          / sum by (job) (increase(leasehold_grants_ended_total[5m])) > 0.05
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Holders in {{ $labels.job }} lose their locks.
+          description: Of the grants that end, {{ $value | humanizePercentage }} expire.
+          runbook_url: docs/runbooks.md#leaseholdexpirieshigh
+
+      - alert: LeaseholdPolicyFailing
+        expr: |
+          sum by (job, policy) (rate(leasehold_policy_evaluations_total{mode="enforce", verdict="failed"}[5m]))
+          / sum by (job, policy) (rate(leasehold_policy_evaluations_total{mode="enforce"}[5m])) > 0.01
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Policy {{ $labels.policy }} of {{ $labels.job }} fails.
+          description: It gives no verdict on {{ $value | humanizePercentage }} of its requests.
+          runbook_url: docs/runbooks.md#leaseholdpolicyfailing
+
+      # Only a request ends a quarantine, so it lingers on a former leader and on an idle one.
+      - alert: LeaseholdPolicyDown
+        expr: |
+          max by (job, code) (
+            max_over_time(leasehold_attention{code="policy_quarantined", severity="critical"}[1m])
+            and on (job, instance) rate(leasehold_policy_evaluations_total{mode="enforce", verdict="failed"}[2m]) > 0
+            or
+            leasehold_attention{code=~"policy_not_compiled|policy_unreadable", severity="critical"}
+            and on (job, instance) max_over_time(leasehold_leading[1m]) == 1
+          ) == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: An enforced policy of {{ $labels.job }} does not run ({{ $labels.code }}).
+          description: The acquires that it covers are refused or pass unchecked.
+          runbook_url: docs/runbooks.md#leaseholdpolicydown
