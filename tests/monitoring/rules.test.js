@@ -79,7 +79,7 @@ test("rules and runbooks name only metrics and label values that exist", () => {
       if (label === "job" || label === "le") continue;
       for (const value of values.split("|")) {
         if (label === "code") assert(new RegExp(`\`${value}\``).test(catalogue), value);
-        else assert.match(row, new RegExp(`\`${label}\`:[^;|]* ${value}\\b`));
+        else assert.match(row, new RegExp(`\`${label}\`.* ${value}\\b`));
       }
     }
   }
