@@ -8,11 +8,13 @@ mod kill;
 mod leadership;
 mod lifetime;
 mod membership;
+mod metrics;
 mod policies;
 mod restore;
 mod silence;
 mod storm;
 mod telemetry;
+mod traces;
 mod watch_moves;
 
 use std::time::Duration;

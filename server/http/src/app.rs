@@ -3,12 +3,13 @@
 use crate::admission::{Admission, Latency, Turns};
 use crate::dashboard::Dashboard;
 use crate::forward::Forwarder;
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, Operations};
 use crate::policies::Host;
 use crate::request::caller::Caller;
 use crate::request::upload::Uploads;
 use crate::server::watchdog::Watchdog;
 use crate::settings::Settings;
+use crate::span::SpanSink;
 use crate::telemetry::Telemetry;
 use leasehold_core::Limits;
 use leasehold_node::Node;
@@ -36,6 +37,8 @@ pub struct Parts {
     pub list_settings: ListSettings,
     /// Judges every acquire before the policies do.
     pub admission: Option<Arc<dyn Admission>>,
+    /// Turns traces on.
+    pub spans: Option<SpanSink>,
 }
 
 /// The state that all workers of a server share.
@@ -46,6 +49,7 @@ pub(crate) struct App {
     pub(crate) turns: Turns,
     pub(crate) latency: Latency,
     pub(crate) telemetry: Telemetry,
+    pub(crate) spans: Option<SpanSink>,
     pub(crate) forwarder: Arc<dyn Forwarder>,
     pub(crate) settings: Settings,
     pub(crate) metrics: Metrics,
@@ -70,18 +74,19 @@ pub(crate) struct App {
 
 impl App {
     pub(crate) fn new(parts: Parts) -> prometheus::Result<Self> {
-        let Parts { settings, node, registry, list_settings, admission } = parts;
+        let Parts { settings, node, registry, list_settings, admission, spans } = parts;
         let metrics = Metrics::new(&registry)?;
         let (anonymous, forwarder) = (Caller::anonymous(), Arc::new(node.clone()));
         let (stopping, started) = (watch::Sender::new(false), Instant::now());
         Ok(Self {
-            telemetry: Telemetry::new(node.clone()),
+            telemetry: Telemetry::new(node.clone(), Operations::new(&registry)?),
             node,
             admission,
             policies: Arc::new(Host::new(&settings, &registry)?),
             turns: Turns::default(),
             latency: Latency::new(started),
             dashboard: Dashboard::new(&settings, &metrics),
+            spans,
             forwarder,
             settings,
             metrics,

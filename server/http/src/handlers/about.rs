@@ -2,11 +2,14 @@
 //! needed most.
 
 use crate::answer::{Answer, Answered};
+use crate::app::App;
 use crate::handlers::attention::{self, Seen};
+use crate::metrics::AttentionGauges;
 use crate::request::Request;
-use leasehold_node::{Stats, Usage};
+use leasehold_node::{Stats, Topic, Usage};
 use leasehold_wire as wire;
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// `GET /v1/stats`
 pub(crate) async fn stats(request: Request) -> Answered {
@@ -32,7 +35,7 @@ fn to_stats(request: &Request, stats: &Stats) -> wire::Stats<'static> {
         clients: stats.clients as u64,
         oldest_event: stats.oldest_change.map(|revision| revision.to_string().into()),
         watch_streams: app.metrics.streams.get() as u64,
-        usage: stats.usage.iter().chain(&own_usage(request)).map(usage).collect(),
+        usage: all_usage(app, stats).iter().map(usage).collect(),
         latency: app.metrics.latencies(),
     }
 }
@@ -40,28 +43,60 @@ fn to_stats(request: &Request, stats: &Stats) -> wire::Stats<'static> {
 /// `GET /v1/attention`
 pub(crate) async fn attention(request: Request) -> Answered {
     request.query()?;
-    Ok(Answer::json(&to_attention(&request, &request.node().stats().await?)).no_store())
+    let mut all = to_attention(&request.app, &request.node().stats_in_memory());
+    for (node, report) in request.node().reports(Topic::Attention, Vec::new()).await {
+        if node != request.node().id()
+            && let Some(Ok(wire::Attention { items })) =
+                report.map(|it| serde_json::from_slice(&it))
+        {
+            attention::add_remote(&mut all.items, node, items);
+        }
+    }
+    Ok(Answer::json(&all).no_store())
 }
 
-fn to_attention(request: &Request, stats: &Stats) -> wire::Attention<'static> {
-    let own = own_usage(request);
-    let usage: Vec<Usage> = stats.usage.iter().chain(&own).copied().collect();
+/// Lets the other members read this node's own concerns.
+pub(crate) fn report_attention(app: &Arc<App>) {
+    let weak = Arc::downgrade(app);
+    app.node.report_with(Topic::Attention, move |_| {
+        let app = weak.upgrade()?;
+        serde_json::to_vec(&to_attention(&app, &app.node.stats_in_memory())).ok()
+    });
+}
+
+/// Copies concerns and bounds into their gauges, so that a scrape takes no lock of the node. It
+/// never returns.
+pub(crate) async fn export(app: &App) {
+    loop {
+        let stats = app.node.stats_in_memory();
+        app.metrics.attention.set_concerns(&to_attention(app, &stats).items);
+        app.metrics.attention.set_bounds(&all_usage(app, &stats), stats.leading);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+fn to_attention(app: &App, stats: &Stats) -> wire::Attention<'static> {
+    let usage = all_usage(app, stats);
     let seen = Seen {
-        leader: request.node().leader().is_some(),
+        leader: app.node.leader().is_some(),
         storage_full: stats.storage_full,
         reserve_incomplete: stats.reserve_incomplete,
         hold_ms: stats.hold_ms,
         last_token: stats.last_token.0,
         outside_token: stats.outside_token,
-        unreachable: request.node().members_unreachable(),
-        panics: request.app.metrics.panics.get(),
+        unreachable: app.node.members_unreachable(),
+        panics: app.metrics.panics.get(),
         clock_jump: stats.clock_jump,
         stamps_ahead_ms: stats.stamps_ahead_ms,
+        oldest_waiter_ms: stats.oldest_waiter_ms,
         usage: &usage,
     };
-    let mut others = crate::overload::concerns(&request.app);
-    others.extend(request.app.policies.engine.concerns(Instant::now()));
-    wire::Attention { items: attention::concerns(&seen, others) }
+    let mut others = crate::overload::concerns(app);
+    others.extend(app.policies.engine.concerns(Instant::now()));
+    others.extend(app.telemetry.recorder.concerns());
+    let items = attention::concerns(&seen, others);
+    debug_assert!(items.iter().all(AttentionGauges::has_series), "{items:?}");
+    wire::Attention { items }
 }
 
 /// `GET /v1/config`
@@ -71,10 +106,10 @@ pub(crate) async fn config(request: Request) -> Answered {
     Ok(Answer::json(&wire::Config { settings }).no_store())
 }
 
-/// The bounds of the HTTP layer.
-fn own_usage(request: &Request) -> [Usage; 2] {
-    let (settings, metrics) = (&request.app.settings, &request.app.metrics);
-    [
+/// The bounds of the node, then those of the HTTP layer.
+fn all_usage(app: &App, stats: &Stats) -> Vec<Usage> {
+    let App { settings, metrics, .. } = app;
+    let own = [
         Usage {
             name: "connections_max",
             used: metrics.connections.get() as u64,
@@ -85,7 +120,8 @@ fn own_usage(request: &Request) -> [Usage; 2] {
             used: metrics.streams.get() as u64,
             max: settings.watch_streams_max as u64,
         },
-    ]
+    ];
+    stats.usage.iter().copied().chain(own).collect()
 }
 
 fn usage(usage: &Usage) -> wire::Usage<'static> {

@@ -19,11 +19,15 @@ pub(crate) struct Seen<'a> {
     pub(crate) panics: u64,
     pub(crate) clock_jump: Option<ClockJump>,
     pub(crate) stamps_ahead_ms: u64,
+    pub(crate) oldest_waiter_ms: u64,
     pub(crate) usage: &'a [Usage],
 }
 
 /// Usage of a bound, in percent, from which it is reported.
 const NEAR: u64 = 80;
+
+/// The age of a ticket above which it is reported. The alert has the same threshold.
+const OLD_WAITER_MS: u64 = 900_000;
 
 /// Bounds that are meant to be reached: what is above them is dropped, oldest first.
 const ROLLING: &[&str] = &["history_max", "remembered_max"];
@@ -42,10 +46,29 @@ pub(crate) fn concerns(
         panicked(seen),
         seen.clock_jump.map(clock_jumped),
         stamps_ahead(seen),
+        old_waiter(seen),
     ];
     concerns.extend(one_each.into_iter().flatten().chain(seen.usage.iter().filter_map(near)));
-    concerns.sort_by(|a, b| (a.severity, &a.code).cmp(&(b.severity, &b.code)));
+    sort(&mut concerns);
     concerns
+}
+
+/// Adds the concerns of another member under its name, unless their like is listed already. Whom
+/// that member can reach says nothing about the cluster, and is left out.
+pub(crate) fn add_remote<'a>(listed: &mut Vec<Concern<'a>>, node: u64, mut more: Vec<Concern<'a>>) {
+    more.retain(|new| {
+        !matches!(&*new.code, "no_leader" | "members_unreachable")
+            && !listed.iter().any(|old| old.code == new.code && old.severity <= new.severity)
+    });
+    for concern in more {
+        let message = format!("Node {node} reports: {}", concern.message).into();
+        listed.push(Concern { message, ..concern });
+    }
+    sort(listed);
+}
+
+fn sort(concerns: &mut [Concern<'_>]) {
+    concerns.sort_by(|a, b| (a.severity, &a.code).cmp(&(b.severity, &b.code)));
 }
 
 fn concern(
@@ -60,17 +83,16 @@ fn concern(
 
 fn no_leader(seen: &Seen<'_>) -> Option<Concern<'static>> {
     (!seen.leader).then(|| {
-        let message = "Nobody leads: nothing is granted, renewed or released. Look whether most \
-             nodes of the cluster run and reach each other.";
+        let message = "There is no leader: nothing is granted, renewed or released. Check that a \
+             majority of the nodes run and reach each other.";
         concern(Severity::Critical, "no_leader", message, 0, 1)
     })
 }
 
 fn storage_full(seen: &Seen<'_>) -> Option<Concern<'static>> {
     seen.storage_full.then(|| {
-        let message = "The disk of this node, or of so many that no quorum would be left, has \
-             only its reserve left: acquires are refused, releases still work. Free some space: \
-             `leasehold cluster status` says where.";
+        let message = "The disk of this node is full, or no quorum has space: acquires are \
+             refused, releases still work. Free some space: `leasehold cluster status` says where.";
         concern(Severity::Critical, "storage_full", message, 1, 0)
     })
 }
@@ -85,8 +107,8 @@ fn storage_low(seen: &Seen<'_>) -> Option<Concern<'static>> {
 
 fn on_hold(seen: &Seen<'_>) -> Option<Concern<'static>> {
     (seen.hold_ms > 0).then(|| {
-        let message = "The service was restored, and nothing is granted while somebody may still \
-             believe in a lock from before. It ends by itself.";
+        let message = "The service was restored from a backup. It grants nothing until all earlier \
+             leases must have expired, and then resumes by itself.";
         concern(Severity::Warning, "on_hold", message, seen.hold_ms, 0)
     })
 }
@@ -119,8 +141,8 @@ fn unreachable(seen: &Seen<'_>) -> Option<Concern<'static>> {
 
 fn panicked(seen: &Seen<'_>) -> Option<Concern<'static>> {
     (seen.panics > 0).then(|| {
-        let message = "A request was answered with 500 because of a fault of the service. Its log \
-             has the trace; please report it.";
+        let message = "A request failed with 500 because of a bug in Leasehold. The log has the \
+             details; please report it.";
         concern(Severity::Warning, "handler_panicked", message, seen.panics, 0)
     })
 }
@@ -160,6 +182,17 @@ fn stamps_ahead(seen: &Seen<'_>) -> Option<Concern<'static>> {
     })
 }
 
+fn old_waiter(seen: &Seen<'_>) -> Option<Concern<'static>> {
+    (seen.oldest_waiter_ms > OLD_WAITER_MS).then(|| {
+        let message = format!(
+            "A client has waited for a lock for {}. `leasehold locks --state contended` lists the \
+             queues, and `leasehold why` explains one.",
+            roughly(seen.oldest_waiter_ms)
+        );
+        concern(Severity::Warning, "old_waiter", message, seen.oldest_waiter_ms, OLD_WAITER_MS)
+    })
+}
+
 fn roughly(ms: u64) -> String {
     let units = [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "minutes")];
     let unit = units.into_iter().find(|(unit, _)| ms >= 2 * unit);
@@ -173,9 +206,9 @@ fn near(usage: &Usage) -> Option<Concern<'static>> {
         return None;
     }
     let (severity, state) = if usage.used >= usage.max {
-        (Severity::Critical, "is reached: what would go beyond it is refused")
+        (Severity::Critical, "is reached: requests that need more are refused")
     } else {
-        (Severity::Warning, "is nearly reached: what goes beyond it will be refused")
+        (Severity::Warning, "is nearly reached: at the bound, requests are refused")
     };
     let Usage { name, used, max } = usage;
     let message = format!("{used} of {max}: the bound {name} {state}.");
@@ -204,6 +237,7 @@ mod tests {
         panics: 0,
         clock_jump: None,
         stamps_ahead_ms: 0,
+        oldest_waiter_ms: 900_000,
         usage: &[],
     };
 
@@ -222,6 +256,7 @@ mod tests {
                 panics: 2,
                 clock_jump: None,
                 stamps_ahead_ms: 0,
+                oldest_waiter_ms: 900_001,
                 usage: &[],
             }),
             [
@@ -229,10 +264,20 @@ mod tests {
                 (Severity::Critical, "storage_full".to_owned()),
                 (Severity::Warning, "handler_panicked".to_owned()),
                 (Severity::Warning, "members_unreachable".to_owned()),
+                (Severity::Warning, "old_waiter".to_owned()),
                 (Severity::Warning, "on_hold".to_owned()),
                 (Severity::Warning, "tokens_behind".to_owned()),
             ]
         );
+    }
+
+    #[test]
+    fn another_member_adds_only_what_is_new() {
+        let mut listed = concerns(&Seen { hold_ms: 1, ..WELL }, Vec::new());
+        let remote = Seen { hold_ms: 2, leader: false, storage_full: true, ..WELL };
+        add_remote(&mut listed, 3, concerns(&remote, Vec::new()));
+        let named = listed.iter().map(|it| (&*it.code, it.message.starts_with("Node 3 reports")));
+        assert_eq!(named.collect::<Vec<_>>(), [("storage_full", true), ("on_hold", false)]);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::request::Request;
 use actix_web::http::header::HeaderValue;
 use leasehold_wire::Health;
 use leasehold_wire::health::HealthStatus;
-use prometheus::{Encoder as _, TextEncoder};
+use prometheus::{Encoder as _, Registry, TextEncoder};
 
 /// Whether the process can serve. It cannot while one of its threads is stuck.
 pub(crate) async fn live(request: Request) -> Answered {
@@ -23,10 +23,14 @@ pub(crate) async fn ready_to_serve(request: Request) -> Answered {
     unready.map_or_else(|| Ok(healthy()), |what| Err(Fault::not_ready(&what)))
 }
 
-/// Renders the registry in the Prometheus text format.
 pub(crate) async fn metrics(request: Request) -> Answered {
+    render(&request.app.registry)
+}
+
+/// Renders a registry in the Prometheus text format.
+pub(super) fn render(registry: &Registry) -> Answered {
     let mut body = Vec::with_capacity(64 << 10);
-    let written = TextEncoder::new().encode(&request.app.registry.gather(), &mut body);
+    let written = TextEncoder::new().encode(&registry.gather(), &mut body);
     let answer =
         Answer::bytes(body, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
     written.map(|()| answer.no_store()).map_err(|cause| Fault::internal(cause.to_string()))

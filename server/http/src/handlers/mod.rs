@@ -20,6 +20,7 @@ pub(crate) mod locks;
 pub(crate) mod policies;
 pub(crate) mod release;
 pub(crate) mod renew;
+pub(crate) mod resource_metrics;
 pub(crate) mod telemetry;
 pub(crate) mod watch;
 pub(crate) mod why;

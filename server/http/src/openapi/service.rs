@@ -2,6 +2,7 @@
 
 use super::entry::{Entry, Parameter, Tag};
 use super::parameters::{client_id, domain, limit, query, resource, text, words};
+use crate::handlers::resource_metrics::{LIMIT_DEFAULT, LIMIT_MAX};
 use crate::handlers::telemetry::stage_words;
 use leasehold_wire::{self as wire, Code};
 use serde_json::json;
@@ -21,6 +22,7 @@ pub(super) fn entries() -> Vec<Entry> {
         .fails([(503, Code::NotReady)]),
         Entry::new("metrics", Tag::Health, "Metrics", "In the text format of Prometheus.")
             .gives_as("text/plain", |_| json!({ "type": "string" })),
+        resource_metrics(),
         Entry::new("openapi", Tag::Service, "OpenAPI document", "OpenAPI 3.1, for anybody.")
             .gives_as("application/json", |_| json!({ "type": "object" })),
         Entry::new(
@@ -64,11 +66,29 @@ pub(super) fn entries() -> Vec<Entry> {
             Parameter { description: "The most examples.", ..limit() },
         ])
         .gives::<wire::Refusals>(),
-        Entry::new("attention", Tag::Service, "What needs attention", "The worst first.")
-            .gives::<wire::Attention<'static>>(),
+        Entry::new(
+            "attention",
+            Tag::Service,
+            "What needs attention",
+            "The worst first, from all members that answer within a second.",
+        )
+        .gives::<wire::Attention<'static>>(),
         Entry::new("config", Tag::Service, "Settings in force", "Secrets are left out.")
             .gives::<wire::Config<'static>>(),
     ]
+}
+
+fn resource_metrics() -> Entry {
+    let schema =
+        json!({ "type": "integer", "minimum": 1, "maximum": LIMIT_MAX, "default": LIMIT_DEFAULT });
+    Entry::new(
+        "resource-metrics",
+        Tag::Service,
+        "Metrics of single resources",
+        "The longest queues and the oldest grants, in the text format of Prometheus.",
+    )
+    .query([query("limit", "The most resources of each of the two kinds.", schema)])
+    .gives_as("text/plain", |_| json!({ "type": "string" }))
 }
 
 fn window() -> Parameter {

@@ -11,6 +11,7 @@ pub(crate) enum Gives {
     /// Server-sent events.
     Events,
     File,
+    Text,
     /// The way to the dashboard, which only browsers see.
     Html,
     /// A page, an asset or an export, whatever the caller accepts.
@@ -26,6 +27,7 @@ impl Gives {
                 &["*/*", "text/*", "text/event-stream", "application/*", "application/json"]
             }
             Self::Html | Self::Dashboard => &["text/html"],
+            Self::Text => &["*/*", "text/*", "text/plain", "application/json"],
             Self::File => &["*/*", "application/*", "application/octet-stream", "application/json"],
         }
     }
@@ -35,6 +37,7 @@ impl Gives {
             Self::Json => ("the answer is JSON", "application/json, application/problem+json"),
             Self::Events => ("the answer is a stream of events", "text/event-stream"),
             Self::Html | Self::Dashboard => ("the answer is a web page", "text/html"),
+            Self::Text => ("the answer is plain text", "text/plain"),
             Self::File => ("the answer is a file", "application/octet-stream"),
         }
     }

@@ -5,7 +5,8 @@ use super::{Answers, Class, Draining, Effect, Repeat, Route};
 use crate::dashboard;
 use crate::handlers::{
     about, acquire, audit, backup, batch, bindings, cancel_wait, clients, cluster, domains, fence,
-    force_release, grants, health, leases, locks, policies, release, renew, telemetry, watch, why,
+    force_release, grants, health, leases, locks, policies, release, renew, resource_metrics,
+    telemetry, watch, why,
 };
 use crate::openapi;
 use crate::request::accept::Gives;
@@ -121,6 +122,9 @@ pub(crate) static TABLE: &[Route] = table! {
         "backup" => backup::get, gives: Gives::File;
     GET    "/v1/stats"                  Read       Read    Read   Serve    Always Here
         "stats" => about::stats;
+    GET    "/v1/metrics/resources"      Read       Read    Read   Serve    Always Leader
+        "resource-metrics" => resource_metrics::get, paged: true, gives: Gives::Text,
+        query: &["limit"];
     GET    "/v1/performance"            Read       Read    Read   Serve    Always Here
         "performance" => telemetry::performance, query: &["window_ms", "domain", "stage"];
     GET    "/v1/refusals"               Read       Read    Read   Serve    Always Here

@@ -10,6 +10,7 @@ use crate::connection::starting::Starting;
 use crate::connection::{Connection, Timeouts};
 use crate::dispatch::Endpoint;
 use crate::forward::inbound;
+use crate::handlers::about;
 use crate::metrics::{RouteMetrics, UNREADABLE};
 use crate::overload::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS, Slot, Slots};
 use crate::routes::{self, Serves};
@@ -161,11 +162,13 @@ pub fn start(sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
     app.watchdog.watch_current("a thread of the node's runtime");
     let server = serve(Arc::clone(&app), sockets)?;
     app.policies.follow(app.node.clone());
+    about::report_attention(&app);
     app.node.answer_forwarded_with(inbound::answer_forwarded(&app));
     tokio::spawn(async move {
         let mut stopping = app.stop_signal();
         tokio::select! {
             () = app.telemetry.run() => {}
+            () = about::export(&app) => {}
             _ = stopping.wait_for(|stopping| *stopping) => {}
         }
     });

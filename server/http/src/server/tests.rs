@@ -61,7 +61,13 @@ impl Running {
     async fn count(&self, series: &str) -> u64 {
         let text = self.connect().await.exchange(&get("/metrics")).await.body;
         let line = text.lines().find_map(|line| line.strip_prefix(series));
-        line.unwrap_or_else(|| panic!("no series {series}")).trim().parse().expect("a count")
+        // The series of a route are born on first use.
+        let unborn = series.starts_with("leasehold_http_requests_total").then_some("0");
+        line.or(unborn)
+            .unwrap_or_else(|| panic!("no series {series}"))
+            .trim()
+            .parse()
+            .expect("a count")
     }
 
     async fn hold(&self, resource: &str) {

@@ -12,12 +12,14 @@ mod recorder;
 mod refusal;
 mod report;
 mod ring;
+mod strain;
 
 pub(crate) use figures::Measure;
 pub(crate) use histogram::Histogram;
 pub(crate) use refusal::{Cause, Subject};
 pub(crate) use ring::Ring;
 
+use crate::metrics::Operations;
 use leasehold_node::{Granted, LogStage, Node, Topic};
 use leasehold_wire::{Performance, Problem, Refusals, Stage, Time};
 use merge::Merged;
@@ -46,8 +48,8 @@ pub(crate) struct Telemetry {
 
 impl Telemetry {
     /// Subscribes to the node's stages, and reports to the other members.
-    pub(crate) fn new(node: Node) -> Self {
-        let recorder = Arc::new(Recorder::new(node.wall_clock_ms()));
+    pub(crate) fn new(node: Node, metrics: Operations) -> Self {
+        let recorder = Arc::new(Recorder::new(node.wall_clock_ms(), metrics));
         let (observer, source) = (Arc::clone(&recorder), Arc::clone(&recorder));
         node.observe_stages(move |stage, took| {
             let stage = match stage {

@@ -8,7 +8,9 @@ use super::recent::{Example, Recent};
 use super::refusal::{Cause, Subject};
 use super::report::{Question, Report, STEPS_MAX, STEPS_MS};
 use super::ring::Ring;
-use leasehold_wire::Stage;
+use super::strain::Strain;
+use crate::metrics::{Counted, Operations};
+use leasehold_wire::{Concern, RefusalKind, Stage};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -23,6 +25,8 @@ pub(crate) struct Recorder {
     running: Mutex<Running>,
     service: Mutex<Service>,
     recent: Mutex<Recent>,
+    strain: Mutex<Strain>,
+    metrics: Operations,
     /// Taken before the other locks.
     past: Mutex<Past>,
 }
@@ -43,13 +47,15 @@ struct Past {
 
 impl Recorder {
     /// The wall clock sets only the phase of the steps, so that those of all nodes usually coincide.
-    pub(crate) fn new(wall_clock_ms: u64) -> Self {
+    pub(crate) fn new(wall_clock_ms: u64, metrics: Operations) -> Self {
         Self {
             started: Instant::now(),
             started_ms: wall_clock_ms,
             running: Mutex::default(),
             service: Mutex::default(),
             recent: Mutex::default(),
+            strain: Mutex::default(),
+            metrics,
             past: Mutex::new(Past { flushed_ms: wall_clock_ms, ..Past::default() }),
         }
     }
@@ -61,10 +67,29 @@ impl Recorder {
 
     pub(crate) fn stage(&self, stage: Stage, took: Duration) {
         self.service.lock().stages[stage as usize].record(took);
+        self.metrics.stages[stage as usize].observe(took.as_secs_f64());
+        if stage == Stage::Fsync {
+            self.strain.lock().count_sync(self.now_ms(), took);
+        }
+    }
+
+    pub(crate) fn concerns(&self) -> Vec<Concern<'static>> {
+        self.strain.lock().concerns(self.now_ms())
     }
 
     /// Counts a request that was not refused.
     pub(crate) fn served(&self, domain: Option<&str>, timings: &[(Measure, Duration)]) {
+        let mut acquire = None;
+        for (measure, took) in timings {
+            match measure {
+                Measure::Acquire => acquire = Some(*took),
+                Measure::Release => self.metrics.release.observe(took.as_secs_f64()),
+                Measure::Renew => self.metrics.renew.observe(took.as_secs_f64()),
+                // The node times whole waits: a ticket may outlive a request.
+                Measure::Wait => {}
+            }
+        }
+        self.metrics.count(domain, Counted::Served { acquire });
         self.count(domain, |tally| {
             for (measure, took) in timings {
                 tally.timings[*measure as usize].record(*took);
@@ -75,6 +100,10 @@ impl Recorder {
     /// Counts a refused request.
     pub(crate) fn refused(&self, subject: &Subject, cause: &Cause<'_>) {
         let reason = cause.classify();
+        self.metrics.count(subject.domain(), Counted::Refused(reason.0, &reason.1));
+        if reason.0 == RefusalKind::Shed {
+            self.strain.lock().count_shed(self.now_ms());
+        }
         self.count(subject.domain(), |tally| {
             *tally.refused.entry(reason.clone()).or_default() += 1;
             if let Some(ms) = cause.waited_ms {
@@ -112,6 +141,7 @@ impl Recorder {
     /// Starts a second, with the numbers of locks and waiters if this node knows them.
     pub(super) fn tick(&self, now_ms: u64, sizes: Option<(u64, u64)>) {
         self.flush(&mut self.past.lock(), now_ms);
+        self.metrics.forget_idle(now_ms);
         let service = &mut *self.service.lock();
         (service.locks, service.waiters) = sizes.unzip();
     }

@@ -1,6 +1,7 @@
 //! Reads who was refused from a request, and why from its problem.
 
 use super::figures::Reason;
+use crate::metrics::SHED_REASONS;
 use leasehold_core::{ClientId, ResourceName};
 use leasehold_node::Operation;
 use leasehold_wire::parse::without_bom;
@@ -10,8 +11,6 @@ use serde::de::IgnoredAny;
 use std::borrow::Cow;
 
 const WORDS_BYTES_MAX: usize = 256;
-/// The values of a problem's `reason` that mean shedding.
-const SHED_REASONS: [&str; 5] = ["queue_full", "client", "capacity", "connections", "policy"];
 
 /// The valid names in a request, or in one operation of it.
 #[derive(Clone, Default)]

@@ -8,6 +8,10 @@ use serde_json::json;
 
 const NOW: Time = Time(1_000_000_000);
 
+fn recorder_at(now_ms: u64) -> Recorder {
+    Recorder::new(now_ms, Operations::new(&prometheus::Registry::new()).expect("new names"))
+}
+
 /// Each recorder comes with the time on its own clock.
 fn merged(question: &Question, recorders: &[(&Recorder, u64)]) -> Merged {
     let reports = recorders.iter().map(|(recorder, now_ms)| {
@@ -41,7 +45,7 @@ fn refuse(recorder: &Recorder, resource: &str, client: &str, problem: &serde_jso
 fn nodes_are_merged_by_age_whatever_their_clocks_say() {
     // The second clock is a day ahead, and only its step has just turned.
     let starts = [0, 86_400_200];
-    let [one, two] = starts.map(Recorder::new);
+    let [one, two] = starts.map(recorder_at);
     for (recorder, start, micros) in [(&one, starts[0], 10), (&two, starts[1], 30)] {
         recorder.tick(start + 6_000, Some((7, micros)));
         acquire(recorder, "pay", micros);
@@ -59,7 +63,7 @@ fn nodes_are_merged_by_age_whatever_their_clocks_say() {
 #[test]
 fn a_sample_stays_for_the_window_and_leaves_within_a_step() {
     for (window_ms, step_ms) in [(60_000, 1_000), (900_000, 15_000), (Window::MAX_MS, 60_000)] {
-        let recorder = Recorder::new(0);
+        let recorder = recorder_at(0);
         acquire(&recorder, "pay", 10);
         for (now_ms, count) in [(window_ms, 1), (window_ms + step_ms, 0), (1 << 50, 0)] {
             let Performance { window, acquire, .. } =
@@ -71,7 +75,7 @@ fn a_sample_stays_for_the_window_and_leaves_within_a_step() {
 
 #[test]
 fn domains_beyond_the_bound_count_as_other_until_one_is_idle() {
-    let recorder = Recorder::new(0);
+    let recorder = recorder_at(0);
     (0..DOMAINS_MAX + 5).for_each(|n| acquire(&recorder, &n.to_string(), 10));
     let full = performance(300_000, &[(&recorder, 0)]);
     let other = &full.domains[DOMAINS_MAX];
@@ -86,7 +90,7 @@ fn domains_beyond_the_bound_count_as_other_until_one_is_idle() {
 
 #[test]
 fn a_flood_pushes_out_no_other_reason_policy_or_client() {
-    let recorder = Recorder::new(0);
+    let recorder = recorder_at(0);
     let denied = |policy| json!({ "code": "policy_denied", "policy": policy, "reason": "client" });
     refuse(&recorder, "pay/1", "quiet", &denied("hours"));
     for client in (0..500).map(|n| n.to_string()) {
@@ -131,7 +135,7 @@ fn a_refused_body_counts_for_each_of_its_operations() {
 
 #[test]
 fn an_hour_of_long_names_and_widely_spread_durations_fits_into_a_report() {
-    let recorder = Recorder::new(0);
+    let recorder = recorder_at(0);
     let measures = [Measure::Acquire, Measure::Release, Measure::Renew, Measure::Wait];
     for minute in 0..=60 {
         recorder.tick(minute * 60_000, None);

@@ -63,13 +63,15 @@ pub enum Topic {
     Catalog = 0,
     /// Latency and refusals.
     Telemetry = 1,
+    /// What needs attention.
+    Attention = 2,
 }
 
 type Source = Box<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
 
 /// The source of this node's reports on each topic.
 #[derive(Clone, Default)]
-pub(crate) struct Sources(Arc<[OnceLock<Source>; 2]>);
+pub(crate) struct Sources(Arc<[OnceLock<Source>; 3]>);
 
 impl Sources {
     pub(crate) fn set(&self, topic: Topic, source: Source) {

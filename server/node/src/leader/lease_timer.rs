@@ -20,6 +20,7 @@ use crate::storage::state::StateMachine;
 use leasehold_core::command::LeftHow;
 use leasehold_core::outcome::{Outcome, Refusal};
 use leasehold_core::{Command, LeaseId};
+use openraft::async_runtime::WatchReceiver as _;
 use prometheus::IntGauge;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -232,6 +233,7 @@ impl LeaseTimer {
     async fn do_chores(&self) {
         self.history.keep_at_most(self.replica.shared.table.read().limits().history_max);
         self.update_gauges();
+        self.update_raft_gauges();
         let since = self.machine.snapshot_index();
         let enough = self.machine.snapshot_bytes().max(self.snapshot_log_bytes);
         // A snapshot would use the space that is reserved for releases.
@@ -265,9 +267,22 @@ impl LeaseTimer {
         set(&metrics.applied_index, shared.applied().map_or(0, |id| id.index));
         set(&metrics.history_durable_index, self.history.durable_index());
         set(&metrics.snapshot_bytes, self.machine.snapshot_bytes());
+        set(&metrics.snapshot_index, self.machine.snapshot_index().unwrap_or(0));
         if let Ok(records) = self.history.len() {
             set(&metrics.history_records, records);
         }
+    }
+
+    fn update_raft_gauges(&self) {
+        let raft = self.replica.raft.metrics().borrow_watched().clone();
+        self.metrics.term.set(raft.current_term as i64);
+        let Some(oldest) = self.hub.oldest() else { return self.metrics.leader.clear() };
+        let newest = raft.last_log_index.unwrap_or(0);
+        let others = raft.replication.iter().flatten().filter(|(id, _)| **id != raft.id);
+        let lags = others.map(|(id, matched)| {
+            (id.to_string(), newest.saturating_sub(matched.map_or(0, |entry| entry.index)))
+        });
+        self.metrics.leader.set(oldest.ticket, oldest.grant, &lags.collect());
     }
 
     /// Trims ended requests and old records. Returns the delay until the next trim. Age never

@@ -61,7 +61,7 @@ impl Node {
     async fn open_files(config: &NodeConfig, metrics: Metrics) -> Result<Self, StartError> {
         let reserve = Reserve::new(config.dir.clone(), config.reserve_bytes, metrics.clone());
         reserve.room_to_start().await;
-        let hub = Hub::new(metrics.stages.clone());
+        let hub = Hub::new(&metrics);
         let fatal = Fatal::new();
         let setup = Setup {
             dir: config.dir.clone(),

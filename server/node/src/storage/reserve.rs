@@ -8,6 +8,7 @@
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::storage::open::directory;
+use crate::storage::{history, log, state};
 use rustix::fs::FallocateFlags;
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -152,6 +153,7 @@ impl Reserve {
         let free = self.free()?;
         // First, because a file system without `fallocate` fails below.
         self.publish(free, free < self.bytes);
+        self.publish_sizes();
         if free < self.bytes / 2 {
             // Something else is filling the disk: release the reserve.
             self.shrink(self.for_start())?;
@@ -181,6 +183,20 @@ impl Reserve {
             rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes)?;
         }
         Ok(())
+    }
+
+    fn publish_sizes(&self) {
+        if let Ok(fs) = rustix::fs::statvfs(&self.dir) {
+            let bytes = fs.f_blocks.saturating_mul(fs.f_frsize);
+            self.metrics.storage_size_bytes.set(i64::try_from(bytes).unwrap_or(i64::MAX));
+        }
+        for (label, name) in
+            [("log", log::FILE), ("state", state::FILE), ("history", history::FILE)]
+        {
+            if let Ok(file) = self.dir.join(name).metadata() {
+                self.metrics.storage_file_bytes.with_label_values(&[label]).set(file.len() as i64);
+            }
+        }
     }
 
     fn publish(&self, free: u64, needed: bool) {

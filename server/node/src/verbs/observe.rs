@@ -5,6 +5,7 @@ use crate::cluster::reports::Reports;
 use crate::metrics::LogStage;
 use crate::node::Node;
 use futures_util::future::BoxFuture;
+use leasehold_core::Token;
 use std::time::Duration;
 
 impl Node {
@@ -19,6 +20,12 @@ impl Node {
     pub fn locks_and_waiters(&self) -> (u64, u64) {
         let counts = self.table().counts();
         (counts.locks as u64, counts.tickets as u64)
+    }
+
+    /// The age of a live grant, which only the leader knows.
+    #[must_use]
+    pub fn grant_age(&self, token: Token) -> Option<Duration> {
+        self.hub().memory().ages.of_grant(token)
     }
 
     /// Sets the function that answers questions on a topic. Only the first call has an effect.

@@ -34,6 +34,10 @@ pub struct Stats {
     pub clock_jump: Option<ClockJump>,
     /// How far the newest time stamp lies in the future, in milliseconds; 0 if it does not.
     pub stamps_ahead_ms: u64,
+    /// Whether this node leads.
+    pub leading: bool,
+    /// The age of the oldest ticket in milliseconds; 0 without one, and on a follower.
+    pub oldest_waiter_ms: u64,
 }
 
 /// A bound and how far it is used up.
@@ -52,6 +56,17 @@ impl Node {
     pub async fn stats(&self) -> Result<Stats, Failure> {
         let read = |history: &History| Ok((history.oldest_change()?, history.len()?));
         let (oldest_change, records) = self.read_history(read).await?;
+        Ok(self.stats_with(oldest_change, records))
+    }
+
+    /// As [`Node::stats`], but from memory alone, and so without `oldest_change`.
+    #[must_use]
+    pub fn stats_in_memory(&self) -> Stats {
+        self.stats_with(None, self.inner.metrics.history_records.get() as u64)
+    }
+
+    fn stats_with(&self, oldest_change: Option<u64>, records: u64) -> Stats {
+        let oldest = self.hub().oldest();
         let table = self.table();
         let (counts, limits) = (table.counts(), table.limits().clone());
         let (revision, last_token) = (table.revision(), table.last_token());
@@ -67,7 +82,7 @@ impl Node {
         let (queued, queue_max) = self.batcher().load();
         usage.push(Usage { name: "propose_queue_max", used: queued, max: queue_max });
         let storage_full = self.inner.leader.reserve.refuses();
-        Ok(Stats {
+        Stats {
             counts,
             clients,
             revision,
@@ -80,7 +95,9 @@ impl Node {
             hold_ms: self.hub().hold_left_ms().unwrap_or(hold_ms),
             clock_jump,
             stamps_ahead_ms,
-        })
+            leading: oldest.is_some(),
+            oldest_waiter_ms: oldest.map_or(0, |oldest| runtime::ms(oldest.ticket)),
+        }
     }
 }
 

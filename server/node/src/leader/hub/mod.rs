@@ -3,6 +3,7 @@
 //! All of it belongs to one term and is rebuilt for the next. A command decided from it carries
 //! that term. Lock order: the table before the hub.
 
+pub(crate) mod ages;
 pub(crate) mod applied;
 pub(crate) mod cell;
 pub(crate) mod clock;
@@ -10,8 +11,9 @@ pub(crate) mod due;
 pub(crate) mod losses;
 
 use crate::answer::Failure;
-use crate::metrics::Stages;
+use crate::metrics::{LockEvents, Metrics, Stages};
 use crate::runtime;
+use ages::{Ages, Oldest};
 use cell::{Acquirer, ReplyTo};
 use clock::LeaseClock;
 use due::{Due, DueList};
@@ -38,6 +40,7 @@ pub(crate) struct Hub {
     pub(crate) changed: Notify,
     leaving: AtomicBool,
     stages: Stages,
+    events: LockEvents,
 }
 
 #[derive(Debug, Default)]
@@ -50,6 +53,7 @@ pub(crate) struct Memory {
     pub(crate) due: DueList,
     pub(crate) losses: Losses,
     pub(crate) drains: Drains,
+    pub(crate) ages: Ages,
     /// Until when nothing is granted after a restore.
     pub(crate) hold_ends: Option<Instant>,
 }
@@ -84,13 +88,14 @@ pub(crate) enum CannotRenew {
 }
 
 impl Hub {
-    pub(crate) fn new(stages: Stages) -> Arc<Self> {
+    pub(crate) fn new(metrics: &Metrics) -> Arc<Self> {
         Arc::new(Self {
             proposer: runtime::random() as u64,
             memory: Mutex::default(),
             changed: Notify::new(),
             leaving: AtomicBool::new(false),
-            stages,
+            stages: metrics.stages.clone(),
+            events: metrics.events.clone(),
         })
     }
 
@@ -100,6 +105,12 @@ impl Hub {
 
     pub(crate) fn term(&self) -> Option<u64> {
         self.memory().term
+    }
+
+    /// `None` unless this node leads.
+    pub(crate) fn oldest(&self) -> Option<Oldest> {
+        let memory = self.memory();
+        memory.term.map(|_| memory.ages.oldest())
     }
 
     /// Makes waiters fail with `ShuttingDown` when the leadership ends.
@@ -113,6 +124,7 @@ impl Hub {
         let now = runtime::now();
         let mut memory = self.memory();
         memory.forget();
+        memory.ages = Ages::inherit(table);
         for (lease, ttl_ms) in table.watched_leases() {
             memory.clock.start(lease, won_at, ttl_ms);
         }
@@ -338,7 +350,7 @@ mod tests {
         };
         let open = OpenLease { lease: LEASE, owner, ttl_ms: 60_000, address: None, metadata: None };
         table.apply(Header { term: 1, at_ms: 1 }, &[Command::OpenLease(open)]);
-        let hub = Hub::new(Stages::default());
+        let hub = Hub::new(&Metrics::new(&prometheus::Registry::new()).expect("new names"));
         hub.begin(2, won_at, &table);
         hub
     }

@@ -1,7 +1,13 @@
 //! The node's metrics, with their names and help texts.
 
+mod leader;
+mod locks;
+
+pub(crate) use locks::LockEvents;
+
 use crate::runtime;
 use crate::status::RaftState;
+use leader::LeaderGauges;
 use leasehold_util::metrics::Maker;
 use prometheus::{
     Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry, exponential_buckets,
@@ -46,6 +52,9 @@ impl std::fmt::Debug for Stages {
 #[derive(Debug, Clone)]
 pub struct Metrics {
     pub(crate) stages: Stages,
+    pub(crate) events: LockEvents,
+    pub(crate) leader: LeaderGauges,
+    pub(crate) term: IntGauge,
     pub(crate) queued: Histogram,
     pub(crate) committed: Histogram,
     pub(crate) batch_commands: Histogram,
@@ -75,6 +84,9 @@ pub struct Metrics {
     pub(crate) proposals: IntGauge,
     pub(crate) history_records: IntGauge,
     pub(crate) snapshot_bytes: IntGauge,
+    pub(crate) snapshot_index: IntGauge,
+    pub(crate) storage_file_bytes: IntGaugeVec,
+    pub(crate) storage_size_bytes: IntGauge,
     pub(crate) storage_full: IntGauge,
     pub(crate) storage_free_bytes: IntGauge,
     pub(crate) log_queue_operations: IntGauge,
@@ -127,6 +139,9 @@ impl Metrics {
         let counts = |name, help| make.histogram(name, help, &exponential_buckets(1.0, 2.0, 10)?);
         let metrics = Self {
             stages: Stages::default(),
+            events: LockEvents::new(make)?,
+            leader: LeaderGauges::new(make)?,
+            term: make.gauge("leasehold_term", "This node's Raft term")?,
             queued: seconds("leasehold_propose_queue_seconds", "From queued to cut into a batch")?,
             committed: seconds("leasehold_commit_seconds", "From cut to applied, a batch")?,
             batch_commands: counts("leasehold_batch_commands", "Commands in a batch")?,
@@ -151,7 +166,7 @@ impl Metrics {
                 .counter("leasehold_grants_passed_on_total", "Grants that nobody claimed")?,
             renewals: make.counter(
                 "leasehold_renewals_total",
-                "Renewals answered from confirmed leadership",
+                "Renewals that needed no log entry; leasehold_operation_seconds counts all",
             )?,
             digests_compared: make.counter(
                 "leasehold_digests_compared_total",
@@ -182,7 +197,7 @@ impl Metrics {
             leading: make.gauge("leasehold_leading", "1 while this node leads")?,
             locks: make.gauge("leasehold_locks", "Resources held or waited for")?,
             grants: make.gauge("leasehold_grants", "Live grants")?,
-            waiters: make.gauge("leasehold_waiters", "Places in lines")?,
+            waiters: make.gauge("leasehold_waiters", "Tickets in queues")?,
             leases: make.gauge("leasehold_leases", "Live leases")?,
             clients: make
                 .gauge("leasehold_clients", "Clients with a lease, ticket or remembered request")?,
@@ -194,6 +209,15 @@ impl Metrics {
             history_records: make.gauge("leasehold_history_records", "Ended grants on record")?,
             snapshot_bytes: make
                 .gauge("leasehold_snapshot_bytes", "Size of the newest snapshot")?,
+            snapshot_index: make
+                .gauge("leasehold_snapshot_index", "Last log entry in the newest snapshot")?,
+            storage_file_bytes: make.gauges(
+                "leasehold_storage_file_bytes",
+                "Size of a redb file",
+                &["file"],
+            )?,
+            storage_size_bytes: make
+                .gauge("leasehold_storage_size_bytes", "Size of the disk of the data")?,
             log_queue_operations: make
                 .gauge("leasehold_log_queue_operations", "Log writes that have not begun")?,
             log_index: make.gauge("leasehold_log_index", "Newest log entry")?,

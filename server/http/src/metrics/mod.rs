@@ -1,10 +1,17 @@
 //! The metrics of the HTTP layer.
 
+mod attention;
+mod operations;
+
+pub(crate) use attention::AttentionGauges;
+pub(crate) use operations::{Counted, Operations, SHED_REASONS};
+
 use crate::overload::Refusals;
 use leasehold_util::metrics::Maker;
 use leasehold_wire::{Code, Latency};
 use prometheus::core::Collector as _;
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, Registry};
+use std::sync::OnceLock;
 use std::time::Instant;
 
 /// The label of requests that no route takes.
@@ -28,6 +35,7 @@ const LONGEST: f64 = 60.0;
 pub(crate) struct Metrics {
     requests: IntCounterVec,
     seconds: HistogramVec,
+    pub(crate) attention: AttentionGauges,
     pub(crate) waiting: IntGauge,
     pub(crate) connections: IntGauge,
     pub(crate) connections_refused: Refusals,
@@ -43,7 +51,7 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    /// Registers all metrics. Every series starts at zero, or `rate` would miss its first event.
+    /// Registers all metrics. Series start at zero, except those of [`RouteMetrics`].
     pub(crate) fn new(registry: &Registry) -> prometheus::Result<Self> {
         let make = Maker(registry);
         let refused = make.counters(
@@ -52,18 +60,20 @@ impl Metrics {
             &["bound"],
         )?;
         Ok(Self {
+            attention: AttentionGauges::new(make)?,
             connections_refused: Refusals::new(refused.with_label_values(&["connections_max"])),
             answers_refused: Refusals::new(refused.with_label_values(&["answers_max_bytes"])),
             requests: make.counters(
                 "leasehold_http_requests_total",
                 "Requests by route and outcome: ok, the code of the problem, or hung_up if the \
-                 client left before the answer.",
+                 client left before the answer. A series begins at its first request, so alert on \
+                 leasehold_operations_total.",
                 &["route", "outcome"],
             )?,
             seconds: make.histograms(
                 "leasehold_http_request_seconds",
                 "Time from the receipt of a request's head to its answer, waits for a lock \
-                 included.",
+                 included. leasehold_operation_seconds leaves them out.",
                 &["route"],
                 BUCKETS,
             )?,
@@ -108,14 +118,12 @@ impl Metrics {
         })
     }
 
-    /// The counters of one route, looked up once.
-    pub(crate) fn route(&self, name: &str) -> RouteMetrics {
-        let counter = |outcome: &str| self.requests.with_label_values(&[name, outcome]);
+    pub(crate) fn route(&self, name: &'static str) -> RouteMetrics {
         RouteMetrics {
-            ok: counter("ok"),
-            hung_up: counter("hung_up"),
-            codes: Code::ALL.iter().map(|code| counter(code.as_str())).collect(),
-            seconds: self.seconds.with_label_values(&[name]),
+            name,
+            families: (self.requests.clone(), self.seconds.clone()),
+            ok: OnceLock::new(),
+            seconds: OnceLock::new(),
         }
     }
 
@@ -155,14 +163,13 @@ fn latency(metric: &prometheus::proto::Metric) -> Option<Latency<'static>> {
     })
 }
 
-/// The counters of one route.
+/// The series of one route. Each is born on first use: most pairs of route and outcome never occur.
 #[derive(Debug)]
 pub(crate) struct RouteMetrics {
-    ok: IntCounter,
-    hung_up: IntCounter,
-    /// In the order of [`Code::ALL`], which is that of the variants.
-    codes: Vec<IntCounter>,
-    seconds: Histogram,
+    name: &'static str,
+    families: (IntCounterVec, HistogramVec),
+    ok: OnceLock<IntCounter>,
+    seconds: OnceLock<Histogram>,
 }
 
 impl RouteMetrics {
@@ -171,7 +178,15 @@ impl RouteMetrics {
     }
 
     pub(crate) fn count(&self, code: Code) {
-        self.codes[code as usize].inc();
+        self.counter(code.as_str()).inc();
+    }
+
+    fn counter(&self, outcome: &str) -> IntCounter {
+        self.families.0.with_label_values(&[self.name, outcome])
+    }
+
+    fn seconds(&self) -> &Histogram {
+        self.seconds.get_or_init(|| self.families.1.with_label_values(&[self.name]))
     }
 }
 
@@ -187,9 +202,9 @@ impl Timer<'_> {
     /// Records success, or the problem's code.
     pub(crate) fn end(mut self, problem: Option<Code>) {
         self.ended = true;
-        self.metrics.seconds.observe(self.received.elapsed().as_secs_f64());
+        self.metrics.seconds().observe(self.received.elapsed().as_secs_f64());
         match problem {
-            None => self.metrics.ok.inc(),
+            None => self.metrics.ok.get_or_init(|| self.metrics.counter("ok")).inc(),
             Some(code) => self.metrics.count(code),
         }
     }
@@ -198,7 +213,7 @@ impl Timer<'_> {
 impl Drop for Timer<'_> {
     fn drop(&mut self) {
         if !self.ended {
-            self.metrics.hung_up.inc();
+            self.metrics.counter("hung_up").inc();
         }
     }
 }
@@ -228,16 +243,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_outcome_of_a_route_exists_from_the_start() {
-        let registry = Registry::new();
-        let metrics = Metrics::new(&registry).expect("names are legal and new");
+    fn an_outcome_of_a_route_is_born_on_first_use() {
+        let metrics = Metrics::new(&Registry::new()).expect("names are legal and new");
         let route = metrics.route("acquire-lock");
-        let families = registry.gather();
-        let requests =
-            families.iter().find(|family| family.name() == "leasehold_http_requests_total");
-        assert_eq!(requests.expect("registered").get_metric().len(), Code::ALL.len() + 2);
-        for (index, code) in Code::ALL.iter().enumerate() {
-            assert_eq!(*code as usize, index);
+        for (born, code) in Code::ALL.iter().enumerate() {
+            assert_eq!(metrics.requests.collect()[0].get_metric().len(), born);
             route.count(*code);
             let counter = metrics.requests.with_label_values(&["acquire-lock", code.as_str()]);
             assert_eq!(counter.get(), 1, "{code}");
@@ -250,6 +260,6 @@ mod tests {
         let route = metrics.route("acquire-lock");
         drop(route.timer(Instant::now()));
         route.timer(Instant::now()).end(None);
-        assert_eq!((route.hung_up.get(), route.ok.get()), (1, 1));
+        assert_eq!((route.counter("hung_up").get(), route.counter("ok").get()), (1, 1));
     }
 }

@@ -1,0 +1,96 @@
+//! The answers of `/v1/attention` and the bounds of `/v1/stats`, as gauges.
+
+use leasehold_node::Usage;
+use leasehold_util::metrics::Maker;
+use leasehold_wire::{Concern, Severity};
+use prometheus::IntGaugeVec;
+
+const CRITICAL: &[&str] = &["no_leader", "storage_full", "policy_unreadable"];
+const WARNING: &[&str] = &[
+    "storage_low",
+    "fsync_slow",
+    "shedding",
+    "old_waiter",
+    "members_unreachable",
+    "on_hold",
+    "tokens_behind",
+    "clock_jumped",
+    "stamps_ahead",
+    "handler_panicked",
+    "connections_refused",
+    "answers_refused",
+];
+const EITHER: &[&str] = &[
+    "policy_not_compiled",
+    "policy_quarantined",
+    "grants_max",
+    "waiters_max",
+    "leases_max",
+    "metadata_max_bytes",
+    "tokens",
+];
+/// The bounds of one node. All others bound the replicated state.
+const NODE_BOUNDS: &[&str] = &["connections_max", "watch_streams_max", "propose_queue_max"];
+
+/// Every code with each severity that it can have.
+fn series() -> impl Iterator<Item = (&'static str, Severity)> {
+    let with = |only: &'static [&'static str], severity| {
+        only.iter().chain(EITHER).chain(NODE_BOUNDS).map(move |code| (*code, severity))
+    };
+    with(CRITICAL, Severity::Critical).chain(with(WARNING, Severity::Warning))
+}
+
+#[derive(Debug)]
+pub(crate) struct AttentionGauges {
+    concerns: IntGaugeVec,
+    used: IntGaugeVec,
+    max: IntGaugeVec,
+}
+
+impl AttentionGauges {
+    pub(super) fn new(make: Maker<'_>) -> prometheus::Result<Self> {
+        let gauges = Self {
+            concerns: make.gauges(
+                "leasehold_attention",
+                "1 while this node has the concern. /v1/attention explains it.",
+                &["code", "severity"],
+            )?,
+            used: make.gauges(
+                "leasehold_bound_used",
+                "The usage of a bound. Only the leader exports bounds of the replicated state.",
+                &["bound"],
+            )?,
+            max: make.gauges("leasehold_bound_max", "The bound in force.", &["bound"])?,
+        };
+        gauges.set_concerns(&[]);
+        Ok(gauges)
+    }
+
+    pub(crate) fn has_series(concern: &Concern<'_>) -> bool {
+        series().any(|(code, severity)| concern.code == code && concern.severity == severity)
+    }
+
+    pub(crate) fn set_concerns(&self, concerns: &[Concern<'_>]) {
+        for (code, severity) in series() {
+            let listed = concerns.iter().any(|it| it.code == code && it.severity == severity);
+            let word = match severity {
+                Severity::Critical => "critical",
+                Severity::Warning => "warning",
+            };
+            self.concerns.with_label_values(&[code, word]).set(i64::from(listed));
+        }
+    }
+
+    pub(crate) fn set_bounds(&self, usage: &[Usage], leading: bool) {
+        for &Usage { name, used, max } in usage {
+            for (gauges, value) in [(&self.used, used), (&self.max, max)] {
+                if leading || NODE_BOUNDS.contains(&name) {
+                    gauges.with_label_values(&[name]).set(value.try_into().unwrap_or(i64::MAX));
+                } else {
+                    // Fails only if there is no such series.
+                    let _ = gauges.remove_label_values(&[name]);
+                }
+            }
+        }
+    }
+}

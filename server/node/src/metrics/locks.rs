@@ -1,0 +1,90 @@
+//! The metrics of grants and waits, which the leader counts when it applies an entry.
+
+use leasehold_core::command::{EndedHow, LeftHow};
+use leasehold_util::metrics::Maker;
+use prometheus::{Histogram, IntCounter};
+use std::time::Duration;
+
+const WAITS: &[f64] =
+    &[0.001, 0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3_600.0];
+const HOLDS: &[f64] =
+    &[0.01, 0.05, 0.25, 1.0, 2.5, 10.0, 30.0, 60.0, 300.0, 900.0, 3_600.0, 14_400.0, 86_400.0];
+const HANDOVERS: &[f64] = &[0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.1, 0.5, 2.5];
+
+#[derive(Debug, Clone)]
+pub(crate) struct LockEvents {
+    pub(crate) issued: IntCounter,
+    pub(crate) handover: Histogram,
+    grants_ended: [IntCounter; 5],
+    waits_ended: [IntCounter; 6],
+    hold: Histogram,
+    wait: Histogram,
+}
+
+impl LockEvents {
+    pub(super) fn new(make: Maker<'_>) -> prometheus::Result<Self> {
+        let grants = make.counters("leasehold_grants_ended_total", "Ended grants", &["how"])?;
+        let waits =
+            make.counters("leasehold_waits_ended_total", "Tickets that left a queue", &["how"])?;
+        Ok(Self {
+            issued: make
+                .counter("leasehold_grants_issued_total", "Grants, each with a new token")?,
+            handover: make.histogram(
+                "leasehold_handover_seconds",
+                "From proposing the entry that frees a lock to waking its next holder",
+                HANDOVERS,
+            )?,
+            grants_ended: ["released", "expired", "forced", "revoked", "passed_on"]
+                .map(|how| grants.with_label_values(&[how])),
+            waits_ended: [
+                "granted",
+                "timed_out",
+                "disconnected",
+                "cancelled",
+                "lease_ended",
+                "deadlock",
+            ]
+            .map(|how| waits.with_label_values(&[how])),
+            hold: make.histogram("leasehold_hold_seconds", "From a grant to its end", HOLDS)?,
+            wait: make.histogram(
+                "leasehold_wait_seconds",
+                "Time in a queue, however it ended",
+                WAITS,
+            )?,
+        })
+    }
+
+    /// A deposed leader may still apply its own entries, but knows no durations.
+    pub(crate) fn end_grant(&self, how: EndedHow, held: Option<Duration>) {
+        let [released, expired, forced, revoked, passed_on] = &self.grants_ended;
+        match how {
+            EndedHow::Released => released.inc(),
+            EndedHow::Expired => expired.inc(),
+            EndedHow::Forced => forced.inc(),
+            EndedHow::Revoked => revoked.inc(),
+            EndedHow::PassedOn => passed_on.inc(),
+            // A restore runs without a leader, and only requests are cancelled.
+            EndedHow::Restored | EndedHow::Cancelled => {}
+        }
+        if let Some(held) = held {
+            self.hold.observe(held.as_secs_f64());
+        }
+    }
+
+    /// Without `left`, the ticket became a grant.
+    pub(crate) fn end_wait(&self, left: Option<LeftHow>, waited: Option<Duration>) {
+        let [granted, timed_out, disconnected, cancelled, lease_ended, deadlock] =
+            &self.waits_ended;
+        match left {
+            None => granted.inc(),
+            Some(LeftHow::TimedOut) => timed_out.inc(),
+            Some(LeftHow::Disconnected) => disconnected.inc(),
+            Some(LeftHow::Cancelled) => cancelled.inc(),
+            Some(LeftHow::LeaseEnded) => lease_ended.inc(),
+            Some(LeftHow::Deadlock) => deadlock.inc(),
+        }
+        if let Some(waited) = waited {
+            self.wait.observe(waited.as_secs_f64());
+        }
+    }
+}
