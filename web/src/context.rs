@@ -91,6 +91,15 @@ impl Context<'_> {
         self.client.stale.get()
     }
 
+    pub(crate) fn is_leaderless(&self) -> bool {
+        self.stats.as_ref().is_ok_and(|stats| stats.leader.is_none())
+    }
+
+    /// Whether the top of the page already says why a read failed.
+    pub(crate) fn banner_explains(&self, failure: &Failure) -> bool {
+        failure.code == Code::NoLeader && self.is_leaderless() && !self.is_post()
+    }
+
     /// The result of the action that led here.
     pub(crate) fn notice(&self) -> Option<&'static str> {
         notice::text(self.value(notice::KEY))

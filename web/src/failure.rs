@@ -31,6 +31,22 @@ impl Failure {
         Self::new(404, Code::NotFound, detail)
     }
 
+    /// The detail with a capital and a full stop. A field's name keeps its spelling.
+    pub(crate) fn sentence(&self) -> String {
+        let mut text = self.detail.clone();
+        let word = self.detail.split(' ').next().unwrap_or_default();
+        if word.bytes().all(|byte| byte.is_ascii_lowercase())
+            && self.field.as_deref() != Some(word)
+            && let Some(first) = text.get_mut(..1)
+        {
+            first.make_ascii_uppercase();
+        }
+        if !text.is_empty() && !text.ends_with(['.', '?', '!']) {
+            text.push('.');
+        }
+        text
+    }
+
     /// Whether the action may have taken effect.
     pub(crate) fn is_unknown(&self) -> bool {
         self.code == Code::OutcomeUnknown

@@ -22,7 +22,7 @@ notices! {
     Bound "bound" "Binding saved.";
     RolledBack "rolled-back" "Binding rolled back.";
     Unbound "unbound" "Binding removed.";
-    NodeAdded "added" "Node added.";
+    NodeAdded "added" "The node is a member.";
     NodePromoted "promoted" "Node promoted to voter.";
     NodeRemoved "removed" "Node removed.";
     Transferred "transferred" "Leadership transferred.";

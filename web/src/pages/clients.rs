@@ -1,7 +1,7 @@
 //! The list of clients, and what one client holds and waits for.
 
-use super::grants;
 use super::prelude::*;
+use super::shedding;
 
 /// The list of leases has the rest.
 const LEASES_SHOWN: usize = 10;
@@ -42,7 +42,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
         get("/v1/clients").send(),
         get("/v1/locks").list(),
         get("/v1/leases").query("limit", LEASES_SHOWN).send(),
-        grants::refusals(cx),
+        shedding::recent(cx, None),
     );
     match summaries {
         Err(failure) if failure.status == 400 => Err(failure),

@@ -50,14 +50,3 @@ pub(super) fn cell(value: impl serde::Serialize) -> String {
         other => other.to_string(),
     }
 }
-
-/// The newest refusals of the page's resource and client.
-pub(super) async fn refusals(cx: &Context<'_>) -> Block<Vec<wire::Refusal>> {
-    let call = cx.get("/v1/refusals").pass(&["resource", "client_id"]);
-    Ok(call
-        .query("window_ms", wire::Window::MAX_MS)
-        .query("limit", 5)
-        .send::<wire::Refusals>()
-        .await?
-        .recent)
-}

@@ -1,7 +1,8 @@
 //! One lock with its holders, queue and timeline, and the forced release.
 
-use super::grants::{self, Grant};
+use super::grants::Grant;
 use super::prelude::*;
+use super::shedding;
 
 /// The history has the rest.
 const TIMELINE_ROWS: usize = 20;
@@ -25,7 +26,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let (lock, timeline, refusals) = join!(
         get("/v1/lock").send::<wire::Lock<'_>>(),
         get("/v1/grants").query("limit", TIMELINE_ROWS).send(),
-        grants::refusals(cx),
+        shedding::recent(cx, None),
     );
     let client = match (&lock, cx.value("client_id")) {
         (Err(failure), _) if failure.status == 400 => return Err(failure.clone()),

@@ -14,6 +14,13 @@ struct Confirmation<'a> {
     change: Option<(&'a ClusterNode<'a>, Quorum)>,
 }
 
+#[derive(Template)]
+#[template(path = "removed.html")]
+struct Removed<'a> {
+    cx: &'a Context<'a>,
+    cluster: &'a Cluster<'a>,
+}
+
 impl Confirmation<'_> {
     /// The options for the next leader. The first leaves the choice to the cluster.
     fn targets(&self) -> Vec<(String, String)> {
@@ -42,8 +49,15 @@ pub(super) async fn promote(cx: &Context<'_>) -> Reply {
 
 pub(super) async fn remove(cx: &Context<'_>) -> Reply {
     let id = id(cx)?;
+    // A node that removes itself stops: it can serve neither a later read nor a redirect.
+    let itself = cx.is_post() && cx.stats.as_ref().is_ok_and(|stats| stats.node_id == id);
+    let before: Option<Cluster<'_>> =
+        if itself { Some(cx.get("/v1/cluster").send().await?) } else { None };
     if act(cx, "/v1/cluster/remove", || Ok(json!({ "id": id }))).await {
-        return cx.done(link("cluster"), Notice::NodeRemoved);
+        return match &before {
+            Some(cluster) => cx.page(Removed { cx, cluster }),
+            None => cx.done(link("cluster"), Notice::NodeRemoved),
+        };
     }
     confirm(cx, format!("Remove node {id}"), Some((id, false))).await
 }

@@ -68,12 +68,15 @@ impl Overview<'_> {
         let mut concerns: Vec<_> = items.map(|item| item.message.to_string()).collect();
         concerns.extend(of_nodes);
         let unread = self.attention.as_ref().err().or(self.cluster.as_ref().err());
-        concerns.extend(unread.map(|failure| failure.detail.clone()));
+        concerns.extend(unread.map(Failure::sentence));
+        if self.cx.is_stale() {
+            concerns.push("No leader answers, so this page may be out of date.".to_owned());
+        }
         let (tone, title) = if leaderless {
             ("bad", "No leader")
         } else if critical {
             ("bad", "Needs attention now")
-        } else if !concerns.is_empty() || self.cx.is_stale() {
+        } else if !concerns.is_empty() {
             ("warn", "Needs attention")
         } else {
             ("ok", "Healthy")

@@ -30,7 +30,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let call = cx.get("/v1/performance").pass(&["domain"]).query("window_ms", window_ms);
     let figures: &Performance = &call.query("stage", stage.unwrap_or_default()).send().await?;
     let operations = [
-        ("acquire", "Acquire", "Granted, without the wait", &figures.acquire),
+        ("acquire", "Acquire", "Time to grant, excluding the queue", &figures.acquire),
         ("renew", "Renew", "Renewals and keep-alives", &figures.renew),
         ("release", "Release", "From receipt to answer", &figures.release),
         ("wait", "Wait", "Queued behind another holder", &figures.wait),

@@ -92,3 +92,13 @@ pub(super) fn chart(refusals: &Refusals) -> String {
     }
     .draw()
 }
+
+/// The newest refusals by `policy`, or else those of the page's resource and client.
+pub(super) async fn recent(cx: &Context<'_>, policy: Option<&str>) -> Block<Vec<wire::Refusal>> {
+    let call = cx.get("/v1/refusals").query("window_ms", wire::Window::MAX_MS).query("limit", 5);
+    let call = match policy {
+        Some(policy) => call.query("policy", policy),
+        None => call.pass(&["resource", "client_id"]),
+    };
+    Ok(call.send::<Refusals>().await?.recent)
+}

@@ -174,6 +174,31 @@ fn an_odd_name_goes_from_the_list_to_its_release_and_back() {
 }
 
 #[test]
+fn a_removed_node_does_not_redirect_to_itself() {
+    let api =
+        |call: &Request| if call.method == "GET" { healthy(call) } else { answer(&json!({})) };
+    let remove = |address| visit(form(address, &[("reason", REASON)]), api);
+    let own = remove("remove-node?id=1");
+    assert!(own.status == 200 && own.body.contains("Node 1 removed"));
+    assert_eq!(remove("remove-node?id=2").header("location"), "cluster?done=removed");
+}
+
+#[test]
+fn a_missing_leader_gets_one_box() {
+    let api = |call: &Request| match &*call.path {
+        "/v1/stats" | "/v1/cluster" => {
+            let mut body: Value = serde_json::from_slice(&healthy(call).body).expect("JSON");
+            body["leader"] = Value::Null;
+            answer(&body)
+        }
+        _ => problem(503, Code::NoLeader),
+    };
+    for name in ["", "history", "policies"] {
+        assert_eq!(visit(get(name), api).body.matches(">No leader<").count(), 1, "{name}");
+    }
+}
+
+#[test]
 fn a_link_cannot_write_a_notice() {
     assert!(visit(get("leases?done=revoked"), healthy).body.contains("Lease revoked."));
     assert_eq!(visit(get("leases?done=Pay"), healthy).body, visit(get("leases"), healthy).body);

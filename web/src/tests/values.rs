@@ -136,3 +136,16 @@ fn figures_change_their_unit_at_its_edge() {
     assert_eq!([0.0, 1e-9, 0.99999, 1.0].map(format::percent), ["0%", "<0.1%", ">99.9%", "100%"]);
     assert_eq!([1, 2].map(|n| format::count(n, "policy")), ["1 policy", "2 policies"]);
 }
+
+#[test]
+fn a_detail_becomes_a_sentence() {
+    for (detail, shown) in [
+        ("no binding `a`", "No binding `a`."),
+        ("sort is odd", "sort is odd."),
+        ("ttl_ms?", "ttl_ms?"),
+        ("é.", "é."),
+        ("", ""),
+    ] {
+        assert_eq!(crate::failure::Failure::invalid("sort", detail).sentence(), shown);
+    }
+}

@@ -56,7 +56,7 @@ fn unspread(failure: Failure) -> Problem<'static> {
         Failure::Gone(gone) => self::gone(gone),
         Failure::NotHolding { named, grant } => not_holding(&named, grant.as_deref()),
         Failure::ClientFull { max } => client_full(max),
-        Failure::NoLeader => no_leader("nobody leads the cluster at the moment"),
+        Failure::NoLeader => no_leader("the cluster has no leader; try again shortly"),
         Failure::NotReady => soon(Code::NotReady, "the node has not applied its log yet"),
         Failure::AboveLevel { needs, level } => retry(
             LATER_MS,
@@ -321,7 +321,7 @@ fn never(Holding { resource, token }: &Holding, holders: &[Holder]) -> Problem<'
 fn outcome_unknown(request_id: Option<&leasehold_core::RequestId>) -> Problem<'static> {
     let detail = match request_id {
         Some(_) => "the request may or may not take effect; repeat it with its request_id",
-        None => "the request may or may not take effect; without a request_id a reader has to look",
+        None => "the request may or may not take effect; check before you repeat it",
     };
     Problem {
         request_id: request_id.map(|id| id.as_str().to_owned().into()),

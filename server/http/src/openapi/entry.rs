@@ -20,13 +20,13 @@ pub(super) enum Tag {
 
 impl Tag {
     pub(super) const ALL: &'static [(Self, &'static str)] = &[
-        (Self::Locks, "Take locks, keep them, give them back, and look at them."),
-        (Self::Leases, "One heartbeat for many grants."),
-        (Self::History, "What happened, and what is happening."),
-        (Self::Operators, "For those who look after the service."),
-        (Self::Policies, "Programs that judge requests, and the resources that they are bound to."),
-        (Self::Cluster, "The nodes that are the service, and changes to them."),
-        (Self::Service, "The service about itself."),
+        (Self::Locks, "Acquire, renew, release and inspect locks."),
+        (Self::Leases, "Renew many locks with one request."),
+        (Self::History, "Past grants and live events."),
+        (Self::Operators, "Administer the service."),
+        (Self::Policies, "Upload, test and bind policies."),
+        (Self::Cluster, "Manage nodes and leadership."),
+        (Self::Service, "Information about the service."),
         (Self::Health, "For load balancers, supervisors and monitoring."),
     ];
 

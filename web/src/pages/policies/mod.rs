@@ -12,6 +12,7 @@ pub(super) use rehearsal::{backtest, test};
 pub(super) use versions::{delete, upload};
 
 use super::prelude::*;
+use super::shedding;
 
 /// The service keeps no more bindings than this, and fewer policies.
 const CATALOG_MAX: usize = 1_024;
@@ -35,13 +36,13 @@ struct PolicyPage<'a> {
     cx: &'a Context<'a>,
     policy: wire::Policy,
     bindings: Block<Vec<wire::Binding>>,
-    refusals: Block<wire::Refusals>,
+    refusals: Block<Vec<wire::Refusal>>,
 }
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let name = cx.required("name")?;
     let (policy, mut bindings, refusals) =
-        join!(cx.get(policy_path(name)).send(), all_bindings(cx), refusals(cx, name));
+        join!(cx.get(policy_path(name)).send(), all_bindings(cx), shedding::recent(cx, Some(name)));
     if let Ok(bindings) = &mut bindings {
         bindings.retain(|binding| binding.current.policy == name);
     }
@@ -53,12 +54,12 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
 struct BindingPage<'a> {
     cx: &'a Context<'a>,
     binding: wire::Binding,
-    refusals: Block<wire::Refusals>,
+    refusals: Block<Vec<wire::Refusal>>,
 }
 
 pub(super) async fn binding(cx: &Context<'_>) -> Reply {
     let binding = binding_with_activity(cx, cx.required("name")?).await?;
-    let refusals = refusals(cx, &binding.current.policy).await;
+    let refusals = shedding::recent(cx, Some(&binding.current.policy)).await;
     cx.page(BindingPage { cx, binding, refusals })
 }
 
@@ -89,9 +90,4 @@ async fn binding_with_activity(cx: &Context<'_>, name: &str) -> Block<wire::Bind
     let binding: wire::Binding = binding?;
     let listed = all?.into_iter().find(|one| one.name == name && one.current == binding.current);
     Ok(wire::Binding { activity: listed.and_then(|listed| listed.activity), ..binding })
-}
-
-async fn refusals(cx: &Context<'_>, policy: &str) -> Block<wire::Refusals> {
-    let last_hour = cx.get("/v1/refusals").query("window_ms", wire::Window::MAX_MS);
-    last_hour.query("policy", policy).query("limit", 5).send().await
 }
