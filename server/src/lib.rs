@@ -10,11 +10,14 @@
 //! | [`backup`], [`restore`] | the commands that work on a node's files |
 //! | [`policy`] | tries a policy without a node |
 //! | [`telemetry`] | logging |
+//! | `otlp`, `process_metrics` | the export of traces; the release and the resources of the process |
 
 pub mod args;
 pub mod backup;
 mod join;
+mod otlp;
 pub mod policy;
+mod process_metrics;
 pub mod restore;
 pub mod serve;
 mod settings;

@@ -1,13 +1,14 @@
 //! `leasehold serve`: starts the parts in order, waits, and stops them in reverse.
 
 use crate::args::exit;
+use crate::otlp::Exporter;
 use crate::settings::{Raw, Settings};
-use crate::{join, telemetry, token_floor};
+use crate::{join, process_metrics, telemetry, token_floor};
 use clap::ArgMatches;
 use leasehold_cli::init::stop_signal;
 use leasehold_cli::log;
 use leasehold_core::{Command, Limits};
-use leasehold_http::{SURPLUS_CONNECTIONS, Server, Sockets};
+use leasehold_http::{SURPLUS_CONNECTIONS, Server, Sockets, SpanSink};
 use leasehold_node::{Metrics, Node, OpenError, Outdated, Removed, StartError, StorageFault};
 use leasehold_util::error_chain;
 use prometheus::Registry;
@@ -74,8 +75,13 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
     let mut stop = tokio::spawn(stop_signal());
     let registry = Registry::new();
     let counted = registry.register(Box::new(log::DROPPED.clone()));
+    let counted = counted.and_then(|()| process_metrics::register(&registry));
     let metrics = match counted.and_then(|()| Metrics::new(&registry)) {
         Ok(metrics) => metrics,
+        Err(error) => return failed(&error),
+    };
+    let exporter = match Exporter::start(settings.collector.as_ref(), settings.node.id, &registry) {
+        Ok(exporter) => exporter,
         Err(error) => return failed(&error),
     };
     // Bind first: the first message to a peer carries the HTTP address.
@@ -120,7 +126,8 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
         None => {}
     }
     starting.end().await;
-    let server = match listen(sockets, &settings, &node, registry, raw) {
+    let spans = exporter.as_ref().map(|exporter| Arc::clone(&exporter.sink));
+    let server = match listen(sockets, &settings, &node, registry, raw, spans) {
         Ok(server) => server,
         Err(error) => {
             node.shutdown().await;
@@ -158,6 +165,9 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
         node.refuse();
         server.stop(settings.drain).await;
         node.shutdown().await;
+        if let Some(exporter) = exporter {
+            exporter.flush().await;
+        }
     };
     // The disk can also fail during shutdown.
     tokio::select! {
@@ -186,6 +196,7 @@ fn listen(
     node: &Node,
     registry: Registry,
     raw: &Raw,
+    spans: Option<SpanSink>,
 ) -> Result<Server, leasehold_http::StartError> {
     let raw = raw.clone();
     let parts = leasehold_http::Parts {
@@ -194,6 +205,7 @@ fn listen(
         registry,
         list_settings: Arc::new(move |limits: &Limits| raw.effective(limits)),
         admission: None,
+        spans,
     };
     let server = leasehold_http::start(sockets, parts)?;
     for address in server.addresses() {

@@ -60,5 +60,7 @@ fn filter(typed: &str) -> Result<EnvFilter, String> {
     if !directives.iter().any(is_level) {
         directives.insert(0, DEFAULT);
     }
+    // Only `log_requests` writes to this target, and it should work at any level.
+    directives.insert(0, "leasehold_http::requests=info");
     EnvFilter::try_new(directives.join(",")).map_err(|error| error.to_string())
 }

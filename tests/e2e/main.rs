@@ -29,6 +29,7 @@ mod overload;
 mod policies;
 mod policy_admission;
 mod policy_cli;
+mod process_metrics;
 mod process_one;
 mod proxies;
 mod python_worker;

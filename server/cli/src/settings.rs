@@ -109,6 +109,9 @@ impl Sources {
             let values = match value {
                 toml::Value::String(text) => Some(vec![text.into()]),
                 toml::Value::Integer(number) => Some(vec![number.to_string().into()]),
+                toml::Value::Float(share) if key.ends_with("_ratio") => {
+                    Some(vec![share.to_string().into()])
+                }
                 toml::Value::Boolean(on) if has_switch => Some(vec![on.to_string().into()]),
                 toml::Value::Array(all) => all.iter().map(|it| Some(it.as_str()?.into())).collect(),
                 _ => None,

@@ -11,9 +11,10 @@ use crate::metrics::{Metrics, RouteMetrics, UNKNOWN_ROUTE};
 use crate::overload;
 use crate::request::caller::Caller;
 use crate::request::head::{Head, TRACE_PARENT};
-use crate::request::trace::TraceId;
+use crate::request::trace::{TraceContext, TraceId};
 use crate::request::{self, Request, accept, body, browser, deadline, ignored, upload};
 use crate::routes::{Body, Draining, Effect, Route};
+use crate::span::{Arrival, Span};
 use crate::telemetry::Cause;
 use actix_web::dev::Payload;
 use actix_web::http::header::{HeaderMap, HeaderValue};
@@ -113,6 +114,7 @@ pub(crate) async fn dispatch(
         progress.entered(http.headers().contains_key(header::TRANSFER_ENCODING));
     }
     let timer = endpoint.metrics[index].timer(received);
+    let mut span = Span::begin(&app, received, &arrival(&http, endpoint.routes.get(index)));
     let mut body = Bytes::new();
     let mut served = match route {
         Ok(index) => {
@@ -122,7 +124,7 @@ pub(crate) async fn dispatch(
                 &http,
                 progress.as_deref(),
                 payload,
-                received,
+                &mut span,
                 &mut body,
             )
             .await
@@ -145,7 +147,8 @@ pub(crate) async fn dispatch(
         served = Err(overload::refuse_answer(&app));
     }
     let cause = cause(&served);
-    timer.end(cause.as_ref().map(|cause| cause.code));
+    let problem = cause.as_ref().map(|cause| cause.code);
+    timer.end(problem);
     if let Some(cause) = cause
         && endpoint.routes.get(index).is_some_and(Route::is_counted)
     {
@@ -153,12 +156,14 @@ pub(crate) async fn dispatch(
     }
     let is_dashboard = endpoint.routes.first().is_some_and(Route::is_dashboard);
     let mut response = served.map(Served::respond).unwrap_or_else(|fault| {
-        let response = respond_with_fault(&app, fault, &LogContext::of(&http));
+        let (trace, method, path) = (span.context.trace, http.method().as_str(), http.path());
+        let response = respond_with_fault(&app, fault, &LogContext { trace, method, path });
         if is_dashboard { dashboard::show_problem(&app, http.path(), response) } else { response }
     });
     if let Some(route) = endpoint.routes.get(index).filter(|_| !is_dashboard) {
         answer::warn(&mut response, &ignored::in_head(&app, route, &http));
     }
+    span.end(&response, problem);
     let Some(progress) = progress else { return response };
     if http.version() < Version::HTTP_11 && answer::end_by_close(&mut response) {
         progress.ends_by_close.set(true);
@@ -167,6 +172,17 @@ pub(crate) async fn dispatch(
         response.head_mut().set_connection_type(ConnectionType::Close);
     }
     response.map_body(|_, body| Outgoing::new(body, progress, charge)).map_into_boxed_body()
+}
+
+fn arrival<'a>(http: &'a HttpRequest, route: Option<&'static Route>) -> Arrival<'a> {
+    Arrival {
+        method: http.method().as_str(),
+        path: http.path(),
+        traceparent: http.headers().get(TRACE_PARENT).map(HeaderValue::as_bytes),
+        route,
+        source: http.peer_addr().map(|peer| peer.ip()),
+        forwarded: false,
+    }
 }
 
 /// The problem of an answer, if it failed.
@@ -189,10 +205,10 @@ async fn serve(
     http: &HttpRequest,
     progress: Option<&Progress>,
     mut payload: Payload,
-    received: Instant,
+    span: &mut Span<'_>,
     kept: &mut Bytes,
 ) -> Result<Served, Fault> {
-    let (caller, call) = match enter(app, route, http, progress, received) {
+    let (caller, call) = match enter(app, route, http, progress, span.received) {
         Ok(entered) => entered,
         Err(fault) => return refuse(app, fault, http, payload).await,
     };
@@ -204,14 +220,19 @@ async fn serve(
         progress.serving();
     }
     let request = Request { app: Arc::clone(app), route, head: Head::of(http), body, caller, call };
+    span.describe(&request);
     if route.is_dashboard() {
-        return Box::pin(dashboard::page(request, http)).await.map(Served::Page);
+        return Box::pin(dashboard::page(request, http, span.context)).await.map(Served::Page);
     }
-    run(app, request).await
+    run(app, request, span.context).await
 }
 
 /// Serves a checked request, here or on the leader.
-pub(crate) async fn run(app: &Arc<App>, request: Request) -> Result<Served, Fault> {
+pub(crate) async fn run(
+    app: &Arc<App>,
+    request: Request,
+    context: TraceContext,
+) -> Result<Served, Fault> {
     let route = request.route;
     // The rare paths are boxed: their size would be copied with every request.
     let _permit = match overload::is_page(route, &request.head) {
@@ -219,13 +240,20 @@ pub(crate) async fn run(app: &Arc<App>, request: Request) -> Result<Served, Faul
         false => None,
     };
     match forward::remote_leader(app, route, &request.head) {
-        Some(leader) => Box::pin(to_leader(app, request, leader)).await,
+        Some(leader) => Box::pin(to_leader(app, request, leader, context)).await,
         None => handle(app, request).await.map(Served::Own),
     }
 }
 
 /// Forwards a request, or handles it here if this node becomes the leader meanwhile.
-async fn to_leader(app: &Arc<App>, request: Request, leader: u64) -> Result<Served, Fault> {
+async fn to_leader(
+    app: &Arc<App>,
+    mut request: Request,
+    leader: u64,
+    context: TraceContext,
+) -> Result<Served, Fault> {
+    request.head.headers.retain(|(name, _)| name != TRACE_PARENT);
+    request.head.headers.push((TRACE_PARENT, context.header()));
     match catch_panic(app, forward::to_leader(&request, leader)).await? {
         Relayed::Answered { leader, answer } => Ok(Served::Relayed { leader, answer }),
         Relayed::Here { doubt } => match handle(app, request.clone()).await {
@@ -361,13 +389,6 @@ pub(crate) struct LogContext<'a> {
     pub(crate) trace: TraceId,
     pub(crate) method: &'a str,
     pub(crate) path: &'a str,
-}
-
-impl<'a> LogContext<'a> {
-    fn of(http: &'a HttpRequest) -> Self {
-        let parent = http.headers().get(TRACE_PARENT).map(HeaderValue::as_bytes);
-        Self { trace: TraceId::of(parent), method: http.method().as_str(), path: http.path() }
-    }
 }
 
 /// Logs a fault and renders it.

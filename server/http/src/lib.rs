@@ -6,6 +6,7 @@
 //! | `connection`, `overload` | socket options, time-outs, pipelining; bounds on connections and answers |
 //! | `routes` | the table of routes and their properties |
 //! | `dispatch`, `request` | the steps that all requests share; head, body, query, caller, deadline |
+//! | `span` | the request log, and the records for traces |
 //! | `dashboard` | serves the pages, whose calls of the API take the same steps |
 //! | `forward` | sends a request to the leader, and serves it there |
 //! | `handlers`, `openapi` | one file for each verb; the API's description |
@@ -42,6 +43,7 @@ mod request;
 mod routes;
 mod server;
 mod settings;
+mod span;
 mod telemetry;
 #[cfg(test)]
 mod testing;
@@ -53,3 +55,4 @@ pub use connection::starting::Starting;
 pub use overload::SURPLUS_CONNECTIONS;
 pub use server::{Server, Sockets, StartError, start};
 pub use settings::Settings;
+pub use span::{SpanRecord, SpanSink};

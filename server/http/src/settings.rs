@@ -55,6 +55,10 @@ pub struct Settings {
     pub policy_recording_max: usize,
     /// What is left out of those.
     pub policy_redact: Redaction,
+    /// Whether every request is logged, except probes and scrapes.
+    pub log_requests: bool,
+    /// The share of requests without a `traceparent` that are sampled, if traces are on.
+    pub trace_ratio: f64,
 }
 
 impl Default for Settings {
@@ -81,6 +85,8 @@ impl Default for Settings {
             large_policies: false,
             policy_recording_max: 10_000,
             policy_redact: Redaction::default(),
+            log_requests: false,
+            trace_ratio: 1.0,
         }
     }
 }

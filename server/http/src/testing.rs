@@ -170,7 +170,7 @@ pub(crate) fn request_to(alone: &Alone) -> Request {
 
 pub(crate) fn parts(settings: Settings, node: &Node, registry: Registry) -> Parts {
     let list_settings = Arc::new(|_: &_| Vec::new());
-    Parts { settings, node: node.clone(), registry, list_settings, admission: None }
+    Parts { settings, node: node.clone(), registry, list_settings, admission: None, spans: None }
 }
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);

@@ -58,9 +58,10 @@ impl Number for Duration {
 }
 
 impl Key {
-    /// Hides `fence_url`, which may contain a password.
+    /// Hides the values that may contain a password.
     pub(super) fn redact<'a>(&self, value: &'a str) -> &'a str {
-        if self.name == "fence_url" && !value.is_empty() { "(hidden)" } else { value }
+        let secret = matches!(self.name, "fence_url" | "otlp_headers");
+        if secret && !value.is_empty() { "(hidden)" } else { value }
     }
 
     pub(super) fn is_number(&self) -> bool {
@@ -136,6 +137,12 @@ pub(super) const KEYS: &[Key] = &[
     number("log_queue_bytes", "BYTES", 4_096, |it| &mut it.log_queue_bytes,
         "Log lines that wait for a slow reader; more are dropped and counted"),
     text("log_format", "text|json", "text", "How log lines are written to standard error"),
+    switch("log_requests", "Log every request with its trace id, except probes and scrapes"),
+    text("otlp_url", "URL", "",
+        "Send traces to this OTLP/HTTP collector, like http://localhost:4318; same on each node"),
+    text("otlp_headers", "NAME=VALUE,...", "", "Headers for the collector, such as credentials"),
+    text("trace_ratio", "SHARE", "1",
+        "Share of the requests without a traceparent that are traced, from 0 to 1"),
     number("http_workers", "N", 0, |it| &mut it.http.workers,
         "HTTP threads; 0 is one per core"),
     number("connections_max", "N", 1, |it| &mut it.http.connections_max, "Open connections"),

@@ -3,6 +3,7 @@
 use super::Raw;
 use super::check::check;
 use super::keys::{KEYS, Kind, Number};
+use crate::otlp::{self, Collector};
 use ipnet::IpNet;
 use leasehold_cli::settings::Origin;
 use leasehold_core::restore::FLOOR_MAX;
@@ -25,6 +26,8 @@ pub(crate) struct Settings {
     /// Base URLs of running nodes.
     pub(crate) join: Vec<String>,
     pub(crate) json_log: bool,
+    /// Where traces go.
+    pub(crate) collector: Option<Collector>,
     /// How long shutdown waits for requests in flight.
     pub(crate) drain: Duration,
     pub(crate) log_queue_bytes: usize,
@@ -49,6 +52,7 @@ impl Settings {
             http_as_bound: true,
             join: Vec::new(),
             json_log: false,
+            collector: None,
             drain: Duration::from_secs(10),
             log_queue_bytes: leasehold_cli::log::QUEUE_BYTES,
             token_floor: None,
@@ -76,6 +80,7 @@ impl Raw {
         settings.http_as_bound = read.text("advertise_http").is_empty();
         settings.join = read.join(settings.node.peers.as_ref());
         settings.json_log = read.either("log_format", ("text", false), ("json", true));
+        settings.collector = read.collector();
         settings.token_floor = read.token_floor();
         settings.fence_urls = read.fence_urls();
         settings.fence_ca_file = read.optional("ca_file").map(PathBuf::from);
@@ -140,6 +145,20 @@ impl Reader<'_> {
             self.wrong("ca_file", "it is for fence_url, and there is none");
         }
         urls
+    }
+
+    fn collector(&mut self) -> Option<Collector> {
+        let mut headers = hyper::HeaderMap::new();
+        for (item, number) in self.list("otlp_headers").iter().zip(1..) {
+            let added = otlp::parse_header(item)
+                .and_then(|(name, value)| headers.try_append(name, value).ok());
+            if added.is_none() {
+                // Not quoted: it is probably a secret.
+                self.wrong("otlp_headers", &format!("header {number} is not like NAME=VALUE"));
+            }
+        }
+        let url = otlp::parse_url(&self.optional("otlp_url")?);
+        Some(Collector { url: url.map_err(|why| self.wrong("otlp_url", &why)).ok()?, headers })
     }
 
     fn trusted_proxies(&mut self) -> Vec<IpNet> {
@@ -247,6 +266,12 @@ impl Reader<'_> {
         http.hosts = self.list("hosts");
         http.trusted_proxies = self.trusted_proxies();
         http.large_policies = self.either("large_policies", ("false", false), ("true", true));
+        http.log_requests = self.either("log_requests", ("false", false), ("true", true));
+        let ratio = self.text("trace_ratio");
+        match ratio.parse() {
+            Ok(ratio @ 0.0..=1.0) => http.trace_ratio = ratio,
+            _ => self.wrong("trace_ratio", &format!("{ratio:?} is not from 0 to 1, like 0.01")),
+        }
         match self.text("policy_redact").parse::<Redaction>() {
             Ok(redact) => http.policy_redact = redact,
             Err(why) => self.wrong("policy_redact", &why),

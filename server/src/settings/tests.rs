@@ -112,6 +112,19 @@ fn addresses_of_stores_stay_whole_and_are_never_shown() {
 }
 
 #[test]
+fn a_collector_is_named_with_or_without_the_path_for_traces() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, "trace_ratio = 0.25").expect("it is writable");
+    for url in ["https://a/otlp", " https://a/otlp/\r", "https://a/otlp/v1/traces"] {
+        let flags = ["--otlp-url", url, "--config", file.path().to_str().expect("text")];
+        let settings = raw(&flags, &[]).resolve().expect(url);
+        assert_eq!(settings.collector.expect("one").url, "https://a/otlp/v1/traces");
+        assert_eq!(settings.http.trace_ratio, 0.25);
+    }
+    assert!(raw(&[], &[]).resolve().expect("the defaults").collector.is_none());
+}
+
+#[test]
 fn a_token_floor_that_cannot_work_is_refused() {
     for (floor, expected) in
         [("auto", "--fence-url"), ("9007199254740991", "up to 9006099743113215")]
@@ -162,6 +175,12 @@ fn a_value_that_cannot_be_meant_is_refused_with_what_to_write() {
         ("LARGE_POLICIES", "yes", "nor `true`"),
         ("POLICY_REDACT", "ticket", "metadata."),
         ("POLICY_RECORDING_MAX", "1000001", "above 1000000"),
+        ("OTLP_URL", "localhost:4318", "like http://"),
+        ("OTLP_URL", "http://a/,http://b/", "one URL"),
+        ("OTLP_URL", "https://me:sesame@a", "otlp_headers"),
+        ("OTLP_HEADERS", "a=b,Authorization: Basic YQ==", "header 2 is not like NAME=VALUE"),
+        ("TRACE_RATIO", "10", "0 to 1"),
+        ("TRACE_RATIO", "NaN", "0 to 1"),
         ("HTTP_WORKERS", "513", "above 512"),
         ("OPS_LISTEN", "127.0.0.1:1,127.0.0.1:2", "more than one"),
         ("OPS_LISTEN", "127.0.0.1:7070", "another port"),

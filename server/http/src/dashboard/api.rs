@@ -6,7 +6,7 @@ use crate::dispatch::{self, LogContext, Served};
 use crate::failure::Fault;
 use crate::request::caller::Caller;
 use crate::request::head::Head;
-use crate::request::trace::TraceId;
+use crate::request::trace::TraceContext;
 use crate::request::{self, Request};
 use actix_web::body::MessageBody as _;
 use actix_web::dev::Payload;
@@ -21,6 +21,8 @@ use std::time::Instant;
 pub(super) struct InProcess<'a> {
     pub(super) app: &'a Arc<App>,
     pub(super) caller: Caller,
+    /// All calls of a page belong to its trace.
+    pub(super) context: TraceContext,
 }
 
 impl web::Api for InProcess<'_> {
@@ -29,7 +31,7 @@ impl web::Api for InProcess<'_> {
             let response =
                 self.serve(&request).await.map(Served::respond).unwrap_or_else(|fault| {
                     let web::Request { method, path, .. } = &request;
-                    let context = LogContext { trace: TraceId::of(None), method, path };
+                    let context = LogContext { trace: self.context.trace, method, path };
                     dispatch::respond_with_fault(self.app, fault, &context)
                 });
             web::Response {
@@ -61,7 +63,8 @@ impl InProcess<'_> {
         let mut payload = Payload::from(body.clone());
         let body = dispatch::whole_body(&app, route, &headers, &mut payload).await?;
         let head = Head::in_process(method, uri, segments, headers);
-        dispatch::run(self.app, Request { app, route, head, body, caller, call }).await
+        dispatch::run(self.app, Request { app, route, head, body, caller, call }, self.context)
+            .await
     }
 }
 

@@ -13,6 +13,7 @@ use crate::forward::inbound::Paths;
 use crate::metrics::Metrics;
 use crate::overload;
 use crate::request::Request;
+use crate::request::trace::TraceContext;
 use crate::request::upload::Uploads;
 use crate::routes::Effect;
 use crate::settings::Settings;
@@ -87,7 +88,11 @@ impl Bound {
 }
 
 /// Answers a browser. It stays on its worker's thread, so `dispatch` calls it and not the table.
-pub(crate) async fn page(request: Request, http: &HttpRequest) -> Result<web::Response, Fault> {
+pub(crate) async fn page(
+    request: Request,
+    http: &HttpRequest,
+    context: TraceContext,
+) -> Result<web::Response, Fault> {
     if !request.route.path.starts_with("/ui/") {
         // Relative, so that it works below the prefix of a proxy.
         let headers = vec![("location".to_owned(), "ui/".to_owned())];
@@ -102,7 +107,7 @@ pub(crate) async fn page(request: Request, http: &HttpRequest) -> Result<web::Re
         headers: to_pairs(http.headers()),
         body,
     };
-    let api = api::InProcess { app: &app, caller };
+    let api = api::InProcess { app: &app, caller, context };
     catch_panic(&app, async { Ok(web::respond(request, &api).await) }).await
 }
 

@@ -109,7 +109,8 @@ async fn a_call_passes_the_checks_of_the_api_before_it_is_forwarded() {
             headers: vec![("if-match".into(), tag.into())],
             body: vec![b' '; size].into(),
         };
-        let response = api::InProcess { app: &alone.app, caller }.call(request).await;
+        let context = TraceContext::root(0.0);
+        let response = api::InProcess { app: &alone.app, caller, context }.call(request).await;
         serde_json::from_slice::<Problem<'_>>(&response.body).expect("a problem").code
     };
     assert_eq!(call("client", "", "*", 2).await, Code::Forbidden);

@@ -13,8 +13,9 @@ use crate::request::Request;
 use crate::request::accept::Gives;
 use crate::request::caller::{Caller, Role};
 use crate::request::head::{Head, TRACE_PARENT, segments};
-use crate::request::trace::TraceId;
+use crate::request::trace::{TraceContext, TraceId};
 use crate::routes::{self, Body, Route, Serves};
+use crate::span::{Arrival, Span};
 use actix_web::dev::{Path, ResourceDef, Url};
 use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::http::{Method, Uri};
@@ -41,33 +42,44 @@ impl AnswerForwarded for Inbound {
         Box::pin(async move {
             match app {
                 Some(app) => answer(&app, &paths, &forwarded).await,
-                None => answer::whole(
-                    Fault::from(Failure::ShuttingDown).respond(log_context(&forwarded).trace),
-                ),
+                None => {
+                    let parent = arrival(&forwarded).traceparent.and_then(TraceContext::parse);
+                    let trace = parent.map_or_else(TraceId::random, |parent| parent.trace);
+                    answer::whole(Fault::from(Failure::ShuttingDown).respond(trace))
+                }
             }
         })
     }
 
     fn failed(&self, failure: Failure) -> ForwardedAnswer {
-        answer::whole(Fault::from(failure).respond(TraceId::of(None)))
+        answer::whole(Fault::from(failure).respond(TraceId::random()))
     }
 }
 
 async fn answer(app: &Arc<App>, paths: &Paths, forwarded: &Forwarded) -> ForwardedAnswer {
     app.metrics.forwarded_in.inc();
-    let answered = serve(app, paths, forwarded).await;
-    answer::whole(match answered {
+    let arrival @ Arrival { method, path, .. } = arrival(forwarded);
+    let mut span = Span::begin(app, Instant::now(), &arrival);
+    let answered = serve(app, paths, forwarded, &mut span).await;
+    let problem = answered.as_ref().err().map(|fault| fault.problem.code);
+    let context = LogContext { trace: span.context.trace, method, path };
+    let response = match answered {
         Ok(answer) => answer.respond(),
-        Err(fault) => dispatch::respond_with_fault(app, fault, &log_context(forwarded)),
-    })
+        Err(fault) => dispatch::respond_with_fault(app, fault, &context),
+    };
+    span.end(&response, problem);
+    answer::whole(response)
 }
 
-fn log_context(forwarded: &Forwarded) -> LogContext<'_> {
+fn arrival(forwarded: &Forwarded) -> Arrival<'_> {
     let parent = forwarded.headers.iter().find(|(name, _)| *name == TRACE_PARENT.as_str());
-    LogContext {
-        trace: TraceId::of(parent.map(|(_, value)| value.as_slice())),
+    Arrival {
         method: &forwarded.method,
         path: forwarded.target.split('?').next().unwrap_or_default(),
+        traceparent: parent.map(|(_, value)| value.as_slice()),
+        route: None,
+        source: forwarded.source.map(|source| source.ip()),
+        forwarded: true,
     }
 }
 
@@ -98,7 +110,12 @@ impl Paths {
     }
 }
 
-async fn serve(app: &Arc<App>, paths: &Paths, forwarded: &Forwarded) -> Answered {
+async fn serve(
+    app: &Arc<App>,
+    paths: &Paths,
+    forwarded: &Forwarded,
+    span: &mut Span<'_>,
+) -> Answered {
     let head = head(forwarded)?;
     let (route, segments) = paths.find(&head.method, &head.uri)?;
     let head = Head { segments, ..head };
@@ -120,6 +137,7 @@ async fn serve(app: &Arc<App>, paths: &Paths, forwarded: &Forwarded) -> Answered
         body = app.uploads.take()?.fill(body);
     }
     let request = Request { app: Arc::clone(app), route, head, body, caller, call };
+    span.describe(&request);
     dispatch::handle(app, request).await
 }
 

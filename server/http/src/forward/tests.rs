@@ -59,6 +59,7 @@ async fn the_leader_gets_the_request_and_its_answer_returns_unchanged() {
     let remaining = request.remaining.take().expect("it has a deadline");
     assert!(remaining + request.elapsed <= Duration::from_secs(60) && !remaining.is_zero());
     request.headers.sort();
+    assert_eq!(request.headers.pop().expect("a trace id for the leader").0, "traceparent");
     let expected = Forwarded {
         method: "PUT".to_owned(),
         target: "/v1/domains?domain=a%2Fb&reason=x+y".to_owned(),

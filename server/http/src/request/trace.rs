@@ -1,10 +1,18 @@
-//! The id that finds a request in logs.
+//! The id that finds a request in logs and traces, and the W3C `traceparent` that carries it.
 
+use actix_web::http::header::HeaderValue;
+use fastrand::Rng;
+use std::cell::RefCell;
 use std::fmt;
+
+thread_local! {
+    /// Ids must be unique, not secret, so a request makes no system call for one.
+    static RANDOM: RefCell<Rng> = RefCell::new(getrandom::u64().map_or_else(|_| Rng::new(), Rng::with_seed));
+}
 
 /// 128 bits: the caller's own trace if it sent one, random otherwise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct TraceId(u128);
+pub(crate) struct TraceId(pub(crate) u128);
 
 impl fmt::Display for TraceId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -13,36 +21,56 @@ impl fmt::Display for TraceId {
 }
 
 impl TraceId {
-    /// Continues the caller's trace (W3C `traceparent`), or starts one.
-    pub(crate) fn of(traceparent: Option<&[u8]>) -> Self {
-        traceparent.and_then(parent).unwrap_or_else(Self::random)
-    }
-
     pub(crate) fn random() -> Self {
-        let mut bytes = [0; 16];
-        // Without randomness the id is only less unique; the answer matters more.
-        let _ = getrandom::fill(&mut bytes);
-        Self(u128::from_be_bytes(bytes))
+        Self(u128::from(span_id()) << 64 | u128::from(span_id()))
     }
 }
 
-/// `version-trace-parent-flags`, where later versions may append.
-fn parent(value: &[u8]) -> Option<TraceId> {
-    let lower_hex = |part: &[u8]| part.iter().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
-    let dashes = value.len() >= 55 && [2, 35, 52].iter().all(|&at| value[at] == b'-');
-    if !dashes {
-        return None;
+pub(crate) fn span_id() -> u64 {
+    RANDOM.with_borrow_mut(|random| random.u64(..)).max(1)
+}
+
+/// The content of a `traceparent`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct TraceContext {
+    pub(crate) trace: TraceId,
+    pub(crate) span: u64,
+    pub(crate) sampled: bool,
+}
+
+impl TraceContext {
+    /// Starts a trace, which is sampled with the probability `ratio`.
+    pub(crate) fn root(ratio: f64) -> Self {
+        let sampled = RANDOM.with_borrow_mut(Rng::f64) < ratio;
+        Self { trace: TraceId::random(), span: span_id(), sampled }
     }
-    let (version, trace, span, flags) =
-        (&value[..2], &value[3..35], &value[36..52], &value[53..55]);
-    let end =
-        if version == b"00" { value.len() == 55 } else { value.get(55).is_none_or(|b| *b == b'-') };
-    let legal = [version, trace, span, flags].into_iter().all(lower_hex) && end && version != b"ff";
-    if !legal || span.iter().all(|b| *b == b'0') {
-        return None;
+
+    pub(crate) fn header(self) -> HeaderValue {
+        let text = format!("00-{}-{:016x}-0{}", self.trace, self.span, u8::from(self.sampled));
+        text.try_into().expect("hexadecimal digits are a legal header")
     }
-    let id = u128::from_str_radix(std::str::from_utf8(trace).ok()?, 16).ok()?;
-    (id != 0).then_some(TraceId(id))
+
+    /// Reads `version-trace-parent-flags`, where later versions may append.
+    pub(crate) fn parse(value: &[u8]) -> Option<Self> {
+        let lower_hex = |part: &[u8]| part.iter().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
+        let dashes = value.len() >= 55 && [2, 35, 52].iter().all(|&at| value[at] == b'-');
+        if !dashes {
+            return None;
+        }
+        let (version, trace, span, flags) =
+            (&value[..2], &value[3..35], &value[36..52], &value[53..55]);
+        let end = if version == b"00" {
+            value.len() == 55
+        } else {
+            value.get(55).is_none_or(|b| *b == b'-')
+        };
+        let legal =
+            [version, trace, span, flags].into_iter().all(lower_hex) && end && version != b"ff";
+        let number = |part| u128::from_str_radix(std::str::from_utf8(part).ok()?, 16).ok();
+        let (trace, span) = (TraceId(number(trace)?), u64::try_from(number(span)?).ok()?);
+        let sampled = number(flags)? & 1 == 1;
+        (legal && trace.0 != 0 && span != 0).then_some(Self { trace, span, sampled })
+    }
 }
 
 #[cfg(test)]
@@ -51,9 +79,21 @@ mod tests {
 
     #[test]
     fn a_callers_trace_is_taken_over() {
-        let id = parent(b"00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01").expect("valid");
-        assert_eq!(id.to_string(), "4bf92f3577b34da6a3ce929d0e0e4736");
-        assert!(parent(b"01-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01-more").is_some());
+        let ids = "4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7";
+        for (version, flags, passed) in
+            [("00", "01", "01"), ("00", "02", "00"), ("01", "03-more", "01")]
+        {
+            let context = TraceContext::parse(format!("{version}-{ids}-{flags}").as_bytes());
+            assert_eq!(context.expect("valid").header(), format!("00-{ids}-{passed}"));
+        }
+    }
+
+    #[test]
+    fn new_traces_are_sampled_by_the_ratio() {
+        for (ratio, expected) in [(0.0, 0..=0), (0.1, 700..=1_300), (1.0, 10_000..=10_000)] {
+            let sampled = (0..10_000).filter(|_| TraceContext::root(ratio).sampled).count();
+            assert!(expected.contains(&sampled), "{sampled} at {ratio}");
+        }
     }
 
     #[test]
@@ -67,7 +107,7 @@ mod tests {
             "00-4BF92F3577B34DA6A3CE929D0E0E4736-00f067aa0ba902b7-01",
             "00_4bf92f3577b34da6a3ce929d0e0e4736_00f067aa0ba902b7_01",
         ] {
-            assert_eq!(parent(value.as_bytes()), None, "{value}");
+            assert_eq!(TraceContext::parse(value.as_bytes()), None, "{value}");
         }
         assert_ne!(TraceId::random(), TraceId::random());
         assert_eq!(TraceId::random().to_string().len(), 32);

@@ -1,0 +1,172 @@
+//! Follows one request on one node, for the request log and for traces.
+//!
+//! Every request has a trace id. Only one that is logged or sampled allocates a record.
+
+use crate::app::App;
+use crate::request::Request;
+use crate::request::trace::{self, TraceContext, TraceId};
+use crate::routes::{Body, Route};
+use actix_web::HttpResponse;
+use actix_web::web::Query;
+use leasehold_core::{ClientId, ResourceName};
+use leasehold_wire::Code;
+use leasehold_wire::parse::without_bom;
+use serde::Deserialize;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+/// Of a method or a path, which may be as long as a head.
+const TEXT_BYTES_MAX: usize = 256;
+
+/// Takes the record of each sampled request. It must not block.
+pub type SpanSink = Arc<dyn Fn(Box<SpanRecord>) + Send + Sync>;
+
+/// A request that has ended on this node.
+#[derive(Debug, Default)]
+pub struct SpanRecord {
+    /// The same on every node.
+    pub trace_id: u128,
+    /// Never 0.
+    pub span_id: u64,
+    /// The span of the client, or of the node that forwarded the request.
+    pub parent_id: Option<u64>,
+    /// Since the Unix epoch.
+    pub start: Duration,
+    /// Until the head of the answer was ready.
+    pub duration: Duration,
+    /// The HTTP method.
+    pub method: String,
+    /// Without the query.
+    pub path: String,
+    /// The pattern that the path matched.
+    pub route: Option<&'static str>,
+    /// Whether another node sent the request.
+    pub forwarded: bool,
+    /// The client's address.
+    pub source: Option<IpAddr>,
+    /// If the request names a valid one.
+    pub resource: Option<ResourceName>,
+    /// If the request names a valid one.
+    pub client: Option<ClientId>,
+    /// The token in the answer.
+    pub token: Option<u64>,
+    /// Absent if the client hung up.
+    pub status: Option<u16>,
+    /// `ok`, `hung_up`, or the code of the problem.
+    pub outcome: &'static str,
+}
+
+/// What is known of a request before any check.
+pub(crate) struct Arrival<'a> {
+    pub(crate) method: &'a str,
+    pub(crate) path: &'a str,
+    pub(crate) traceparent: Option<&'a [u8]>,
+    pub(crate) route: Option<&'static Route>,
+    pub(crate) source: Option<IpAddr>,
+    pub(crate) forwarded: bool,
+}
+
+/// Reports when it is dropped, so also if the client hangs up.
+pub(crate) struct Span<'a> {
+    app: &'a App,
+    pub(crate) received: Instant,
+    /// The parent for the leader's span.
+    pub(crate) context: TraceContext,
+    record: Option<Box<SpanRecord>>,
+}
+
+#[derive(Default, Deserialize)]
+struct Names {
+    resource: Option<String>,
+    client_id: Option<String>,
+}
+
+impl<'a> Span<'a> {
+    pub(crate) fn begin(app: &'a App, received: Instant, arrival: &Arrival<'_>) -> Self {
+        let parent = arrival.traceparent.and_then(TraceContext::parse);
+        let ratio = if app.spans.is_some() { app.settings.trace_ratio } else { 0.0 };
+        let mut context = parent.unwrap_or_else(|| TraceContext::root(ratio));
+        // A node that exports nothing passes the parent on: the leader's span would be an orphan.
+        let exported = context.sampled && app.spans.is_some();
+        if exported {
+            context.span = trace::span_id();
+        }
+        let wanted = exported || app.settings.log_requests;
+        let record = (wanted && !arrival.route.is_some_and(Route::is_ops)).then(|| {
+            let cut = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
+            Box::new(SpanRecord {
+                trace_id: context.trace.0,
+                span_id: context.span,
+                parent_id: parent.map(|parent| parent.span),
+                start: SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(),
+                method: cut(arrival.method),
+                path: cut(arrival.path),
+                route: arrival.route.map(|route| route.path),
+                forwarded: arrival.forwarded,
+                source: arrival.source,
+                outcome: "hung_up",
+                ..SpanRecord::default()
+            })
+        });
+        Self { app, received, context, record }
+    }
+
+    /// Notes who asks for what. Metadata and other fields of the body are never recorded.
+    pub(crate) fn describe(&mut self, request: &Request) {
+        let Some(record) = &mut self.record else { return };
+        let query = Query::<Names>::from_query(request.head.query_string());
+        let query = query.map(Query::into_inner).unwrap_or_default();
+        let body = match request.route.body {
+            Body::Single(_) | Body::Bulk(_) => {
+                serde_json::from_slice(without_bom(&request.body)).unwrap_or_default()
+            }
+            _ => Names::default(),
+        };
+        let (resource, client) =
+            (body.resource.or(query.resource), body.client_id.or(query.client_id));
+        record.resource = resource.and_then(|name| ResourceName::parse(&name).ok());
+        record.client = client.and_then(|name| ClientId::parse(&name).ok());
+        record.route = Some(request.route.path);
+        record.source = request.caller.source.map(|source| source.ip());
+    }
+
+    pub(crate) fn end(mut self, response: &HttpResponse, problem: Option<Code>) {
+        let Some(record) = &mut self.record else { return };
+        let token = response.headers().get("fencing-token");
+        record.token = token.and_then(|token| token.to_str().ok()?.parse().ok());
+        record.status = Some(response.status().as_u16());
+        record.outcome = problem.map_or("ok", |code| code.as_str());
+    }
+}
+
+impl Drop for Span<'_> {
+    fn drop(&mut self) {
+        let Some(mut record) = self.record.take() else { return };
+        record.duration = self.received.elapsed();
+        if self.app.settings.log_requests {
+            log(&record);
+        }
+        if let Some(sink) = self.app.spans.as_ref().filter(|_| self.context.sampled) {
+            sink(record);
+        }
+    }
+}
+
+fn log(record: &SpanRecord) {
+    tracing::info!(
+        target: "leasehold_http::requests",
+        trace = %TraceId(record.trace_id),
+        method = record.method,
+        path = record.path,
+        status = record.status,
+        outcome = record.outcome,
+        duration_ms = record.duration.as_micros() as f64 / 1_000.0,
+        resource = record.resource.as_ref().map(ResourceName::as_str),
+        client_id = record.client.as_ref().map(ClientId::as_str),
+        token = record.token,
+        source = record.source.map(tracing::field::display),
+        forwarded = record.forwarded,
+        "request"
+    );
+}
