@@ -14,6 +14,7 @@ mod figures;
 mod grpc;
 mod guard;
 mod leasehold;
+mod metrics;
 mod million;
 mod peers;
 mod policies;
@@ -74,6 +75,8 @@ enum Command {
     Watchers(watchers::Args),
     /// Time the pages on a full node, and compare cycles with and without open dashboards.
     Dashboard(dashboard::Args),
+    /// Time a scrape of a full node, and compare cycles with and without scraping.
+    Metrics(metrics::Args),
     /// Measure what policies cost, and what a hostile one costs other resources.
     Policies(policies::Args),
     /// Compare two builds of the server in alternated pairs.
@@ -196,6 +199,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Transport(args) => transport::run(&args).await?,
         Command::Watchers(args) => watchers::run(&args).await?,
         Command::Dashboard(args) => dashboard::run(&args).await?,
+        Command::Metrics(args) => metrics::run(&args).await?,
         Command::Policies(args) => policies::run(&args).await?,
         Command::Versus(args) => versus::run(&args).await?,
         Command::Compare3(args) => compare3::run(&args).await?,
