@@ -1,4 +1,4 @@
-// Lints for the dashboard's script and the browser tests.
+// Lints for the dashboard's script, the Grafana generator and the tests in JavaScript.
 
 import js from "@eslint/js";
 

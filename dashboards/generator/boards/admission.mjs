@@ -1,0 +1,92 @@
+// The dashboard "Admission and shedding".
+
+import { dashboard } from "../dashboard.mjs";
+import { graph } from "../panels.mjs";
+import { BOUND_USAGE, percentiles, quantile, rate } from "../queries.mjs";
+
+const REFUSED = 'leasehold_operations_total{outcome=~"shed|unavailable|policy"}';
+
+export default dashboard({
+  name: "admission",
+  title: "Admission and shedding",
+  description: "What is refused, for whom, and at which bound?",
+  rows: [
+    "Is the service shedding?",
+    [
+      graph("Share of operations", {
+        help: "Shed: refused to protect others. Unavailable: the service could not serve. Policy: denied by a policy.",
+        show: {
+          "{{outcome}}": `${rate(REFUSED, "outcome")} / on () group_left () (${rate("leasehold_operations_total")} > 0)`,
+        },
+        unit: "percentunit",
+        empty: "No operations",
+      }),
+      graph("Shed by reason", {
+        help: "queue_full is one busy lock, client is one busy client, capacity is a bound of the service.",
+        show: { "{{reason}}": rate("leasehold_shed_total", "reason") },
+        unit: "ops",
+      }),
+    ],
+    "Who is affected?",
+    [
+      graph("Operations by domain", {
+        help: "Where the load comes from. Domains beyond 16 count as other.",
+        show: { "{{domain}}": rate("leasehold_domain_operations_total", "domain") },
+        unit: "ops",
+      }),
+      graph("Shed by domain", {
+        help: "Shedding in a single domain points to its clients or its policy.",
+        show: {
+          "{{domain}}: {{reason}}": `${rate("leasehold_domain_shed_total", "domain, reason")} > 0`,
+        },
+        unit: "ops",
+        empty: "Nothing shed",
+      }),
+      graph("Acquire P99 by domain", {
+        help: "Without the wait in the queue. A single slow domain points to its policy.",
+        show: { "{{domain}}": quantile(0.99, "leasehold_domain_acquire_seconds", "domain") },
+        unit: "s",
+      }),
+    ],
+    "How near are the bounds?",
+    [
+      graph("Bounds used", {
+        help: "On the fullest node. At 100 % requests are refused.",
+        show: { "{{bound}}": BOUND_USAGE },
+        unit: "percentunit",
+        above: 0.8,
+      }),
+      graph("Refusals by bound", {
+        help: "Find the source of the load before you raise a bound.",
+        show: { "{{bound}}": `${rate("leasehold_bound_refusals_total", "bound")} > 0` },
+        unit: "ops",
+        empty: "No refusals",
+      }),
+      graph("Refused connections and reads", {
+        help: "Too many connections, or too many answers that clients have not read.",
+        show: { "{{bound}}": rate("leasehold_http_over_bound_total", "bound") },
+        unit: "ops",
+      }),
+    ],
+    "Does work queue up?",
+    [
+      graph("Commands that wait for a batch", {
+        help: "They grow when the log is slower than the clients. See Raft.",
+        show: { "{{instance}}": "leasehold_propose_queue_commands" },
+      }),
+      graph("Wait for a batch", {
+        help: "Up to one commit is normal. More means that batches are full.",
+        show: percentiles("leasehold_propose_queue_seconds"),
+        unit: "s",
+      }),
+      graph("Buffered bytes", {
+        help: "On the fullest node. Unread answers point to slow clients.",
+        show: {
+          "unread answers": "max(leasehold_http_unread_bytes)",
+          "forwarded requests": "max(leasehold_peer_request_bytes)",
+        },
+        unit: "bytes",
+      }),
+    ],
+  ],
+});

@@ -1,0 +1,107 @@
+// The dashboard "Locks".
+
+import { dashboard } from "../dashboard.mjs";
+import { bars, graph, stat } from "../panels.mjs";
+import { ofLeader, percentiles, rate } from "../queries.mjs";
+
+/** @param {string} gauge */
+const top = (gauge) => `sort_desc(topk(10, max by (resource) (${gauge})))`;
+
+export default dashboard({
+  name: "locks",
+  title: "Locks",
+  description: "How long do clients wait and hold, and do they lose locks?",
+  rows: [
+    [
+      stat("Locks", {
+        help: "Resources that are held or waited for.",
+        show: { "": ofLeader("leasehold_locks") },
+      }),
+      stat("Waiters", {
+        help: "Tickets in all queues.",
+        show: { "": ofLeader("leasehold_waiters") },
+      }),
+      stat("Leases", {
+        help: "Live leases, with or without a grant.",
+        show: { "": ofLeader("leasehold_leases") },
+      }),
+      stat("Clients", {
+        help: "Clients with a lease, a ticket or a remembered request.",
+        show: { "": ofLeader("leasehold_clients") },
+      }),
+    ],
+    "How long do workers wait?",
+    [
+      graph("Wait in the queue", {
+        help: "Counted when a wait ends, so a stuck queue shows only in Oldest waiter.",
+        show: percentiles("leasehold_wait_seconds"),
+        unit: "s",
+        empty: "No wait ended",
+      }),
+      graph("Oldest waiter", {
+        help: "A straight rise is a queue that does not move. The lock's page in /ui/ says why.",
+        show: { age: "max(leasehold_oldest_waiter_age_seconds)" },
+        unit: "s",
+        above: 900,
+      }),
+      graph("How waits end", {
+        help: "All but granted left without the lock.",
+        show: { "{{how}}": rate("leasehold_waits_ended_total", "how") },
+        unit: "ops",
+      }),
+    ],
+    "Is a lock held for too long?",
+    [
+      graph("Hold time", {
+        help: "From a grant to its end, counted at the end.",
+        show: percentiles("leasehold_hold_seconds"),
+        unit: "s",
+        empty: "No grant ended",
+      }),
+      graph("Oldest grant", {
+        help: "Compare it with your longest job. A hung holder may go on renewing.",
+        show: { age: "max(leasehold_oldest_grant_age_seconds)" },
+        unit: "s",
+      }),
+      graph("Handover", {
+        help: "From freeing a lock to waking its next holder. With the hold time, it limits the rate of one lock.",
+        show: percentiles("leasehold_handover_seconds"),
+        unit: "s",
+        empty: "No handovers",
+      }),
+    ],
+    "Do holders lose their locks?",
+    [
+      graph("Grants issued and ended", {
+        help: "After expired, forced or revoked, the old holder may still work: only a fence stops it.",
+        show: {
+          issued: rate("leasehold_grants_issued_total"),
+          "{{how}}": rate("leasehold_grants_ended_total", "how"),
+        },
+        unit: "ops",
+      }),
+      graph("Renewals and expiries", {
+        help: "If renewals fall and expiries follow, clients have died or cannot reach the service.",
+        show: {
+          renewals: rate("leasehold_renewals_total"),
+          "expired leases": rate("leasehold_leases_expired_total"),
+        },
+        unit: "ops",
+      }),
+    ],
+    "Which resources?",
+    [
+      bars("Longest queues", {
+        help: "Needs the optional scrape job for single resources: see docs/monitoring.md.",
+        show: { "{{resource}}": top("leasehold_resource_waiters") },
+        empty: "No waiters, or not scraped",
+      }),
+      bars("Held longest", {
+        help: "Needs the optional scrape job for single resources: see docs/monitoring.md.",
+        show: { "{{resource}}": top("leasehold_resource_held_seconds") },
+        unit: "s",
+        empty: "No grants, or not scraped",
+      }),
+    ],
+  ],
+});

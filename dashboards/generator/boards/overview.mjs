@@ -1,0 +1,114 @@
+// The dashboard "Overview".
+
+import { dashboard } from "../dashboard.mjs";
+import { bars, graph, stat, table } from "../panels.mjs";
+import { BOUND_USAGE, ofLeader, percentiles, quantile, rate, total } from "../queries.mjs";
+
+const ACQUIRE = 'leasehold_operation_seconds{operation="acquire"}';
+// The failures of recording.yml.
+const FAILED = [
+  total('leasehold_operations_total{outcome="unavailable"}'),
+  total('leasehold_shed_total{reason=~"capacity|connections|overloaded"}'),
+].join(" + ");
+
+export default dashboard({
+  name: "overview",
+  title: "Overview",
+  description: "Is the service healthy now?",
+  rows: [
+    "Does anything need attention?",
+    [
+      stat("Leaders", {
+        help: "Should be 1. Without a leader nothing is granted or renewed: see Raft.",
+        show: { "": "sum(leasehold_leading) or 0 * count(up)" },
+        below: 1,
+      }),
+      stat("Nodes down", {
+        help: "Nodes that Prometheus cannot scrape.",
+        show: { "": "sum(1 - up)" },
+        above: 1,
+      }),
+      stat("Served", {
+        help: "Operations in the time range for which the service was available and had capacity. Requests that reached no node are not counted.",
+        show: { "": `1 - (${FAILED}) / (${total("leasehold_operations_total")} > 0)` },
+        unit: "percentunit",
+        below: 0.999,
+        empty: "No operations",
+      }),
+      stat("Acquire P99", {
+        help: "A successful acquire, without its wait in the queue.",
+        show: { "": quantile(0.99, ACQUIRE) },
+        unit: "s",
+        above: 0.25,
+        empty: "No acquires",
+      }),
+      stat("Oldest waiter", {
+        help: "Age of the oldest ticket. See Locks.",
+        show: { "": "max(leasehold_oldest_waiter_age_seconds)" },
+        unit: "s",
+        above: 900,
+      }),
+      stat("Oldest grant", {
+        help: "Age of the oldest live grant. A lock that elects a leader is rightly old.",
+        show: { "": "max(leasehold_oldest_grant_age_seconds)" },
+        unit: "s",
+      }),
+    ],
+    [
+      table("Firing alerts", {
+        help: "Needs the shipped alert rules. Each alert has a heading in docs/runbooks.md.",
+        show: { "": 'max by (alertname, severity, instance) (ALERTS{alertstate="firing"})' },
+        empty: "None",
+      }),
+      table("Needs attention", {
+        help: "What the nodes report. /ui/ on that node has the details.",
+        show: { "": "max by (code, severity, instance) (leasehold_attention == 1)" },
+        empty: "Nothing reported",
+      }),
+      bars("Bounds used", {
+        help: "At 100 % requests are refused. See Admission and shedding.",
+        show: { "{{bound}}": BOUND_USAGE },
+        unit: "percentunit",
+        above: 0.8,
+      }),
+    ],
+    "What do clients get?",
+    [
+      graph("Operations by outcome", {
+        help: "Only shed and unavailable are failures of the service. Contention is a lock that was taken.",
+        show: { "{{outcome}}": rate("leasehold_operations_total", "outcome") },
+        unit: "ops",
+      }),
+      graph("Acquire without its wait", {
+        help: "The time that the service needs. If it rises, look for the stage that rose.",
+        show: percentiles(ACQUIRE),
+        above: 0.25,
+        unit: "s",
+      }),
+      graph("Wait in the queue", {
+        help: "The time that other holders cost, counted when a wait ends.",
+        show: percentiles("leasehold_wait_seconds"),
+        unit: "s",
+        empty: "No wait ended",
+      }),
+    ],
+    [
+      graph("Grants and waiters", {
+        help: "Waiters that grow while grants stay level point to a slow holder.",
+        show: { grants: ofLeader("leasehold_grants"), waiters: ofLeader("leasehold_waiters") },
+      }),
+      graph("P99 by stage", {
+        help: "Where a write spends its time on the leader. Quorum includes fsync.",
+        show: {
+          "{{stage}}": `max by (stage) (${quantile(0.99, "leasehold_stage_seconds", "stage, instance")} and on (instance) leasehold_leading == 1)`,
+        },
+        unit: "s",
+      }),
+      graph("P99 by operation", {
+        help: "Successful operations on the leader. Renewals must stay far below the shortest TTL.",
+        show: { "{{operation}}": quantile(0.99, "leasehold_operation_seconds", "operation") },
+        unit: "s",
+      }),
+    ],
+  ],
+});

@@ -1,0 +1,108 @@
+// The dashboard "Policies".
+
+import { dashboard, filter } from "../dashboard.mjs";
+import { graph, stat, table } from "../panels.mjs";
+import { mean, quantile, rate, total } from "../queries.mjs";
+
+const CHOSEN = 'policy=~"$policy"';
+const VERSION = "{{policy}}@{{version}}";
+
+/** @param {string} counter */
+const byVersion = (counter) => rate(`${counter}{${CHOSEN}}`, "policy, version");
+
+/** @param {string} mode */
+function verdicts(mode) {
+  const counter = `leasehold_policy_evaluations_total{${CHOSEN}, mode="${mode}"}`;
+  return { [`${VERSION}: {{verdict}}`]: `${rate(counter, "policy, version, verdict")} > 0` };
+}
+
+export default dashboard({
+  name: "policies",
+  title: "Policies",
+  description: "What do the policies decide, do they fail, and what do they cost?",
+  filters: [filter("policy", "leasehold_policy_state")],
+  rows: [
+    "What do they decide?",
+    [
+      graph("Enforced verdicts", {
+        help: "A jump in deny with a new version is a reason to roll back.",
+        show: verdicts("enforce"),
+        unit: "ops",
+        empty: "No enforced verdicts",
+      }),
+      graph("Shadow verdicts", {
+        help: "What would happen if the binding were enforced.",
+        show: verdicts("shadow"),
+        unit: "ops",
+        empty: "No shadow verdicts",
+      }),
+    ],
+    "Do they fail?",
+    [
+      graph("Failures by kind", {
+        help: "Requests without a verdict. The binding's on_failure decides what the client gets.",
+        show: {
+          [`${VERSION}: {{kind}}`]: `${rate(`leasehold_policy_failures_total{${CHOSEN}}`, "policy, version, kind")} > 0`,
+        },
+        unit: "ops",
+        empty: "No failures",
+      }),
+      graph("Nodes where a version is not ready", {
+        help: "Compiling passes by itself. For failed or quarantined, run leasehold policy show.",
+        show: {
+          [`${VERSION}: {{state}}`]: `sum by (policy, version, state) (leasehold_policy_state{${CHOSEN}, state!="ready"}) > 0`,
+        },
+        empty: "None",
+      }),
+      table("Versions", {
+        help: "The state of each version on each node.",
+        show: {
+          "": `max by (policy, version, state, instance) (leasehold_policy_state{${CHOSEN}} == 1)`,
+        },
+        empty: "No policies",
+      }),
+    ],
+    "What do they cost?",
+    [
+      graph("Evaluation P99", {
+        help: "One call. Every request that the binding matches waits for it.",
+        show: {
+          [VERSION]: quantile(
+            0.99,
+            `leasehold_policy_evaluation_seconds{${CHOSEN}}`,
+            "policy, version",
+          ),
+        },
+        unit: "s",
+        empty: "No evaluations",
+      }),
+      graph("Fuel per call", {
+        help: "About one unit an instruction. It compares versions whatever the machine's load.",
+        show: {
+          [VERSION]: `${byVersion("leasehold_policy_fuel_total")} / (${byVersion("leasehold_policy_evaluation_seconds_count")} > 0)`,
+        },
+        empty: "No evaluations",
+      }),
+    ],
+    "All policies, in the time range",
+    [
+      stat("Mean compile time", {
+        help: "A node cannot run a version until it has compiled it, also after a restart.",
+        show: {
+          "": mean("leasehold_policy_compile_seconds").replaceAll("$__rate_interval", "$__range"),
+        },
+        unit: "s",
+        empty: "Nothing compiled",
+      }),
+      stat("Refused or not compiled", {
+        help: "A refused upload does no harm. A stored version that does not compile shows in Versions.",
+        show: { "": total("leasehold_policy_compile_failures_total") },
+      }),
+      stat("Renewals without a verdict", {
+        help: "They passed because the policies took too long.",
+        show: { "": total("leasehold_policy_renewals_unjudged_total") },
+        above: 1,
+      }),
+    ],
+  ],
+});

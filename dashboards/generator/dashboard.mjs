@@ -1,0 +1,116 @@
+// What the dashboards share: layout, variables, annotations and links.
+
+import { datasource } from "./panels.mjs";
+import { scoped } from "./queries.mjs";
+
+/** @import { Annotation, Dashboard, Panel, Variable } from "../../tests/monitoring/grafana.js" */
+
+// One job is one cluster. A sum over several would mean nothing.
+const JOB = 'job="$job"';
+
+/** @param {string} name @param {string} series @returns {Variable} */
+const variable = (name, series) => ({
+  type: "query",
+  name,
+  label: name[0].toUpperCase() + name.slice(1),
+  datasource,
+  query: `label_values(${series}, ${name})`,
+  refresh: 2, // When the time range changes.
+  sort: 1, // Alphabetically.
+});
+
+/** A choice among a label's values. @param {string} label @param {string} metric @returns {Variable} */
+export const filter = (label, metric) => ({
+  ...variable(label, scoped(metric, JOB)),
+  multi: true,
+  includeAll: true,
+  allValue: ".+",
+  current: { text: "All", value: "$__all" },
+});
+
+/** @param {string} name @param {string} iconColor @param {string} query @returns {Annotation} */
+const annotation = (name, iconColor, query) => ({
+  name,
+  datasource,
+  enable: true,
+  iconColor,
+  expr: scoped(query, JOB),
+  step: "1m",
+  titleFormat: `${name}: {{instance}}`,
+});
+
+/** @param {(string | Panel[])[]} rows @param {string} matchers */
+function layOut(rows, matchers) {
+  /** @type {Dashboard["panels"]} */
+  const panels = [];
+  let y = 0;
+  for (const row of rows) {
+    if (typeof row === "string") {
+      const gridPos = { x: 0, y: y++, w: 24, h: 1 };
+      panels.push({
+        id: panels.length + 1,
+        type: "row",
+        title: row,
+        gridPos,
+        collapsed: false,
+        panels: [],
+      });
+      continue;
+    }
+    const [w, h] = [24 / row.length, row.every(({ type }) => type === "stat") ? 4 : 8];
+    for (const [index, panel] of row.entries()) {
+      const targets = panel.targets.map((one) => ({ ...one, expr: scoped(one.expr, matchers) }));
+      panels.push({ id: panels.length + 1, ...panel, targets, gridPos: { x: index * w, y, w, h } });
+    }
+    y += h;
+  }
+  return panels;
+}
+
+/**
+ * @param {object} spec
+ * @param {string} spec.name
+ * @param {string} spec.title
+ * @param {string} spec.description
+ * @param {Variable[]} [spec.filters]
+ * @param {string[]} [spec.matchers] For every selector, besides the job.
+ * @param {(string | Panel[])[]} spec.rows Headings, and panels that share a line.
+ * @returns {Dashboard}
+ */
+export const dashboard = ({ name, title, description, filters = [], matchers = [], rows }) => ({
+  uid: `leasehold-${name}`,
+  title: `Leasehold / ${title}`,
+  description,
+  tags: ["leasehold"],
+  schemaVersion: 39,
+  graphTooltip: 1, // One crosshair for all graphs.
+  refresh: "30s",
+  time: { from: "now-1h", to: "now" },
+  links: [
+    {
+      type: "dashboards",
+      title: "Leasehold",
+      tags: ["leasehold"],
+      icon: "dashboard",
+      tooltip: "",
+      asDropdown: false,
+      includeVars: true,
+      keepTime: true,
+      targetBlank: false,
+    },
+  ],
+  templating: {
+    list: [
+      { type: "datasource", name: "datasource", label: "Data source", query: "prometheus" },
+      variable("job", "leasehold_leading"),
+      ...filters,
+    ],
+  },
+  annotations: {
+    list: [
+      annotation("New leader", "orange", "increase(leasehold_leader_changes_total[2m]) > 0"),
+      annotation("Restart", "purple", "changes(process_start_time_seconds[2m]) > 0"),
+    ],
+  },
+  panels: layOut(rows, [JOB, ...matchers].join(", ")),
+});

@@ -1,0 +1,16 @@
+// Writes the dashboards: node dashboards/generator/generate.mjs [DIRECTORY]
+
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import admission from "./boards/admission.mjs";
+import locks from "./boards/locks.mjs";
+import node from "./boards/node.mjs";
+import overview from "./boards/overview.mjs";
+import policies from "./boards/policies.mjs";
+import raft from "./boards/raft.mjs";
+
+const directory = process.argv[2] ?? fileURLToPath(new URL("../grafana", import.meta.url));
+for (const [name, board] of Object.entries({ overview, locks, admission, policies, raft, node })) {
+  writeFileSync(join(directory, `${name}.json`), `${JSON.stringify(board, null, 2)}\n`);
+}

@@ -1,0 +1,137 @@
+// The four kinds of panel.
+
+/** @import { Field, Panel, Target } from "../../tests/monitoring/grafana.js" */
+
+/**
+ * @typedef {object} Spec
+ * @property {string} help What the panel shows, and what to do about it.
+ * @property {Record<string, string>} show Queries by legend.
+ * @property {string} [unit]
+ * @property {string} [empty] The text for no data.
+ * @property {number} [above] Values from here up are bad.
+ * @property {number} [below] Values below this are bad.
+ */
+
+export const datasource = { type: "prometheus", uid: "${datasource}" };
+const reduceOptions = { calcs: ["lastNotNull"] };
+
+/** @param {Spec} spec @returns {Field} */
+function field({ unit = "short", empty = "No data", above, below }) {
+  const value = above ?? below;
+  const [low, high] = below === undefined ? ["green", "red"] : ["red", "green"];
+  const steps =
+    value === undefined
+      ? [{ color: "blue", value: null }]
+      : [
+          { color: low, value: null },
+          { color: high, value },
+        ];
+  return { unit, min: 0, noValue: empty, thresholds: { mode: "absolute", steps } };
+}
+
+/** @param {string} title @param {Spec} spec @param {"range" | "instant" | "table"} kind */
+function base(title, { help, show }, kind) {
+  /** @type {Target[]} */
+  const targets = Object.entries(show).map(([legendFormat, expr], index) => ({
+    refId: String.fromCharCode(65 + index),
+    datasource,
+    expr,
+    legendFormat,
+    format: kind === "table" ? "table" : "time_series",
+    instant: kind !== "range",
+    range: kind === "range",
+  }));
+  return { title, description: help, datasource, targets };
+}
+
+/** Values over time. @param {string} title @param {Spec} spec @returns {Panel} */
+export const graph = (title, spec) => ({
+  type: "timeseries",
+  ...base(title, spec, "range"),
+  fieldConfig: {
+    defaults: {
+      ...field(spec),
+      color: { mode: "palette-classic" },
+      custom: {
+        fillOpacity: 8,
+        showPoints: "auto",
+        thresholdsStyle: { mode: (spec.above ?? spec.below) ? "dashed" : "off" },
+      },
+    },
+    overrides: [],
+  },
+  options: {
+    legend: { showLegend: true, displayMode: "list", placement: "bottom", calcs: [] },
+    tooltip: { mode: "multi", sort: "desc" },
+  },
+});
+
+/**
+ * The value now. A range query would keep showing the last value of a dead cluster.
+ * @param {string} title @param {Spec} spec @returns {Panel}
+ */
+export const stat = (title, spec) => ({
+  type: "stat",
+  ...base(title, spec, "instant"),
+  fieldConfig: {
+    defaults: {
+      ...field(spec),
+      // Missing data must not look green.
+      mappings: [
+        {
+          type: "special",
+          options: { match: "null", result: { color: "text", text: field(spec).noValue } },
+        },
+      ],
+    },
+    overrides: [],
+  },
+  options: {
+    reduceOptions,
+    orientation: "auto",
+    colorMode: "value",
+    graphMode: "none",
+    justifyMode: "auto",
+    textMode: "" in spec.show ? "value" : "value_and_name",
+    wideLayout: true,
+    showPercentChange: false,
+    percentChangeColorMode: "standard",
+  },
+});
+
+/** Values now, side by side. @param {string} title @param {Spec} spec @returns {Panel} */
+export const bars = (title, spec) => ({
+  type: "bargauge",
+  ...base(title, spec, "instant"),
+  fieldConfig: {
+    defaults: {
+      ...field(spec),
+      max: spec.unit === "percentunit" ? 1 : undefined,
+      // Names a single bar too.
+      displayName: Object.keys(spec.show)[0].replace(/\{\{(\w+)\}\}/g, "$${__field.labels.$1}"),
+    },
+    overrides: [],
+  },
+  options: {
+    reduceOptions,
+    orientation: "horizontal",
+    displayMode: "basic",
+    valueMode: "text",
+    namePlacement: "left",
+    showUnfilled: true,
+    sizing: "manual",
+    minVizWidth: 8,
+    minVizHeight: 16,
+    maxVizHeight: 32,
+    legend: { showLegend: false, displayMode: "list", placement: "bottom", calcs: [] },
+  },
+});
+
+/** The labels of each series now. @param {string} title @param {Spec} spec @returns {Panel} */
+export const table = (title, spec) => ({
+  type: "table",
+  ...base(title, spec, "table"),
+  fieldConfig: { defaults: { unit: "string", noValue: field(spec).noValue }, overrides: [] },
+  options: { frameIndex: 0, showHeader: true, cellHeight: "sm" },
+  transformations: [{ id: "organize", options: { excludeByName: { Time: true, Value: true } } }],
+});

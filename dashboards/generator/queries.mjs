@@ -1,0 +1,41 @@
+// Recurring PromQL. Queries name no job or instance: `scoped` adds those.
+
+/** @param {string} labels */
+const sumBy = (labels) => (labels ? `sum by (${labels}) ` : "sum");
+
+/** @param {string} counter */
+export const rate = (counter, by = "") => `${sumBy(by)}(rate(${counter}[$__rate_interval]))`;
+
+/** Events in the chosen time range. @param {string} counter */
+export const total = (counter, by = "") => `round(${sumBy(by)}(increase(${counter}[$__range])))`;
+
+/** @param {number} rank @param {string} histogram */
+export function quantile(rank, histogram, by = "") {
+  const buckets = histogram.replace(/^\w+/, "$&_bucket");
+  // Without observations the quantile is NaN, which the comparison drops.
+  return `histogram_quantile(${rank}, ${rate(buckets, by ? `le, ${by}` : "le")}) >= 0`;
+}
+
+/** @param {string} histogram */
+export const percentiles = (histogram) => ({
+  P50: quantile(0.5, histogram),
+  P99: quantile(0.99, histogram),
+});
+
+/** @param {string} histogram */
+export const mean = (histogram) =>
+  `${rate(`${histogram}_sum`)} / (${rate(`${histogram}_count`)} > 0)`;
+
+/** The leader's copy of a gauge that every node exports. @param {string} gauge */
+export const ofLeader = (gauge) => `max(${gauge} and leasehold_leading == 1)`;
+
+/** Leaves out the two bounds that are meant to be reached. */
+export const BOUND_USAGE =
+  'max by (bound) (leasehold_bound_used{bound!~"remembered_max|history_max"} / (leasehold_bound_max > 0))';
+
+/** Adds `matchers` to every selector. @param {string} query @param {string} matchers */
+export const scoped = (query, matchers) =>
+  query.replace(
+    /\b((?:leasehold|process)_\w+|up|ALERTS)\b(?:\{(.*?)\})?/g,
+    (_, name, own) => `${name}{${own ? `${matchers}, ${own}` : matchers}}`,
+  );
