@@ -54,7 +54,7 @@ fn passed(step: Step, policy: &Policy, bytes: u64) -> wire::PolicyCheck {
         Step::Size => format!("{bytes} bytes of at most {}", policy.tier().limits().upload_bytes),
         Step::Parse => "valid WebAssembly with allowed features only".into(),
         Step::Structure => "functions, memories and tables are within the limits".into(),
-        Step::Component => "is a component, or was made one".into(),
+        Step::Component => "is a valid component".into(),
         Step::Compile => format!("{} bytes of native code", policy.artifact_bytes()),
         Step::Link => "imports nothing, exports the policy world".into(),
         Step::Describe => format!("{} {}", policy.about().name, policy.about().version),
