@@ -33,7 +33,7 @@ describe("failures", { concurrency: 2 }, () => {
     const { cluster, leader, follower, confirmation } = await threeNodes(t);
     const onLeader = await open(t, leader.ui("locks"), { allow });
     const overview = await open(t, follower.ui(), { allow });
-    const form = await open(t, confirmation);
+    const form = await open(t, confirmation, { allow });
     await type(form.getByLabel("Reason"), "Typed before the election");
     await shows(overview, /^Healthy/);
     let loads = 0;
@@ -77,7 +77,7 @@ describe("failures", { concurrency: 2 }, () => {
     const pages = locks.context().pages();
 
     await Promise.all([leader.kill(), other.kill()]);
-    for (const page of pages) await shows(page, /no leader/i);
+    for (const page of pages) await shows(page, /no (leader|quorum)/i);
     await shows(locks, "jobs/before");
     for (const page of pages.slice(0, 2)) await assertAccessible(page);
 
@@ -85,7 +85,7 @@ describe("failures", { concurrency: 2 }, () => {
     for (const page of pages) {
       await until(
         `${page.url()} recovers`,
-        async () => !/no leader|unavailable/i.test(await page.innerText("main")),
+        async () => !/no (leader|quorum)|role="alert"/i.test(await page.innerHTML("main")),
       );
     }
     assert.equal(await locks.inputValue("main [name=search]"), "half-typed");

@@ -20,7 +20,10 @@ test("an idle node shows no figures, and an open data table fills with traffic",
   await tabTo(page.locator("#latency summary"));
   await page.keyboard.press("Enter");
   await node.acquire("first/lock", "worker");
-  await page.locator("#latency td", { hasText: /\d m?s/ }).first().waitFor();
+  await page
+    .locator("#latency td", { hasText: /\d m?s/ })
+    .first()
+    .waitFor();
   assert.match(String(await page.getAttribute("#latency .chart-line", "d")), /^M\d+ \d+/);
 });
 

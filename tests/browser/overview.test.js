@@ -23,6 +23,8 @@ test("the overview follows the first locks and leads to the longest queue", asyn
   for (const name of ["Locks: 2", "Waiters: 3", /^Acquire P99: \d/]) await link(name).waitFor();
   assert.equal(await page.getByText("Acquire your first lock").count(), 0);
 
-  await enter(page.locator("#contended tbody tr:first-child").getByRole("link", { name: "b/busy" }));
+  await enter(
+    page.locator("#contended tbody tr:first-child").getByRole("link", { name: "b/busy" }),
+  );
   await page.getByRole("heading", { name: "b/busy" }).waitFor();
 });

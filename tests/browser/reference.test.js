@@ -6,7 +6,15 @@ import { copyFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
-import { assertAccessible, enter, guest, open, shows, startCluster, tabTo } from "./harness/index.js";
+import {
+  assertAccessible,
+  enter,
+  guest,
+  open,
+  shows,
+  startCluster,
+  tabTo,
+} from "./harness/index.js";
 import { temporaryDirectory } from "./harness/process.js";
 
 const cluster = await startCluster(1);
@@ -32,7 +40,9 @@ test("every operation is listed, and the service understands its example", async
   copyFileSync(guest("ttl-limits"), join(cwd, "policy.wasm"));
   const page = await open(t, node.ui("api"), { js: false });
   const { paths } = await node.get("/v1/openapi.json");
-  const ids = Object.values(paths).flatMap((path) => Object.values(path).map((it) => it.operationId));
+  const ids = Object.values(paths).flatMap((path) =>
+    Object.values(path).map((it) => it.operationId),
+  );
   assert.equal(await page.locator(".operations a").count(), ids.length);
   // A watch never ends.
   for (const operation of ids.filter((id) => id !== "watch")) {

@@ -35,9 +35,10 @@ if (!/^\d{1,4}$/.test(seconds)) refuse(`LEASEHOLD_SCENE_SECONDS=${seconds}: writ
 const browser = await launch();
 const cluster = await startCluster(3);
 const node = await cluster.leader();
-const scene = await playScene(node, { pauseMs: 25 });
 console.log(`Sending traffic for ${seconds} s`);
-await sleep(Number(seconds) * 1000);
+const ms = Number(seconds) * 1000;
+const scene = await playScene(node, { pauseMs: 25, historyMs: 0.85 * ms });
+await sleep(0.15 * ms);
 
 const pages = await scenePages(node);
 for (const [suffix, look] of Object.entries(LOOKS)) {
@@ -49,7 +50,15 @@ for (const [suffix, look] of Object.entries(LOOKS)) {
     const path = join(directory || join(ROOT, "docs/images"), `${name}${suffix}.png`);
     const response = await page.goto(url);
     if (!response?.ok()) throw new Error(`${url} answers ${response?.status()}`);
-    await page.screenshot({ path, fullPage: Boolean(directory), caret: "initial" });
+    // The README's pictures end below the last block that fits, not in the middle of a row.
+    const height = await page.$$eval("main :is(.table, .chart)", (blocks) => {
+      const ends = blocks
+        .filter((block) => block.checkVisibility())
+        .map((block) => block.getBoundingClientRect().bottom + 16);
+      return Math.max(600, ...ends.filter((end) => end < 1200));
+    });
+    const clip = directory ? undefined : { x: 0, y: 0, width: 1440, height };
+    await page.screenshot({ path, fullPage: true, clip, caret: "initial" });
     console.log(`${path}: ${Math.ceil(statSync(path).size / 1024)} KiB`);
   }
   await page.context().close();

@@ -12,10 +12,17 @@ import { PATIENCE_MS, findProgram, until } from "./process.js";
 /** A name for loopback. Browsers trust it less than 127.0.0.1, like any host on plain HTTP. */
 export const HOST = "locks.test";
 
+/** The headless shell spends no CPU on toolbars. CHROMIUM names another build. */
 export function launch() {
   return chromium.launch({
-    executablePath: process.env.CHROMIUM ?? findProgram("chromium"),
-    args: ["--disable-gpu", "--disable-quic", `--host-resolver-rules=MAP ${HOST} 127.0.0.1`],
+    executablePath: process.env.CHROMIUM ?? findProgram("chromium-headless-shell"),
+    args: [
+      "--disable-gpu",
+      "--disable-quic",
+      "--disable-lcd-text",
+      "--font-render-hinting=none",
+      `--host-resolver-rules=MAP ${HOST} 127.0.0.1`,
+    ],
   });
 }
 

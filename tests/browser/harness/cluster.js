@@ -14,15 +14,18 @@ export const FULL = Boolean(process.env.LEASEHOLD_FULL);
 /** The file of a policy that `plugins/build` has made. @param {string} name */
 export const guest = (name) => join(ROOT, "target/policies", `${name}.wasm`);
 
+/** @typedef {{dataDir?: string, env?: NodeJS.ProcessEnv}} Host */
+
 export class Node {
-  /** @param {number} id @param {number} port @param {string[]} flags */
-  constructor(id, port, flags) {
+  /** @param {number} id @param {number} port @param {string[]} flags @param {Host} host */
+  constructor(id, port, flags, { dataDir = temporaryDirectory(), env } = {}) {
     assert(existsSync(BINARY), `${BINARY} is missing: run cargo build, or set LEASEHOLD_BIN`);
     this.id = id;
     this.url = `http://127.0.0.1:${port}`;
     this.args = ["serve", `--node-id=${id}`, `--listen=127.0.0.1:${port}`, ...flags];
-    this.args.push(`--data-dir=${temporaryDirectory()}`);
-    this.process = startProcess(BINARY, this.args);
+    this.args.push(`--data-dir=${dataDir}`);
+    this.env = env;
+    this.process = startProcess(BINARY, this.args, this.env);
   }
 
   ready() {
@@ -36,7 +39,7 @@ export class Node {
   /** Starts the node again on its data and port. It may have no leader yet. */
   async restart() {
     await this.kill();
-    this.process = startProcess(BINARY, this.args);
+    this.process = startProcess(BINARY, this.args, this.env);
     await this.process.serves(`${this.url}/livez`);
   }
 
@@ -108,13 +111,13 @@ function success({ status, body }) {
 
 /** @typedef {Awaited<ReturnType<typeof startCluster>>} Cluster */
 
-/** @param {number} size @param {{flags?: string[], ports?: number[]}} options */
-export async function startCluster(size = 1, { flags = [], ports = [] } = {}) {
+/** @param {number} size @param {{flags?: string[], ports?: number[], hosts?: Host[]}} options */
+export async function startCluster(size = 1, { flags = [], ports = [], hosts = [] } = {}) {
   const ids = Array.from({ length: size }, (_, index) => index + 1);
   const peers = await Promise.all(ids.map(async (id) => `${id}=127.0.0.1:${await freePort()}`));
   const all = size > 1 ? [`--peers=${peers}`, ...flags] : flags;
   const nodes = await Promise.all(
-    ids.map(async (id) => new Node(id, ports[id - 1] ?? (await freePort()), all)),
+    ids.map(async (id) => new Node(id, ports[id - 1] ?? (await freePort()), all, hosts[id - 1])),
   );
   const leader = () =>
     until("a node leads", async () => {

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { after } from "node:test";
 import { launch, newTab } from "./browser.js";
+import { killChildren } from "./process.js";
 
 export { HOST, assertAccessible, enter, shows, tabTo, type, updates } from "./browser.js";
 export { FULL, Node, guest, startCluster } from "./cluster.js";
@@ -11,6 +12,8 @@ export { BUSY, ODD_NAMES, playScene } from "./scene.js";
 
 const browser = await launch();
 after(() => browser.close());
+// A failed hook skips the later ones, and a node that is left over would keep the file from ending.
+after(killChildren);
 
 /**
  * Opens `url` until the test ends. The test fails on any fault that `newTab` collects.

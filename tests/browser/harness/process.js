@@ -18,8 +18,12 @@ const scratch = mkdtempSync(join(tmpdir(), "leasehold-browser-"));
 /** @type {import("node:child_process").ChildProcess[]} */
 const children = [];
 
-process.on("exit", () => {
+export function killChildren() {
   for (const child of children) child.kill("SIGKILL");
+}
+
+process.on("exit", () => {
+  killChildren();
   rmSync(scratch, { recursive: true, force: true, maxRetries: 5 });
 });
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
@@ -34,9 +38,9 @@ export function findProgram(name) {
   return found;
 }
 
-/** @param {string} program @param {string[]} args */
-export function startProcess(program, args) {
-  const child = spawn(program, args, { stdio: ["ignore", "ignore", "pipe"] });
+/** @param {string} program @param {string[]} args @param {NodeJS.ProcessEnv} [env] */
+export function startProcess(program, args, env) {
+  const child = spawn(program, args, { env, stdio: ["ignore", "ignore", "pipe"] });
   const exited = once(child, "exit");
   children.push(child);
   let log = "";

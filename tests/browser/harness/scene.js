@@ -19,6 +19,9 @@ export const ODD_NAMES = [
   "=SUM(1+1)*A1",
 ];
 
+/** The lock whose queue is so long that a policy sheds further requests. */
+const CROWDED = "search/reindex/products";
+
 const metadata = { ticket: "OPS-4127" };
 
 /** @param {Node} node */
@@ -36,15 +39,17 @@ async function bindPolicies(node) {
   }
 }
 
-/** Ends grants in each way: released, expired and forced. @param {Node} node */
-async function writeHistory(node) {
-  for (const [index, heldMs] of [400, 250, 600].entries()) {
+/** Ends grants in each way: released, expired and forced. @param {Node} node @param {number} ms */
+async function writeHistory(node, ms) {
+  for (const [index, share] of [0.2, 0.1, 0.25].entries()) {
     const grant = await node.acquire(BUSY, `billing-${index + 1}`, { metadata });
-    await sleep(heldMs);
+    await sleep(share * ms);
     await node.release(grant);
   }
-  await node.acquire(BUSY, "billing-4", { metadata, ttl_ms: 1600 });
+  await node.acquire(BUSY, "billing-4", { metadata, ttl_ms: Math.round(1600 + 0.15 * ms) });
+  await sleep(0.15 * ms);
   const { token } = await node.acquire(BUSY, "reconciler", { metadata, wait_ms: 30_000 });
+  await sleep(0.3 * ms);
   const reason = "Host is down, INC-2291";
   await node.post("/v1/lock/force-release", { resource: BUSY, token, reason, when: "now" });
 }
@@ -58,7 +63,6 @@ async function holdLocks(node) {
     "billing-1": [BUSY, "payments/payouts/sepa"],
     "billing-2": ["payments/ledger/us", "payments/refunds"],
     "deploy-runner-7": ["deploy/production/api"],
-    "indexer-1": ["search/reindex/products"],
     scheduler: ["cron/leader", "cron/nightly-export"],
     "stock-1": shards(1),
     "stock-2": shards(4),
@@ -74,7 +78,6 @@ async function holdLocks(node) {
   for (const [resource, clients] of Object.entries({
     [BUSY]: ["billing-2", "billing-3", "reconciler"],
     "deploy/production/api": ["ci-runner-12"],
-    "search/reindex/products": ["indexer-2", "indexer-3"],
     "warehouse/schema": ["migrator"],
   })) {
     for (const client of clients) await node.enqueue(resource, client, { metadata });
@@ -87,8 +90,8 @@ async function sendTraffic(node, round) {
   /** @param {string} resource @param {string} client_id */
   const refused = (resource, client_id, wait_ms = 0) =>
     node.call("POST", "/v1/acquire-lock", { resource, client_id, ttl_ms: 10_000, wait_ms });
-  if (round % 97 === 0) await refused("payments/ledger/uk", "legacy-import");
-  if (round % 211 === 0) await refused("search/reindex/products", "indexer-4", 100);
+  if (round % 29 === 0) await refused("payments/ledger/uk", "legacy-import");
+  if (round % 53 === 0) await refused(CROWDED, "indexer-4", 100);
   const resource = `${round % 4 ? "orders" : "payments/charge"}/${48_200 + round}`;
   const client = `checkout-${(round % 3) + 1}`;
   await node.release(await node.acquire(resource, client, { ttl_ms: 10_000, metadata }));
@@ -97,19 +100,15 @@ async function sendTraffic(node, round) {
 /**
  * Fills the cluster of `node`, and renews its leases until `stop`.
  * @param {Node} node
- * @param {{pauseMs?: number}} options With a pause, locks keep coming and going at that pace.
+ * @param {{pauseMs?: number, historyMs?: number}} options With `pauseMs`, locks keep coming and
+ *   going at that pace. `historyMs` is how long the earlier holders of the busy lock take.
  */
-export async function playScene(node, { pauseMs } = {}) {
+export async function playScene(node, { pauseMs, historyMs = 1000 } = {}) {
   await bindPolicies(node);
-  await writeHistory(node);
-  const leases = await holdLocks(node);
-  await sendTraffic(node, 0);
+  await node.acquire(CROWDED, "indexer-1", { ttl_ms: 14_400_000 });
+  for (const client of ["indexer-2", "indexer-3"]) await node.enqueue(CROWDED, client);
   // The scene goes on through elections.
   const ignore = () => {};
-  const renewals = leases.map((id, index) => {
-    const renew = () => node.post("/v1/leases/keep-alive", { lease_ids: [id] }).catch(ignore);
-    return setInterval(renew, 5000 + 700 * index).unref();
-  });
   let playing = true;
   const traffic = (async () => {
     for (let round = 1; playing && pauseMs; round++) {
@@ -117,6 +116,13 @@ export async function playScene(node, { pauseMs } = {}) {
       await sendTraffic(node, round).catch(ignore);
     }
   })();
+  await writeHistory(node, historyMs);
+  const leases = await holdLocks(node);
+  await sendTraffic(node, 0);
+  const renewals = leases.map((id, index) => {
+    const renew = () => node.post("/v1/leases/keep-alive", { lease_ids: [id] }).catch(ignore);
+    return setInterval(renew, 5000 + 700 * index).unref();
+  });
   return {
     async stop() {
       playing = false;
