@@ -33,9 +33,8 @@ export const ofLeader = (gauge) => `max(${gauge} and leasehold_leading == 1)`;
 export const BOUND_USAGE =
   'max by (bound) (leasehold_bound_used{bound!~"remembered_max|history_max"} / (leasehold_bound_max > 0))';
 
-/** Adds `matchers` to every selector. @param {string} query @param {string} matchers */
+/** Adds `matchers` to every selector without a job. @param {string} query @param {string} matchers */
 export const scoped = (query, matchers) =>
-  query.replace(
-    /\b((?:leasehold|process)_\w+|up|ALERTS)\b(?:\{(.*?)\})?/g,
-    (_, name, own) => `${name}{${own ? `${matchers}, ${own}` : matchers}}`,
+  query.replace(/\b((?:leasehold|process)_\w+|up|ALERTS)\b(?:\{(.*?)\})?/g, (all, name, own) =>
+    own?.includes("job=") ? all : `${name}{${own ? `${matchers}, ${own}` : matchers}}`,
   );

@@ -69,7 +69,7 @@ for (const { name, board, panels, text } of dashboards) {
       ...board.annotations.list,
     ]) {
       assert.equal(datasource.uid, "${datasource}");
-      for (const selector of selectorsIn(expr)) assert.match(selector, /job="\$job"/);
+      for (const selector of selectorsIn(expr)) assert.match(selector, /job="\$job(-resources)?"/);
       assert.doesNotMatch(expr, /_(total|bucket|sum|count)\{[^}]*\}(?!\[)/, `raw counter: ${expr}`);
     }
   });

@@ -1,0 +1,182 @@
+// Real faults fire their alerts, and no others.
+//
+// The drills share a cluster and run in order. The rules keep their windows, so an alert on a rate
+// outlasts its drill. The rule tests show that those clear.
+
+import assert from "node:assert/strict";
+import { connect } from "node:net";
+import { after, test } from "node:test";
+import { Node } from "../browser/harness/cluster.js";
+import { until } from "../browser/harness/process.js";
+import { NOT_PROVOKED } from "./exceptions.js";
+import { DISK_BYTES } from "./harness/disk.js";
+import { bindPolicy, repeat } from "./harness/load.js";
+import { queries, rules } from "./harness/shipped.js";
+import { instance, startStage } from "./harness/stage.js";
+
+const [QUEUE_MAX, CONNECTIONS_MAX] = [4, 200];
+const { cluster, disks, prometheus, started, stop } = await startStage([
+  `--queue-max=${QUEUE_MAX}`,
+  `--connections-max=${CONNECTIONS_MAX}`,
+]);
+after(stop);
+const [first] = cluster.nodes;
+
+/** The alerts that the drills so far have waited for. */
+const provoked = new Set();
+
+/** @param {string} alert @param {Record<string, string>} labels */
+async function fires(alert, labels = {}) {
+  provoked.add(alert);
+  const all = Object.entries({ alertname: `Leasehold${alert}`, alertstate: "firing", ...labels });
+  const selector = `ALERTS{${all.map(([name, value]) => `${name}="${value}"`)}}`;
+  await until(selector, () => prometheus.finds(selector));
+}
+
+/** @param {string} alert */
+const clears = (alert) =>
+  until(`${alert} clears`, async () => !(await prometheus.firing()).includes(alert));
+
+/** @param {string} name @param {(t: import("node:test").TestContext) => Promise<void>} run */
+const drill = (name, run) =>
+  test(name, async (t) => {
+    await run(t);
+    const unexpected = (await prometheus.firing(started)).filter((alert) => !provoked.has(alert));
+    assert.deepEqual(unexpected, []);
+    for (const { annotations } of (await prometheus.get("alerts")).alerts) {
+      assert.doesNotMatch(Object.values(annotations).join("\n"), /<error|<no value>|NaN| [ .]/);
+    }
+  });
+
+/** @param {Node} node */
+const port = (node) => Number(new URL(node.url).port);
+
+drill("holders stop renewing", async (t) => {
+  let job = 0;
+  t.after(repeat(() => first.acquire(`jobs/${job++}`, "crashing", { ttl_ms: 2000 }), 50));
+  await fires("ExpiriesHigh");
+});
+
+drill("clients flood a full queue", async (t) => {
+  await first.acquire("hot/item", "holder");
+  for (let nth = 0; nth < QUEUE_MAX; nth++) await first.enqueue("hot/item", `waiter-${nth}`);
+  t.after(repeat(() => first.acquire("hot/item", "flood", { wait_ms: 1000 }), 10));
+  await fires("Shedding");
+});
+
+drill("one disk is slow, then all are", async (t) => {
+  t.after(() => disks.forEach((disk) => disk.delaySyncs(0)));
+  const [follower] = await cluster.followers();
+  disks[follower.id - 1].delaySyncs(150);
+  await fires("FsyncSlow", { instance: instance(follower) });
+  assert.equal((await prometheus.query('ALERTS{alertname="LeaseholdFsyncSlow"}')).length, 1);
+  for (const disk of disks) disk.delaySyncs(260);
+  await fires("AcquireSlow");
+});
+
+drill("an enforced policy traps", async (t) => {
+  await bindPolicy(first, "hostile", "reports", "--mode=enforce", "--set=does=trap");
+  t.after(repeat(() => first.acquire("reports/daily", "reporter"), 20));
+  await fires("PolicyFailing", { policy: "hostile" });
+  await fires("PolicyDown", { code: "policy_quarantined" });
+  await fires("OperationsFailing");
+  await fires("ErrorBudgetBurn");
+});
+
+drill("a disk fills up", async (t) => {
+  const [follower] = await cluster.followers();
+  const [disk, labels] = [disks[follower.id - 1], { instance: instance(follower) }];
+  t.after(disk.clear);
+  let free = 0.09 * DISK_BYTES;
+  disk.fill(free);
+  await fires("DiskLow", labels);
+  // In steps, to reach a reserve of any size without taking the last byte.
+  while (!(await prometheus.finds("leasehold_storage_full == 1"))) {
+    disk.fill((free *= 0.7));
+    const noticed = `leasehold_storage_free_bytes < ${1.2 * free} or leasehold_storage_full == 1`;
+    await until("the node notices", () => prometheus.finds(noticed));
+  }
+  await fires("DiskFull", labels);
+  disk.clear();
+  await clears("DiskFull");
+  await clears("DiskLow");
+});
+
+drill("a client leaks connections", async (t) => {
+  const leak = async () => {
+    const socket = connect(port(first), "127.0.0.1").on("error", () => {});
+    socket.resume().write(`GET /v1/cluster HTTP/1.1\r\nHost: ${instance(first)}\r\n\r\n`);
+    t.after(() => socket.destroy());
+  };
+  t.after(repeat(leak));
+  for (let nth = 0; nth < CONNECTIONS_MAX; nth++) await leak();
+  await fires("BoundNear", { bound: "connections_max" });
+  await fires("BoundReached", { bound: "connections_max" });
+  await fires("NeedsAttention", { code: "connections_refused" });
+});
+
+drill("the leader keeps moving", async () => {
+  for (let nth = 0; nth < 7; nth++) {
+    const [next] = await cluster.followers();
+    await next.command("cluster", "transfer", String(next.id));
+    await next.ready();
+  }
+  await fires("LeaderFlapping");
+});
+
+drill("a member starts as a cluster of its own", async (t) => {
+  const [follower] = await cluster.followers();
+  await follower.kill();
+  await fires("NodeDown", { instance: instance(follower) });
+  const { dataDir } = disks[follower.id - 1];
+  const stray = new Node(follower.id, port(follower), [], { dataDir: `${dataDir}-stray` });
+  t.after(() => stray.kill());
+  await fires("TwoLeaders");
+  await fires("MemberUnreachable");
+  await stray.kill();
+  await follower.restart();
+  await clears("TwoLeaders");
+  await clears("MemberUnreachable");
+  // The third start at this address.
+  await follower.restart();
+  await fires("NodeRestarting", { instance: instance(follower) });
+});
+
+drill("the leader is lost, and the quorum with it", async () => {
+  const lost = [await cluster.leader(), (await cluster.followers())[0]];
+  await Promise.all(lost.map((node) => node.kill()));
+  await fires("NoLeader");
+  await Promise.all(lost.map((node) => node.restart()));
+  await clears("NoLeader");
+  await clears("NodeDown");
+});
+
+drill("a member is removed and not replaced", async () => {
+  await Promise.all(cluster.nodes.map((node) => node.ready()));
+  const [leader, [follower]] = [await cluster.leader(), await cluster.followers()];
+  await leader.command("cluster", "remove", String(follower.id), "--reason=drill");
+  await fires("TwoVoters");
+});
+
+drill("all nodes die, and service discovery drops them", async () => {
+  await cluster.stop();
+  await fires("ClusterDown");
+  prometheus.dropTargets();
+  await fires("NotMonitored");
+  await fires("ClusterDown");
+});
+
+test("every query ran through the faults, and those that were empty got data", async () => {
+  for (const query of queries) {
+    const hasData = await prometheus.hasData(query, started);
+    assert(hasData, `${query.name} never had data`);
+  }
+});
+
+test("every alert has a drill or is listed", () => {
+  const alerts = rules.flatMap(({ alert }) => alert?.replace("Leasehold", "") ?? []);
+  assert.deepEqual(
+    alerts.filter((alert) => !provoked.has(alert)).sort(),
+    Object.keys(NOT_PROVOKED),
+  );
+});
