@@ -170,9 +170,9 @@ describe("no layout shift", { concurrency: 5 }, () => {
         }).observe({ type: "layout-shift" });
         return seen;
       });
-      // A row that enters or leaves a time window has to move what is below it.
-      const rows = () => page.locator("main :is(tr, li)").count();
-      await until("updates keep the number of rows", async () => {
+      // A row that comes, goes or changes its rank has to move others.
+      const rows = () => page.$$eval("main tr:visible", (all) => String(all.map(({ id }) => id)));
+      await until("updates keep the same rows", async () => {
         const before = await rows();
         await shifts.evaluate((seen) => seen.splice(0));
         await updates(page, FULL ? 10 : 2);
