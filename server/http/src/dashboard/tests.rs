@@ -100,6 +100,7 @@ async fn beyond_the_bound_on_pages_actions_and_assets_are_served() {
 #[actix_web::test]
 async fn a_call_passes_the_checks_of_the_api_before_it_is_forwarded() {
     let mut alone = alone(Leader::Fails(2, Failure::OutcomeUnknown { request_id: None })).await;
+    let context = TraceContext::root(0.0);
     let call = async |role, query: &str, tag: &str, size| {
         let caller = Caller { role: Role::parse(role).expect("a role"), ..Caller::anonymous() };
         let request = web::Request {
@@ -109,7 +110,6 @@ async fn a_call_passes_the_checks_of_the_api_before_it_is_forwarded() {
             headers: vec![("if-match".into(), tag.into())],
             body: vec![b' '; size].into(),
         };
-        let context = TraceContext::root(0.0);
         let response = api::InProcess { app: &alone.app, caller, context }.call(request).await;
         serde_json::from_slice::<Problem<'_>>(&response.body).expect("a problem").code
     };
@@ -120,7 +120,8 @@ async fn a_call_passes_the_checks_of_the_api_before_it_is_forwarded() {
     assert_eq!(call("admin", "reason=r", "*", 2).await, Code::OutcomeUnknown);
     let Ok(PeerEvent::Received(sent)) = alone.events.try_recv() else { panic!("not forwarded") };
     assert_eq!(sent.target, "/v1/bindings/b?reason=r");
-    assert_eq!(sent.headers, [("if-match".to_owned(), b"*".to_vec())]);
+    let parent = ("traceparent".to_owned(), context.header().as_bytes().to_vec());
+    assert_eq!(sent.headers, [("if-match".to_owned(), b"*".to_vec()), parent]);
     assert!(alone.events.is_empty(), "a change is sent once");
     alone.app.node.shutdown().await;
 }
