@@ -12,9 +12,9 @@ use leasehold_harness::{Client, Cluster, Nodes};
 
 use crate::figures::{Figures, ratio};
 use crate::peers::Peer;
-use crate::requirement::{self, Requirement};
+use crate::requirement::{self, Ratios, Requirement};
 use crate::session::Target;
-use crate::{drive, etcd};
+use crate::{Compare, drive, etcd};
 
 const NODES: usize = 3;
 
@@ -38,6 +38,21 @@ pub(crate) struct Args {
     /// A ratio that must be reached: `etcd3@64=3`, the smaller one of `spread@64` and `leader@64`.
     #[arg(long)]
     require: Vec<Requirement>,
+}
+
+impl Args {
+    /// For a run as a part of `compare`, which judges the ratios itself.
+    pub(crate) fn like(args: &Compare, connections: usize) -> Self {
+        Self {
+            leasehold_bin: args.leasehold_bin.clone(),
+            etcd_bin: args.etcd_bin.clone(),
+            dir: args.dir.clone(),
+            connections: vec![connections],
+            rounds: args.rounds,
+            seconds: args.seconds,
+            require: Vec::new(),
+        }
+    }
 }
 
 /// The nodes to which clients connect.
@@ -80,6 +95,18 @@ struct Field {
 
 pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     ensure!(args.rounds >= 5, "fewer than 5 pairs say nothing");
+    let ratios = ratios(args).await?;
+    println!(
+        "\nratios (spread, leader, etcd3: to etcd, by the faster of its two protocols; followers: \
+         passed on, to asked of the leader)"
+    );
+    for (what, ratio) in &ratios {
+        println!("{what:<14} {ratio:>6.2}");
+    }
+    requirement::judge(&args.require, &ratios)
+}
+
+pub(crate) async fn ratios(args: &Args) -> anyhow::Result<Ratios> {
     std::fs::create_dir_all(&args.dir)?;
     let field = Field {
         leasehold: Nodes::of(&args.leasehold_bin).all_inside(&args.dir).start(NODES as u64),
@@ -103,14 +130,7 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
         ratios.push((format!("etcd3@{connections}"), spread.min(leader)));
         ratios.push((format!("followers@{connections}"), followers));
     }
-    println!(
-        "\nratios (spread, leader, etcd3: to etcd, by the faster of its two protocols; followers: \
-         passed on, to asked of the leader)"
-    );
-    for (what, ratio) in &ratios {
-        println!("{what:<14} {ratio:>6.2}");
-    }
-    requirement::judge(&args.require, &ratios)
+    Ok(ratios)
 }
 
 impl Field {
@@ -140,7 +160,7 @@ impl Field {
                 let figures = drive::cycles(contender.0, &addresses, connections, time).await?;
                 let runs = measured.entry(contender).or_default();
                 runs.syncs += self.syncs(contender.0)?.saturating_sub(before);
-                runs.cycles += figures.per_second * args.seconds;
+                runs.cycles += figures.per_second * (drive::WARM_UP + time).as_secs_f64();
                 runs.figures.push(figures);
             }
         }

@@ -1,6 +1,7 @@
 //! Closed loops of lock and unlock, with connections spread evenly over the addresses.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use tokio::time::Instant;
 
 use crate::etcd;
 use crate::figures::Figures;
+use crate::referee::Referee;
 use crate::session::{Session, Target};
 
 /// Caches fill and connections settle before anything counts.
@@ -25,8 +27,7 @@ pub(crate) async fn cycles(
     connections: usize,
     time: Duration,
 ) -> anyhow::Result<Figures> {
-    let run = fresh();
-    run_loops(target, addrs, connections, time, |i| format!("bench/{run}/{i}")).await
+    run_loops(target, addrs, connections, time, false).await
 }
 
 /// Measures with all connections on one resource. Each cycle is one handover and includes the wait.
@@ -36,12 +37,11 @@ pub(crate) async fn hot(
     connections: usize,
     time: Duration,
 ) -> anyhow::Result<Figures> {
-    let run = fresh();
-    run_loops(target, addrs, connections, time, |_| format!("hot/{run}")).await
+    run_loops(target, addrs, connections, time, true).await
 }
 
 /// A unique name, so that leftovers of one run cannot block the next.
-fn fresh() -> String {
+pub(crate) fn fresh() -> String {
     static RUN: AtomicU64 = AtomicU64::new(0);
     format!("{}-{}", std::process::id(), RUN.fetch_add(1, Ordering::Relaxed))
 }
@@ -51,14 +51,21 @@ async fn run_loops(
     addrs: &[SocketAddr],
     connections: usize,
     time: Duration,
-    name: impl Fn(usize) -> String,
+    contended: bool,
 ) -> anyhow::Result<Figures> {
-    let mut sessions = Vec::new();
+    let (run, common) = (fresh(), Arc::new(Referee::default()));
+    let (mut clients, mut leases) = (Vec::new(), Vec::new());
     for i in 0..connections {
-        sessions.push(Session::open(target, addrs[i % addrs.len()], &name(i), i).await?);
+        let (name, referee) = match contended {
+            true => (format!("hot/{run}"), Arc::clone(&common)),
+            false => (format!("bench/{run}/{i}"), Arc::default()),
+        };
+        let session = Session::open(target, addrs[i % addrs.len()], &name, i, contended).await?;
+        leases.extend(session.leftover());
+        let referee = (target != Target::Constant).then_some(referee);
+        clients.push(Checked { session, referee, contended });
     }
-    let leases: Vec<i64> = sessions.iter().filter_map(Session::leftover).collect();
-    let figures = closed_loops(sessions, time).await;
+    let figures = closed_loops(clients, time).await;
     let figures = figures.with_context(|| format!("driving {}", target.name()))?;
     etcd::revoke(addrs[0], &leases).await?;
     Ok(figures)
@@ -70,10 +77,24 @@ pub(crate) trait Writer: Send + 'static {
     fn write(&mut self) -> impl Future<Output = anyhow::Result<()>> + Send;
 }
 
-impl Writer for Session {
+/// A session whose grants are checked.
+struct Checked {
+    session: Session,
+    /// The constant server has none: it locks nothing.
+    referee: Option<Arc<Referee>>,
+    contended: bool,
+}
+
+impl Writer for Checked {
     async fn write(&mut self) -> anyhow::Result<()> {
-        self.lock().await?;
-        self.unlock().await
+        let token = self.session.lock().await?;
+        if let Some(referee) = &self.referee {
+            referee.granted(token)?;
+            if self.contended {
+                referee.hold().await;
+            }
+        }
+        self.session.unlock().await
     }
 }
 

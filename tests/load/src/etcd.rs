@@ -32,14 +32,14 @@ impl Gateway {
         self.lease
     }
 
-    pub(crate) async fn lock(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn lock(&mut self) -> anyhow::Result<u64> {
         let locked = self.connection.post("/v3/lock/lock", &self.lock).await?;
         let key = cut(locked, r#""key":""#, b"\"")?;
         self.unlock.clear();
         for part in [br#"{"key":""#, key, br#""}"#] {
             self.unlock.extend_from_slice(part);
         }
-        Ok(())
+        Ok(std::str::from_utf8(cut(locked, r#""revision":""#, b"\"")?)?.parse()?)
     }
 
     pub(crate) async fn unlock(&mut self) -> anyhow::Result<()> {

@@ -9,6 +9,7 @@ pub(crate) struct Figures {
     pub(crate) per_second: f64,
     pub(crate) p50: Duration,
     pub(crate) p99: Duration,
+    pub(crate) p999: Duration,
 }
 
 impl Figures {
@@ -19,7 +20,17 @@ impl Figures {
             let index = (cycles.len() as f64 * share) as usize;
             cycles.get(index.min(cycles.len().saturating_sub(1))).copied().unwrap_or_default()
         };
-        Self { per_second: cycles.len() as f64 / time.as_secs_f64(), p50: at(0.5), p99: at(0.99) }
+        Self {
+            per_second: cycles.len() as f64 / time.as_secs_f64(),
+            p50: at(0.5),
+            p99: at(0.99),
+            p999: at(0.999),
+        }
+    }
+
+    /// The figures if each measured operation stands for `count` cycles.
+    pub(crate) fn times(self, count: usize) -> Self {
+        Self { per_second: self.per_second * count as f64, ..self }
     }
 
     /// The median of each figure over several runs.
@@ -31,6 +42,7 @@ impl Figures {
             per_second: median(runs.iter().map(|run| run.per_second)),
             p50: duration(|run| run.p50),
             p99: duration(|run| run.p99),
+            p999: duration(|run| run.p999),
         }
     }
 }
@@ -39,7 +51,8 @@ impl fmt::Display for Figures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ms = |duration: Duration| duration.as_secs_f64() * 1_000.0;
         let (p50, p99) = (ms(self.p50), ms(self.p99));
-        write!(f, "{:>9.0} cycles/s   P50 {p50:>8.3} ms   P99 {p99:>8.3} ms", self.per_second)
+        write!(f, "{:>9.0} cycles/s   P50 {p50:>8.3} ms   P99 {p99:>8.3} ms", self.per_second)?;
+        write!(f, "   P99.9 {:>8.3} ms", ms(self.p999))
     }
 }
 
@@ -89,13 +102,13 @@ mod tests {
     #[test]
     fn percentiles_come_from_the_sorted_times() {
         let figures = Figures::new(
-            (1..=100).rev().map(Duration::from_millis).collect(),
+            (1..=2_000).rev().map(Duration::from_millis).collect(),
             Duration::from_secs(2),
         );
-        assert_eq!(figures.per_second, 50.0);
+        assert_eq!(figures.per_second, 1_000.0);
         assert_eq!(
-            (figures.p50, figures.p99),
-            (Duration::from_millis(51), Duration::from_millis(100))
+            [figures.p50, figures.p99, figures.p999],
+            [1_001, 1_981, 1_999].map(Duration::from_millis)
         );
     }
 }

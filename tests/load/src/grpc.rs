@@ -1,28 +1,28 @@
-//! A minimal gRPC client for etcd's lock service.
+//! Minimal gRPC clients for etcd: its lock service, transactions and keep-alives.
 
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, ensure};
-use bytes::{BufMut as _, Bytes, BytesMut};
-use h2::client::SendRequest;
-use http::{Method, Request, Uri};
+use bytes::{Buf as _, Bytes, BytesMut};
+use h2::client::{ResponseFuture, SendRequest};
+use h2::{RecvStream, SendStream};
+use http::uri::{Authority, PathAndQuery, Scheme};
+use http::{Request, Uri};
 use tokio::net::TcpStream;
 
 use crate::etcd::TTL_S;
+use crate::protobuf::{PREFIX, bytes, find_bytes, find_number, message, nested, number};
 
+/// One connection.
 #[derive(Debug)]
-pub(crate) struct Grpc {
+pub(crate) struct Channel {
     send: SendRequest<Bytes>,
     driver: tokio::task::JoinHandle<()>,
-    lock_uri: Uri,
-    unlock_uri: Uri,
-    lease: i64,
-    lock: Bytes,
-    key: Bytes,
+    authority: Authority,
 }
 
-impl Grpc {
-    pub(crate) async fn open(addr: SocketAddr, name: &str) -> anyhow::Result<Self> {
+impl Channel {
+    pub(crate) async fn open(addr: SocketAddr) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(addr).await?;
         stream.set_nodelay(true)?;
         let (send, connection) = h2::client::handshake(stream).await?;
@@ -30,52 +30,30 @@ impl Grpc {
             // The loop that uses the connection reports its loss.
             let _ = connection.await;
         });
-        let uri = |path: &str| Uri::try_from(format!("http://{addr}{path}"));
-        let mut session = Self {
-            send,
-            driver,
-            lock_uri: uri("/v3lockpb.Lock/Lock")?,
-            unlock_uri: uri("/v3lockpb.Lock/Unlock")?,
-            lease: 0,
-            lock: Bytes::new(),
-            key: Bytes::new(),
-        };
+        Ok(Self { send, driver, authority: addr.to_string().parse()? })
+    }
+
+    /// Opens a lease.
+    pub(crate) async fn lease(&self) -> anyhow::Result<i64> {
         let ask = message(|out| number(out, 1, TTL_S as u64));
-        let granted = session.call(uri("/etcdserverpb.Lease/LeaseGrant")?, ask).await?;
-        session.lease = find_number(&granted, 2).context("no lease id")? as i64;
-        let lease = session.lease as u64;
-        session.lock = message(|out| {
-            bytes(out, 1, name.as_bytes());
-            number(out, 2, lease);
-        });
-        Ok(session)
+        let granted = self.call("/etcdserverpb.Lease/LeaseGrant", ask).await?;
+        Ok(find_number(&granted, 2).context("no lease id")? as i64)
     }
 
-    pub(crate) fn lease(&self) -> i64 {
-        self.lease
-    }
-
-    pub(crate) async fn lock(&mut self) -> anyhow::Result<()> {
-        let locked = self.call(self.lock_uri.clone(), self.lock.clone()).await?;
-        self.key = find_bytes(&locked, 2).context("no key")?;
-        Ok(())
-    }
-
-    pub(crate) async fn unlock(&mut self) -> anyhow::Result<()> {
-        let key = std::mem::take(&mut self.key);
-        let ask = message(|out| bytes(out, 1, &key));
-        self.call(self.unlock_uri.clone(), ask).await.map(drop)
-    }
-
-    async fn call(&mut self, uri: Uri, message: Bytes) -> anyhow::Result<Bytes> {
-        let request = Request::builder()
-            .method(Method::POST)
-            .uri(uri)
+    async fn begin(
+        &self,
+        path: &'static str,
+    ) -> anyhow::Result<(ResponseFuture, SendStream<Bytes>)> {
+        let uri = Uri::builder().scheme(Scheme::HTTP).authority(self.authority.clone());
+        let request = Request::post(uri.path_and_query(PathAndQuery::from_static(path)).build()?)
             .header("content-type", "application/grpc")
             .header("te", "trailers")
             .body(())?;
-        let mut send = self.send.clone().ready().await?;
-        let (answer, mut body) = send.send_request(request, false)?;
+        Ok(self.send.clone().ready().await?.send_request(request, false)?)
+    }
+
+    async fn call(&self, path: &'static str, message: Bytes) -> anyhow::Result<Bytes> {
+        let (answer, mut body) = self.begin(path).await?;
         body.send_data(message, true)?;
         let mut stream = answer.await?.into_body();
         let mut data = BytesMut::new();
@@ -92,92 +70,151 @@ impl Grpc {
     }
 }
 
-impl Drop for Grpc {
+impl Drop for Channel {
     fn drop(&mut self) {
         self.driver.abort();
     }
 }
 
-/// A message starts with a compression flag and a length.
-const PREFIX: usize = 5;
-
-fn message(fill: impl FnOnce(&mut BytesMut)) -> Bytes {
-    let mut out = BytesMut::zeroed(PREFIX);
-    fill(&mut out);
-    let len = (out.len() - PREFIX) as u32;
-    out[1..PREFIX].copy_from_slice(&len.to_be_bytes());
-    out.freeze()
+/// The revision in an answer's header, which serves as the token.
+fn revision(answer: &Bytes) -> anyhow::Result<u64> {
+    find_bytes(answer, 1).and_then(|header| find_number(&header, 3)).context("no revision")
 }
 
-fn varint(out: &mut BytesMut, mut value: u64) {
-    while value >= 0x80 {
-        out.put_u8(value as u8 | 0x80);
-        value >>= 7;
+/// A client of the lock service.
+#[derive(Debug)]
+pub(crate) struct Grpc {
+    channel: Channel,
+    lease: i64,
+    lock: Bytes,
+    key: Bytes,
+}
+
+impl Grpc {
+    pub(crate) async fn open(addr: SocketAddr, name: &str) -> anyhow::Result<Self> {
+        let channel = Channel::open(addr).await?;
+        let lease = channel.lease().await?;
+        let lock = message(|out| {
+            bytes(out, 1, name.as_bytes());
+            number(out, 2, lease as u64);
+        });
+        Ok(Self { channel, lease, lock, key: Bytes::new() })
     }
-    out.put_u8(value as u8);
-}
 
-fn number(out: &mut BytesMut, field: u64, value: u64) {
-    varint(out, field << 3);
-    varint(out, value);
-}
-
-fn bytes(out: &mut BytesMut, field: u64, value: &[u8]) {
-    varint(out, field << 3 | 2);
-    varint(out, value.len() as u64);
-    out.extend_from_slice(value);
-}
-
-fn read_varint(bytes: &[u8], at: &mut usize) -> Option<u64> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = *bytes.get(*at)?;
-        *at += 1;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(value);
-        }
+    pub(crate) fn lease(&self) -> i64 {
+        self.lease
     }
-    None
+
+    pub(crate) async fn lock(&mut self) -> anyhow::Result<u64> {
+        let locked = self.channel.call("/v3lockpb.Lock/Lock", self.lock.clone()).await?;
+        self.key = find_bytes(&locked, 2).context("no key")?;
+        revision(&locked)
+    }
+
+    pub(crate) async fn unlock(&mut self) -> anyhow::Result<()> {
+        let ask = message(|out| bytes(out, 1, &self.key));
+        self.channel.call("/v3lockpb.Lock/Unlock", ask).await.map(drop)
+    }
 }
 
-enum Found {
-    Number(u64),
-    Bytes(Bytes),
+/// Takes many locks in one transaction. They share a token.
+#[derive(Debug)]
+pub(crate) struct Transaction {
+    channel: Channel,
+    lease: i64,
+    names: Vec<String>,
 }
 
-/// The first value of a top-level field. Supports only varints and bytes.
-fn find(message: &Bytes, wanted: u64) -> Option<Found> {
-    let mut at = 0;
-    while at < message.len() {
-        let tag = read_varint(message, &mut at)?;
-        let value = read_varint(message, &mut at)?;
-        let found = match tag & 7 {
-            0 => Found::Number(value),
-            2 => {
-                let start = at;
-                at += value as usize;
-                (at <= message.len()).then(|| Found::Bytes(message.slice(start..at)))?
-            }
-            _ => return None,
+impl Transaction {
+    pub(crate) async fn open(addr: SocketAddr, names: Vec<String>) -> anyhow::Result<Self> {
+        let channel = Channel::open(addr).await?;
+        Ok(Self { lease: channel.lease().await?, channel, names })
+    }
+
+    pub(crate) async fn lock(&self) -> anyhow::Result<u64> {
+        let put = |out: &mut BytesMut, key: &[u8]| {
+            nested(out, 2, |put| {
+                bytes(put, 1, key);
+                number(put, 3, self.lease as u64);
+            });
         };
-        if tag >> 3 == wanted {
-            return Some(found);
+        self.if_created_at(0, put).await
+    }
+
+    pub(crate) async fn unlock(&self, token: u64) -> anyhow::Result<()> {
+        let delete = |out: &mut BytesMut, key: &[u8]| nested(out, 3, |range| bytes(range, 1, key));
+        self.if_created_at(token, delete).await.map(drop)
+    }
+
+    /// Changes every key if all were created at that revision. An absent key has revision 0.
+    async fn if_created_at(
+        &self,
+        created: u64,
+        change: impl Fn(&mut BytesMut, &[u8]),
+    ) -> anyhow::Result<u64> {
+        const BY_CREATION: u64 = 1;
+        let ask = message(|out| {
+            for key in self.names.iter().map(String::as_bytes) {
+                nested(out, 1, |compare| {
+                    number(compare, 2, BY_CREATION);
+                    bytes(compare, 3, key);
+                    number(compare, 5, created);
+                });
+                nested(out, 2, |success| change(success, key));
+            }
+        });
+        let answer = self.channel.call("/etcdserverpb.KV/Txn", ask).await?;
+        ensure!(find_number(&answer, 2) == Some(1), "another client has one of the locks");
+        revision(&answer)
+    }
+}
+
+/// Renews leases over one lasting stream, as etcd's own client does.
+#[derive(Debug)]
+pub(crate) struct KeepAlives {
+    _channel: Channel,
+    send: SendStream<Bytes>,
+    receive: RecvStream,
+    asks: Bytes,
+    leases: usize,
+    unread: BytesMut,
+}
+
+impl KeepAlives {
+    pub(crate) async fn open(addr: SocketAddr, leases: &[i64]) -> anyhow::Result<Self> {
+        let channel = Channel::open(addr).await?;
+        let (answer, mut send) = channel.begin("/etcdserverpb.Lease/LeaseKeepAlive").await?;
+        let ask = |&lease: &i64| message(|out| number(out, 1, lease as u64));
+        let asks: Bytes = leases.iter().flat_map(ask).collect();
+        // The head of the response comes only with the first answer.
+        send.send_data(asks.clone(), false)?;
+        let receive = answer.await?.into_body();
+        let (leases, unread) = (leases.len(), BytesMut::new());
+        let mut stream = Self { _channel: channel, send, receive, asks, leases, unread };
+        stream.confirmed().await?;
+        Ok(stream)
+    }
+
+    pub(crate) async fn renew(&mut self) -> anyhow::Result<()> {
+        self.send.send_data(self.asks.clone(), false)?;
+        self.confirmed().await
+    }
+
+    async fn confirmed(&mut self) -> anyhow::Result<()> {
+        for _ in 0..self.leases {
+            let length = self.take(PREFIX).await?.slice(1..).get_u32();
+            let ttl = find_number(&self.take(length as usize).await?, 3);
+            ensure!(ttl == Some(TTL_S as u64), "etcd lost a lease");
         }
+        Ok(())
     }
-    None
-}
 
-fn find_number(message: &Bytes, field: u64) -> Option<u64> {
-    match find(message, field)? {
-        Found::Number(value) => Some(value),
-        Found::Bytes(_) => None,
-    }
-}
-
-fn find_bytes(message: &Bytes, field: u64) -> Option<Bytes> {
-    match find(message, field)? {
-        Found::Bytes(value) => Some(value),
-        Found::Number(_) => None,
+    async fn take(&mut self, length: usize) -> anyhow::Result<Bytes> {
+        while self.unread.len() < length {
+            let chunk = self.receive.data().await.context("etcd ended the stream")??;
+            self.receive.flow_control().release_capacity(chunk.len())?;
+            self.unread.extend_from_slice(&chunk);
+        }
+        Ok(self.unread.split_to(length).freeze())
     }
 }

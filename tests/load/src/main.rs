@@ -18,14 +18,18 @@ mod metrics;
 mod million;
 mod peers;
 mod policies;
+mod protobuf;
 mod proxy;
 mod reads;
+mod referee;
 mod requirement;
+mod resp;
 mod session;
 mod storm;
 mod transport;
 mod versus;
 mod watchers;
+mod zookeeper;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -55,7 +59,7 @@ enum Command {
         #[arg(long, default_value = "127.0.0.1:0")]
         listen: SocketAddr,
     },
-    /// Compare one node with etcd and the constant server.
+    /// Compare with etcd, ZooKeeper, Redis and the limits of the machine, on one node and three.
     Compare(Compare),
     /// Compare three nodes with three etcd members, and measure forwarding.
     Compare3(compare3::Args),
@@ -103,10 +107,21 @@ struct Compare {
     leasehold_bin: PathBuf,
     #[arg(long, default_value = "/usr/bin/etcd")]
     etcd_bin: PathBuf,
+    #[arg(long, default_value = "/usr/bin/redis-server")]
+    redis_bin: PathBuf,
+    /// It is run by the `java` on the path.
+    #[arg(long, default_value = "/usr/share/java/zookeeper.jar")]
+    zookeeper_jar: PathBuf,
+    /// Seconds of load before ZooKeeper is measured, so that its code is compiled.
+    #[arg(long, default_value_t = 30)]
+    jvm_warm_up: u16,
+    /// Measure only these parts.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    only: Vec<compare::Part>,
     /// All data goes below this directory, so that all sync to the same disk.
     #[arg(long, default_value = "target/load")]
     dir: PathBuf,
-    #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 64, 256])]
+    #[arg(long, value_delimiter = ',', default_values_t = [1, 64])]
     connections: Vec<usize>,
     /// Runs per contender.
     #[arg(long, default_value_t = 5)]
@@ -116,6 +131,9 @@ struct Compare {
     /// A ratio that must be reached: `etcd@64=3`, `constant@64=0.45`, `hot=3`.
     #[arg(long)]
     require: Vec<Requirement>,
+    /// A figure that must not be exceeded: `floor=1.5`, `idle-writes=0`.
+    #[arg(long)]
+    at_most: Vec<Requirement>,
 }
 
 #[derive(Debug, clap::Args)]

@@ -1,6 +1,7 @@
 //! The other processes of a comparison. Each is killed on drop.
 
-use std::net::SocketAddr;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -10,7 +11,15 @@ use leasehold_harness::process::clean_command;
 use leasehold_harness::{Client, free_ports, within};
 use tempfile::TempDir;
 
+use crate::zookeeper::SESSION_MS;
+
 const PATIENCE: Duration = Duration::from_secs(30);
+
+/// The first line that a program prints for `--version`.
+pub(crate) fn version(binary: &Path) -> anyhow::Result<String> {
+    let output = Command::new(binary).arg("--version").output()?;
+    Ok(String::from_utf8_lossy(&output.stdout).lines().next().unwrap_or_default().to_owned())
+}
 
 /// A running peer.
 #[derive(Debug)]
@@ -58,6 +67,58 @@ impl Peer {
             .spawn()
             .with_context(|| format!("start {}", binary.display()))?;
         Ok(Self { child, addr, _data: Some(data) })
+    }
+
+    /// Starts a Redis that syncs before it answers, and prints its settings.
+    pub(crate) fn redis(binary: &Path, dir: &Path) -> anyhow::Result<Self> {
+        let (data, addr) = (TempDir::with_prefix_in("redis-", dir)?, free_ports(1)[0]);
+        let settings = ["appendonly yes", "appendfsync always", "save \"\""];
+        let place = format!("bind {}\nport {}\n", addr.ip(), addr.port());
+        std::fs::write(data.path().join("redis.conf"), place + &settings.join("\n"))?;
+        let mut command = Command::new(std::path::absolute(binary)?);
+        let peer = Self::start_in(data, addr, command.arg("redis.conf"))?;
+        peer.answers("PING\r\n", "+PONG");
+        println!("{}: {}", version(binary)?, settings.join(", "));
+        Ok(peer)
+    }
+
+    /// Starts a ZooKeeper that syncs before it answers, and prints its settings.
+    pub(crate) fn zookeeper(jar: &Path, dir: &Path) -> anyhow::Result<Self> {
+        let (data, addr) = (TempDir::with_prefix_in("zookeeper-", dir)?, free_ports(1)[0]);
+        let session = format!("maxSessionTimeout={SESSION_MS}");
+        let settings = ["forceSync=yes", "maxClientCnxns=0", "admin.enableServer=false", &session];
+        let (ip, port) = (addr.ip(), addr.port());
+        let place = format!("dataDir=./data\nclientPortAddress={ip}\nclientPort={port}\n");
+        std::fs::write(data.path().join("zoo.cfg"), place + &settings.join("\n"))?;
+        let mut command = Command::new("java");
+        command.arg("-cp").arg(std::path::absolute(jar)?);
+        command.args(["org.apache.zookeeper.server.ZooKeeperServerMain", "./zoo.cfg"]);
+        let peer = Self::start_in(data, addr, &mut command)?;
+        let about = peer.answers("srvr", "Zookeeper version: ");
+        let version = about.split(['-', ',']).next().unwrap_or_default();
+        println!("ZooKeeper {version}: {}", settings.join(", "));
+        Ok(peer)
+    }
+
+    fn start_in(data: TempDir, addr: SocketAddr, command: &mut Command) -> anyhow::Result<Self> {
+        command.current_dir(&data).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        let child =
+            command.spawn().with_context(|| format!("start {:?}", command.get_program()))?;
+        Ok(Self { child, addr, _data: Some(data) })
+    }
+
+    /// Asks until the answer begins with `start`, and returns the rest of that line.
+    fn answers(&self, question: &str, start: &str) -> String {
+        within(PATIENCE, &format!("the peer answers {start:?}"), || {
+            let mut stream = TcpStream::connect(self.addr).ok()?;
+            stream.set_read_timeout(Some(Duration::from_secs(2))).ok()?;
+            stream.write_all(question.as_bytes()).ok()?;
+            BufReader::new(stream).lines().next()?.ok()?.strip_prefix(start).map(str::to_owned)
+        })
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
     }
 
     /// Runs this program's `constant` command in a separate process.

@@ -7,6 +7,8 @@ use clap::ValueEnum;
 use crate::etcd::Gateway;
 use crate::grpc::Grpc;
 use crate::leasehold::Leasehold;
+use crate::resp::Redis;
+use crate::zookeeper::ZooKeeper;
 
 /// What is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -16,6 +18,8 @@ pub(crate) enum Target {
     Etcd,
     /// The same service through gRPC, so that the gateway is not what is measured.
     EtcdGrpc,
+    Zookeeper,
+    Redis,
     Constant,
 }
 
@@ -25,6 +29,8 @@ impl Target {
             Self::Leasehold => "leasehold",
             Self::Etcd => "etcd (JSON)",
             Self::EtcdGrpc => "etcd (gRPC)",
+            Self::Zookeeper => "ZooKeeper",
+            Self::Redis => "Redis",
             Self::Constant => "constant",
         }
     }
@@ -36,6 +42,8 @@ pub(crate) enum Session {
     Leasehold(Leasehold),
     Gateway(Gateway),
     Grpc(Grpc),
+    ZooKeeper(ZooKeeper),
+    Redis(Redis),
 }
 
 impl Session {
@@ -44,6 +52,7 @@ impl Session {
         addr: SocketAddr,
         name: &str,
         client: usize,
+        contended: bool,
     ) -> anyhow::Result<Self> {
         Ok(match target {
             // The constant server gets the same requests.
@@ -52,15 +61,19 @@ impl Session {
             }
             Target::Etcd => Self::Gateway(Gateway::open(addr, name).await?),
             Target::EtcdGrpc => Self::Grpc(Grpc::open(addr, name).await?),
+            Target::Zookeeper => Self::ZooKeeper(ZooKeeper::open(addr, name, contended).await?),
+            Target::Redis => Self::Redis(Redis::open(addr, &[name], client).await?),
         })
     }
 
-    /// Waits until the lock is ours.
-    pub(crate) async fn lock(&mut self) -> anyhow::Result<()> {
+    /// Waits until the lock is ours, and returns its token.
+    pub(crate) async fn lock(&mut self) -> anyhow::Result<u64> {
         match self {
             Self::Leasehold(session) => session.lock().await,
             Self::Gateway(session) => session.lock().await,
             Self::Grpc(session) => session.lock().await,
+            Self::ZooKeeper(session) => session.lock().await,
+            Self::Redis(session) => Ok(session.lock().await?[0]),
         }
     }
 
@@ -69,13 +82,15 @@ impl Session {
             Self::Leasehold(session) => session.unlock().await,
             Self::Gateway(session) => session.unlock().await,
             Self::Grpc(session) => session.unlock().await,
+            Self::ZooKeeper(session) => session.unlock().await,
+            Self::Redis(session) => session.unlock().await,
         }
     }
 
     /// The etcd lease to revoke after the run, so that it does not slow the next one.
     pub(crate) fn leftover(&self) -> Option<i64> {
         match self {
-            Self::Leasehold(_) => None,
+            Self::Leasehold(_) | Self::ZooKeeper(_) | Self::Redis(_) => None,
             Self::Gateway(session) => Some(session.lease()),
             Self::Grpc(session) => Some(session.lease()),
         }

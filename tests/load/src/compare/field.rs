@@ -1,0 +1,114 @@
+//! One node of each service: started, described, warmed up, and measured in turns.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use leasehold_harness::Server;
+
+use super::{CONNECTIONS, Part};
+use crate::figures::{Figures, alternate};
+use crate::peers::{self, Peer};
+use crate::session::Target;
+use crate::versus::cpu_micros;
+use crate::{Compare, drive};
+
+/// The servers are quiet when they use no tick of CPU time for this long.
+const QUIET: Duration = Duration::from_millis(30);
+const QUIET_TRIES: usize = 10;
+
+pub(super) struct Field {
+    pub(super) leasehold: Server,
+    /// The length of one run.
+    pub(super) time: Duration,
+    rounds: usize,
+    peers: BTreeMap<Target, Peer>,
+}
+
+impl Field {
+    /// Prints what is compared, so that a reader can judge whether it is fair.
+    pub(super) async fn start(args: &Compare, time: Duration) -> anyhow::Result<Self> {
+        println!("each service syncs to {} before it answers", args.dir.display());
+        let leasehold = Server::builder(&args.leasehold_bin).inside(&args.dir).start();
+        println!("{}: all settings as they come", peers::version(&args.leasehold_bin)?);
+        let etcd = Peer::etcd(&args.etcd_bin, &args.dir, 1)?.remove(0);
+        println!("{}: all settings as they come", peers::version(&args.etcd_bin)?);
+        let mut peers =
+            BTreeMap::from([(Target::Etcd, etcd), (Target::Constant, Peer::constant()?)]);
+        if args.redis_bin.is_file() {
+            peers.insert(Target::Redis, Peer::redis(&args.redis_bin, &args.dir)?);
+        } else {
+            println!("Redis is NOT MEASURED: {} is not a file", args.redis_bin.display());
+        }
+        if !args.zookeeper_jar.is_file() {
+            println!("ZooKeeper is NOT MEASURED: {} is not a file", args.zookeeper_jar.display());
+        } else if args.runs(Part::Cycles) || args.runs(Part::Hot) {
+            let peer = Peer::zookeeper(&args.zookeeper_jar, &args.dir)?;
+            println!("its JVM warms up for {} s", args.jvm_warm_up);
+            let quarter = Duration::from_secs(args.jvm_warm_up.into()) / 4;
+            drive::hot(Target::Zookeeper, &[peer.addr], CONNECTIONS, quarter).await?;
+            drive::cycles(Target::Zookeeper, &[peer.addr], CONNECTIONS, 3 * quarter).await?;
+            peers.insert(Target::Zookeeper, peer);
+        }
+        Ok(Self { leasehold, time, rounds: args.rounds, peers })
+    }
+
+    /// The address and the process id.
+    fn find(&self, target: Target) -> Option<(SocketAddr, u32)> {
+        match target {
+            Target::Leasehold => Some((self.leasehold.addr(), self.leasehold.pid())),
+            Target::EtcdGrpc => self.find(Target::Etcd),
+            _ => self.peers.get(&target).map(|peer| (peer.addr, peer.pid())),
+        }
+    }
+
+    pub(super) fn has(&self, target: Target) -> bool {
+        self.find(target).is_some()
+    }
+
+    pub(super) fn addr(&self, target: Target) -> SocketAddr {
+        self.find(target).expect("it runs").0
+    }
+
+    pub(super) fn cpu_seconds(&self, target: Target) -> anyhow::Result<f64> {
+        Ok(cpu_micros(self.find(target).expect("it runs").1)? / 1e6)
+    }
+
+    pub(super) async fn cycles(
+        &self,
+        target: Target,
+        connections: usize,
+    ) -> anyhow::Result<Figures> {
+        drive::cycles(target, &[self.addr(target)], connections, self.time).await
+    }
+
+    /// Prints the title and returns the runs by contender.
+    pub(super) async fn alternate<C, T>(
+        &self,
+        title: &str,
+        contenders: &[C],
+        mut measure: impl AsyncFnMut(&C) -> anyhow::Result<T>,
+    ) -> anyhow::Result<Vec<Vec<T>>> {
+        println!("\n{title}, median of {} rounds", self.rounds);
+        let once = async |contender: &C| {
+            self.settle().await?;
+            measure(contender).await
+        };
+        alternate(contenders, self.rounds, once).await
+    }
+
+    /// Gives the work that one server has put off a moment to end, so that it does not slow the next.
+    async fn settle(&self) -> anyhow::Result<()> {
+        let used = || -> anyhow::Result<f64> {
+            self.peers.values().map(Peer::pid).chain([self.leasehold.pid()]).map(cpu_micros).sum()
+        };
+        for _ in 0..QUIET_TRIES {
+            let before = used()?;
+            tokio::time::sleep(QUIET).await;
+            if used()? <= before {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
