@@ -1,9 +1,11 @@
 //! Test support for storage.
 
 mod disk;
+mod drive;
 mod history_bench;
 
 pub(crate) use disk::Disk;
+pub(crate) use drive::{Drive, Fate};
 
 use crate::change::Change;
 use crate::codec::samples;
@@ -31,12 +33,17 @@ pub(crate) async fn until_closed(dir: &Path) {
         matches!(opened, Err(redb::DatabaseError::DatabaseAlreadyOpen))
     };
     for _ in 0..2_000 {
-        if ![super::log::FILE, super::state::FILE, super::history::FILE].into_iter().any(is_open) {
+        if ![super::state::FILE, super::history::FILE].into_iter().any(is_open) {
             return;
         }
         crate::runtime::sleep(Duration::from_millis(5)).await;
     }
     panic!("a task keeps a file of {} open", dir.display());
+}
+
+/// A count for CI, or for the full tier.
+pub(crate) fn rounds(short: u64, full: u64) -> u64 {
+    if std::env::var_os("LEASEHOLD_FULL").is_some() { full } else { short }
 }
 
 /// A seeded pseudo-random sequence.

@@ -1,0 +1,52 @@
+//! The start of the file: two copies of a frame whose body is [`Header`] in postcard.
+
+use super::frame::{self, Frame};
+use super::medium::Medium;
+use super::ring::{RING_OFFSET, Ring};
+use serde::{Deserialize, Serialize};
+use std::io;
+
+/// The tag of a header. Its last byte is the version of the file.
+const MAGIC: u64 = u64::from_le_bytes(*b"LHOLDWL\x01");
+const COPY_BYTES: u64 = RING_OFFSET / 2;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Header {
+    pub(super) salt: u64,
+    /// All frames before this position are durable.
+    pub(super) end: u64,
+    pub(super) ring: Ring,
+    /// The user's summary of the freed frames.
+    pub(super) note: Vec<u8>,
+}
+
+impl Header {
+    pub(super) fn new(note: Vec<u8>) -> Self {
+        // Positions are even, so an odd salt never makes a tag of zeros.
+        Self { salt: crate::runtime::random() as u64 | 1, end: 0, ring: Ring::default(), note }
+    }
+
+    /// The first whole copy, and its number.
+    pub(super) fn read(medium: &dyn Medium) -> io::Result<(Self, u64)> {
+        let mut bytes = vec![0; RING_OFFSET.min(medium.size()?) as usize];
+        medium.load(0, &mut bytes)?;
+        let found = bytes.chunks(COPY_BYTES as usize).zip(0..).find_map(|(bytes, copy)| {
+            Some((postcard::from_bytes(frame::body(bytes, 0, MAGIC)?).ok()?, copy))
+        });
+        found.ok_or_else(|| io::Error::other("both of its headers are damaged"))
+    }
+
+    /// Writes `whole_copy` last (W3).
+    pub(super) fn write(&self, medium: &dyn Medium, whole_copy: u64) -> io::Result<()> {
+        let mut frame = Frame::new();
+        postcard::to_io(self, frame.buffer()).map_err(io::Error::other)?;
+        let bytes = frame.seal(0, MAGIC)?;
+        if bytes.len() as u64 > COPY_BYTES {
+            return Err(io::Error::other("its header is too large"));
+        }
+        [1 - whole_copy, whole_copy].into_iter().try_for_each(|copy| {
+            medium.store(copy * COPY_BYTES, bytes)?;
+            medium.sync()
+        })
+    }
+}

@@ -1,0 +1,85 @@
+//! Where the bytes of a log are: in a file, in memory, or on a simulated disk.
+
+use parking_lot::Mutex;
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::{Errno, retry_on_intr};
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
+
+pub(crate) trait Medium: Send + Sync {
+    fn size(&self) -> io::Result<u64>;
+    fn load(&self, at: u64, into: &mut [u8]) -> io::Result<()>;
+    fn store(&self, at: u64, bytes: &[u8]) -> io::Result<()>;
+    fn sync(&self) -> io::Result<()>;
+    /// Backs this part, which may be past the end, with blocks that no other program can take.
+    fn allocate(&self, part: Range<u64>) -> io::Result<()>;
+}
+
+impl Medium for File {
+    fn size(&self) -> io::Result<u64> {
+        Ok(self.metadata()?.len())
+    }
+
+    fn load(&self, at: u64, into: &mut [u8]) -> io::Result<()> {
+        self.read_exact_at(into, at)
+    }
+
+    fn store(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
+        self.write_all_at(bytes, at)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.sync_data()
+    }
+
+    fn allocate(&self, part: Range<u64>) -> io::Result<()> {
+        const ZEROS: &[u8] = &[0; 16 << 10];
+        let before = self.size()?;
+        let (flags, len) = (FallocateFlags::empty(), part.end - part.start);
+        let allocated = match retry_on_intr(|| fallocate(self, flags, part.start, len)) {
+            Err(Errno::OPNOTSUPP) => {
+                (before..part.end).step_by(ZEROS.len()).try_for_each(|at| self.store(at, ZEROS))
+            }
+            other => other.map_err(Into::into),
+        };
+        // A failed allocation keeps what it got, which is the rest of the disk.
+        allocated.inspect_err(|_| drop(self.set_len(before)))
+    }
+}
+
+/// A log that is not a file yet.
+#[derive(Default)]
+pub(crate) struct Memory(pub(crate) Mutex<Vec<u8>>);
+
+impl Memory {
+    fn with(&self, at: u64, len: usize, act: impl FnOnce(&mut [u8])) -> io::Result<()> {
+        let part = self.0.lock().get_mut(at as usize..at as usize + len).map(act);
+        part.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+    }
+}
+
+impl Medium for Memory {
+    fn size(&self) -> io::Result<u64> {
+        Ok(self.0.lock().len() as u64)
+    }
+
+    fn load(&self, at: u64, into: &mut [u8]) -> io::Result<()> {
+        self.with(at, into.len(), |part| into.copy_from_slice(part))
+    }
+
+    fn store(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
+        self.with(at, bytes.len(), |part| part.copy_from_slice(bytes))
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn allocate(&self, part: Range<u64>) -> io::Result<()> {
+        let size = part.end.max(self.size()?);
+        self.0.lock().resize(size as usize, 0);
+        Ok(())
+    }
+}

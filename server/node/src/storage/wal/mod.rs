@@ -1,0 +1,119 @@
+//! A write-ahead log in one preallocated file. A commit is one write and one sync.
+//!
+//! The file has two copies of a `header`, then a `ring` that holds a stream of `frame`s. Positions
+//! in the stream only rise, while its space is reused.
+//!
+//! Invariants:
+//!
+//! - **W1** At most one frame is not synced. So a bad frame is a torn write only if it is the last.
+//! - **W2** Frames go only into space that both durable headers call spare. So either header works.
+//! - **W3** A header is overwritten only while the other one is whole.
+//! - **W4** After a failed write or sync, nothing is written.
+//!
+//! Frames share sectors. So the disk must not, in a power cut, harm bytes that a write left equal.
+
+mod frame;
+mod header;
+mod medium;
+mod recovery;
+mod ring;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use frame::{Frame, HEAD_BYTES};
+pub(crate) use medium::{Medium, Memory};
+pub(crate) use recovery::{Recovered, Replay};
+pub(crate) use ring::Stream;
+
+use header::Header;
+use std::io;
+use std::sync::Arc;
+
+/// The writing end.
+pub(crate) struct Wal {
+    stream: Arc<Stream>,
+    /// Its `end` is ahead of the stored one.
+    header: Header,
+    /// The copy of the header that was whole at the start.
+    whole_copy: u64,
+    /// Why nothing more is written.
+    stopped: Option<String>,
+}
+
+impl Wal {
+    /// Starts an empty log on an empty medium.
+    pub(crate) fn create(medium: Arc<dyn Medium>, note: Vec<u8>) -> io::Result<Self> {
+        let header = Header::new(note);
+        let stream = Arc::new(Stream::new(medium, header.ring.clone()));
+        let mut wal = Self { stream, header, whole_copy: 0, stopped: None };
+        wal.grow(0)?;
+        Ok(wal)
+    }
+
+    /// The position of the next frame.
+    pub(crate) fn end(&self) -> u64 {
+        self.header.end
+    }
+
+    /// What can be appended without growing.
+    pub(crate) fn spare_bytes(&self) -> u64 {
+        self.header.ring.limit() - self.end()
+    }
+
+    /// Writes a frame, which counts once [`Self::sync`] has returned. Returns its position.
+    pub(crate) fn append(&mut self, frame: &mut Frame) -> io::Result<u64> {
+        let at = self.end();
+        let bytes = frame.seal(at, self.header.salt)?;
+        if bytes.len() as u64 > self.spare_bytes() {
+            self.grow(bytes.len() as u64)?;
+        }
+        self.guarded(|wal| wal.stream.write(at, bytes))?;
+        self.header.end += bytes.len() as u64;
+        Ok(at)
+    }
+
+    pub(crate) fn sync(&mut self) -> io::Result<()> {
+        self.guarded(|wal| wal.stream.medium.sync())
+    }
+
+    /// Adds at least `bytes` of spare space. A lack of disk space leaves the log usable.
+    pub(crate) fn grow(&mut self, bytes: u64) -> io::Result<()> {
+        let mut ring = self.header.ring.clone();
+        ring.grow(bytes);
+        // Only the new part: a file system may want free space for all that is named.
+        let added = self.header.ring.file_bytes()..ring.file_bytes();
+        self.guarded(|wal| Ok(wal.stream.medium.allocate(added)))??;
+        // No header may name space that a crash could take back.
+        self.sync()?;
+        self.header.ring = ring;
+        self.write_header()
+    }
+
+    /// Frees all before the frame at `start`. `note` must replace what those frames said.
+    pub(crate) fn checkpoint(&mut self, start: u64, note: Vec<u8>) -> io::Result<()> {
+        self.header.ring.free_before(start);
+        self.header.note = note;
+        self.write_header()
+    }
+
+    /// Records the end, so that damage to the last frame cannot pass as a torn write.
+    pub(crate) fn close(&mut self) -> io::Result<()> {
+        let written = self.write_header();
+        self.stopped = Some("the log is closed".to_owned());
+        written
+    }
+
+    fn write_header(&mut self) -> io::Result<()> {
+        self.guarded(|wal| wal.header.write(&*wal.stream.medium, wal.whole_copy))?;
+        self.stream.set_ring(self.header.ring.clone());
+        Ok(())
+    }
+
+    fn guarded<T>(&mut self, write: impl FnOnce(&Self) -> io::Result<T>) -> io::Result<T> {
+        if let Some(why) = &self.stopped {
+            return Err(io::Error::other(why.clone()));
+        }
+        write(self)
+            .inspect_err(|cause| self.stopped = Some(format!("an earlier write failed: {cause}")))
+    }
+}

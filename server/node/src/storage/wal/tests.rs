@@ -1,0 +1,251 @@
+//! Power cuts, failed syncs, damage and a full disk.
+
+use super::ring::{RING_OFFSET, Ring};
+use super::{Frame, HEAD_BYTES, Medium as _, Recovered, Replay, Wal};
+use crate::storage::testing::{Dice, Drive, Fate, rounds};
+use std::io;
+use std::sync::Arc;
+
+/// The note, and the position and checksum of each frame.
+#[derive(Debug, Clone, Default, PartialEq)]
+struct Model {
+    note: Vec<u8>,
+    frames: Vec<(u64, u32)>,
+}
+
+fn read(drive: &Arc<Drive>) -> io::Result<(Model, Recovered)> {
+    let (steps, replay) = (drive.steps(), Replay::begin(drive.clone())?);
+    let mut model = Model { note: replay.note().to_vec(), frames: Vec::new() };
+    let recovered = replay.run(|at, body| {
+        model.frames.push((at, crc32fast::hash(body)));
+        Ok(())
+    });
+    assert_eq!(drive.steps(), steps, "reading wrote");
+    Ok((model, recovered?))
+}
+
+fn found(drive: &Arc<Drive>) -> Option<Model> {
+    read(drive).ok().map(|(model, _)| model)
+}
+
+/// One run of a process.
+struct Run {
+    drive: Arc<Drive>,
+    wal: Wal,
+    /// Includes an operation that failed.
+    model: Model,
+    dice: Dice,
+}
+
+impl Run {
+    fn start(drive: Arc<Drive>, seed: u64) -> Self {
+        let (model, recovered) = read(&drive).expect("it opens");
+        Self { drive, wal: recovered.resume().expect("writable"), model, dice: Dice::new(seed) }
+    }
+
+    fn with_frames(sizes: &[u64]) -> Self {
+        let mut run = Self::start(Drive::with_empty_log(), 1);
+        sizes.iter().for_each(|size| run.commit(*size).expect("synced"));
+        run
+    }
+
+    fn append(&mut self, size: u64) -> io::Result<u64> {
+        let mut frame = Frame::new();
+        frame.buffer().extend((0..size).map(|_| self.dice.below(256) as u8));
+        self.model.frames.push((self.wal.end(), crc32fast::hash(frame.body())));
+        self.wal.append(&mut frame)
+    }
+
+    fn commit(&mut self, size: u64) -> io::Result<()> {
+        self.append(size).and_then(|_| self.wal.sync())
+    }
+
+    fn keep(&mut self, frames: usize) -> io::Result<()> {
+        self.model.frames.drain(..self.model.frames.len().saturating_sub(frames));
+        // Large enough to tear a header.
+        self.model.note = vec![self.dice.below(256) as u8; 700];
+        let start = self.model.frames.first().map_or(self.wal.end(), |frame| frame.0);
+        self.wal.checkpoint(start, self.model.note.clone())
+    }
+
+    fn step(&mut self) -> io::Result<()> {
+        let size = self.dice.below(30_000);
+        match self.dice.below(40) {
+            0 => self.wal.grow(0),
+            1..9 => self.keep(size as usize % 4),
+            9..20 => self.commit(size % 40),
+            _ => self.commit(size),
+        }
+    }
+}
+
+/// Runs, and crashes after each step. `depth` more runs follow some of the crashes. Until its start
+/// is complete, a run may leave any log of `before`.
+fn crash(mut run: Run, before: &[Model], operations: usize, depth: u32, path: &str) -> Wal {
+    let mut models = vec![run.model.clone()];
+    run.drive.mark(1);
+    for _ in 0..operations {
+        run.step().expect("nothing fails");
+        models.push(run.model.clone());
+        run.drive.mark(models.len());
+    }
+    run.wal.close().expect("nothing fails");
+    let dice = &mut run.dice;
+    run.drive.replay(|step, moment| {
+        let allowed = match moment.mark {
+            0 => before,
+            mark => &models[mark - 1..models.len().min(mark + 1)],
+        };
+        for percent in [None, Some(0), Some(40), Some(90)] {
+            let drive = percent.map_or_else(|| moment.kill(), |it| moment.cut_keeping(it, dice));
+            let (path, model) = (format!("{path}, step {step} {percent:?}"), found(&drive));
+            assert!(model.as_ref().is_some_and(|it| allowed.contains(it)), "{path}: {model:?}");
+            if depth > 0 && dice.below(60) == 0 {
+                crash(Run::start(drive, dice.below(1 << 40)), allowed, 2, depth - 1, &path);
+            }
+        }
+    });
+    run.wal
+}
+
+#[test]
+fn three_crashes_in_a_row_lose_no_commit() {
+    let wrapped_and_grew = (0..rounds(3, 100)).filter(|seed| {
+        let run = Run::start(Drive::with_empty_log(), *seed);
+        let first = run.wal.header.ring.file_bytes();
+        let wal = crash(run, &[Model::default()], 60, 2, &format!("seed {seed}"));
+        (first + 1..wal.end()).contains(&wal.header.ring.file_bytes())
+    });
+    assert_ne!(wrapped_and_grew.count(), 0);
+}
+
+#[test]
+fn a_start_survives_a_crash_after_each_step_of_each_operation() {
+    let operations: [fn(&mut Run) -> io::Result<()>; 3] =
+        [|run| run.commit(70_000), |run| run.keep(1), |run| run.wal.close()];
+    for operation in operations {
+        let mut run = Run::with_frames(&[900, 900]);
+        let (first, before) = (run.drive.steps(), run.model.clone());
+        operation(&mut run).expect("nothing fails");
+        let allowed = [before, run.model];
+        run.drive.replay(|step, moment| {
+            if step >= first {
+                for drive in [moment.kill(), moment.cut(|| Fate::Garbage)] {
+                    crash(Run::start(drive, step as u64), &allowed, 1, 0, &format!("step {step}"));
+                }
+            }
+        });
+    }
+}
+
+#[test]
+fn a_frame_across_the_wrap_counts_only_with_all_its_sectors() {
+    let mut run = Run::with_frames(&[64_000, 700]);
+    run.keep(1).expect("written");
+    let before = run.model.clone();
+    run.append(2_000).expect("written");
+    assert!(RING_OFFSET + run.wal.end() > run.wal.header.ring.file_bytes());
+    for combination in 0..3_usize.pow(5) {
+        let mut fates = (0..5).map(|sector| combination / 3_usize.pow(sector) % 3);
+        let fate = || [Fate::Kept, Fate::Lost, Fate::Garbage][fates.next().expect("five sectors")];
+        let expected = if combination == 0 { &run.model } else { &before };
+        assert_eq!(found(&run.drive.now().cut(fate)).as_ref(), Some(expected), "{combination}");
+    }
+}
+
+#[test]
+fn a_failed_sync_stops_all_writes_and_the_next_start_trusts_no_cache() {
+    for good in 0..40 {
+        let mut run = Run::with_frames(&[60_000]);
+        *run.drive.good_syncs.lock() = Some(good);
+        let mut before = run.model.clone();
+        while run.step().is_ok() {
+            before = run.model.clone();
+        }
+        let (steps, allowed) = (run.drive.steps(), [before, run.model.clone()]);
+        for refused in [run.commit(1), run.wal.grow(0), run.keep(0), run.wal.close()] {
+            assert!(refused.expect_err("it stopped").to_string().contains("the drive failed"));
+        }
+        assert_eq!(run.drive.steps(), steps);
+        let mut next = Run::start(run.drive.now().kill(), 2);
+        assert!(allowed.contains(&next.model), "sync {good}");
+        next.commit(10).expect("synced");
+        assert_eq!(found(&next.drive.now().cut(|| Fate::Lost)), Some(next.model), "sync {good}");
+    }
+}
+
+fn flipped(drive: &Drive, at: u64) -> Arc<Drive> {
+    let mut image = drive.now().cache;
+    image[at as usize] ^= 1 << (at % 8);
+    Drive::holding(image)
+}
+
+#[test]
+fn damage_passes_as_a_torn_write_only_in_the_last_frame_of_a_crash() {
+    let mut run = Run::with_frames(&[40, 0, 600, 24]);
+    let (crashed, mut torn) = (run.drive.now().kill(), run.model.clone());
+    let (last, _) = torn.frames.pop().expect("four frames");
+    let restarted = Run::start(crashed.now().kill(), 2).drive;
+    run.wal.close().expect("written");
+    for at in 0..run.wal.end() + 64 {
+        let after = |drive| found(&flipped(drive, RING_OFFSET + at));
+        let whole = (at >= run.wal.end()).then(|| run.model.clone());
+        assert_eq!(after(&run.drive), whole, "{at}");
+        assert_eq!(after(&restarted), whole, "{at}");
+        assert_eq!(after(&crashed), whole.or_else(|| (at >= last).then(|| torn.clone())), "{at}");
+    }
+}
+
+#[test]
+fn a_long_hole_or_a_shorter_file_is_refused() {
+    let mut image = Run::with_frames(&[300_000, 300_000, 8]).drive.now().cache;
+    for size in [0, 100, RING_OFFSET as usize, image.len() - 1] {
+        assert_eq!(found(&Drive::holding(image[..size].to_vec())), None);
+    }
+    image[RING_OFFSET as usize..][..600_000].fill(0);
+    assert_eq!(found(&Drive::holding(image)), None);
+}
+
+#[test]
+fn one_damaged_header_is_repaired_and_two_are_refused() {
+    let mut run = Run::with_frames(&[60_000, 100]);
+    run.keep(1).and_then(|()| run.commit(30_000)).expect("it reuses the space");
+    for at in (0..80).flat_map(|at| [at, at + RING_OFFSET / 2]) {
+        let (drive, other) = (flipped(&run.drive, at), (at + RING_OFFSET / 2) % RING_OFFSET);
+        assert_eq!(found(&flipped(&drive, other)), None);
+        assert_eq!(Run::start(drive.clone(), 2).model, run.model);
+        assert_eq!(found(&flipped(&drive, other)).as_ref(), Some(&run.model));
+    }
+}
+
+#[test]
+fn a_full_disk_leaves_every_spare_byte_usable() {
+    let mut run = Run::with_frames(&[100]);
+    *run.drive.full.lock() = true;
+    run.wal.grow(1).expect_err("the disk is full");
+    run.commit(run.wal.spare_bytes() - HEAD_BYTES as u64).expect("it fits exactly");
+    let acknowledged = run.model.clone();
+    assert_eq!(run.commit(0).expect_err("no space").kind(), io::ErrorKind::StorageFull);
+    let mut run = Run::start(run.drive, 2);
+    assert_eq!(run.model, acknowledged);
+    run.keep(1).and_then(|()| run.commit(100)).expect("a checkpoint frees space");
+    assert_eq!(found(&run.drive), Some(run.model));
+}
+
+#[test]
+fn a_commit_is_one_write_and_one_sync() {
+    let mut run = Run::with_frames(&[100]);
+    let (steps, size) = (run.drive.steps(), run.drive.size().ok());
+    run.commit(5_000).expect("synced");
+    assert_eq!((run.drive.steps(), run.drive.size().ok()), (steps + 2, size));
+}
+
+#[test]
+fn the_extents_of_a_huge_file_fit_half_a_header() {
+    let (mut ring, mut dice) = (Ring::default(), Dice::new(1));
+    while ring.file_bytes() < 1 << 40 {
+        ring.grow(0);
+        (0..9).for_each(|_| ring.free_before(ring.start + dice.below(ring.limit() - ring.start)));
+    }
+    postcard::to_slice(&ring, &mut [0; RING_OFFSET as usize / 4]).expect("they fit");
+}
