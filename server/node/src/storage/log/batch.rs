@@ -1,9 +1,9 @@
-//! The content of one log transaction, and the callbacks that wait for it.
+//! The content of one commit, and the callbacks that wait for it.
 
 use super::LogSync;
 use super::queue::Queued;
 use crate::storage::fatal::StorageFault;
-use crate::types::{IoFlushed, LogId, Vote};
+use crate::types::{IoFlushed, LogId};
 use std::io;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
@@ -31,7 +31,7 @@ impl Waiting {
 pub(super) struct WriteBatch {
     pub(super) waiting: Vec<Waiting>,
     pub(super) written: Vec<(LogId, usize)>,
-    pub(super) vote: Option<Vote>,
+    pub(super) purged: bool,
     /// The newest `committed` in the batch.
     pub(super) committed: Option<LogId>,
     ops: usize,
@@ -54,6 +54,10 @@ impl WriteBatch {
     pub(super) fn add_entry(&mut self, id: LogId, bytes: usize) {
         self.bytes += bytes;
         self.written.push((id, bytes));
+    }
+
+    pub(super) fn holds(&self, id: LogId) -> bool {
+        self.written.iter().any(|(written, _)| *written == id)
     }
 
     /// A truncation may remove entries of the same batch.

@@ -1,14 +1,12 @@
-//! Crashes at every sync, and a disk that fails.
+//! Crashes at every write and sync, and a disk that fails.
 
-use super::tables::{self, COMMITTED, META};
-use super::{LogSetup, LogStore};
-use crate::codec::{self, samples};
+use super::{Found, LogSetup, LogStore};
+use crate::codec::samples;
 use crate::storage::fatal::Fatal;
-use crate::storage::testing::{Dice, Disk, Syncs, append, busy_entry, database, reopen};
+use crate::storage::testing::{Dice, Drive, Fate, Syncs, append, busy_entry, rounds};
 use crate::types::{LeaderId, LogId, TypeConfig, Vote};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
-use redb::{Database, ReadableDatabase};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -35,22 +33,25 @@ impl Model {
     }
 }
 
-fn start(disk: &Disk) -> (LogStore, Fatal) {
-    let db = database(disk, tables::create);
-    let found = tables::load(&db).expect("a new file is readable");
+fn start(disk: &Arc<Drive>) -> (LogStore, Fatal) {
+    let found = Found::read(disk.clone()).expect("readable");
     let fatal = Fatal::new();
     let setup =
         LogSetup { observer: Arc::new(Syncs::default()), fatal: fatal.clone(), tail_bytes: 4_000 };
-    (LogStore::start(db, found, setup).expect("a thread"), fatal)
+    (LogStore::start(found, 1, setup).expect("a thread"), fatal)
 }
 
 /// Runs random operations and returns the model after each. Marks the disk with the number of
 /// acknowledged operations.
-async fn work(log: &mut LogStore, disk: &Disk, dice: &mut Dice) -> Vec<Model> {
-    let mut models = vec![Model::default()];
-    let (mut term, mut committed) = (1, 0);
-    let mut waiting = Vec::new();
-    for _ in 0..250 {
+async fn work(log: &mut LogStore, disk: &Drive, dice: &mut Dice, first: Model) -> Vec<Model> {
+    let voted = first.vote.map_or(0, |vote| vote.leader_id.term);
+    let mut term = 1 + first.last().map_or(0, |id| id.leader_id.term).max(voted);
+    let mut committed = log.read_committed().await.expect("in memory").map_or(0, |id| id.index);
+    let (mut models, mut waiting) = (vec![first], Vec::new());
+    for round in 0..250 {
+        if round == 240 {
+            log.grow(0).expect("there is space");
+        }
         let mut model = models.last().expect("there is a first").clone();
         match dice.below(20) {
             0 => {
@@ -58,6 +59,7 @@ async fn work(log: &mut LogStore, disk: &Disk, dice: &mut Dice) -> Vec<Model> {
                 let vote = Vote { leader_id: LeaderId { term, voted_for: 1 }, committed: false };
                 log.save_vote(&vote).await.expect("saved");
                 model.vote = Some(vote);
+                disk.mark(models.len());
             }
             1 if model.entries.len() > 10 => {
                 let keep = model.id(model.next() - 1 - dice.below(9));
@@ -123,89 +125,83 @@ fn last_answered(models: &[Model]) -> usize {
     (1..models.len()).rev().find(changed).unwrap_or(0)
 }
 
-fn recovered(db: &Database) -> Model {
-    let found = tables::load(db).expect("a crash leaves a log without holes");
-    let read = || -> Result<BTreeMap<u64, u64>, redb::Error> {
-        let log = db.begin_read()?.open_table(tables::LOG)?;
-        let from = found.purged.map_or(0, |id| id.index + 1);
-        log.range(from..)?
-            .map(|item| {
-                let (index, bytes) = item?;
-                let entry = codec::decode_entry(bytes.value()).expect("no damaged entry");
-                Ok((index.value(), entry.log_id.leader_id.term))
-            })
-            .collect()
-    };
-    Model { vote: found.vote, purged: found.purged, entries: read().expect("readable") }
+fn recovered(disk: &Arc<Drive>, context: &str) -> Model {
+    let found = Found::read(disk.clone()).expect(context);
+    let mut entries = BTreeMap::new();
+    let walked = found.walk(0, |entry| {
+        entries.insert(entry.log_id.index, entry.log_id.leader_id.term);
+    });
+    walked.expect(context);
+    let model = Model { vote: found.contents.vote, purged: found.contents.purged, entries };
+    if let Some(id) = found.contents.committed {
+        let held = model.entries.get(&id.index) == Some(&id.leader_id.term);
+        let purged = model.purged.is_some_and(|purged| id.index <= purged.index);
+        assert!(held || purged, "{context}: committed {id} in {model:?}");
+    }
+    model
 }
 
-fn stored_committed(db: &Database) -> Option<LogId> {
-    let meta = db.begin_read().expect("readable").open_table(META).expect("there");
-    let bytes = meta.get(COMMITTED).expect("readable");
-    bytes.map(|bytes| codec::decode_log_id(bytes.value()).expect("a log id"))
-}
-
-fn check_seed(seed: u64) {
-    let disk = Disk::default();
-    let mut dice = Dice::new(seed);
+/// Works, and cuts the power after each step. Returns what one of the cuts left.
+fn check_run(mut disk: Arc<Drive>, seed: u64) -> Arc<Drive> {
+    let (mut dice, first) = (Dice::new(seed), recovered(&disk, "the start"));
     let (mut log, fatal) = start(&disk);
-    let first = disk.syncs();
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-    let models = runtime.block_on(work(&mut log, &disk, &mut dice));
+    let models = runtime.block_on(work(&mut log, &disk, &mut dice, first));
     log.close().expect("nothing failed");
-    drop(log);
+    disk.mark(models.len() - 1);
     assert!(fatal.get().is_none());
 
-    // The share of unsynced writes that survive.
-    for percent in [0, 100, 30, 70] {
-        let mut dice = Dice::new(seed + percent);
-        disk.crashes(
-            first,
-            || dice.below(100) < percent,
-            |crash| {
-                let context = format!("seed {seed}, {percent} %, sync {}", crash.at_sync);
-                let db = reopen(&crash.disk);
-                let found = recovered(&db);
-                let at = models.iter().rposition(|model| *model == found);
-                assert!(at.is_some(), "{context}: no prefix of the operations gives {found:?}");
-                assert!(at >= Some(crash.mark), "{context}: {at:?} of {} acknowledged", crash.mark);
-                if let Some(id) = stored_committed(&db) {
-                    let held = found.entries.get(&id.index) == Some(&id.leader_id.term);
-                    let purged = found.purged.is_some_and(|purged| id.index <= purged.index);
-                    assert!(held || purged, "{context}: committed {id} in {found:?}");
-                }
-            },
-        );
-    }
+    let chosen = dice.below(disk.steps() as u64) as usize;
+    Arc::clone(&disk).replay(|step, moment| {
+        for percent in [0, 100, 30, 70] {
+            let context = format!("seed {seed}, {percent} %, step {step}");
+            let cut = moment.cut_keeping(percent, &mut dice);
+            let found = recovered(&cut, &context);
+            let at = models.iter().rposition(|model| *model == found);
+            assert!(at.is_some(), "{context}: no prefix of the operations gives {found:?}");
+            assert!(at >= Some(moment.mark), "{context}: {at:?} of {} acknowledged", moment.mark);
+            if step == chosen {
+                disk = cut;
+            }
+        }
+    });
+    disk
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_at_any_sync() {
-    (1..=4).for_each(check_seed);
+fn nothing_acknowledged_is_lost_at_any_write_or_sync() {
+    for round in 0..rounds(2, 60) {
+        (3 * round..3 * round + 3).fold(Drive::with_empty_log(), check_run);
+    }
 }
 
 #[tokio::test]
 async fn after_a_failed_sync_nothing_is_acknowledged() {
-    let disk = Disk::default();
+    let disk = Drive::with_empty_log();
     let (mut log, fatal) = start(&disk);
     append(&mut log, vec![busy_entry(1, 1)]).await.expect("synced");
-    disk.fail_from_next_sync();
+    *disk.good_syncs.lock() = Some(0);
     append(&mut log, vec![busy_entry(1, 2)]).await.expect_err("the sync failed");
     let fault = fatal.get().expect("the node was told");
-    assert_eq!(fault.to_string(), "log.redb: could not write and sync");
+    assert_eq!(fault.to_string(), "log.wal: could not write and sync");
     append(&mut log, vec![busy_entry(1, 3)]).await.expect_err("nothing is taken in any more");
     log.save_vote(&samples::vote()).await.expect_err("nothing is taken in any more");
     log.close().expect_err("the fault is told again");
     drop(log);
 
-    let mut seen = 0;
-    disk.crashes(
-        disk.syncs() - 1,
-        || true,
-        |crash| {
-            seen += 1;
-            assert!(recovered(&reopen(&crash.disk)).entries.contains_key(&1));
-        },
-    );
-    assert_eq!(seen, 1);
+    assert!(recovered(&disk.now().cut(|| Fate::Lost), "a cut").entries.contains_key(&1));
+}
+
+#[tokio::test]
+async fn a_full_disk_is_fatal_only_when_the_spare_space_ends() {
+    let disk = Drive::with_empty_log();
+    *disk.full.lock() = true;
+    let (mut log, fatal) = start(&disk);
+    log.grow(1).expect_err("the disk is full");
+    let mut count = 0;
+    while count < 10_000 && append(&mut log, vec![busy_entry(1, count + 1)]).await.is_ok() {
+        count += 1;
+    }
+    assert!(fatal.get().is_some() && log.spare_bytes() < 500);
+    assert!(recovered(&disk.now().cut(|| Fate::Lost), "a cut").entries.into_keys().eq(1..=count));
 }

@@ -1,7 +1,8 @@
 //! The Raft log: one file and one writer thread.
 //!
 //! `storage` puts openraft's operations into `queue`. `writer` commits them one `batch` at a time.
-//! `reader` reads from `tail` in memory, then from the file, whose layout is in `tables`.
+//! `reader` reads from `tail` in memory, then from the `file`. That is a `wal` of `record`s, which
+//! add up to its `contents`.
 //!
 //! Invariants:
 //!
@@ -13,13 +14,13 @@
 //! - **L4** An entry is in memory or in the file at any moment between its append and its purge.
 
 mod batch;
-mod growth;
+mod contents;
+mod file;
 mod queue;
 mod reader;
+mod record;
 mod storage;
-pub(crate) mod tables;
 mod tail;
-mod terms;
 mod writer;
 
 #[cfg(test)]
@@ -27,24 +28,26 @@ mod crash_tests;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use file::{Found, Image};
 pub(crate) use reader::LogReader;
+pub(crate) use record::Record;
 
 use crate::metrics::{LogStage, Metrics};
 use crate::storage::fatal::{Fatal, StorageFault};
-use crate::types::{LogId, Vote};
-use growth::Growth;
+use crate::storage::wal::{Stream, Wal};
+use crate::types::LogId;
+use contents::Contents;
 use parking_lot::Mutex;
 use queue::{Op, Queue};
-use redb::Database;
+use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use tables::Found;
 use tail::Tail;
 use writer::Writer;
 
-pub(crate) const FILE: &str = "log.redb";
+pub(crate) const FILE: &str = "log.wal";
 
 /// Measurements of one durable commit.
 #[derive(Debug, Clone, Copy)]
@@ -54,9 +57,8 @@ pub(crate) struct LogSync {
     pub(crate) bytes: usize,
     /// How long its oldest request had waited.
     pub(crate) queued: Duration,
-    /// Encoding and inserting.
+    /// Encoding and writing.
     pub(crate) write: Duration,
-    /// The commit, nearly all of it the sync.
     pub(crate) sync: Duration,
 }
 
@@ -81,7 +83,6 @@ pub(crate) struct LogStore {
 }
 
 struct Core {
-    db: Arc<Database>,
     queue: Arc<Queue>,
     view: Arc<View>,
     fatal: Fatal,
@@ -91,38 +92,76 @@ struct Core {
 /// Shared between the writer and the handles.
 struct View {
     tail: Mutex<Tail>,
-    growth: Mutex<Growth>,
-    /// The newest durable vote.
-    vote: Mutex<Option<Vote>>,
+    contents: Mutex<Contents>,
+    stream: Arc<Stream>,
+    /// Held across a sync.
+    wal: Mutex<Wal>,
+    spare_bytes: AtomicU64,
     /// The newest `committed` that was saved or found.
     committed: Mutex<Option<LogId>>,
     /// The node is known to have been a member of its cluster.
     was_member: AtomicBool,
 }
 
+impl View {
+    fn write<T>(&self, change: impl FnOnce(&mut Wal) -> io::Result<T>) -> io::Result<T> {
+        let mut wal = self.wal.lock();
+        change(&mut wal).inspect(|_| self.spare_bytes.store(wal.spare_bytes(), Ordering::Relaxed))
+    }
+
+    /// Frees the space of purged entries.
+    fn checkpoint(&self) -> io::Result<()> {
+        self.write(|wal| {
+            let (start, note) = self.contents.lock().checkpoint(wal.end());
+            wal.checkpoint(start, note)
+        })
+    }
+}
+
 impl LogStore {
-    /// Starts the writer on a file that was opened and checked.
-    pub(crate) fn start(db: Database, found: Found, setup: LogSetup) -> std::io::Result<Self> {
-        let db = Arc::new(db);
+    /// Marks the file as that of `node`, and starts the writer.
+    pub(crate) fn start(found: Found, node: u64, setup: LogSetup) -> io::Result<Self> {
+        let Found { mut contents, wal } = found;
+        contents.node = Some(node);
+        // openraft cannot start with a `committed` beyond the end of the log.
+        let committed = contents.committed.filter(|id| contents.holds(*id)).or(contents.purged);
         let queue = Arc::new(Queue::default());
         let view = Arc::new(View {
-            tail: Mutex::new(Tail::new(&found, setup.tail_bytes)),
-            growth: Mutex::new(found.growth),
-            vote: Mutex::new(found.vote),
-            committed: Mutex::new(found.committed),
-            was_member: AtomicBool::new(found.was_member),
+            tail: Mutex::new(Tail::new(&contents, setup.tail_bytes)),
+            committed: Mutex::new(committed),
+            was_member: AtomicBool::new(contents.was_member),
+            contents: Mutex::new(contents),
+            stream: Arc::clone(wal.stream()),
+            wal: Mutex::new(wal.resume()?),
+            spare_bytes: AtomicU64::new(0),
         });
+        view.checkpoint()?;
         let fatal = setup.fatal.clone();
-        let writer = Writer::new(db.clone(), queue.clone(), view.clone(), setup, found.durable);
+        let writer = Writer::new(queue.clone(), view.clone(), setup);
         let thread =
             std::thread::Builder::new().name("log-writer".into()).spawn(move || writer.run())?;
         let writer = Mutex::new(Some(thread));
-        Ok(Self { core: Arc::new(Core { db, queue, view, fatal, writer }) })
+        Ok(Self { core: Arc::new(Core { queue, view, fatal, writer }) })
     }
 
-    /// Encoded bytes of the entries above `index`, to within some tens of kilobytes.
+    /// The bytes that the entries above `index` take in the file.
     pub(crate) fn bytes_since(&self, index: Option<u64>) -> u64 {
-        self.core.view.growth.lock().since(index)
+        self.core.view.contents.lock().bytes_from(index.map_or(0, |index| index + 1))
+    }
+
+    /// What can be written even on a full disk.
+    pub(crate) fn spare_bytes(&self) -> u64 {
+        self.core.view.spare_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The least that [`Self::grow`] adds.
+    pub(crate) fn step_bytes(&self) -> u64 {
+        self.core.view.stream.step_bytes()
+    }
+
+    /// Adds at least `bytes` of spare space, or nothing. Blocks.
+    pub(crate) fn grow(&self, bytes: u64) -> io::Result<()> {
+        self.core.view.write(|wal| wal.grow(bytes))
     }
 
     pub(crate) fn last_index(&self) -> Option<u64> {
@@ -154,7 +193,7 @@ impl LogStore {
         self.core.queue.fault().map_or(Ok(()), Err)
     }
 
-    fn submit(&self, op: Op) -> std::io::Result<()> {
+    fn submit(&self, op: Op) -> io::Result<()> {
         self.core.queue.push(op).map_err(|fault| fault.to_io())
     }
 }

@@ -85,9 +85,9 @@ impl Queue {
 
     /// Moves all operations to `into`. Blocks for an urgent one unless the writer has work left.
     /// Returns whether the queue is closed.
-    pub(super) fn take(&self, into: &mut VecDeque<Queued>, busy: bool) -> bool {
+    pub(super) fn take(&self, into: &mut VecDeque<Queued>) -> bool {
         let mut state = self.state.lock();
-        while state.urgent == 0 && !state.closed && !busy && into.is_empty() {
+        while state.urgent == 0 && !state.closed && into.is_empty() {
             self.ready.wait(&mut state);
         }
         state.urgent = 0;

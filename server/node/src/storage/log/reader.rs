@@ -1,31 +1,25 @@
 //! Reads the log from memory, or else from the file on a blocking thread.
 
-use super::tables::LOG;
+use super::contents::PIECE_COUNT;
+use super::file::read_piece;
 use super::tail::Plan;
 use super::{FILE, View};
-use crate::codec;
 use crate::storage::fatal::{AnyError, Fatal};
 use crate::types::{Entry, TypeConfig, Vote};
 use futures_util::{Stream, StreamExt, stream};
 use openraft::storage::RaftLogReader;
 use openraft::{OptionalSend, RaftTypeConfig};
-use redb::{Database, ReadableDatabase};
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-/// Entries of one piece of a stream, or of one message to a follower.
-const PIECE_COUNT: usize = 1024;
-/// The size limit of a piece read from the file.
-const PIECE_BYTES: usize = 1 << 20;
-/// A purge or truncation may run between reading memory and reading the file.
+/// A truncation may run between reading memory and reading the file.
 const TRIES: usize = 8;
 
 /// Reads concurrently with the writer.
 #[derive(Clone)]
 pub(crate) struct LogReader {
-    pub(super) db: Arc<Database>,
     pub(super) view: Arc<View>,
     pub(super) fatal: Fatal,
 }
@@ -40,7 +34,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(*self.view.vote.lock())
+        Ok(self.view.contents.lock().vote)
     }
 
     async fn limited_get_log_entries(
@@ -80,7 +74,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
 
 impl LogReader {
     async fn read(&self, start: u64, end: u64, count_max: usize) -> io::Result<Vec<Entry>> {
-        for _ in 0..TRIES {
+        let mut tries = 0;
+        while tries < TRIES {
             let plan = self.view.tail.lock().plan(start, end, count_max);
             let (from, to, then) = match plan {
                 Plan::Memory(entries) => return Ok(entries),
@@ -91,16 +86,18 @@ impl LogReader {
                 entries.extend(then);
                 return Ok(entries);
             }
+            // A purge explains the failure, however often it happens.
+            tries += usize::from(self.view.tail.lock().first_index() <= from);
         }
         let cause = format!("entries {start} to before {end} are not all there");
         Err(self.fail(cause.into()))
     }
 
     async fn read_file(&self, from: u64, to: u64, count_max: usize) -> io::Result<Vec<Entry>> {
-        let db = Arc::clone(&self.db);
-        let reading = crate::runtime::blocking(move || read_range(&db, from, to, count_max));
+        let view = Arc::clone(&self.view);
+        let reading = crate::runtime::blocking(move || read_range(&view, from, to, count_max));
         let read = reading.await.ok_or_else(crate::runtime::lost)?;
-        read.map_err(|cause| self.fail(cause))
+        read.map_err(|cause| self.fail(cause.into()))
     }
 
     /// A read error is fatal: the entry can be neither replicated nor applied.
@@ -116,18 +113,20 @@ fn is_whole(entries: &[Entry], from: u64, to: u64, count_max: usize) -> bool {
     in_order && (next == to || (count_max != usize::MAX && next > from))
 }
 
-fn read_range(db: &Database, from: u64, to: u64, count_max: usize) -> Result<Vec<Entry>, AnyError> {
-    let txn = db.begin_read().map_err(redb::Error::from)?;
-    let log = txn.open_table(LOG).map_err(redb::Error::from)?;
+fn read_range(view: &View, mut from: u64, to: u64, count_max: usize) -> io::Result<Vec<Entry>> {
+    // All under one lock: a truncation between two pieces would mix two logs.
+    let (contents, mut pieces) = (view.contents.lock(), Vec::new());
+    while from >= contents.first_index()
+        && let piece = contents.piece(from, to)
+        && !piece.is_empty()
+    {
+        from = if count_max == usize::MAX { from + piece.len() as u64 } else { to };
+        pieces.push(piece);
+    }
+    drop(contents);
     let mut entries = Vec::new();
-    let mut bytes = 0;
-    for item in log.range(from..to).map_err(redb::Error::from)? {
-        let (_, value) = item.map_err(redb::Error::from)?;
-        bytes += value.value().len();
-        entries.push(codec::decode_entry(value.value())?);
-        if count_max != usize::MAX && (entries.len() >= count_max || bytes >= PIECE_BYTES) {
-            break;
-        }
+    for piece in pieces {
+        entries.append(&mut read_piece(&view.stream, &piece)?);
     }
     Ok(entries)
 }

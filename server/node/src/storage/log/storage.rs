@@ -19,7 +19,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn get_log_reader(&mut self) -> LogReader {
         let core = &self.core;
-        LogReader { db: core.db.clone(), view: core.view.clone(), fatal: core.fatal.clone() }
+        LogReader { view: core.view.clone(), fatal: core.fatal.clone() }
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {

@@ -2,7 +2,7 @@
 //!
 //! This is openraft's view. It is ahead of the file by the queued operations.
 
-use super::tables::Found;
+use super::contents::Contents;
 use crate::types::{Entry, LogId};
 use std::collections::VecDeque;
 use std::io;
@@ -34,8 +34,8 @@ pub(super) enum Plan {
 }
 
 impl Tail {
-    pub(super) fn new(found: &Found, bytes_max: usize) -> Self {
-        let Found { origin, last, purged, .. } = *found;
+    pub(super) fn new(found: &Contents, bytes_max: usize) -> Self {
+        let (origin, last, purged) = (found.first_index(), found.last(), found.purged);
         Self { slots: VecDeque::new(), bytes: 0, bytes_max, origin, last, purged }
     }
 

@@ -1,11 +1,11 @@
 //! openraft's storage suite, and cases that it does not cover.
 
-use super::{LogStore, tables};
+use super::{Image, LogStore, Record};
 use crate::codec::samples::{log_id, vote};
 use crate::storage::open::{Opened, open};
 use crate::storage::state::StateMachine;
 use crate::storage::testing::{
-    Syncs, append, busy_entry, entries, log_state, open_dir, restart, setup,
+    Syncs, append, busy_entry, entries, log_state, open_dir, restart, rounds, setup,
 };
 use crate::types::{Entry, TypeConfig};
 use futures_util::TryStreamExt;
@@ -81,20 +81,16 @@ async fn a_committed_id_beyond_the_log_is_not_kept() {
 #[tokio::test]
 async fn a_stored_committed_id_beyond_the_log_is_not_believed() {
     let dir = dir();
-    let mut opened = open_dir(dir.path());
-    append(&mut opened.log, entries(1..10)).await.expect("entries are saved");
-    opened.log.purge(log_id(1, 4)).await.expect("in line");
-    opened.close().expect("nothing failed");
-    drop(opened);
+    drop(open_dir(dir.path()));
     for beyond in [log_id(1, 10), log_id(1, 1000), log_id(2, 7)] {
-        let db = redb::Database::open(dir.path().join(super::FILE)).expect("nobody else has it");
-        let txn = db.begin_write().expect("writable");
-        let id = crate::codec::encode_log_id(beyond);
-        let mut meta = txn.open_table(tables::META).expect("there");
-        meta.insert(tables::COMMITTED, id.as_slice()).expect("writable");
-        drop(meta);
-        txn.commit().expect("writable");
-        drop(db);
+        let mut image = Image::after(7, 1, log_id(1, 4)).expect("in memory");
+        for entry in entries(5..10) {
+            let mut bytes = Vec::new();
+            crate::codec::encode_entry(&entry, &mut bytes);
+            image.add(Record::Entry(&bytes)).expect("in memory");
+        }
+        image.add(Record::Committed(beyond)).expect("in memory");
+        image.save(&dir.path().join(super::FILE)).expect("writable");
         let mut opened = open_dir(dir.path());
         assert_eq!(opened.log.read_committed().await.expect("readable"), Some(log_id(1, 4)));
     }
@@ -161,4 +157,37 @@ async fn what_waits_while_a_sync_runs_shares_the_next_one() {
     let syncs = syncs.0.lock();
     assert_eq!(syncs.iter().map(|sync| sync.entries).sum::<usize>(), 2000);
     assert!(syncs.len() < 1000, "{} syncs for 2000 appends", syncs.len());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn steady_purging_keeps_the_size_and_the_identity_and_never_fails_a_reader() {
+    let dir = dir();
+    let size = || dir.path().join(super::FILE).metadata().expect("it is there").len();
+    let mut setup = setup(dir.path());
+    setup.sizes.tail_bytes = 0;
+    let mut opened = open(setup).expect("the directory opens");
+    let (before, incarnation, end) = (size(), opened.incarnation, 100 * rounds(200, 5_000));
+    opened.log.note_member();
+    opened.log.save_vote(&vote()).await.expect("votes are saved");
+    append(&mut opened.log, entries(0..900)).await.expect("entries are saved");
+    let readers = [(); 2].map(|()| {
+        let mut log = opened.log.clone();
+        tokio::spawn(async move {
+            while log.last_index() < Some(end - 1) {
+                let found = read(&mut log, 0..end).await;
+                let first = found[0].log_id.index;
+                assert!(found == entries(first..first + found.len().max(800) as u64));
+            }
+        })
+    });
+    for next in (900..end).step_by(100) {
+        append(&mut opened.log, entries(next..next + 100)).await.expect("entries are saved");
+        opened.log.purge(log_id(1, next - 750)).await.expect("queued");
+    }
+    futures_util::future::try_join_all(readers).await.expect("every read was right");
+    let mut opened = restart(opened, dir.path());
+    assert_eq!((size(), opened.incarnation, opened.log.was_member()), (before, incarnation, true));
+    let mut reader = opened.log.get_log_reader().await;
+    assert_eq!(reader.read_vote().await.expect("readable"), Some(vote()));
+    assert_eq!(read(&mut opened.log, 0..end).await, entries(end - 849..end));
 }

@@ -1,0 +1,98 @@
+//! Reads a whole log without changing it, and builds a new one.
+
+use super::contents::Contents;
+use super::record::Record;
+use crate::codec;
+use crate::storage::wal::{Frame, Medium, Memory, Recovered, Replay, Stream, Wal};
+use crate::types::{Entry, LeaderId, LogId, Vote};
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The size of the frames in a new log, and its spare space.
+const IMAGE_STEP: usize = 256 << 10;
+
+/// A log that is read and checked.
+pub(crate) struct Found {
+    pub(crate) contents: Contents,
+    pub(super) wal: Recovered,
+}
+
+impl Found {
+    /// Reads all entries, so that a gap or damage is refused at the start.
+    pub(crate) fn read(medium: Arc<dyn Medium>) -> io::Result<Self> {
+        let (replay, mut contents) = (Replay::begin(medium)?, Contents::default());
+        contents.apply(0, replay.note())?;
+        let wal = replay.run(|at, body| contents.apply(at, body))?;
+        Ok(Self { contents, wal })
+    }
+
+    /// Visits the entries from index `from` in order.
+    pub(crate) fn walk(&self, mut from: u64, mut each: impl FnMut(Entry)) -> io::Result<()> {
+        loop {
+            let piece = read_piece(self.wal.stream(), &self.contents.piece(from, u64::MAX))?;
+            let Some(last) = piece.last() else { return Ok(()) };
+            from = last.log_id.index + 1;
+            piece.into_iter().for_each(&mut each);
+        }
+    }
+}
+
+/// The entries at these positions, or none if a purge has freed the first.
+pub(super) fn read_piece(stream: &Stream, places: &[Range<u64>]) -> io::Result<Vec<Entry>> {
+    let Some((first, last)) = places.first().zip(places.last()) else { return Ok(Vec::new()) };
+    let Some(bytes) = stream.read(first.start..last.end)? else { return Ok(Vec::new()) };
+    let offset = |at: u64| (at - first.start) as usize;
+    let entries = places.iter().map(|place| &bytes[offset(place.start)..offset(place.end)]);
+    entries.map(|entry| codec::decode_entry(entry).map_err(io::Error::other)).collect()
+}
+
+/// A new log, in memory.
+pub(crate) struct Image {
+    memory: Arc<Memory>,
+    wal: Wal,
+    frame: Frame,
+}
+
+impl Image {
+    pub(crate) fn new(incarnation: u128) -> io::Result<Self> {
+        let memory = Arc::new(Memory::default());
+        let wal = Wal::create(memory.clone(), Vec::new())?;
+        let mut image = Self { memory, wal, frame: Frame::new() };
+        image.add(Record::Incarnation(incarnation))?;
+        Ok(image)
+    }
+
+    /// The log of a restored node, whose state ends with `last`.
+    pub(crate) fn after(incarnation: u128, node: u64, last: LogId) -> io::Result<Self> {
+        let leader_id = LeaderId { term: last.leader_id.term, voted_for: node };
+        let mut image = Self::new(incarnation)?;
+        image.add(Record::Node(node))?;
+        image.add(Record::Vote(Vote { leader_id, committed: false }))?;
+        image.add(Record::Purge(last))?;
+        Ok(image)
+    }
+
+    pub(crate) fn add(&mut self, record: Record<'_>) -> io::Result<()> {
+        if self.frame.body().len() >= IMAGE_STEP {
+            self.wal.append(&mut std::mem::replace(&mut self.frame, Frame::new()))?;
+        }
+        record.write(self.frame.buffer());
+        Ok(())
+    }
+
+    pub(crate) fn finish(mut self) -> io::Result<Arc<Memory>> {
+        self.wal.append(&mut self.frame)?;
+        self.wal.grow(IMAGE_STEP as u64)?;
+        Ok(self.memory)
+    }
+
+    /// Writes the file and syncs it.
+    pub(crate) fn save(self, path: &Path) -> io::Result<()> {
+        let mut file = File::create(path)?;
+        file.write_all(&self.finish()?.0.lock())?;
+        file.sync_all()
+    }
+}
