@@ -48,7 +48,7 @@ fn the_one_node_that_is_left_goes_on_without_issuing_a_token_twice() {
     let made: Value = serde_json::from_slice(&output.stdout).expect("it is JSON");
     assert_eq!(made["node"], left);
     let kept = made["files_before"].as_str().expect("they are kept");
-    assert!(std::path::Path::new(kept).join("log.redb").exists());
+    assert!(std::path::Path::new(kept).join("log.wal").exists());
 
     // The old `--peers` flag has no effect.
     cluster.restart(left);

@@ -14,11 +14,11 @@ use crate::configured;
 /// If set, the test first rewrites the directory of the current format.
 const REWRITE: &str = "LEASEHOLD_REWRITE_GOLDEN";
 /// The directory of the current format.
-const WRITTEN: &str = "1-single";
+const WRITTEN: &str = "2-single";
 /// The expected API responses.
 const EXPECTED: &str = "expected.json";
-/// The data files, without the lock file and the reserve.
-const FILES: [&str; 4] = ["format", "log.redb", "state.redb", "history.redb"];
+/// The data files, without the lock file.
+const FILES: [&str; 4] = ["format", "log.wal", "state.redb", "history.redb"];
 /// Fields that change with time.
 const FLEETING: [&str; 5] =
     ["earliest_end_in_ms", "expires_in_ms", "latest_end_in_ms", "valid_for_ms", "waiting_ms"];
@@ -44,7 +44,7 @@ fn list_directories() -> Vec<PathBuf> {
 
 fn read(dir: &Path) -> Files {
     let file = |name: &str| (name.to_owned(), fs::read(dir.join(name)).expect("it is kept"));
-    FILES.into_iter().map(file).collect()
+    FILES.into_iter().chain(["log.redb"]).filter(|name| dir.join(name).exists()).map(file).collect()
 }
 
 /// A stopped server whose data directory holds these files.
@@ -214,11 +214,11 @@ fn golden_directories_are_read_and_gone_on_with() {
 #[test]
 fn a_golden_directory_of_a_newer_format_is_refused_and_stays_as_it_is() {
     let mut files = read(&golden().join(WRITTEN));
-    files.insert("format".to_owned(), b"leasehold data format 2\n".to_vec());
+    files.insert("format".to_owned(), b"leasehold data format 3\n".to_vec());
     let mut server = stopped_on(&files);
     let refused = server.try_restart().expect_err("nobody knows that format");
     assert_eq!(refused.status.code(), Some(70), "{}", refused.output);
-    let says = "has format 2; this binary reads format 1. Nothing was changed";
+    let says = "has format 3; this binary reads format 2. Nothing was changed";
     assert!(refused.output.contains(says), "{}", refused.output);
     assert!(read(server.data_dir()) == files, "a refusal changed a file");
 }

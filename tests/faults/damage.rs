@@ -36,11 +36,18 @@ fn stopped() -> Server {
 
 type Harm = fn(&mut Vec<u8>);
 
+#[expect(clippy::ptr_arg, reason = "other harms change the length")]
+fn flip_an_entry(log: &mut Vec<u8>) {
+    let at = log.windows(4).position(|bytes| bytes == b"r100").expect("it is in the log");
+    log[at] ^= 1;
+}
+
 fn harms() -> [(&'static str, Harm); 4] {
     [
         ("cut to half", |bytes| bytes.truncate(bytes.len() / 2)),
         ("cut to a few bytes", |bytes| bytes.truncate(100)),
-        ("a flipped beginning", |bytes| bytes[..16].iter_mut().for_each(|byte| *byte ^= 0xff)),
+        // The log has a second header.
+        ("flipped headers", |bytes| (0..16).chain(8192..8208).for_each(|at| bytes[at] ^= 0xff)),
         ("written over", |bytes| bytes.fill(0xa5)),
     ]
 }
@@ -49,11 +56,13 @@ fn harms() -> [(&'static str, Harm); 4] {
 fn a_harmed_data_file_is_refused_by_name_and_left_untouched() {
     let mut server = stopped();
     let whole = read(server.data_dir());
-    let data = |path: &&PathBuf| path.extension().is_some_and(|ext| ext == "redb");
-    assert!(whole.keys().filter(data).count() > 0, "nothing to harm: {:?}", whole.keys());
+    let data = |path: &&PathBuf| path.extension().is_some_and(|ext| ext == "redb" || ext == "wal");
+    assert_eq!(whole.keys().filter(data).count(), 3, "{:?}", whole.keys());
 
     for path in whole.keys().filter(data) {
-        for (harm, inflict) in harms() {
+        let middle =
+            path.ends_with("log.wal").then_some(("a flipped entry", flip_an_entry as Harm));
+        for (harm, inflict) in harms().into_iter().chain(middle) {
             let mut bytes = whole[path].clone();
             inflict(&mut bytes);
             fs::write(path, &bytes).expect("the file can be harmed");

@@ -8,7 +8,7 @@ use super::read::BackupError;
 use crate::runtime;
 use crate::storage::fatal::StorageFault;
 use crate::storage::history::{self, Effects, History, HistorySetup};
-use crate::storage::log::{self, tables::LogStart};
+use crate::storage::log::{self, Image};
 use crate::storage::open::{OpenError, directory};
 use crate::storage::state::{self, slots};
 use crate::types::{CommittedLeader, LogId, Member, Membership, SnapshotMeta, StoredMembership};
@@ -260,9 +260,8 @@ impl NewDirectory<'_> {
     fn make_state(&self, table: &LockTable, last: LogId) -> Result<(), RestoreFailed> {
         let incarnation = runtime::random();
         let path = unfinished(self.dir, log::FILE);
-        let start = LogStart { incarnation, node: self.node, last };
-        let made = directory::create_database(&path, |db| log::tables::create_after(db, start));
-        made.map_err(|cause| database(&path, cause))?;
+        let made = Image::after(incarnation, self.node, last).and_then(|image| image.save(&path));
+        made.map_err(|cause| RestoreFailed::Io { path, doing: "could not make the log", cause })?;
 
         let path = unfinished(self.dir, state::FILE);
         directory::create_database(&path, slots::create).map_err(|cause| database(&path, cause))?;

@@ -9,8 +9,8 @@ use super::new_directory::{
 };
 use crate::codec::SlotHead;
 use crate::runtime;
-use crate::storage::open::directory::{self, Barrier};
-use crate::storage::open::{load_snapshot, probe};
+use crate::storage::open::directory::{self, Barrier, FORMAT, Format};
+use crate::storage::open::{load_snapshot, log_file};
 use crate::storage::{history, log, state};
 use crate::types::Payload;
 use leasehold_core::limits::Limits;
@@ -35,20 +35,19 @@ pub struct RecoverSettings {
 /// interrupted, the node refuses to start and explains how to continue.
 pub fn recover(settings: &RecoverSettings) -> Result<Restored, RestoreFailed> {
     let dir = &settings.dir;
-    if !dir.join(log::FILE).exists() {
+    if !directory::has_log(dir) {
         return Err(RestoreFailed::Nothing { path: dir.clone() });
     }
     let hold = directory::take(dir)?;
-    directory::check(dir, &[log::FILE, state::FILE, history::FILE])?;
-    let found = probe::probe(&dir.join(log::FILE), log::tables::load)?;
-    let node = found.node.ok_or_else(|| RestoreFailed::Nothing { path: dir.clone() })?;
-    let loaded = load_snapshot(dir, found.needs, Command::NEWEST)?;
+    let format = directory::check(dir, &[state::FILE, history::FILE])?;
+    let found = log_file::read(dir, format)?;
+    let node = found.contents.node.ok_or_else(|| RestoreFailed::Nothing { path: dir.clone() })?;
+    let loaded = load_snapshot(dir, found.contents.needs(), Command::NEWEST)?;
 
     let making = create_stamped_dir(dir, "recovering")?;
-    let made =
-        make(settings, &making, node, loaded, found.vote.map_or(0, |vote| vote.leader_id.term));
+    let made = make(settings, &making, node, loaded, &found);
     let restored = made.inspect_err(|_| drop(fs::remove_dir_all(&making)))?;
-    let kept = swap(dir, &making)?;
+    let kept = swap(dir, format, &making)?;
     drop(hold);
     Ok(Restored { kept: Some(kept), ..restored })
 }
@@ -58,7 +57,7 @@ fn make(
     making: &Path,
     node: u64,
     loaded: Option<(SlotHead, LockTable)>,
-    voted: u64,
+    found: &log::Found,
 ) -> Result<Restored, RestoreFailed> {
     let dir = &settings.dir;
     let copy = unfinished(making, history::FILE);
@@ -69,30 +68,29 @@ fn make(
     let mut table = table.unwrap_or_else(|| LockTable::new(Limits::default()));
     let mut last = head.and_then(|head| head.meta.last_log_id);
     let from = last.map_or(0, |id| id.index + 1);
-    probe::probe(&dir.join(log::FILE), |db| {
-        log::tables::walk(db, from, |entry| {
-            let id = entry.log_id;
-            match entry.payload {
-                Payload::Normal(batch) => {
-                    let header = Header { term: id.leader_id.term, at_ms: batch.at_ms };
-                    history.record(&table.apply(header, &batch.commands).events, id.index);
-                }
-                Payload::Membership(_) | Payload::Blank => history.record(&[], id.index),
+    let walked = found.walk(from, |entry| {
+        let id = entry.log_id;
+        match entry.payload {
+            Payload::Normal(batch) => {
+                let header = Header { term: id.leader_id.term, at_ms: batch.at_ms };
+                history.record(&table.apply(header, &batch.commands).events, id.index);
             }
-            last = Some(id);
-        })
-    })?;
+            Payload::Membership(_) | Payload::Blank => history.record(&[], id.index),
+        }
+        last = Some(id);
+    });
+    walked.map_err(|cause| io(dir, "could not read the log", cause))?;
     let last = last.ok_or_else(|| RestoreFailed::Nothing { path: dir.clone() })?;
     history.flush(last.index)?;
     let note = floor_note::inside(dir);
     let (restore, warnings) = settings.floor.plan(&table, settings.hold_ms, &note)?;
-    let term = voted.max(last.leader_id.term);
+    let term = found.contents.vote.map_or(0, |vote| vote.leader_id.term).max(last.leader_id.term);
     let new_directory = NewDirectory { dir: making, node, term, index: last.index, history };
     Ok(Restored { warnings, ..new_directory.make(table, &restore)? })
 }
 
 /// Replaces the old files with the new ones. Returns the directory that holds the old ones.
-fn swap(dir: &Path, making: &Path) -> Result<PathBuf, RestoreFailed> {
+fn swap(dir: &Path, format: Format, making: &Path) -> Result<PathBuf, RestoreFailed> {
     let kept = create_stamped_dir(dir, "before-recovery")?;
     let why = format!(
         "a recovery of it was interrupted. Its own files are in {} or still here, and the recovered \
@@ -101,11 +99,10 @@ fn swap(dir: &Path, making: &Path) -> Result<PathBuf, RestoreFailed> {
         making.display()
     );
     let barrier = Barrier::put(dir, &why)?;
-    let files = [log::FILE, state::FILE, history::FILE];
-    for file in files {
+    for file in [format.log_file(), state::FILE, history::FILE, FORMAT] {
         rename(&dir.join(file), &kept.join(file))?;
     }
-    for file in files {
+    for file in [log::FILE, state::FILE, history::FILE] {
         rename(&unfinished(making, file), &directory::unfinished(&dir.join(file)))?;
     }
     directory::complete(dir, &[history::FILE, state::FILE, log::FILE])?;

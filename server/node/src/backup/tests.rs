@@ -276,10 +276,10 @@ async fn data_that_is_there_is_never_changed() {
     let (file, _, newest) = small_backup(home.path()).await;
     let first = home.path().join("first");
     until_closed(&first).await;
-    let before = fs::read(first.join("log.redb")).expect("readable");
+    let before = fs::read(first.join("log.wal")).expect("readable");
     let refused = restore(&settings(&file, &first)).expect_err("it is not empty");
     assert!(matches!(refused, RestoreFailed::NotEmpty { .. }), "{refused}");
-    assert_eq!(fs::read(first.join("log.redb")).expect("readable"), before);
+    assert_eq!(fs::read(first.join("log.wal")).expect("readable"), before);
 
     let dir = home.path().join("second");
     let floor = FloorChoice::At(newest - 1);
@@ -448,7 +448,7 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
     let image = crate::node::tests::crash_image(&dir);
     stop(node).await;
     let dir = image.path();
-    let before = fs::read(dir.join("log.redb")).expect("readable");
+    let before = fs::read(dir.join("log.wal")).expect("readable");
 
     let wanted = RecoverSettings {
         dir: dir.to_owned(),
@@ -456,13 +456,13 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
         hold_ms: Some(0),
     };
     recover(&wanted).expect_err("the floor is too low");
-    assert_eq!(fs::read(dir.join("log.redb")).expect("readable"), before);
+    assert_eq!(fs::read(dir.join("log.wal")).expect("readable"), before);
 
     let auto = FloorChoice::Auto { seen: 0 };
     let recovered = recover(&RecoverSettings { floor: auto, ..wanted }).expect("it is stopped");
     assert_eq!((recovered.node, recovered.last_token, recovered.grants), (1, newest, 14));
     let kept = recovered.kept.expect("there were files");
-    assert_eq!(fs::read(kept.join("log.redb")).expect("kept"), before);
+    assert_eq!(fs::read(kept.join("log.wal")).expect("kept"), before);
 
     let started_ms = later_ms().await;
     let node = start(dir).await;

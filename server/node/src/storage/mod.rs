@@ -1,5 +1,6 @@
 //! The data directory: Raft log, snapshots and history.
 
+pub(crate) mod backlog;
 pub(crate) mod fatal;
 pub(crate) mod history;
 pub(crate) mod log;
@@ -8,3 +9,4 @@ pub(crate) mod reserve;
 pub(crate) mod state;
 #[cfg(test)]
 pub(crate) mod testing;
+mod wal;

@@ -1,6 +1,7 @@
 //! The data directory's lock, format file and barrier, and the creation of its files.
 
 use super::{OpenError, io_error, probe};
+use crate::storage::log::{self, Image};
 use leasehold_util::durable;
 use redb::Database;
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -8,7 +9,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 const LOCK: &str = "lock";
-const FORMAT: &str = "format";
+pub(crate) const FORMAT: &str = "format";
 const BARRED: &str = "barred";
 /// The most that is read of a barrier file.
 const WHY_BYTES_MAX: u64 = 4_096;
@@ -16,8 +17,26 @@ const WHY_BYTES_MAX: u64 = 4_096;
 const UNFINISHED: &str = ".new";
 
 /// Raised when an older binary could not use what a newer one writes.
-pub const FORMAT_VERSION: u32 = 1;
+pub const FORMAT_VERSION: u32 = 2;
 const FORMAT_PREFIX: &str = "leasehold data format ";
+
+/// The formats that open. They differ only in the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Format {
+    First,
+    Current,
+}
+
+impl Format {
+    pub(crate) fn log_file(self) -> &'static str {
+        if self == Self::First { "log.redb" } else { log::FILE }
+    }
+}
+
+/// Whether there is a log of any format.
+pub(crate) fn has_log(dir: &Path) -> bool {
+    [Format::First, Format::Current].iter().any(|format| dir.join(format.log_file()).exists())
+}
 
 /// Makes the tables of a new file.
 pub(super) type Create = fn(&Database) -> Result<(), redb::Error>;
@@ -81,21 +100,18 @@ impl Barrier {
     }
 }
 
-/// Checks barrier, format and the presence of `files`. Creates nothing.
-pub(crate) fn check(dir: &Path, files: &[&str]) -> Result<(), OpenError> {
+/// Checks barrier, format and the presence of the log and `files`. Creates nothing.
+pub(crate) fn check(dir: &Path, files: &[&str]) -> Result<Format, OpenError> {
     Barrier::check(dir)?;
-    let format = dir.join(FORMAT);
-    let text =
-        fs::read_to_string(&format).map_err(|cause| io_error(&format, "could not read", cause))?;
-    check_format(&format, &text)?;
-    let missing = files.iter().map(|file| dir.join(file)).find(|path| !path.exists());
-    missing.map_or(Ok(()), |path| Err(OpenError::Missing { path }))
+    let format = read_format(dir)?;
+    let mut paths = files.iter().copied().chain([format.log_file()]).map(|file| dir.join(file));
+    paths.find(|path| !path.exists()).map_or(Ok(format), |path| Err(OpenError::Missing { path }))
 }
 
 /// Writes the format file, then gives the unfinished `files` their final names in order.
 pub(crate) fn complete(dir: &Path, files: &[&str]) -> Result<(), OpenError> {
     let format = dir.join(FORMAT);
-    write_format(&format)?;
+    write_format(dir)?;
     for file in files {
         let path = dir.join(file);
         fs::rename(unfinished(&path), &path)
@@ -114,46 +130,41 @@ pub(crate) fn clear(dir: &Path, files: &[&str]) -> bool {
 
 /// Checks the format and the presence of the files, or creates them in a new directory.
 ///
-/// `last` is created last and marks the directory as complete. If a crash came before that, the
+/// The log is created last and marks the directory as complete. If a crash came before that, the
 /// other files are still empty.
-pub(super) fn ensure_files(
-    dir: &Path,
-    files: &[(&str, Create)],
-    last: (&str, Create),
-) -> Result<(), OpenError> {
-    let all = || files.iter().chain([&last]);
-    let format = dir.join(FORMAT);
-    match fs::read_to_string(&format) {
-        Ok(text) => check_format(&format, &text)?,
-        Err(cause) if cause.kind() == io::ErrorKind::NotFound => {
-            if all().any(|(name, _)| dir.join(name).exists()) {
-                return Err(OpenError::NoFormat { path: format });
-            }
-            write_format(&format)?;
-        }
-        Err(cause) => return Err(io_error(&format, "could not read", cause)),
+pub(super) fn ensure_files(dir: &Path, files: [(&str, Create); 2]) -> Result<Format, OpenError> {
+    if has_log(dir) {
+        return check(dir, &files.map(|(name, _)| name));
     }
-    if dir.join(last.0).exists() {
-        let missing = files.iter().map(|(name, _)| dir.join(name)).find(|path| !path.exists());
-        return missing.map_or(Ok(()), |path| Err(OpenError::Missing { path }));
+    let (there, missing): (Vec<_>, _) = files.into_iter().partition(|it| dir.join(it.0).exists());
+    if !there.is_empty() || dir.join(FORMAT).exists() {
+        let log = dir.join(read_format(dir)?.log_file());
+        there.iter().try_for_each(|(name, _)| refuse_used(&dir.join(name), &log))?;
     }
-    files.iter().try_for_each(|(name, create)| {
-        let path = dir.join(name);
-        if path.exists() { refuse_used(&path, &dir.join(last.0)) } else { make(dir, name, *create) }
+    write_format(dir)?;
+    for (name, create) in missing {
+        make(dir, name, |path| create_database(path, create).map_err(io::Error::other))?;
+    }
+    make(dir, log::FILE, |path| Image::new(crate::runtime::random())?.save(path))?;
+    Ok(Format::Current)
+}
+
+fn read_format(dir: &Path) -> Result<Format, OpenError> {
+    let path = dir.join(FORMAT);
+    let text = fs::read_to_string(&path).map_err(|cause| match cause.kind() {
+        io::ErrorKind::NotFound => OpenError::NoFormat { path: path.clone() },
+        _ => io_error(&path, "could not read", cause),
     })?;
-    make(dir, last.0, last.1)
-}
-
-fn check_format(path: &Path, text: &str) -> Result<(), OpenError> {
     let found = text.trim_end().strip_prefix(FORMAT_PREFIX).unwrap_or("unknown").to_owned();
-    if found.parse() == Ok(FORMAT_VERSION) {
-        return Ok(());
+    match found.parse() {
+        Ok(1) => Ok(Format::First),
+        Ok(FORMAT_VERSION) => Ok(Format::Current),
+        _ => Err(OpenError::Format { path, found, reads: FORMAT_VERSION }),
     }
-    Err(OpenError::Format { path: path.to_owned(), found, reads: FORMAT_VERSION })
 }
 
-fn write_format(path: &Path) -> Result<(), OpenError> {
-    write_line(path, &format!("{FORMAT_PREFIX}{FORMAT_VERSION}"))
+pub(super) fn write_format(dir: &Path) -> Result<(), OpenError> {
+    write_line(&dir.join(FORMAT), &format!("{FORMAT_PREFIX}{FORMAT_VERSION}"))
 }
 
 fn write_line(path: &Path, text: &str) -> Result<(), OpenError> {
@@ -170,7 +181,11 @@ fn refuse_used(path: &Path, last: &Path) -> Result<(), OpenError> {
 }
 
 /// Creates a file under a temporary name, so that a crash leaves no partial file.
-fn make(dir: &Path, name: &str, create: Create) -> Result<(), OpenError> {
+pub(super) fn make(
+    dir: &Path,
+    name: &str,
+    create: impl FnOnce(&Path) -> io::Result<()>,
+) -> Result<(), OpenError> {
     let path = dir.join(name);
     let unfinished = unfinished(&path);
     let doing = "could not make the file";
@@ -180,8 +195,9 @@ fn make(dir: &Path, name: &str, create: Create) -> Result<(), OpenError> {
         }
         _ => {}
     }
-    create_database(&unfinished, create)
-        .map_err(|cause| io_error(&path, doing, io::Error::other(cause)))?;
+    // A part of the file would keep a full disk full.
+    let made = create(&unfinished).inspect_err(|_| drop(fs::remove_file(&unfinished)));
+    made.map_err(|cause| io_error(&path, doing, cause))?;
     durable::rename(&unfinished, &path).map_err(|cause| io_error(&path, doing, cause))
 }
 

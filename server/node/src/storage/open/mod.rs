@@ -3,19 +3,23 @@
 //! ```text
 //! lock          held by the process that uses the directory
 //! format        the version of the layout, as text
-//! log.redb      Raft log and vote
+//! log.wal       Raft log and vote; log.redb in format 1
 //! state.redb    snapshots of the lock table
 //! history.redb  ended grants, changes, audit records
 //! barred        if present, why no node may start here
 //! ```
 //!
-//! An unusable directory is refused unchanged. Each file is first verified through an overlay that
+//! An unusable directory is refused unchanged. A redb file is first verified through an overlay that
 //! keeps all writes in memory, crash repair included. Only then is it opened for writing.
 
 pub(crate) mod directory;
-mod overlay;
+mod format1;
+pub(crate) mod log_file;
+pub(crate) mod overlay;
 pub(crate) mod probe;
 
+#[cfg(test)]
+mod migration_tests;
 #[cfg(test)]
 mod tests;
 
@@ -25,6 +29,7 @@ pub(crate) use directory::DirHold;
 pub use directory::FORMAT_VERSION as DATA_FORMAT;
 
 use crate::codec::SlotHead;
+use crate::storage::backlog::Backlog;
 use crate::storage::fatal::{Fatal, StorageFault};
 use crate::storage::history::{self, History, HistorySetup};
 use crate::storage::log::{self, LogObserver, LogSetup, LogStore};
@@ -59,8 +64,6 @@ pub(crate) struct Setup {
 /// How much memory storage uses, and how lazily history is written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Sizes {
-    /// Bytes that redb caches of the log.
-    pub(crate) log_cache_bytes: usize,
     /// Bytes that redb caches of snapshots: they are read once and in order.
     pub(crate) state_cache_bytes: usize,
     /// Bytes that redb caches of the history. The indexes must fit, or writes have to read pages.
@@ -76,7 +79,6 @@ pub(crate) struct Sizes {
 impl Default for Sizes {
     fn default() -> Self {
         Self {
-            log_cache_bytes: 64 << 20,
             state_cache_bytes: 16 << 20,
             history_cache_bytes: 128 << 20,
             tail_bytes: 32 << 20,
@@ -95,6 +97,7 @@ pub(crate) struct Opened {
     pub(crate) machine: StateMachine,
     pub(crate) shared: Arc<Shared>,
     pub(crate) history: History,
+    pub(crate) backlog: Backlog,
     /// Declared last, so it is dropped last.
     pub(crate) _hold: Arc<DirHold>,
 }
@@ -102,6 +105,7 @@ pub(crate) struct Opened {
 impl Opened {
     /// Flushes and stops the writers. Call it after Raft has stopped. Blocks.
     pub(crate) fn close(&self) -> Result<(), StorageFault> {
+        self.backlog.close();
         let log = self.log.close();
         self.history.close().and(log)
     }
@@ -213,43 +217,43 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
     let hold = Arc::new(directory::take(&setup.dir)?);
     let path = |file| setup.dir.join(file);
     Barrier::check(&setup.dir)?;
-    directory::ensure_files(
+    let format = directory::ensure_files(
         &setup.dir,
-        &[(state::FILE, slots::create), (history::FILE, history::tables::create)],
-        (log::FILE, log::tables::create),
+        [(state::FILE, slots::create), (history::FILE, history::tables::create)],
     )?;
     // Probe all files first: opening one for writing may repair it.
-    let found = probe::probe(&path(log::FILE), log::tables::load)?;
-    if let Some(node) = found.node.filter(|node| *node != setup.node) {
+    let found = log_file::read(&setup.dir, format)?;
+    if let Some(node) = found.contents.node.filter(|node| *node != setup.node) {
         return Err(OpenError::OtherNode {
             path: setup.dir.clone(),
             found: node,
             asked: setup.node,
         });
     }
-    let loaded = load_snapshot(&setup.dir, found.needs, setup.commands)?;
+    let loaded = load_snapshot(&setup.dir, found.contents.needs(), setup.commands)?;
+    crate::storage::reserve::remove_old_file(&setup.dir);
+    let found = log_file::migrate(&setup.dir, format, found)?;
 
     let sizes = &setup.sizes;
-    let history =
-        history_store(&setup, open_file(&path(history::FILE), sizes.history_cache_bytes)?)?;
+    let backlog = Backlog::new(setup.fatal.clone());
+    let open_file = |file, cache_bytes| {
+        let opened = backlog.open(&setup.dir, file, cache_bytes);
+        opened.map_err(|cause| probe::refused(&path(file), "redb cannot open it", cause))
+    };
+    let history = history_store(&setup, open_file(history::FILE, sizes.history_cache_bytes)?)?;
     let log_setup = LogSetup {
         observer: Arc::clone(&setup.observer),
         fatal: setup.fatal.clone(),
         tail_bytes: sizes.tail_bytes,
     };
-    let log_file = open_file(&path(log::FILE), sizes.log_cache_bytes)?;
-    if found.node.is_none() {
-        log::tables::set_node(&log_file, setup.node)
-            .map_err(|cause| StorageFault::new(log::FILE, "keep the node's id", cause))?;
-    }
-    let incarnation = found.incarnation;
-    let log = LogStore::start(log_file, found, log_setup)
+    let incarnation = found.contents.incarnation;
+    let log = LogStore::start(found, setup.node, log_setup)
         .map_err(|cause| io_error(&path(log::FILE), "could not start its writer", cause))?;
-    let slots = open_file(&path(state::FILE), sizes.state_cache_bytes)?;
-    let (shared, slots) = state_store(&setup, slots, loaded);
+    let slots = open_file(state::FILE, sizes.state_cache_bytes)?;
+    let (shared, slots) = state_store(&setup, slots, &backlog, loaded);
     let Setup { sink, fatal, .. } = setup;
     let machine = StateMachine::new(Arc::clone(&shared), slots, history.clone(), sink, fatal);
-    Ok(Opened { incarnation, log, machine, shared, history, _hold: hold })
+    Ok(Opened { incarnation, log, machine, shared, history, backlog, _hold: hold })
 }
 
 /// Loads the snapshot, if any, without changing a file. Refuses a log or snapshot with commands
@@ -302,6 +306,7 @@ fn history_store(setup: &Setup, db: Database) -> Result<History, StorageFault> {
 fn state_store(
     setup: &Setup,
     db: Database,
+    backlog: &Backlog,
     loaded: Option<(SlotHead, LockTable)>,
 ) -> (Arc<Shared>, Arc<SlotStore>) {
     let (head, table) = loaded.unzip();
@@ -310,14 +315,9 @@ fn state_store(
         membership: head.meta.last_membership.clone(),
     });
     let table = table.unwrap_or_else(|| LockTable::new(setup.seed.clone()));
-    let slots = SlotStore::new(db, head, setup.fatal.clone());
+    let slots = SlotStore::new(db, head, setup.fatal.clone()).with_backlog(backlog.clone());
     let shared = Shared::new(table, position).with_digests(setup.digest_every);
     (Arc::new(shared), Arc::new(slots))
-}
-
-fn open_file(path: &Path, cache_bytes: usize) -> Result<Database, OpenError> {
-    let opened = Database::builder().set_cache_size(cache_bytes).open(path);
-    opened.map_err(|cause| probe::refused(path, "redb cannot open it", cause))
 }
 
 fn io_error(path: &Path, doing: &'static str, cause: io::Error) -> OpenError {

@@ -14,7 +14,7 @@ type Block = Box<[u8; BLOCK as usize]>;
 
 /// Reads from the file, writes into memory, and reads back what it wrote.
 #[derive(Debug)]
-pub(super) struct Overlay {
+pub(crate) struct Overlay {
     file: File,
     state: Mutex<Changes>,
 }
@@ -28,7 +28,7 @@ struct Changes {
 }
 
 impl Overlay {
-    pub(super) fn new(file: File) -> io::Result<Self> {
+    pub(crate) fn new(file: File) -> io::Result<Self> {
         let len = file.metadata()?.len();
         let state = Changes { len, file_len: len, written: BTreeMap::new() };
         Ok(Self { file, state: Mutex::new(state) })

@@ -4,7 +4,7 @@ use super::directory::{Create, ensure_files};
 use super::{OpenError, Setup, open};
 use crate::codec::samples::log_id;
 use crate::storage::testing::{
-    append, apply, busy_entry, entries, entry, log_state, open_dir, setup,
+    append, apply, busy_entry, entries, entry, log_state, open_dir, restart, setup,
 };
 use crate::storage::{history, log, state};
 use leasehold_core::Command;
@@ -28,7 +28,7 @@ async fn used() -> TempDir {
     dir
 }
 
-fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
+pub(super) fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     let files = fs::read_dir(dir).expect("readable").map(|file| file.expect("readable").path());
     let named = files.map(|path| {
         let name = path.file_name().expect("a file").to_string_lossy().into_owned();
@@ -38,7 +38,7 @@ fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 /// Asserts that opening fails and changes no byte. Returns the error chain.
-fn refused(dir: &Path) -> String {
+pub(super) fn refused(dir: &Path) -> String {
     let before = contents(dir);
     let error = open(setup(dir)).err().expect("it is refused");
     assert!(contents(dir) == before, "a refusal changed a file");
@@ -58,9 +58,9 @@ async fn a_second_process_is_turned_away() {
 #[tokio::test]
 async fn a_newer_format_is_refused() {
     let dir = used().await;
-    fs::write(dir.path().join("format"), "leasehold data format 2\n").expect("writable");
+    fs::write(dir.path().join("format"), "leasehold data format 3\n").expect("writable");
     let text = refused(dir.path());
-    assert!(text.contains("has format 2; this binary reads format 1"), "{text}");
+    assert!(text.contains("has format 3; this binary reads format 2"), "{text}");
     fs::write(dir.path().join("format"), "something else").expect("writable");
     refused(dir.path());
 }
@@ -77,7 +77,7 @@ async fn what_a_newer_release_wrote_is_refused_by_the_log_and_by_the_snapshot() 
     let text = refused(dir.path());
     let says = "takes a binary that knows commands of version 7, and this one knows them up to \
                 version 3";
-    assert!(text.contains("log.redb") && text.contains(says), "{text}");
+    assert!(text.contains("log.wal") && text.contains(says), "{text}");
 
     let mut opened = newer();
     apply(&mut opened.machine, vec![busy_entry(1, 1), raise()]).await;
@@ -89,6 +89,16 @@ async fn what_a_newer_release_wrote_is_refused_by_the_log_and_by_the_snapshot() 
     let text = refused(dir.path());
     assert!(text.contains("state.redb") && text.contains(says), "{text}");
     assert_eq!(newer().shared.table.read().level(), 7);
+}
+
+#[tokio::test]
+async fn a_truncated_entry_of_a_newer_release_is_no_reason_to_refuse() {
+    let dir = used().await;
+    let mut opened = open_dir(dir.path());
+    let raise = entry(1, 200, vec![Command::RaiseLevel { to: 7 }]);
+    append(&mut opened.log, vec![raise]).await.expect("synced");
+    opened.log.truncate_after(Some(log_id(1, 199))).await.expect("queued");
+    assert_eq!(restart(opened, dir.path()).log.last_index(), Some(199));
 }
 
 #[tokio::test]
@@ -108,7 +118,8 @@ async fn a_missing_file_is_named_and_not_replaced() {
 async fn a_damaged_file_is_named_and_not_changed() {
     for file in FILES {
         let damages: [fn(&mut Vec<u8>); 4] = [
-            |bytes| bytes[0] ^= 1,
+            // The log has a second header.
+            |bytes| [0, 8192].into_iter().for_each(|at| bytes[at] ^= 1),
             |bytes| bytes.truncate(bytes.len() / 3),
             |bytes| bytes.truncate(5),
             |bytes| bytes[4096..].fill(0xa5),
@@ -176,12 +187,12 @@ async fn a_crash_while_the_directory_is_made_leaves_one_that_opens() {
             (state::FILE, state::slots::create as Create),
             (history::FILE, history::tables::create),
         ];
-        ensure_files(dir.path(), &files, (log::FILE, log::tables::create)).expect("it is made");
+        ensure_files(dir.path(), files).expect("it is made");
         // In reverse order of creation.
         for file in [log::FILE, history::FILE, state::FILE, "format"].iter().take(made) {
             fs::remove_file(dir.path().join(file)).expect("it is there");
         }
-        fs::write(dir.path().join("log.redb.new"), b"half a file").expect("writable");
+        fs::write(dir.path().join("log.wal.new"), b"half a file").expect("writable");
         if made == FILES.len() {
             fs::remove_file(dir.path().join("format")).expect("it is there");
         }

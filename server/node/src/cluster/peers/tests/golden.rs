@@ -17,10 +17,10 @@ use tempfile::TempDir;
 /// If set, the current format's directory is rewritten first.
 const REWRITE: &str = "LEASEHOLD_REWRITE_GOLDEN";
 /// The directory that this build writes, named by format and content.
-const WRITTEN: &str = "1-member";
+const WRITTEN: &str = "2-member";
 /// The expected output of `describe`.
 const EXPECTED: &str = "expected.txt";
-const FILES: [&str; 4] = ["format", "log.redb", "state.redb", "history.redb"];
+const FILES: [&str; 4] = ["format", "log.wal", "state.redb", "history.redb"];
 /// The member whose directory it is.
 const MEMBER: u64 = 2;
 
@@ -36,6 +36,7 @@ async fn rewrite() {
         config.limits = limits.clone();
         // No automatic snapshot.
         config.snapshot_log_bytes = u64::MAX;
+        config.reserve_bytes = 0;
     })
     .await;
     let leader = &cluster.nodes[&cluster.leader().await];
@@ -63,8 +64,9 @@ async fn rewrite() {
 
 fn copy_of(dir: &Path) -> TempDir {
     let copy = TempDir::new().expect("a directory");
-    for name in FILES {
-        fs::copy(dir.join(name), copy.path().join(name)).expect("it is kept");
+    for file in fs::read_dir(dir).expect("it is kept") {
+        let name = file.expect("readable").file_name();
+        fs::copy(dir.join(&name), copy.path().join(name)).expect("it is kept");
     }
     copy
 }

@@ -1,0 +1,46 @@
+//! Reads the log of data format 1, which is a redb file.
+
+use super::{OpenError, probe};
+use crate::codec;
+use crate::storage::fatal::AnyError;
+use crate::storage::log::{Image, Record};
+use redb::{Database, ReadableDatabase as _, TableDefinition};
+use std::path::Path;
+
+const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
+const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
+
+/// The same log in today's format. Changes nothing.
+pub(super) fn read(path: &Path) -> Result<Image, OpenError> {
+    probe::probe(path, convert)
+}
+
+fn convert(db: &Database) -> Result<Image, AnyError> {
+    let txn = db.begin_read()?;
+    let meta = txn.open_table(META)?;
+    let incarnation = meta.get("incarnation")?.ok_or("its incarnation is missing")?;
+    let mut image = Image::new(u128::from_be_bytes(incarnation.value().try_into()?))?;
+    if let Some(node) = meta.get("node")? {
+        image.add(Record::Node(u64::from_be_bytes(node.value().try_into()?)))?;
+    }
+    if meta.get("member")?.is_some() {
+        image.add(Record::Member)?;
+    }
+    if let Some(vote) = meta.get("vote")? {
+        image.add(Record::Vote(codec::decode_vote(vote.value())?))?;
+    }
+    // Purged entries may still be in the table.
+    let mut first = 0;
+    if let Some(purged) = meta.get("purged")? {
+        let purged = codec::decode_log_id(purged.value())?;
+        image.add(Record::Purge(purged))?;
+        first = purged.index + 1;
+    }
+    for row in txn.open_table(LOG)?.range(first..)? {
+        image.add(Record::Entry(row?.1.value()))?;
+    }
+    if let Some(committed) = meta.get("committed")? {
+        image.add(Record::Committed(codec::decode_log_id(committed.value())?))?;
+    }
+    Ok(image)
+}
