@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use leasehold_harness::process::finish;
-use leasehold_harness::{Server, ask, eventually, within};
+use leasehold_harness::{Server, ask, eventually};
 use rustix::fs::{CWD, Mode, mkfifoat};
 
 use crate::configured;
@@ -57,24 +57,6 @@ fn exec_goes_on_when_its_job_has_filled_standard_error() {
         start_job(&server, &["--resource", "r", "--ttl", "3s"], "exec cat /dev/zero >&2");
     server.kill9();
     assert_eq!(finish(child).status.code(), Some(76));
-}
-
-#[test]
-fn without_fallocate_free_space_is_measured_and_the_log_says_so_once() {
-    let mut server = configured().flag("--reserve-bytes", 4_096).start();
-    let reserve = server.data_dir().join("reserve");
-    eventually("there is a reserve", || reserve.exists());
-    server.kill9();
-    std::fs::remove_file(&reserve).expect("it is there");
-    // `fallocate` fails on a device as it does on ext3.
-    std::os::unix::fs::symlink("/dev/null", &reserve).expect("a link");
-    server.restart();
-    let mut client = server.client();
-    // The task that expires this lease looks at the disk five times meanwhile.
-    client.acquire(&ask("r", "a", 1_000)).token();
-    within(Duration::from_secs(60), "it expires", || client.holders("r").is_empty().then_some(()));
-    assert!(client.metric("leasehold_storage_free_bytes ") > 0);
-    assert_eq!(server.read_log().matches("no disk space is reserved").count(), 1);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! A filling disk first stops acquires, and finally the process.
+//! A filling disk stops acquires. Only the end of the reserve stops the process.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::process::Child;
 use std::time::{Duration, Instant};
 
 use leasehold_harness::process::clean_command;
-use leasehold_harness::{Client, Disk, ask, eventually, json, with};
+use leasehold_harness::{Client, Disk, Server, ask, eventually, json, with};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{LEASEHOLD, configured};
@@ -24,7 +24,6 @@ fn below_the_reserve_nothing_is_granted_and_everything_that_ends_something_goes_
     let lease = client.open_lease("a", 60_000);
     let mut waiter = server.enqueue(&ask("held", "b", 60_000), 1);
 
-    // Below the reserve but above half of it, where the node frees the reserve.
     disk.fill(6 * MIB);
     let mut refused = None;
     eventually("acquires are refused", || {
@@ -107,9 +106,9 @@ impl Known {
 }
 
 #[test]
-fn a_disk_that_is_really_full_ends_the_process_and_takes_back_nothing_that_was_answered() {
+fn a_reserve_that_is_used_up_ends_the_process_and_takes_back_nothing_that_was_answered() {
     let disk = Disk::mount(32 * MIB);
-    let mut server = configured().flag("--reserve-bytes", MIB).inside(disk.path()).start();
+    let mut server = configured().flag("--reserve-bytes", MIB / 8).inside(disk.path()).start();
     let mut client = server.client();
     let mut known = Known::default();
     for i in 0..300 {
@@ -118,11 +117,10 @@ fn a_disk_that_is_really_full_ends_the_process_and_takes_back_nothing_that_was_a
         known.held.insert(name, token);
     }
 
+    let flood = disk.flood();
     let started = Instant::now();
     let mut rounds = 0;
     let gone = loop {
-        // Refill, to take the reserve that the node frees.
-        disk.fill(0);
         match known.round(&mut client, rounds) {
             Ok(()) => rounds += 1,
             Err(error) => break error,
@@ -133,7 +131,10 @@ fn a_disk_that_is_really_full_ends_the_process_and_takes_back_nothing_that_was_a
     let status = server.finish_stop(Duration::from_secs(20));
     assert_eq!(status.code(), Some(74), "{status} after {rounds} rounds and {gone}");
 
-    disk.clear();
+    let waiting = WaitingForSpace::start(server.data_dir());
+    drop(flood);
+    waiting.says("is ready");
+    drop(waiting);
     server.restart();
     let mut client = server.client();
     for (name, token) in &known.held {
@@ -149,43 +150,52 @@ fn a_disk_that_is_really_full_ends_the_process_and_takes_back_nothing_that_was_a
 }
 
 #[test]
-fn a_restart_on_a_full_disk_serves_from_its_reserve_and_waits_for_space_when_that_is_gone() {
-    let disk = Disk::mount(64 * MIB);
+fn beside_a_writer_that_does_not_stop_a_node_releases_expires_and_restarts() {
+    outlast_a_flood(&Disk::mount(64 * MIB));
+    if std::env::var_os("LEASEHOLD_FULL").is_some() {
+        outlast_a_flood(&Disk::format("ext4", 64 * MIB));
+        // It has no `fallocate`.
+        outlast_a_flood(&Disk::format("ext3", 64 * MIB));
+    }
+}
+
+fn outlast_a_flood(disk: &Disk) {
     let mut server = configured().flag("--reserve-bytes", 8 * MIB).inside(disk.path()).start();
-    let mut client = server.client();
-    let [first, second] = ["r1", "r2"].map(|name| client.acquire(&ask(name, "a", 600_000)).token());
-    disk.fill(0);
-    eventually("the node frees its reserve", || disk.free() > MIB);
-    server.kill9();
-    disk.fill(0);
+    let names = || (0..300).map(|i| format!("r/{i}"));
+    let held: Vec<_> = names().zip(server.client().acquire_all(names(), "a", 600_000)).collect();
+    server.client().acquire(&ask("short", "b", 2_000)).token();
+    let flood = disk.flood();
+    eventually("it notices", || server.client().metric("leasehold_storage_full") == 1);
+    let restarts = [Server::crash_and_restart, Server::stop_and_restart, Server::crash_and_restart];
+    for (part, restart) in held.chunks(100).zip(restarts) {
+        let mut client = server.client();
+        part.iter().for_each(|(name, token)| client.let_go(name, *token));
+        // A backup makes the history write.
+        assert_eq!(client.get("/v1/backup").status, 200);
+        eventually("it expires", || client.holders("short").is_empty());
+        client.acquire(&ask("new", "a", 60_000)).problem(503, "storage_full");
+        drop(client);
+        restart(&mut server);
+    }
+    assert!(!server.read_log().contains("there is disk space again"));
 
-    server.restart();
+    drop(flood);
     let mut client = server.client();
-    assert_eq!(client.holders("r1"), [first]);
-    client.acquire(&ask("new", "a", 60_000)).problem(503, "storage_full");
-    client.let_go("r1", first);
-    server.kill9();
-    disk.fill(0);
-
-    let waiting = WaitingForSpace::start(server.data_dir());
-    disk.clear();
-    waiting.says("is ready");
-    drop(waiting);
-    server.restart();
-    server.client().let_go("r2", second);
+    eventually("acquires work again", || client.acquire(&ask("new", "a", 60_000)).status == 200);
+    server.crash_and_restart();
+    assert_eq!(server.client().list("grants", 100, "&client_id=a").len(), held.len() + 1);
 }
 
 #[test]
-fn a_disk_too_small_for_the_reserve_is_reported_and_still_allows_a_restart() {
-    let disk = Disk::mount(40 * MIB);
+fn a_disk_of_twice_the_reserve_is_enough_and_too_large_a_reserve_takes_nothing() {
+    let disk = Disk::mount(32 * MIB);
     let mut server = configured().flag("--reserve-bytes", 16 * MIB).inside(disk.path()).start();
     let token = server.client().acquire(&ask("r", "a", 600_000)).token();
-    let attention = server.client().get("/v1/attention").ok().to_string();
-    assert!(attention.contains("storage_low"), "{attention}");
-    server.kill9();
-    disk.fill(0);
-    server.restart();
-    assert_eq!(server.client().holders("r"), [token]);
+    server.set_flag("--reserve-bytes", 64 * MIB);
+    server.crash_and_restart();
+    server.client().acquire(&ask("new", "a", 60_000)).problem(503, "storage_full");
+    server.client().let_go("r", token);
+    assert!(disk.free() > 8 * MIB);
 }
 
 #[test]

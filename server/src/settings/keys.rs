@@ -180,7 +180,7 @@ pub(super) const KEYS: &[Key] = &[
     number("batches_in_flight_max", "N", 1, |it| &mut it.node.queue.in_flight_max,
         "Log entries handed to Raft and not applied; more suit nodes that are far from each other"),
     number("reserve_bytes", "BYTES", 0, |it| &mut it.node.reserve_bytes,
-        "Disk space kept for releases and expiries; at least what is written in two seconds. A quarter more is kept for a restart"),
+        "Disk space kept for releases and expiries; at least what is written in two seconds"),
     number("digest_every", "N", 0, |it| &mut it.node.digest_every,
         "Log entries after which nodes compare digests of their states; 0 never, same on each node"),
     number("snapshot_log_bytes", "BYTES", 1 << 20, |it| &mut it.node.snapshot_log_bytes,

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Client, Disk, ask, json, slow_sync, with, within};
+use leasehold_harness::{Client, Disk, Nodes, ask, json, slow_sync, with, within};
 
 use super::trial::{Trial, is_long, nodes, trial};
 use crate::PATIENCE;
@@ -14,17 +14,72 @@ const RESERVE: u64 = 8 * MIB;
 /// Just above the reserve.
 const LITTLE: u64 = 10 * MIB;
 const WRITERS: usize = 4;
-/// Below the reserve but above half of it, where a node frees the reserve.
+/// Below the reserve.
 const SHORT: u64 = 6 * MIB;
 const SLOW_MS: &str = "200";
 
-#[test]
-fn the_disk_of_the_leader_and_then_of_a_majority_is_full() {
+fn on_small_disks(reserve: u64) -> (Vec<Disk>, Nodes) {
     let disks: Vec<Disk> = (1..=3).map(|_| Disk::mount(DISK)).collect();
-    let mut nodes = nodes().flag("--reserve-bytes", RESERVE);
+    let mut nodes = nodes().flag("--reserve-bytes", reserve);
     for (id, disk) in (1..).zip(&disks) {
         nodes = nodes.inside(id, disk.path());
     }
+    (disks, nodes)
+}
+
+#[test]
+fn a_majority_with_writers_that_do_not_stop_releases_restarts_and_elects() {
+    let (disks, nodes) = on_small_disks(RESERVE);
+    let mut cluster = nodes.start(3);
+    let full = [cluster.leader(), cluster.follower()];
+    let roomy = 6 - full[0] - full[1];
+    let names = || (0..300).map(|i| format!("r/{i}"));
+    let mut held = names().zip(cluster.client(full[0]).acquire_all(names(), "a", 600_000));
+    let mut release_some = |mut client: Client| {
+        refused_for_want_of_space(&mut client);
+        for (name, token) in held.by_ref().take(150) {
+            within(PATIENCE, "a release", || {
+                (client.release(&name, token).status == 200).then_some(())
+            });
+            assert_eq!(client.holders(&name), [0; 0]);
+        }
+    };
+    let floods = full.map(|id| disk(&disks, id).flood());
+    within(PATIENCE, "the node with space leads", || (cluster.leader() == roomy).then_some(()));
+    release_some(cluster.client(roomy));
+
+    (1..=3).for_each(|id| cluster.kill9(id));
+    full.iter().for_each(|id| cluster.node_mut(*id).begin_restart());
+    full.iter().for_each(|id| cluster.node_mut(*id).ready());
+    let leader = cluster.leader_among(&full);
+    release_some(cluster.client(leader));
+
+    drop(floods);
+    within(PATIENCE, "acquires work again", || granted(&mut cluster.client(leader), "after"));
+}
+
+#[test]
+fn a_full_follower_outlasts_more_entries_than_its_reserve_holds_and_catches_up() {
+    let (disks, nodes) = on_small_disks(MIB);
+    let mut cluster = nodes.start(3);
+    let (mut client, full) = (cluster.client(cluster.leader()), cluster.follower());
+    let flood = disk(&disks, full).flood();
+    let metric = |name| cluster.client(full).metric(name);
+    within(PATIENCE, "it notices", || (metric("leasehold_storage_full") == 1).then_some(()));
+    let note = json!({"metadata": {"note": "x".repeat(900)}});
+    for nth in 0..2_000 {
+        let body = with(ask(&format!("r/{nth}"), "a", 600_000), note.clone());
+        within(PATIENCE, "a grant", || (client.acquire(&body).status < 500).then_some(()));
+    }
+    assert!(metric("leasehold_locks ") < 2_000);
+    drop(flood);
+    within(PATIENCE, "it catches up", || (metric("leasehold_locks ") == 2_000).then_some(()));
+    assert!(!cluster.node_mut(full).has_ended());
+}
+
+#[test]
+fn the_disk_of_the_leader_and_then_of_a_majority_is_full() {
+    let (disks, nodes) = on_small_disks(RESERVE);
     trial(&nodes, |trial| {
         while trial.goes_on() {
             the_leader_is_short(trial, &disks);
@@ -40,21 +95,16 @@ fn disk(disks: &[Disk], id: u64) -> &Disk {
     &disks[id as usize - 1]
 }
 
-/// Acquires are refused and releases succeed.
+/// Another node takes over and grants.
 fn the_leader_is_short(trial: &mut Trial<'_>, disks: &[Disk]) {
     let leader = trial.cluster.leader();
-    let mut client = trial.cluster.client(leader);
-    let token =
-        within(PATIENCE, "there is something to give back", || granted(&mut client, "kept"));
     disk(disks, leader).fill(SHORT);
-    refused_for_want_of_space(&mut client);
-    client.let_go("kept", token);
-    trial.stay(Duration::from_secs(1));
+    within(PATIENCE, "another node leads", || (trial.cluster.leader() != leader).then_some(()));
+    trial.progress("while the former leader is short");
     disk(disks, leader).clear();
-    trial.progress("after the leader has space again");
 }
 
-/// The same holds when only the followers lack space.
+/// Acquires are refused and releases succeed.
 fn all_but_the_leader_are_short(trial: &mut Trial<'_>, disks: &[Disk]) {
     let leader = trial.cluster.leader();
     let mut client = trial.cluster.client(leader);
@@ -122,25 +172,15 @@ fn write_until_refused(client: &mut Client, writer: usize) {
     panic!("no acquire was refused for want of space");
 }
 
-/// With no space, a node continues within its files or exits with 74.
+/// The disks fill under load, and no node exits.
 fn a_majority_is_full(trial: &mut Trial<'_>, disks: &[Disk]) {
     let both = [trial.cluster.leader(), trial.cluster.follower()];
-    let cleared_at = Instant::now() + Duration::from_secs(if is_long() { 15 } else { 3 });
-    while Instant::now() < cleared_at {
-        // Refill, to take the reserve that a node frees.
-        both.iter().for_each(|id| disk(disks, *id).fill(0));
-        trial.stay(Duration::from_millis(50));
-    }
-    both.iter().for_each(|id| disk(disks, *id).clear());
-    // A node whose write failed needs time to exit.
-    trial.stay(Duration::from_secs(1));
+    let floods = both.map(|id| disk(disks, id).flood());
+    trial.stay(Duration::from_secs(if is_long() { 15 } else { 3 }));
+    drop(floods);
     for id in both {
-        if trial.cluster.node_mut(id).has_ended() {
-            let status = trial.cluster.ended(id, PATIENCE);
-            assert_eq!(status.code(), Some(74), "node {id}: {status}");
-        }
+        assert!(!trial.cluster.node_mut(id).has_ended(), "node {id} ran out of space");
     }
-    trial.cluster.restart_all();
     trial.progress("after both have space again");
 }
 

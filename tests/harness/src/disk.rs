@@ -1,8 +1,12 @@
-//! A small private tmpfs that a test can fill.
+//! A small private file system that a test can fill.
 
 use std::fs::{File, OpenOptions};
+use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Output};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread::JoinHandle;
+use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use tempfile::TempDir;
@@ -17,13 +21,29 @@ impl Disk {
     /// Mounts a disk of this size. Panics without permission: a skipped test would prove nothing.
     #[track_caller]
     pub fn mount(bytes: u64) -> Self {
-        let mount_point = TempDir::new().expect("a temporary directory can be made");
         let options = format!("size={bytes},mode=777");
-        let args = ["-t", "tmpfs", "-o", &options, "leasehold-test"];
-        let output = as_root("mount", &args, mount_point.path());
+        Self::mount_with(&["-t", "tmpfs", "-o", &options, "leasehold-test"])
+    }
+
+    /// Like `mount`, but `ext3` or `ext4` on a loop device.
+    #[track_caller]
+    pub fn format(kind: &str, bytes: u64) -> Self {
+        let image = tempfile::NamedTempFile::new().expect("a temporary file can be made");
+        image.as_file().set_len(bytes).expect("the image can be sized");
+        let made = as_root("mke2fs", &["-t", kind, "-b", "4096", "-m", "0"], image.path());
+        assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+        let disk = Self::mount_with(&["-o", "loop", &image.path().to_string_lossy()]);
+        as_root("chmod", &["777"], disk.path());
+        disk
+    }
+
+    #[track_caller]
+    fn mount_with(args: &[&str]) -> Self {
+        let mount_point = TempDir::new().expect("a temporary directory can be made");
+        let output = as_root("mount", args, mount_point.path());
         assert!(
             output.status.success(),
-            "this test mounts a tmpfs, for which it needs root, or sudo without a password: {}",
+            "this test mounts a disk, for which it needs root, or sudo without a password: {}",
             String::from_utf8_lossy(&output.stderr)
         );
         Self { mount_point }
@@ -58,6 +78,20 @@ impl Disk {
         let _ = fallocate(&file, FallocateFlags::empty(), held, take);
     }
 
+    /// Fills the disk, and keeps taking every block that becomes free.
+    pub fn flood(&self) -> Flood {
+        let mut file = tempfile::tempfile_in(self.path()).expect("the disk can be written");
+        let mut fill = move || while file.write_all(&[1; 4096]).is_ok() {};
+        fill();
+        let (stop, stopped) = mpsc::channel();
+        let writer = std::thread::spawn(move || {
+            while stopped.recv_timeout(Duration::from_millis(1)) == Err(RecvTimeoutError::Timeout) {
+                fill();
+            }
+        });
+        Flood { stop, writer: Some(writer) }
+    }
+
     /// Frees the space that `fill` allocated.
     pub fn clear(&self) {
         // The file is missing if nothing was allocated.
@@ -71,6 +105,21 @@ impl Drop for Disk {
         if !as_root("umount", &[], self.path()).status.success() {
             as_root("umount", &["--lazy"], self.path());
         }
+    }
+}
+
+/// A writer that does not stop. Dropping it frees its space.
+#[derive(Debug)]
+#[must_use]
+pub struct Flood {
+    stop: mpsc::Sender<()>,
+    writer: Option<JoinHandle<()>>,
+}
+
+impl Drop for Flood {
+    fn drop(&mut self) {
+        let _ = self.stop.send(());
+        let _ = self.writer.take().map(JoinHandle::join);
     }
 }
 

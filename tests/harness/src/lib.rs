@@ -32,7 +32,7 @@ mod watcher;
 pub use client::{Client, encode};
 pub use clock::{Clocks, WallClock, ahead};
 pub use cluster::{Cluster, Nodes, slow_sync};
-pub use disk::Disk;
+pub use disk::{Disk, Flood};
 pub use history::{Breach, History};
 pub use network::Network;
 pub use policies::{enforced, guest, guest_path, judged_by, padded_guest};

@@ -40,7 +40,7 @@ impl Builder {
         self
     }
 
-    /// Puts the data directory and the log inside `root`.
+    /// Puts the data directory inside `root`. The output stays outside, where there is space.
     #[must_use]
     pub fn inside(mut self, root: &Path) -> Self {
         self.root = Some(root.to_owned());
@@ -73,14 +73,12 @@ impl Builder {
     }
 
     fn launch(self, until: Until) -> Result<Server, Refused> {
-        let home = match &self.root {
-            Some(root) => TempDir::new_in(root),
-            None => TempDir::new(),
-        };
-        let home = home.expect("a temporary directory can be made");
-        let data_dir = home.path().join("data");
+        let made = "a temporary directory can be made";
+        let home = TempDir::new().expect(made);
+        let inside = self.root.as_ref().map(|root| TempDir::new_in(root).expect(made));
+        let data_dir = inside.as_ref().unwrap_or(&home).path().join("data");
         let process = Process::start(&self, &data_dir, &home.path().join("output.log"), until)?;
-        Ok(Server { builder: self, home, data_dir, process: Some(process) })
+        Ok(Server { builder: self, home, _inside: inside, data_dir, process: Some(process) })
     }
 }
 
@@ -107,6 +105,7 @@ pub struct Server {
     process: Option<Process>,
     builder: Builder,
     home: TempDir,
+    _inside: Option<TempDir>,
     data_dir: PathBuf,
 }
 

@@ -38,8 +38,6 @@ const EXPIRE_PASS: usize = 2_000;
 const AGAIN: Duration = Duration::from_millis(50);
 /// The interval of snapshot checks and gauge updates.
 const CHORES: Duration = Duration::from_secs(1);
-/// The interval of disk checks. Other processes can fill a disk quickly.
-const DISK: Duration = Duration::from_millis(200);
 /// The bounds of the interval between trims.
 const FORGET: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(10);
 
@@ -59,7 +57,7 @@ pub(crate) struct LeaseTimer {
 impl LeaseTimer {
     pub(crate) async fn run(self) {
         let mut woke = runtime::now();
-        let (mut chores_at, mut disk_at, mut forget_at) = (woke, woke, woke);
+        let (mut chores_at, mut forget_at) = (woke, woke);
         let mut confirmed_at = woke;
         let mut logged_jump = None;
         while !self.replica.stopped.is_set() {
@@ -76,10 +74,6 @@ impl LeaseTimer {
                 self.add_outage(lateness, now);
             }
             woke = now;
-            if now >= disk_at {
-                disk_at = now + DISK;
-                self.reserve.refresh().await;
-            }
             if now >= chores_at {
                 chores_at = now + CHORES;
                 self.watch_clock(&mut logged_jump);
@@ -236,10 +230,8 @@ impl LeaseTimer {
         self.update_raft_gauges();
         let since = self.machine.snapshot_index();
         let enough = self.machine.snapshot_bytes().max(self.snapshot_log_bytes);
-        // A snapshot would use the space that is reserved for releases.
-        let short = self.reserve.is_needed();
-        self.history.spare_space(short);
-        if !short
+        // A snapshot that does not fit would keep a copy of the table while it waits.
+        if !self.reserve.is_needed()
             && self.log.bytes_since(since) >= enough
             && let Err(fatal) = self.replica.raft.trigger().snapshot().await
         {
@@ -265,7 +257,9 @@ impl LeaseTimer {
         set(&metrics.log_queue_operations, self.log.queued());
         set(&metrics.log_index, self.log.last_index().unwrap_or(0));
         set(&metrics.applied_index, shared.applied().map_or(0, |id| id.index));
-        set(&metrics.history_durable_index, self.history.durable_index());
+        if !self.reserve.has_backlog() {
+            set(&metrics.history_durable_index, self.history.durable_index());
+        }
         set(&metrics.snapshot_bytes, self.machine.snapshot_bytes());
         set(&metrics.snapshot_index, self.machine.snapshot_index().unwrap_or(0));
         if let Ok(records) = self.history.len() {

@@ -26,7 +26,7 @@ use crate::storage::fatal::{Fatal, StorageFault};
 use crate::storage::history::History;
 use crate::storage::log::LogStore;
 use crate::storage::open::{Opened, Setup, Sizes, open};
-use crate::storage::reserve::Reserve;
+use crate::storage::reserve::{Reserve, room_to_create};
 use crate::storage::state::StateMachine;
 use crate::token_floor::FloorWatch;
 use crate::types::CommittedLeader;
@@ -59,8 +59,7 @@ impl Node {
     }
 
     async fn open_files(config: &NodeConfig, metrics: Metrics) -> Result<Self, StartError> {
-        let reserve = Reserve::new(config.dir.clone(), config.reserve_bytes, metrics.clone());
-        reserve.room_to_start().await;
+        room_to_create(&config.dir, &metrics).await;
         let hub = Hub::new(&metrics);
         let fatal = Fatal::new();
         let setup = Setup {
@@ -79,11 +78,12 @@ impl Node {
             digest_every: config.digest_every,
         };
         let opened = runtime::blocking(move || open(setup)).await.ok_or(StartError::Lost)??;
+        let reserve =
+            Reserve::new(config.dir.clone(), config.reserve_bytes, metrics.clone(), &opened);
+        reserve.room_to_start().await;
         let listener = listen(config).await?;
         let (leading, led) = watch::channel(None);
         let replica = start_raft(config, &opened, led).await?;
-        // Before a peer can ask for the free space.
-        reserve.refresh().await;
         let leader = LeaderParts::new(config, &replica, hub, reserve, &metrics);
         let cluster = ClusterParts::new(config, &replica, &leader, &opened.history, &metrics);
         let (log, machine) = (opened.log.clone(), opened.machine.clone());
@@ -181,10 +181,12 @@ impl Node {
         self.spawn_vital("digests", digests.run());
         let upkeep =
             Upkeep::new(cluster.reconfigurer.clone(), leader.reserve.clone(), metrics.clone());
+        let disk = leader.reserve.clone().run(self.inner.history.clone());
         self.spawn_vital("upkeep", async move {
-            // It keeps the files open, so a shutdown does not wait for its round to end.
+            // They keep the files open, so a shutdown does not wait for their rounds to end.
             tokio::select! {
                 () = upkeep.run() => {}
+                () = disk => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }
         });

@@ -1,50 +1,65 @@
 //! Disk space reserved for commands that free locks.
 //!
-//! When space is low, acquires are refused while releases and expiries continue. A file holds the
-//! reserve, because other programs can take space that is merely counted. If they keep filling the
-//! disk, the file shrinks to make room. Only a start frees the last part: it must write a vote and
-//! a log entry before the node can serve even a read.
+//! When space is low, acquires are refused while releases and expiries continue. The reserve is
+//! allocated space in the log's file. It is never freed, so no other program can take it. The other
+//! files need none: their writes wait in the [`Backlog`].
 
 use crate::metrics::Metrics;
 use crate::runtime;
-use crate::storage::open::directory;
-use crate::storage::{history, log, state};
-use rustix::fs::FallocateFlags;
-use std::fs::{File, OpenOptions};
+use crate::storage::backlog::Backlog;
+use crate::storage::history::{self, History};
+use crate::storage::log::{self, LogStore};
+use crate::storage::open::Opened;
+use crate::storage::state;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-const FILE: &str = "reserve";
+/// Held the reserve in data format 1.
+const OLD_FILE: &str = "reserve";
 
 /// With less free space than this many reserves, the disk may fill at any moment.
 const LITTLE: u64 = 4;
 
-/// With less free space a node does not start: its first writes would fail.
+/// With less room a node does not start: its first writes would fail.
 const START_MIN_BYTES: u64 = 256 << 10;
-/// How often a start that waits for space measures it.
-const START_POLL: Duration = Duration::from_millis(250);
+/// Enough for the files of a new directory.
+const CREATE_MIN_BYTES: u64 = 1 << 20;
+/// The most that a follower keeps for entries in flight, votes and restarts.
+const KEPT_MAX_BYTES: u64 = 16 << 20;
+/// The interval of measurements. Other processes can fill a disk quickly.
+const POLL: Duration = Duration::from_millis(200);
 
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Reserve {
     dir: PathBuf,
     bytes: u64,
     metrics: Metrics,
-    full: Arc<AtomicBool>,
+    log: LogStore,
+    backlog: Backlog,
+    status: Arc<Status>,
+}
+
+#[derive(Default)]
+struct Status {
+    full: AtomicBool,
     /// No quorum of voters has space.
-    quorum_full: Arc<AtomicBool>,
+    quorum_full: AtomicBool,
     /// The last measurement failed, and that was logged.
-    failing: Arc<AtomicBool>,
-    /// Too little space is free to fill the reserve file.
-    incomplete: Arc<AtomicBool>,
+    failing: AtomicBool,
+    /// The log holds less than the reserve.
+    incomplete: AtomicBool,
+    /// The bytes by which the log could grow.
+    growth: AtomicU64,
 }
 
 impl Reserve {
-    pub(crate) fn new(dir: PathBuf, bytes: u64, metrics: Metrics) -> Self {
-        let (full, quorum_full, failing, incomplete) = Default::default();
-        Self { dir, bytes, metrics, full, quorum_full, failing, incomplete }
+    pub(crate) fn new(dir: PathBuf, bytes: u64, metrics: Metrics, opened: &Opened) -> Self {
+        let (log, backlog) = (opened.log.clone(), opened.backlog.clone());
+        let status = Arc::new(Status { growth: u64::MAX.into(), ..Status::default() });
+        Self { dir, bytes, metrics, log, backlog, status }
     }
 
     /// Whether a node with these figures may soon run short.
@@ -58,23 +73,23 @@ impl Reserve {
 
     /// This node has little space left.
     pub(crate) fn is_needed(&self) -> bool {
-        self.full.load(Ordering::Acquire)
+        self.status.full.load(Ordering::Acquire)
     }
 
     pub(crate) fn is_incomplete(&self) -> bool {
-        self.incomplete.load(Ordering::Acquire)
+        self.status.incomplete.load(Ordering::Acquire)
     }
 
     /// Whether acquires are refused: this node is short of space, or no quorum has any.
     pub(crate) fn refuses(&self) -> bool {
-        self.is_needed() || self.quorum_full.load(Ordering::Acquire)
+        self.is_needed() || self.status.quorum_full.load(Ordering::Acquire)
     }
 
     /// Takes the numbers of voters that report space and shortage, this node included.
     pub(crate) fn compare(&self, with_space: usize, short: usize, voters: usize) {
         // Silent voters alone are no reason to refuse; elections handle them.
         let needed = short > 0 && with_space < voters / 2 + 1;
-        if self.quorum_full.swap(needed, Ordering::AcqRel) != needed {
+        if self.status.quorum_full.swap(needed, Ordering::AcqRel) != needed {
             if needed {
                 tracing::warn!(
                     with_space,
@@ -88,108 +103,85 @@ impl Reserve {
         }
     }
 
-    /// Measures the free space and resizes the reserve file.
-    pub(crate) async fn refresh(&self) {
+    /// Whether snapshots or history wait in memory for space.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.backlog.is_behind()
+    }
+
+    /// Whether this node must take no more entries from a leader. A quorum that has space keeps
+    /// granting, which would use up any reserve.
+    pub(crate) fn is_spent(&self) -> bool {
+        self.is_needed() && self.room() < KEPT_MAX_BYTES.min(self.bytes / 4)
+    }
+
+    /// The bytes that the log can still take.
+    fn room(&self) -> u64 {
+        self.log.spare_bytes().saturating_add(self.status.growth.load(Ordering::Acquire))
+    }
+
+    /// Measures for the first time, and waits until the log has room for an election.
+    pub(crate) async fn room_to_start(&self) {
+        let mut logged = false;
+        loop {
+            self.refresh().await;
+            if self.room() >= START_MIN_BYTES.min(self.bytes / 16) {
+                return;
+            }
+            pause_start(&self.dir, &self.metrics, &mut logged).await;
+        }
+    }
+
+    /// Watches the disk for ever. The lease timer does not, because writes would delay expiries.
+    pub(crate) async fn run(self, history: History) {
+        loop {
+            history.put_off_writes(self.has_backlog());
+            runtime::sleep(POLL).await;
+            self.refresh().await;
+        }
+    }
+
+    async fn refresh(&self) {
         let this = self.clone();
         let Some(measured) = runtime::blocking(move || this.measure()).await else { return };
-        let failed_before = self.failing.swap(measured.is_err(), Ordering::AcqRel);
+        let failed_before = self.status.failing.swap(measured.is_err(), Ordering::AcqRel);
         if let (Err(error), false) = (measured, failed_before) {
             tracing::warn!(%error, "no disk space is reserved: releases may fail when other programs fill the disk");
         }
     }
 
-    /// Frees reserved space if a start needs it, and waits while that is not enough.
-    pub(crate) async fn room_to_start(&self) {
-        let needed_bytes = START_MIN_BYTES.min(self.for_start() / 2);
-        let mut logged = false;
-        loop {
-            let this = self.clone();
-            // Opening the directory reports what else is wrong with it.
-            let Some(Ok(free_bytes)) = runtime::blocking(move || this.free_for_start()).await
-            else {
-                return;
-            };
-            if free_bytes >= needed_bytes {
-                return;
-            }
-            if !std::mem::replace(&mut logged, true) {
-                self.metrics.storage_full.set(1);
-                tracing::error!(
-                    dir = ?self.dir,
-                    free_bytes,
-                    needed_bytes,
-                    "the disk is full and the reserve is used up: free some space, and the node starts"
-                );
-            }
-            runtime::sleep(START_POLL).await;
-        }
-    }
-
-    /// The extra bytes that the file holds for a start.
-    fn for_start(&self) -> u64 {
-        self.bytes / 4
-    }
-
-    fn free_for_start(&self) -> io::Result<u64> {
-        for keep in [self.for_start(), 0] {
-            if self.free()? < self.for_start() {
-                // The reserve of a running node must stay.
-                let _hold = directory::take(&self.dir).map_err(io::Error::other)?;
-                self.shrink(keep)?;
-            }
-        }
-        self.free()
-    }
-
-    fn shrink(&self, bytes: u64) -> io::Result<()> {
-        if self.held() > bytes { self.hold(bytes) } else { Ok(()) }
-    }
-
-    fn held(&self) -> u64 {
-        self.dir.join(FILE).metadata().map_or(0, |file| file.len())
-    }
-
+    /// Gives free space to the log first and then to the backlog, and publishes what is left.
     fn measure(&self) -> io::Result<()> {
-        let free = self.free()?;
-        // First, because a file system without `fallocate` fails below.
-        self.publish(free, free < self.bytes);
-        self.publish_sizes();
-        if free < self.bytes / 2 {
-            // Something else is filling the disk: release the reserve.
-            self.shrink(self.for_start())?;
-        } else if free >= self.bytes.saturating_mul(3) {
-            // Refill only when that cannot make the node short again.
-            self.hold(self.bytes.saturating_add(self.for_start()))?;
-        } else if free >= self.bytes.saturating_add(2 * self.for_start()) {
-            self.hold(self.held().max(self.for_start()))?;
-        }
-        self.incomplete.store(self.held() < self.bytes, Ordering::Release);
-        Ok(())
+        let refilled = self.refill();
+        let incomplete = !matches!(refilled, Ok(true));
+        // The backlog reports its own faults.
+        let behind = matches!(self.backlog.catch_up(), Ok(false));
+        let Space { free, total } = Space::of(&self.dir)?;
+        // Under a quota the log cannot grow although the disk has space.
+        let grows = refilled.is_ok() && free >= self.log.step_bytes();
+        self.status.growth.store(if grows { free } else { 0 }, Ordering::Release);
+        self.status.incomplete.store(incomplete, Ordering::Release);
+        let lacking = incomplete && self.log.spare_bytes() < self.bytes / 2;
+        // A small disk cannot keep as much free again as the log has reserved.
+        self.publish(free, behind || lacking || free < self.bytes.min(total / 6));
+        self.publish_sizes(total);
+        refilled.map(drop)
     }
 
-    fn free(&self) -> io::Result<u64> {
-        let fs = rustix::fs::statvfs(&self.dir)?;
-        Ok(fs.f_bavail.saturating_mul(fs.f_frsize))
+    /// Returns whether the log holds the whole reserve.
+    fn refill(&self) -> io::Result<bool> {
+        let missing = self.bytes.saturating_sub(self.log.spare_bytes());
+        if missing == 0 {
+            return Ok(true);
+        }
+        // A failing allocation would fill the disk for a moment.
+        if Space::of(&self.dir)?.free < missing.max(self.log.step_bytes()) {
+            return Ok(false);
+        }
+        self.log.grow(missing).map(|()| true)
     }
 
-    /// Makes the file this large, in allocated blocks.
-    fn hold(&self, bytes: u64) -> io::Result<()> {
-        let path = self.dir.join(FILE);
-        let file: File = OpenOptions::new().create(true).truncate(false).write(true).open(path)?;
-        let held = file.metadata()?.len();
-        if bytes < held {
-            file.set_len(bytes)?;
-        } else if bytes > held {
-            rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes)?;
-        }
-        Ok(())
-    }
-
-    fn publish_sizes(&self) {
-        if let Ok(fs) = rustix::fs::statvfs(&self.dir) {
-            let bytes = fs.f_blocks.saturating_mul(fs.f_frsize);
-            self.metrics.storage_size_bytes.set(i64::try_from(bytes).unwrap_or(i64::MAX));
-        }
+    fn publish_sizes(&self, total: u64) {
+        self.metrics.storage_size_bytes.set(i64::try_from(total).unwrap_or(i64::MAX));
         for (label, name) in
             [("log", log::FILE), ("state", state::FILE), ("history", history::FILE)]
         {
@@ -202,7 +194,7 @@ impl Reserve {
     fn publish(&self, free: u64, needed: bool) {
         self.metrics.storage_full.set(i64::from(needed));
         self.metrics.storage_free_bytes.set(i64::try_from(free).unwrap_or(i64::MAX));
-        let was_needed = self.full.swap(needed, Ordering::AcqRel);
+        let was_needed = self.status.full.swap(needed, Ordering::AcqRel);
         match (was_needed, needed) {
             (false, true) => tracing::warn!(
                 free_bytes = free,
@@ -215,6 +207,52 @@ impl Reserve {
     }
 }
 
+/// The bytes of a file system.
+struct Space {
+    free: u64,
+    total: u64,
+}
+
+impl Space {
+    fn of(dir: &Path) -> io::Result<Self> {
+        let fs = rustix::fs::statvfs(dir)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(fs.f_frsize);
+        Ok(Self { free: bytes(fs.f_bavail), total: bytes(fs.f_blocks) })
+    }
+}
+
+/// Waits while the log has yet to be created and the disk is full.
+pub(crate) async fn room_to_create(dir: &Path, metrics: &Metrics) {
+    let is_full = || {
+        let old = dir.join(OLD_FILE).metadata().map_or(0, |file| file.len());
+        // Opening the directory reports what else is wrong with it.
+        let short =
+            |space: Space| space.free.saturating_add(old) < CREATE_MIN_BYTES.min(space.total);
+        Space::of(dir).is_ok_and(short)
+    };
+    let mut logged = false;
+    while !dir.join(log::FILE).exists() && is_full() {
+        pause_start(dir, metrics, &mut logged).await;
+    }
+}
+
+async fn pause_start(dir: &Path, metrics: &Metrics, logged: &mut bool) {
+    if !std::mem::replace(logged, true) {
+        metrics.storage_full.set(1);
+        tracing::error!(
+            ?dir,
+            "the disk is full and the reserve is used up: free some space, and the node starts"
+        );
+    }
+    runtime::sleep(POLL).await;
+}
+
+/// Frees the reserve of data format 1 for the new log. The caller holds the directory's lock.
+pub(crate) fn remove_old_file(dir: &Path) {
+    // A file that stays only wastes space.
+    let _ = std::fs::remove_file(dir.join(OLD_FILE));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -222,7 +260,9 @@ mod tests {
     #[test]
     fn acquires_are_refused_while_no_quorum_has_space() {
         let metrics = Metrics::new(&prometheus::Registry::new()).expect("new names");
-        let reserve = Reserve::new(PathBuf::new(), 1, metrics);
+        let dir = tempfile::tempdir().expect("a directory");
+        let opened = crate::storage::testing::open_dir(dir.path());
+        let reserve = Reserve::new(dir.path().to_owned(), 1, metrics, &opened);
         let refuses = |with_space, short, voters| {
             reserve.compare(with_space, short, voters);
             reserve.refuses()

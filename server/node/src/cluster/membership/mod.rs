@@ -12,6 +12,7 @@ mod moved;
 mod promote;
 mod refusal;
 mod remove;
+mod successor;
 mod upkeep;
 
 pub use refusal::MembershipError;

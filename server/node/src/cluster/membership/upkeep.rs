@@ -6,11 +6,13 @@
 
 use super::Reconfigurer;
 use super::moved::moved;
+use super::successor::Successors;
 use crate::cluster::membership_state::Removed;
 use crate::cluster::replica::Replica;
 use crate::cluster::status::Surveyed;
 use crate::codec::Report;
 use crate::config::Timing;
+use crate::leader::transfer::Transfer;
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::status::{Members, RaftState};
@@ -45,6 +47,7 @@ pub(crate) struct Upkeep {
     /// report.
     short: BTreeSet<u64>,
     near: BTreeSet<u64>,
+    successors: Successors,
     /// Members whose differing timing was already logged.
     other_timing: BTreeMap<u64, Timing>,
 }
@@ -61,6 +64,7 @@ impl Upkeep {
             is_stranger: false,
             short: BTreeSet::new(),
             near: BTreeSet::new(),
+            successors: Successors::default(),
             other_timing: BTreeMap::new(),
         }
     }
@@ -114,10 +118,27 @@ impl Upkeep {
         if self.replica.is_leading() {
             self.update_addresses().await;
         }
+        self.hand_over_if_full(&round).await;
         again
     }
 
-    /// A write that a quorum has no space for would stop those nodes for good.
+    /// A leader whose disk is full refuses acquires that a quorum of the others could take.
+    async fn hand_over_if_full(&mut self, round: &BTreeMap<u64, Surveyed>) {
+        let transfer = Transfer { replica: &self.replica, batcher: &self.reconfigurer.batcher };
+        let wanted = self.replica.is_leading() && self.reserve.is_needed();
+        let able = round.iter().filter_map(|(id, one)| {
+            let status = &one.reply.as_ref().ok()?.0.status;
+            (wanted && !status.storage_full && transfer.choose_target(Some(*id)).is_ok())
+                .then_some((*id, status.disk_free_bytes))
+        });
+        let Some(to) = self.successors.choose(&able.collect(), runtime::now()) else { return };
+        match transfer.run(Some(to)).await {
+            Ok(_) => tracing::warn!(to, "leadership was handed over to a member with disk space"),
+            Err(why) => tracing::warn!(%why, "leadership was not handed over"),
+        }
+    }
+
+    /// A write that a quorum has no space for would use up their reserves.
     fn compare_space(&mut self, round: &BTreeMap<u64, Surveyed>) -> Duration {
         let voters: BTreeMap<u64, &Surveyed> =
             round.iter().filter(|(_, one)| one.voter).map(|(id, one)| (*id, one)).collect();
@@ -141,7 +162,7 @@ impl Upkeep {
         with_space += usize::from(is_voter && !is_short);
         let short = self.short.len() + usize::from(is_voter && is_short);
         self.reserve.compare(with_space, short, self.replica.raft.voter_ids().count());
-        if self.near.is_empty() { ASK_AGAIN } else { ASK_SOON }
+        if self.near.is_empty() && !is_short { ASK_AGAIN } else { ASK_SOON }
     }
 
     fn count(&mut self, round: &BTreeMap<u64, Surveyed>) {

@@ -145,6 +145,9 @@ impl Serving {
         if !is_plausible(ask) {
             return Some("no log has such numbers");
         }
+        if self.lacks_space_for(ask) {
+            return Some("its disk is full");
+        }
         match (self.host.us.admits(&self.caller), ask) {
             // A removed node learns of its removal from the status, and may not know its cluster
             // id.
@@ -154,6 +157,18 @@ impl Serving {
             }
             (Admission::Raft, _) => None,
             (Admission::Nothing, _) => Some("the caller is no member of the cluster"),
+        }
+    }
+
+    /// Heartbeats and votes always pass. The leader retries the rest.
+    fn lacks_space_for(&self, ask: &PeerRequest) -> bool {
+        let reserve = &self.host.reporter.reserve;
+        match ask {
+            PeerRequest::Append(ask, _) => !ask.entries.is_empty() && reserve.is_spent(),
+            PeerRequest::Snapshot(_) | PeerRequest::Parcel(_) | PeerRequest::Chunk(_) => {
+                reserve.is_spent() || reserve.has_backlog()
+            }
+            _ => false,
         }
     }
 

@@ -12,6 +12,8 @@
 //! Writing late loses nothing: the log keeps every entry until a snapshot covers it, and a snapshot
 //! becomes valid only after [`History::flush`]. Large sorted batches make four indexes affordable.
 //!
+//! On a full disk, a write is durable only once it has left `storage::backlog`.
+//!
 //! Each write also stores the log index up to which the file is complete. That index has meaning
 //! only in the same cluster's log, so a restore starts a new file.
 
@@ -219,9 +221,9 @@ impl History {
         self.core.pending.set_retention(|retention| retention.keep = count);
     }
 
-    /// Writes less often, which uses less disk space.
-    pub(crate) fn spare_space(&self, spare: bool) {
-        self.core.pending.set_spare(spare);
+    /// Writes only for a flush or a full batch, which keeps the backlog of a full disk small.
+    pub(crate) fn put_off_writes(&self, put_off: bool) {
+        self.core.pending.set_put_off(put_off);
     }
 
     /// Drops grants that ended before this instant, by the proposers' wall clocks.

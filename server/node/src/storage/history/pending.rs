@@ -13,9 +13,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 
-/// Multiplies the write delay while disk space is short. The log still has the records.
-const SPARE_FACTOR: u32 = 12;
-
 /// How many records to keep, and the end time below which none is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Retention {
@@ -43,8 +40,8 @@ pub(super) struct Pending {
     max: usize,
     batch: usize,
     settle: Duration,
-    /// Disk space is short. Fewer, larger batches use less of it.
-    spare: AtomicBool,
+    /// Age alone triggers no write.
+    put_off: AtomicBool,
 }
 
 #[derive(Default)]
@@ -177,12 +174,12 @@ impl Pending {
         }
     }
 
-    pub(super) fn set_spare(&self, spare: bool) {
-        self.spare.store(spare, Ordering::Relaxed);
+    pub(super) fn set_put_off(&self, put_off: bool) {
+        self.put_off.store(put_off, Ordering::Relaxed);
     }
 
     fn write_delay(&self) -> Duration {
-        if self.spare.load(Ordering::Relaxed) { self.settle * SPARE_FACTOR } else { self.settle }
+        if self.put_off.load(Ordering::Relaxed) { Duration::MAX } else { self.settle }
     }
 
     pub(super) fn before_ms(&self) -> u64 {

@@ -3,6 +3,7 @@
 use super::FILE;
 use super::data::{SnapshotData, SnapshotError, Totals};
 use crate::codec::{self, DecodeError, SlotHead};
+use crate::storage::backlog::Backlog;
 use crate::storage::fatal::{Fatal, StorageFault};
 use crate::types::SnapshotMeta;
 use leasehold_core::LockTable;
@@ -113,12 +114,19 @@ pub(crate) struct SlotStore {
     active: Mutex<Option<SlotHead>>,
     /// Held for as long as a slot is being written.
     writing: Mutex<()>,
+    backlog: Backlog,
     fatal: Fatal,
 }
 
 impl SlotStore {
     pub(crate) fn new(db: Database, active: Option<SlotHead>, fatal: Fatal) -> Self {
-        Self { db, active: Mutex::new(active), writing: Mutex::new(()), fatal }
+        let backlog = Backlog::new(fatal.clone());
+        Self { db, active: Mutex::new(active), writing: Mutex::new(()), backlog, fatal }
+    }
+
+    /// Required if this file or the history was opened through a backlog.
+    pub(crate) fn with_backlog(self, backlog: Backlog) -> Self {
+        Self { backlog, ..self }
     }
 
     pub(crate) fn active(&self) -> Option<SlotHead> {
@@ -136,7 +144,8 @@ impl SlotStore {
     /// snapshot is at least as new.
     ///
     /// `settle` runs after the chunks are durable and before the slot becomes valid. The write
-    /// pauses after each transaction for as long as it took, to leave disk time to the log.
+    /// pauses after each transaction for as long as it took, to leave disk time to the log. On a
+    /// full disk it waits for space.
     pub(super) fn write(
         &self,
         meta: SnapshotMeta,
@@ -152,6 +161,8 @@ impl SlotStore {
         let slot = active.map_or(0, |head| 1 - head.slot.min(1));
         let written = self.write_chunks(slot, &mut chunks)?;
         settle()?;
+        // The history must reach its file before the flip reaches this one (S2).
+        self.backlog.wait()?;
         let Totals { rows, bytes, digest, level, .. } = totals();
         self.flip(SlotHead { slot, meta, chunks: written, rows, bytes, digest, level })
     }
@@ -211,6 +222,7 @@ impl SlotStore {
             change(&mut txn)?;
             Ok(txn.commit()?)
         };
-        run().map_err(|cause| self.fatal.raise(FILE, "write and sync", cause))
+        run().map_err(|cause| self.fatal.raise(FILE, "write and sync", cause))?;
+        self.backlog.wait()
     }
 }

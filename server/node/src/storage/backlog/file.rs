@@ -1,0 +1,178 @@
+//! A redb backend that queues its operations while the disk is full.
+
+use crate::storage::open::overlay::Overlay;
+use parking_lot::{Mutex, RwLock};
+use redb::backends::FileBackend;
+use redb::{BackendError, DatabaseError, StorageBackend};
+use std::borrow::Cow;
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::ops::Bound;
+use std::path::Path;
+use std::sync::Arc;
+
+/// A longer queue stops the node. It is about the history of two million grants.
+const QUEUE_BYTES_MAX: usize = 1 << 30;
+
+#[derive(Debug)]
+enum Step<'a> {
+    Write(u64, Cow<'a, [u8]>),
+    SetLen(u64),
+    Sync,
+}
+
+impl Step<'_> {
+    fn apply(&self, target: &impl StorageBackend) -> io::Result<()> {
+        match self {
+            Self::Write(offset, data) => target.write(*offset, data),
+            Self::SetLen(len) => target.set_len(*len),
+            Self::Sync => target.sync_data(),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    steps: VecDeque<Step<'static>>,
+    /// Bytes queued since the queue was last empty. The overlay keeps them until then.
+    bytes: usize,
+    /// Nothing may reach the file any more: it failed or was closed.
+    ended: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct QueuedFile {
+    pub(super) name: &'static str,
+    file: File,
+    disk: FileBackend,
+    /// Locked for each change of the file. Readers do not take it, so no sync delays them.
+    queue: Mutex<Queue>,
+    /// The file as it will be after the queued steps, while there are any.
+    overlay: RwLock<Option<Overlay>>,
+    /// Makes operations fail, after this many more have succeeded.
+    #[cfg(test)]
+    pub(super) fault: Mutex<Option<(usize, ErrorKind)>>,
+}
+
+impl QueuedFile {
+    pub(super) fn open(dir: &Path, name: &'static str) -> Result<Self, DatabaseError> {
+        let file = File::options().read(true).write(true).open(dir.join(name))?;
+        Ok(Self {
+            name,
+            disk: FileBackend::new(file.try_clone()?)?,
+            file,
+            queue: Mutex::default(),
+            overlay: RwLock::default(),
+            #[cfg(test)]
+            fault: Mutex::default(),
+        })
+    }
+
+    pub(super) fn is_behind(&self) -> bool {
+        self.overlay.read().is_some()
+    }
+
+    /// Replays the steps that fit. Returns whether none is left.
+    pub(super) fn catch_up(&self) -> io::Result<bool> {
+        if !self.is_behind() {
+            return Ok(true);
+        }
+        let queue = &mut *self.queue.lock();
+        while let Some(step) = queue.steps.front() {
+            if queue.ended || !self.try_step(step).inspect_err(|_| queue.ended = true)? {
+                return Ok(false);
+            }
+            queue.steps.pop_front();
+        }
+        (queue.steps, queue.bytes) = Default::default();
+        // Freed outside the readers' lock.
+        let _written = self.overlay.write().take();
+        Ok(true)
+    }
+
+    fn change(&self, step: Step<'_>) -> io::Result<()> {
+        let mut queue = self.queue.lock();
+        if queue.ended {
+            return Err(io::Error::other("an earlier write failed"));
+        }
+        if queue.bytes > QUEUE_BYTES_MAX {
+            return Err(ErrorKind::StorageFull.into());
+        }
+        if queue.steps.is_empty() && self.try_step(&step)? {
+            return Ok(());
+        }
+        match &mut *self.overlay.write() {
+            Some(overlay) => step.apply(overlay)?,
+            none => step.apply(none.insert(Overlay::new(self.file.try_clone()?)?))?,
+        }
+        let step = match step {
+            Step::Write(offset, data) => {
+                queue.bytes += data.len();
+                Step::Write(offset, data.into_owned().into())
+            }
+            Step::SetLen(len) => Step::SetLen(len),
+            Step::Sync => Step::Sync,
+        };
+        queue.steps.push_back(step);
+        Ok(())
+    }
+
+    /// Returns false if the step did not fit. A part of it may have been written.
+    fn try_step(&self, step: &Step<'_>) -> io::Result<bool> {
+        let Err(error) = self.apply(step) else { return Ok(true) };
+        let full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+        if full && !matches!(step, Step::Sync) { Ok(false) } else { Err(error) }
+    }
+
+    fn apply(&self, step: &Step<'_>) -> io::Result<()> {
+        #[cfg(test)]
+        if let Some((left, kind)) = &mut *self.fault.lock()
+            && !(matches!(step, Step::Sync) && *kind == ErrorKind::StorageFull)
+        {
+            *left = left.checked_sub(1).ok_or(*kind)?;
+        }
+        step.apply(&self.disk)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Backend(pub(super) Arc<QueuedFile>);
+
+impl StorageBackend for Backend {
+    fn len(&self) -> io::Result<u64> {
+        self.0.overlay.read().as_ref().map_or_else(|| self.0.disk.len(), Overlay::len)
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        match &*self.0.overlay.read() {
+            Some(overlay) => overlay.read(offset, out),
+            None => self.0.disk.read(offset, out),
+        }
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.0.change(Step::SetLen(len))
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.0.change(Step::Sync)
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.0.change(Step::Write(offset, data.into()))
+    }
+
+    fn close(&self) -> io::Result<()> {
+        self.0.queue.lock().ended = true;
+        self.0.disk.close()
+    }
+
+    fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
+        self.0.disk.try_lock_range(start, end)
+    }
+
+    fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
+        self.0.disk.unlock_range(start, end)
+    }
+}

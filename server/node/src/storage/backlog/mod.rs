@@ -1,0 +1,83 @@
+//! Writes to `state.redb` and `history.redb` that wait in memory for disk space.
+//!
+//! redb is unusable after an I/O error, and no size is known that a transaction, a repair or a
+//! close stays below. So redb never sees a full disk: from the first write that does not fit, its
+//! writes and syncs are queued, and replayed in order when there is space.
+//!
+//! - **B1** A file has received a prefix of redb's operations, as after a crash at that point.
+//! - **B2** A commit is durable only after [`Backlog::wait`]. A snapshot waits for that before it
+//!   becomes valid, so the log keeps everything that these files lack.
+//! - **B3** A failed sync is never repeated, whatever its cause.
+
+mod file;
+#[cfg(test)]
+mod tests;
+
+use crate::storage::fatal::{Fatal, StorageFault};
+use file::{Backend, QueuedFile};
+use parking_lot::Mutex;
+use redb::{Database, DatabaseError};
+use std::path::Path;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// How often [`Backlog::wait`] tries again.
+const RETRY: Duration = Duration::from_millis(100);
+
+/// A shared handle to the queues of a node's files.
+#[derive(Debug, Clone)]
+pub(crate) struct Backlog {
+    /// `None` after the close.
+    files: Arc<Mutex<Option<Vec<Weak<QueuedFile>>>>>,
+    fatal: Fatal,
+}
+
+impl Backlog {
+    pub(crate) fn new(fatal: Fatal) -> Self {
+        Self { files: Arc::new(Mutex::new(Some(Vec::new()))), fatal }
+    }
+
+    /// Opens an existing database. That needs no free space, even after a crash.
+    pub(crate) fn open(
+        &self,
+        dir: &Path,
+        name: &'static str,
+        cache_bytes: usize,
+    ) -> Result<Database, DatabaseError> {
+        let file = Arc::new(QueuedFile::open(dir, name)?);
+        self.files.lock().get_or_insert_default().push(Arc::downgrade(&file));
+        Database::builder().set_cache_size(cache_bytes).create_with_backend(Backend(file))
+    }
+
+    /// Whether writes wait for space.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.files().iter().flatten().any(|file| file.is_behind())
+    }
+
+    /// Writes what fits, and returns whether that was all. An I/O error stops the node. Blocks.
+    pub(crate) fn catch_up(&self) -> Result<bool, StorageFault> {
+        let closed = || StorageFault::new("the data directory", "write", "it is closed");
+        self.files().ok_or_else(closed)?.iter().try_fold(true, |all, file| {
+            let failed = |cause| self.fatal.raise(file.name, "write and sync", cause);
+            Ok(file.catch_up().map_err(failed)? && all)
+        })
+    }
+
+    /// Blocks until all earlier commits are durable. Fails if the node stops first.
+    pub(crate) fn wait(&self) -> Result<(), StorageFault> {
+        while !self.catch_up()? {
+            self.fatal.get().map_or(Ok(()), Err)?;
+            std::thread::sleep(RETRY);
+        }
+        Ok(())
+    }
+
+    /// Ends all waits. The next start rebuilds from the log what was not written.
+    pub(crate) fn close(&self) {
+        *self.files.lock() = None;
+    }
+
+    fn files(&self) -> Option<Vec<Arc<QueuedFile>>> {
+        Some(self.files.lock().as_ref()?.iter().filter_map(Weak::upgrade).collect())
+    }
+}
