@@ -116,6 +116,7 @@ mod tests {
     #[test]
     fn how_many_times_as_long_is_said_pair_by_pair() {
         let run = |seconds| Figures {
+            p999: Duration::ZERO,
             per_second: 1.0,
             p50: Duration::from_secs(seconds),
             p99: Duration::from_secs(seconds * 10),
