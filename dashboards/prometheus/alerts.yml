@@ -255,7 +255,7 @@ groups:
           description: It gives no verdict on {{ $value | humanizePercentage }} of its requests.
           runbook_url: docs/runbooks.md#leaseholdpolicyfailing
 
-      # Only a request ends a quarantine, so it lingers on a former leader and on an idle one.
+      # Only a request ends a quarantine, so it lingers on an idle leader.
       - alert: LeaseholdPolicyDown
         expr: |
           max by (job, code) (
