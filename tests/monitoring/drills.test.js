@@ -79,13 +79,11 @@ drill("an enforced policy traps", async (t) => {
   t.after(repeat(() => first.acquire("reports/daily", "reporter"), 20));
   await fires("PolicyFailing", { policy: "hostile" });
   await fires("PolicyDown", { code: "policy_quarantined" });
-  await fires("OperationsFailing");
-  await fires("ErrorBudgetBurn");
 });
 
-drill("a disk fills up", async (t) => {
-  const [follower] = await cluster.followers();
-  const [disk, labels] = [disks[follower.id - 1], { instance: instance(follower) }];
+drill("the leader's disk fills up", async (t) => {
+  const leader = await cluster.leader();
+  const [disk, labels] = [disks[leader.id - 1], { instance: instance(leader) }];
   t.after(disk.clear);
   let free = 0.09 * DISK_BYTES;
   disk.fill(free);
@@ -97,6 +95,9 @@ drill("a disk fills up", async (t) => {
     await until("the node notices", () => prometheus.finds(noticed));
   }
   await fires("DiskFull", labels);
+  t.after(repeat(() => leader.acquire("cron/backup", "retrying"), 10));
+  await fires("OperationsFailing");
+  await fires("ErrorBudgetBurn");
   disk.clear();
   await clears("DiskFull");
   await clears("DiskLow");
@@ -135,9 +136,10 @@ drill("a member starts as a cluster of its own", async (t) => {
   await fires("MemberUnreachable");
   await stray.kill();
   await follower.restart();
+  const restarts = `changes(process_start_time_seconds{instance="${instance(follower)}"}[1h])`;
+  await until("the second restart is scraped", () => prometheus.finds(`${restarts} == 2`));
   await clears("TwoLeaders");
   await clears("MemberUnreachable");
-  // The third start at this address.
   await follower.restart();
   await fires("NodeRestarting", { instance: instance(follower) });
 });

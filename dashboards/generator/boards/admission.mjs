@@ -14,7 +14,7 @@ export default dashboard({
     "Is the service shedding?",
     [
       graph("Share of operations", {
-        help: "Shed: refused to protect others. Unavailable: the service could not serve. Policy: denied by a policy.",
+        help: "Shed: refused to protect others. Unavailable: the service could not serve. Policy: a policy denied or failed.",
         show: {
           "{{outcome}}": `${rate(REFUSED, "outcome")} / on () group_left () (${rate("leasehold_operations_total")} > 0)`,
         },

@@ -4,6 +4,8 @@ import { dashboard } from "../dashboard.mjs";
 import { graph, stat, table } from "../panels.mjs";
 import { mean, percentiles, quantile, total } from "../queries.mjs";
 
+const ANSWERED = "leasehold_member_answered_timestamp_seconds";
+
 export default dashboard({
   name: "raft",
   title: "Raft",
@@ -51,6 +53,12 @@ export default dashboard({
         help: "As each node sees it. A node that misses all others is cut off.",
         show: { "{{instance}}": "leasehold_members_unreachable" },
         above: 1,
+      }),
+      graph("Silence by member", {
+        help: "The longest that any node has had no answer from this member.",
+        show: { "node {{node}}": `max by (node) (timestamp(${ANSWERED}) - ${ANSWERED})` },
+        unit: "s",
+        empty: "No other members",
       }),
     ],
     "Do the followers keep up?",
