@@ -305,6 +305,16 @@ tests:
           - { labels: '{alertname="LeaseholdOperationsFailing", job="leasehold"}', value: 1 }
       - { eval_time: 9m, expr: *firing }
 
+  - name: a few failures on a quiet cluster do not page
+    interval: 1m
+    input_series:
+      - *up
+      - { series: 'leasehold_operations_total{job="leasehold", instance="a", outcome="ok"}', values: 0+4x20 }
+      - { series: 'leasehold_operations_total{job="leasehold", instance="a", outcome="unavailable"}', values: 0+1x4 4x15 }
+      - { series: 'leasehold_shed_total{job="leasehold", instance="a", reason="overloaded"}', values: 0x20 }
+    promql_expr_test:
+      - { eval_time: 4m, expr: *firing }
+
   - name: an overloaded cluster pages
     interval: 1m
     input_series:

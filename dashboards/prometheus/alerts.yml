@@ -166,7 +166,10 @@ groups:
   - name: leasehold-service
     rules:
       - alert: LeaseholdOperationsFailing
-        expr: job:leasehold_operations_failed:ratio_rate2m > 0.05
+        # On a quiet cluster, one failure during a restart is already above the share.
+        expr: |
+          job:leasehold_operations_failed:ratio_rate2m > 0.05
+          and (job:leasehold_operations_failed:rate2m * 120 >= 5 or job:leasehold_operations_failed:ratio_rate2m > 0.5)
         for: 3m
         labels: { severity: critical }
         annotations:

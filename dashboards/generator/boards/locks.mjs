@@ -5,7 +5,8 @@ import { bars, graph, stat } from "../panels.mjs";
 import { ofLeader, percentiles, rate } from "../queries.mjs";
 
 /** @param {string} gauge */
-const top = (gauge) => `sort_desc(topk(10, max by (resource) (${gauge}{job="$job-resources"})))`;
+const top = (gauge) =>
+  `sort_desc(topk(10, max by (resource) (${gauge}{job="$job-resources"} > 0)))`;
 
 export default dashboard({
   name: "locks",
