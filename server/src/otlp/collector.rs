@@ -47,7 +47,9 @@ pub(crate) fn parse_header(text: &str) -> Option<(HeaderName, HeaderValue)> {
     let value: Vec<u8> = percent_decode_str(value.trim()).collect();
     let mut value = HeaderValue::from_bytes(&value).ok()?;
     value.set_sensitive(true);
-    Some((name.trim().parse().ok()?, value))
+    let name: HeaderName = name.trim().parse().ok()?;
+    let describes_body = name.as_str().starts_with("content-") || name == "transfer-encoding";
+    (!describes_body).then_some((name, value))
 }
 
 /// Why spans did not arrive.

@@ -154,7 +154,10 @@ impl Reader<'_> {
                 .and_then(|(name, value)| headers.try_append(name, value).ok());
             if added.is_none() {
                 // Not quoted: it is probably a secret.
-                self.wrong("otlp_headers", &format!("header {number} is not like NAME=VALUE"));
+                self.wrong(
+                    "otlp_headers",
+                    &format!("header {number} is not like NAME=VALUE, or describes the body"),
+                );
             }
         }
         let url = otlp::parse_url(&self.optional("otlp_url")?);

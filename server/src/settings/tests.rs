@@ -179,6 +179,7 @@ fn a_value_that_cannot_be_meant_is_refused_with_what_to_write() {
         ("OTLP_URL", "http://a/,http://b/", "one URL"),
         ("OTLP_URL", "https://me:sesame@a", "otlp_headers"),
         ("OTLP_HEADERS", "a=b,Authorization: Basic YQ==", "header 2 is not like NAME=VALUE"),
+        ("OTLP_HEADERS", "Content-Length=1", "describes the body"),
         ("TRACE_RATIO", "10", "0 to 1"),
         ("TRACE_RATIO", "NaN", "0 to 1"),
         ("HTTP_WORKERS", "513", "above 512"),
