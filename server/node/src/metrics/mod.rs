@@ -162,8 +162,10 @@ impl Metrics {
                 .counter("leasehold_log_written_bytes_total", "Bytes of log entries written")?,
             expired: make
                 .counter("leasehold_leases_expired_total", "Leases whose deadline passed")?,
-            passed_on: make
-                .counter("leasehold_grants_passed_on_total", "Grants that nobody claimed")?,
+            passed_on: make.counter(
+                "leasehold_grants_passed_on_total",
+                "Grants that nobody claimed; see leasehold_grants_ended_total",
+            )?,
             renewals: make.counter(
                 "leasehold_renewals_total",
                 "Renewals that needed no log entry; leasehold_operation_seconds counts all",
@@ -201,19 +203,27 @@ impl Metrics {
             leases: make.gauge("leasehold_leases", "Live leases")?,
             clients: make
                 .gauge("leasehold_clients", "Clients with a lease, ticket or remembered request")?,
-            remembered: make
-                .gauge("leasehold_remembered_requests", "Ended requests and leases remembered")?,
-            metadata_bytes: make.gauge("leasehold_metadata_bytes", "Metadata of clients in all")?,
+            remembered: make.gauge(
+                "leasehold_remembered_requests",
+                "Ended requests and leases remembered; see leasehold_bound_used",
+            )?,
+            metadata_bytes: make.gauge(
+                "leasehold_metadata_bytes",
+                "Metadata of clients in all; see leasehold_bound_used",
+            )?,
             proposals: make
                 .gauge("leasehold_propose_queue_commands", "Commands that wait for a batch")?,
-            history_records: make.gauge("leasehold_history_records", "Ended grants on record")?,
+            history_records: make.gauge(
+                "leasehold_history_records",
+                "Ended grants on record; see leasehold_bound_used",
+            )?,
             snapshot_bytes: make
                 .gauge("leasehold_snapshot_bytes", "Size of the newest snapshot")?,
             snapshot_index: make
                 .gauge("leasehold_snapshot_index", "Last log entry in the newest snapshot")?,
             storage_file_bytes: make.gauges(
                 "leasehold_storage_file_bytes",
-                "Size of a redb file",
+                "Size of a data file",
                 &["file"],
             )?,
             storage_size_bytes: make
