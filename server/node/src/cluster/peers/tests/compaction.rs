@@ -44,6 +44,19 @@ async fn heavy_work(node: &Node, rounds: u64) {
     }
 }
 
+/// Lets the snapshots keep up, so that sizes do not depend on the speed of the disk.
+async fn paced_work(cluster: &Cluster, leader: &Node, rounds: u64) {
+    const STEP: u64 = 200;
+    for _ in 0..rounds / STEP {
+        let begun = leader.inner_raft().data_metrics().borrow_watched().last_applied;
+        heavy_work(leader, STEP).await;
+        for node in cluster.nodes.values() {
+            let wait = node.inner_raft().wait(Some(Duration::from_secs(120)));
+            wait.metrics(|now| now.snapshot > begun, "a snapshot").await.expect("it takes one");
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_purges_by_itself_and_its_files_stop_growing() {
     const ROUNDS: u64 = 1_200;
@@ -56,10 +69,10 @@ async fn every_node_purges_by_itself_and_its_files_stop_growing() {
     let leader = &cluster.nodes[&cluster.leader().await];
     let sizes =
         || -> Vec<u64> { cluster.dirs.iter().map(|dir| bytes(&dir.path().join("data"))).collect() };
-    heavy_work(leader, ROUNDS).await;
+    paced_work(&cluster, leader, ROUNDS).await;
     let before = sizes();
     let more = if std::env::var_os("LEASEHOLD_FULL").is_some() { 3 } else { 1 };
-    heavy_work(leader, more * ROUNDS).await;
+    paced_work(&cluster, leader, more * ROUNDS).await;
     let after = sizes();
     for (before, after) in before.iter().zip(&after) {
         assert!(*after <= before + before / 2, "{before} bytes became {after}");
