@@ -5,6 +5,7 @@ pub(crate) mod fatal;
 pub(crate) mod history;
 pub(crate) mod log;
 pub(crate) mod open;
+mod overlay;
 pub(crate) mod reserve;
 pub(crate) mod state;
 #[cfg(test)]

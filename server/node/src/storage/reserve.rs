@@ -10,15 +10,13 @@ use crate::storage::backlog::Backlog;
 use crate::storage::history::{self, History};
 use crate::storage::log::{self, LogStore};
 use crate::storage::open::Opened;
+use crate::storage::open::directory::OLD_RESERVE;
 use crate::storage::state;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-
-/// Held the reserve in data format 1.
-const OLD_FILE: &str = "reserve";
 
 /// With less free space than this many reserves, the disk may fill at any moment.
 const LITTLE: u64 = 4;
@@ -224,7 +222,7 @@ impl Space {
 /// Waits while the log has yet to be created and the disk is full.
 pub(crate) async fn room_to_create(dir: &Path, metrics: &Metrics) {
     let is_full = || {
-        let old = dir.join(OLD_FILE).metadata().map_or(0, |file| file.len());
+        let old = dir.join(OLD_RESERVE).metadata().map_or(0, |file| file.len());
         // Opening the directory reports what else is wrong with it.
         let short =
             |space: Space| space.free.saturating_add(old) < CREATE_MIN_BYTES.min(space.total);
@@ -245,12 +243,6 @@ async fn pause_start(dir: &Path, metrics: &Metrics, logged: &mut bool) {
         );
     }
     runtime::sleep(POLL).await;
-}
-
-/// Frees the reserve of data format 1 for the new log. The caller holds the directory's lock.
-pub(crate) fn remove_old_file(dir: &Path) {
-    // A file that stays only wastes space.
-    let _ = std::fs::remove_file(dir.join(OLD_FILE));
 }
 
 #[cfg(test)]

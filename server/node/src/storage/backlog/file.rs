@@ -1,6 +1,6 @@
 //! A redb backend that queues its operations while the disk is full.
 
-use crate::storage::open::overlay::Overlay;
+use crate::storage::overlay::Overlay;
 use parking_lot::{Mutex, RwLock};
 use redb::backends::FileBackend;
 use redb::{BackendError, DatabaseError, StorageBackend};

@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 const LOCK: &str = "lock";
 pub(crate) const FORMAT: &str = "format";
 const BARRED: &str = "barred";
+/// Held the reserve in data format 1.
+pub(crate) const OLD_RESERVE: &str = "reserve";
 /// The most that is read of a barrier file.
 const WHY_BYTES_MAX: u64 = 4_096;
 /// Appended to the name of a file until it is complete.
@@ -214,4 +216,10 @@ pub(crate) fn unfinished(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(UNFINISHED);
     PathBuf::from(name)
+}
+
+/// Frees the reserve of data format 1 for the new log. The caller holds the directory's lock.
+pub(super) fn remove_old_reserve(dir: &Path) {
+    // A file that stays only wastes space.
+    let _ = fs::remove_file(dir.join(OLD_RESERVE));
 }

@@ -15,7 +15,6 @@
 pub(crate) mod directory;
 mod format1;
 pub(crate) mod log_file;
-pub(crate) mod overlay;
 pub(crate) mod probe;
 
 #[cfg(test)]
@@ -231,7 +230,7 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
         });
     }
     let loaded = load_snapshot(&setup.dir, found.contents.needs(), setup.commands)?;
-    crate::storage::reserve::remove_old_file(&setup.dir);
+    directory::remove_old_reserve(&setup.dir);
     let found = log_file::migrate(&setup.dir, format, found)?;
 
     let sizes = &setup.sizes;

@@ -1,8 +1,8 @@
 //! Inspects a database file without changing it.
 
-use super::overlay::Overlay;
 use super::{OpenError, io_error};
 use crate::storage::fatal::AnyError;
+use crate::storage::overlay::Overlay;
 use redb::{Database, ReadableDatabase, ReadableTableMetadata};
 use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
