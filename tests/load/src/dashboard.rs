@@ -28,7 +28,6 @@ const PAGES: &[(&str, &str)] = &[
     ("performance", "P99"),
     ("shedding", "</main>"),
     ("cluster", "Leader"),
-    ("locks?state=contended", "worker-"),
     ("locks?domain=shop", "worker-"),
     ("locks?client_id=worker-0", "lock-0000001"),
     ("locks?search=lock-00001", "worker-"),
@@ -37,6 +36,7 @@ const PAGES: &[(&str, &str)] = &[
     ("client?client_id=worker-0", "lock-00000"),
     ("audit", "</main>"),
     ("policies", "</main>"),
+    ("locks?state=contended", "worker-"),
 ];
 /// These read every name or every contended lock, so their ratio has no threshold.
 const SCANS: &[(&str, &str)] =
@@ -189,7 +189,8 @@ async fn refresh(addr: SocketAddr, page: (&str, &str), delay: Duration) -> anyho
     let mut lines = BufReader::new(events).lines();
     loop {
         if lines.next_line().await?.context("the events ended")?.starts_with("data:") {
-            fetch(&mut connection, page).await?;
+            // The load changes what the lists show, so any whole page will do.
+            fetch(&mut connection, (page.0, "</main>")).await?;
         }
     }
 }
