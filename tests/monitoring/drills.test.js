@@ -81,10 +81,11 @@ drill("an enforced policy traps", async (t) => {
   await fires("PolicyDown", { code: "policy_quarantined" });
 });
 
-drill("the leader's disk fills up", async (t) => {
+drill("the leader's disk fills up, then all do", async (t) => {
   const leader = await cluster.leader();
   const [disk, labels] = [disks[leader.id - 1], { instance: instance(leader) }];
-  t.after(disk.clear);
+  const clearAll = () => disks.forEach((one) => one.clear());
+  t.after(clearAll);
   let free = 0.09 * DISK_BYTES;
   disk.fill(free);
   await fires("DiskLow", labels);
@@ -95,10 +96,12 @@ drill("the leader's disk fills up", async (t) => {
     await until("the node notices", () => prometheus.finds(noticed));
   }
   await fires("DiskFull", labels);
+  // A full leader hands over, so clients fail only when no quorum has space.
+  for (const other of disks) if (other !== disk) other.fill(free / 2);
   t.after(repeat(() => leader.acquire("cron/backup", "retrying"), 10));
   await fires("OperationsFailing");
   await fires("ErrorBudgetBurn");
-  disk.clear();
+  clearAll();
   await clears("DiskFull");
   await clears("DiskLow");
 });
