@@ -58,6 +58,8 @@ for (const [suffix, look] of Object.entries(LOOKS)) {
       return Math.max(600, ...ends.filter((end) => end < 1200));
     });
     const clip = directory ? undefined : { x: 0, y: 0, width: 1440, height };
+    // The sidebar is as tall as the window.
+    if (clip) await page.setViewportSize({ width: clip.width, height: Math.ceil(height) });
     await page.screenshot({ path, fullPage: true, clip, caret: "initial" });
     console.log(`${path}: ${Math.ceil(statSync(path).size / 1024)} KiB`);
   }
