@@ -15,6 +15,15 @@ pub(crate) trait Medium: Send + Sync {
     fn sync(&self) -> io::Result<()>;
     /// Backs this part, which may be past the end, with blocks that no other program can take.
     fn allocate(&self, part: Range<u64>) -> io::Result<()>;
+
+    /// Page by page: a larger write makes the kernel cache larger units, which cost more to sync.
+    fn store_zeros(&self, part: Range<u64>) -> io::Result<()> {
+        const PAGE: u64 = 4 << 10;
+        (part.start / PAGE..part.end.div_ceil(PAGE)).try_for_each(|page| {
+            let (from, to) = (part.start.max(page * PAGE), part.end.min((page + 1) * PAGE));
+            self.store(from, &[0; PAGE as usize][..(to - from) as usize])
+        })
+    }
 }
 
 impl Medium for File {
@@ -35,13 +44,10 @@ impl Medium for File {
     }
 
     fn allocate(&self, part: Range<u64>) -> io::Result<()> {
-        const ZEROS: &[u8] = &[0; 16 << 10];
         let before = self.size()?;
         let (flags, len) = (FallocateFlags::empty(), part.end - part.start);
         let allocated = match retry_on_intr(|| fallocate(self, flags, part.start, len)) {
-            Err(Errno::OPNOTSUPP) => {
-                (before..part.end).step_by(ZEROS.len()).try_for_each(|at| self.store(at, ZEROS))
-            }
+            Err(Errno::OPNOTSUPP) => self.store_zeros(before.min(part.end)..part.end),
             other => other.map_err(Into::into),
         };
         // A failed allocation keeps what it got, which is the rest of the disk.

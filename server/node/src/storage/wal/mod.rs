@@ -29,6 +29,9 @@ use header::Header;
 use std::io;
 use std::sync::Arc;
 
+/// Spare space that is zeroed at once.
+const ZEROED_BYTES: u64 = 256 << 10;
+
 /// The writing end.
 pub(crate) struct Wal {
     stream: Arc<Stream>,
@@ -38,16 +41,24 @@ pub(crate) struct Wal {
     whole_copy: u64,
     /// Why nothing more is written.
     stopped: Option<String>,
+    /// The position up to which the spare space is known to have been written.
+    zeroed: u64,
+    /// The same as an offset in the file. New space is used in the order of its offsets.
+    zeroed_offset: u64,
 }
 
 impl Wal {
     /// Starts an empty log on an empty medium.
     pub(crate) fn create(medium: Arc<dyn Medium>, note: Vec<u8>) -> io::Result<Self> {
         let header = Header::new(note);
-        let stream = Arc::new(Stream::new(medium, header.ring.clone()));
-        let mut wal = Self { stream, header, whole_copy: 0, stopped: None };
+        let mut wal = Self::new(medium, header, 0);
         wal.grow(0)?;
         Ok(wal)
+    }
+
+    fn new(medium: Arc<dyn Medium>, header: Header, whole_copy: u64) -> Self {
+        let stream = Arc::new(Stream::new(medium, header.ring.clone()));
+        Self { stream, header, whole_copy, stopped: None, zeroed: 0, zeroed_offset: 0 }
     }
 
     /// The position of the next frame.
@@ -69,7 +80,24 @@ impl Wal {
         }
         self.guarded(|wal| wal.stream.write(at, bytes))?;
         self.header.end += bytes.len() as u64;
+        if self.end() > self.zeroed {
+            self.zero_ahead()?;
+        }
         Ok(at)
+    }
+
+    /// The first write to an allocated block changes the file's metadata, which doubles the time of
+    /// its sync. This makes one sync pay for the blocks of many frames.
+    fn zero_ahead(&mut self) -> io::Result<()> {
+        self.zeroed = self.end() + ZEROED_BYTES;
+        for part in self.header.ring.clone().locate(self.end()..self.zeroed) {
+            if part.end > self.zeroed_offset {
+                let new = part.start.max(self.zeroed_offset)..part.end;
+                self.guarded(|wal| wal.stream.medium.store_zeros(new))?;
+                self.zeroed_offset = part.end;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn sync(&mut self) -> io::Result<()> {

@@ -31,9 +31,7 @@ impl Replay {
         if size < had {
             return Err(io::Error::other(format!("it has {size} of its {had} bytes")));
         }
-        let stream = Arc::new(Stream::new(medium, header.ring.clone()));
-        let wal = Wal { stream, header, whole_copy, stopped: None };
-        Ok(Self { wal, window: Vec::new(), window_at: 0 })
+        Ok(Self { wal: Wal::new(medium, header, whole_copy), window: Vec::new(), window_at: 0 })
     }
 
     /// The note of the last checkpoint.

@@ -1,7 +1,7 @@
 //! Power cuts, failed syncs, damage and a full disk.
 
 use super::ring::{RING_OFFSET, Ring};
-use super::{Frame, HEAD_BYTES, Medium as _, Recovered, Replay, Wal};
+use super::{Frame, HEAD_BYTES, Medium as _, Recovered, Replay, Wal, ZEROED_BYTES};
 use crate::storage::testing::{Dice, Drive, Fate, rounds};
 use std::io;
 use std::sync::Arc;
@@ -238,6 +238,25 @@ fn a_commit_is_one_write_and_one_sync() {
     let (steps, size) = (run.drive.steps(), run.drive.size().ok());
     run.commit(5_000).expect("synced");
     assert_eq!((run.drive.steps(), run.drive.size().ok()), (steps + 2, size));
+}
+
+#[test]
+fn new_space_is_zeroed_ahead_of_the_frames_and_only_once() {
+    let mut run = Run::with_frames(&[]);
+    run.wal.grow(4 * ZEROED_BYTES).expect("there is space");
+    let lap = run.wal.spare_bytes() / 4_096;
+    let mut zeroings = || {
+        let zeroes = |_: &u64| {
+            let steps = run.drive.steps();
+            run.commit(4_096 - HEAD_BYTES as u64).expect("synced");
+            run.drive.steps() > steps + 2
+        };
+        let count = (0..lap).filter(zeroes).count();
+        assert_eq!(found(&run.drive).as_ref(), Some(&run.model));
+        run.keep(0).expect("written");
+        count
+    };
+    assert_eq!([zeroings(), zeroings()], [5, 0]);
 }
 
 #[test]
