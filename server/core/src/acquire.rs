@@ -30,8 +30,10 @@ impl Step<'_> {
         if let Err(refusal) = checked {
             return Outcome::Refused(refusal);
         }
-        if self.free_for(request) {
-            return self.grant_at_once(request, owner, fingerprint);
+        let lock = self.state.locks.get(&request.resource);
+        if lock.is_none_or(|lock| lock.is_free_for(request)) {
+            let has_queue = lock.is_some_and(|lock| lock.queue.is_some());
+            return self.grant_at_once(request, owner, fingerprint, has_queue);
         }
         if !request.wait {
             return Outcome::Refused(Refusal::Held(self.blockers(&request.resource)));
@@ -148,20 +150,17 @@ impl Step<'_> {
         Err(Refusal::Full { bound, max, queue_length })
     }
 
-    /// Whether no holder and no earlier waiter blocks the request.
-    fn free_for(&self, request: &Acquire) -> bool {
-        let Some(lock) = self.state.locks.get(&request.resource) else { return true };
-        let first = lock.queue.as_ref().and_then(|queue| queue.attached.first_key_value());
-        let no_waiter_ahead =
-            first.is_none_or(|((Reverse(priority), _), _)| *priority < request.priority);
-        no_waiter_ahead && lock.admits(request.mode)
-    }
-
     pub(crate) fn blockers(&self, resource: &crate::name::ResourceName) -> Blockers {
         self.state.blockers(self.state.locks.get(resource).unwrap_or(&Lock::default()))
     }
 
-    fn grant_at_once(&mut self, request: &Acquire, owner: Arc<Owner>, fingerprint: u64) -> Outcome {
+    fn grant_at_once(
+        &mut self,
+        request: &Acquire,
+        owner: Arc<Owner>,
+        fingerprint: u64,
+        has_queue: bool,
+    ) -> Outcome {
         let token = self.next_token();
         self.count_metadata(request.metadata.as_ref());
         let (lease, ttl_ms, single) = self.put_on_lease(request, &owner, Item::Grant(token));
@@ -185,9 +184,11 @@ impl Step<'_> {
             draining: false,
         });
         self.remember_live(&grant.owner, grant.request_id.as_ref(), fingerprint, Got::Grant(token));
-        self.overtake(&request.resource, request.priority, TicketId(u64::MAX));
+        if has_queue {
+            self.overtake(&request.resource, request.priority, TicketId(u64::MAX));
+        }
         self.place_grant(grant.clone(), ttl_ms);
-        if self.state.locks.get(&request.resource).is_some_and(|lock| lock.queue.is_some()) {
+        if has_queue {
             // Ageing may have moved a compatible waiter to the front, or the first waiter's lease
             // may be ending.
             self.grant_waiters(&request.resource);
@@ -314,6 +315,16 @@ impl Step<'_> {
 
     fn count_metadata(&mut self, metadata: Option<&crate::command::Metadata>) {
         self.state.metadata_bytes += metadata_bytes(metadata);
+    }
+}
+
+impl Lock {
+    /// Whether no holder and no earlier waiter blocks the request.
+    fn is_free_for(&self, request: &Acquire) -> bool {
+        let first = self.queue.as_ref().and_then(|queue| queue.attached.first_key_value());
+        let no_waiter_ahead =
+            first.is_none_or(|((Reverse(priority), _), _)| *priority < request.priority);
+        no_waiter_ahead && self.admits(request.mode)
     }
 }
 

@@ -1,32 +1,38 @@
 //! A sorted copy-on-write map.
 //!
-//! An ordered directory points to chunks, each a short sorted vector behind an `Arc`. Cloning the
+//! A sorted directory points to chunks, each a short sorted vector behind an `Arc`. Cloning the
 //! map copies only the directory. The first write to a shared chunk clones that chunk. A snapshot
 //! of a million entries thus takes under a millisecond, and a later write copies one chunk.
 //!
 //! The chunk boundaries depend on the map's history, but callers cannot observe them.
 
 use std::borrow::Borrow;
-use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-/// Long enough that the directory stays small at millions of entries, short enough that moving
-/// half of a chunk on insertion costs less than the look-up before it.
+/// An insert moves half of a chunk, and a split half of the directory. At a million entries both
+/// cost about the same per insert.
 const CHUNK_MAX: usize = 128;
+/// So many entries do not fit the processor's cache.
+const LARGE: usize = 16_384;
 
-type Chunk<K, V> = Vec<(K, V)>;
+type Chunk<K, V> = Arc<Vec<(K, V)>>;
 
 #[derive(Debug, Clone)]
 pub(crate) struct CowMap<K, V> {
-    /// Keyed by a lower bound of the chunk's keys. No chunk is empty.
-    chunks: BTreeMap<K, Arc<Chunk<K, V>>>,
+    /// None is empty.
+    chunks: Vec<Chunk<K, V>>,
+    /// `bounds[n]` is above the keys of chunk `n`, and not above those of the next.
+    bounds: Vec<K>,
     len: usize,
 }
 
+/// The number of a chunk, and a position in it.
+type Place = (usize, usize);
+
 impl<K, V> Default for CowMap<K, V> {
     fn default() -> Self {
-        Self { chunks: BTreeMap::new(), len: 0 }
+        Self { chunks: Vec::new(), bounds: Vec::new(), len: 0 }
     }
 }
 
@@ -40,9 +46,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         K: Borrow<Q>,
         Q: Ord + ?Sized,
     {
-        let (_, chunk) = self.chunks.range((Bound::Unbounded, Bound::Included(key))).next_back()?;
-        let at = find(chunk, key).ok()?;
-        Some(&chunk[at].1)
+        self.find(key).ok().map(|(chunk, at)| &self.chunks[chunk][at].1)
     }
 
     pub(crate) fn contains<Q>(&self, key: &Q) -> bool
@@ -50,7 +54,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         K: Borrow<Q>,
         Q: Ord + ?Sized,
     {
-        self.get(key).is_some()
+        self.find(key).is_ok()
     }
 
     /// The key as it is stored, for callers that share its allocation.
@@ -59,9 +63,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         K: Borrow<Q>,
         Q: Ord + ?Sized,
     {
-        let (_, chunk) = self.chunks.range((Bound::Unbounded, Bound::Included(key))).next_back()?;
-        let at = find(chunk, key).ok()?;
-        Some(&chunk[at].0)
+        self.find(key).ok().map(|(chunk, at)| &self.chunks[chunk][at].0)
     }
 
     pub(crate) fn get_mut<Q>(&mut self, key: &Q) -> Option<&mut V>
@@ -69,28 +71,27 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         K: Borrow<Q>,
         Q: Ord + ?Sized,
     {
-        let (_, chunk) =
-            self.chunks.range_mut((Bound::Unbounded, Bound::Included(key))).next_back()?;
-        // Looked up before `make_mut`, so that a miss never clones a shared chunk.
-        let at = find(chunk, key).ok()?;
-        Some(&mut Arc::make_mut(chunk)[at].1)
+        self.find(key).ok().map(|place| self.entry_mut(place).1)
+    }
+
+    /// The stored key and its value, after inserting the default if the key is new.
+    pub(crate) fn get_or_default(&mut self, key: &K) -> (&K, &mut V)
+    where
+        V: Default,
+    {
+        let found = self.find(key);
+        let place = found.unwrap_or_else(|gap| self.insert_at(gap, key.clone(), V::default()));
+        self.entry_mut(place)
     }
 
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
-        let below = (Bound::Unbounded, Bound::Included(&key));
-        let Some((bound, chunk)) = self.chunks.range_mut(below).next_back() else {
-            return self.insert_before_all(key, value);
-        };
-        match find(chunk, &key) {
-            Ok(at) => return Some(std::mem::replace(&mut Arc::make_mut(chunk)[at].1, value)),
-            Err(at) if chunk.len() < CHUNK_MAX => Arc::make_mut(chunk).insert(at, (key, value)),
-            Err(at) => {
-                let bound = bound.clone();
-                self.insert_into_full(&bound, at, key, value);
+        match self.find(&key) {
+            Ok(place) => Some(std::mem::replace(self.entry_mut(place).1, value)),
+            Err(gap) => {
+                self.insert_at(gap, key, value);
+                None
             }
         }
-        self.len += 1;
-        None
     }
 
     pub(crate) fn remove<Q>(&mut self, key: &Q) -> Option<V>
@@ -98,24 +99,26 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         K: Borrow<Q>,
         Q: Ord + ?Sized,
     {
-        let (bound, chunk) =
-            self.chunks.range_mut((Bound::Unbounded, Bound::Included(key))).next_back()?;
-        let at = find(chunk, key).ok()?;
-        let (_, value) = Arc::make_mut(chunk).remove(at);
+        let (chunk, at) = self.find(key).ok()?;
+        let (_, value) = Arc::make_mut(&mut self.chunks[chunk]).remove(at);
         self.len -= 1;
-        if chunk.len() < CHUNK_MAX / 4 {
-            let bound = bound.clone();
-            self.merge(&bound);
+        if self.len == 0 {
+            self.chunks.clear();
+        } else if self.chunks[chunk].len() < CHUNK_MAX / 4 {
+            // Both neighbours: a chunk that shrank beside a full one must merge once that one
+            // shrinks too.
+            self.merge_with_previous(chunk + 1);
+            self.merge_with_previous(chunk);
         }
         Some(value)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
-        self.chunks.values().flat_map(|chunk| chunk.iter().map(|(k, v)| (k, v)))
+        self.chunks.iter().flat_map(|chunk| chunk.iter()).map(|(k, v)| (k, v))
     }
 
     pub(crate) fn first(&self) -> Option<(&K, &V)> {
-        self.chunks.values().next().and_then(|chunk| chunk.first()).map(|(k, v)| (k, v))
+        self.iter().next()
     }
 
     /// Entries in key order from `from` on.
@@ -127,37 +130,21 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         K: Borrow<Q>,
         Q: Ord + ?Sized,
     {
-        let first_chunk = match from {
-            Bound::Unbounded => None,
-            Bound::Included(key) | Bound::Excluded(key) => {
-                self.chunks.range((Bound::Unbounded, Bound::Included(key))).next_back()
-            }
+        let (chunk, at) = match from {
+            Bound::Unbounded => (0, 0),
+            Bound::Included(key) => self.find(key).unwrap_or_else(|gap| gap),
+            Bound::Excluded(key) => self.find(key).map_or_else(|gap| gap, |(n, at)| (n, at + 1)),
         };
-        let head: &[(K, V)] = match (first_chunk, from) {
-            (Some((_, chunk)), Bound::Included(key)) => {
-                &chunk[chunk.partition_point(|(k, _)| k.borrow() < key)..]
-            }
-            (Some((_, chunk)), Bound::Excluded(key)) => {
-                &chunk[chunk.partition_point(|(k, _)| k.borrow() <= key)..]
-            }
-            _ => &[],
-        };
-        let rest = match first_chunk {
-            Some((bound, _)) => {
-                self.chunks.range((Bound::Excluded(bound.borrow()), Bound::Unbounded))
-            }
-            None => self.chunks.range((Bound::<&Q>::Unbounded, Bound::Unbounded)),
-        };
-        head.iter().chain(rest.flat_map(|(_, chunk)| chunk.iter())).map(|(k, v)| (k, v))
+        self.chunks[chunk..].iter().flat_map(|chunk| chunk.iter()).skip(at).map(|(k, v)| (k, v))
     }
 
     /// Entries whose keys are below `before`, the highest first; `None`: all of them.
     pub(crate) fn downwards_from(&self, before: Option<K>) -> impl Iterator<Item = (&K, &V)> {
-        let end = before.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-        let chunks = self.chunks.range((Bound::Unbounded, end)).rev();
-        // Only the highest chunk can hold keys at or above `before`.
-        let entries = chunks.flat_map(|(_, chunk)| chunk.iter().rev()).map(|(k, v)| (k, v));
-        entries.skip_while(move |(k, _)| before.as_ref().is_some_and(|before| *k >= before))
+        let end = before.map(|key| self.find(&key).unwrap_or_else(|gap| gap));
+        let (chunk, at) = end.unwrap_or((self.chunks.len(), 0));
+        let whole = self.chunks[..chunk].iter().flat_map(|chunk| chunk.iter());
+        let part = self.chunks.get(chunk).map_or(&[][..], |chunk| &chunk[..at]);
+        whole.chain(part).rev().map(|(k, v)| (k, v))
     }
 
     /// Entries whose keys are in `range`, in order.
@@ -166,76 +153,76 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         self.range_from(start.as_ref()).take_while(move |(k, _)| range.contains(*k))
     }
 
-    fn insert_before_all(&mut self, key: K, value: V) -> Option<V> {
-        match self.chunks.pop_first() {
-            Some((_, mut chunk)) if chunk.len() < CHUNK_MAX => {
-                Arc::make_mut(&mut chunk).insert(0, (key.clone(), value));
-                self.chunks.insert(key, chunk);
-            }
-            full => {
-                self.chunks.extend(full.map(|(_, chunk)| (chunk[0].0.clone(), chunk)));
-                self.chunks.insert(key.clone(), Arc::new(vec![(key, value)]));
+    /// Where the key is, or where it belongs.
+    fn find<Q>(&self, key: &Q) -> Result<Place, Place>
+    where
+        K: Borrow<Q>,
+        Q: Ord + ?Sized,
+    {
+        let Some(last) = self.chunks.last() else { return Err((0, 0)) };
+        // Tokens, tickets and the rows of a snapshot come in ascending order.
+        if last.last().is_some_and(|(highest, _)| highest.borrow() < key) {
+            return Err((self.bounds.len(), last.len()));
+        }
+        let chunk = self.count_leading(&self.bounds, |bound| bound.borrow() <= key);
+        let entries = &self.chunks[chunk];
+        let at = self.count_leading(entries, |(k, _)| k.borrow() < key);
+        let found = entries.get(at).is_some_and(|(k, _)| k.borrow() == key);
+        if found { Ok((chunk, at)) } else { Err((chunk, at)) }
+    }
+
+    /// As `partition_point`. A large map waits for memory, so it makes several probes a round, which
+    /// wait together.
+    fn count_leading<T>(&self, mut items: &[T], leads: impl Fn(&T) -> bool) -> usize {
+        const PARTS: usize = 6;
+        if self.len < LARGE {
+            return items.partition_point(leads);
+        }
+        let mut count = 0;
+        while !items.is_empty() {
+            let step = items.len() / PARTS + 1;
+            let probes = items.chunks_exact(step).map(|part| usize::from(leads(&part[step - 1])));
+            let passed = probes.sum::<usize>() * step;
+            count += passed;
+            items = &items[passed..items.len().min(passed + step - 1)];
+        }
+        count
+    }
+
+    fn entry_mut(&mut self, (chunk, at): Place) -> (&K, &mut V) {
+        let (key, value) = &mut Arc::make_mut(&mut self.chunks[chunk])[at];
+        (key, value)
+    }
+
+    /// Returns the place of the new entry, which a split may change.
+    fn insert_at(&mut self, (mut chunk, mut at): Place, key: K, value: V) -> Place {
+        if self.chunks.is_empty() {
+            self.chunks.push(Arc::default());
+        } else if self.chunks[chunk].len() == CHUNK_MAX {
+            // With ascending keys, a split in the middle would leave every chunk half empty.
+            let kept = if at == CHUNK_MAX { CHUNK_MAX } else { CHUNK_MAX / 2 };
+            let mut upper = Vec::with_capacity(CHUNK_MAX);
+            upper.extend(Arc::make_mut(&mut self.chunks[chunk]).drain(kept..));
+            self.bounds.insert(chunk, upper.first().map_or(&key, |(first, _)| first).clone());
+            self.chunks.insert(chunk + 1, Arc::new(upper));
+            if at > CHUNK_MAX / 2 {
+                (chunk, at) = (chunk + 1, at - kept);
             }
         }
+        Arc::make_mut(&mut self.chunks[chunk]).insert(at, (key, value));
         self.len += 1;
-        None
+        (chunk, at)
     }
 
-    fn insert_into_full(&mut self, bound: &K, at: usize, key: K, value: V) {
-        // With ascending keys (tokens, tickets), splitting in the middle would leave every chunk
-        // half empty.
-        if at == CHUNK_MAX {
-            self.chunks.insert(key.clone(), Arc::new(vec![(key, value)]));
-        } else {
-            self.split_and_insert(bound, at, key, value);
+    /// Keeps the directory proportional to the entries.
+    fn merge_with_previous(&mut self, chunk: usize) {
+        let Some([lower, upper]) = self.chunks.get(chunk.wrapping_sub(1)..=chunk) else { return };
+        if lower.is_empty() || upper.is_empty() || lower.len() + upper.len() <= CHUNK_MAX / 2 {
+            self.bounds.remove(chunk - 1);
+            let moved = Arc::unwrap_or_clone(self.chunks.remove(chunk));
+            Arc::make_mut(&mut self.chunks[chunk - 1]).extend(moved);
         }
     }
-
-    fn split_and_insert(&mut self, bound: &K, at: usize, key: K, value: V) {
-        let chunk = self.chunks.get_mut(bound).expect("the caller found this bound");
-        let lower = Arc::make_mut(chunk);
-        let mut upper = Vec::with_capacity(CHUNK_MAX);
-        upper.extend(lower.drain(CHUNK_MAX / 2..));
-        if at <= lower.len() {
-            lower.insert(at, (key, value));
-        } else {
-            upper.insert(at - lower.len(), (key, value));
-        }
-        self.chunks.insert(upper[0].0.clone(), Arc::new(upper));
-    }
-
-    /// Merges a short chunk to keep the directory proportional to the entries.
-    ///
-    /// It tries both neighbours: a chunk that shrank beside a full one must merge once that one
-    /// shrinks too.
-    fn merge(&mut self, bound: &K) {
-        if self.chunks[bound].is_empty() {
-            self.chunks.remove(bound);
-            return;
-        }
-        let next = self.chunks.range((Bound::Excluded(bound), Bound::Unbounded)).next();
-        if let Some(next) = next.map(|(next, _)| next.clone()) {
-            self.append(bound, &next);
-        }
-        let before = self.chunks.range((Bound::Unbounded, Bound::Excluded(bound))).next_back();
-        if let Some(before) = before.map(|(before, _)| before.clone()) {
-            self.append(&before, bound);
-        }
-    }
-
-    /// Moves the chunk at `from` to the end of the one before it, if both together are short.
-    fn append(&mut self, to: &K, from: &K) {
-        if self.chunks[to].len() + self.chunks[from].len() > CHUNK_MAX / 2 {
-            return;
-        }
-        let Some(moved) = self.chunks.remove(from) else { return };
-        let chunk = self.chunks.get_mut(to).expect("looked at above");
-        Arc::make_mut(chunk).extend(moved.iter().cloned());
-    }
-}
-
-fn find<K: Borrow<Q>, V, Q: Ord + ?Sized>(chunk: &[(K, V)], key: &Q) -> Result<usize, usize> {
-    chunk.binary_search_by(|(k, _)| k.borrow().cmp(key))
 }
 
 #[cfg(test)]
@@ -248,6 +235,7 @@ mod tests {
         Insert(u16, u32),
         Remove(u16),
         Change(u16, u32),
+        Upsert(u16, u32),
         Copy,
     }
 
@@ -256,6 +244,7 @@ mod tests {
             6 => (0u16..2_000, any::<u32>()).prop_map(|(k, v)| Op::Insert(k, v)),
             4 => (0u16..2_000).prop_map(Op::Remove),
             2 => (0u16..2_000, any::<u32>()).prop_map(|(k, v)| Op::Change(k, v)),
+            2 => (0u16..2_000, any::<u32>()).prop_map(|(k, v)| Op::Upsert(k, v)),
             1 => Just(Op::Copy),
         ]
     }
@@ -263,7 +252,8 @@ mod tests {
     fn same(map: &CowMap<u16, u32>, model: &BTreeMap<u16, u32>) {
         assert_eq!(map.len(), model.len());
         assert!(map.iter().eq(model.iter()));
-        assert!(map.chunks.values().all(|c| !c.is_empty() && c.len() <= CHUNK_MAX));
+        assert!(map.chunks.iter().all(|c| !c.is_empty() && c.len() <= CHUNK_MAX));
+        assert_eq!(map.bounds.len(), map.chunks.len().saturating_sub(1));
     }
 
     proptest! {
@@ -283,6 +273,10 @@ mod tests {
                         if let Some(slot) = model.get_mut(&k) { *slot = v; }
                         prop_assert_eq!(map.get(&k), model.get(&k));
                     }
+                    Op::Upsert(k, v) => {
+                        *map.get_or_default(&k).1 ^= v;
+                        *model.entry(k).or_default() ^= v;
+                    }
                     Op::Copy if copies.len() < 4 => copies.push((map.clone(), model.clone())),
                     Op::Copy => {}
                 }
@@ -301,12 +295,42 @@ mod tests {
     }
 
     #[test]
+    fn a_large_map_finds_every_key_and_every_gap() {
+        let (mut map, count) = (CowMap::default(), 2 * LARGE);
+        // An odd factor permutes the numbers below a power of two.
+        for k in (0..count).map(|n| n * 7_919 % count) {
+            assert_eq!(map.insert(2 * k + 1, k), None);
+        }
+        for k in 0..count {
+            assert_eq!((map.get(&(2 * k)), map.get(&(2 * k + 1))), (None, Some(&k)));
+            assert_eq!(map.range(2 * k..).next(), Some((&(2 * k + 1), &k)));
+        }
+    }
+
+    #[test]
     fn growing_keys_fill_their_chunks() {
         let mut map = CowMap::default();
         for k in 0..10_000u32 {
             map.insert(k, ());
         }
         assert_eq!(map.chunks.len(), 10_000usize.div_ceil(CHUNK_MAX));
+    }
+
+    #[test]
+    fn chunks_empty_beside_full_ones_and_fill_again() {
+        let chunk = CHUNK_MAX as u16;
+        for first in 0..3 {
+            let (mut map, mut model) = (CowMap::default(), BTreeMap::new());
+            for round in 0..2 {
+                for k in 0..3 * chunk {
+                    assert_eq!(map.insert(k, round), model.insert(k, round));
+                }
+                for k in (0..3 * chunk).map(|k| (k + first * chunk) % (3 * chunk)) {
+                    assert_eq!(map.remove(&k), model.remove(&k));
+                    same(&map, &model);
+                }
+            }
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@
 use crate::acquire::metadata_bytes;
 use crate::command::Mode;
 use crate::ids::{LeaseId, TicketId, Token};
-use crate::index::ByLabel;
+use crate::index::{ByLabel, Piece};
 use crate::machine::LockTable;
 use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::Grant;
@@ -77,6 +77,7 @@ impl LockTable {
             state: State { head, limits: Arc::new(*limits), ..State::default() },
             before: None,
             unclaimed: 0,
+            items: Vec::new(),
         };
         for row in rows {
             import.put(row)?;
@@ -92,6 +93,16 @@ struct Import {
     before: Option<Key>,
     /// Tickets and grants with a request id whose request has not been read yet.
     unclaimed: usize,
+    /// Grants and tickets that are not on their leases yet.
+    items: Vec<Unplaced>,
+}
+
+struct Unplaced {
+    lease: LeaseId,
+    /// Whether the row says that its lease is a single one. A ticket does not say.
+    single: Option<bool>,
+    owner: Arc<Owner>,
+    item: Item,
 }
 
 /// The canonical sort key of a row.
@@ -123,7 +134,7 @@ impl Import {
                 self.state.domains.insert(domain, settings);
             }
             Row::Lease(row) => self.put_lease(row),
-            Row::Grant(grant) => self.put_grant(&grant)?,
+            Row::Grant(grant) => self.put_grant(grant)?,
             Row::Ticket(ticket) => self.put_ticket(&ticket)?,
             Row::Live(request) => self.put_live(request)?,
             Row::Ended(row) => self.put_ended(row)?,
@@ -134,9 +145,12 @@ impl Import {
     }
 
     fn put_lease(&mut self, row: LeaseRow) {
-        let owner = self.intern(&row.owner);
-        self.state.change_client(&owner, |client| client.leases += 1);
-        self.state.index.owners.insert(ByLabel(owner.clone()), ());
+        let (owner, client) = self.state.clients.get_or_default(&row.owner);
+        let owner = owner.clone();
+        client.leases += 1;
+        if client.leases == 1 {
+            self.state.index.owners.insert(ByLabel(owner.clone()), ());
+        }
         if !row.single {
             self.state.index.put_lease(&owner, row.id);
         }
@@ -170,22 +184,23 @@ impl Import {
         self.state.leases.insert(row.id, lease);
     }
 
-    fn put_grant(&mut self, grant: &Arc<Grant>) -> Result<(), ImportError> {
+    fn put_grant(&mut self, mut grant: Arc<Grant>) -> Result<(), ImportError> {
         if grant.token.0 > self.state.head.last_token {
             return Err(ImportError::BeyondCounter);
         }
-        let owner =
-            self.put_on(grant.lease, Some(grant.single), &grant.owner, Item::Grant(grant.token))?;
-        let grant = Arc::new(Grant { owner, ..(**grant).clone() });
+        let (owner, client) = self.state.clients.get_or_default(&grant.owner);
+        client.grants += 1;
+        Arc::make_mut(&mut grant).owner = owner.clone();
+        let (lease, single, item) = (grant.lease, Some(grant.single), Item::Grant(grant.token));
+        self.items.push(Unplaced { lease, single, owner: owner.clone(), item });
         self.state.metadata_bytes += metadata_bytes(grant.metadata.as_ref());
         self.unclaimed += usize::from(grant.request_id.is_some());
-        let mut lock = self.state.locks.remove(&grant.resource).unwrap_or_default();
+        let (_, lock) = self.state.locks.get_or_default(&grant.resource);
         if !lock.admits(grant.mode) {
             return Err(ImportError::TwoHolders(grant.resource.clone()));
         }
         lock.shared = grant.mode == Mode::Shared;
         lock.holders.add(grant.token);
-        self.state.locks.insert(grant.resource.clone(), lock);
         self.state.grants.insert(grant.token, grant);
         Ok(())
     }
@@ -194,7 +209,9 @@ impl Import {
         if ticket.id.0 > self.state.head.last_ticket || ticket.id.0 == 0 {
             return Err(ImportError::BeyondCounter);
         }
-        let owner = self.put_on(ticket.lease, None, &ticket.owner, Item::Ticket(ticket.id))?;
+        let owner = self.intern(&ticket.owner);
+        let (lease, item) = (ticket.lease, Item::Ticket(ticket.id));
+        self.items.push(Unplaced { lease, single: None, owner: owner.clone(), item });
         let ticket = Arc::new(Ticket { owner: owner.clone(), ..(**ticket).clone() });
         self.state.change_client(&owner, |client| client.tickets += 1);
         self.state.metadata_bytes += metadata_bytes(ticket.metadata.as_ref());
@@ -202,23 +219,17 @@ impl Import {
         for lease in ticket.behalf.iter().flat_map(|leases| leases.iter()) {
             self.state.on_behalf.insert((*lease, ticket.id), ());
         }
-        let mut lock = self.state.locks.remove(&ticket.resource).unwrap_or_default();
+        let (_, lock) = self.state.locks.get_or_default(&ticket.resource);
         lock.queue.get_or_insert_default().put(&ticket);
         self.state.index.contended.insert(ticket.resource.clone(), ());
-        self.state.locks.insert(ticket.resource.clone(), lock);
         self.state.tickets.insert(ticket.id, ticket);
         Ok(())
     }
 
-    fn put_on(
-        &mut self,
-        id: LeaseId,
-        single: Option<bool>,
-        owner: &Owner,
-        item: Item,
-    ) -> Result<Arc<Owner>, ImportError> {
+    fn put_on_lease(&mut self, unplaced: Unplaced) -> Result<(Arc<Owner>, Piece), ImportError> {
+        let Unplaced { lease: id, single, owner, item } = unplaced;
         let lease = self.state.leases.get_mut(&id).ok_or(ImportError::NoLease(id))?;
-        if *lease.owner != *owner || single.is_some_and(|single| single != lease.single()) {
+        if lease.owner != owner || single.is_some_and(|single| single != lease.single()) {
             return Err(ImportError::NoLease(id));
         }
         match (&mut lease.content, item) {
@@ -227,15 +238,11 @@ impl Import {
             (Content::Many { grants, .. }, Item::Grant(_)) => *grants += 1,
             (Content::Many { tickets, .. }, Item::Ticket(_)) => *tickets += 1,
         }
-        let (owner, single) = (lease.owner.clone(), lease.single());
+        let single = lease.single();
         if !single {
             self.state.on_lease.insert((id, item), ());
         }
-        self.state.index.put(&owner, item, single);
-        if matches!(item, Item::Grant(_)) {
-            self.state.change_client(&owner, |client| client.grants += 1);
-        }
-        Ok(owner)
+        Ok((owner, Piece::new(item, single)))
     }
 
     fn put_live(&mut self, request: LiveRequest) -> Result<(), ImportError> {
@@ -281,7 +288,13 @@ impl Import {
         if known { Err(ImportError::NotEnded) } else { Ok(()) }
     }
 
-    fn finish(self) -> Result<LockTable, ImportError> {
+    fn finish(mut self) -> Result<LockTable, ImportError> {
+        // Lease ids are random. In the order of the rows, every look-up would miss the cache.
+        let mut items = std::mem::take(&mut self.items);
+        items.sort_unstable_by_key(|unplaced| (unplaced.lease, unplaced.item));
+        let placed = items.into_iter().map(|unplaced| self.put_on_lease(unplaced));
+        let placed = placed.collect::<Result<_, _>>()?;
+        self.state.index.put_all(placed);
         let empty = self
             .state
             .leases

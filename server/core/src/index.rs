@@ -92,18 +92,26 @@ impl fmt::Debug for Piece {
     }
 }
 
-/// Sorts by client id, then by `what`. Ids are unique without the principal, so cursors omit it.
+/// Groups by client id, and sorts a group by `what`. Ids are unique without the principal, so cursors
+/// omit it. No reader sees the order of the groups.
 #[derive(Debug, Clone)]
 struct Labelled<T> {
+    checksum: u64,
     owner: Arc<Owner>,
     what: T,
+}
+
+impl<T> Labelled<T> {
+    fn new(owner: Arc<Owner>, what: T) -> Self {
+        Self { checksum: owner.client.checksum(), owner, what }
+    }
 }
 
 impl<T: Ord> Ord for Labelled<T> {
     fn cmp(&self, other: &Self) -> Ordering {
         // Owners are interned, so this nearly always avoids comparing text.
-        let label = if Arc::ptr_eq(&self.owner, &other.owner) {
-            Ordering::Equal
+        let label = if self.checksum != other.checksum || Arc::ptr_eq(&self.owner, &other.owner) {
+            self.checksum.cmp(&other.checksum)
         } else {
             self.owner.client.cmp(&other.owner.client)
         };
@@ -148,20 +156,30 @@ impl PartialOrd for ByLabel {
 impl Index {
     pub(crate) fn put(&mut self, owner: &Arc<Owner>, item: Item, single: bool) {
         let what = Piece::new(item, single);
-        self.items.insert(Labelled { owner: owner.clone(), what }, ());
+        self.items.insert(Labelled::new(owner.clone(), what), ());
+    }
+
+    /// Inserts in the order of the index, which is several times faster for many items.
+    pub(crate) fn put_all(&mut self, items: Vec<(Arc<Owner>, Piece)>) {
+        let keys = items.into_iter().map(|(owner, what)| Labelled::new(owner, what));
+        let mut keys: Vec<_> = keys.collect();
+        keys.sort_unstable();
+        for key in keys {
+            self.items.insert(key, ());
+        }
     }
 
     pub(crate) fn take(&mut self, owner: &Arc<Owner>, item: Item, single: bool) {
         let what = Piece::new(item, single);
-        self.items.remove(&Labelled { owner: owner.clone(), what });
+        self.items.remove(&Labelled::new(owner.clone(), what));
     }
 
     pub(crate) fn put_lease(&mut self, owner: &Arc<Owner>, lease: LeaseId) {
-        self.leases.insert(Labelled { owner: owner.clone(), what: lease }, ());
+        self.leases.insert(Labelled::new(owner.clone(), lease), ());
     }
 
     pub(crate) fn take_lease(&mut self, owner: &Arc<Owner>, lease: LeaseId) {
-        self.leases.remove(&Labelled { owner: owner.clone(), what: lease });
+        self.leases.remove(&Labelled::new(owner.clone(), lease));
     }
 
     /// The tickets and grants of a client after `after`.
@@ -180,7 +198,7 @@ impl Index {
         before: Option<Piece>,
     ) -> impl Iterator<Item = Piece> {
         let what = before.unwrap_or(Piece(u64::MAX));
-        let end = Labelled { owner: Arc::new(Owner::first_of(client)), what };
+        let end = Labelled::new(Arc::new(Owner::first_of(client)), what);
         let below = self.items.downwards_from(Some(end)).map(|(item, ())| item);
         let client = client.clone();
         below.take_while(move |item| item.owner.client == client).map(|item| item.what)
@@ -221,13 +239,13 @@ impl Index {
 
     pub(crate) fn has(&self, owner: &Arc<Owner>, item: Item, single: bool) -> bool {
         let what = Piece::new(item, single);
-        let key = Labelled { owner: owner.clone(), what };
+        let key = Labelled::new(owner.clone(), what);
         // The key ignores the principal, so compare the whole owner.
         self.items.get_key(&key).is_some_and(|found| found.owner == *owner)
     }
 
     pub(crate) fn has_lease(&self, owner: &Arc<Owner>, lease: LeaseId) -> bool {
-        let key = Labelled { owner: owner.clone(), what: lease };
+        let key = Labelled::new(owner.clone(), lease);
         self.leases.get_key(&key).is_some_and(|found| found.owner == *owner)
     }
 }
@@ -238,7 +256,7 @@ fn of_label<'a, T: Ord + Copy>(
     after: Option<T>,
     first: T,
 ) -> impl Iterator<Item = T> + use<'a, T> {
-    let probe = Labelled { owner: Arc::new(Owner::first_of(client)), what: after.unwrap_or(first) };
+    let probe = Labelled::new(Arc::new(Owner::first_of(client)), after.unwrap_or(first));
     let from = if after.is_some() { Bound::Excluded(&probe) } else { Bound::Included(&probe) };
     let label = client.clone();
     map.range_from(from)

@@ -5,6 +5,7 @@
 //!
 //! The order of fields is the stored format: see [`crate::stored`].
 
+use crate::fnv::Fnv;
 use serde::{Deserialize, Serialize};
 use std::borrow::Borrow;
 use std::fmt;
@@ -49,6 +50,10 @@ fn validate(text: &str, max_bytes: usize) -> Result<Arc<str>, NameError> {
     }
     if text.len() > max_bytes {
         return Err(NameError::TooLong { max_bytes });
+    }
+    // Most names are printable ASCII. Without an early exit, the compiler checks many bytes at once.
+    if text.bytes().fold(true, |plain, byte| plain & matches!(byte, b' '..=b'~')) {
+        return Ok(Arc::from(text));
     }
     match text.char_indices().find(|(_, c)| c.is_control()) {
         Some((at_byte, _)) => Err(NameError::ControlCharacter { at_byte }),
@@ -119,6 +124,13 @@ name! {
 impl Borrow<str> for ResourceName {
     fn borrow(&self) -> &str {
         &self.0
+    }
+}
+
+impl ClientId {
+    /// Tells ids apart in a map without following pointers. Equal checksums prove nothing.
+    pub(crate) fn checksum(&self) -> u64 {
+        Fnv::new().bytes(self.0.as_bytes()).0
     }
 }
 

@@ -1,12 +1,14 @@
 //! Idempotency: remembers request ids and handles repeats.
 
+use crate::clients::Client;
 use crate::command::{Acquire, Basis, EndedHow, Mode};
+use crate::fnv::Fnv;
 use crate::ids::Token;
 use crate::machine::Step;
 use crate::name::{Owner, RequestId};
 use crate::outcome::{Outcome, Refusal};
 use crate::row::{EndedRow, EndedWhat, Got};
-use crate::state::{Client, Request, RequestKey};
+use crate::state::{Request, RequestKey};
 use std::sync::Arc;
 
 impl Step<'_> {
@@ -182,28 +184,4 @@ pub(crate) fn fingerprint(request: &Acquire) -> u64 {
         hash.text(value);
     }
     hash.0
-}
-
-/// FNV-1a, 64 bits: the same on every build and machine, which `std`'s hasher does not promise.
-struct Fnv(u64);
-
-impl Fnv {
-    fn new() -> Self {
-        Self(0xcbf2_9ce4_8422_2325)
-    }
-
-    fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
-        for byte in bytes {
-            self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
-        }
-        self
-    }
-
-    fn number(&mut self, number: u64) -> &mut Self {
-        self.bytes(&number.to_le_bytes())
-    }
-
-    fn text(&mut self, text: &str) -> &mut Self {
-        self.number(text.len() as u64).bytes(text.as_bytes())
-    }
 }

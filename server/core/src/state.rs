@@ -1,6 +1,7 @@
 //! The data of the lock table.
 
 use crate::catalog::Catalog;
+use crate::clients::{Client, Clients};
 use crate::command::{EndedHow, Mode};
 use crate::cow_map::CowMap;
 use crate::ids::{LeaseId, TicketId, Token};
@@ -10,7 +11,7 @@ use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::{Blockers, Grant};
 use crate::row::{EndedRow, Got, Head, LostGrant, Ticket};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The large maps are copy-on-write, so a snapshot never blocks a writer.
@@ -31,7 +32,7 @@ pub(crate) struct State {
     pub(crate) on_lease: CowMap<(LeaseId, Item), ()>,
     /// Tickets whose owner declared a grant on this lease.
     pub(crate) on_behalf: CowMap<(LeaseId, TicketId), ()>,
-    pub(crate) clients: CowMap<Arc<Owner>, Client>,
+    pub(crate) clients: Clients,
     pub(crate) requests: CowMap<RequestKey, Request>,
     /// Ended requests and leases in eviction order.
     pub(crate) ended: CowMap<u64, Arc<EndedRow>>,
@@ -110,24 +111,6 @@ pub(crate) enum Item {
     Grant(Token),
 }
 
-/// One owner's usage.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Client {
-    pub(crate) leases: u32,
-    pub(crate) grants: u32,
-    pub(crate) tickets: u32,
-    /// Its ended requests, oldest first.
-    pub(crate) ended: VecDeque<u64>,
-    /// Its live requests that carry an id.
-    pub(crate) requests: u32,
-}
-
-impl Client {
-    pub(crate) fn is_idle(&self) -> bool {
-        self.leases == 0 && self.tickets == 0 && self.requests == 0 && self.ended.is_empty()
-    }
-}
-
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RequestKey {
     pub(crate) owner: Arc<Owner>,
@@ -156,18 +139,10 @@ impl State {
         owner: &Arc<Owner>,
         change: impl FnOnce(&mut Client) -> R,
     ) -> R {
-        let clients = &mut self.clients;
-        if let Some(client) = clients.get_mut(owner) {
-            let result = change(client);
-            if client.is_idle() {
-                clients.remove(owner);
-            }
-            return result;
-        }
-        let mut client = Client::default();
-        let result = change(&mut client);
-        if !client.is_idle() {
-            clients.insert(owner.clone(), client);
+        let (_, client) = self.clients.get_or_default(owner);
+        let result = change(client);
+        if client.is_idle() {
+            self.clients.remove(owner);
         }
         result
     }
@@ -192,13 +167,7 @@ impl State {
         resource: &ResourceName,
         change: impl FnOnce(&mut Lock) -> R,
     ) -> R {
-        if let Some(lock) = self.locks.get_mut(resource) {
-            return change(lock);
-        }
-        let mut lock = Lock::default();
-        let result = change(&mut lock);
-        self.locks.insert(resource.clone(), lock);
-        result
+        change(self.locks.get_or_default(resource).1)
     }
 
     pub(crate) fn queue_len(&self, resource: &ResourceName) -> usize {

@@ -1,0 +1,60 @@
+//! Each owner's usage, and the one stored copy of its name.
+
+use crate::cow_map::CowMap;
+use crate::name::Owner;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// One owner's usage.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Client {
+    pub(crate) leases: u32,
+    pub(crate) grants: u32,
+    pub(crate) tickets: u32,
+    /// Its ended requests, oldest first.
+    pub(crate) ended: VecDeque<u64>,
+    /// Its live requests that carry an id.
+    pub(crate) requests: u32,
+}
+
+impl Client {
+    pub(crate) fn is_idle(&self) -> bool {
+        self.leases == 0 && self.tickets == 0 && self.requests == 0 && self.ended.is_empty()
+    }
+}
+
+/// Every command searches this, so the keys begin with a number. No outcome depends on their order.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Clients(CowMap<(u64, Arc<Owner>), Client>);
+
+impl Clients {
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn get(&self, owner: &Owner) -> Option<&Client> {
+        self.0.get(&key(Arc::new(owner.clone())))
+    }
+
+    /// The stored copy of the owner.
+    pub(crate) fn get_key(&self, owner: &Owner) -> Option<&Arc<Owner>> {
+        self.0.get_key(&key(Arc::new(owner.clone()))).map(|(_, owner)| owner)
+    }
+
+    pub(crate) fn get_or_default(&mut self, owner: &Arc<Owner>) -> (&Arc<Owner>, &mut Client) {
+        let ((_, owner), client) = self.0.get_or_default(&key(owner.clone()));
+        (owner, client)
+    }
+
+    pub(crate) fn remove(&mut self, owner: &Arc<Owner>) {
+        self.0.remove(&key(owner.clone()));
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Arc<Owner>, &Client)> {
+        self.0.iter().map(|((_, owner), client)| (owner, client))
+    }
+}
+
+fn key(owner: Arc<Owner>) -> (u64, Arc<Owner>) {
+    (owner.client.checksum(), owner)
+}
