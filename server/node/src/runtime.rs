@@ -5,10 +5,13 @@
 
 #![allow(clippy::disallowed_methods, reason = "this is the seam")]
 
+pub(crate) mod for_raft;
+pub(crate) mod inline;
 pub(crate) mod record_clock;
 
 use parking_lot::{Mutex, MutexGuard};
 use record_clock::RecordClock;
+use std::cell::RefCell;
 use std::future::Future;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -114,9 +117,19 @@ pub(crate) fn system_clock_ms() -> u64 {
 /// # Panics
 /// If the operating system has no randomness to give: nothing unguessable could be given out.
 pub(crate) fn random() -> u128 {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).expect("the operating system gives randomness");
-    u128::from_le_bytes(bytes)
+    thread_local! {
+        /// Every acquire needs an id, so one system call fetches many.
+        static UNUSED: RefCell<Vec<[u8; 16]>> = const { RefCell::new(Vec::new()) };
+    }
+    UNUSED.with_borrow_mut(|unused| {
+        if unused.is_empty() {
+            let mut fresh = vec![[0; 16]; 64];
+            getrandom::fill(fresh.as_flattened_mut())
+                .expect("the operating system gives randomness");
+            *unused = fresh;
+        }
+        u128::from_le_bytes(unused.pop().expect("it was refilled"))
+    })
 }
 
 pub(crate) async fn yield_now() {

@@ -43,8 +43,7 @@ pub(crate) struct Batcher {
     /// Held while a batch is cut and handed over, so that batches enter Raft in the order in
     /// which they were cut.
     gate: Mutex<Gate>,
-    /// Wakes the task for commands that are queued but not yet ready.
-    waiting: Notify,
+    alarm_set: Notify,
     /// Raft is done with a batch.
     settled: Notify,
     spawner: runtime::Spawner,
@@ -58,6 +57,8 @@ struct Gate {
     blocked: bool,
     /// Nothing is handed over while leadership changes hands.
     held: bool,
+    /// When the task looks for commands whose patience has ended.
+    alarm: Option<Instant>,
 }
 
 /// While it lives, commands stay in the queue.
@@ -105,7 +106,7 @@ impl Batcher {
             level: AtomicU16::new(0),
             leading: replica.leading.clone(),
             gate: Mutex::default(),
-            waiting: Notify::new(),
+            alarm_set: Notify::new(),
             settled: Notify::new(),
             spawner: runtime::Spawner::here(),
         })
@@ -194,12 +195,10 @@ impl Batcher {
         }
     }
 
-    /// Hands over what is ready, as far as there is room in flight.
+    /// Hands over what is ready, as far as there is room in flight. Raft then runs on this thread,
+    /// so the caller must hold neither the table nor the hub.
     pub(crate) fn kick(self: &Arc<Self>) {
-        if self.hand_over_ready().is_some() {
-            // Only patient commands are queued: the task hands them over later.
-            self.waiting.notify_one();
-        }
+        runtime::inline::scope(|| self.hand_over_ready());
     }
 
     /// Pauses hand-overs until the guard is dropped; `None` if they are already paused.
@@ -208,23 +207,28 @@ impl Batcher {
         (!was_held).then(|| Held(self.clone()))
     }
 
-    /// Returns when the next command becomes ready, if only time holds it back.
-    fn hand_over_ready(self: &Arc<Self>) -> Option<Instant> {
+    fn hand_over_ready(self: &Arc<Self>) {
         let mut gate = self.gate.lock();
         loop {
             // Checked first: without a leader, nothing may wait for a batch of an earlier term.
             let Some(leader) = *self.leading.borrow() else {
-                self.fail_queued(&Failure::NoLeader);
-                return None;
+                return self.fail_queued(&Failure::NoLeader);
             };
             if gate.in_flight >= self.proposals.in_flight_max() || gate.blocked || gate.held {
                 // The thread that makes room kicks again.
-                return None;
+                return;
             }
             let now = runtime::now();
             match self.proposals.ready_at(now) {
-                None => return None,
-                Some(at) if at > now => return Some(at),
+                None => return,
+                // Only patient commands are queued. An alarm that is set already is not later.
+                Some(at) if at > now => {
+                    if gate.alarm.is_none() {
+                        gate.alarm = Some(at);
+                        self.alarm_set.notify_one();
+                    }
+                    return;
+                }
                 Some(_) => {}
             }
             let proposals = self.proposals.cut(now);
@@ -347,17 +351,17 @@ impl Batcher {
     pub(crate) async fn run(self: Arc<Self>) {
         let mut leading = self.leading.clone();
         loop {
-            // Includes commands that became ready since the last kick.
-            let ready_at = self.hand_over_ready();
-            let ready = async {
-                match ready_at {
+            self.kick();
+            let alarm = self.gate.lock().alarm;
+            let rings = async {
+                match alarm {
                     Some(at) => runtime::sleep_until(at).await,
                     None => std::future::pending().await,
                 }
             };
             tokio::select! {
-                () = self.waiting.notified() => {}
-                () = ready => {}
+                () = self.alarm_set.notified() => {}
+                () = rings => self.gate.lock().alarm = None,
                 changed = leading.changed() => if changed.is_err() { return },
             }
         }

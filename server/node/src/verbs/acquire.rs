@@ -75,6 +75,7 @@ impl Node {
         let wait_ends = call.received + wait;
         let wait_ends = call.deadline.map_or(wait_ends, |deadline| deadline.min(wait_ends));
         let in_time = tokio::select! {
+            biased;
             resolution = runtime::timeout_at(wait_ends, &mut pending.resolution) => resolution,
             () = self.inner.replica.refusing.wait() => None,
         };

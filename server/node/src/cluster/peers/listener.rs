@@ -78,7 +78,8 @@ async fn accept(listener: TcpListener, host: Host, stop: watch::Receiver<bool>) 
         };
         let seat = seats.clone().try_acquire_owned().ok();
         let (host, stop) = (host.clone(), stop.clone());
-        runtime::spawn(async move {
+        // Inline, so that the log's thread answers an append as soon as it is synced.
+        runtime::inline::spawn(async move {
             let full = seat.is_none();
             tokio::select! {
                 ended = connection(stream, host, full) => if let Err(why) = ended {

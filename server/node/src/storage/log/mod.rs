@@ -201,7 +201,10 @@ impl LogStore {
 impl Core {
     fn stop(&self) {
         self.queue.close();
-        if let Some(thread) = self.writer.lock().take() {
+        // The writer runs Raft's tasks, so it may drop the last handle itself.
+        let is_other =
+            |thread: &mut JoinHandle<()>| thread.thread().id() != std::thread::current().id();
+        if let Some(thread) = self.writer.lock().take_if(is_other) {
             // A panic of the writer was reported by its sentinel.
             let _ = thread.join();
         }

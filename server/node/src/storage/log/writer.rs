@@ -6,6 +6,7 @@ use super::batch::{Waiting, WriteBatch};
 use super::queue::{Op, Queue, Queued};
 use super::record::{self, Record};
 use super::{FILE, LogSetup, View};
+use crate::runtime::inline;
 use crate::storage::fatal::{Sentinel, StorageFault};
 use crate::storage::wal::{Frame, Wal};
 use std::collections::VecDeque;
@@ -38,7 +39,8 @@ impl Writer {
             // Raised before openraft sees the error, so that the node stops with this cause.
             let result = self.commit(&mut batch).map_err(|cause| self.raise(cause));
             let purged = batch.purged;
-            batch.acknowledge(result.as_ref().copied());
+            // Raft commits and applies right here, and proposes the next batch.
+            inline::scope(|| batch.acknowledge(result.as_ref().copied()));
             result?;
             if purged {
                 self.view.checkpoint().map_err(|cause| self.raise(cause))?;

@@ -17,6 +17,8 @@ use std::sync::Arc;
 
 /// Entries applied per lock of the table. This bounds how long readers wait.
 const CHUNK: usize = 64;
+/// More entries are a backlog. That is applied on the node's runtime, so that the log goes on.
+const INLINE_MAX: usize = 4;
 
 /// Applies entries to the table that [`Shared`] holds.
 #[derive(Clone)]
@@ -54,6 +56,9 @@ impl StateMachine {
     }
 
     async fn apply_chunk(&self, items: Vec<EntryResponder<TypeConfig>>) {
+        if items.len() > INLINE_MAX {
+            crate::runtime::inline::leave().await;
+        }
         self.history.room().await;
         let mut responders = Vec::with_capacity(items.len());
         {
