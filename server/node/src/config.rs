@@ -31,7 +31,7 @@ pub struct NodeConfig {
     /// Disk space that is kept for releases and expiries, in bytes.
     pub reserve_bytes: u64,
     /// A snapshot is written when the log since the last one is at least this long, in bytes, and
-    /// at least as long as that snapshot.
+    /// at least a quarter as long as that snapshot.
     pub snapshot_log_bytes: u64,
     /// Changes that are kept for watchers.
     pub events_max: u64,
@@ -139,7 +139,7 @@ impl NodeConfig {
             queue: QueueSettings::default(),
             timing: Timing::LAN,
             reserve_bytes: 64 << 20,
-            snapshot_log_bytes: 32 << 20,
+            snapshot_log_bytes: 16 << 20,
             events_max: 262_144,
             audit_max: 100_000,
             commands: Command::NEWEST,

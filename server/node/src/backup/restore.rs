@@ -73,7 +73,7 @@ fn fill(settings: &RestoreSettings, digest: u128) -> Result<Restored, RestoreFai
 }
 
 /// Returns the state and the first piece after it.
-fn read_state<R: Read>(
+fn read_state<R: Read + Send>(
     reader: &mut Reader<R>,
     digest: u128,
 ) -> Result<(LockTable, Option<Piece>), BackupError> {

@@ -229,7 +229,8 @@ impl LeaseTimer {
         self.update_gauges();
         self.update_raft_gauges();
         let since = self.machine.snapshot_index();
-        let enough = self.machine.snapshot_bytes().max(self.snapshot_log_bytes);
+        // A restart replays a byte of the log several times slower than it loads one of a snapshot.
+        let enough = (self.machine.snapshot_bytes() / 4).max(self.snapshot_log_bytes);
         // A snapshot that does not fit would keep a copy of the table while it waits.
         if !self.reserve.is_needed()
             && self.log.bytes_since(since) >= enough

@@ -117,13 +117,25 @@ impl Joiner {
     }
 }
 
-/// Builds a table from a fallible source of rows. An error of the source takes precedence, because
-/// it cuts the rows short.
-pub(crate) fn import_rows<E>(
-    mut next: impl FnMut() -> Result<Option<Row>, E>,
+/// Builds a table from a fallible source of rows, which another thread reads meanwhile. An error of
+/// the source takes precedence, because it cuts the rows short.
+pub(crate) fn import_rows<E: Send>(
+    mut next: impl FnMut() -> Result<Option<Row>, E> + Send,
 ) -> Result<Result<LockTable, ImportError>, E> {
-    let mut failed = None;
-    let rows = std::iter::from_fn(|| next().map_err(|cause| failed = Some(cause)).ok()?);
-    let table = LockTable::import(rows.fuse());
-    failed.map_or(Ok(table), Err)
+    const ROWS_AT_ONCE: usize = 1_024;
+    let (send, pieces) = std::sync::mpsc::sync_channel(8);
+    let read = move || {
+        let mut rows = std::iter::from_fn(|| next().transpose()).fuse();
+        loop {
+            let piece = rows.by_ref().take(ROWS_AT_ONCE).collect::<Result<Vec<_>, E>>()?;
+            if piece.is_empty() || send.send(piece).is_err() {
+                return Ok(());
+            }
+        }
+    };
+    std::thread::scope(|threads| {
+        let reading = threads.spawn(read);
+        let table = LockTable::import(pieces.into_iter().flatten());
+        reading.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map(|()| table)
+    })
 }
