@@ -14,7 +14,10 @@ use crate::change::Change;
 use crate::codec;
 use crate::storage::fatal::{Fatal, Sentinel, StorageFault};
 use leasehold_core::command::Mode;
-use redb::{ReadableTable, WriteTransaction};
+use leasehold_core::outcome::GrantRecord;
+use redb::{CursorError, ReadableTable, Table, Value, WriteTransaction};
+use std::ops::Bound;
+use std::sync::Arc;
 
 pub(super) fn run(pending: &Pending, file: &HistoryFile, fatal: Fatal) {
     let _sentinel = Sentinel { fatal, file: FILE };
@@ -51,24 +54,58 @@ pub(super) fn insert_records(
     mut target: PartitionMut<'_>,
     generation: &Generation,
 ) -> Result<(), redb::Error> {
-    let scratch = &mut Vec::new();
     let mut records: Vec<_> = generation.records().iter().collect();
     // Nearly sorted already: tokens rise, and most locks are held for a similar time.
     records.sort_by_key(|record| record.grant.token);
-    for record in records {
-        scratch.clear();
-        codec::encode_record(record, scratch);
-        target.records.insert(record.grant.token.0, scratch.as_slice())?;
-    }
+    let encode = |record: &Arc<GrantRecord>| {
+        let mut bytes = Vec::with_capacity(256);
+        codec::encode_record(record, &mut bytes);
+        (record.grant.token.0, bytes)
+    };
+    insert_run(&mut target.records, records.into_iter().map(encode), |bytes| bytes.as_slice())?;
     let records = generation.records();
-    for (key, at) in sorted(generation, |at| resource_key(&records[at].grant.resource)) {
-        target.by_resource.insert(key, records[at].grant.mode == Mode::Exclusive)?;
+    let same_hash = |a: &(Key, usize), b: &(Key, usize)| a.0.0 == b.0.0;
+    let rows = sorted(generation, |at| resource_key(&records[at].grant.resource));
+    for run in rows.chunk_by(same_hash) {
+        let exclusive =
+            |&(key, at): &(Key, usize)| (key, records[at].grant.mode == Mode::Exclusive);
+        insert_run(&mut target.by_resource, run.iter().map(exclusive), |exclusive| *exclusive)?;
     }
-    for (key, _) in sorted(generation, |at| client_key(&records[at].grant.owner.client)) {
-        target.by_client.insert(key, ())?;
+    let rows = sorted(generation, |at| client_key(&records[at].grant.owner.client));
+    for run in rows.chunk_by(same_hash) {
+        insert_run(&mut target.by_client, run.iter().copied(), |_| ())?;
     }
-    for (key, _) in sorted(generation, |at| records[at].ended_at_ms) {
-        target.by_time.insert(key, ())?;
+    let rows = sorted(generation, |at| records[at].ended_at_ms);
+    insert_run(&mut target.by_time, rows.into_iter(), |_| ())
+}
+
+/// Inserts ascending rows that mostly have no stored row between them. A cursor builds their pages
+/// at once, where single inserts would search the tree for each.
+fn insert_run<K, V: Value + 'static, T>(
+    table: &mut Table<'_, K, V>,
+    rows: impl ExactSizeIterator<Item = (K, T)>,
+    value: impl Fn(&T) -> V::SelfType<'_>,
+) -> Result<(), redb::Error>
+where
+    K: for<'a> Value<SelfType<'a> = K> + redb::Key + Copy + 'static,
+{
+    /// Fewer rows do not pay for a cursor.
+    const RUN_MIN: usize = 4;
+    let mut rows = rows.peekable();
+    while let Some((first, row)) = rows.next() {
+        table.insert(first, value(&row))?;
+        if rows.len() < RUN_MIN {
+            continue;
+        }
+        let mut cursor = table.upper_bound_mut(Bound::Included(first))?;
+        while let Some((key, row)) = rows.peek() {
+            match cursor.insert_before(*key, value(row)) {
+                Err(CursorError::UnorderedKey) => break,
+                inserted => inserted?,
+            }
+            rows.next();
+        }
+        cursor.close()?;
     }
     Ok(())
 }
