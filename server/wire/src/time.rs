@@ -10,6 +10,7 @@ use std::fmt;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Time(pub u64);
 
+const SHAPE: &[u8; 24] = b"0000-00-00T00:00:00.000Z";
 const DAY_MS: u64 = 86_400_000;
 /// The last millisecond of the year 9999, the latest time that RFC 3339 can write.
 const LATEST_MS: u64 = 253_402_300_799_999;
@@ -58,11 +59,16 @@ impl fmt::Display for Time {
         let (year, month, day) = date(at / DAY_MS);
         let ms = at % DAY_MS;
         let (hour, minute, second) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60);
-        write!(
-            f,
-            "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z",
-            ms % 1_000
-        )
+        // By hand: every grant has a time, and `write!` would take a third of its answer's cost.
+        let mut text = *SHAPE;
+        let fields = [year, month as u64, day, hour, minute, second, ms % 1_000];
+        for (digits, mut number) in text.split_mut(|byte| *byte != b'0').zip(fields) {
+            for digit in digits.iter_mut().rev() {
+                *digit += (number % 10) as u8;
+                number /= 10;
+            }
+        }
+        f.write_str(std::str::from_utf8(&text).map_err(|_| fmt::Error)?)
     }
 }
 
@@ -71,9 +77,8 @@ impl Time {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let bytes = text.as_bytes();
-        let shape = b"0000-00-00T00:00:00.000Z";
-        let fits = bytes.len() == shape.len()
-            && bytes.iter().zip(shape).all(|(b, s)| b == s || (*s == b'0' && b.is_ascii_digit()));
+        let fits = bytes.len() == SHAPE.len()
+            && bytes.iter().zip(SHAPE).all(|(b, s)| b == s || (*s == b'0' && b.is_ascii_digit()));
         if !fits {
             return None;
         }

@@ -7,7 +7,7 @@ use actix_web::http::header::{self, HeaderMap};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use leasehold_wire::{Code, Problem};
-use std::task::Poll;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 const READ_TYPES: &str = "application/json; charset=utf-8";
@@ -66,7 +66,9 @@ pub(crate) async fn read(
     let (mut first, mut rest) = (Bytes::new(), Vec::new());
     let (mut polled, mut timer) = (false, None);
     std::future::poll_fn(|cx| {
-        while let Poll::Ready(next) = payload.poll_next_unpin(cx) {
+        // The connection polls this after it has passed on a chunk. A waker would make it run twice.
+        let reading = &mut Context::from_waker(if polled { cx.waker() } else { Waker::noop() });
+        while let Poll::Ready(next) = payload.poll_next_unpin(reading) {
             let Some(chunk) = next else { return Poll::Ready(Ok(())) };
             let chunk = chunk.map_err(|cause| broken(&cause))?;
             if first.len() + rest.len() + chunk.len() > size_max {
