@@ -46,7 +46,7 @@ pub(crate) async fn run(args: &Million) -> anyhow::Result<()> {
 
     // With the probes that `reads` adds, this node holds 1,000 locks.
     let few = empty;
-    fill(few.addr(), FEW);
+    fill_with(few.addr(), FEW, |i| (name(i), format!("m{}", i % reads::CLIENTS)));
     let reads = reads::compare(full.addr(), few.addr()).await?;
     println!("the slowest read takes {reads:.2} times what it takes among 1,000 locks");
 

@@ -13,6 +13,8 @@ use crate::figures::median;
 
 /// The number of locks in the domain `probe`, and also in the default domain.
 const PROBES: usize = 100;
+/// The small node's clients. Each has as many leases as a page of clients reads of one.
+pub(crate) const CLIENTS: u64 = 50;
 /// The number of probes with a waiter.
 const CONTENDED: usize = 20;
 /// Passes over all reads. Interleaving spreads machine noise evenly.
@@ -116,7 +118,7 @@ fn asks(known: &Known) -> Vec<(&'static str, ReadRequest)> {
         ("leases, from the middle", get(&format!("leases?cursor={leases_cursor}"))),
         ("leases, client", get("leases?client_id=probe")),
         ("lease", get(&format!("leases/{}", known.lease))),
-        ("clients", get("clients")),
+        ("clients", get(&format!("clients?limit={CLIENTS}"))),
         ("clients, one label", get("clients?client_id=probe")),
         ("why, holds", get("lock/why?resource=probe/lock-050&client_id=probe")),
         ("why, waits", get("lock/why?resource=probe/lock-007&client_id=waiter")),
