@@ -200,7 +200,9 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
             self.chunks.push(Arc::default());
         } else if self.chunks[chunk].len() == CHUNK_MAX {
             // With ascending keys, a split in the middle would leave every chunk half empty.
-            let kept = if at == CHUNK_MAX { CHUNK_MAX } else { CHUNK_MAX / 2 };
+            // Only at the end: elsewhere, descending keys would get a chunk each.
+            let appends = (chunk, at) == (self.bounds.len(), CHUNK_MAX);
+            let kept = if appends { CHUNK_MAX } else { CHUNK_MAX / 2 };
             let mut upper = Vec::with_capacity(CHUNK_MAX);
             upper.extend(Arc::make_mut(&mut self.chunks[chunk]).drain(kept..));
             self.bounds.insert(chunk, upper.first().map_or(&key, |(first, _)| first).clone());
@@ -314,6 +316,15 @@ mod tests {
             map.insert(k, ());
         }
         assert_eq!(map.chunks.len(), 10_000usize.div_ceil(CHUNK_MAX));
+    }
+
+    #[test]
+    fn falling_keys_after_a_full_chunk_share_chunks() {
+        let mut map = CowMap::default();
+        for k in (0..CHUNK_MAX).chain((CHUNK_MAX..10_000).rev()) {
+            map.insert(k, ());
+        }
+        assert!(map.chunks.len() <= 2 + 10_000 / (CHUNK_MAX / 2), "{}", map.chunks.len());
     }
 
     #[test]

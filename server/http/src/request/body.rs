@@ -66,7 +66,8 @@ pub(crate) async fn read(
     let (mut first, mut rest) = (Bytes::new(), Vec::new());
     let (mut polled, mut timer) = (false, None);
     std::future::poll_fn(|cx| {
-        // The connection polls this after it has passed on a chunk. A waker would make it run twice.
+        // The HTTP/1 connection polls its handler after every chunk that it passes on, so the first
+        // poll needs no waker. One would run the connection a second time for nothing.
         let reading = &mut Context::from_waker(if polled { cx.waker() } else { Waker::noop() });
         while let Poll::Ready(next) = payload.poll_next_unpin(reading) {
             let Some(chunk) = next else { return Poll::Ready(Ok(())) };

@@ -196,7 +196,7 @@ impl Batcher {
     }
 
     /// Hands over what is ready, as far as there is room in flight. Raft then runs on this thread,
-    /// so the caller must hold neither the table nor the hub.
+    /// so neither the table nor the hub may be locked here, or around a `commit` or `propose`.
     pub(crate) fn kick(self: &Arc<Self>) {
         runtime::inline::scope(|| self.hand_over_ready());
     }
@@ -221,7 +221,7 @@ impl Batcher {
             let now = runtime::now();
             match self.proposals.ready_at(now) {
                 None => return,
-                // Only patient commands are queued. An alarm that is set already is not later.
+                // Only patient commands are queued. An alarm that is set already is for older ones.
                 Some(at) if at > now => {
                     if gate.alarm.is_none() {
                         gate.alarm = Some(at);

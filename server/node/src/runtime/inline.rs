@@ -4,7 +4,8 @@
 //! thread for it takes longer than that. So inside [`scope`], a woken inline task is polled when
 //! the scope ends, by the same thread. Anywhere else it is an ordinary task of its runtime.
 //!
-//! An inline task calls [`leave`] before long work.
+//! An inline task calls [`leave`] before long work. It does not use tokio's `yield_now` for that,
+//! which relies on the runtime of the polling thread.
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -62,7 +63,8 @@ pub(crate) fn spawn<T: Send + 'static>(
 
 /// Runs `work`, and then the inline tasks that it woke. The caller must hold no lock that they take.
 pub(crate) fn scope<T>(work: impl FnOnce() -> T) -> T {
-    if WOKEN.with_borrow(Option::is_some) {
+    // During a panic, the guards of a task would take that panic for their own.
+    if WOKEN.with_borrow(Option::is_some) || std::thread::panicking() {
         return work();
     }
     WOKEN.set(Some(VecDeque::new()));
@@ -128,7 +130,7 @@ impl Task {
         let mut state = self.state.lock();
         if polled.is_pending() && state.owner.is_some() {
             state.future = Some(future);
-            // tokio leaves a task without budget to this thread's runtime, which may be stopping.
+            // Without budget, tokio defers the wake-up to this thread's runtime. That may be stopping.
             if std::mem::take(&mut state.again) || !has_budget_remaining() {
                 wake_owner(state);
             }

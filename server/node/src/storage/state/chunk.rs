@@ -118,7 +118,7 @@ impl Joiner {
 }
 
 /// Builds a table from a fallible source of rows, which another thread reads meanwhile. An error of
-/// the source takes precedence, because it cuts the rows short.
+/// the source takes precedence over the one that it causes by cutting the rows short.
 pub(crate) fn import_rows<E: Send>(
     mut next: impl FnMut() -> Result<Option<Row>, E> + Send,
 ) -> Result<Result<LockTable, ImportError>, E> {

@@ -3,6 +3,7 @@
 use super::data::{SnapshotData, Totals};
 use super::slots::SlotStore;
 use super::{FILE, Position, Shared, Sink, SnapshotBuilder};
+use crate::runtime::inline;
 use crate::storage::fatal::{Fatal, Sentinel, StorageFault};
 use crate::storage::history::{Effects, History};
 use crate::storage::state::Snapshot;
@@ -14,11 +15,13 @@ use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Entries applied per lock of the table. This bounds how long readers wait.
 const CHUNK: usize = 64;
-/// More entries are a backlog. That is applied on the node's runtime, so that the log goes on.
+/// A chunk with more entries is a backlog.
 const INLINE_MAX: usize = 4;
+const SHORT_READ: Duration = Duration::from_micros(200);
 
 /// Applies entries to the table that [`Shared`] holds.
 #[derive(Clone)]
@@ -56,8 +59,9 @@ impl StateMachine {
     }
 
     async fn apply_chunk(&self, items: Vec<EntryResponder<TypeConfig>>) {
-        if items.len() > INLINE_MAX {
-            crate::runtime::inline::leave().await;
+        // This may be the log's thread, which must wait for neither a backlog nor a long read.
+        if items.len() > INLINE_MAX || self.shared.table.try_write_for(SHORT_READ).is_none() {
+            inline::leave().await;
         }
         self.history.room().await;
         let mut responders = Vec::with_capacity(items.len());
@@ -151,6 +155,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
+        inline::leave().await;
         let current = self.slots.current().map_err(|fault| fault.to_io())?;
         Ok(current.map(|(meta, snapshot)| {
             let snapshot = snapshot.with_history(self.history.clone());

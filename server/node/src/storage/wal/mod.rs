@@ -1,4 +1,5 @@
-//! A write-ahead log in one preallocated file. A commit is one write and one sync.
+//! A write-ahead log in one preallocated file. A commit is one write and one sync. Only in new
+//! space does a commit now and then also write zeros ahead.
 //!
 //! The file has two copies of a `header`, then a `ring` that holds a stream of `frame`s. Positions
 //! in the stream only rise, while its space is reused.
@@ -41,9 +42,10 @@ pub(crate) struct Wal {
     whole_copy: u64,
     /// Why nothing more is written.
     stopped: Option<String>,
-    /// The position up to which the spare space is known to have been written.
+    /// A frame that ends after this position zeroes more space.
     zeroed: u64,
-    /// The same as an offset in the file. New space is used in the order of its offsets.
+    /// The highest offset zeroed since the start. New space is used in the order of its offsets, so
+    /// all below has been written.
     zeroed_offset: u64,
 }
 
@@ -89,11 +91,15 @@ impl Wal {
     /// The first write to an allocated block changes the file's metadata, which doubles the time of
     /// its sync. This makes one sync pay for the blocks of many frames.
     fn zero_ahead(&mut self) -> io::Result<()> {
-        self.zeroed = self.end() + ZEROED_BYTES;
+        self.zeroed = self.end() + ZEROED_BYTES.min(self.spare_bytes());
         for part in self.header.ring.clone().locate(self.end()..self.zeroed) {
             if part.end > self.zeroed_offset {
                 let new = part.start.max(self.zeroed_offset)..part.end;
-                self.guarded(|wal| wal.stream.medium.store_zeros(new))?;
+                self.guarded(|wal| match wal.stream.medium.store_zeros(new) {
+                    // A sparse copy on a full disk. The frame itself has fitted.
+                    Err(cause) if cause.kind() == io::ErrorKind::StorageFull => Ok(()),
+                    written => written,
+                })?;
                 self.zeroed_offset = part.end;
             }
         }
