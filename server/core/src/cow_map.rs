@@ -231,6 +231,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use std::collections::BTreeMap;
 
     #[derive(Debug, Clone)]
     enum Op {
