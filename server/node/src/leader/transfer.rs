@@ -173,6 +173,9 @@ impl Transfer<'_> {
 
     /// Waits for the leader of a term after `before`.
     async fn await_successor(&self, before: CommittedLeader) -> Result<u64, TransferError> {
+        // Raft knows first. A caller that is told of the successor must not find this node leading.
+        let mut leading = self.replica.leading.clone();
+        leading.wait_for(|now| *now != Some(before)).await.map_err(|_| TransferError::Stopping)?;
         let mut metrics = self.replica.raft.server_metrics();
         loop {
             {
