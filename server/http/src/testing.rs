@@ -41,6 +41,8 @@ pub(crate) enum Leader {
     Here,
     Answers(u64, ForwardedAnswer),
     Fails(u64, Failure),
+    /// Its successor is known by the time that it fails.
+    Replaced(u64, Failure),
     /// It never answers.
     Silent(u64),
 }
@@ -69,7 +71,10 @@ impl Forwarder for FakePeers {
     fn leader(&self) -> Option<u64> {
         match self.leader_now() {
             Leader::Here => None,
-            Leader::Answers(id, _) | Leader::Fails(id, _) | Leader::Silent(id) => Some(id),
+            Leader::Answers(id, _)
+            | Leader::Fails(id, _)
+            | Leader::Replaced(id, _)
+            | Leader::Silent(id) => Some(id),
         }
     }
 
@@ -84,11 +89,14 @@ impl Forwarder for FakePeers {
     fn forward(&self, request: Forwarded) -> BoxFuture<'static, Result<ForwardedAnswer, Failure>> {
         self.seen.send(PeerEvent::Received(Box::new(request))).expect("the test listens");
         let (leader, seen) = (self.leader_now(), self.seen.clone());
+        if let Leader::Replaced(..) = leader {
+            self.leaders.lock().pop_front();
+        }
         Box::pin(async move {
             match leader {
                 Leader::Here => panic!("nobody is there to be asked"),
                 Leader::Answers(_, answer) => Ok(answer),
-                Leader::Fails(_, failure) => Err(failure),
+                Leader::Fails(_, failure) | Leader::Replaced(_, failure) => Err(failure),
                 Leader::Silent(_) => {
                     let _gone = Gone(seen);
                     std::future::pending().await

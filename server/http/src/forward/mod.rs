@@ -123,6 +123,7 @@ async fn send(request: &Request, mut leader: u64) -> Result<Relayed, Failure> {
             Err(Failure::OutcomeUnknown { .. }) if is_safe_to_repeat(request) => {
                 doubt_ends = Some(Instant::now() + patience(request));
             }
+            Err(failure @ Failure::OutcomeUnknown { .. }) => return Err(failure),
             Err(_) if doubt_ends.is_some() => {}
             // Nothing was sent, and the leader may have changed.
             Err(_) if forwarder.leads() => return Ok(Relayed::Here { doubt: false }),
