@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 const LOCK: &str = "lock";
 pub(crate) const FORMAT: &str = "format";
 const BARRED: &str = "barred";
+/// Present while the files of a new directory are made.
+pub(super) const CREATING: &str = "creating";
 /// Held the reserve in data format 1.
 pub(crate) const OLD_RESERVE: &str = "reserve";
 /// The most that is read of a barrier file.
@@ -132,23 +134,37 @@ pub(crate) fn clear(dir: &Path, files: &[&str]) -> bool {
 
 /// Checks the format and the presence of the files, or creates them in a new directory.
 ///
-/// The log is created last and marks the directory as complete. If a crash came before that, the
-/// other files are still empty.
+/// The log is created last. The other files stay empty for a while after the first grants, so only
+/// [`CREATING`] tells a crash before that from a lost log. Format 1 had no such marker.
 pub(super) fn ensure_files(dir: &Path, files: [(&str, Create); 2]) -> Result<Format, OpenError> {
-    if has_log(dir) {
-        return check(dir, &files.map(|(name, _)| name));
+    let marker = dir.join(CREATING);
+    if !has_log(dir) {
+        create_files(dir, files, &marker)?;
     }
+    let format = check(dir, &files.map(|(name, _)| name))?;
+    if marker.exists() {
+        let removed = fs::remove_file(&marker).and_then(|()| durable::sync_parent(&marker));
+        removed.map_err(|cause| io_error(&marker, "could not remove", cause))?;
+    }
+    Ok(format)
+}
+
+fn create_files(dir: &Path, files: [(&str, Create); 2], marker: &Path) -> Result<(), OpenError> {
     let (there, missing): (Vec<_>, _) = files.into_iter().partition(|it| dir.join(it.0).exists());
     if !there.is_empty() || dir.join(FORMAT).exists() {
-        let log = dir.join(read_format(dir)?.log_file());
+        let format = read_format(dir)?;
+        let log = dir.join(format.log_file());
+        if format == Format::Current && !there.is_empty() && !marker.exists() {
+            return Err(OpenError::Missing { path: log });
+        }
         there.iter().try_for_each(|(name, _)| refuse_used(&dir.join(name), &log))?;
     }
+    write_line(marker, "the files of this directory are not complete yet")?;
     write_format(dir)?;
     for (name, create) in missing {
         make(dir, name, |path| create_database(path, create).map_err(io::Error::other))?;
     }
-    make(dir, log::FILE, |path| Image::new(crate::runtime::random())?.save(path))?;
-    Ok(Format::Current)
+    make(dir, log::FILE, |path| Image::new(crate::runtime::random())?.save(path))
 }
 
 fn read_format(dir: &Path) -> Result<Format, OpenError> {

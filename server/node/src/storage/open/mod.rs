@@ -6,6 +6,7 @@
 //! log.wal       Raft log and vote; log.redb in format 1
 //! state.redb    snapshots of the lock table
 //! history.redb  ended grants, changes, audit records
+//! creating      present until a new directory has all its files
 //! barred        if present, why no node may start here
 //! ```
 //!

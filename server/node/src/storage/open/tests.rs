@@ -1,6 +1,6 @@
 //! What opens, what is refused, and that a refusal changes nothing.
 
-use super::directory::{Create, ensure_files};
+use super::directory::{CREATING, Create, ensure_files};
 use super::{OpenError, Setup, open};
 use crate::codec::samples::log_id;
 use crate::storage::testing::{
@@ -193,9 +193,24 @@ async fn a_crash_while_the_directory_is_made_leaves_one_that_opens() {
             fs::remove_file(dir.path().join(file)).expect("it is there");
         }
         fs::write(dir.path().join("log.wal.new"), b"half a file").expect("writable");
+        fs::write(dir.path().join(CREATING), b"").expect("writable");
         if made == FILES.len() {
             fs::remove_file(dir.path().join("format")).expect("it is there");
         }
         open_dir(dir.path());
+        assert!(!dir.path().join(CREATING).exists());
     }
+}
+
+#[tokio::test]
+async fn a_log_that_is_lost_before_the_other_files_have_content_is_not_replaced() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut opened = open_dir(dir.path());
+    append(&mut opened.log, entries(1..20)).await.expect("synced");
+    let killed = tempfile::tempdir().expect("a temporary directory");
+    for file in ["lock", "format", state::FILE, history::FILE] {
+        fs::copy(dir.path().join(file), killed.path().join(file)).expect("copied");
+    }
+    let text = refused(killed.path());
+    assert!(text.contains("log.wal: the file is missing"), "{text}");
 }

@@ -56,6 +56,18 @@ impl Replay {
         if at < self.wal.end() || self.has_tag_from(at + ALIGN as u64)? {
             return Err(io::Error::other(format!("its commit at position {at} is damaged")));
         }
+        if frame::size(
+            &self.wal.stream.read(at..at + HEAD_BYTES as u64)?.unwrap_or_default(),
+            at,
+            salt,
+        )
+        .is_some()
+        {
+            tracing::warn!(
+                position = at,
+                "the last commit in the log is incomplete and is dropped: that is normal after a power cut"
+            );
+        }
         self.wal.header.end = at;
         Ok(Recovered { wal: self.wal, synced })
     }
