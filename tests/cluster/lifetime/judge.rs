@@ -150,11 +150,9 @@ pub(crate) fn breaches(name: &str, life: &Lifetime, leaders: &Leaderships) -> Ve
     let added = |from| leaders.added(leader, from, ended_by);
     let after = lived_at.saturating_duration_since(settled);
     let slack = SLACK + life.stutter(settled);
-    let (ttl, election) = match change {
-        Some(_) => (TTL, ELECTION),
-        None => (life.ttl, Duration::ZERO),
-    };
-    let most = ttl + election + added(settled) + slack;
+    let election = change.map_or(Duration::ZERO, |_| ELECTION);
+    // Also after a shorter TTL: the deadline of the acquire stands.
+    let most = TTL + election + added(settled) + slack;
     judge(after <= most, format!("alive {after:?} after the last change of leader, not {most:?}"));
 
     for (sample, Ends { earliest, latest }) in life.alive() {
@@ -221,10 +219,11 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_of_a_shorter_ttl_ends_with_that_or_has_the_longest_after_a_change() {
+    fn a_lease_of_a_shorter_ttl_ends_between_that_and_its_longest() {
         let start = Instant::now();
-        let mut short = life(start, 12);
-        short.ttl = 3 * S;
+        let kept = Lifetime { ttl: 3 * S, ..life(start, 10) };
+        assert_eq!(breaches("r", &kept, &Leaderships::default()), [""; 0]);
+        let short = Lifetime { ttl: 3 * S, ..life(start, 14) };
         assert_found(&short, &Leaderships::default(), "after the last change of leader");
         let changed = Leaderships { seen: vec![(start + S, 2)], ..Leaderships::default() };
         assert_eq!(breaches("r", &short, &changed), [""; 0]);
