@@ -226,7 +226,8 @@ mod tests {
         let short = Lifetime { ttl: 3 * S, ..life(start, 14) };
         assert_found(&short, &Leaderships::default(), "after the last change of leader");
         let changed = Leaderships { seen: vec![(start + S, 2)], ..Leaderships::default() };
-        assert_eq!(breaches("r", &short, &changed), [""; 0]);
+        let restarted = Lifetime { ttl: 3 * S, ..life(start, 12) };
+        assert_eq!(breaches("r", &restarted, &changed), [""; 0]);
         let mut early = life(start, 2);
         early.ttl = 3 * S;
         assert_found(&early, &Leaderships::default(), "freed 2.01s after");

@@ -312,8 +312,8 @@ async fn everything_else_is_sent_once() {
 #[actix_web::test]
 async fn a_known_successor_gets_a_release_only_if_it_was_never_sent() {
     let unknown = Failure::OutcomeUnknown { request_id: None };
-    for next in [Leader::Here, Leader::Answers(8, answer(410, "{}"))] {
-        for (failure, status) in [(unknown.clone(), 503), (Failure::NoLeader, 410)] {
+    for next in [Leader::Here, Leader::Answers(8, answer(409, "{}"))] {
+        for (failure, status) in [(unknown.clone(), 503), (Failure::NoLeader, 409)] {
             let alone = alone_with([Leader::Replaced(5, failure), next.clone()]).await;
             let release = post("/v1/release-lock", r#"{"resource":"r","token":1}"#);
             assert_eq!(exchange(&alone, release).await.status.as_u16(), status, "{next:?}");
