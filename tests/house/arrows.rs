@@ -108,8 +108,8 @@ fn the_pure_packages_depend_on_nothing_that_has_effects() {
     let arrows = arrows();
     assert_eq!(
         arrows["server/core"],
-        BTreeSet::from(["serde".to_owned()]),
-        "the core needs serde only"
+        BTreeSet::from(["serde", "smol_str"].map(str::to_owned)),
+        "the core needs only serde and a string type"
     );
     let wire = BTreeSet::from(["schemars", "serde", "serde_json"].map(str::to_owned));
     assert!(

@@ -117,6 +117,10 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         self.chunks.iter().flat_map(|chunk| chunk.iter()).map(|(k, v)| (k, v))
     }
 
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&K, &mut V)> {
+        self.chunks.iter_mut().flat_map(Arc::make_mut).map(|(k, v)| (&*k, v))
+    }
+
     pub(crate) fn first(&self) -> Option<(&K, &V)> {
         self.iter().next()
     }
@@ -174,7 +178,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     /// As `partition_point`. A large map waits for memory, so it makes several probes a round, which
     /// wait together.
     fn count_leading<T>(&self, mut items: &[T], leads: impl Fn(&T) -> bool) -> usize {
-        const PARTS: usize = 6;
+        const PARTS: usize = 4;
         if self.len < LARGE {
             return items.partition_point(leads);
         }

@@ -226,23 +226,33 @@ impl Import {
         Ok(())
     }
 
-    fn put_on_lease(&mut self, unplaced: Unplaced) -> Result<(Arc<Owner>, Piece), ImportError> {
-        let Unplaced { lease: id, single, owner, item } = unplaced;
-        let lease = self.state.leases.get_mut(&id).ok_or(ImportError::NoLease(id))?;
-        if lease.owner != owner || single.is_some_and(|single| single != lease.single()) {
-            return Err(ImportError::NoLease(id));
-        }
-        match (&mut lease.content, item) {
-            (Content::Single(slot), _) if *slot == NOTHING_YET => *slot = item,
-            (Content::Single(_), _) => return Err(ImportError::NoLease(id)),
-            (Content::Many { grants, .. }, Item::Grant(_)) => *grants += 1,
-            (Content::Many { tickets, .. }, Item::Ticket(_)) => *tickets += 1,
-        }
-        let single = lease.single();
-        if !single {
-            self.state.on_lease.insert((id, item), ());
-        }
-        Ok((owner, Piece::new(item, single)))
+    /// Lease ids are random, so a look-up for each item would miss the cache. This sorts the items,
+    /// and walks them beside the leases.
+    fn put_on_leases(&mut self) -> Result<(), ImportError> {
+        let State { leases, on_lease, index, .. } = &mut self.state;
+        self.items.sort_unstable_by_key(|unplaced| (unplaced.lease, unplaced.item));
+        let mut leases = leases.iter_mut().peekable();
+        let place = |Unplaced { lease: id, single, owner, item }| {
+            while leases.next_if(|(next, _)| **next < id).is_some() {}
+            let found = leases.peek_mut().filter(|(next, _)| **next == id);
+            let (_, lease) = found.ok_or(ImportError::NoLease(id))?;
+            if lease.owner != owner || single.is_some_and(|single| single != lease.single()) {
+                return Err(ImportError::NoLease(id));
+            }
+            match (&mut lease.content, item) {
+                (Content::Single(slot), _) if *slot == NOTHING_YET => *slot = item,
+                (Content::Single(_), _) => return Err(ImportError::NoLease(id)),
+                (Content::Many { grants, .. }, Item::Grant(_)) => *grants += 1,
+                (Content::Many { tickets, .. }, Item::Ticket(_)) => *tickets += 1,
+            }
+            if !lease.single() {
+                on_lease.insert((id, item), ());
+            }
+            Ok((owner, Piece::new(item, lease.single())))
+        };
+        let placed = std::mem::take(&mut self.items).into_iter().map(place);
+        index.put_all(placed.collect::<Result<_, _>>()?);
+        Ok(())
     }
 
     fn put_live(&mut self, request: LiveRequest) -> Result<(), ImportError> {
@@ -289,12 +299,7 @@ impl Import {
     }
 
     fn finish(mut self) -> Result<LockTable, ImportError> {
-        // Lease ids are random. In the order of the rows, every look-up would miss the cache.
-        let mut items = std::mem::take(&mut self.items);
-        items.sort_unstable_by_key(|unplaced| (unplaced.lease, unplaced.item));
-        let placed = items.into_iter().map(|unplaced| self.put_on_lease(unplaced));
-        let placed = placed.collect::<Result<_, _>>()?;
-        self.state.index.put_all(placed);
+        self.put_on_leases()?;
         let empty = self
             .state
             .leases

@@ -1,15 +1,15 @@
 //! Validated names.
 //!
-//! Parsing and deserializing both validate, so no other code checks again. The text is an `Arc`
-//! because a lock, its grant, its events and its history share it.
+//! Parsing and deserializing both validate, so no other code checks again. A lock, its grant, its
+//! events and its history all hold a name, so a short one is stored inline and a long one is shared.
 //!
 //! The order of fields is the stored format: see [`crate::stored`].
 
 use crate::fnv::Fnv;
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 use std::borrow::Borrow;
 use std::fmt;
-use std::sync::Arc;
 
 /// Why a text is not a name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl fmt::Display for NameError {
 
 impl std::error::Error for NameError {}
 
-fn validate(text: &str, max_bytes: usize) -> Result<Arc<str>, NameError> {
+fn validate(text: &str, max_bytes: usize) -> Result<SmolStr, NameError> {
     if text.is_empty() {
         return Err(NameError::Empty);
     }
@@ -53,19 +53,25 @@ fn validate(text: &str, max_bytes: usize) -> Result<Arc<str>, NameError> {
     }
     // Most names are printable ASCII. Without an early exit, the compiler checks many bytes at once.
     if text.bytes().fold(true, |plain, byte| plain & matches!(byte, b' '..=b'~')) {
-        return Ok(Arc::from(text));
+        return Ok(SmolStr::new(text));
     }
     match text.char_indices().find(|(_, c)| c.is_control()) {
         Some((at_byte, _)) => Err(NameError::ControlCharacter { at_byte }),
-        None => Ok(Arc::from(text)),
+        None => Ok(SmolStr::new(text)),
     }
 }
 
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident, $max:literal) => {
         $(#[$doc])*
-        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
-        pub struct $name(Arc<str>);
+        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub struct $name(SmolStr);
+
+        impl Serialize for $name {
+            fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+                to.serialize_str(&self.0)
+            }
+        }
 
         impl<'de> Deserialize<'de> for $name {
             fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
@@ -160,7 +166,7 @@ pub struct Owner {
 impl Owner {
     /// A search key that sorts before every owner with this client id, since no principal is empty.
     pub(crate) fn first_of(client: &ClientId) -> Self {
-        Self { principal: Principal(Arc::from("")), client: client.clone() }
+        Self { principal: Principal(SmolStr::new("")), client: client.clone() }
     }
 }
 
