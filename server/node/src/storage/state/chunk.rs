@@ -8,8 +8,9 @@ use crate::codec::{self, DecodeError, ROW};
 use leasehold_core::row::Row;
 use leasehold_core::{ImportError, LockTable};
 
-/// The payload of one chunk, sized to fit a peer frame.
-pub(super) const CHUNK_BYTES: usize = (256 << 10) - HEAD_BYTES;
+/// The payload of one chunk. It fits a peer frame, and leaves room for redb's header in a page of
+/// 256 KiB. The next size of page is twice that.
+pub(super) const CHUNK_BYTES: usize = (256 << 10) - 64;
 const HEAD_BYTES: usize = 5;
 const LEN_BYTES: usize = 4;
 /// A greater length means damage, and is never allocated.

@@ -14,7 +14,7 @@ use redb::{
 use std::time::Duration;
 
 /// Chunks by number, for each of the slots.
-const SLOTS: [TableDefinition<'_, u32, &[u8]>; 2] =
+pub(super) const SLOTS: [TableDefinition<'_, u32, &[u8]>; 2] =
     [TableDefinition::new("slot0"), TableDefinition::new("slot1")];
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const ACTIVE: &str = "active";

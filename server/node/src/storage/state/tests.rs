@@ -322,3 +322,16 @@ fn a_row_may_span_chunks() {
     assert!(joiner.is_done());
     assert_eq!(back, rows);
 }
+
+#[test]
+fn a_full_chunk_fills_its_page() {
+    let chunk = super::chunk::seal(&vec![7; super::chunk::CHUNK_BYTES]);
+    let db = database(&Disk::default(), slots::create);
+    let txn = db.begin_write().expect("it begins");
+    let mut slot = txn.open_table(slots::SLOTS[0]).expect("it opens");
+    for number in 0..4 {
+        slot.insert(number, chunk.as_slice()).expect("there is room");
+    }
+    let stats = redb::ReadableTableMetadata::stats(&slot).expect("it is readable");
+    assert!(stats.fragmented_bytes() < stats.stored_bytes() / 10, "{stats:?}");
+}
