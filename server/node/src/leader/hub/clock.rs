@@ -68,6 +68,11 @@ pub(crate) struct LeaseClock {
 }
 
 impl LeaseClock {
+    pub(crate) fn with_capacity(count: usize) -> Self {
+        let leases = HashMap::with_capacity_and_hasher(count, BuildHasherDefault::new());
+        Self { leases, due: BinaryHeap::with_capacity(count), ..Self::default() }
+    }
+
     pub(crate) fn get(&self, id: LeaseId) -> Option<&Timed> {
         self.leases.get(&id)
     }

@@ -125,6 +125,7 @@ impl Hub {
         let mut memory = self.memory();
         memory.forget();
         memory.ages = Ages::inherit(table);
+        memory.clock = LeaseClock::with_capacity(table.counts().leases);
         for (lease, ttl_ms) in table.watched_leases() {
             memory.clock.start(lease, won_at, ttl_ms);
         }
