@@ -134,3 +134,16 @@ fn one_keep_alive_renews_many_leases_and_says_which_had_ended() {
     });
     assert_eq!(client.holders("r"), [token]);
 }
+
+#[test]
+fn each_result_of_a_keep_alive_stands_at_the_place_of_its_lease() {
+    let server = server();
+    let mut client = server.client();
+    let [own, ended, foreign] = ["a", "a", "b"].map(|owner| client.open_lease(owner, 60_000));
+    client.call("DELETE", &format!("/v1/leases/{ended}"), &[], b"").ok();
+    let body = json!({"client_id": "a", "lease_ids": [foreign, own, ended, own, foreign]});
+    let answer = client.post("/v1/leases/keep-alive", &body).ok();
+    let results = answer["results"].as_array().expect("a list of results");
+    let codes: Vec<_> = results.iter().map(|item| item["code"].as_str().unwrap_or("")).collect();
+    assert_eq!(codes, ["forbidden", "", "lease_ended", "", "forbidden"]);
+}

@@ -4,6 +4,7 @@ use crate::answer::{Call, DrainingGrant, Failure, Renewed, Validity};
 use crate::leader::hub::{CannotRenew, Renewing};
 use crate::leader::propose::Class;
 use crate::node::Node;
+use futures_util::future::{join, join_all};
 use leasehold_core::command::{Caller, GrantRef};
 use leasehold_core::outcome::{Grant, Outcome, Refusal};
 use leasehold_core::{Command, LeaseId};
@@ -107,8 +108,28 @@ impl Node {
         leases: Vec<LeaseId>,
     ) -> Result<Vec<Result<Renewed, Failure>>, Failure> {
         self.inner.replica.check_leading()?;
-        let renewals = leases.into_iter().map(|lease| self.keep_one_alive(call, &caller, lease));
-        Ok(futures_util::future::join_all(renewals).await)
+        let started: Vec<_> = {
+            let table = self.table();
+            let owns = |lease| table.lease(lease).is_ok_and(|(owner, _)| caller.is(owner));
+            let start = |lease| self.hub().start_renewal(lease, call.received).ok();
+            leases.iter().map(|&lease| owns(lease).then(|| start(lease)).flatten()).collect()
+        };
+        let round = async {
+            match started.iter().any(Option::is_some) {
+                true => self.inner.leader.confirmer.confirm().await,
+                false => Err(Failure::NoLeader),
+            }
+        };
+        // Only a lease that did not start gets a future of its own, which finds the reason.
+        let others = leases.iter().zip(&started).filter(|(_, renewing)| renewing.is_none());
+        let others = others.map(|(lease, _)| self.keep_one_alive(call, &caller, *lease));
+        let (confirmed, others) = join(round, join_all(others)).await;
+        let mut others = others.into_iter();
+        let result = |(lease, renewing)| match renewing {
+            Some(renewing) => self.complete(call, lease, renewing, confirmed.clone()?),
+            None => others.next().expect("each has a future"),
+        };
+        Ok(leases.into_iter().zip(started).map(result).collect())
     }
 
     async fn keep_one_alive(
@@ -139,15 +160,23 @@ impl Node {
             Err(CannotRenew::Expiring) => return self.after_expiry(call, lease).await,
         };
         let term = self.inner.leader.confirmer.confirm().await?;
-        let completed = {
-            let table = self.table();
-            table.lease(lease).map_err(Failure::Refused)?;
-            let lost = table.lost_on(lease).to_vec();
-            renewing.complete(term, &lost).map(|renewal| (renewal, lost, table.revision()))
-        };
-        let Some((renewal, lost, revision)) = completed else {
-            return self.confirmed_end(lease).await;
-        };
+        self.complete(call, lease, renewing, term)
+    }
+
+    /// Ends a renewal after its round. If the term is over or the lease has begun to end, the client
+    /// is told to repeat.
+    fn complete(
+        &self,
+        call: Call,
+        lease: LeaseId,
+        renewing: Renewing<'_>,
+        term: u64,
+    ) -> Result<Renewed, Failure> {
+        let table = self.table();
+        table.lease(lease).map_err(Failure::Refused)?;
+        let (lost, revision) = (table.lost_on(lease).to_vec(), table.revision());
+        let renewal = renewing.complete(term, &lost).ok_or(Failure::NoLeader)?;
+        drop(table);
         self.inner.metrics.renewals.inc();
         if !renewal.reported.is_empty() {
             // If this proposal is lost, the next renewal reports the losses again.
