@@ -13,8 +13,10 @@ use parking_lot::{Mutex, MutexGuard};
 use record_clock::RecordClock;
 use std::cell::RefCell;
 use std::future::Future;
-use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use tokio::sync::Notify;
 
 /// The monotonic clock. Never stepped; stands still while the machine is suspended, which only
 /// makes leases longer.
@@ -143,19 +145,24 @@ pub(crate) fn ms(duration: Duration) -> u64 {
 
 /// A flag that is set once and can be awaited.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Latch(tokio::sync::watch::Sender<bool>);
+pub(crate) struct Latch(Arc<(AtomicBool, Notify)>);
 
 impl Latch {
     pub(crate) fn set(&self) {
-        self.0.send_replace(true);
+        self.0.0.store(true, Ordering::SeqCst);
+        self.0.1.notify_waiters();
     }
 
+    /// Every request asks, so this takes no lock.
     pub(crate) fn is_set(&self) -> bool {
-        *self.0.borrow()
+        self.0.0.load(Ordering::SeqCst)
     }
 
     pub(crate) async fn wait(&self) {
-        // Cannot fail: `self` keeps the sender alive.
-        let _ = self.0.subscribe().wait_for(|set| *set).await;
+        // Before the check, so that no wake-up is lost.
+        let set = self.0.1.notified();
+        if !self.is_set() {
+            set.await;
+        }
     }
 }

@@ -38,7 +38,10 @@ impl Node {
     ) -> Result<Granted, Failure> {
         self.inner.replica.check_open()?;
         self.check_storage_for(&request)?;
-        self.check_holding(&request).await?;
+        // The rare paths are boxed: their size would be copied with every request.
+        if !request.holding.is_empty() {
+            Box::pin(self.check_holding(&request)).await?;
+        }
         request.wait = wait_ms > 0;
         let (request_id, keep_place) = (request.request_id.clone(), request.keep_place);
         let queued = self.queue_acquire(call, request, refuse_from_memory).await;
@@ -81,7 +84,7 @@ impl Node {
         };
         let resolution = match in_time {
             Some(resolution) => resolution.map_err(|_| Failure::UNKNOWN)?,
-            None => self.stop_waiting(call, &mut pending, keep_place, wait_ends).await?,
+            None => Box::pin(self.stop_waiting(call, &mut pending, keep_place, wait_ends)).await?,
         };
         pending.mark_answered();
         self.finish_acquire(call, resolution)

@@ -278,10 +278,9 @@ impl Node {
     fn client_status(&self, view: ClientView) -> ClientStatus {
         let leases = self.table().leases(Some(&view.owner.client), None, LEASES_SAMPLED);
         let own = leases.items.into_iter().filter(|lease| lease.owner == view.owner);
-        let lease = own
-            .map(|lease| self.lease_status(lease))
-            .max_by_key(|lease| lease.renewed_at_ms.unwrap_or(lease.opened_at_ms));
-        ClientStatus { view, lease }
+        let newest =
+            own.max_by_key(|it| self.hub().renewed_at_ms(it.id).unwrap_or(it.opened_at_ms));
+        ClientStatus { view, lease: newest.map(|lease| self.lease_status(lease)) }
     }
 
     /// Owners with a lease, a page at a time, by label.
