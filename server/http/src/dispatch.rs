@@ -7,18 +7,17 @@ use crate::connection::progress::Progress;
 use crate::dashboard;
 use crate::failure::Fault;
 use crate::forward::{self, Relayed};
-use crate::metrics::{Metrics, RouteMetrics, UNKNOWN_ROUTE};
 use crate::overload;
 use crate::request::caller::Caller;
 use crate::request::head::{Head, TRACE_PARENT};
 use crate::request::trace::{TraceContext, TraceId};
 use crate::request::{self, Request, accept, body, browser, deadline, ignored, upload};
-use crate::routes::{Body, Draining, Effect, Route};
+use crate::routes::{Body, Draining, Effect, Paths, Route};
 use crate::span::{Arrival, Span};
 use crate::telemetry::Cause;
-use actix_web::dev::Payload;
+use actix_web::dev::{Payload, ServiceRequest, ServiceResponse};
 use actix_web::http::header::{HeaderMap, HeaderValue};
-use actix_web::http::{ConnectionType, Method, Version, header};
+use actix_web::http::{ConnectionType, Version, header};
 use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -30,51 +29,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
-
-/// One path with its routes. Without routes it answers 404.
-#[derive(Debug)]
-pub(crate) struct Endpoint {
-    routes: &'static [Route],
-    /// One for each route, then one for unmatched requests.
-    metrics: Vec<RouteMetrics>,
-}
-
-impl Endpoint {
-    pub(crate) fn new(routes: &'static [Route], metrics: &Metrics) -> Self {
-        let names = routes.iter().map(|route| route.name).chain([UNKNOWN_ROUTE]);
-        Self { routes, metrics: names.map(|name| metrics.route(name)).collect() }
-    }
-
-    pub(crate) fn path(&self) -> &'static str {
-        self.routes.first().map_or("", |route| route.path)
-    }
-
-    pub(crate) fn gives_html(&self) -> bool {
-        self.routes.iter().any(|route| route.gives == accept::Gives::Html)
-    }
-
-    /// The route for a method; `HEAD` is answered like `GET`.
-    fn route(&self, method: &Method) -> Result<usize, Fault> {
-        let wanted = if *method == Method::HEAD { &Method::GET } else { method };
-        let found = self.routes.iter().position(|route| route.method == *wanted);
-        found.ok_or_else(|| self.no_such_method())
-    }
-
-    pub(crate) fn row(&self, method: &Method) -> Result<&'static Route, Fault> {
-        self.route(method).map(|index| &self.routes[index])
-    }
-
-    fn no_such_method(&self) -> Fault {
-        if self.routes.is_empty() {
-            return Fault::not_found();
-        }
-        let mut allow: Vec<&str> = self.routes.iter().map(|route| route.method.as_str()).collect();
-        if allow.contains(&"GET") {
-            allow.push("HEAD");
-        }
-        Fault::method_not_allowed(allow.join(", "))
-    }
-}
 
 /// An answer, and the node that made it.
 pub(crate) enum Served {
@@ -100,13 +54,14 @@ impl Served {
 /// Answers one request.
 pub(crate) async fn dispatch(
     app: Arc<App>,
-    endpoint: Arc<Endpoint>,
-    http: HttpRequest,
-    payload: Payload,
-) -> HttpResponse {
+    paths: Arc<Paths>,
+    request: ServiceRequest,
+) -> actix_web::Result<ServiceResponse> {
+    let (http, payload) = request.into_parts();
     // The client began sending before this instant, so a validity that it counts from its sending
     // ends no later than ours.
     let received = Instant::now();
+    let (endpoint, segments) = paths.endpoint(&http);
     let route = endpoint.route(http.method());
     let index = route.as_ref().map_or(endpoint.routes.len(), |index| *index);
     let progress = http.conn_data::<Rc<Progress>>().cloned();
@@ -120,7 +75,7 @@ pub(crate) async fn dispatch(
         Ok(index) => {
             serve(
                 &app,
-                &endpoint.routes[index],
+                (&endpoint.routes[index], segments),
                 &http,
                 progress.as_deref(),
                 payload,
@@ -164,14 +119,15 @@ pub(crate) async fn dispatch(
         answer::warn(&mut response, &ignored::in_head(&app, route, &http));
     }
     span.end(&response, problem);
-    let Some(progress) = progress else { return response };
+    let Some(progress) = progress else { return Ok(ServiceResponse::new(http, response)) };
     if http.version() < Version::HTTP_11 && answer::end_by_close(&mut response) {
         progress.ends_by_close.set(true);
     }
     if progress.surplus {
         response.head_mut().set_connection_type(ConnectionType::Close);
     }
-    response.map_body(|_, body| Outgoing::new(body, progress, charge)).map_into_boxed_body()
+    let response = response.map_body(|_, body| Outgoing::new(body, progress, charge));
+    Ok(ServiceResponse::new(http, response.map_into_boxed_body()))
 }
 
 fn arrival<'a>(http: &'a HttpRequest, route: Option<&'static Route>) -> Arrival<'a> {
@@ -201,7 +157,7 @@ fn cause(served: &Result<Served, Fault>) -> Option<Cause<'_>> {
 /// Leaves the body of a counted route in `kept`: it has the names for the record of a refusal.
 async fn serve(
     app: &Arc<App>,
-    route: &'static Route,
+    (route, segments): (&'static Route, Vec<String>),
     http: &HttpRequest,
     progress: Option<&Progress>,
     mut payload: Payload,
@@ -219,7 +175,8 @@ async fn serve(
     if let Some(progress) = progress {
         progress.serving();
     }
-    let request = Request { app: Arc::clone(app), route, head: Head::of(http), body, caller, call };
+    let head = Head::of(http, segments);
+    let request = Request { app: Arc::clone(app), route, head, body, caller, call };
     span.describe(&request);
     if route.is_dashboard() {
         return Box::pin(dashboard::page(request, http, span.context)).await.map(Served::Page);

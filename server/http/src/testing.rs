@@ -171,7 +171,7 @@ pub(crate) async fn ready_for_policies() -> Alone {
 
 /// An anonymous request without content, received now.
 pub(crate) fn request_to(alone: &Alone) -> Request {
-    let head = Head::of(&TestRequest::default().to_http_request());
+    let head = Head::of(&TestRequest::default().to_http_request(), Vec::new());
     let (app, caller) = (Arc::clone(&alone.app), alone.app.anonymous.clone());
     Request { app, route: &routes::TABLE[0], head, body: Bytes::new(), caller, call: Call::now() }
 }
@@ -200,9 +200,9 @@ impl Response {
 }
 
 pub(crate) async fn exchange(alone: &Alone, request: TestRequest) -> Response {
-    let endpoints = routes::endpoints(Serves::Everything, &alone.app.metrics);
+    let paths = Arc::new(routes::Paths::new(Serves::Everything, &alone.app.metrics));
     let service = actix_web::App::new();
-    let service = service.configure(|config| routes::configure(&alone.app, &endpoints, config));
+    let service = service.configure(|config| routes::configure(&alone.app, &paths, config));
     let response = call_service(&init_service(service).await, request.to_request()).await;
     let (status, headers) = (response.status(), response.headers().clone());
     Response { status, headers, body: read_body(response).await }

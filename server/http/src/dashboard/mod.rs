@@ -9,13 +9,13 @@ use crate::answer::Answered;
 use crate::app::App;
 use crate::dispatch::catch_panic;
 use crate::failure::Fault;
-use crate::forward::inbound::Paths;
 use crate::metrics::Metrics;
 use crate::overload;
 use crate::request::Request;
 use crate::request::trace::TraceContext;
 use crate::request::upload::Uploads;
 use crate::routes::Effect;
+use crate::routes::{Paths, Serves};
 use crate::settings::Settings;
 use actix_web::body::{BoxBody, MessageBody as _};
 use actix_web::http::StatusCode;
@@ -45,7 +45,7 @@ pub(crate) struct Dashboard {
 impl Dashboard {
     pub(crate) fn new(settings: &Settings, metrics: &Metrics) -> Self {
         Self {
-            paths: Paths::new(metrics),
+            paths: Paths::new(Serves::OnlyApi, metrics),
             pages: Bound::new("pages", 32),
             actions: Bound::new("actions", 16),
             exports: Bound::new("exports", 2),

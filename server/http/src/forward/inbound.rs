@@ -5,18 +5,16 @@
 
 use crate::answer::{self, Answered};
 use crate::app::App;
-use crate::dispatch::{self, Endpoint, LogContext};
+use crate::dispatch::{self, LogContext};
 use crate::failure::Fault;
 use crate::forward;
-use crate::metrics::Metrics;
 use crate::request::Request;
 use crate::request::accept::Gives;
 use crate::request::caller::{Caller, Role};
-use crate::request::head::{Head, TRACE_PARENT, segments};
+use crate::request::head::{Head, TRACE_PARENT};
 use crate::request::trace::{TraceContext, TraceId};
-use crate::routes::{self, Body, Route, Serves};
+use crate::routes::{Body, Paths, Serves};
 use crate::span::{Arrival, Span};
-use actix_web::dev::{Path, ResourceDef, Url};
 use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::http::{Method, Uri};
 use futures_util::future::BoxFuture;
@@ -27,7 +25,8 @@ use std::time::Instant;
 
 /// The node's callback for forwarded requests.
 pub(crate) fn answer_forwarded(app: &Arc<App>) -> Arc<dyn AnswerForwarded> {
-    Arc::new(Inbound { app: Arc::downgrade(app), paths: Arc::new(Paths::new(&app.metrics)) })
+    let paths = Arc::new(Paths::new(Serves::OnlyApi, &app.metrics));
+    Arc::new(Inbound { app: Arc::downgrade(app), paths })
 }
 
 struct Inbound {
@@ -80,33 +79,6 @@ fn arrival(forwarded: &Forwarded) -> Arrival<'_> {
         route: None,
         source: forwarded.source.map(|source| source.ip()),
         forwarded: true,
-    }
-}
-
-/// The paths of the API, matched as the workers' router does it.
-pub(crate) struct Paths(Vec<(ResourceDef, Arc<Endpoint>)>);
-
-impl Paths {
-    pub(crate) fn new(metrics: &Metrics) -> Self {
-        let endpoints = routes::endpoints(Serves::OnlyApi, metrics);
-        Self(
-            endpoints
-                .into_iter()
-                .map(|endpoint| (ResourceDef::new(endpoint.path()), endpoint))
-                .collect(),
-        )
-    }
-
-    /// Finds the route and the variable segments of its path.
-    pub(crate) fn find(
-        &self,
-        method: &Method,
-        uri: &Uri,
-    ) -> Result<(&'static Route, Vec<String>), Fault> {
-        let mut path = Path::new(Url::new(uri.clone()));
-        let found = self.0.iter().find(|(pattern, _)| pattern.capture_match_info(&mut path));
-        let (_, endpoint) = found.ok_or_else(Fault::not_found)?;
-        Ok((endpoint.row(method)?, segments(&path)))
     }
 }
 

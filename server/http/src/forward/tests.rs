@@ -435,12 +435,13 @@ async fn a_handler_that_ignores_the_deadline_is_ended() {
             handler: |_| Box::pin(std::future::pending()),
             ..TABLE[0]
         };
-        let endpoint = Arc::new(dispatch::Endpoint::new(vec![route].leak(), &app.metrics));
-        let request = post("/", r#"{"request_id":"r-1"}"#);
-        let (http, payload) = request.insert_header(("Leasehold-Timeout-Ms", "1")).to_http_parts();
+        let paths = crate::routes::Paths::of([&*vec![route].leak()].into_iter(), &app.metrics);
+        let request = post(TABLE[0].path, r#"{"request_id":"r-1"}"#);
+        let request = request.insert_header(("Leasehold-Timeout-Ms", "1")).to_srv_request();
         let answered =
-            timeout(PATIENCE, dispatch::dispatch(Arc::clone(app), endpoint, http, payload));
-        let sent = crate::answer::whole(answered.await.expect("an answer"));
+            timeout(PATIENCE, dispatch::dispatch(Arc::clone(app), Arc::new(paths), request));
+        let sent =
+            crate::answer::whole(answered.await.expect("in time").expect("an answer").into());
         let problem: Problem<'_> = serde_json::from_slice(&sent.body).expect("a problem");
         assert_eq!((sent.status, problem.code, problem.request_id.as_deref()), (503, code, id));
     }

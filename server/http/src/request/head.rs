@@ -4,7 +4,6 @@
 //! requests alike.
 
 use actix_web::HttpRequest;
-use actix_web::dev::{Path, Url};
 use actix_web::http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use actix_web::http::{Method, Uri, Version};
 
@@ -29,8 +28,7 @@ const KEPT: [&str; 5] =
     ["idempotency-key", "last-event-id", "traceparent", "if-match", "if-none-match"];
 
 impl Head {
-    /// The head of a request that was matched with its route.
-    pub(crate) fn of(http: &HttpRequest) -> Self {
+    pub(crate) fn of(http: &HttpRequest, segments: Vec<String>) -> Self {
         let (all, mut headers) = (http.headers(), Vec::new());
         let (mut proxied, mut has_user_agent) = (false, false);
         for name in all.keys() {
@@ -52,7 +50,6 @@ impl Head {
             // A header, so that it reaches the leader with a forwarded request.
             headers.push((header::VIA, HeaderValue::from_static("1.1 proxy")));
         }
-        let segments = segments(http.match_info());
         Self {
             method: http.method().clone(),
             uri: http.uri().clone(),
@@ -93,10 +90,6 @@ impl Head {
     }
 }
 
-pub(crate) fn segments(matched: &Path<Url>) -> Vec<String> {
-    matched.iter().map(|(_, value)| value.to_owned()).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -110,7 +103,7 @@ mod tests {
             .append_header(("idempotency-key", "b"))
             .append_header((header::IF_MATCH, "*"))
             .to_http_request();
-        let head = Head::of(&http);
+        let head = Head::of(&http, Vec::new());
         let keys: Vec<_> = head.all(IDEMPOTENCY_KEY).collect();
         assert_eq!(keys, ["a", "b"]);
         assert_eq!(head.header(header::IF_MATCH).expect("it is there"), "*");

@@ -1,20 +1,21 @@
-//! The columns of the route table, and how its rows are mounted.
+//! The columns of the route table, and the service that answers its rows.
 
+mod paths;
 mod table;
 
+pub(crate) use paths::Paths;
 pub(crate) use table::TABLE;
 
 use crate::answer::Answered;
 use crate::app::App;
-use crate::dispatch::{self, Endpoint};
-use crate::metrics::Metrics;
+use crate::dispatch;
 use crate::request::Request;
-use crate::request::accept::{self, Gives};
+use crate::request::accept::Gives;
 use crate::request::caller::Permission;
 use actix_web::HttpRequest;
-use actix_web::guard::fn_guard;
+use actix_web::dev::fn_service;
 use actix_web::http::Method;
-use actix_web::web::{self, ServiceConfig};
+use actix_web::web::ServiceConfig;
 use futures_util::future::BoxFuture;
 use leasehold_wire::parse::Field;
 use std::sync::Arc;
@@ -145,33 +146,12 @@ impl Serves {
     }
 }
 
-/// The endpoints of a listener.
-pub(crate) fn endpoints(serves: Serves, metrics: &Metrics) -> Vec<Arc<Endpoint>> {
-    [TABLE, table::PAGES]
-        .into_iter()
-        .flat_map(|table| table.chunk_by(|a, b| a.path == b.path))
-        .filter(|rows| rows.iter().all(|row| serves.takes(row)))
-        .map(|rows| Arc::new(Endpoint::new(rows, metrics)))
-        .collect()
-}
-
-/// Mounts the endpoints, and a 404 for all other paths.
-pub(crate) fn configure(app: &Arc<App>, endpoints: &[Arc<Endpoint>], config: &mut ServiceConfig) {
-    for endpoint in endpoints {
-        let (shared, app) = (Arc::clone(endpoint), Arc::clone(app));
-        let serve = move |http, payload: web::Payload| {
-            dispatch::dispatch(Arc::clone(&app), Arc::clone(&shared), http, payload.into_inner())
-        };
-        let mut resource = web::resource(endpoint.path());
-        if endpoint.gives_html() {
-            // For a client that does not ask for HTML, the path does not exist.
-            resource = resource.guard(fn_guard(|it| accept::names_html(it.head().headers())));
-        }
-        config.service(resource.to(serve));
-    }
-    let (app, nowhere) = (Arc::clone(app), Arc::new(Endpoint::new(&[], &app.metrics)));
-    config.default_service(web::to(move |http, payload: web::Payload| {
-        dispatch::dispatch(Arc::clone(&app), Arc::clone(&nowhere), http, payload.into_inner())
+/// Passes every request to [`dispatch`](dispatch::dispatch).
+pub(crate) fn configure(app: &Arc<App>, paths: &Arc<Paths>, config: &mut ServiceConfig) {
+    let (app, paths) = (Arc::clone(app), Arc::clone(paths));
+    // A plain service: a handler would box and copy each request's future twice more.
+    config.default_service(fn_service(move |request| {
+        dispatch::dispatch(Arc::clone(&app), Arc::clone(&paths), request)
     }));
 }
 

@@ -8,12 +8,11 @@ use crate::app::{App, Parts};
 use crate::connection::listen::{self, Bound};
 use crate::connection::starting::Starting;
 use crate::connection::{Connection, Timeouts};
-use crate::dispatch::Endpoint;
 use crate::forward::inbound;
 use crate::handlers::about;
 use crate::metrics::{RouteMetrics, UNREADABLE};
 use crate::overload::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS, Slot, Slots};
-use crate::routes::{self, Serves};
+use crate::routes::{self, Paths, Serves};
 use crate::settings::Settings;
 use actix_http::HttpService;
 use actix_http::error::DispatchError;
@@ -262,7 +261,7 @@ fn pool(
     for (listener, serves) in listeners {
         let slots = slots.clone();
         let app = Arc::clone(app);
-        let endpoints = routes::endpoints(serves, &app.metrics);
+        let paths = Arc::new(Paths::new(serves, &app.metrics));
         let unreadable = Arc::clone(&unreadable);
         let stopping = builder.graceful_shutdown_signal();
         builder = builder.listen("http", listener, move || {
@@ -280,7 +279,7 @@ fn pool(
                 let refused = || DispatchError::Io(io::ErrorKind::ConnectionRefused.into());
                 std::future::ready(connection.ok_or_else(refused))
             })
-            .and_then(http(&app, &endpoints, move || {
+            .and_then(http(&app, &paths, move || {
                 let stopping = stopping.clone();
                 async move { stopping.notified().await }
             }))
@@ -309,7 +308,7 @@ const CLOSE_MAX: Duration = Duration::from_secs(1);
 /// The HTTP/1.1 service for one connection.
 fn http<F, Fut>(
     app: &Arc<App>,
-    endpoints: &[Arc<Endpoint>],
+    paths: &Arc<Paths>,
     stopping: F,
 ) -> impl ServiceFactory<Accepted, Config = (), Response = (), Error = DispatchError, InitError = ()>
 + use<F, Fut>
@@ -319,7 +318,7 @@ where
 {
     let settings = &app.settings;
     let service = actix_web::App::new()
-        .configure(|config| routes::configure(app, endpoints, config))
+        .configure(|config| routes::configure(app, paths, config))
         .into_factory()
         .map_err(|fault: actix_web::Error| fault.error_response());
     HttpService::build()

@@ -2,12 +2,9 @@
 
 use super::*;
 use crate::testing::{Alone, Leader, PATIENCE, alone, from_peer, starting};
-use actix_web::test::{TestRequest, call_service, init_service, read_body};
-use actix_web::{HttpRequest, web};
 use bytes::Bytes;
 use leasehold_node::{ChangeKind, Watch, WatchFilter, Watched};
 use serde_json::Value;
-use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -22,70 +19,6 @@ async fn exchange(alone: &Alone, request: Forwarded) -> (u16, Value) {
 
 fn is_problem(reply: &(u16, Value), status: u16, code: &str) {
     assert_eq!((reply.0, reply.1["code"].as_str()), (status, Some(code)), "{reply:?}");
-}
-
-/// The paths of the table, with mangled variants.
-fn targets() -> BTreeSet<String> {
-    let mut targets: BTreeSet<String> =
-        ["/", "//", "/v1", "/v1/", "/v1/leases//keep-alive", "/v1/leases/a/b", "/v1/leases/%2F"]
-            .map(str::to_owned)
-            .into();
-    for route in routes::TABLE {
-        for id in ["0a", "a%2Fb", "%61", "%25", "a%2fb%2Fkeep-alive", "a+b", "é%C3%A9", "..", "%zz"]
-        {
-            let path =
-                route.path.replace("{id}", id).replace("{name}", id).replace("{version}", "7");
-            let encoded = path.replacen("lo", "%6Co", 1).replacen("lease", "%6cease", 1);
-            let upper = path.to_ascii_uppercase();
-            targets.extend([
-                format!("{path}/"),
-                format!("{path}//"),
-                format!("/{path}"),
-                format!("{path}?id=x"),
-                format!("{path};a"),
-                path.replace("/v1/", "/v1//"),
-                path,
-                encoded,
-                upper,
-            ]);
-        }
-    }
-    targets
-}
-
-#[actix_web::test]
-async fn paths_are_matched_as_the_workers_match_them() {
-    let alone = alone(Leader::Here).await;
-    let paths = Paths::new(&alone.app.metrics);
-    let mut workers = actix_web::App::new();
-    for endpoint in routes::endpoints(Serves::OnlyApi, &alone.app.metrics) {
-        let path = endpoint.path();
-        let name = move |http: HttpRequest| async move {
-            format!("{path} {:?}", segments(http.match_info()))
-        };
-        workers = workers.service(web::resource(path).to(name));
-    }
-    let workers = init_service(workers).await;
-    let mut found = BTreeSet::new();
-    for target in targets() {
-        let Ok(uri) = Uri::try_from(&*target) else { continue };
-        let response = call_service(&workers, TestRequest::with_uri(&target).to_request()).await;
-        let theirs = response.status().is_success().then_some(response);
-        let theirs = match theirs {
-            Some(response) => Some(read_body(response).await),
-            None => None,
-        };
-        let methods = [Method::GET, Method::POST, Method::PUT, Method::DELETE];
-        let ours = methods.iter().find_map(|method| paths.find(method, &uri).ok());
-        let ours = ours.map(|(route, segments)| {
-            found.insert(route.path);
-            Bytes::from(format!("{} {segments:?}", route.path))
-        });
-        assert_eq!(ours, theirs, "{target}");
-    }
-    let api = routes::TABLE.iter().filter(|route| !route.is_ops());
-    assert_eq!(found, api.map(|route| route.path).chain(["/"]).collect(), "every path was found");
-    alone.app.node.shutdown().await;
 }
 
 #[actix_web::test]
