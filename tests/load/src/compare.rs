@@ -27,9 +27,9 @@ const CONNECTIONS: usize = 64;
 pub(crate) enum Part {
     /// `renewals`, `renewals-many`, `idle-writes`
     Renewals,
-    /// `floor`
+    /// `floor`, `floor-durable`
     Floor,
-    /// `etcd@N`, `zookeeper@N`, `redis@N`, `constant@N`
+    /// `etcd@N`, `zookeeper@N`, `redis@N`, `durable@N`, `constant@N`
     Cycles,
     /// `hot`, `hot-zookeeper`
     Hot,
@@ -76,7 +76,7 @@ async fn one_node(args: &Compare, time: Duration) -> anyhow::Result<Ratios> {
         ratios.extend(renewals::ratios(&field).await?);
     }
     if args.runs(Part::Floor) {
-        ratios.push(("floor".to_owned(), floor::ratio(&field, &args.dir).await?));
+        ratios.extend(floor::ratios(&field, &args.dir).await?);
     }
     if args.runs(Part::Cycles) {
         for &connections in &args.connections {
@@ -96,10 +96,11 @@ async fn cycles(field: &Field, connections: usize) -> anyhow::Result<Ratios> {
     let title = format!("acquire + release, {connections} connections");
     let once = async |&target: &_| field.cycles(target, connections).await;
     let measured = measure(field, &title, Target::value_variants(), once).await?;
-    let peers: [(_, &[_]); 4] = [
+    let peers: [(_, &[_]); 5] = [
         ("etcd", &[Target::Etcd, Target::EtcdGrpc]),
         ("zookeeper", &[Target::Zookeeper]),
         ("redis", &[Target::Redis]),
+        ("durable", &[Target::Durable]),
         ("constant", &[Target::Constant]),
     ];
     let named = |(name, ways)| against(&measured, &format!("{name}@{connections}"), ways);

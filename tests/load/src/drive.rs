@@ -62,7 +62,7 @@ async fn run_loops(
         };
         let session = Session::open(target, addrs[i % addrs.len()], &name, i, contended).await?;
         leases.extend(session.leftover());
-        let referee = (target != Target::Constant).then_some(referee);
+        let referee = (!matches!(target, Target::Durable | Target::Constant)).then_some(referee);
         clients.push(Checked { session, referee, contended });
     }
     let figures = closed_loops(clients, time).await;
@@ -80,7 +80,7 @@ pub(crate) trait Writer: Send + 'static {
 /// A session whose grants are checked.
 struct Checked {
     session: Session,
-    /// The constant server has none: it locks nothing.
+    /// The constant servers have none: they lock nothing.
     referee: Option<Arc<Referee>>,
     contended: bool,
 }

@@ -17,6 +17,7 @@ mod leasehold;
 mod metrics;
 mod million;
 mod peers;
+mod plain_log;
 mod policies;
 mod protobuf;
 mod proxy;
@@ -40,6 +41,10 @@ use clap::{Parser, Subcommand};
 use crate::requirement::Requirement;
 use crate::session::Target;
 
+/// As in the server, or the constant servers would be no upper bound.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[derive(Debug, Parser)]
 #[command(about = "Measures lock services in closed loops")]
 struct Args {
@@ -58,6 +63,9 @@ enum Command {
         /// Where to listen.
         #[arg(long, default_value = "127.0.0.1:0")]
         listen: SocketAddr,
+        /// Answer only after a group commit to a file in this directory.
+        #[arg(long)]
+        sync_in: Option<PathBuf>,
     },
     /// Compare with etcd, ZooKeeper, Redis and the limits of the machine, on one node and three.
     Compare(Compare),
@@ -190,7 +198,7 @@ struct Proxy {
 
 fn main() -> anyhow::Result<()> {
     match Args::parse().command {
-        Command::Constant { listen } => constant::serve(listen),
+        Command::Constant { listen, sync_in } => constant::serve(listen, sync_in.as_deref()),
         Command::Storm(args) => storm::run(&args),
         // One thread leaves the other cores to the server.
         command => tokio::runtime::Builder::new_current_thread()

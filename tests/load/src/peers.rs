@@ -122,10 +122,11 @@ impl Peer {
     }
 
     /// Runs this program's `constant` command in a separate process.
-    pub(crate) fn constant() -> anyhow::Result<Self> {
+    pub(crate) fn constant(sync_in: Option<&Path>) -> anyhow::Result<Self> {
         let addr = free_ports(1)[0];
         let child = Command::new(std::env::current_exe()?)
             .args(["constant", "--listen", &addr.to_string()])
+            .args(sync_in.into_iter().flat_map(|dir| ["--sync-in".as_ref(), dir]))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .spawn()?;

@@ -20,6 +20,8 @@ pub(crate) enum Target {
     EtcdGrpc,
     Zookeeper,
     Redis,
+    /// Constant answers, each after a group commit.
+    Durable,
     Constant,
 }
 
@@ -31,6 +33,7 @@ impl Target {
             Self::EtcdGrpc => "etcd (gRPC)",
             Self::Zookeeper => "ZooKeeper",
             Self::Redis => "Redis",
+            Self::Durable => "durable",
             Self::Constant => "constant",
         }
     }
@@ -55,8 +58,8 @@ impl Session {
         contended: bool,
     ) -> anyhow::Result<Self> {
         Ok(match target {
-            // The constant server gets the same requests.
-            Target::Leasehold | Target::Constant => {
+            // The constant servers get the same requests.
+            Target::Leasehold | Target::Durable | Target::Constant => {
                 Self::Leasehold(Leasehold::open(addr, name, client).await?)
             }
             Target::Etcd => Self::Gateway(Gateway::open(addr, name).await?),

@@ -33,8 +33,11 @@ impl Field {
         println!("{}: all settings as they come", peers::version(&args.leasehold_bin)?);
         let etcd = Peer::etcd(&args.etcd_bin, &args.dir, 1)?.remove(0);
         println!("{}: all settings as they come", peers::version(&args.etcd_bin)?);
-        let mut peers =
-            BTreeMap::from([(Target::Etcd, etcd), (Target::Constant, Peer::constant()?)]);
+        let mut peers = BTreeMap::from([
+            (Target::Etcd, etcd),
+            (Target::Durable, Peer::constant(Some(&args.dir))?),
+            (Target::Constant, Peer::constant(None)?),
+        ]);
         if args.redis_bin.is_file() {
             peers.insert(Target::Redis, Peer::redis(&args.redis_bin, &args.dir)?);
         } else {
