@@ -99,6 +99,8 @@ fn a_job_reads_the_terminal_and_survives_ctrl_z() {
         screen.enter("one\n", "got-one");
         for _ in 0..2 {
             screen.enter(CTRL_Z, "Stopped");
+            // A shell reports its own children. A grandchild that has yet to stop can read a key.
+            screen.job_is_stopped(true);
             screen.enter("fg\nmore\n", "got-more");
         }
         screen.enter("end\n", "");
