@@ -188,6 +188,8 @@ impl Import {
         if grant.token.0 > self.state.head.last_token {
             return Err(ImportError::BeyondCounter);
         }
+        // Most leases have one grant. Growing step by step would copy and touch twice the memory.
+        self.items.reserve(self.state.leases.len().saturating_sub(self.items.len()));
         let (owner, client) = self.state.clients.get_or_default(&grant.owner);
         client.grants += 1;
         Arc::make_mut(&mut grant).owner = owner.clone();

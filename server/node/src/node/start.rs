@@ -26,6 +26,7 @@ use crate::storage::fatal::{Fatal, StorageFault};
 use crate::storage::history::History;
 use crate::storage::log::LogStore;
 use crate::storage::open::{Opened, Setup, Sizes, open};
+use crate::storage::replay::replay;
 use crate::storage::reserve::{Reserve, room_to_create};
 use crate::storage::state::StateMachine;
 use crate::token_floor::FloorWatch;
@@ -262,6 +263,8 @@ async fn start_raft(
     let raft_config =
         config.raft().validate().map_err(|cause| StartError::Settings(cause.to_string()))?;
     let contact = Arc::new(Contact::new());
+    let replayed = replay(opened.log.clone(), opened.machine.clone()).await;
+    replayed.map_err(|cause| StartError::Raft(cause.to_string()))?;
     let raft = crate::Raft::new(
         config.id,
         Arc::new(raft_config),

@@ -6,6 +6,7 @@ pub(crate) mod history;
 pub(crate) mod log;
 pub(crate) mod open;
 mod overlay;
+pub(crate) mod replay;
 pub(crate) mod reserve;
 pub(crate) mod state;
 #[cfg(test)]
