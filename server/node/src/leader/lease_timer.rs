@@ -271,7 +271,8 @@ impl LeaseTimer {
     fn update_raft_gauges(&self) {
         let raft = self.replica.raft.metrics().borrow_watched().clone();
         self.metrics.term.set(raft.current_term as i64);
-        let Some(oldest) = self.hub.oldest() else { return self.metrics.leader.clear() };
+        let oldest = self.hub.oldest(&self.replica.shared.table.read());
+        let Some(oldest) = oldest else { return self.metrics.leader.clear() };
         let newest = raft.last_log_index.unwrap_or(0);
         let others = raft.replication.iter().flatten().filter(|(id, _)| **id != raft.id);
         let lags = others.map(|(id, matched)| {

@@ -25,7 +25,9 @@ impl Node {
     /// The age of a live grant, which only the leader knows.
     #[must_use]
     pub fn grant_age(&self, token: Token) -> Option<Duration> {
-        self.hub().memory().ages.of_grant(token)
+        let table = self.table();
+        let grant = table.grant(token)?;
+        self.hub().memory().ages.of_grant(grant)
     }
 
     /// Sets the function that answers questions on a topic. Only the first call has an effect.

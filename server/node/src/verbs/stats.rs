@@ -66,8 +66,8 @@ impl Node {
     }
 
     fn stats_with(&self, oldest_change: Option<u64>, records: u64) -> Stats {
-        let oldest = self.hub().oldest();
         let table = self.table();
+        let oldest = self.hub().oldest(&table);
         let (counts, limits) = (table.counts(), table.limits().clone());
         let (revision, last_token) = (table.revision(), table.last_token());
         let (clients, hold_ms) = (table.clients_total(), table.hold_ms());

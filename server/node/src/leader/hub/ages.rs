@@ -2,29 +2,41 @@
 
 use crate::metrics::LockEvents;
 use crate::runtime;
-use leasehold_core::outcome::{Event, EventKind};
+use leasehold_core::outcome::{Event, EventKind, Grant};
 use leasehold_core::{LockTable, TicketId, Token};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// When each ticket and grant began. Their numbers rise with time, so the first is the oldest.
+///
+/// Only time stamps tell what began under an earlier leader. Such grants are not listed: there may
+/// be millions, and the takeover would wait for them.
 #[derive(Debug, Default)]
 pub(crate) struct Ages {
     tickets: BTreeMap<TicketId, Instant>,
     grants: BTreeMap<Token, Instant>,
+    takeover: Option<Takeover>,
+}
+
+/// One moment on both clocks.
+#[derive(Debug, Clone, Copy)]
+struct Takeover {
+    at: Instant,
+    at_ms: u64,
+}
+
+impl Takeover {
+    fn instant_of(self, stamp_ms: u64) -> Instant {
+        let earlier = Duration::from_millis(self.at_ms.saturating_sub(stamp_ms));
+        self.at.checked_sub(earlier).unwrap_or(self.at)
+    }
 }
 
 impl Ages {
-    /// Only time stamps tell what began under an earlier leader.
     pub(crate) fn inherit(table: &LockTable) -> Self {
-        let (now, now_ms) = (runtime::now(), runtime::wall_clock_ms());
-        let instant = |at_ms| {
-            now.checked_sub(Duration::from_millis(now_ms.saturating_sub(at_ms))).unwrap_or(now)
-        };
-        Self {
-            tickets: table.tickets().map(|it| (it.id, instant(it.asked_at_ms))).collect(),
-            grants: table.grants().map(|it| (it.token, instant(it.granted_at_ms))).collect(),
-        }
+        let takeover = Takeover { at: runtime::now(), at_ms: runtime::wall_clock_ms() };
+        let tickets = table.tickets().map(|it| (it.id, takeover.instant_of(it.asked_at_ms)));
+        Self { tickets: tickets.collect(), grants: BTreeMap::new(), takeover: Some(takeover) }
     }
 
     /// Records the events of an entry that was proposed at `handed`.
@@ -48,22 +60,28 @@ impl Ages {
                     }
                 }
                 EventKind::Ended(record) => {
-                    metrics.end_grant(record.how, self.grants.remove(&record.grant.token).map(age));
+                    let grant = &record.grant;
+                    let began = self.grants.remove(&grant.token).or_else(|| self.inherited(grant));
+                    metrics.end_grant(record.how, began.map(age));
                 }
                 _ => {}
             }
         }
     }
 
-    pub(crate) fn of_grant(&self, token: Token) -> Option<Duration> {
-        self.grants.get(&token).copied().map(runtime::since)
+    /// The age of a live grant.
+    pub(crate) fn of_grant(&self, grant: &Grant) -> Option<Duration> {
+        self.grants.get(&grant.token).copied().or_else(|| self.inherited(grant)).map(runtime::since)
     }
 
-    pub(crate) fn oldest(&self) -> Oldest {
-        let age = |began: Option<&Instant>| began.copied().map_or(Duration::ZERO, runtime::since);
+    fn inherited(&self, grant: &Grant) -> Option<Instant> {
+        self.takeover.map(|takeover| takeover.instant_of(grant.granted_at_ms))
+    }
+
+    pub(crate) fn oldest(&self, table: &LockTable) -> Oldest {
         Oldest {
-            ticket: age(self.tickets.values().next()),
-            grant: age(self.grants.values().next()),
+            ticket: self.tickets.values().next().copied().map(runtime::since).unwrap_or_default(),
+            grant: table.grants().next().and_then(|grant| self.of_grant(grant)).unwrap_or_default(),
         }
     }
 }

@@ -108,9 +108,9 @@ impl Hub {
     }
 
     /// `None` unless this node leads.
-    pub(crate) fn oldest(&self) -> Option<Oldest> {
+    pub(crate) fn oldest(&self, table: &LockTable) -> Option<Oldest> {
         let memory = self.memory();
-        memory.term.map(|_| memory.ages.oldest())
+        memory.term.map(|_| memory.ages.oldest(table))
     }
 
     /// Makes waiters fail with `ShuttingDown` when the leadership ends.
