@@ -7,7 +7,7 @@ use crate::ids::LeaseId;
 use crate::index::Piece;
 use crate::machine::LockTable;
 use crate::name::{ClientId, DEFAULT_DOMAIN, Owner, ResourceName};
-use crate::state::{Item, Lock};
+use crate::state::{Item, Lock, State};
 use crate::view::{LeaseView, LockView};
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -271,6 +271,27 @@ impl LockTable {
         let second =
             second.filter_map(|piece| Some((LeasesAfter::Piece(piece), self.lease_of(piece)?)));
         Box::new(first.into_iter().flatten().map(by_id).chain(second))
+    }
+
+    /// The leases of `owner` among the first `scanned` of its client id, each with the time when it
+    /// opened. Cheaper than [`LockTable::leases`]: it needs one search for each.
+    pub fn lease_openings<'a>(
+        &'a self,
+        owner: &'a Owner,
+        scanned: usize,
+    ) -> impl Iterator<Item = (LeaseId, u64)> + 'a {
+        let State { index, leases, grants, tickets, .. } = &self.state;
+        let explicit = index.leases_of(&owner.client, None);
+        let explicit =
+            explicit.filter_map(|id| leases.get(&id).map(|it| (&it.owner, id, it.opened_at_ms)));
+        // A single lease opens with the request for its item.
+        let single = index.items_of(&owner.client, None).take_while(|piece| piece.single());
+        let single = single.filter_map(|piece| match piece.item() {
+            Item::Ticket(id) => tickets.get(&id).map(|it| (&it.owner, it.lease, it.asked_at_ms)),
+            Item::Grant(id) => grants.get(&id).map(|it| (&it.owner, it.lease, it.asked_at_ms)),
+        });
+        let all = explicit.chain(single).take(scanned);
+        all.filter_map(move |(of, id, at_ms)| (**of == *owner).then_some((id, at_ms)))
     }
 
     fn lease_of(&self, piece: Piece) -> Option<LeaseId> {

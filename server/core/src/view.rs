@@ -377,7 +377,7 @@ impl LockTable {
             grants_total: 0,
             tickets: Vec::new(),
             tickets_total: 0,
-            lost: self.lost_on(id).to_vec(),
+            lost: lease.extra.as_ref().map(|extra| extra.lost.clone()).unwrap_or_default(),
         };
         match lease.content {
             Content::Single(item) => {

@@ -2,7 +2,7 @@
 
 use crate::naive::Naive;
 use leasehold_core::client_position::{ClientPosition, Subject};
-use leasehold_core::list::{LeasesAfter, LockFilter, LocksAfter};
+use leasehold_core::list::{ClientView, LeasesAfter, LockFilter, LocksAfter};
 use leasehold_core::outcome::Grant;
 use leasehold_core::row::Ticket;
 use leasehold_core::search::{LockOrder, LockSearch};
@@ -56,6 +56,7 @@ pub(crate) fn difference(table: &LockTable, naive: &Naive) -> Option<String> {
     let limit = 1 + choice.of(3);
     locks(table, naive, &filter, limit)
         .or_else(|| leases(table, naive, who.as_ref(), limit))
+        .or_else(|| lease_openings(table, limit))
         .or_else(|| clients(table, naive, who.as_ref(), limit))
         .or_else(|| client_position(table, naive, &mut choice))
         .or_else(|| search(table, naive, limit, &mut choice))
@@ -204,6 +205,15 @@ fn leases(
     let for_one = waiting.into_iter().map(|(_, id)| id).chain(held.into_iter().map(|(_, id)| id));
     let want = many.chain(for_one.filter(|id| single(*id))).collect();
     unequal(&format!("leases of {who}"), &got, &want)
+}
+
+fn lease_openings(table: &LockTable, limit: usize) -> Option<String> {
+    table.clients(None, None, 100).items.iter().find_map(|ClientView { owner, .. }| {
+        let page = table.leases(Some(&owner.client), None, limit).items;
+        let own = page.iter().filter(|lease| lease.owner == *owner);
+        let want: Vec<_> = own.map(|lease| (lease.id, lease.opened_at_ms)).collect();
+        unequal("lease openings", &table.lease_openings(owner, limit).collect(), &want)
+    })
 }
 
 fn clients(

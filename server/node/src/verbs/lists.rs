@@ -276,10 +276,12 @@ impl Node {
     }
 
     fn client_status(&self, view: ClientView) -> ClientStatus {
-        let leases = self.table().leases(Some(&view.owner.client), None, LEASES_SAMPLED);
-        let own = leases.items.into_iter().filter(|lease| lease.owner == view.owner);
-        let newest =
-            own.max_by_key(|it| self.hub().renewed_at_ms(it.id).unwrap_or(it.opened_at_ms));
+        let table = self.table();
+        let newest = table
+            .lease_openings(&view.owner, LEASES_SAMPLED)
+            .max_by_key(|&(id, opened_at_ms)| self.hub().renewed_at_ms(id).unwrap_or(opened_at_ms))
+            .and_then(|(id, _)| table.lease_view(id, 0));
+        drop(table);
         ClientStatus { view, lease: newest.map(|lease| self.lease_status(lease)) }
     }
 
