@@ -27,7 +27,9 @@ pub(crate) async fn run(args: &Million) -> anyhow::Result<()> {
     let killed = Instant::now();
     full.restart();
     let ready = killed.elapsed().as_secs_f64();
-    println!("ready {ready:.2} s after the restart");
+    fill_with(full.addr(), 1, |_| ("million/first".to_owned(), "m0".to_owned()));
+    let granted = killed.elapsed().as_secs_f64();
+    println!("ready {ready:.2} s after the restart, first grant after {granted:.2} s");
     let sample = full.client().lock(&name(args.locks / 2));
     ensure!(sample["state"] == "held", "a lock was lost: {sample}");
 
