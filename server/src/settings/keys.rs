@@ -184,7 +184,7 @@ pub(super) const KEYS: &[Key] = &[
     number("digest_every", "N", 0, |it| &mut it.node.digest_every,
         "Log entries after which nodes compare digests of their states; 0 never, same on each node"),
     number("snapshot_log_bytes", "BYTES", 1 << 20, |it| &mut it.node.snapshot_log_bytes,
-        "Log bytes after which a snapshot is written, at least"),
+        "Log bytes between two snapshots, 1048576 or more; a large state waits for more"),
     number("ttl_min_ms", "MS", 100, |it| &mut it.node.limits.ttl_min_ms,
         "Shortest TTL; with peers at least two elections, 1600 on lan and 6000 on wan (new cluster)"),
     number("ttl_max_ms", "MS", 100, |it| &mut it.node.limits.ttl_max_ms,
