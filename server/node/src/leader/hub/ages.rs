@@ -7,10 +7,10 @@ use leasehold_core::{LockTable, TicketId, Token};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// When each ticket and grant began. Their numbers rise with time, so the first is the oldest.
+/// When tickets and grants began. Their numbers rise with time, so the first is the oldest.
 ///
-/// Only time stamps tell what began under an earlier leader. Such grants are not listed: there may
-/// be millions, and the takeover would wait for them.
+/// The grants of earlier leaders are not listed: there may be millions, and the takeover would wait
+/// for them. Their time stamps give their age.
 #[derive(Debug, Default)]
 pub(crate) struct Ages {
     tickets: BTreeMap<TicketId, Instant>,

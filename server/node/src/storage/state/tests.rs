@@ -6,11 +6,12 @@ use super::slots::{self, SlotStore, StateFileError};
 use super::{Position, Shared, SnapshotData, StateMachine};
 use crate::codec::samples::{self, log_id};
 use crate::storage::history::{self, History, HistorySetup};
+use crate::storage::replay::replay;
 use crate::storage::testing::{
     Dice, Disk, Outcomes, append, apply, database, entries, entry, history_setup, open_dir, reopen,
     restart,
 };
-use crate::types::{Entry, Payload, SnapshotMeta, TypeConfig};
+use crate::types::{Entry, Payload, SnapshotMeta};
 use leasehold_core::row::Row;
 use leasehold_core::{Limits, LockTable, Token};
 use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
@@ -278,9 +279,7 @@ async fn a_replay_of_the_log_rebuilds_the_history() {
     let opened = open_dir(dir.path());
     let known = |token| opened.history.by_token(Token(token)).expect("readable").is_some();
     assert!(known(200) && !known(202));
-    let (mut log, mut machine) = (opened.log.clone(), opened.machine.clone());
-    let helper = openraft::StorageHelper::<TypeConfig, _, _>::new(&mut log, &mut machine);
-    helper.with_id(1).get_initial_state().await.expect("it replays");
+    replay(opened.log.clone(), opened.machine.clone()).await.expect("it replays");
     assert_eq!(opened.shared.applied(), Some(log_id(1, 400)));
     assert!((1..=400).all(|token| known(token) == (token % 2 == 0)));
 }
