@@ -110,6 +110,9 @@ impl Recovered {
         // After a failed sync, the kernel may cache a frame that it will never write.
         let last = wal.stream.read(synced..wal.end())?.unwrap_or_default();
         wal.stream.write(synced, &last)?;
+        // Erases the head of a torn frame. The next one has the same tag, and could complete it.
+        let head = wal.spare_bytes().min(HEAD_BYTES as u64) as usize;
+        wal.stream.write(wal.end(), &[0; HEAD_BYTES][..head])?;
         wal.sync()?;
         wal.write_header()?;
         Ok(wal)

@@ -154,6 +154,19 @@ fn a_frame_across_the_wrap_counts_only_with_all_its_sectors() {
 }
 
 #[test]
+fn the_tag_of_a_torn_frame_does_not_complete_an_earlier_one() {
+    // The next frame has its tag in one sector, and the rest in another.
+    let mut run = Run::with_frames(&[512 - 8 - HEAD_BYTES as u64]);
+    let before = run.model.clone();
+    for (seed, tag, rest) in [(2, Fate::Lost, Fate::Kept), (3, Fate::Kept, Fate::Lost)] {
+        run.append(100).expect("written");
+        let mut fates = [tag].into_iter();
+        run = Run::start(run.drive.now().cut(|| fates.next().unwrap_or(rest)), seed);
+        assert_eq!(run.model, before);
+    }
+}
+
+#[test]
 fn a_failed_sync_stops_all_writes_and_the_next_start_trusts_no_cache() {
     for good in 0..40 {
         let mut run = Run::with_frames(&[60_000]);
