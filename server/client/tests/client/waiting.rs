@@ -40,7 +40,10 @@ async fn a_short_wait_is_one_request() {
     assert!(matches!(error, Err(Error::WaitTimeout(_))), "{error:?}");
     let asked: Vec<_> = fake.received().iter().map(Received::json).collect();
     assert_eq!(asked.len(), 1);
-    assert_eq!((&asked[0]["wait_ms"], asked[0].get("keep_place")), (&25_000.into(), None));
+    // The client asks for what is left of the wait.
+    let wait_ms = asked[0]["wait_ms"].as_u64().expect("a number");
+    assert!((20_000..=25_000).contains(&wait_ms), "{wait_ms}");
+    assert_eq!(asked[0].get("keep_place"), None);
 }
 
 #[tokio::test]
