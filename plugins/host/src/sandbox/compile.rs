@@ -2,12 +2,13 @@
 
 use super::errors::{Problem, Rejection, Step};
 use super::limits::Limits;
+use super::program;
 use rustix::process::Signal;
 use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Child, ExitStatus, Stdio};
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -17,6 +18,9 @@ use wasmtime::{Engine, component::Component};
 const ARGUMENTS: &[&str] = &[super::child::COMPILE_COMMAND];
 #[cfg(test)]
 const ARGUMENTS: &[&str] = &["--ignored", "--nocapture", "sandbox::testing::compile_child"];
+
+/// The program may not start without this variable.
+const LIBRARIES: &str = "LD_LIBRARY_PATH";
 
 /// The complete output of a child that succeeded. Only [`in_child`] makes one.
 pub(super) struct Artifact(Vec<u8>);
@@ -43,15 +47,13 @@ pub(super) fn in_child(upload: &[u8], limits: &Limits) -> Result<Artifact, Rejec
 /// The child dies with the calling thread.
 pub(super) fn spawn() -> io::Result<(Child, UnixStream)> {
     let (ours, theirs) = UnixStream::pair()?;
-    // This path is the running program also after an upgrade has replaced its file.
-    let child = Command::new("/proc/self/exe")
-        .arg0("leasehold")
+    let child = program::again()?
         .args(ARGUMENTS)
         .env_clear()
+        .envs(std::env::var_os(LIBRARIES).map(|path| (LIBRARIES, path)))
         // By default mimalloc reserves 1 GiB before `main`, which the memory limit would miss.
         .env("MIMALLOC_ARENA_RESERVE", "32MiB")
         .stdin(OwnedFd::from(theirs))
-        .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()?;
     Ok((child, ours))

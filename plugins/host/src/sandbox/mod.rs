@@ -11,6 +11,7 @@ mod inspect;
 mod limits;
 mod meter;
 mod policy;
+mod program;
 mod runtime;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -43,6 +44,7 @@ impl Sandbox {
     /// `large` admits the large tier too.
     #[must_use]
     pub fn new(large: bool) -> Self {
+        program::keep();
         Self { large }
     }
 

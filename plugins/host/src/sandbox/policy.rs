@@ -8,9 +8,10 @@ use super::meter::{self, Meter};
 use super::runtime::Runtime;
 use super::values::{self, Prepared, world};
 use leasehold_wire::policy::{PolicyAbout, PolicyInput, PolicyOutcome};
-use std::fmt;
+use rustix::io::Errno;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::{fmt, io};
 use wasmtime::{Store, component::Linker};
 
 /// A policy that is ready to run. Calls run on the caller's thread and share no state.
@@ -34,8 +35,7 @@ pub struct Evaluation {
 impl Policy {
     pub(super) fn new(runtime: Arc<Runtime>, artifact: &Artifact) -> Result<Self, Rejection> {
         let linked = catch_unwind(AssertUnwindSafe(|| link(&runtime, artifact)))
-            .unwrap_or_else(|_| Err("the linker failed on it".to_owned()))
-            .map_err(|message| Rejection::new(Step::Link, message))?;
+            .unwrap_or_else(|_| Err(unlinkable("the linker failed on it".to_owned())))?;
         let code = Code { runtime, linked };
         let described =
             code.call(code.runtime.limits.setup, |guest, store| guest.call_describe(store));
@@ -99,13 +99,33 @@ impl fmt::Debug for Policy {
     }
 }
 
-fn link(runtime: &Runtime, artifact: &Artifact) -> Result<world::PolicyPre<Meter>, String> {
-    let component = artifact.load(&runtime.engine).map_err(|error| format!("{error:#}"))?;
+fn link(runtime: &Runtime, artifact: &Artifact) -> Result<world::PolicyPre<Meter>, Rejection> {
+    let component = artifact.load(&runtime.engine).map_err(|error| unloadable(&error))?;
     // Work that is done once must not count against a call.
-    component.initialize_copy_on_write_image().map_err(|error| format!("{error:#}"))?;
+    component.initialize_copy_on_write_image().map_err(|error| unloadable(&error))?;
     let closed = Linker::new(&runtime.engine).instantiate_pre(&component);
-    world::PolicyPre::new(closed.map_err(|error| format!("{NO_IMPORTS}: {error}"))?)
-        .map_err(|error| format!("its exports are not those of leasehold:policy@0.1.0: {error:#}"))
+    let closed = closed.map_err(|error| unlinkable(format!("{NO_IMPORTS}: {error}")))?;
+    world::PolicyPre::new(closed).map_err(|error| {
+        unlinkable(format!("its exports are not those of leasehold:policy@0.1.0: {error:#}"))
+    })
+}
+
+fn unlinkable(message: String) -> Rejection {
+    Rejection::new(Step::Link, message)
+}
+
+/// What the kernel refuses is no fault of the upload.
+fn unloadable(error: &wasmtime::Error) -> Rejection {
+    let refused = error.downcast_ref::<Errno>().map(|errno| errno.kind());
+    let advice = match refused.or_else(|| error.downcast_ref().map(io::Error::kind)) {
+        None => return unlinkable(format!("{error:#}")),
+        Some(io::ErrorKind::PermissionDenied) => {
+            "; this process may not run code that it made: start it without systemd's \
+             MemoryDenyWriteExecute=yes or a like rule"
+        }
+        Some(_) => "",
+    };
+    Rejection::transient(Step::Link, format!("{error:#}{advice}"))
 }
 
 pub(super) struct Code {

@@ -78,6 +78,20 @@ fn pool(limits: &Limits) -> PoolingAllocationConfig {
         .table_elements(limits.table_elements)
         .linear_memory_keep_resident(limits.resident_bytes)
         .table_keep_resident(64 << 10)
-        .pagemap_scan(Enabled::Auto);
+        // The scan skips a page that is swapped out, so the next call in the slot could read it.
+        .pagemap_scan(Enabled::No);
     pool
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::sandbox::{Sandbox, testing};
+
+    #[test]
+    fn slots_are_cleared_without_asking_which_pages_are_present() {
+        Sandbox::new(false).load(&testing::allow()).expect("it compiles");
+        let open = std::fs::read_dir("/proc/self/fd").expect("a list").flatten();
+        let mut files = open.filter_map(|fd| fd.path().read_link().ok());
+        assert_eq!(files.find(|file| file.ends_with("pagemap")), None);
+    }
 }

@@ -98,12 +98,15 @@ fn compiled_code_is_bounded() {
 }
 
 #[test]
-fn the_child_inherits_no_environment_and_dies_with_its_parent() {
+fn the_child_inherits_only_the_library_path_and_dies_with_its_parent() {
     let parent = std::thread::spawn(|| {
         let (child, mut socket) = compile::spawn().expect("starts");
         socket.read_exact(&mut [0]).expect("it is ready");
         let environment = std::fs::read_to_string(format!("/proc/{}/environ", child.id()));
-        assert_eq!(environment.expect("readable"), "MIMALLOC_ARENA_RESERVE=32MiB\0");
+        let libraries =
+            std::env::var("LD_LIBRARY_PATH").map(|path| format!("LD_LIBRARY_PATH={path}\0"));
+        let expected = libraries.unwrap_or_default() + "MIMALLOC_ARENA_RESERVE=32MiB\0";
+        assert_eq!(environment.expect("readable"), expected);
         (child, socket)
     });
     let (mut child, _still_open) = parent.join().expect("the parent ends");
