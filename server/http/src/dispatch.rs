@@ -9,14 +9,14 @@ use crate::failure::Fault;
 use crate::forward::{self, Relayed};
 use crate::overload;
 use crate::request::caller::Caller;
-use crate::request::head::{Head, TRACE_PARENT};
+use crate::request::head::{Head, TRACE_PARENT, TRACE_STATE};
 use crate::request::trace::{TraceContext, TraceId};
 use crate::request::{self, Request, accept, body, browser, deadline, ignored, upload};
 use crate::routes::{Body, Draining, Effect, Paths, Route};
 use crate::span::{Arrival, Span};
 use crate::telemetry::Cause;
 use actix_web::dev::{Payload, ServiceRequest, ServiceResponse};
-use actix_web::http::header::{HeaderMap, HeaderValue};
+use actix_web::http::header::{HeaderMap, HeaderName, HeaderValue};
 use actix_web::http::{ConnectionType, Version, header};
 use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
@@ -135,6 +135,7 @@ fn arrival<'a>(http: &'a HttpRequest, route: Option<&'static Route>) -> Arrival<
         method: http.method().as_str(),
         path: http.path(),
         traceparent: http.headers().get(TRACE_PARENT).map(HeaderValue::as_bytes),
+        tracestate: http.headers().get_all(TRACE_STATE).map(HeaderValue::as_bytes).collect(),
         route,
         source: http.peer_addr().map(|peer| peer.ip()),
         forwarded: false,
@@ -209,7 +210,12 @@ async fn to_leader(
     leader: u64,
     context: TraceContext,
 ) -> Result<Served, Fault> {
-    request.head.headers.retain(|(name, _)| name != TRACE_PARENT);
+    // A state belongs to the client's trace, not to one that began here.
+    let parent =
+        request.head.header(TRACE_PARENT).and_then(|it| TraceContext::parse(it.as_bytes()));
+    let stays =
+        |name: &HeaderName| name != TRACE_PARENT && (parent.is_some() || name != TRACE_STATE);
+    request.head.headers.retain(|(name, _)| stays(name));
     request.head.headers.push((TRACE_PARENT, context.header()));
     match catch_panic(app, forward::to_leader(&request, leader)).await? {
         Relayed::Answered { leader, answer } => Ok(Served::Relayed { leader, answer }),

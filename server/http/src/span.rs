@@ -31,6 +31,8 @@ pub struct SpanRecord {
     pub span_id: u64,
     /// The span of the client, or of the node that forwarded the request.
     pub parent_id: Option<u64>,
+    /// The `tracestate` that came with the parent, or empty.
+    pub trace_state: String,
     /// Since the Unix epoch.
     pub start: Duration,
     /// Until the head of the answer was ready.
@@ -62,6 +64,7 @@ pub(crate) struct Arrival<'a> {
     pub(crate) method: &'a str,
     pub(crate) path: &'a str,
     pub(crate) traceparent: Option<&'a [u8]>,
+    pub(crate) tracestate: Vec<&'a [u8]>,
     pub(crate) route: Option<&'static Route>,
     pub(crate) source: Option<IpAddr>,
     pub(crate) forwarded: bool,
@@ -99,6 +102,7 @@ impl<'a> Span<'a> {
                 trace_id: context.trace.0,
                 span_id: context.span,
                 parent_id: parent.map(|parent| parent.span),
+                trace_state: parent.map(|_| trace::state(&arrival.tracestate)).unwrap_or_default(),
                 start: SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(),
                 method: cut(arrival.method),
                 path: cut(arrival.path),

@@ -2,7 +2,7 @@
 
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Bytes;
-use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use hyper::{Method, Request, Uri};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::{Client, connect::HttpConnector};
@@ -11,6 +11,7 @@ use leasehold_util::error_chain;
 use percent_encoding::percent_decode_str;
 use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
+use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +20,8 @@ use url::Url;
 const PATH: &str = "/v1/traces";
 const ATTEMPT_MAX: Duration = Duration::from_secs(10);
 const BACKOFF: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(4)];
+/// The longest `Retry-After` that is honoured. Meanwhile the queue fills.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug, Clone)]
@@ -57,12 +60,20 @@ pub(super) struct Loss {
     pub(super) why: String,
     /// Their number, if the collector took the others.
     pub(super) rejected: Option<usize>,
+    /// How long the collector wants to be left alone.
+    pub(super) retry_after: Duration,
     transient: bool,
 }
 
 impl Loss {
     fn transient(why: String) -> Self {
-        Self { why, rejected: None, transient: true }
+        Self { why, rejected: None, retry_after: Duration::ZERO, transient: true }
+    }
+
+    /// Random, so that the nodes do not all return to a busy collector at once.
+    fn pause(&self, backoff: Duration) -> Duration {
+        let percent = 50 + RandomState::new().hash_one(()) % 100;
+        self.retry_after + backoff * percent as u32 / 100
     }
 }
 
@@ -96,7 +107,9 @@ impl Sender {
             let late = |_| Err(Loss::transient(format!("no answer within {ATTEMPT_MAX:?}")));
             let result = tokio::time::timeout(ATTEMPT_MAX, self.post(body.clone())).await;
             match (result.unwrap_or_else(late), pauses.next()) {
-                (Err(loss), Some(pause)) if loss.transient => tokio::time::sleep(pause).await,
+                (Err(loss), Some(pause)) if loss.transient => {
+                    tokio::time::sleep(loss.pause(pause)).await
+                }
                 (result, _) => return result,
             }
         }
@@ -110,6 +123,9 @@ impl Sender {
         let response = self.client.request(request).await;
         let response = response.map_err(|error| Loss::transient(error_chain(&error)))?;
         let status = response.status();
+        let transient = matches!(status.as_u16(), 429 | 502..=504);
+        let asked = response.headers().get(RETRY_AFTER).filter(|_| transient);
+        let retry_after = asked.map_or(Duration::ZERO, retry_after);
         let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
         let body = body.map(|body| body.to_bytes()).unwrap_or_default();
         let rejected = count_rejected(&body);
@@ -122,9 +138,16 @@ impl Sender {
                 String::from_utf8_lossy(&body)
             ),
             rejected,
-            transient: matches!(status.as_u16(), 429 | 502..=504),
+            retry_after,
+            transient,
         })
     }
+}
+
+/// A date gets the longest pause, which needs no trust in the collector's clock.
+fn retry_after(value: &HeaderValue) -> Duration {
+    let seconds = value.to_str().ok().and_then(|text| text.parse().ok());
+    seconds.map_or(RETRY_AFTER_MAX, Duration::from_secs).min(RETRY_AFTER_MAX)
 }
 
 /// The count may be a number or text.
@@ -132,4 +155,42 @@ fn count_rejected(answer: &[u8]) -> Option<usize> {
     let answer: Value = serde_json::from_slice(answer).ok()?;
     let count = answer["partialSuccess"]["rejectedSpans"].to_string();
     count.trim_matches('"').parse().ok().filter(|count| *count > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+    use std::io::{BufRead as _, BufReader, Write as _};
+
+    /// The loss after a collector's answer with this status and these headers.
+    async fn answered(head: &'static str) -> Loss {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let url = parse_url(&format!("http://{}", listener.local_addr().expect("it is bound")));
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().expect("an export");
+            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            write!(stream, "HTTP/1.1 {head}\r\ncontent-length: 0\r\n\r\n").expect("it waits");
+        });
+        let collector = Collector { url: url.expect("a URL"), headers: HeaderMap::new() };
+        let sender = Sender::new(collector).expect("no TLS");
+        sender.post(Bytes::new()).await.expect_err("a refusal")
+    }
+
+    #[tokio::test]
+    async fn a_pause_is_random_and_as_long_as_the_collector_asks_within_a_bound() {
+        for (head, asked) in [
+            ("503 Busy", 0),
+            ("429 Busy\r\nretry-after: 8", 8),
+            ("503 Busy\r\nretry-after: 86400", 30),
+            ("503 Busy\r\nretry-after: Fri, 31 Dec 1999 23:59:59 GMT", 30),
+            ("401 No\r\nretry-after: 8", 0),
+        ] {
+            let loss = answered(head).await;
+            let pauses: BTreeSet<_> =
+                (0..100).map(|_| loss.pause(BACKOFF[0]).as_millis()).collect();
+            let expected = asked * 1_000 + 500..asked * 1_000 + 1_500;
+            assert!(pauses.len() > 10 && pauses.iter().all(|ms| expected.contains(ms)), "{head}");
+        }
+    }
 }

@@ -7,6 +7,9 @@ use serde_json::json;
 const KIND_SERVER: u8 = 2;
 const STATUS_UNSET: u8 = 0;
 const STATUS_ERROR: u8 = 2;
+/// The methods that the HTTP conventions know. Backends group by the method.
+const METHODS: [&str; 9] =
+    ["CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "TRACE"];
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -15,6 +18,8 @@ struct Span {
     span_id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     parent_span_id: Option<String>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    trace_state: String,
     name: String,
     kind: u8,
     start_time_unix_nano: String,
@@ -60,19 +65,25 @@ pub(super) fn request(node: u64, records: impl Iterator<Item = SpanRecord>) -> S
 fn span(record: SpanRecord) -> Span {
     // A refusal such as `held` is no error of the server.
     let failed = record.status.is_some_and(|status| status >= 500);
+    let known = METHODS.into_iter().find(|method| *method == record.method);
     Span {
         trace_id: format!("{:032x}", record.trace_id),
         span_id: format!("{:016x}", record.span_id),
         parent_span_id: record.parent_id.map(|id| format!("{id:016x}")),
+        trace_state: record.trace_state,
         // Backends index names, so a client must not be able to invent one.
-        name: record.route.map_or("HTTP".to_owned(), |route| format!("{} {route}", record.method)),
+        name: record
+            .route
+            .map_or("HTTP".to_owned(), |route| format!("{} {route}", known.unwrap_or("HTTP"))),
         kind: KIND_SERVER,
         start_time_unix_nano: record.start.as_nanos().to_string(),
         end_time_unix_nano: (record.start + record.duration).as_nanos().to_string(),
         attributes: attributes([
-            ("http.request.method", Some(Value::Text(record.method))),
+            ("http.request.method", Some(text(known.unwrap_or("_OTHER")))),
+            ("http.request.method_original", known.is_none().then_some(Value::Text(record.method))),
             ("http.route", record.route.map(text)),
             ("http.response.status_code", record.status.map(integer)),
+            ("url.scheme", Some(text("http"))),
             ("url.path", Some(Value::Text(record.path))),
             ("client.address", record.source.map(text)),
             ("error.type", failed.then(|| text(record.outcome))),

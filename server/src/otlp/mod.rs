@@ -96,9 +96,10 @@ async fn export(
             return;
         }
         let body = encode::request(node, batch.drain(..).map(|span| *span));
-        let mut failed = 0;
+        let (mut failed, mut pause) = (0, Duration::ZERO);
         if let Err(loss) = sender.send(body.into()).await {
             failed = loss.rejected.map_or(count, |rejected| rejected.min(count));
+            pause = loss.retry_after;
             if warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
                 warned = Some(Instant::now());
                 tracing::warn!(why = loss.why, "spans were not exported (logged once a minute)");
@@ -107,7 +108,10 @@ async fn export(
         counters.with_label_values(&["failed"]).inc_by(failed as u64);
         counters.with_label_values(&["exported"]).inc_by((count - failed) as u64);
         if count < BATCH_MAX && !spans.is_closed() {
-            tokio::time::sleep(PAUSE).await;
+            pause = pause.max(PAUSE);
+        }
+        if !pause.is_zero() {
+            tokio::time::sleep(pause).await;
         }
     }
 }

@@ -21,7 +21,8 @@ fn exporting_to(collector: &Collector) -> Builder {
 fn acquire_in_trace(client: &mut Client, resource: &str, flags: &str) -> Response {
     let parent = format!("00-{TRACE}-{PARENT}-{flags}");
     let body = ask(resource, "a", 600_000).to_string();
-    client.call("POST", "/v1/acquire-lock", &[("traceparent", &parent)], body.as_bytes())
+    let headers = [("traceparent", &*parent), ("tracestate", "a=1"), ("tracestate", "b=2")];
+    client.call("POST", "/v1/acquire-lock", &headers, body.as_bytes())
 }
 
 fn count(client: &mut Client, outcome: &str) -> u64 {
@@ -79,6 +80,7 @@ fn the_leaders_span_is_a_child_of_the_followers() {
             "traceId": TRACE, "parentSpanId": parent, "service.instance.id": node.to_string(),
             "name": "POST /v1/acquire-lock", "leasehold.resource": "r", "leasehold.client_id": "a",
             "leasehold.outcome": "ok", "leasehold.token": token.to_string(),
+            "traceState": "a=1,b=2", "url.scheme": "http", "http.request.method": "POST",
         });
         assert_has(span, fields);
     }
@@ -98,6 +100,12 @@ fn refusals_and_hang_ups_have_spans_but_probes_and_unsampled_requests_have_none(
 
     client.lock("r");
     assert_has(&collector.take(1)[0], json!({"name": "GET /v1/lock", "leasehold.resource": "r"}));
+
+    client.call("BREW", "/v1/lock", &[("tracestate", "without=parent")], b"");
+    let span = &collector.take(1)[0];
+    let fields = json!({"http.request.method": "_OTHER", "http.request.method_original": "BREW"});
+    assert_has(span, fields);
+    assert_eq!(span.get("traceState"), None);
 
     let mut waiter = server.client();
     waiter.begin_acquire(&with(ask("r", "c", 600_000), json!({"wait_ms": 60_000})));

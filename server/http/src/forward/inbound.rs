@@ -11,7 +11,7 @@ use crate::forward;
 use crate::request::Request;
 use crate::request::accept::Gives;
 use crate::request::caller::{Caller, Role};
-use crate::request::head::{Head, TRACE_PARENT};
+use crate::request::head::{Head, TRACE_PARENT, TRACE_STATE};
 use crate::request::trace::{TraceContext, TraceId};
 use crate::routes::{Body, Paths, Serves};
 use crate::span::{Arrival, Span};
@@ -71,11 +71,15 @@ async fn answer(app: &Arc<App>, paths: &Paths, forwarded: &Forwarded) -> Forward
 }
 
 fn arrival(forwarded: &Forwarded) -> Arrival<'_> {
-    let parent = forwarded.headers.iter().find(|(name, _)| *name == TRACE_PARENT.as_str());
+    let values = |wanted: HeaderName| {
+        let named = forwarded.headers.iter().filter(move |(name, _)| *name == wanted.as_str());
+        named.map(|(_, value)| value.as_slice())
+    };
     Arrival {
         method: &forwarded.method,
         path: forwarded.target.split('?').next().unwrap_or_default(),
-        traceparent: parent.map(|(_, value)| value.as_slice()),
+        traceparent: values(TRACE_PARENT).next(),
+        tracestate: values(TRACE_STATE).collect(),
         route: None,
         source: forwarded.source.map(|source| source.ip()),
         forwarded: true,

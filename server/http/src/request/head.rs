@@ -22,10 +22,11 @@ pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempote
 pub(crate) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 pub(crate) const TIMEOUT_MS: HeaderName = HeaderName::from_static("leasehold-timeout-ms");
 pub(crate) const TRACE_PARENT: HeaderName = HeaderName::from_static("traceparent");
+pub(crate) const TRACE_STATE: HeaderName = HeaderName::from_static("tracestate");
 
 /// The headers that are kept for handlers and forwarded to the leader.
-const KEPT: [&str; 5] =
-    ["idempotency-key", "last-event-id", "traceparent", "if-match", "if-none-match"];
+const KEPT: [&str; 6] =
+    ["idempotency-key", "last-event-id", "traceparent", "tracestate", "if-match", "if-none-match"];
 
 impl Head {
     pub(crate) fn of(http: &HttpRequest, segments: Vec<String>) -> Self {

@@ -30,6 +30,24 @@ pub(crate) fn span_id() -> u64 {
     RANDOM.with_borrow_mut(|random| random.u64(..)).max(1)
 }
 
+/// As much of a `tracestate` as the W3C asks to pass on.
+const STATE_BYTES_MAX: usize = 512;
+const STATE_MEMBERS_MAX: usize = 32;
+
+/// Joins the `tracestate` headers. The oldest members, at the end, give way to the bounds.
+pub(crate) fn state(headers: &[&[u8]]) -> String {
+    let members = headers.iter().flat_map(|header| header.split(|byte| *byte == b','));
+    let members = members.filter_map(|member| std::str::from_utf8(member.trim_ascii()).ok());
+    let legal =
+        |member: &&str| member.contains('=') && member.bytes().all(|b| matches!(b, b' '..=b'~'));
+    let mut bytes = 0;
+    let kept = members.filter(legal).take(STATE_MEMBERS_MAX).take_while(|member| {
+        bytes += member.len() + 1;
+        bytes <= STATE_BYTES_MAX + 1
+    });
+    kept.collect::<Vec<_>>().join(",")
+}
+
 /// The content of a `traceparent`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TraceContext {
@@ -86,6 +104,14 @@ mod tests {
             let context = TraceContext::parse(format!("{version}-{ids}-{flags}").as_bytes());
             assert_eq!(context.expect("valid").header(), format!("00-{ids}-{passed}"));
         }
+    }
+
+    #[test]
+    fn a_state_is_joined_and_loses_only_whole_members() {
+        assert_eq!(state(&[b"a=1, b=2,,junk", b"c=\xff,d=\t4,e=5"]), "a=1,b=2,e=5");
+        let long = format!("a={}", "x".repeat(506));
+        assert_eq!(state(&[long.as_bytes(), b"b=2,c=3"]), format!("{long},b=2"));
+        assert_eq!(state(&[&b"k=v"[..]; 40]), ["k=v"; 32].join(","));
     }
 
     #[test]
