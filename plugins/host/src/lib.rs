@@ -10,7 +10,7 @@
 //! Invariants:
 //!
 //! - An acquire passes an enforced binding only by its verdict, or by the failure mode `open`,
-//!   which the grant then names.
+//!   which the grant then names. A version that is still compiling has not failed.
 //! - A shadow binding changes no answer.
 //! - A failure never blocks a renewal.
 //! - The number of a version or of a revision is never used twice under one name.
@@ -22,5 +22,5 @@ mod refusal;
 pub mod sandbox;
 
 pub use catalog::{Author, Catalog, Change, Writes};
-pub use engine::{Admitted, Chain, Options, Policies, Redaction, Ruling, add_states};
+pub use engine::{Admitted, Chain, Lacks, Options, Policies, Redaction, Ruling, add_states};
 pub use refusal::Refusal;

@@ -23,10 +23,7 @@ impl Loader {
     }
 
     fn compile(&self, module: &Module) {
-        match module.source().and_then(|bytes| self.load(&bytes).map_err(|why| why.to_string())) {
-            Ok(policy) => module.succeed(policy),
-            Err(message) => module.fail(message, Instant::now()),
-        }
+        module.attempt(|bytes| self.load(bytes).map_err(|why| why.to_string()));
     }
 }
 
@@ -91,7 +88,9 @@ fn work(queue: &Mutex<Queue>, changed: &Condvar, loader: &Loader) {
         let now = Instant::now();
         let modules = queue.modules.iter().filter_map(Weak::upgrade);
         let left = modules.filter_map(|module| Some((module.due_in(now)?, module)));
-        let Some((pause, module)) = left.min_by_key(|(pause, _)| *pause) else { break };
+        // First attempts go first: slow failures that are due again could keep them waiting for ever.
+        let next = left.min_by_key(|(pause, module)| (*pause, !module.is_compiling()));
+        let Some((pause, module)) = next else { break };
         if pause.is_zero() {
             MutexGuard::unlocked(&mut queue, || loader.compile(&module));
         } else {

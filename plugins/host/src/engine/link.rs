@@ -32,6 +32,14 @@ pub(super) struct NoAnswer {
     cause: Cause,
     message: String,
     retry_ms: u64,
+    /// The policy has not failed, so its failure mode does not apply.
+    compiling: bool,
+}
+
+impl NoAnswer {
+    fn new(cause: Cause, message: String) -> Self {
+        Self { cause, message, retry_ms: RETRY_MS, compiling: false }
+    }
 }
 
 #[derive(Debug)]
@@ -98,18 +106,13 @@ impl Link {
 
     fn call(&self, input: &PolicyInput, up_to: Tier, now: Instant) -> Result<Evaluation, NoAnswer> {
         let Some(policy) = self.module.policy() else {
-            return Err(NoAnswer {
-                cause: Cause::NotReady,
-                message: self.module.why_not_ready(),
-                retry_ms: RETRY_MS,
-            });
+            // Also true if the code has just become ready, unlike `is_compiling`.
+            let compiling = self.module.failure().is_none();
+            let no = NoAnswer::new(Cause::NotReady, self.module.why_not_ready());
+            return Err(NoAnswer { compiling, ..no });
         };
         if self.module.tier > up_to {
-            return Err(NoAnswer {
-                cause: BUSY,
-                message: "all threads for large policies are busy".into(),
-                retry_ms: RETRY_MS,
-            });
+            return Err(NoAnswer::new(BUSY, "all threads for large policies are busy".into()));
         }
         let pass = self.quarantine.enter(now).map_err(|stopped| NoAnswer {
             cause: Cause::Quarantined,
@@ -118,17 +121,15 @@ impl Link {
                 stopped.last_failure
             ),
             retry_ms: stopped.probe_at.duration_since(now).as_micros().div_ceil(1000) as u64,
+            compiling: false,
         })?;
         let started = Instant::now();
         let result = policy.evaluate(input, &self.bound.settings);
         let took = started.elapsed();
         self.series.seconds.observe(took.as_secs_f64());
         self.tally.observe(took);
-        let result = result.map_err(|failure| NoAnswer {
-            cause: Cause::Call(failure.kind),
-            message: failure.to_string(),
-            retry_ms: RETRY_MS,
-        });
+        let result =
+            result.map_err(|failure| NoAnswer::new(Cause::Call(failure.kind), failure.to_string()));
         let (binding, policy) = (&*self.name, &*self.policy);
         match (&result, pass) {
             // Overload is not the fault of the policy.
@@ -169,7 +170,11 @@ impl Link {
 
     /// What the lack of an answer means if the binding is enforced.
     pub(super) fn unanswered(&self, no: &NoAnswer, renewal: bool) -> Result<&Ruling, Refusal> {
-        let on_failure = if renewal { OnFailure::Open } else { self.rule().on_failure };
+        let on_failure = match self.rule().on_failure {
+            _ if renewal => OnFailure::Open,
+            _ if no.compiling => OnFailure::Closed,
+            chosen => chosen,
+        };
         let detail = || format!("{} gave no answer: {}", self.title(), no.message);
         Err(self.signed(match on_failure {
             OnFailure::Open => return Ok(&self.failed_open),

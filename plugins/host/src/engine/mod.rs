@@ -17,7 +17,7 @@ mod tests;
 pub use chain::{Admitted, Chain};
 pub use link::Ruling;
 pub use recording::Redaction;
-pub use status::add_states;
+pub use status::{Lacks, add_states};
 
 use crate::catalog::Catalog;
 use crate::sandbox::{self, Policy, Rejection, Sandbox};
@@ -131,16 +131,22 @@ impl Policies {
         Ok(policy)
     }
 
+    /// Whether the catalog holds any policy.
+    #[must_use]
+    pub fn is_active(&self) -> bool {
+        self.active.load(Ordering::Acquire)
+    }
+
     /// Whether any binding asks for renewals.
     #[must_use]
     pub fn judges_renewals(&self) -> bool {
-        self.active.load(Ordering::Acquire) && self.current.read().judges_renewals
+        self.is_active() && self.current.read().judges_renewals
     }
 
     /// The bindings that judge a request. `None` if there is nothing to judge or to record.
     #[must_use]
     pub fn chain(&self, resource: &str, operation: PolicyOperation) -> Option<Chain> {
-        if !self.active.load(Ordering::Acquire) {
+        if !self.is_active() {
             return None;
         }
         Chain::find(self.snapshot(), resource, operation)

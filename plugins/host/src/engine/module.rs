@@ -4,6 +4,7 @@ use crate::catalog::StoredVersion;
 use crate::sandbox::{self, Policy};
 use leasehold_wire::Tier;
 use parking_lot::{Condvar, Mutex};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
@@ -89,8 +90,17 @@ impl Module {
         self.policy().is_none().then(|| due.saturating_duration_since(now))
     }
 
+    /// Makes one attempt. It ends also if `load` panics, because requests and readiness wait for it.
+    pub(super) fn attempt(&self, load: impl FnOnce(&[u8]) -> Result<Arc<Policy>, String>) {
+        let loaded = catch_unwind(AssertUnwindSafe(|| load(&self.source()?)));
+        match loaded.unwrap_or_else(|_| Err("the sandbox panicked".to_owned())) {
+            Ok(policy) => self.succeed(policy),
+            Err(message) => self.fail(message, Instant::now()),
+        }
+    }
+
     /// The bytes as they were uploaded.
-    pub(super) fn source(&self) -> Result<Vec<u8>, String> {
+    fn source(&self) -> Result<Vec<u8>, String> {
         let intact =
             Some(self.chunks.concat()).filter(|bytes| sandbox::sha256(bytes) == self.sha256);
         intact.ok_or_else(|| format!("the stored bytes do not have the SHA-256 {}", self.sha256))

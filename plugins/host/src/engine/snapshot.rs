@@ -78,6 +78,10 @@ impl Snapshot {
         Ok(&self.modules[&self.catalog.stored_version(policy, Some(version))?.sha256])
     }
 
+    pub(super) fn enforced(&self) -> impl Iterator<Item = &Arc<Link>> {
+        self.links.iter().filter(|link| link.enforced())
+    }
+
     /// The indexes of the links that judge a request, in order.
     pub(super) fn matching(&self, resource: &str, renewal: bool) -> Vec<usize> {
         let first = resource.split_once('/').map_or(resource, |(first, _)| first);

@@ -22,6 +22,9 @@ const CONCERNS_MAX: usize = 32;
 /// State and detail, by policy and version. Peers exchange it as JSON.
 type States = BTreeMap<String, BTreeMap<u64, (PolicyState, Option<String>)>>;
 
+/// Why a node cannot judge, by enforced binding. `None` stands for the whole catalog.
+pub type Lacks = BTreeMap<Option<Arc<str>>, String>;
+
 fn states(snapshot: &Snapshot, now: Instant) -> States {
     let mut states = States::new();
     for (name, version) in snapshot.catalog.versions() {
@@ -77,6 +80,58 @@ impl Policies {
         json(&states)
     }
 
+    /// Names the enforced versions whose first compile has yet to end.
+    #[must_use]
+    pub fn compiling(&self) -> Option<String> {
+        let snapshot = self.snapshot();
+        let mut left = snapshot.enforced().filter(|link| link.module.is_compiling());
+        let first = left.next()?.title();
+        Some(match left.count() {
+            0 => format!("{first} to compile"),
+            more => format!("{first} to compile, and for those of {more} more bindings"),
+        })
+    }
+
+    /// Waits for [`Self::compiling`]. It may never end if the catalog changes meanwhile.
+    pub async fn compiled(&self) {
+        let snapshot = self.snapshot();
+        for link in snapshot.enforced() {
+            link.module.compiled().await;
+        }
+    }
+
+    /// What this node could run as the leader: its [`Self::report`], or one without any version if
+    /// it is not `ready` or cannot read the catalog.
+    #[must_use]
+    pub fn offer(&self, ready: bool) -> Vec<u8> {
+        match ready && self.catalog().readable().is_ok() {
+            true => self.report(Instant::now()),
+            false => json(&States::new()),
+        }
+    }
+
+    /// What a node with this offer lacks to judge acquires. A quarantine is no lack: the same
+    /// requests would start it on any node.
+    #[must_use]
+    pub fn lacks(&self, offer: &[u8]) -> Option<Lacks> {
+        let (snapshot, states) = (self.snapshot(), serde_json::from_slice::<States>(offer).ok()?);
+        let mut lacks = Lacks::new();
+        if states.is_empty() && self.is_active() {
+            lacks.insert(None, "it is not ready, or cannot read the catalog of policies".into());
+        }
+        for link in snapshot.enforced() {
+            let why = match states.get(&*link.policy).and_then(|all| all.get(&link.rule().version))
+            {
+                Some((Ready | Quarantined, _)) => continue,
+                Some((Failed, why)) => why.as_deref().unwrap_or("it does not compile there"),
+                _ => "it has not compiled it yet",
+            };
+            let why = format!("it cannot run {}: {why}", link.title());
+            lacks.insert(Some(Arc::clone(&link.name)), why);
+        }
+        Some(lacks)
+    }
+
     /// What the current revision of a binding did on this node. `None` if it is off.
     #[must_use]
     pub fn activity(&self, binding: &Binding, now: Instant) -> Option<BindingActivity> {
@@ -108,22 +163,30 @@ impl Policies {
             threshold: 0,
         };
         let broken = enforced_first(&snapshot).filter_map(|link| {
-            let (code, what) = match link.module.failure() {
+            let (code, what, advice) = match link.module.failure() {
                 Some(why) => (
                     "policy_not_compiled",
                     format!("{} does not compile here: {why}", link.title()),
+                    "it compiled at its upload, so mend that cause on this node",
                 ),
-                None => ("policy_quarantined", quarantine(link, now)?),
+                None => (
+                    "policy_quarantined",
+                    quarantine(link, now)?,
+                    "roll the binding back, or switch it off",
+                ),
             };
             let (severity, effect) = if link.enforced() {
                 (
                     Severity::Critical,
-                    format!("the failure mode `{}` applies", link.rule().on_failure),
+                    format!(
+                        "the failure mode `{}` applies while this node leads",
+                        link.rule().on_failure
+                    ),
                 )
             } else {
                 (Severity::Warning, "in shadow mode that changes no answer".to_owned())
             };
-            let message = format!("{what}; {effect}; roll the binding back, or switch it off");
+            let message = format!("{what}; {effect}; {advice}");
             Some(concern(severity, code, message.into()))
         });
         let unreadable = snapshot.catalog.readable().err();

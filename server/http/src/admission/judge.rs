@@ -40,7 +40,7 @@ pub(super) async fn await_compile(request: &Request, chain: &Chain) {
     if chain.is_compiling() {
         let until = request.call.received + COMPILE_WAIT;
         let until = request.call.deadline.map_or(until, |deadline| deadline.min(until));
-        // After that the binding's failure mode applies.
+        // After that the acquire is refused, whatever the binding's failure mode.
         let _ = tokio::time::timeout_at(until.into(), chain.compiled()).await;
     }
 }

@@ -97,8 +97,52 @@ fn a_failed_compilation_is_tried_again_after_a_growing_pause() -> Test {
     }
     snapshot.module("p", 1)?.fail("killed".into(), node.now - Duration::from_secs(1));
     node.policies.compiler.start(snapshot.uncompiled());
-    assert!(snapshot.module("last", 1)?.wait(PATIENCE).is_some());
-    assert_eq!([node.state("p"), node.state("q")], [PolicyState::Ready, PolicyState::Failed]);
+    while node.state("p") != PolicyState::Ready {
+        assert!(node.now.elapsed() < PATIENCE);
+        std::thread::yield_now();
+    }
+    assert_eq!(node.state("last"), PolicyState::Ready, "a first attempt goes before a repeat");
+    assert_eq!(node.state("q"), PolicyState::Failed);
+    Ok(())
+}
+
+#[test]
+fn only_a_compile_that_has_failed_opens_the_door() -> Test {
+    let mut node = Node::new();
+    node.store.upload("p", &guest::allow())?;
+    for on_failure in ["closed", "shed", "open"] {
+        node.store
+            .bind("b", json!({"mode": "enforce", "on_failure": on_failure, "on_renew": true}))?;
+        node.policies.swap(node.store.0.clone());
+        assert!(refused(node.ask(json!({})), 503, "still compiling").retry_after_ms.is_some());
+        node.ask(json!({"operation": "renew"}))?;
+    }
+    assert!(node.policies.compiling().is_some_and(|what| what.contains("binding `b`")));
+    node.policies.snapshot().module("p", 1)?.attempt(|_| panic!("a bug in the sandbox"));
+    assert_eq!(node.policies.compiling(), None);
+    assert_eq!(verdicts(&node.ask(json!({}))?), ["p@1 failed_open"]);
+    Ok(())
+}
+
+#[test]
+fn a_node_lacks_the_enforced_versions_that_it_has_not_compiled() -> Test {
+    let mut node = Node::new();
+    let lacks = |node: &Node, offer: &[u8]| {
+        let keys = node.policies.lacks(offer).expect("an offer").into_keys();
+        keys.map(|key| key.as_deref().unwrap_or("all").to_owned()).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(lacks(&node, &node.policies.offer(false)), "", "there is nothing to run");
+    node.add("p", &guest::allow(), json!({}));
+    node.add("s", &guest::trap(), json!({"mode": "shadow"}));
+    for (state, lacked) in [("ready", ""), ("quarantined", ""), ("failed", "p"), ("compiling", "p")]
+    {
+        assert_eq!(lacks(&node, json!({"p": {"1": [state, null]}}).to_string().as_bytes()), lacked);
+    }
+    assert_eq!(lacks(&node, &node.policies.offer(true)), "");
+    assert_eq!(lacks(&node, &node.policies.offer(false)), "all p");
+    node.store.write(vec![("binding/b".into(), Some(Arc::from(*b"{}")))]);
+    node.sync();
+    assert_eq!(lacks(&node, &node.policies.offer(true)), "all p");
     Ok(())
 }
 
