@@ -135,11 +135,12 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
         }
     };
     let end = tokio::select! {
-        end = take_part(&settings, &node, started) => end,
+        end = take_part(&settings, &node, &server, started) => end,
         _ = stop => End::Signal,
         removed = node.removed() => End::Removed(removed),
         outdated = node.outdated() => End::Outdated(outdated),
         fault = node.storage_failed() => End::Disk(fault),
+        part = server.broken() => End::Broken(part),
     };
     let code = match end {
         End::Signal => ExitCode::SUCCESS,
@@ -153,6 +154,12 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
             complain(&outdated.to_string());
             ExitCode::from(exit::OUTDATED)
         }
+        End::Broken(part) => {
+            complain(&format!(
+                "{part} has ended, and the node cannot serve without it: start it again"
+            ));
+            ExitCode::from(exit::FAILED)
+        }
         // No drain: nothing in memory may be acknowledged now. The next start reads what is
         // durable.
         End::Disk(fault) => return stopped_by(&fault),
@@ -160,7 +167,7 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
     tracing::info!("stopping");
     let stopped = async {
         // Transfer leadership while still serving, so that clients do not wait for an election.
-        node.hand_over().await;
+        server.hand_over().await;
         server.drain();
         node.refuse();
         server.stop(settings.drain).await;
@@ -187,6 +194,7 @@ enum End {
     Removed(Removed),
     Outdated(Outdated),
     Disk(StorageFault),
+    Broken(&'static str),
 }
 
 /// Starts the listeners and prints their addresses.
@@ -225,7 +233,7 @@ fn listen(
 }
 
 /// Founds or joins the cluster and prints "ready". Returns only on failure.
-async fn take_part(settings: &Settings, node: &Node, started: fn(Node)) -> End {
+async fn take_part(settings: &Settings, node: &Node, server: &Server, started: fn(Node)) -> End {
     let taken = tokio::select! {
         taken = node.take_part(&settings.node) => taken,
         refused = join::ask(settings, node) => return End::JoinRefused(refused),
@@ -233,6 +241,7 @@ async fn take_part(settings: &Settings, node: &Node, started: fn(Node)) -> End {
     match taken {
         Ok(()) => {
             started(node.clone());
+            server.ready().await;
             say(&format!("node {} is ready", node.id()));
             std::future::pending().await
         }

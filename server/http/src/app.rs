@@ -2,6 +2,7 @@
 
 use crate::admission::{Admission, Latency, Turns};
 use crate::dashboard::Dashboard;
+use crate::failure::Fault;
 use crate::forward::Forwarder;
 use crate::metrics::{Metrics, Operations};
 use crate::policies::Host;
@@ -102,6 +103,17 @@ impl App {
             logged_host: AtomicBool::new(false),
             stopping,
         })
+    }
+
+    /// The answer of `/readyz`.
+    pub(crate) fn check_ready(&self) -> Result<(), Fault> {
+        if let Some(name) = self.watchdog.stuck() {
+            return Err(Fault::stuck(name));
+        }
+        let stopping = self.stopping().then(|| "its end: it is stopping".to_owned());
+        let unready = stopping.or_else(|| self.node.unready());
+        let unready = unready.or_else(|| self.policies.waits_for(&self.node));
+        unready.map_or(Ok(()), |what| Err(Fault::not_ready(&what)))
     }
 
     pub(crate) fn stopping(&self) -> bool {

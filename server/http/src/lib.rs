@@ -2,7 +2,7 @@
 //!
 //! | module, in the order of a request | does |
 //! | --- | --- |
-//! | `server` | starts and stops listeners and workers; notices stuck threads |
+//! | `server` | starts and stops listeners and workers; notices stuck and dead threads |
 //! | `connection`, `overload` | socket options, time-outs, pipelining; bounds on connections and answers |
 //! | `routes` | the table of routes and their properties |
 //! | `dispatch`, `request` | the steps that all requests share; head, body, query, caller, deadline |
@@ -12,7 +12,7 @@
 //! | `handlers`, `openapi` | one file for each verb; the API's description |
 //! | `from_wire` | validates wire shapes and converts them to core types |
 //! | `admission` | judges acquires and renewals; the only way to a grant |
-//! | `policies` | follows and changes the replicated catalog of policies |
+//! | `policies` | follows and changes the replicated catalog of policies; hands over if another node runs more of them |
 //! | `telemetry` | latency and refusals of the last hour, merged over the nodes |
 //! | `to_wire`, `failure`, `answer` | results to shapes, failures to problems, both to responses |
 //!

@@ -1,6 +1,7 @@
 //! Policies in a cluster: the shipped guests, changes under load, and the loss of nodes.
 
 mod changes;
+mod serving;
 mod shipped;
 mod survival;
 

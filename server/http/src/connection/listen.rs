@@ -3,6 +3,7 @@
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
+use std::os::fd::AsRawFd as _;
 use std::time::Duration;
 
 /// Connections that the kernel holds until a worker takes them.
@@ -46,6 +47,17 @@ impl Bound {
     }
 }
 
+/// Ends after the listener is dropped. Nothing else shows that actix's accepting thread has died.
+pub(crate) fn closed(listener: &TcpListener) -> impl Future<Output = ()> + use<> {
+    let path = format!("/proc/self/fd/{}", listener.as_raw_fd());
+    let socket = std::fs::read_link(&path).ok();
+    async move {
+        while std::fs::read_link(&path).ok() == socket {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
+
 /// Sets the options that detect a dead client, whose ticket must leave the queue.
 pub(crate) fn tune<'s>(accepted: impl Into<SockRef<'s>>) -> io::Result<()> {
     let socket: SockRef<'_> = accepted.into();
@@ -69,4 +81,21 @@ pub(crate) fn allow_pause(socket: &Socket, pause: Duration) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     socket.set_tcp_user_timeout(Some(pause.clamp(UNACKNOWLEDGED_MAX, USER_TIMEOUT_MAX)))?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+
+    #[tokio::test]
+    async fn a_closed_listener_is_noticed_also_if_its_descriptor_is_used_again() {
+        let bind = || TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let listener = bind();
+        let (early, late) = (closed(&listener), closed(&listener));
+        assert_eq!(early.now_or_never(), None);
+        drop(listener);
+        let _next = bind();
+        assert_eq!(late.now_or_never(), Some(()));
+    }
 }

@@ -72,7 +72,13 @@ pub(crate) fn transfer(error: &TransferError) -> Problem<'static> {
     }
 }
 
-fn conflict(reason: &'static str, error: &dyn std::error::Error) -> Problem<'static> {
+/// The target of a transfer can run fewer policies than the leader.
+pub(crate) fn unfit(id: u64, why: &str) -> Problem<'static> {
+    let detail = format!("node {id} can run less than the leader: {why}");
+    with_field("to", conflict("policy", &detail))
+}
+
+fn conflict(reason: &'static str, error: &dyn ToString) -> Problem<'static> {
     let problem = Problem::new(409, Code::Conflict, error.to_string());
     Problem { reason: Some(reason.into()), ..problem }
 }

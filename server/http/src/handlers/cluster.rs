@@ -5,6 +5,7 @@
 
 use crate::answer::{Answer, Answered};
 use crate::failure::Fault;
+use crate::policies::lead;
 use crate::request::Request;
 use crate::{from_wire, to_wire};
 use leasehold_core::command::ClusterChange;
@@ -61,7 +62,10 @@ pub(crate) async fn transfer(request: Request) -> Answered {
         false => wire::parse(&request.body)?,
     };
     let node = shape.to.map(|to| from_wire::node_id("to", to)).transpose()?;
-    let transferring = request.node().transfer(node);
+    let transferring = async {
+        let to = lead::successor(&request.app, node).await?;
+        request.node().transfer(to).await.map_err(Fault::from)
+    };
     let change =
         change(&request, shape.reason.as_deref(), ClusterChange::Transfer { node }, transferring);
     Ok(Answer::json(&wire::LeadershipTransferred { leader: change.await? }).no_store())

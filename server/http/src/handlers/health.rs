@@ -15,12 +15,7 @@ pub(crate) async fn live(request: Request) -> Answered {
 
 /// Whether a load balancer should send requests here.
 pub(crate) async fn ready_to_serve(request: Request) -> Answered {
-    if let Some(name) = request.app.watchdog.stuck() {
-        return Err(Fault::stuck(name));
-    }
-    let stopping = request.app.stopping().then(|| "its end: it is stopping".to_owned());
-    let unready = stopping.or_else(|| request.node().unready());
-    unready.map_or_else(|| Ok(healthy()), |what| Err(Fault::not_ready(&what)))
+    request.app.check_ready().map(|()| healthy())
 }
 
 pub(crate) async fn metrics(request: Request) -> Answered {

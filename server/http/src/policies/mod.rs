@@ -5,6 +5,7 @@
 
 mod change;
 mod lane;
+pub(crate) mod lead;
 
 pub(crate) use change::change;
 
@@ -12,12 +13,13 @@ use crate::failure::Fault;
 use crate::request::Request;
 use crate::settings::Settings;
 use lane::Lane;
-use leasehold_node::{AtRevision, Failure, Node, Topic};
+use leasehold_node::{AtRevision, Failure, Node};
 use leasehold_policy_host::sandbox::{Policy, Rejection, Sandbox};
 use leasehold_policy_host::{Admitted, Catalog, Chain, Options, Policies, Refusal};
 use leasehold_wire::PolicyInput;
 use prometheus::Registry;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 use tokio::sync::Mutex;
 use tokio::task::{JoinError, spawn_blocking};
@@ -27,6 +29,8 @@ pub(crate) struct Host {
     pub(crate) engine: Policies,
     /// Held while the catalog is parsed, so that concurrent requests share that work.
     syncing: Mutex<()>,
+    /// Never reset: a later change of the catalog would make all nodes unready at once.
+    started: AtomicBool,
     changes: Lane,
     uploads: Lane,
     rehearsals: Lane,
@@ -42,6 +46,7 @@ impl Host {
         Ok(Self {
             engine: Policies::new(sandbox, Options { record, redact }, registry)?,
             syncing: Mutex::new(()),
+            started: AtomicBool::new(false),
             // Eight run at once: that is the large tier's pool.
             changes: Lane::new("changes of policies", 1, 32),
             uploads: Lane::new("uploads of policies", 1, 16),
@@ -51,19 +56,42 @@ impl Host {
         })
     }
 
-    /// Follows the catalog until the node stops, and reports the engine's state to other members.
-    pub(crate) fn follow(self: &Arc<Self>, node: Node) {
-        let (host, reporter) = (Arc::clone(self), Arc::clone(self));
-        node.report_with(Topic::Catalog, move |_| Some(reporter.engine.report(Instant::now())));
-        tokio::spawn(async move {
-            let mut seen = 0;
-            while let Some(catalog) = node.catalog_changed(seen).await {
-                seen = catalog.version();
-                if let Err(Failure::Internal(cause)) = host.sync(&node).await {
-                    tracing::error!(cause, "the catalog of policies cannot be read");
-                }
+    /// Follows the catalog until the node stops.
+    pub(crate) async fn follow(self: &Arc<Self>, node: &Node) {
+        let mut seen = 0;
+        while let Some(catalog) = node.catalog_changed(seen).await {
+            seen = catalog.version();
+            if let Err(Failure::Internal(cause)) = self.sync(node).await {
+                tracing::error!(cause, "the catalog of policies cannot be read");
             }
-        });
+        }
+    }
+
+    /// What the start still waits for. Call it only once the node has applied its log.
+    pub(crate) fn waits_for(&self, node: &Node) -> Option<String> {
+        if self.started.load(Ordering::Relaxed) {
+            return None;
+        }
+        let unread = self.engine.version() < node.catalog_version();
+        let what = unread.then(|| "its policies to be read".to_owned());
+        let what = what.or_else(|| self.engine.compiling());
+        self.started.fetch_or(what.is_none(), Ordering::Relaxed);
+        what
+    }
+
+    /// Returns when [`Self::waits_for`] names nothing.
+    pub(crate) async fn start(self: &Arc<Self>, node: &Node) {
+        loop {
+            let seen = node.catalog_version();
+            // Like a failed compile, that would fail on every node, and renewals do not need it.
+            self.started.fetch_or(self.sync(node).await.is_err(), Ordering::Relaxed);
+            let Some(what) = self.waits_for(node) else { return };
+            tracing::info!("waiting for {what}");
+            tokio::select! {
+                () = self.engine.compiled() => {}
+                Some(_) = node.catalog_changed(seen) => {}
+            }
+        }
     }
 
     /// Returns once the engine has every change that the node had applied at the call.

@@ -12,6 +12,7 @@ use crate::forward::inbound;
 use crate::handlers::about;
 use crate::metrics::{RouteMetrics, UNREADABLE};
 use crate::overload::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS, Slot, Slots};
+use crate::policies::lead;
 use crate::routes::{self, Paths, Serves};
 use crate::settings::Settings;
 use actix_http::HttpService;
@@ -81,6 +82,26 @@ impl Server {
     #[must_use]
     pub fn ops_address(&self) -> Option<SocketAddr> {
         self.ops_address
+    }
+
+    /// Waits for the first compile of each enforced policy. Call it once the node is a member.
+    pub async fn ready(&self) {
+        self.app.policies.start(&self.app.node).await;
+    }
+
+    /// Waits until a thread or task that serving needs has ended, and names it. Before a stop, that
+    /// is a failure.
+    pub async fn broken(&self) -> &'static str {
+        self.app.watchdog.ended().await
+    }
+
+    /// Transfers leadership before a shutdown, if possible to a voter that can run the policies.
+    pub async fn hand_over(&self) {
+        if let Ok(to @ Some(_)) = lead::successor(&self.app, None).await {
+            // If that fails, any voter is better than an election.
+            let _ = self.app.node.transfer(to).await;
+        }
+        self.app.node.hand_over().await;
     }
 
     /// Fails readiness and refuses new acquires. This is the first step of [`Server::stop`].
@@ -160,9 +181,16 @@ pub fn start(sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
     let app = Arc::new(App::new(parts).map_err(StartError::Metrics)?);
     app.watchdog.watch_current("a thread of the node's runtime");
     let server = serve(Arc::clone(&app), sockets)?;
-    app.policies.follow(app.node.clone());
+    lead::report(&app);
     about::report_attention(&app);
     app.node.answer_forwarded_with(inbound::answer_forwarded(&app));
+    let shared = Arc::clone(&app);
+    app.watchdog.spawn_needed("the task that follows the policies", async move {
+        tokio::select! {
+            () = shared.policies.follow(&shared.node) => {}
+            () = lead::keep_fit(&shared) => {}
+        }
+    });
     tokio::spawn(async move {
         let mut stopping = app.stop_signal();
         tokio::select! {
@@ -207,6 +235,7 @@ fn run(
     end: oneshot::Sender<()>,
 ) {
     System::new().block_on(async move {
+        app.watchdog.spawn_needed("the thread that owns the HTTP workers", std::future::pending());
         match build(app, listeners) {
             Ok(servers) => {
                 let _ = started.send(Ok(servers.iter().map(HttpServer::handle).collect()));
@@ -259,6 +288,7 @@ fn pool(
     let unreadable = Arc::new(app.metrics.route(UNREADABLE));
     let slots = Slots::new(connections_max);
     for (listener, serves) in listeners {
+        app.watchdog.spawn_needed("the thread that accepts connections", listen::closed(&listener));
         let slots = slots.clone();
         let app = Arc::clone(app);
         let paths = Arc::new(Paths::new(serves, &app.metrics));

@@ -445,6 +445,29 @@ async fn livez_fails_while_a_thread_is_stuck() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_end_of_a_thread_or_task_that_serving_needs_is_noticed() {
+    let broken = async |server: &Server| {
+        tokio::time::timeout(PATIENCE, server.broken()).await.expect("it is noticed")
+    };
+    let running = running().await;
+    let any = SocketAddr::from(([127, 0, 0, 1], 0));
+    let settings = Settings { listen: vec![any], ..Settings::default() };
+    let list_settings = Arc::new(|_: &_| {
+        actix_web::rt::System::current().stop();
+        Vec::new()
+    });
+    let sockets = Sockets::bind(&settings).expect("free ports");
+    let parts = Parts { list_settings, ..parts(settings, &running.node, Registry::new()) };
+    let server = start(sockets, parts).expect("bound");
+    let mut client = connect(server.addresses()[0]).await;
+    client.send(get("/v1/config")).await;
+    assert_eq!(broken(&server).await, "an HTTP worker thread");
+
+    running.node.shutdown().await;
+    assert_eq!(broken(&running.server).await, "the task that follows the policies");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn unread_answers_refuse_large_reads_and_nothing_else() {
     let running = running_with(|settings| settings.answers_max = 1).await;
     let (large, mut hog) = (get("/v1/openapi.json"), running.connect().await);

@@ -1,4 +1,5 @@
-//! Notices threads that are stuck, so that `/livez` fails on the threads that still answer.
+//! Notices threads that are stuck, so that `/livez` fails on the threads that still answer, and
+//! threads and tasks that have ended, so that the process exits.
 //!
 //! The watchdog counts its own rounds, not elapsed time. When the whole process is frozen or gets
 //! no CPU, the watchdog stands still with the threads that it watches, and raises no false alarm.
@@ -6,6 +7,7 @@
 use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 /// A thread is stuck when it has made no progress in this many consecutive rounds.
@@ -13,7 +15,19 @@ const ROUNDS: u32 = 20;
 
 /// The runtimes without which the process cannot serve.
 #[derive(Default)]
-pub(crate) struct Watchdog(Mutex<Vec<Watched>>);
+pub(crate) struct Watchdog {
+    watched: Mutex<Vec<Watched>>,
+    ended: watch::Sender<Option<&'static str>>,
+}
+
+/// Reports the end of a task: by a return, by a panic, or with its runtime.
+struct Notice(watch::Sender<Option<&'static str>>, &'static str);
+
+impl Drop for Notice {
+    fn drop(&mut self) {
+        self.0.send_modify(|first| *first = first.or(Some(self.1)));
+    }
+}
 
 struct Watched {
     name: &'static str,
@@ -42,12 +56,34 @@ impl Watchdog {
             _ => 0,
         };
         let (probe, pool) = (runtime.spawn(async {}), vec![Thread::default(); threads]);
-        self.0.lock().push(Watched { name, runtime, probe, missed: 0, pool });
+        self.watched.lock().push(Watched { name, runtime, probe, missed: 0, pool });
+        // A runtime that has ended finishes every probe at once.
+        self.spawn_needed(name, std::future::pending());
+    }
+
+    /// Spawns a task that has to run until the server stops.
+    pub(crate) fn spawn_needed(
+        &self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let notice = Notice(self.ended.clone(), name);
+        tokio::spawn(async move {
+            let _notice = notice;
+            task.await;
+        });
+    }
+
+    /// Waits for the end of a needed task or a watched runtime, and names it.
+    pub(crate) async fn ended(&self) -> &'static str {
+        let mut ended = self.ended.subscribe();
+        // This cannot fail: `self` holds a sender.
+        ended.wait_for(Option::is_some).await.ok().and_then(|name| *name).unwrap_or_default()
     }
 
     /// Names a thread that is stuck.
     pub(crate) fn stuck(&self) -> Option<&'static str> {
-        self.0.lock().iter().find(|watched| watched.is_stuck()).map(|watched| watched.name)
+        self.watched.lock().iter().find(|watched| watched.is_stuck()).map(|watched| watched.name)
     }
 
     /// Checks until it is dropped. It must run on a thread that it does not watch.
@@ -55,7 +91,7 @@ impl Watchdog {
         loop {
             tokio::time::sleep(stuck_after / ROUNDS).await;
             let before = self.stuck();
-            self.0.lock().iter_mut().for_each(Watched::check);
+            self.watched.lock().iter_mut().for_each(Watched::check);
             match (before, self.stuck()) {
                 (None, Some(name)) => tracing::error!("{name} is stuck: /livez and /readyz fail"),
                 (Some(name), None) => tracing::warn!("{name} is no longer stuck"),
@@ -115,7 +151,7 @@ mod tests {
                 done.send(())
             });
             ran.recv().expect("the task runs");
-            watchdog.0.lock().iter_mut().for_each(Watched::check);
+            watchdog.watched.lock().iter_mut().for_each(Watched::check);
             assert_eq!(watchdog.stuck(), None);
         }
     }
