@@ -5,16 +5,17 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use leasehold_harness::process::clean_command;
 use leasehold_harness::{
     Builder, Client, Server, Value, Watcher, ask, ask_on, eventually, json, with,
 };
 
-use crate::configured;
+use crate::{LEASEHOLD, configured};
 
 /// If set, the test first rewrites the directory of the current format.
 const REWRITE: &str = "LEASEHOLD_REWRITE_GOLDEN";
 /// The directory of the current format.
-const WRITTEN: &str = "2-single";
+const WRITTEN: &str = "2-single-71dbd0b";
 /// The expected API responses.
 const EXPECTED: &str = "expected.json";
 /// The data files, without the lock file.
@@ -44,7 +45,12 @@ fn list_directories() -> Vec<PathBuf> {
 
 fn read(dir: &Path) -> Files {
     let file = |name: &str| (name.to_owned(), fs::read(dir.join(name)).expect("it is kept"));
-    FILES.into_iter().chain(["log.redb"]).filter(|name| dir.join(name).exists()).map(file).collect()
+    FILES
+        .into_iter()
+        .chain(["log.redb", "watermark"])
+        .filter(|name| dir.join(name).exists())
+        .map(file)
+        .collect()
 }
 
 /// A stopped server whose data directory holds these files.
@@ -147,7 +153,7 @@ fn rewrite() {
     server.finish_stop(std::time::Duration::from_secs(60));
     let dir = golden().join(WRITTEN);
     fs::create_dir_all(&dir).expect("the repository is writable");
-    for name in FILES {
+    for name in FILES.into_iter().chain(["watermark"]) {
         fs::copy(server.data_dir().join(name), dir.join(name)).expect("it is there");
     }
     let text = serde_json::to_string_pretty(&expected).expect("JSON");
@@ -209,6 +215,24 @@ fn golden_directories_are_read_and_gone_on_with() {
         assert!(newest > in_front && newest > held, "{newest}");
         assert_eq!(client.acquire(&ask("new", "a", LONG)).token(), newest + 1);
     }
+}
+
+#[test]
+fn a_golden_backup_is_restored() {
+    // A restore notes its floor beside the backup.
+    let home = tempfile::tempdir().expect("a directory");
+    let backup = home.path().join("backup");
+    fs::copy(golden().join("2-single-71dbd0b/backup"), &backup).expect("it is kept");
+    let mut server = stopped_on(&Files::new());
+    let mut restore = clean_command(LEASEHOLD);
+    restore.arg("restore").arg(&backup).arg("--data-dir").arg(server.data_dir());
+    let output = restore.args(["--token-floor", "100", "--no-wait"]).output().expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    server.restart();
+    let mut client = server.client();
+    assert_eq!(client.list("grants", 100, "").len(), 25);
+    assert_eq!(client.get("/v1/domains?domain=payments").ok()["queue_max"], 9);
+    assert_eq!(client.acquire(&ask("held", "b", LONG)).token(), 101);
 }
 
 #[test]
