@@ -17,6 +17,16 @@ fn outer(server: &Server, flags: &[&str], script: &str) -> Command {
 }
 
 #[test]
+fn exec_works_after_a_start_through_the_loader() {
+    let server = server();
+    let maps = std::fs::read_to_string("/proc/self/maps").expect("it is readable");
+    let loader = maps.split_whitespace().find(|word| word.contains("/ld-")).expect("a loader");
+    let script = format!("{loader} $L exec -r inner -- echo ran");
+    let output = run(outer(&server, &["-r", "r"], &script));
+    assert_eq!(text(&output.stdout), "ran\n", "{output:?}");
+}
+
+#[test]
 fn asking_for_an_enclosing_lock_is_a_deadlock() {
     let (server, other) = (server(), server());
     let (here, there) = (server.addr(), other.addr());

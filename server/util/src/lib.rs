@@ -1,6 +1,7 @@
 //! What several crates need and none of them owns. Nothing here knows about locks.
 
 pub mod durable;
+pub mod loader;
 #[cfg(feature = "metrics")]
 pub mod metrics;
 

@@ -78,7 +78,7 @@ fn command_of(given: &ArgMatches) -> Vec<OsString> {
 /// Runs this same binary, even if its file has been replaced.
 fn myself(part: &str) -> Command {
     let mut command = Command::new("/proc/self/exe");
-    command.arg0("leasehold").arg(part);
+    command.arg0("leasehold").args(leasehold_util::loader::words()).arg(part);
     if notice::is_json() {
         command.arg("--output=json");
     }
