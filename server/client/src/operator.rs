@@ -10,8 +10,8 @@ use crate::encode::with_query;
 use crate::error::Error;
 use crate::pages::Pages;
 use crate::wire::{
-    AddNode, ChangeNode, Cluster, Domain, DomainReset, ForceRelease, ForceReleased,
-    LeadershipTransferred, NodeChanged, SetDomain, TransferLeadership,
+    AddNode, ChangeNode, Cluster, Domain, DomainReset, ForceRelease, ForceReleased, HoldLifted,
+    LeadershipTransferred, LiftHold, NodeChanged, SetDomain, TransferLeadership,
 };
 use hyper::Method;
 use serde::Serialize;
@@ -86,6 +86,14 @@ impl Client {
         request: &TransferLeadership<'_>,
     ) -> Result<Answer<LeadershipTransferred>, Error> {
         self.change_cluster("transfer", request).await
+    }
+
+    /// Ends the hold after a restore or a lost end of the log, so that locks are granted again.
+    ///
+    /// # Errors
+    /// [`Error::OutcomeUnknown`] if the answer was lost.
+    pub async fn lift_hold(&self, request: &LiftHold<'_>) -> Result<Answer<HoldLifted>, Error> {
+        self.change_cluster("lift-hold", request).await
     }
 
     /// The domains that have settings.

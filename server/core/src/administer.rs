@@ -20,6 +20,8 @@ impl Step<'_> {
                     Err(refusal) => Outcome::Refused(refusal),
                 }
             }
+            Action::Hold { floor, ttl_ms } => self.hold(*floor, *ttl_ms),
+            Action::LiftHold => self.end_hold(),
             Action::ChangeCluster { .. } | Action::ChangeCatalog { .. } => {
                 Outcome::Done { more: false }
             }

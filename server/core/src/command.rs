@@ -216,6 +216,15 @@ pub enum Action {
         /// What it changed.
         target: Arc<str>,
     },
+    /// Makes going on safe after the end of the log may have been lost; see [`crate::restore`].
+    Hold {
+        /// Every new token is above this.
+        floor: u64,
+        /// The longest TTL that the lost entries may have granted, in milliseconds.
+        ttl_ms: u64,
+    },
+    /// Ends a hold early.
+    LiftHold,
 }
 
 /// Changes the [catalog](crate::catalog).
@@ -436,7 +445,7 @@ pub enum Command {
         /// The new level. The level never falls.
         to: u16,
     },
-    /// Ends the hold after a restore: by the leader's clock, every earlier grant has expired.
+    /// Ends a hold: by the leader's clock, every earlier grant has expired.
     EndHold {
         /// The term of the decision.
         term: u64,
@@ -463,8 +472,10 @@ impl Command {
     pub const SECOND: u16 = 2;
     /// Adds the catalog, and shortens a single lease to its cap.
     pub const THIRD: u16 = 3;
+    /// Adds [`Action::Hold`] and [`Action::LiftHold`].
+    pub const FOURTH: u16 = 4;
     /// The highest version that this build applies.
-    pub const NEWEST: u16 = Self::THIRD;
+    pub const NEWEST: u16 = Self::FOURTH;
 
     /// Drops display-only fields that are too new for `level`, so that a cluster keeps granting
     /// during an upgrade.
@@ -485,24 +496,24 @@ impl Command {
         match self {
             Self::RaiseLevel { to } => *to,
             Self::WriteCatalog(_) => Self::THIRD,
-            Self::Administer(order) if matches!(order.action, Action::ChangeCatalog { .. }) => {
-                Self::THIRD
-            }
+            Self::Administer(order) => match order.action {
+                Action::Hold { .. } | Action::LiftHold => Self::FOURTH,
+                Action::ChangeCatalog { .. } => Self::THIRD,
+                Action::ChangeCluster { stage: Stage::Done, .. } => Self::SECOND,
+                Action::ChangeCluster { .. }
+                | Action::ForceRelease { .. }
+                | Action::RevokeLease { .. }
+                | Action::SetDomain { .. } => Self::FIRST,
+            },
             Self::RaiseTokenFloor { .. } | Self::NoteRenewals(_) => Self::SECOND,
             Self::Acquire(request) if request.address.is_some() => Self::SECOND,
             Self::OpenLease(request) if request.address.is_some() => Self::SECOND,
-            Self::Administer(order)
-                if matches!(order.action, Action::ChangeCluster { stage: Stage::Done, .. }) =>
-            {
-                Self::SECOND
-            }
             Self::Acquire(_)
             | Self::Release(_)
             | Self::OpenLease(_)
             | Self::Renew { .. }
             | Self::EndLease { .. }
             | Self::CancelWait { .. }
-            | Self::Administer(_)
             | Self::Expire { .. }
             | Self::EndDrained { .. }
             | Self::PassOn { .. }

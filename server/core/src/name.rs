@@ -143,6 +143,14 @@ impl ClientId {
 /// The domain of resources without a slash, or with nothing before it.
 pub const DEFAULT_DOMAIN: &str = "default";
 
+impl Principal {
+    /// Stands for the service itself in the audit.
+    #[must_use]
+    pub fn service() -> Self {
+        Self(SmolStr::new_static("leasehold"))
+    }
+}
+
 impl ResourceName {
     /// The unit of isolation: the part before the first slash.
     #[must_use]

@@ -9,6 +9,9 @@
 //! - **A hold** blocks new grants while old ones may still be in use.
 //!
 //! This is a pure function of the state and [`Restore`], so every tool restores alike.
+//!
+//! A log that may have lost its last entries takes the same precautions by a command, but keeps its
+//! cluster and its leases.
 
 use crate::command::{EndedHow, LeftHow};
 use crate::ids::{ClusterId, LeaseId, Token};
@@ -206,15 +209,20 @@ impl Iterator for Restoring<'_> {
 impl Step<'_> {
     /// Ends all tickets first, so that none is granted when a grant ends.
     fn end_some(&mut self) {
+        if !self.end_some_tickets(LeftHow::LeaseEnded) {
+            self.end_some_leases();
+        }
+    }
+
+    /// Returns whether there were any.
+    fn end_some_tickets(&mut self, how: LeftHow) -> bool {
         let tickets = self.state.tickets.iter().map(|(_, ticket)| ticket.clone());
         let tickets: Vec<_> = tickets.take(PIECE).collect();
-        if tickets.is_empty() {
-            return self.end_some_leases();
-        }
-        for ticket in tickets {
-            self.end_ticket(&ticket, LeftHow::LeaseEnded);
+        for ticket in &tickets {
+            self.end_ticket(ticket, how);
             self.drop_idle(&ticket.resource);
         }
+        !tickets.is_empty()
     }
 
     fn end_some_leases(&mut self) {
@@ -235,6 +243,18 @@ impl Step<'_> {
     pub(crate) fn raise_token_floor(&mut self, floor: u64) -> Outcome {
         self.state.head.last_token = self.state.head.last_token.max(floor.min(FLOOR_MAX));
         Outcome::Done { more: false }
+    }
+
+    pub(crate) fn hold(&mut self, floor: u64, ttl_ms: u64) -> Outcome {
+        // A lost grant may belong to a lease that is still open.
+        let open = self.state.leases.iter().map(|(_, lease)| lease.longest_ttl_ms);
+        let hold_ms = open.fold(ttl_ms.min(self.state.limits.ttl_max_ms), u64::max);
+        let head = &mut self.state.head;
+        head.hold_ms = head.hold_ms.max(hold_ms.min(HOLD_MS_MAX));
+        head.revision = head.revision.max((head.revision + JUMP).min(REVISION_LIMIT));
+        // A release would hand its lock to a waiter, hold or not.
+        while self.end_some_tickets(LeftHow::Disconnected) {}
+        self.raise_token_floor(floor)
     }
 
     pub(crate) fn end_hold(&mut self) -> Outcome {

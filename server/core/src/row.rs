@@ -83,7 +83,7 @@ pub struct Head {
     pub at_ms: u64,
     /// The highest version of commands that the log may hold. See [`Command::version`].
     pub level: u16,
-    /// After a restore: how long a leader blocks grants after its takeover.
+    /// After a restore or a lost end of the log: how long a leader blocks grants after its takeover.
     pub hold_ms: u64,
 }
 

@@ -9,6 +9,7 @@
 //! expire ID ID ..              drained T                   passon T N
 //! trim ended=N history=N       limits k=N ..               domain D queue_max=N|none [if=N|absent]
 //! confirm ID T,T               level N                     unhold
+//! hold FLOOR TTL               lift
 //! floor N                      renewed ID:MS ID:MS ..
 //! write VERSION KEY:VALUE KEY .. [audit=TARGET]            a key alone is removed
 //! ```
@@ -159,6 +160,8 @@ pub(crate) fn parse(line: &str, term: u64, limits: &Limits) -> Command {
             change: cluster_change(words.at(1), words.at(2)),
             stage: if words.has("refused") { Stage::Refused } else { Stage::Begun },
         }),
+        "hold" => order(Action::Hold { floor: number(words.at(1)), ttl_ms: number(words.at(2)) }),
+        "lift" => order(Action::LiftHold),
         "unhold" => Command::EndHold { term },
         "confirm" => Command::ConfirmEnded {
             lease: lease(words.at(1)),

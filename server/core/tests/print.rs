@@ -125,6 +125,8 @@ pub(crate) fn action(action: &Action) -> String {
             format!("force {resource} {token} {when}")
         }
         Action::ChangeCatalog { action, target } => format!("catalog {action} {target}"),
+        Action::Hold { floor, ttl_ms } => format!("hold {floor} {ttl_ms}"),
+        Action::LiftHold => "lift".to_owned(),
         Action::RevokeLease { lease } => format!("revoke {:x}", lease.0),
         Action::SetDomain { domain, limits, expected } => {
             let limits = match limits.map(|limits| limits.queue_max) {

@@ -311,6 +311,7 @@ pub(crate) fn authorize(app: &App, route: &Route, caller: &Caller) -> Result<(),
     // Never answer from a state that has not caught up with the log. A page reads none itself.
     if !route.is_ops()
         && !route.is_dashboard()
+        && (!route.is_diagnosis() || app.node.is_empty())
         && let Some(what) = app.node.waits_for()
     {
         return Err(Fault::not_ready(&what));

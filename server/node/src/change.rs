@@ -236,7 +236,9 @@ fn audited(record: &AuditRecord) -> ChangeKind {
         }
         Action::RevokeLease { .. }
         | Action::ChangeCluster { .. }
-        | Action::ChangeCatalog { .. } => (None, None, None),
+        | Action::ChangeCatalog { .. }
+        | Action::Hold { .. }
+        | Action::LiftHold => (None, None, None),
         Action::SetDomain { domain, .. } => (None, Some(domain.clone()), None),
     };
     ChangeKind::Audited {
@@ -260,6 +262,8 @@ pub fn action_name(action: &Action) -> &str {
         Action::SetDomain { limits: Some(_), .. } => "set_domain",
         Action::SetDomain { limits: None, .. } => "unset_domain",
         Action::ChangeCatalog { action, .. } => action,
+        Action::Hold { .. } => "hold",
+        Action::LiftHold => "lift_hold",
         Action::ChangeCluster { change, .. } => match change {
             ClusterChange::Add { .. } => "add_node",
             ClusterChange::Promote { .. } => "promote_node",

@@ -3,7 +3,9 @@
 
 use crate::answer::Failure;
 use crate::runtime;
+use futures_util::FutureExt as _;
 use std::future::Future;
+use std::panic::AssertUnwindSafe;
 use tokio::sync::{mpsc, oneshot};
 
 /// Requests that may wait for a round.
@@ -51,7 +53,8 @@ async fn run<Q, A: Clone>(
             newest = question;
             served.push(next);
         }
-        let answer = round.run(newest).await;
+        // After a panic these requests fail, and the next round runs: expiries depend on it.
+        let Ok(answer) = AssertUnwindSafe(round.run(newest)).catch_unwind().await else { continue };
         for ask in served {
             let _ = ask.send(answer.clone());
         }

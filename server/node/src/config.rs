@@ -57,7 +57,7 @@ pub struct PeerConfig {
     /// The advertised address for peers.
     pub advertise: String,
     /// The peer addresses of a new cluster's members, this node included. A node with data uses
-    /// them only as fallback addresses.
+    /// them as fallback addresses, or instead of the stored ones if all of them differ.
     pub founders: BTreeMap<u64, String>,
 }
 
@@ -160,6 +160,11 @@ impl NodeConfig {
             // other commands: acknowledged grants lost, tokens issued twice.
             enable_leader_restore: Some(false),
             enable_pre_vote: Some(true),
+            // Until the vote guard allows it.
+            enable_elect: false,
+            // A follower that has lost the end of its log is refilled. Its vote guard keeps it from
+            // electing a leader without that end meanwhile.
+            allow_log_reversion: Some(true),
             snapshot_policy: openraft::SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: 1_000,
             purge_batch_size: 500,

@@ -23,6 +23,7 @@ mod codec;
 mod config;
 mod forwarded;
 mod leader;
+mod log_end;
 mod metrics;
 mod node;
 mod runtime;

@@ -81,6 +81,17 @@ pub struct ClusterNode<'a> {
     /// Why it did not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unreachable: Option<Cow<'a, str>>,
+    /// Why it could not help to form a quorum, although it answers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unfit: Option<Cow<'a, str>>,
+}
+
+impl ClusterNode<'_> {
+    /// Whether it could help to form a quorum now, if it has a vote.
+    #[must_use]
+    pub fn is_fit(&self) -> bool {
+        self.role != NodeRole::Unreachable && self.unfit.is_none()
+    }
 }
 
 /// What a member does.
@@ -199,4 +210,25 @@ impl<'a> Shape<'a> for TransferLeadership<'a> {
 pub struct LeadershipTransferred {
     /// The node that leads.
     pub leader: u64,
+}
+
+/// `POST /v1/cluster/lift-hold`: locks are granted again before the hold is over.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LiftHold<'a> {
+    /// Why that is safe, for the audit: 1 to 512 bytes.
+    #[serde(borrow)]
+    #[schemars(schema_with = "schema::reason")]
+    pub reason: Cow<'a, str>,
+}
+
+impl<'a> Shape<'a> for LiftHold<'a> {
+    const FIELDS: &'static [Field] = &[Field::required("reason", Kind::Text)];
+}
+
+/// What lifting a hold did.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HoldLifted {
+    /// False if there was no hold.
+    pub lifted: bool,
 }

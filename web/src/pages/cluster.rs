@@ -14,7 +14,7 @@ impl Quorum {
     /// Counts the nodes that `votes` selects, so it can also describe a planned membership.
     pub(super) fn of(cluster: &Cluster<'_>, votes: impl Fn(&ClusterNode<'_>) -> bool) -> Self {
         let voters = || cluster.nodes.iter().filter(|node| votes(node));
-        let up = voters().filter(|node| node.role != NodeRole::Unreachable).count();
+        let up = voters().filter(|node| node.is_fit()).count();
         Self { voters: voters().count(), up }
     }
 
@@ -62,8 +62,9 @@ impl Page<'_> {
 pub(super) fn warnings(cluster: &Cluster<'_>) -> Vec<String> {
     let nodes = &cluster.nodes;
     let mut warnings = Vec::new();
-    for ClusterNode { id, unreachable, waits_for, storage_full, .. } in nodes {
+    for ClusterNode { id, unreachable, unfit, waits_for, storage_full, .. } in nodes {
         warnings.extend(unreachable.iter().map(|why| format!("Node {id} is unreachable: {why}")));
+        warnings.extend(unfit.iter().map(|why| format!("Node {id} does not count as up: {why}.")));
         warnings.extend(waits_for.iter().map(|why| format!("Node {id} is not ready: {why}")));
         if *storage_full == Some(true) {
             warnings.push(format!("The disk of node {id} is full."));

@@ -64,7 +64,7 @@ impl Overview<'_> {
         // The title and the cluster's warnings say these better: they name the nodes.
         let leaderless = self.cluster.as_ref().is_ok_and(|cluster| cluster.leader.is_none());
         let items = items.filter(|item| item.code != "no_leader" || !leaderless);
-        let items = items.filter(|item| item.code != "members_unreachable" || of_nodes.is_empty());
+        let items = items.filter(|item| !item.code.starts_with("members_") || of_nodes.is_empty());
         let mut concerns: Vec<_> = items.map(|item| item.message.to_string()).collect();
         concerns.extend(of_nodes);
         let unread = self.attention.as_ref().err().or(self.cluster.as_ref().err());

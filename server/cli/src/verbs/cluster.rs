@@ -9,7 +9,7 @@ use crate::table::Table;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use leasehold_client::{Answer, Error};
 use leasehold_wire::{
-    AddNode, ChangeNode, Cluster, ClusterNode, Code, NodeChanged, NodeRole, NodeStanding,
+    AddNode, ChangeNode, Cluster, ClusterNode, Code, LiftHold, NodeChanged, NodeRole, NodeStanding,
     TransferLeadership,
 };
 use std::time::{Duration, Instant};
@@ -72,6 +72,15 @@ pub(crate) fn command() -> Command {
                 )
                 .arg(args::reason()),
         )
+        .subcommand(
+            Command::new("lift-hold")
+                .about("Grant again before the hold after a restore or a damaged log is over")
+                .after_help(
+                    "A client may still hold a lock that is not on record. Lift the hold only if \
+                     all holders have stopped, or a fence guards all that they write.",
+                )
+                .arg(args::reason().required(true)),
+        )
 }
 
 fn node(help: &'static str) -> Arg {
@@ -96,7 +105,11 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         Some(("promote", given)) => promote(given, service).await?,
         Some(("remove", given)) => client.remove_node(&change(given)).await?,
         Some(("transfer", given)) => return transfer(given, service).await,
-        _ => return Err(Failure::Usage("status, add, promote, remove or transfer?".to_owned())),
+        Some(("lift-hold", given)) => return lift_hold(given, service).await,
+        _ => {
+            let choice = "status, add, promote, remove, transfer or lift-hold?";
+            return Err(Failure::Usage(choice.to_owned()));
+        }
     };
     service.output.show(&changed.value, render_change)
 }
@@ -144,6 +157,13 @@ async fn transfer(given: &ArgMatches, service: &Service) -> Result<(), Failure> 
     let request = TransferLeadership { to, reason: given_reason(given) };
     let transferred = service.client.transfer_leadership(&request).await?;
     service.output.show(&transferred.value, |now| format!("node {} leads", now.leader))
+}
+
+async fn lift_hold(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
+    let request = LiftHold { reason: given_reason(given).unwrap_or_default() };
+    service.output.show(&service.client.lift_hold(&request).await?.value, |hold| {
+        if hold.lifted { "the hold is lifted" } else { "there is no hold" }.to_owned()
+    })
 }
 
 fn render_change(changed: &NodeChanged) -> String {
@@ -218,9 +238,15 @@ fn majority(cluster: &Cluster<'_>) -> String {
     let answering = voters().filter(|node| node.role != NodeRole::Unreachable).count();
     let needed = voters().count() / 2 + 1;
     let all = voters().count();
-    match answering.checked_sub(needed) {
-        Some(spare) => format!("{answering} of {all} voters answer, {spare} more may fail"),
-        None => format!("only {answering} of {all} voters answer, and {needed} are needed"),
+    let fit = voters().filter(|node| node.is_fit()).count();
+    let mut count = format!("{answering} of {all} voters answer");
+    if fit < answering {
+        count += &format!(", {fit} of them fit for a quorum");
+    }
+    match fit.checked_sub(needed) {
+        Some(spare) => format!("{count}, {spare} more may fail"),
+        None if fit < answering => format!("{count}, and {needed} are needed"),
+        None => format!("only {count}, and {needed} are needed"),
     }
 }
 
@@ -237,7 +263,7 @@ fn notes(node: &ClusterNode<'_>, cluster: &Cluster<'_>, newest: u64) -> Vec<Stri
     if !node.voter && node.role != NodeRole::Learner {
         notes.push("has no vote".to_owned());
     }
-    notes.extend(node.unreachable.as_deref().map(escape));
+    notes.extend([&node.unreachable, &node.unfit].into_iter().flatten().map(|why| escape(why)));
     notes.extend(node.waits_for.as_deref().map(|what| format!("waits for {}", escape(what))));
     let behind = node.applied_index.map_or(0, |applied| newest.saturating_sub(applied));
     if behind > BEHIND {

@@ -237,6 +237,7 @@ impl Naive {
                 self.set_domain(domain, *limits, *expected)
             }
             Action::ChangeCluster { .. } | Action::ChangeCatalog { .. } => DONE,
+            Action::Hold { .. } | Action::LiftHold => unreachable!("histories have no hold"),
         };
         let result = match &done {
             Ok(_) if matches!(order.action, Action::ChangeCluster { stage: Stage::Begun, .. }) => {

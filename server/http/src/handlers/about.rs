@@ -85,6 +85,8 @@ fn to_attention(app: &App, stats: &Stats) -> wire::Attention<'static> {
         last_token: stats.last_token.0,
         outside_token: stats.outside_token,
         unreachable: app.node.members_unreachable(),
+        unfit: &stats.unfit,
+        twin: stats.twin.as_ref(),
         panics: app.metrics.panics.get(),
         clock_jump: stats.clock_jump,
         stamps_ahead_ms: stats.stamps_ahead_ms,

@@ -16,6 +16,10 @@ pub(crate) struct Seen<'a> {
     pub(crate) outside_token: u64,
     /// Other members that do not answer.
     pub(crate) unreachable: u64,
+    /// Other voters that answer and could not help to form a quorum, with the reason.
+    pub(crate) unfit: &'a [(u64, &'static str)],
+    /// A member under whose identity a second process called, and where that one is.
+    pub(crate) twin: Option<&'a (u64, String)>,
     pub(crate) panics: u64,
     pub(crate) clock_jump: Option<ClockJump>,
     pub(crate) stamps_ahead_ms: u64,
@@ -43,6 +47,8 @@ pub(crate) fn concerns(
         on_hold(seen),
         tokens_behind(seen),
         unreachable(seen),
+        unfit(seen),
+        seen.twin.map(duplicate_node),
         panicked(seen),
         seen.clock_jump.map(clock_jumped),
         stamps_ahead(seen),
@@ -107,8 +113,9 @@ fn storage_low(seen: &Seen<'_>) -> Option<Concern<'static>> {
 
 fn on_hold(seen: &Seen<'_>) -> Option<Concern<'static>> {
     (seen.hold_ms > 0).then(|| {
-        let message = "The service was restored from a backup. It grants nothing until all earlier \
-             leases must have expired, and then resumes by itself.";
+        let message = "The service was restored, or may have lost the end of its log. It grants \
+             nothing until all earlier leases must have expired, and then resumes by itself. If \
+             all holders have stopped, `leasehold cluster lift-hold` ends that early.";
         concern(Severity::Warning, "on_hold", message, seen.hold_ms, 0)
     })
 }
@@ -137,6 +144,24 @@ fn unreachable(seen: &Seen<'_>) -> Option<Concern<'static>> {
         );
         concern(Severity::Warning, "members_unreachable", message, seen.unreachable, 0)
     })
+}
+
+fn unfit(seen: &Seen<'_>) -> Option<Concern<'static>> {
+    let each = seen.unfit.iter().map(|(id, why)| format!("Node {id} answers, but {why}. "));
+    let message = each.collect::<String>()
+        + "Such a voter cannot help to form a quorum: `leasehold cluster status` says how many \
+           more may fail.";
+    let count = seen.unfit.len() as u64;
+    (count > 0).then(|| concern(Severity::Warning, "members_unfit", message, count, 0))
+}
+
+fn duplicate_node((id, address): &(u64, String)) -> Concern<'static> {
+    let message = format!(
+        "Two processes run as node {id}: somebody started a copy of its data directory, with the \
+         peer address \"{address}\". That one was turned away. Stop it and every other copy: copies \
+         that reach each other grant the same locks and tokens as this cluster."
+    );
+    concern(Severity::Critical, "duplicate_node", message, *id, 0)
 }
 
 fn panicked(seen: &Seen<'_>) -> Option<Concern<'static>> {
@@ -234,6 +259,8 @@ mod tests {
         last_token: 7,
         outside_token: 7,
         unreachable: 0,
+        unfit: &[],
+        twin: None,
         panics: 0,
         clock_jump: None,
         stamps_ahead_ms: 0,
@@ -253,6 +280,8 @@ mod tests {
                 last_token: 7,
                 outside_token: 8,
                 unreachable: 1,
+                unfit: &[(2, "its disk is full")],
+                twin: Some(&(3, "b:7171".to_owned())),
                 panics: 2,
                 clock_jump: None,
                 stamps_ahead_ms: 0,
@@ -260,9 +289,11 @@ mod tests {
                 usage: &[],
             }),
             [
+                (Severity::Critical, "duplicate_node".to_owned()),
                 (Severity::Critical, "no_leader".to_owned()),
                 (Severity::Critical, "storage_full".to_owned()),
                 (Severity::Warning, "handler_panicked".to_owned()),
+                (Severity::Warning, "members_unfit".to_owned()),
                 (Severity::Warning, "members_unreachable".to_owned()),
                 (Severity::Warning, "old_waiter".to_owned()),
                 (Severity::Warning, "on_hold".to_owned()),

@@ -16,6 +16,7 @@ pub(crate) mod force_release;
 pub(crate) mod grants;
 pub(crate) mod health;
 pub(crate) mod leases;
+pub(crate) mod lift_hold;
 pub(crate) mod locks;
 pub(crate) mod policies;
 pub(crate) mod release;

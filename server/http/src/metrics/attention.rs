@@ -5,13 +5,14 @@ use leasehold_util::metrics::Maker;
 use leasehold_wire::{Concern, Severity};
 use prometheus::IntGaugeVec;
 
-const CRITICAL: &[&str] = &["no_leader", "storage_full", "policy_unreadable"];
+const CRITICAL: &[&str] = &["no_leader", "duplicate_node", "storage_full", "policy_unreadable"];
 const WARNING: &[&str] = &[
     "storage_low",
     "fsync_slow",
     "shedding",
     "old_waiter",
     "members_unreachable",
+    "members_unfit",
     "on_hold",
     "tokens_behind",
     "clock_jumped",

@@ -54,5 +54,15 @@ pub(super) fn entries() -> Vec<Entry> {
         .may_take::<wire::TransferLeadership<'static>>()
         .gives::<wire::LeadershipTransferred>()
         .fails([(404, Code::NotFound), (409, Code::Conflict)]),
+        Entry::new(
+            "lift-hold",
+            Tag::Cluster,
+            "End a hold early",
+            "After a restore, or when the end of the log may be lost, nothing is granted until \
+             every lock that is not on record has expired. Lift that only if all holders have \
+             stopped, or a fence guards all that they write. Goes into the audit.",
+        )
+        .takes::<wire::LiftHold<'static>>()
+        .gives::<wire::HoldLifted>(),
     ]
 }

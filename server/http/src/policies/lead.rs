@@ -104,7 +104,7 @@ fn best<'a>(voters: &'a [(NodeView, Lacks)], own: &Lacks) -> Option<&'a (NodeVie
     let able = voters.iter().filter(|(voter, lacks)| {
         let serves =
             voter.status.as_ref().is_some_and(|it| it.waits_for.is_none() && !it.storage_full);
-        serves && beyond(lacks, own).is_none()
+        serves && voter.unfit.is_none() && beyond(lacks, own).is_none()
     });
     able.min_by_key(|(voter, lacks)| (lacks.len(), Reverse(voter.log_index)))
 }
@@ -130,6 +130,7 @@ mod tests {
             voter(3, Some(NodeStatus { storage_full: true, ..well.clone() }), ""),
             voter(4, Some(NodeStatus { waits_for: Some("its log".into()), ..well.clone() }), ""),
             voter(5, None, ""),
+            (NodeView { id: 9, unfit: Some("its disk hangs"), ..view.clone() }, lacks("")),
             voter(6, Some(well.clone()), "c"),
         ];
         assert_eq!(strictly_best(&voters, &own), None);

@@ -54,6 +54,11 @@ impl Route {
         self.class == Class::Ops
     }
 
+    /// Whether this explains why a member that has restarted finds no leader.
+    pub(crate) fn is_diagnosis(&self) -> bool {
+        matches!(self.name, "cluster" | "attention")
+    }
+
     /// Whether telemetry counts its requests. The handler counts those that succeed.
     pub(crate) fn is_counted(&self) -> bool {
         self.permission == Permission::Lock && self.method == Method::POST

@@ -5,8 +5,8 @@ use super::{Answers, Class, Draining, Effect, Repeat, Route};
 use crate::dashboard;
 use crate::handlers::{
     about, acquire, audit, backup, batch, bindings, cancel_wait, clients, cluster, domains, fence,
-    force_release, grants, health, leases, locks, policies, release, renew, resource_metrics,
-    telemetry, watch, why,
+    force_release, grants, health, leases, lift_hold, locks, policies, release, renew,
+    resource_metrics, telemetry, watch, why,
 };
 use crate::openapi;
 use crate::request::accept::Gives;
@@ -116,6 +116,8 @@ pub(crate) static TABLE: &[Route] = table! {
         "remove-node" => cluster::remove, body: Single(wire::ChangeNode::FIELDS);
     POST   "/v1/cluster/transfer"       Operate    Release Write  Serve    Never  Leader
         "transfer-leadership" => cluster::transfer, body: Single(wire::TransferLeadership::FIELDS);
+    POST   "/v1/cluster/lift-hold"      Administer Release Write  Serve    Never  Leader
+        "lift-hold" => lift_hold::post, body: Single(wire::LiftHold::FIELDS);
     GET    "/v1/audit"                  Operate    Read    Read   Serve    Always Leader
         "audit" => audit::list, paged: true, query: &["limit", "cursor"];
     GET    "/v1/backup"                 Operate    Read    Read   Serve    Always Here

@@ -36,6 +36,7 @@ fn node(view: &NodeView) -> wire::ClusterNode<'_> {
         clock_ahead_ms: view.clock_ahead_ms,
         waits_for: status.and_then(|status| status.waits_for.as_deref()).map(Into::into),
         unreachable: view.unreachable.as_deref().map(Into::into),
+        unfit: view.unfit.map(Into::into),
     }
 }
 

@@ -157,6 +157,7 @@ pub(crate) fn audit_record(entry: &AuditEntry) -> wire::AuditRecord<'_> {
         Action::RevokeLease { lease } => (format!("{:08x}..", lease.0 >> 96).into(), None),
         Action::SetDomain { domain, .. } => (owned(domain), None),
         Action::ChangeCatalog { target, .. } => (owned(target), None),
+        Action::Hold { .. } | Action::LiftHold => ("cluster".into(), None),
         Action::ChangeCluster { change, .. } => (changed_node(*change).into(), None),
     };
     wire::AuditRecord {

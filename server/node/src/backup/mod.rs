@@ -37,6 +37,7 @@ mod new_directory;
 mod read;
 mod recover;
 mod restore;
+mod salvage;
 #[cfg(test)]
 mod tests;
 mod write;

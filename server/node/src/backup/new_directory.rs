@@ -9,7 +9,7 @@ use crate::runtime;
 use crate::storage::fatal::StorageFault;
 use crate::storage::history::{self, Effects, History, HistorySetup};
 use crate::storage::log::{self, Image};
-use crate::storage::open::{OpenError, directory};
+use crate::storage::open::{OpenError, agreement, directory};
 use crate::storage::state::{self, slots};
 use crate::types::{CommittedLeader, LogId, Member, Membership, SnapshotMeta, StoredMembership};
 use leasehold_core::restore::{FLOOR_MAX, RestoreError, UsedFloor};
@@ -193,12 +193,17 @@ pub(super) fn unfinished(dir: &Path, file: &str) -> PathBuf {
 }
 
 /// Opens the new directory's history. The node trims it later, by its own settings.
-pub(super) fn open_history(path: &Path, is_new: bool) -> Result<History, RestoreFailed> {
-    let failed = |cause: redb::Error| database(path, cause);
-    let db = Database::create(path).map_err(|cause| failed(cause.into()))?;
-    if is_new {
-        history::tables::create(&db).map_err(failed)?;
-    }
+pub(super) fn open_history(path: &Path) -> Result<History, RestoreFailed> {
+    let open = || -> Result<Database, redb::Error> {
+        let db = Database::create(path)?;
+        history::tables::create(&db)?;
+        // A copy names the old incarnation.
+        let txn = db.begin_write()?;
+        txn.delete_table(agreement::OWNER)?;
+        txn.commit()?;
+        Ok(db)
+    };
+    let db = open().map_err(|cause| database(path, cause))?;
     Ok(History::start(db, HistorySetup::unbounded())?)
 }
 

@@ -1,17 +1,16 @@
-//! Turns the data directory of the last surviving node into a new cluster.
+//! Turns the data directory of the last surviving node, or a damaged one, into a new cluster.
 //!
 //! The whole log is applied, committed or not: this node may not have learned of the latest
-//! commits. Entries that only the lost nodes had are lost.
+//! commits. Entries that only the lost nodes had are lost, and so are those after damage.
 
 use super::floor_note;
 use super::new_directory::{
     FloorChoice, NewDirectory, RestoreFailed, Restored, open_history, unfinished,
 };
-use crate::codec::SlotHead;
+use super::salvage::Salvage;
 use crate::runtime;
 use crate::storage::open::directory::{self, Barrier, FORMAT, Format};
-use crate::storage::open::{load_snapshot, log_file};
-use crate::storage::{history, log, state};
+use crate::storage::{history, log, state, watermark};
 use crate::types::Payload;
 use leasehold_core::limits::Limits;
 use leasehold_core::{Command, Header, LockTable};
@@ -35,62 +34,89 @@ pub struct RecoverSettings {
 /// interrupted, the node refuses to start and explains how to continue.
 pub fn recover(settings: &RecoverSettings) -> Result<Restored, RestoreFailed> {
     let dir = &settings.dir;
-    if !directory::has_log(dir) {
-        return Err(RestoreFailed::Nothing { path: dir.clone() });
+    let nothing = || RestoreFailed::Nothing { path: dir.clone() };
+    if !data_files().iter().any(|file| dir.join(file).exists()) {
+        return Err(nothing());
     }
     let hold = directory::take(dir)?;
-    let format = directory::check(dir, &[state::FILE, history::FILE])?;
-    let found = log_file::read(dir, format)?;
-    let node = found.contents.node.ok_or_else(|| RestoreFailed::Nothing { path: dir.clone() })?;
-    let loaded = load_snapshot(dir, found.contents.needs(), Command::NEWEST)?;
+    let salvage = Salvage::read(dir)?;
+    // Without log and watermark, a snapshot does not tell which of its members this node is.
+    let node = salvage.node.or((!salvage.losses.is_empty()).then_some(1)).ok_or_else(nothing)?;
 
     let making = create_stamped_dir(dir, "recovering")?;
-    let made = make(settings, &making, node, loaded, &found);
+    let made = make(settings, &making, node, salvage);
     let restored = made.inspect_err(|_| drop(fs::remove_dir_all(&making)))?;
-    let kept = swap(dir, format, &making)?;
+    let kept = swap(dir, &making)?;
     drop(hold);
     Ok(Restored { kept: Some(kept), ..restored })
+}
+
+fn data_files() -> [&'static str; 5] {
+    [Format::First.log_file(), log::FILE, watermark::FILE, state::FILE, history::FILE]
 }
 
 fn make(
     settings: &RecoverSettings,
     making: &Path,
     node: u64,
-    loaded: Option<(SlotHead, LockTable)>,
-    found: &log::Found,
+    salvage: Salvage,
 ) -> Result<Restored, RestoreFailed> {
     let dir = &settings.dir;
+    let Salvage { log, marks, snapshot, history: recorded, mut losses, .. } = salvage;
     let copy = unfinished(making, history::FILE);
-    let copied = fs::copy(dir.join(history::FILE), &copy);
-    copied.map_err(|cause| io(&copy, "could not copy the history", cause))?;
-    let history = open_history(&copy, false)?;
-    let (head, table) = loaded.unzip();
+    if recorded.is_some() {
+        let copied = fs::copy(dir.join(history::FILE), &copy);
+        copied.map_err(|cause| io(&copy, "could not copy the history", cause))?;
+    }
+    let history = open_history(&copy)?;
+    let (head, table) = snapshot.unzip();
     let mut table = table.unwrap_or_else(|| LockTable::new(Limits::default()));
     let mut last = head.and_then(|head| head.meta.last_log_id);
     let from = last.map_or(0, |id| id.index + 1);
-    let walked = found.walk(from, |entry| {
-        let id = entry.log_id;
-        match entry.payload {
-            Payload::Normal(batch) => {
-                let header = Header { term: id.leader_id.term, at_ms: batch.at_ms };
-                history.record(&table.apply(header, &batch.commands).events, id.index);
+    let walked = log.iter().try_for_each(|log| {
+        log.walk(from, |entry| {
+            let id = entry.log_id;
+            match entry.payload {
+                Payload::Normal(batch) => {
+                    let header = Header { term: id.leader_id.term, at_ms: batch.at_ms };
+                    history.record(&table.apply(header, &batch.commands).events, id.index);
+                }
+                Payload::Membership(_) | Payload::Blank => history.record(&[], id.index),
             }
-            Payload::Membership(_) | Payload::Blank => history.record(&[], id.index),
-        }
-        last = Some(id);
+            last = Some(id);
+        })
     });
     walked.map_err(|cause| io(dir, "could not read the log", cause))?;
-    let last = last.ok_or_else(|| RestoreFailed::Nothing { path: dir.clone() })?;
-    history.flush(last.index)?;
-    let note = floor_note::inside(dir);
-    let (restore, warnings) = settings.floor.plan(&table, settings.hold_ms, &note)?;
-    let term = found.contents.vote.map_or(0, |vote| vote.leader_id.term).max(last.leader_id.term);
-    let new_directory = NewDirectory { dir: making, node, term, index: last.index, history };
-    Ok(Restored { warnings, ..new_directory.make(table, &restore)? })
+    let (term, upto) = last.map_or((0, 0), |id| (id.leader_id.term, id.index));
+    history.flush(upto)?;
+
+    let marks = marks.unwrap_or_default();
+    let marked = marks.end.last.max(marks.end.doubt.and_then(|doubt| doubt.upto));
+    let index = recorded.map_or(0, |it| it.upto).max(marked.map_or(0, |id| id.index)).max(upto);
+    if index == 0 && last.is_none() && losses.is_empty() {
+        return Err(RestoreFailed::Nothing { path: dir.clone() });
+    }
+    let mut hold_ms = settings.hold_ms;
+    if index > upto || marks.end.doubt.is_some() {
+        losses.push(format!(
+            "the log after entry {upto} is lost, with its changes of policies, domains and limits: \
+             check those, or restore a backup instead"
+        ));
+        // The watermark still bounds what the lost entries have granted.
+        table.apply(Header { term, at_ms: 0 }, &[Command::RaiseTokenFloor { floor: marks.token }]);
+        let longest_ms = table.longest_ttl_ms().max(table.hold_ms()).max(marks.recent_ttl_ms());
+        hold_ms = hold_ms.or(Some(longest_ms).filter(|ms| *ms > 0));
+    }
+    let (restore, warnings) = settings.floor.plan(&table, hold_ms, &floor_note::inside(dir))?;
+    losses.extend(warnings);
+    let vote = log.and_then(|log| log.contents.vote);
+    let term = vote.map_or(0, |vote| vote.leader_id.term).max(term);
+    let new_directory = NewDirectory { dir: making, node, term, index, history };
+    Ok(Restored { warnings: losses, ..new_directory.make(table, &restore)? })
 }
 
 /// Replaces the old files with the new ones. Returns the directory that holds the old ones.
-fn swap(dir: &Path, format: Format, making: &Path) -> Result<PathBuf, RestoreFailed> {
+fn swap(dir: &Path, making: &Path) -> Result<PathBuf, RestoreFailed> {
     let kept = create_stamped_dir(dir, "before-recovery")?;
     let why = format!(
         "a recovery of it was interrupted. Its own files are in {} or still here, and the recovered \
@@ -99,7 +125,7 @@ fn swap(dir: &Path, format: Format, making: &Path) -> Result<PathBuf, RestoreFai
         making.display()
     );
     let barrier = Barrier::put(dir, &why)?;
-    for file in [format.log_file(), state::FILE, history::FILE, FORMAT] {
+    for file in data_files().into_iter().chain([FORMAT]).filter(|file| dir.join(file).exists()) {
         rename(&dir.join(file), &kept.join(file))?;
     }
     for file in [log::FILE, state::FILE, history::FILE] {

@@ -57,7 +57,7 @@ fn fill(settings: &RestoreSettings, digest: u128) -> Result<Restored, RestoreFai
     // Refuse a bad floor before the slow import of the history.
     let (restore, warnings) = floor.plan(&table, *hold_ms, &floor_note::beside(file))?;
     let (term, index) = (reader.head.term, reader.head.index);
-    let history = open_history(&unfinished(dir, history::FILE), true)?;
+    let history = open_history(&unfinished(dir, history::FILE))?;
     let (mut intake, _) = history.begin_intake(index)?;
     let mut next = first;
     while let Some(Piece::History(parcel)) = next {

@@ -61,7 +61,8 @@ impl Node {
             (table.freeze(), self.inner.shared.applied())
         };
         let revision = frozen.revision();
-        let for_first_release = first_release && downgrade::is_possible(&frozen);
+        let level = downgrade::level(&frozen, first_release);
+        let for_first_release = first_release && level == Command::FIRST;
         let head = BackupHead {
             cluster: frozen.head().cluster,
             revision,
@@ -71,7 +72,7 @@ impl Node {
             taken_at_ms: runtime::wall_clock_ms(),
             node: self.inner.replica.id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            level: if for_first_release { Command::FIRST } else { frozen.level() },
+            level,
         };
         let (sender, frames) = mpsc::channel(WAITING);
         let history = self.inner.history.clone();
@@ -117,8 +118,7 @@ fn write(
     send(start)?;
     send(whole(framer.frame(HEAD, |out| codec::encode_backup_head(head, out)))?)?;
     let mut end = BackupEnd::default();
-    let downgrades = head.level < frozen.level();
-    let state = || frozen.rows().map(|row| if downgrades { downgrade::row(row) } else { row });
+    let state = || frozen.rows().map(|row| downgrade::row(row, head.level));
     let mut cutter = Cutter::new(state());
     for chunk in &mut cutter {
         end.state.chunks += 1;
@@ -131,8 +131,9 @@ fn write(
     let mut outgoing = history.everything(frozen.head());
     while !outgoing.is_done() {
         let mut piece = outgoing.next()?;
-        if downgrades {
-            downgrade::history(&mut piece).map_err(|cause| Stopped::Failed(cause.to_string()))?;
+        if head.level < frozen.level() {
+            let downgraded = downgrade::history(&mut piece, head.level);
+            downgraded.map_err(|cause| Stopped::Failed(cause.to_string()))?;
         }
         end.pieces += 1;
         end.history_rows += (piece.records.len() + piece.audits.len() + piece.changes.len()) as u64;

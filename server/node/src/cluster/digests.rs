@@ -12,14 +12,10 @@ use crate::cluster::replica::Replica;
 use crate::codec::{self, Reply};
 use crate::metrics::Metrics;
 use crate::runtime;
-use crate::storage::fatal::{Fatal, StorageFault};
-use crate::storage::open::directory::Barrier;
-use crate::storage::state;
 use crate::types::Member;
 use futures_util::future::join_all;
 use leasehold_core::DIGEST_VERSION;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -66,8 +62,6 @@ fn judge(ours: u128, others: &[Option<u128>], is_voter: bool, leader: Option<u12
 pub(crate) struct DigestCheck {
     pub(crate) replica: Arc<Replica>,
     pub(crate) metrics: Metrics,
-    pub(crate) fatal: Fatal,
-    pub(crate) dir: PathBuf,
 }
 
 impl DigestCheck {
@@ -157,10 +151,7 @@ impl DigestCheck {
             theirs = format!("{theirs:032x}"),
             "the state of this node has diverged"
         );
-        if let Err(cause) = Barrier::put(&self.dir, &why) {
-            tracing::error!(%cause, "the data directory could not be marked");
-        }
-        self.fatal.report(&StorageFault::diverged(state::FILE, why));
+        self.replica.identity.stop_barred(why);
     }
 }
 

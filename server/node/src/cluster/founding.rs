@@ -167,7 +167,11 @@ impl Founding<'_> {
     /// Applies what was committed before the node stopped.
     async fn recover(&self) -> Result<(), StartError> {
         let raft = &self.replica.raft;
-        if raft.voter_ids().eq([self.replica.id]) {
+        let is_alone = || raft.voter_ids().eq([self.replica.id]);
+        if is_alone() {
+            self.replica.guard.may_stand().await;
+        }
+        if is_alone() && !raft.is_leader() {
             // The only voter need not wait for an election time-out.
             raft.trigger().elect(false).await.map_err(raft_failed)?;
         }
@@ -184,13 +188,14 @@ impl Founding<'_> {
         Ok(())
     }
 
-    /// A node alone raises its level and its token floor before it serves. In a cluster both may
+    /// A node alone raises its level and its token floor before it serves. In a cluster that may
     /// have to wait for a member that is away.
     fn prepares_alone(&self) -> bool {
         let members = self.replica.members();
         let table = self.replica.shared.table.read();
         members.nodes().map(|(id, _)| *id).eq([self.replica.id])
             && (table.level() < self.replica.identity.knows()
+                || self.replica.guard.log_end().owed.is_pending(&table)
                 || self.token_floor.check(&table).is_err())
     }
 
@@ -221,10 +226,22 @@ impl Founding<'_> {
                     once had peers"
                 .to_owned();
         }
-        if count - silent.len() > count / 2 {
+        if !silent.is_empty() && self.replica.guard.log_end().doubt.is_some() {
+            return format!(
+                "a leader with all that this node has acknowledged, or an answer of every voter: \
+                 the end of its log is in doubt. Start the nodes {silent:?}. If they are lost for \
+                 good: `leasehold recover --unsafe-from-one` on the node with the longest log"
+            );
+        }
+        let unfit = self.survey.unfit();
+        if silent.is_empty() || count.saturating_sub(silent.len() + unfit.len()) > count / 2 {
             return "a leader and its log".to_owned();
         }
-        format!("a quorum of the {count} voters: {silent:?} do not answer")
+        let unfit = unfit.iter().map(|(id, why)| format!("; node {id} answers, but {why}"));
+        format!(
+            "a quorum of the {count} voters: {silent:?} do not answer{}",
+            unfit.collect::<String>()
+        )
     }
 }
 

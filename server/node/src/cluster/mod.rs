@@ -13,3 +13,4 @@ pub(crate) mod reports;
 pub(crate) mod staleness;
 pub(crate) mod start_error;
 pub(crate) mod status;
+pub(crate) mod vote_guard;

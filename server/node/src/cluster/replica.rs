@@ -4,6 +4,7 @@ use crate::answer::Failure;
 use crate::cluster::membership_state::MembershipState;
 use crate::cluster::peers::Identity;
 use crate::cluster::staleness::Contact;
+use crate::cluster::vote_guard::VoteGuard;
 use crate::config::Timing;
 use crate::runtime::{self, Latch};
 use crate::status::Members;
@@ -24,6 +25,7 @@ pub(crate) struct Replica {
     pub(crate) shared: Arc<Shared>,
     pub(crate) identity: Arc<Identity>,
     pub(crate) contact: Arc<Contact>,
+    pub(crate) guard: Arc<VoteGuard>,
     pub(crate) timing: Timing,
     pub(crate) membership: MembershipState,
     /// The term in which this node serves as the leader.

@@ -1,22 +1,31 @@
 //! Builds this node's reports for its peers.
 
 use crate::cluster::membership_state::MembershipState;
-use crate::codec::Report;
+use crate::cluster::staleness::Contact;
+use crate::codec::{Health, Report};
 use crate::config::NodeConfig;
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::status::{Members, NodeStatus};
+use crate::storage::log::LogStore;
 use crate::storage::reserve::Reserve;
 use crate::storage::state::Shared;
+use crate::storage::watermark::Watermark;
 use openraft::async_runtime::WatchReceiver as _;
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// A disk that takes longer for one commit is of no use to a quorum.
+const STALLED_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 pub(crate) struct Reporter {
     pub(crate) raft: crate::Raft,
     pub(crate) shared: Arc<Shared>,
     pub(crate) reserve: Reserve,
+    pub(crate) contact: Arc<Contact>,
+    pub(crate) log: LogStore,
+    pub(crate) watermark: Arc<Watermark>,
     pub(crate) metrics: Metrics,
     pub(crate) membership: MembershipState,
     pub(crate) started: Instant,
@@ -49,7 +58,16 @@ impl Reporter {
         let settled = raft.membership_config.log_id() == raft.committed_membership_config.log_id();
         // An uncommitted membership is not reported.
         let members = settled.then(|| Members::of(&raft.membership_config));
-        Report { status, members: members.unwrap_or_default() }
+        let within = self.config.timing.election_begins();
+        let hears =
+            |leader| leader == raft.id || self.contact.hears(runtime::now(), leader, within);
+        let health = Health {
+            led: raft.current_leader.is_some_and(hears),
+            spent: self.reserve.is_spent(),
+            stalled: self.log.busy_for() > STALLED_AFTER,
+            log: self.watermark.end(),
+        };
+        Report { status, members: members.unwrap_or_default(), health: Some(health) }
     }
 }
 

@@ -1,6 +1,21 @@
 //! Why a node did not start.
 
+use crate::config::NodeConfig;
+use crate::storage::fatal::AnyError;
 use crate::storage::open::OpenError;
+
+/// What helps when a node's own data cannot be used.
+fn way_out(id: u64, dir: &std::path::Path) -> String {
+    let dir = dir.to_string_lossy();
+    let is_plain = dir.chars().all(|it| it.is_alphanumeric() || "/._-".contains(it));
+    let dir = if is_plain { dir } else { format!("'{}'", dir.replace('\'', r"'\''")).into() };
+    format!(
+        "If the other members of its cluster serve, replace this node: `leasehold cluster remove \
+         {id}`, then start an empty directory under a new id with `--join`. If it is the only node, \
+         or the last: `leasehold recover --unsafe-from-one --data-dir {dir} --token-floor auto` keeps \
+         what is whole, and ends all leases"
+    )
+}
 
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
@@ -8,8 +23,18 @@ pub enum StartError {
     /// Its files could not be opened. They are unchanged.
     #[error(transparent)]
     Open(#[from] OpenError),
+    /// Its files are damaged, missing, or do not fit together.
+    #[error("{}. {way_out}", leasehold_util::error_chain(&**what))]
+    Damaged {
+        /// What is wrong.
+        what: Box<dyn std::error::Error + Send + Sync>,
+        /// The commands that help.
+        way_out: String,
+    },
     /// The peer listener could not be bound.
-    #[error("{address}: peers cannot be answered there")]
+    #[error(
+        "{address}: peers cannot be answered there; free that address, or change `--peer-listen`"
+    )]
     Listen {
         /// The address.
         address: String,
@@ -56,4 +81,10 @@ pub enum StartError {
     /// A task of the runtime was lost.
     #[error("the task that opens the files was lost")]
     Lost,
+}
+
+impl StartError {
+    pub(crate) fn damaged(what: impl Into<AnyError>, config: &NodeConfig) -> Self {
+        Self::Damaged { what: what.into(), way_out: way_out(config.id, &config.dir) }
+    }
 }

@@ -60,6 +60,8 @@ pub struct NodeView {
     pub clock_ahead_ms: Option<i64>,
     /// Why it did not answer.
     pub unreachable: Option<String>,
+    /// Why it could not help to form a quorum, although it answers.
+    pub unfit: Option<&'static str>,
 }
 
 /// The role of a member.
@@ -83,6 +85,12 @@ pub(crate) struct Surveyed {
     pub(crate) reply: Result<(Report, i64), String>,
 }
 
+impl Surveyed {
+    pub(crate) fn report(&self) -> Option<&Report> {
+        self.reply.as_ref().ok().map(|(report, _)| report)
+    }
+}
+
 /// One round: all members but this node.
 type Round = BTreeMap<u64, Surveyed>;
 
@@ -93,6 +101,7 @@ pub(super) type Lines<T = PeerClient> = BTreeMap<u64, (Member, T)>;
 pub(crate) struct Survey {
     replica: Arc<Replica>,
     connections: Mutex<Connections>,
+    unfit: parking_lot::Mutex<Vec<(u64, &'static str)>>,
 }
 
 #[derive(Default)]
@@ -103,7 +112,17 @@ struct Connections {
 
 impl Survey {
     pub(crate) fn new(replica: Arc<Replica>) -> Self {
-        Self { replica, connections: Mutex::new(Connections::default()) }
+        Self { replica, connections: Mutex::default(), unfit: Default::default() }
+    }
+
+    /// The other voters that were unfit for a quorum in the last round, and why.
+    pub(crate) fn unfit(&self) -> Vec<(u64, &'static str)> {
+        self.unfit.lock().clone()
+    }
+
+    fn has_leader(&self, round: &Round) -> bool {
+        let mut reports = round.values().filter_map(Surveyed::report);
+        self.replica.raft.is_leader() || reports.any(|it| it.status.state == RaftState::Leader)
     }
 
     /// Returns the result of a round that began after this call.
@@ -117,10 +136,13 @@ impl Survey {
         let round = Arc::new(self.ask_all(&mut connections.lines).await);
         // A longer round means that this process was frozen, and the clocks in it are stale.
         if runtime::since(began) < 2 * ANSWERED_WITHIN {
-            let reports = round.values().filter_map(|answered| answered.reply.as_ref().ok());
-            let clocks = reports.map(|(report, _)| report.status.wall_clock_ms).collect();
+            let reports = round.values().filter_map(Surveyed::report);
+            let clocks = reports.map(|report| report.status.wall_clock_ms).collect();
             runtime::record_clock().compare(clocks);
         }
+        let (voters, has_leader) = (round.iter().filter(|it| it.1.voter), self.has_leader(&round));
+        *self.unfit.lock() =
+            voters.filter_map(|(id, one)| Some((*id, one.report()?.unfit(has_leader)?))).collect();
         connections.last = Some((began, Arc::clone(&round)));
         round
     }
@@ -184,23 +206,19 @@ fn clock_ahead_ms(theirs: u64, took: Duration) -> i64 {
 impl Survey {
     pub(crate) async fn cluster_view(&self, reporter: &Reporter) -> ClusterView {
         let (replica, round) = (&self.replica, self.round().await);
-        let (this_node, own) = (replica.id, reporter.report().status);
-        let mut nodes = vec![view(
-            this_node,
-            &replica.identity.member(),
-            replica.is_voter(this_node),
-            Ok(&own),
-        )];
+        let (this_node, own, has_leader) = (replica.id, reporter.report(), self.has_leader(&round));
+        let (member, voter) = (replica.identity.member(), replica.is_voter(this_node));
+        let mut nodes = vec![view(this_node, &member, voter, Ok(&own), has_leader)];
         nodes.extend(round.iter().map(|(id, Surveyed { member, voter, reply })| NodeView {
             clock_ahead_ms: reply.as_ref().ok().map(|(_, ahead)| *ahead),
-            ..view(*id, member, *voter, reply.as_ref().map(|(report, _)| &report.status))
+            ..view(*id, member, *voter, reply.as_ref().map(|(report, _)| report), has_leader)
         }));
         nodes.sort_by_key(|node| node.id);
         let statuses = || nodes.iter().filter_map(|node| Some((node.id, node.status.as_ref()?)));
         // A leader that was deposed and does not know it yet has the lower term.
         let leading = statuses().filter(|(_, status)| status.state == RaftState::Leader);
         let leader = leading.max_by_key(|(_, status)| status.term).map(|(id, _)| id);
-        let term = statuses().map(|(_, status)| status.term).max().unwrap_or(own.term);
+        let term = statuses().map(|(_, status)| status.term).max().unwrap_or(own.status.term);
         if let Some(node) = nodes.iter_mut().find(|node| Some(node.id) == leader) {
             node.role = NodeRole::Leader;
         }
@@ -209,7 +227,14 @@ impl Survey {
     }
 }
 
-fn view(id: u64, member: &Member, voter: bool, status: Result<&NodeStatus, &String>) -> NodeView {
+fn view(
+    id: u64,
+    member: &Member,
+    voter: bool,
+    report: Result<&Report, &String>,
+    has_leader: bool,
+) -> NodeView {
+    let status = report.map(|report| &report.status);
     NodeView {
         id,
         peer_addr: member.peer.clone(),
@@ -226,5 +251,6 @@ fn view(id: u64, member: &Member, voter: bool, status: Result<&NodeStatus, &Stri
         status: status.ok().cloned(),
         clock_ahead_ms: None,
         unreachable: status.err().cloned(),
+        unfit: report.ok().and_then(|report| report.unfit(has_leader)),
     }
 }

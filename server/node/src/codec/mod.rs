@@ -10,6 +10,7 @@
 //! | `row` | snapshot rows |
 //! | `raft` | votes, log ids, memberships, the head of a snapshot |
 //! | `history` | ended grants, audit records, changes |
+//! | `watermark` | how far the log has come |
 //! | `backup` | the parts of a backup |
 //! | `peer`, `session`, `status` | peer messages, forwarded requests, node status |
 //! | `payloads` | values that several formats carry |
@@ -27,6 +28,7 @@ mod session;
 mod status;
 #[cfg(test)]
 mod testing;
+mod watermark;
 
 pub(crate) use backup::{
     decode_backup_end, decode_backup_head, decode_backup_piece, encode_backup_end,
@@ -52,9 +54,10 @@ pub(crate) use session::{
     SessionMessage, decode_session_message, encode_answer, encode_beat, encode_hang_up,
     encode_request,
 };
-pub(crate) use status::{Report, StatusRequest, encode_status_request};
+pub(crate) use status::{Health, Report, StatusRequest, encode_status_request};
 #[cfg(test)]
 pub(crate) use testing::samples;
+pub(crate) use watermark::{MARKS_BYTES, Marks, decode_marks, encode_marks};
 
 use entry::decode_known_entry;
 use serde::{Deserialize, Serialize};

@@ -5,8 +5,10 @@
 
 use super::peer::MESSAGE;
 use super::raft::{StoredLogId, log_id_in, log_id_out};
+use super::watermark::{log_end_in, log_end_out};
 use super::{DecodeError, Reader, peer, write_bare};
 use crate::codec::NodeInfo;
+use crate::log_end::LogEnd;
 use crate::status::{Members, NodeStatus};
 use serde::{Deserialize, Serialize};
 
@@ -25,9 +27,39 @@ pub(crate) struct StatusRequest {
 pub(crate) struct Report {
     pub(crate) status: NodeStatus,
     pub(crate) members: Members,
+    /// `None` from a release that does not report it.
+    pub(crate) health: Option<Health>,
 }
 
-/// `status.timing` follows this. Older releases do not send it.
+/// What decides whether a node can help to form a quorum. The order of fields is the format.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Health {
+    /// It leads, or hears its leader.
+    pub(crate) led: bool,
+    /// It takes no entries for lack of space.
+    pub(crate) spent: bool,
+    /// A commit has been waiting for its disk for seconds.
+    pub(crate) stalled: bool,
+    #[serde(skip)]
+    pub(crate) log: LogEnd,
+}
+
+impl Report {
+    /// Why the node could not help to form a quorum. `has_leader`: some member leads.
+    pub(crate) fn unfit(&self, has_leader: bool) -> Option<&'static str> {
+        let health = self.health.unwrap_or(Health { led: true, ..Health::default() });
+        let reasons = [
+            (health.log.doubt.is_some(), "the end of its log is in doubt"),
+            (health.spent, "its disk has no room for entries"),
+            (health.stalled, "its disk does not finish a write"),
+            (has_leader && !health.led, "it does not hear the leader"),
+            (has_leader && self.status.waits_for.is_some(), "it has not caught up"),
+        ];
+        reasons.into_iter().find_map(|(holds, why)| holds.then_some(why))
+    }
+}
+
+/// `status.timing` and then `health` follow this. Older releases do not send them.
 #[derive(Serialize, Deserialize)]
 struct SentReport {
     status: NodeStatus,
@@ -46,6 +78,9 @@ pub(super) fn status_out(report: &Report) -> Vec<u8> {
     write_bare(&sent, &mut out);
     if let Some(timing) = &report.status.timing {
         write_bare(timing, &mut out);
+        if let Some(health) = report.health {
+            write_bare(&(health, log_end_out(health.log)), &mut out);
+        }
     }
     out
 }
@@ -56,10 +91,15 @@ pub(super) fn status_in(bytes: &[u8]) -> Result<Report, DecodeError> {
     if !reader.rest.is_empty() {
         sent.status.timing = Some(reader.read()?);
     }
+    let mut health = None;
+    if !reader.rest.is_empty() {
+        let (known, log) = reader.read()?;
+        health = Some(Health { log: log_end_in(log), ..known });
+    }
     let incarnations = sent.members.into_iter().map(|(id, bits)| (id, u128::from_be_bytes(bits)));
     let members =
         Members { at: sent.members_at.map(log_id_in), incarnations: incarnations.collect() };
-    Ok(Report { status: truncate_texts(sent.status), members })
+    Ok(Report { status: truncate_texts(sent.status), members, health })
 }
 
 pub(crate) fn encode_status_request(ask: &StatusRequest) -> Vec<u8> {
@@ -80,16 +120,38 @@ mod tests {
 
     #[test]
     fn what_a_later_version_says_beyond_this_one_is_passed_over() {
-        let mut bytes = status_out(&samples::report());
-        bytes.extend_from_slice(b"of a later version");
-        assert_eq!(status_in(&bytes).expect("the known part is whole"), samples::report());
-        let known = status_out(&samples::report()).len();
-        let mut earlier = samples::report();
-        earlier.status.timing = None;
-        let first = status_out(&earlier).len();
-        assert_eq!(status_in(&bytes[..first]).expect("an earlier version"), earlier);
-        let mut cut = (0..known).filter(|at| *at != first);
+        let mut report = Report { health: Some(samples::health()), ..samples::report() };
+        let known = status_out(&report);
+        let bytes = [&known[..], b"of a later version"].concat();
+        assert_eq!(status_in(&bytes).expect("the known part is whole"), report);
+        let earlier =
+            [|it: &mut Report| it.health = None, |it: &mut Report| it.status.timing = None];
+        let ends = earlier.map(|forget: fn(&mut Report)| {
+            forget(&mut report);
+            let end = status_out(&report).len();
+            assert_eq!(status_in(&bytes[..end]).expect("an earlier version"), report);
+            end
+        });
+        let mut cut = (0..known.len()).filter(|at| !ends.contains(at));
         assert!(cut.all(|at| status_in(&bytes[..at]).is_err()), "no part may be missing");
+    }
+
+    #[test]
+    fn a_member_that_answers_is_unfit_for_a_reason_that_it_names() {
+        let well = Health { led: true, ..Health::default() };
+        let unfit = |health, waits: bool, has_leader| {
+            let mut report = Report { health, ..samples::report() };
+            report.status.waits_for = waits.then(|| "the log".to_owned());
+            report.unfit(has_leader).unwrap_or_default()
+        };
+        assert_eq!(unfit(Some(well), false, true), "");
+        assert_eq!(unfit(Some(Health::default()), true, false), "", "all wait for an election");
+        assert!(unfit(Some(Health::default()), false, true).contains("does not hear"));
+        assert!(unfit(Some(Health { spent: true, ..well }), false, true).contains("no room"));
+        assert!(unfit(Some(Health { stalled: true, ..well }), false, true).contains("a write"));
+        assert!(unfit(Some(samples::health()), false, false).contains("in doubt"));
+        assert_eq!(unfit(None, false, true), "", "an earlier release");
+        assert!(unfit(None, true, true).contains("caught up"));
     }
 
     #[test]

@@ -8,6 +8,7 @@
 //! 6.2.
 
 use crate::cluster::replica::Replica;
+use crate::cluster::vote_guard::forced_vote;
 use crate::config::Timing;
 use crate::leader::batcher::Batcher;
 use crate::leader::confirm::Confirmer;
@@ -17,8 +18,9 @@ use crate::metrics::Metrics;
 use crate::runtime;
 use crate::storage::history::History;
 use crate::token_floor::TokenFloor;
-use crate::types::{CommittedLeader, LeaderId, LogId, Vote, VoteRequest};
-use leasehold_core::Limits;
+use crate::types::{Batch, CommittedLeader};
+use leasehold_core::command::{Action, Administer};
+use leasehold_core::{Command, Limits, Principal};
 use openraft::async_runtime::WatchReceiver;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -133,7 +135,7 @@ impl Leadership {
         if self.confirmer.confirm().await.is_err() || !self.begin_history().await {
             return false;
         }
-        if self.leader() != Some(leader) {
+        if !self.pay_hold().await || self.leader() != Some(leader) {
             return false;
         }
         // The table is held, so that no entry of this term is applied before its deadlines start.
@@ -156,6 +158,34 @@ impl Leadership {
         };
         runtime::spawn(takeover.run());
         true
+    }
+
+    /// Commits the hold that this node owes, if any. It precedes all other commands: even a release
+    /// could issue a token to a waiter. Every voter has agreed to it, and so knows its version.
+    async fn pay_hold(&self) -> bool {
+        let owed = self.replica.guard.log_end().owed;
+        let is_pending = || owed.is_pending(&self.replica.shared.table.read());
+        if is_pending() {
+            let order = Administer {
+                by: Principal::service(),
+                source: format!("node {}", self.replica.id).into(),
+                reason: format!(
+                    "the end of the log may be lost; tokens go on above {}",
+                    owed.floor
+                )
+                .into(),
+                action: Action::Hold { floor: owed.floor, ttl_ms: owed.ttl_ms },
+            };
+            let commands = vec![
+                Command::RaiseLevel { to: Command::FOURTH },
+                Command::Administer(order.into()),
+            ];
+            let batch = Batch { proposer: 0, seq: 0, at_ms: runtime::wall_clock_ms(), commands };
+            let written = self.replica.raft.client_write(Arc::new(batch));
+            let _ =
+                runtime::timeout_at(runtime::now() + self.replica.timing.election(), written).await;
+        }
+        !is_pending()
     }
 
     /// Marks a restored history as complete from now on, when its hold starts. This must precede
@@ -220,12 +250,7 @@ pub(crate) async fn step_down(replica: &Replica, of: CommittedLeader) {
     let raft = &replica.raft;
     let Some(other) = raft.voter_ids().find(|voter| *voter != replica.id) else { return };
     let term = of.term.saturating_add(1);
-    let ask = VoteRequest {
-        vote: Vote { leader_id: LeaderId { term, voted_for: other }, committed: false },
-        // Longer than any log, so that the vote is granted.
-        last_log_id: Some(LogId::new(CommittedLeader::new(term), u64::MAX)),
-        leadership_transfer: true,
-    };
+    let ask = forced_vote(term, other);
     let voted = runtime::timeout_at(runtime::now() + STEP_DOWN_WITHIN, raft.vote(ask)).await;
     match voted {
         Some(Ok(response)) => {

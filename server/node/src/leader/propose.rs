@@ -225,7 +225,10 @@ fn command_bytes(command: &Command) -> usize {
                 Action::ForceRelease { resource, .. } => resource.as_str().len(),
                 Action::SetDomain { domain, .. } => domain.len(),
                 Action::ChangeCatalog { action, target } => action.len() + target.len(),
-                Action::RevokeLease { .. } | Action::ChangeCluster { .. } => 0,
+                Action::RevokeLease { .. }
+                | Action::ChangeCluster { .. }
+                | Action::Hold { .. }
+                | Action::LiftHold => 0,
             };
             FIXED + words + target
         }

@@ -12,6 +12,7 @@ use crate::cluster::reporter::Reporter;
 use crate::cluster::staleness::Contact;
 use crate::cluster::start_error::StartError;
 use crate::cluster::status::Survey;
+use crate::cluster::vote_guard::VoteGuard;
 use crate::config::NodeConfig;
 use crate::forwarded::Answers;
 use crate::leader::batcher::Batcher;
@@ -23,7 +24,6 @@ use crate::leader::quota::Quota;
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::storage::fatal::{Fatal, StorageFault};
-use crate::storage::history::History;
 use crate::storage::log::LogStore;
 use crate::storage::open::{Opened, Setup, Sizes, open};
 use crate::storage::replay::replay;
@@ -78,15 +78,20 @@ impl Node {
             keep_audits: config.audit_max,
             digest_every: config.digest_every,
         };
-        let opened = runtime::blocking(move || open(setup)).await.ok_or(StartError::Lost)??;
+        let opened = match runtime::blocking(move || open(setup)).await.ok_or(StartError::Lost)? {
+            Err(refusal) if refusal.is_damage() => {
+                return Err(StartError::damaged(refusal, config));
+            }
+            opened => opened?,
+        };
         let reserve =
             Reserve::new(config.dir.clone(), config.reserve_bytes, metrics.clone(), &opened);
         reserve.room_to_start().await;
         let listener = listen(config).await?;
         let (leading, led) = watch::channel(None);
-        let replica = start_raft(config, &opened, led).await?;
+        let replica = start_raft(config, &opened, &fatal, led).await?;
         let leader = LeaderParts::new(config, &replica, hub, reserve, &metrics);
-        let cluster = ClusterParts::new(config, &replica, &leader, &opened.history, &metrics);
+        let cluster = ClusterParts::new(config, &replica, &leader, &opened, &metrics);
         let (log, machine) = (opened.log.clone(), opened.machine.clone());
         let inner = Inner {
             shared: opened.shared.clone(),
@@ -166,28 +171,26 @@ impl Node {
                 confirmer: leader.confirmer.clone(),
                 shared: replica.shared.clone(),
                 contact: replica.contact.clone(),
+                guard: replica.guard.clone(),
                 metrics: metrics.clone(),
                 answers: cluster.answers.clone(),
                 reporter: cluster.reporter.clone(),
                 sources: cluster.reports.sources.clone(),
             };
-            listener.start(host, stop.clone());
+            self.spawn_vital("peers", listener.run(host, stop.clone()));
         }
-        let digests = DigestCheck {
-            replica: replica.clone(),
-            metrics: metrics.clone(),
-            fatal: fatal.clone(),
-            dir: config.dir.clone(),
-        };
+        let digests = DigestCheck { replica: replica.clone(), metrics: metrics.clone() };
         self.spawn_vital("digests", digests.run());
         let upkeep =
             Upkeep::new(cluster.reconfigurer.clone(), leader.reserve.clone(), metrics.clone());
         let disk = leader.reserve.clone().run(self.inner.history.clone());
+        let marks = cluster.reporter.watermark.clone().keep(replica.shared.clone(), fatal.clone());
         self.spawn_vital("upkeep", async move {
             // They keep the files open, so a shutdown does not wait for their rounds to end.
             tokio::select! {
                 () = upkeep.run() => {}
                 () = disk => {}
+                () = marks => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }
         });
@@ -252,6 +255,7 @@ async fn listen(config: &NodeConfig) -> Result<Option<PeerListener>, StartError>
 async fn start_raft(
     config: &NodeConfig,
     opened: &Opened,
+    fatal: &Fatal,
     leading: watch::Receiver<Option<CommittedLeader>>,
 ) -> Result<Arc<Replica>, StartError> {
     let identity = Arc::new(Identity::new(
@@ -259,12 +263,13 @@ async fn start_raft(
         opened.incarnation,
         opened.shared.clone(),
         opened.log.clone(),
+        fatal.clone(),
     ));
     let raft_config =
         config.raft().validate().map_err(|cause| StartError::Settings(cause.to_string()))?;
     let contact = Arc::new(Contact::new());
     let replayed = replay(opened.log.clone(), opened.machine.clone()).await;
-    replayed.map_err(|cause| StartError::Raft(cause.to_string()))?;
+    replayed.map_err(|cause| StartError::damaged(cause, config))?;
     let raft = crate::Raft::new(
         config.id,
         Arc::new(raft_config),
@@ -273,12 +278,15 @@ async fn start_raft(
         opened.machine.clone(),
     )
     .await
-    .map_err(|cause| StartError::Raft(cause.to_string()))?;
-    identity.follow(raft.server_metrics());
+    .map_err(|cause| StartError::damaged(format!("raft did not start: {cause}"), config))?;
     contact.follow(raft.data_metrics());
     // Wait until Raft has published the membership, which the admission of peers needs.
     raft.with_raft_state(|_| ()).await.map_err(|cause| StartError::Raft(cause.to_string()))?;
+    identity.follow(raft.server_metrics());
+    let alone_for = config.peers.as_ref().map(|_| config.timing.election()).unwrap_or_default();
+    let guard = VoteGuard::new(raft.clone(), opened, fatal.clone(), runtime::now() + alone_for);
     Ok(Arc::new(Replica {
+        guard: Arc::new(guard),
         id: config.id,
         raft,
         shared: opened.shared.clone(),
@@ -317,7 +325,7 @@ impl ClusterParts {
         config: &NodeConfig,
         replica: &Arc<Replica>,
         leader: &LeaderParts,
-        history: &History,
+        opened: &Opened,
         metrics: &Metrics,
     ) -> Self {
         let survey = Arc::new(Survey::new(replica.clone()));
@@ -330,6 +338,9 @@ impl ClusterParts {
                 raft: replica.raft.clone(),
                 shared: replica.shared.clone(),
                 reserve: leader.reserve.clone(),
+                contact: replica.contact.clone(),
+                log: opened.log.clone(),
+                watermark: opened.watermark.clone(),
                 metrics: metrics.clone(),
                 membership: replica.membership.clone(),
                 started: runtime::now(),
@@ -340,7 +351,7 @@ impl ClusterParts {
                 survey: survey.clone(),
                 batcher: leader.batcher.clone(),
                 confirmer: leader.confirmer.clone(),
-                history: history.clone(),
+                history: opened.history.clone(),
                 current: Default::default(),
             }),
             survey,

@@ -2,12 +2,12 @@
 
 use std::error::Error;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 
 pub(crate) type AnyError = Box<dyn Error + Send + Sync>;
 
-const DIVERGED: &str = "hold the same state as the other nodes";
+const BARRED: &str = "go on with it";
 
 /// A failed storage operation. The state of the file is unknown afterwards.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -24,15 +24,15 @@ impl StorageFault {
         Self { file, doing, cause: Arc::from(cause.into()) }
     }
 
-    /// This node's state differs from the majority's at the same log entry.
-    pub(crate) fn diverged(file: &'static str, why: String) -> Self {
-        Self::new(file, DIVERGED, why)
+    /// No node may run on this data directory again.
+    pub(crate) fn barred(why: String) -> Self {
+        Self::new("the data directory", BARRED, why)
     }
 
-    /// Whether the node stops because its state has diverged from that of the others.
+    /// Whether the data contradicts the cluster: it has diverged, or is a copy of a running node's.
     #[must_use]
     pub fn is_divergence(&self) -> bool {
-        self.doing == DIVERGED
+        self.doing == BARRED
     }
 
     /// openraft's traits return `io::Error`.
@@ -46,15 +46,26 @@ impl StorageFault {
 #[derive(Debug, Clone)]
 pub(crate) struct Fatal {
     first: watch::Sender<Option<StorageFault>>,
+    last_will: Arc<OnceLock<Arc<dyn LastWill>>>,
+}
+
+/// Runs before anybody learns of a fault, since the process then exits at once.
+pub(crate) trait LastWill: std::fmt::Debug + Send + Sync {
+    fn note_fault(&self);
 }
 
 impl Fatal {
     pub(crate) fn new() -> Self {
-        Self { first: watch::Sender::new(None) }
+        Self { first: watch::Sender::new(None), last_will: Arc::default() }
+    }
+
+    pub(crate) fn leave_to(&self, will: Arc<dyn LastWill>) {
+        let _ = self.last_will.set(will);
     }
 
     /// Keeps only the first fault; later ones usually follow from it.
     pub(crate) fn report(&self, fault: &StorageFault) {
+        self.last_will.get().inspect(|will| will.note_fault());
         let is_first = self.first.send_if_modified(|first| {
             let empty = first.is_none();
             first.get_or_insert_with(|| fault.clone());

@@ -12,3 +12,4 @@ pub(crate) mod state;
 #[cfg(test)]
 pub(crate) mod testing;
 mod wal;
+pub(crate) mod watermark;

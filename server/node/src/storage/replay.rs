@@ -36,15 +36,12 @@ mod tests {
     use crate::types::{Entry, LogId};
 
     /// Replays a log of 3,000 entries, of which 2,500 are committed, onto the state `before`.
-    async fn applied_after(before: Vec<Entry>, purged: Option<LogId>) -> Option<LogId> {
+    async fn applied_after(before: Vec<Entry>) -> Option<LogId> {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut opened = open_dir(dir.path());
         append(&mut opened.log, vec![entry(1, 0, vec![])]).await.expect("synced");
         append(&mut opened.log, entries(1..3_000)).await.expect("synced");
         opened.log.save_committed(Some(log_id(1, 2_500))).await.expect("queued");
-        if let Some(upto) = purged {
-            opened.log.purge(upto).await.expect("queued");
-        }
         let mut opened = restart(opened, dir.path());
         apply(&mut opened.machine, before).await;
         replay(opened.log.clone(), opened.machine.clone()).await.expect("it is readable");
@@ -53,16 +50,11 @@ mod tests {
 
     #[tokio::test]
     async fn it_applies_what_is_committed_and_no_more() {
-        assert_eq!(applied_after(vec![], None).await, Some(log_id(1, 2_500)));
-    }
-
-    #[tokio::test]
-    async fn it_applies_nothing_behind_a_gap() {
-        assert_eq!(applied_after(vec![], Some(log_id(1, 9))).await, None);
+        assert_eq!(applied_after(vec![]).await, Some(log_id(1, 2_500)));
     }
 
     #[tokio::test]
     async fn it_applies_nothing_to_a_state_of_a_later_term() {
-        assert_eq!(applied_after(vec![entry(5, 0, vec![])], None).await, Some(log_id(5, 0)));
+        assert_eq!(applied_after(vec![entry(5, 0, vec![])]).await, Some(log_id(5, 0)));
     }
 }

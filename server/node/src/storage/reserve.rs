@@ -11,7 +11,7 @@ use crate::storage::history::{self, History};
 use crate::storage::log::{self, LogStore};
 use crate::storage::open::Opened;
 use crate::storage::open::directory::OLD_RESERVE;
-use crate::storage::state;
+use crate::storage::{state, watermark};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,6 +20,9 @@ use std::time::Duration;
 
 /// With less free space than this many reserves, the disk may fill at any moment.
 const LITTLE: u64 = 4;
+
+/// The reserve takes at most this part of a volume, or a small one would be full from the start.
+const VOLUME_PARTS: u64 = 4;
 
 /// With less room a node does not start: its first writes would fail.
 const START_MIN_BYTES: u64 = 256 << 10;
@@ -55,6 +58,14 @@ struct Status {
 
 impl Reserve {
     pub(crate) fn new(dir: PathBuf, bytes: u64, metrics: Metrics, opened: &Opened) -> Self {
+        let fitted = Space::of(&dir).map_or(0, |space| space.total / VOLUME_PARTS);
+        // Some file systems report no size.
+        let bytes = if (1..bytes).contains(&fitted) {
+            tracing::info!(bytes = fitted, "the reserve is a quarter of this small volume");
+            fitted
+        } else {
+            bytes
+        };
         let (log, backlog) = (opened.log.clone(), opened.backlog.clone());
         let status = Arc::new(Status { growth: u64::MAX.into(), ..Status::default() });
         Self { dir, bytes, metrics, log, backlog, status }
@@ -219,7 +230,7 @@ impl Space {
     }
 }
 
-/// Waits while the log has yet to be created and the disk is full.
+/// Waits while the log or its watermark has yet to be created and the disk is full.
 pub(crate) async fn room_to_create(dir: &Path, metrics: &Metrics) {
     let is_full = || {
         let old = dir.join(OLD_RESERVE).metadata().map_or(0, |file| file.len());
@@ -229,7 +240,7 @@ pub(crate) async fn room_to_create(dir: &Path, metrics: &Metrics) {
         Space::of(dir).is_ok_and(short)
     };
     let mut logged = false;
-    while !dir.join(log::FILE).exists() && is_full() {
+    while ![log::FILE, watermark::FILE].iter().all(|file| dir.join(file).exists()) && is_full() {
         pause_start(dir, metrics, &mut logged).await;
     }
 }

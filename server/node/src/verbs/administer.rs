@@ -131,6 +131,13 @@ impl Node {
         }
     }
 
+    /// Ends a hold early. Returns whether there was one.
+    pub async fn lift_hold(&self, call: Call, operator: Operator) -> Result<bool, Failure> {
+        self.inner.replica.check_leading()?;
+        let entry = self.administer(call, operator, Action::LiftHold).await?;
+        Ok(matches!(entry.outcome, Outcome::Done { .. }))
+    }
+
     /// Audits a stage of a cluster change. A change whose start was not recorded must not be made.
     pub async fn note_cluster_change(
         &self,

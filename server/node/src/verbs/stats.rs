@@ -28,12 +28,16 @@ pub struct Stats {
     pub storage_full: bool,
     /// Too little space is free to fill the reserve.
     pub reserve_incomplete: bool,
-    /// After a restore: for how long after its takeover a leader grants nothing, in milliseconds.
+    /// For how long a hold refuses all grants, in milliseconds.
     pub hold_ms: u64,
     /// A jump of this node's wall clock within the last hour.
     pub clock_jump: Option<ClockJump>,
     /// How far the newest time stamp lies in the future, in milliseconds; 0 if it does not.
     pub stamps_ahead_ms: u64,
+    /// Other voters that answer and could not help to form a quorum, and why.
+    pub unfit: Vec<(u64, &'static str)>,
+    /// A member as which a second process has called lately, and the address of that process.
+    pub twin: Option<(u64, String)>,
     /// Whether this node leads.
     pub leading: bool,
     /// The age of the oldest ticket in milliseconds; 0 without one, and on a follower.
@@ -92,9 +96,11 @@ impl Node {
             usage,
             storage_full,
             reserve_incomplete: self.inner.leader.reserve.is_incomplete(),
-            hold_ms: self.hub().hold_left_ms().unwrap_or(hold_ms),
+            hold_ms: self.hub().hold_left_ms().unwrap_or(hold_ms).min(hold_ms),
             clock_jump,
             stamps_ahead_ms,
+            unfit: self.inner.cluster.survey.unfit(),
+            twin: self.inner.replica.identity.twin(),
             leading: oldest.is_some(),
             oldest_waiter_ms: oldest.map_or(0, |oldest| runtime::ms(oldest.ticket)),
         }

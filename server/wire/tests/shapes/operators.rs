@@ -43,6 +43,7 @@ fn node(id: u64, role: NodeRole) -> ClusterNode<'static> {
         clock_ahead_ms: Some(-3),
         waits_for: None,
         unreachable: None,
+        unfit: None,
     }
 }
 

@@ -20,7 +20,7 @@ pub(crate) use upkeep::{OwnMembership, Upkeep, stranger};
 
 use crate::answer::ANSWER_WITHIN;
 use crate::cluster::replica::Replica;
-use crate::cluster::status::Survey;
+use crate::cluster::status::{Survey, Surveyed};
 use crate::leader::batcher::Batcher;
 use crate::leader::confirm::Confirmer;
 use crate::runtime;
@@ -151,11 +151,13 @@ impl Reconfigurer {
     }
 
     /// Requires a reachable quorum of `voters`; without one the change could never be undone.
-    /// Returns the unreachable voters.
+    /// Returns the voters that are unreachable or unfit.
     async fn check_quorum(&self, voters: &BTreeSet<u64>) -> Result<Vec<u64>, MembershipError> {
         let round = self.survey.round().await;
         let own = self.replica.id;
-        let answers = |id: &u64| *id == own || round.get(id).is_some_and(|one| one.reply.is_ok());
+        // A voter that has yet to catch up does so by itself.
+        let is_fit = |one: &Surveyed| one.report().is_some_and(|it| it.unfit(false).is_none());
+        let answers = |id: &u64| *id == own || round.get(id).is_some_and(is_fit);
         let silent: Vec<u64> = voters.iter().copied().filter(|id| !answers(id)).collect();
         let needed = voters.len() / 2 + 1;
         if voters.len() - silent.len() < needed {

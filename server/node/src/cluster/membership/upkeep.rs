@@ -27,6 +27,7 @@ use std::time::Duration;
 /// The interval between status requests.
 const ASK_AGAIN: Duration = Duration::from_secs(2);
 /// The interval while a voter's disk is nearly full: the leader must know before it grants more.
+/// Also while a voter is unfit, or this node's votes depend on the answers.
 const ASK_SOON: Duration = Duration::from_millis(200);
 /// The time-out of an address update.
 const CHANGED_WITHIN: Duration = Duration::from_secs(5);
@@ -75,6 +76,7 @@ impl Upkeep {
         let mut ask_at = runtime::now();
         while !self.replica.stopped.is_set() {
             self.check_log();
+            self.replica.guard.confirm().await;
             if runtime::now() >= ask_at {
                 ask_at = runtime::now() + self.survey().await;
             }
@@ -103,6 +105,8 @@ impl Upkeep {
     /// Polls the other members. Returns the delay until the next poll.
     async fn survey(&mut self) -> Duration {
         let round = self.reconfigurer.survey.round().await;
+        let voters = round.iter().filter(|(_, one)| one.voter).map(|(id, one)| (*id, one.report()));
+        self.replica.guard.consider(&voters.collect()).await;
         let own = OwnMembership::of(&self.replica);
         for (id, answered) in round.iter() {
             if let Ok((report, _)) = &answered.reply {
@@ -119,7 +123,9 @@ impl Upkeep {
             self.update_addresses().await;
         }
         self.hand_over_if_full(&round).await;
-        again
+        let is_calm =
+            self.replica.guard.is_confirmed() && self.reconfigurer.survey.unfit().is_empty();
+        if is_calm { again } else { ASK_SOON }
     }
 
     /// A leader whose disk is full refuses acquires that a quorum of the others could take.

@@ -3,8 +3,8 @@
 use super::append_age::LeaderSide;
 use super::{Frames, HANDSHAKE_WITHIN, Identity, PROTOCOLS, framed};
 use crate::codec::{
-    self, AppendTiming, DecodeError, MembershipView, NodeInfo, Reply, SessionMessage, Unwelcome,
-    Welcome,
+    self, AppendTiming, DecodeError, Hello, MembershipView, NodeInfo, Reply, SessionMessage,
+    Unwelcome, Welcome,
 };
 use crate::runtime;
 use crate::types::{AppendRequest, Member};
@@ -18,6 +18,9 @@ use tokio::net::TcpStream;
 
 /// The delay between attempts at successive addresses of a peer.
 const HEAD_START: Duration = Duration::from_millis(100);
+
+/// An address that accepts no connection for this long has no node behind it.
+const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
 /// A peer that reads nothing for this long counts as gone, even if TCP keeps retrying.
 const SENT_WITHIN: Duration = Duration::from_secs(10);
@@ -67,6 +70,7 @@ pub(crate) struct PeerClient {
     /// The expected incarnation, if the peer is a member.
     incarnation: Option<u128>,
     connection: Option<Connection>,
+    probe: bool,
 }
 
 impl PeerClient {
@@ -78,7 +82,13 @@ impl PeerClient {
 
     /// A client for a node whose incarnation is unknown.
     pub(crate) fn by_address(us: Arc<Identity>, peer: u64, address: String) -> Self {
-        Self { us, peer, entered: address.clone(), address, incarnation: None, connection: None }
+        let entered = address.clone();
+        Self { us, peer, entered, address, incarnation: None, connection: None, probe: false }
+    }
+
+    /// Asks which process answers as the peer. That one does not probe back.
+    pub(super) async fn probe(self) -> Result<NodeInfo, PeerError> {
+        Ok(Self { probe: true, ..self }.connect().await?.1)
     }
 
     /// Connects and returns the peer's side of the handshake.
@@ -176,21 +186,29 @@ impl PeerClient {
 
     /// Resolves the name at every attempt, because the peer may have moved.
     async fn connect_at(&self, address: String) -> Result<Greeted, PeerError> {
-        let frames = match TcpStream::connect(&address).await.and_then(framed) {
-            Ok(frames) => frames,
-            Err(cause) => return Err(PeerError::Connect { address, cause }),
-        };
+        let stream =
+            runtime::timeout_at(runtime::now() + CONNECT_WITHIN, TcpStream::connect(&address));
+        let frames =
+            match stream.await.unwrap_or(Err(io::ErrorKind::TimedOut.into())).and_then(framed) {
+                Ok(frames) => frames,
+                Err(cause) => return Err(PeerError::Connect { address, cause }),
+            };
         let mut connection = Connection { frames, address, appends: LeaderSide::default() };
         let greeting = async {
-            connection.send(codec::encode_hello(&self.us.hello(self.peer))).await?;
+            let hello = Hello { probe: self.probe, ..self.us.hello(self.peer) };
+            connection.send(codec::encode_hello(&hello)).await?;
             let bytes = connection.next().await?;
             codec::decode_welcome(&bytes).map_err(|cause| connection.undecodable(cause))
         };
         let welcome = runtime::timeout_at(runtime::now() + HANDSHAKE_WITHIN, greeting).await;
         match welcome.ok_or_else(|| connection.silent(HANDSHAKE_WITHIN))?? {
             Welcome::Refused(why) => {
-                if let Unwelcome::Commands(level) = why {
-                    self.us.require_version(level);
+                match &why {
+                    Unwelcome::Commands(level) => self.us.require_version(*level),
+                    Unwelcome::Twin(other) if self.incarnation.is_some() => {
+                        self.us.stop_as_copy(self.peer, other);
+                    }
+                    _ => {}
                 }
                 Err(connection.unwelcome(why))
             }

@@ -6,7 +6,10 @@
 use super::PROTOCOLS;
 use crate::codec::{Hello, MembershipView, NodeInfo, StatusRequest, Unwelcome};
 use crate::config::{NodeConfig, PeerConfig};
+use crate::runtime;
+use crate::storage::fatal::Fatal;
 use crate::storage::log::LogStore;
+use crate::storage::open::directory::Barrier;
 use crate::storage::state::Shared;
 use crate::types::{Member, Outdated, TypeConfig};
 use openraft::async_runtime::WatchReceiver as _;
@@ -14,8 +17,14 @@ use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
+
+/// How long a second process under a member's identity is reported.
+const TWIN_REMEMBERED: Duration = Duration::from_secs(900);
+const ADDRESS_CHARS_MAX: usize = 300;
 
 type RaftMetrics = WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
 
@@ -29,6 +38,14 @@ pub(crate) struct Identity {
     log: LogStore,
     /// The addresses that members have announced, by id.
     announced: Mutex<BTreeMap<u64, Member>>,
+    /// The process that speaks for each member.
+    processes: Mutex<BTreeMap<u64, u64>>,
+    /// The addresses that the members had before the whole cluster was moved or copied.
+    left_behind: OnceLock<BTreeMap<u64, String>>,
+    /// When a second process last called as a member, the member, and the address of that process.
+    twin: Mutex<Option<(Instant, u64, String)>>,
+    dir: PathBuf,
+    fatal: Fatal,
     /// Set once Raft runs.
     raft: OnceLock<RaftMetrics>,
     /// Set once this node is found to be too old for its cluster.
@@ -40,13 +57,15 @@ pub(crate) struct Identity {
 pub(super) struct Caller {
     id: u64,
     incarnation: u128,
+    process: u64,
     cluster: Option<[u8; 16]>,
 }
 
 impl From<&Hello> for Caller {
     fn from(hello: &Hello) -> Self {
         let Hello { from, cluster, .. } = *hello;
-        Self { id: from, incarnation: hello.caller.incarnation, cluster }
+        let (incarnation, process) = (hello.caller.incarnation, hello.caller.process());
+        Self { id: from, incarnation, process, cluster }
     }
 }
 
@@ -73,6 +92,7 @@ impl Identity {
         incarnation: u128,
         shared: Arc<Shared>,
         log: LogStore,
+        fatal: Fatal,
     ) -> Self {
         let peers = config.peers.as_ref();
         let info = NodeInfo {
@@ -80,6 +100,7 @@ impl Identity {
             commands: config.commands,
             http: config.http.clone(),
             peer: peers.map(|peers| peers.advertise.clone()).unwrap_or_default(),
+            run: runtime::random() as u64,
         };
         let founders = peers.and_then(founders_checksum);
         Self {
@@ -90,13 +111,21 @@ impl Identity {
             shared,
             log,
             announced: Mutex::default(),
+            processes: Mutex::default(),
+            left_behind: OnceLock::new(),
+            twin: Mutex::default(),
+            dir: config.dir.clone(),
+            fatal,
             raft: OnceLock::new(),
             outdated: watch::Sender::new(None),
         }
     }
 
-    /// Reads the membership from Raft from now on.
+    /// Reads the membership from Raft, which has published it, from now on.
     pub(crate) fn follow(&self, raft: RaftMetrics) {
+        let members = raft.borrow_watched().membership_config.clone();
+        let stored = members.nodes().map(|(id, member)| (*id, member.peer.clone())).collect();
+        let _ = self.left_behind.set(left_behind(self.id, &self.addresses, stored));
         let _ = self.raft.set(raft);
     }
 
@@ -136,12 +165,20 @@ impl Identity {
     }
 
     /// Records both addresses that a member announces.
-    pub(super) fn note(&self, id: u64, info: &NodeInfo) {
-        self.keep(id, member_of(info));
+    pub(super) fn note(&self, caller: &Caller, info: &NodeInfo) {
+        if self.admits(caller) == Admission::Everything {
+            self.keep(caller.id, member_of(info));
+        }
     }
 
-    /// Records only the peer address: a starting node connects before it knows its HTTP address.
+    /// Records the process, and only its peer address: a starting node connects before it knows its
+    /// HTTP address.
     pub(super) fn note_address(&self, id: u64, info: &NodeInfo) {
+        if self.is_other_member(id, info.incarnation) {
+            let mut processes = self.processes.lock();
+            processes.retain(|id, _| self.known(*id).is_some());
+            processes.insert(id, info.process());
+        }
         let announced = self.announced.lock().get(&id).cloned();
         let Some(Member { http, .. }) = announced.or_else(|| self.known(id)) else { return };
         self.keep(id, Member { http, ..member_of(info) });
@@ -149,9 +186,7 @@ impl Identity {
 
     /// Keeps one entry per current member and incarnation. Former members are dropped.
     fn keep(&self, id: u64, member: Member) {
-        let is_member = |id: u64, announced: &Member| {
-            self.member_incarnation(id) == Some(announced.incarnation)
-        };
+        let is_member = |id: u64, it: &Member| self.is_other_member(id, it.incarnation);
         if member.peer.is_empty() || !is_member(id, &member) {
             return;
         }
@@ -160,21 +195,72 @@ impl Identity {
         announced.insert(id, member);
     }
 
+    /// False until this node is a member itself: its log may end in addresses of long ago.
+    fn is_other_member(&self, id: u64, incarnation: u128) -> bool {
+        self.member_incarnation(id) == Some(incarnation) && self.known(self.id).is_some()
+    }
+
+    /// Where the members are now. No address that was left behind stays for a restart to dial.
     pub(crate) fn announced(&self) -> BTreeMap<u64, Member> {
-        self.announced.lock().clone()
+        let configured = self.addresses.iter().filter_map(|(id, peer)| {
+            let stored = self.known(*id).filter(|it| self.is_left_behind(*id, &it.peer))?;
+            Some((*id, Member { peer: peer.clone(), ..stored }))
+        });
+        let announced = self.announced.lock().clone();
+        configured.chain(announced).collect()
+    }
+
+    fn is_left_behind(&self, id: u64, address: &str) -> bool {
+        self.left_behind.get().and_then(|old| old.get(&id)).is_some_and(|old| old == address)
+    }
+
+    /// The member as which a process calls that does not speak for it yet.
+    pub(super) fn unverified(&self, hello: &Hello) -> Option<Member> {
+        let is_new = self.processes.lock().get(&hello.from) != Some(&hello.caller.process());
+        let is_member = self.is_other_member(hello.from, hello.caller.incarnation);
+        self.known(hello.from).filter(|_| is_new && is_member)
+    }
+
+    pub(super) fn note_twin(&self, id: u64, address: &str) {
+        let address = address.chars().take(ADDRESS_CHARS_MAX).collect();
+        *self.twin.lock() = Some((runtime::now(), id, address));
+    }
+
+    /// The member as which a second process has called lately, and the address of that process.
+    pub(crate) fn twin(&self) -> Option<(u64, String)> {
+        let (at, id, address) = self.twin.lock().clone()?;
+        (runtime::since(at) < TWIN_REMEMBERED).then_some((id, address))
+    }
+
+    /// Member `by` has found another process under this node's identity at `address`.
+    pub(super) fn stop_as_copy(&self, by: u64, address: &str) {
+        self.stop_barred(format!(
+            "node {} already runs at {address}, as node {by} says, so this directory is a copy of \
+             its data. For a cluster of its own, use `leasehold backup` and `leasehold restore`. If \
+             the other process is the copy, stop it, remove the file `barred` here and start again",
+            self.id
+        ));
+    }
+
+    /// Stops this node, and bars its data directory.
+    pub(crate) fn stop_barred(&self, why: String) {
+        Barrier::stop_node(&self.dir, &self.fatal, why);
     }
 
     /// The addresses to try for a peer, the likeliest first. A wrong one is harmless, because the
     /// handshake identifies the node.
     ///
     /// 1. The announced one. Committing it may need the vote of the node that moved.
-    /// 2. `entered`, the one in the membership.
+    /// 2. The one in the newest membership, else `entered`, unless it was left behind.
     /// 3. The configured one, for when most members moved at once.
     pub(super) fn addresses(&self, peer: u64, incarnation: u128, entered: &str) -> Vec<String> {
         let announced = self.announced.lock().get(&peer).cloned();
         let announced = announced.filter(|member| member.incarnation == incarnation);
         let mut addresses: Vec<String> = Vec::with_capacity(3);
-        let entered = Some(entered.to_owned());
+        // The caller may have its address from an older membership.
+        let stored = self.known(peer).filter(|member| member.incarnation == incarnation);
+        let entered = stored.map_or_else(|| entered.to_owned(), |member| member.peer);
+        let entered = Some(entered).filter(|address| !self.is_left_behind(peer, address));
         let all =
             [announced.map(|member| member.peer), entered, self.addresses.get(&peer).cloned()];
         for address in all.into_iter().flatten() {
@@ -209,6 +295,7 @@ impl Identity {
             caller: self.info(),
             founders: self.founders.filter(|_| self.is_empty()),
             level: self.level(),
+            probe: false,
         }
     }
 
@@ -247,7 +334,8 @@ impl Identity {
     /// Source: Ongaro's dissertation (2014), section 4.1.
     pub(super) fn admits(&self, caller: &Caller) -> Admission {
         if let Some(known) = self.member_incarnation(caller.id) {
-            let same = known == caller.incarnation;
+            let process = self.processes.lock().get(&caller.id).copied();
+            let same = known == caller.incarnation && process.is_none_or(|it| it == caller.process);
             return if same { Admission::Everything } else { Admission::Nothing };
         }
         let ours = self.cluster();
@@ -319,6 +407,18 @@ impl Identity {
 
 pub(crate) fn member_of(info: &NodeInfo) -> Member {
     Member { http: info.http.clone(), peer: info.peer.clone(), incarnation: info.incarnation }
+}
+
+/// The `stored` addresses, if `configured` moves this node and every other member that it lists.
+/// Otherwise `--peers` may just be out of date, or some members stay where they are.
+fn left_behind(
+    id: u64,
+    configured: &BTreeMap<u64, String>,
+    stored: BTreeMap<u64, String>,
+) -> BTreeMap<u64, String> {
+    let mut listed = stored.iter().filter_map(|(id, old)| Some((*id, configured.get(id)? != old)));
+    let is_listed = listed.clone().any(|(it, _)| it == id) && listed.clone().count() > 1;
+    if is_listed && listed.all(|(_, moved)| moved) { stored } else { BTreeMap::new() }
 }
 
 /// Equal on nodes that are configured with the same founders.

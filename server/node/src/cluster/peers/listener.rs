@@ -1,10 +1,12 @@
 //! Accepts peer connections and performs the handshake.
 
+use super::copies::find_twin;
 use super::identity::Caller;
 use super::serve::serve;
 use super::{HANDSHAKE_WITHIN, Identity, framed};
 use crate::cluster::reporter::{Reporter, Sources};
 use crate::cluster::staleness::Contact;
+use crate::cluster::vote_guard::VoteGuard;
 use crate::codec::{self, Unwelcome, Welcome};
 use crate::forwarded::Answers;
 use crate::leader::confirm::Confirmer;
@@ -41,6 +43,7 @@ pub(crate) struct Host {
     pub(crate) confirmer: Confirmer,
     pub(crate) shared: Arc<Shared>,
     pub(crate) contact: Arc<Contact>,
+    pub(crate) guard: Arc<VoteGuard>,
     pub(crate) metrics: Metrics,
     pub(crate) answers: Answers,
     pub(crate) reporter: Reporter,
@@ -53,11 +56,11 @@ impl PeerListener {
     }
 
     /// Serves peers until `stop` is set.
-    pub(crate) fn start(self, host: Host, stop: watch::Receiver<bool>) {
+    pub(crate) async fn run(self, host: Host, stop: watch::Receiver<bool>) {
         if let Ok(address) = self.listener.local_addr() {
             tracing::info!(%address, "peers are answered");
         }
-        runtime::spawn(accept(self.listener, host, stop));
+        accept(self.listener, host, stop).await;
     }
 }
 
@@ -102,16 +105,19 @@ async fn connection(stream: TcpStream, host: Host, full: bool) -> io::Result<()>
     let first = runtime::timeout_at(runtime::now() + HANDSHAKE_WITHIN, frames.next()).await;
     let Some(Some(first)) = first else { return Err(io::ErrorKind::TimedOut.into()) };
     let hello = codec::decode_hello(&first?).map_err(io::Error::other)?;
-    let judged = if full { Err(Unwelcome::Full) } else { host.us.judge(&hello) };
-    let welcome = match &judged {
-        Ok(version) => {
-            host.us.note_address(hello.from, &hello.caller);
-            Welcome::Protocol {
-                version: *version,
-                info: host.us.info(),
-                membership_view: host.us.membership_view(hello.from),
-            }
+    let mut judged = if full { Err(Unwelcome::Full) } else { host.us.judge(&hello) };
+    if judged.is_ok() && !hello.probe {
+        match find_twin(&host.us, &hello).await? {
+            Some(twin) => judged = Err(twin),
+            None => host.us.note_address(hello.from, &hello.caller),
         }
+    }
+    let welcome = match &judged {
+        Ok(version) => Welcome::Protocol {
+            version: *version,
+            info: host.us.info(),
+            membership_view: host.us.membership_view(hello.from),
+        },
         Err(why) => {
             match why {
                 // Normal: the caller tries every known address of another node.
@@ -123,7 +129,7 @@ async fn connection(stream: TcpStream, host: Host, full: bool) -> io::Result<()>
     };
     frames.send(Bytes::from(codec::encode_welcome(&welcome))).await?;
     match judged {
-        Ok(_) => serve(frames, host, Caller::from(&hello)).await,
-        Err(_) => Ok(()),
+        Ok(_) if !hello.probe => serve(frames, host, Caller::from(&hello)).await,
+        _ => Ok(()),
     }
 }

@@ -3,6 +3,7 @@
 //! | file | holds |
 //! | --- | --- |
 //! | `identity` | this node's identity; which callers it admits |
+//! | `copies` | two processes under one identity |
 //! | `client` | the calling end: dialling, handshake, requests |
 //! | `listener`, `serve` | the serving end |
 //! | `network` | openraft's network traits; pipelined appends |
@@ -22,6 +23,7 @@
 mod append_age;
 mod bodies;
 mod client;
+mod copies;
 mod identity;
 mod listener;
 mod network;

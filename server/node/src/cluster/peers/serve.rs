@@ -5,9 +5,7 @@ use super::identity::{Admission, Caller};
 use super::listener::Host;
 use super::snapshot::Arriving;
 use super::{Frames, HANDSHAKE_WITHIN};
-use crate::codec::{
-    self, AppendTiming, DecodeError, PeerRequest, Reply, SnapshotRequest, StatusRequest,
-};
+use crate::codec::{self, AppendTiming, DecodeError, PeerRequest, Reply, SnapshotRequest};
 use crate::runtime;
 use crate::storage::history::History;
 use crate::storage::state::{Snapshot, StateMachine};
@@ -18,6 +16,7 @@ use futures_util::{SinkExt as _, StreamExt as _, stream};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::Fatal;
 use openraft::raft::{StreamAppendError, StreamAppendResult};
+use std::cmp::Ordering;
 use std::io;
 use std::sync::Arc;
 use std::time::Instant;
@@ -175,8 +174,18 @@ impl Serving {
     async fn answer(&mut self, ask: PeerRequest) -> Option<Reply> {
         match ask {
             PeerRequest::Append(ask, timing) => {
+                self.host.guard.has_asked().await;
+                let ids = ask.prev_log_id.into_iter().chain(ask.entries.iter().map(|it| it.log_id));
+                if let Err(why) = self.host.check_committed(&ask.vote, ids) {
+                    return Some(Reply::Unable(why.to_owned()));
+                }
                 self.append(ask, timing);
                 None
+            }
+            PeerRequest::Vote(ask) | PeerRequest::PreVote(ask)
+                if let Some(refusal) = self.host.guard.refuse(&ask) =>
+            {
+                Some(Reply::Vote(refusal))
             }
             PeerRequest::Vote(ask) => Some(respond(self.host.raft.vote(ask).await, Reply::Vote)),
             PeerRequest::PreVote(ask) => {
@@ -194,7 +203,10 @@ impl Serving {
             }
             PeerRequest::Chunk(chunk) => Some(self.chunk(chunk).await),
             PeerRequest::ReadIndex => Some(respond(self.host.read_index().await, Reply::ReadIndex)),
-            PeerRequest::Status(ask) => Some(self.host.status(ask)),
+            PeerRequest::Status(ask) => {
+                self.host.us.note(&self.caller, &ask.info);
+                Some(Reply::Status(Box::new(self.host.reporter.report())))
+            }
             PeerRequest::Digests => Some(Reply::Digests(self.host.shared.digests.recent())),
             PeerRequest::Report(topic, question) => {
                 Some(Reply::Report(self.host.sources.report(topic, question).await))
@@ -317,11 +329,6 @@ impl Host {
         Ok(self.shared.applied().map_or(0, |id| id.index))
     }
 
-    fn status(&self, ask: StatusRequest) -> Reply {
-        self.us.note(ask.from, &ask.info);
-        Reply::Status(Box::new(self.reporter.report()))
-    }
-
     async fn history(&self) -> Result<History, Fatal<TypeConfig>> {
         let history = self.raft.with_state_machine(|machine: &mut StateMachine| {
             let history = machine.history().clone();
@@ -352,10 +359,39 @@ impl Host {
         if last.leader_id.term > vote.leader_id.term {
             return Err("a snapshot that is newer than its leader");
         }
-        let committed = self.raft.data_metrics().borrow_watched().last_applied;
-        let contradicts =
-            committed.is_some_and(|committed| last > committed && last.index <= committed.index);
-        if contradicts { Err("a snapshot that contradicts what is committed here") } else { Ok(()) }
+        self.check_committed(vote, [last].into_iter())
+    }
+
+    /// Stops this node if its leader has other entries than those that are applied here. openraft
+    /// would go on with both.
+    fn check_committed(
+        &self,
+        leader: &Vote,
+        mut ids: impl Iterator<Item = LogId>,
+    ) -> Result<(), &'static str> {
+        let Some(ours) = self.shared.applied() else { return Ok(()) };
+        let differs = |id: LogId| match id.index.cmp(&ours.index) {
+            Ordering::Less => id > ours,
+            Ordering::Equal => id != ours,
+            Ordering::Greater => false,
+        };
+        // Raft turns a deposed leader away, whose last entries may well differ.
+        let is_deposed = || *leader < self.raft.server_metrics().borrow_watched().vote;
+        if !ids.any(differs) || leader.leader_id.term < ours.leader_id.term || is_deposed() {
+            return Ok(());
+        }
+        self.us.stop_barred(format!(
+            "log entry {} is committed on node {}, and its leader, node {}, has another: other \
+             members have lost acknowledged writes, or were put back from copies. Tokens may be \
+             issued twice: restart the others with `--token-floor auto --fence-url URL` or \
+             `--token-floor N` above {}. Then `leasehold cluster remove {1}`, and join an empty \
+             node under a new id",
+            ours.index,
+            self.us.id(),
+            leader.leader_id.voted_for,
+            self.shared.table.read().last_token().0,
+        ));
+        Err("that contradicts what is committed here")
     }
 }
 

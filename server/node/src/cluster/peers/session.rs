@@ -337,7 +337,7 @@ async fn write_loop(
             Some(Some(message)) => sink.feed(message.into()).await?,
         }
         // Let tasks that woke together queue their messages, to send them in one write.
-        runtime::yield_now().await;
+        runtime::inline::leave().await;
         while let Ok(message) = messages.try_recv() {
             sink.feed(message.into()).await?;
         }

@@ -1,7 +1,7 @@
 //! The handshake of a peer connection.
 
 use super::frame::{HELLO, WELCOME, message, open_kind, read_head};
-use crate::codec::DecodeError;
+use crate::codec::{DecodeError, write_tail};
 use serde::{Deserialize, Serialize};
 
 /// The first message of a connection.
@@ -23,6 +23,9 @@ pub(crate) struct Hello {
     pub(crate) founders: Option<u32>,
     /// The command level of the caller's log, as far as it knows.
     pub(crate) level: u16,
+    /// The caller only asks who answers at this address.
+    #[serde(skip)]
+    pub(crate) probe: bool,
 }
 
 /// A node's incarnation, version and addresses.
@@ -36,6 +39,16 @@ pub(crate) struct NodeInfo {
     pub(crate) http: String,
     /// Where peers reach it.
     pub(crate) peer: String,
+    /// Random, and new at each start. It follows a greeting, and is 0 from earlier releases.
+    #[serde(skip)]
+    pub(crate) run: u64,
+}
+
+impl NodeInfo {
+    /// Tells two processes apart that run on copies of one data directory.
+    pub(crate) fn process(&self) -> u64 {
+        self.run ^ u64::from(crc32fast::hash(self.peer.as_bytes()))
+    }
 }
 
 /// The replying node's view of its cluster and of the caller.
@@ -84,20 +97,35 @@ pub(crate) enum Unwelcome {
          not know: upgrade that one"
     )]
     Commands(u16),
+    /// Another process answers under the caller's identity, at this address.
+    #[error("another process runs as the calling node, at {0}")]
+    Twin(String),
 }
 
 pub(crate) fn encode_hello(hello: &Hello) -> Vec<u8> {
-    message(HELLO, hello, &[])
+    let mut tail = Vec::new();
+    write_tail(&(hello.caller.run, hello.probe), &mut tail);
+    message(HELLO, hello, &tail)
 }
 
 pub(crate) fn encode_welcome(welcome: &Welcome) -> Vec<u8> {
-    message(WELCOME, welcome, &[])
+    let mut tail = Vec::new();
+    if let Welcome::Protocol { info, .. } = welcome {
+        write_tail(&info.run, &mut tail);
+    }
+    message(WELCOME, welcome, &tail)
 }
 
 pub(crate) fn decode_hello(bytes: &[u8]) -> Result<Hello, DecodeError> {
-    Ok(read_head(open_kind(HELLO, bytes)?)?.0)
+    let (mut hello, mut tail): (Hello, _) = read_head(open_kind(HELLO, bytes)?)?;
+    (hello.caller.run, hello.probe) = tail.read().unwrap_or_default();
+    Ok(hello)
 }
 
 pub(crate) fn decode_welcome(bytes: &[u8]) -> Result<Welcome, DecodeError> {
-    Ok(read_head(open_kind(WELCOME, bytes)?)?.0)
+    let (mut welcome, mut tail) = read_head(open_kind(WELCOME, bytes)?)?;
+    if let Welcome::Protocol { info, .. } = &mut welcome {
+        info.run = tail.read().unwrap_or_default();
+    }
+    Ok(welcome)
 }

@@ -137,6 +137,41 @@ fn what_the_second_version_adds_keeps_its_bytes() {
 }
 
 #[test]
+fn what_the_fourth_version_adds_keeps_its_bytes() {
+    use crate::codec::{self, Reply, Unwelcome, Welcome};
+    use leasehold_core::command::Action;
+    let actions = [Action::Hold { floor: 4_000, ttl_ms: 30_000 }, Action::LiftHold];
+    let commands = actions.map(|it| Command::Administer(Box::new(samples::administer(it))));
+    assert_eq!(commands.each_ref().map(Command::version), [Command::FOURTH; 2]);
+    let payload = crate::types::Payload::Normal(samples::batch(commands.into()));
+    let entry = crate::types::Entry { log_id: samples::log_id(9, 301), payload };
+    let mut encodings = vec![("Entry", encode_with(|out| encode_entry(&entry, out)))];
+
+    let mut hello = codec::Hello { probe: true, ..samples::hello() };
+    hello.caller.run = 77;
+    let bytes = codec::encode_hello(&hello);
+    assert_eq!(codec::decode_hello(&bytes).expect("it was just written"), hello);
+    encodings.push(("Hello", bytes));
+    let mut welcome = samples::welcome();
+    if let Welcome::Protocol { info, .. } = &mut welcome {
+        info.run = 78;
+    }
+    let twin = Welcome::Refused(Unwelcome::Twin("b:7171".to_owned()));
+    for (name, welcome) in [("Welcome", welcome), ("Twin", twin)] {
+        let bytes = codec::encode_welcome(&welcome);
+        assert_eq!(codec::decode_welcome(&bytes).expect("it was just written"), welcome);
+        encodings.push((name, bytes));
+    }
+    let report = codec::Report { health: Some(samples::health()), ..samples::report() };
+    encodings.push(("Status", codec::encode_reply(&Reply::Status(Box::new(report)))));
+    let bytes = codec::encode_marks(&samples::marks());
+    assert_eq!(codec::decode_marks(&bytes).expect("it was just written"), samples::marks());
+    encodings.push(("Marks", bytes));
+    let named = encodings.into_iter().map(|(name, bytes)| (name.to_owned(), bytes));
+    check("fourth.hex", &named.collect::<Vec<_>>());
+}
+
+#[test]
 fn what_the_third_version_adds_keeps_its_bytes() {
     use crate::change::ChangeKind;
     use leasehold_core::catalog::Value;
@@ -444,8 +479,11 @@ fn a_greeting_may_end_with_what_a_newer_release_added() {
         bytes[1..5].copy_from_slice(&crc.to_le_bytes());
         bytes
     };
-    let hello = longer(encode_hello(&samples::hello()));
-    assert_eq!(decode_hello(&hello).expect("the rest is passed over"), samples::hello());
-    let welcome = longer(encode_welcome(&samples::welcome()));
-    assert_eq!(decode_welcome(&welcome).expect("the rest is passed over"), samples::welcome());
+    let (mut hello, mut welcome) = (samples::hello(), samples::welcome());
+    if let crate::codec::Welcome::Protocol { info, .. } = &mut welcome {
+        (hello.caller.run, info.run) = (77, 78);
+    }
+    assert_eq!(decode_hello(&longer(encode_hello(&hello))).expect("it is passed over"), hello);
+    let bytes = longer(encode_welcome(&welcome));
+    assert_eq!(decode_welcome(&bytes).expect("the rest is passed over"), welcome);
 }

@@ -2,6 +2,7 @@
 
 use crate::change::{Change, ChangeKind, Named};
 use crate::codec::{self, Hello, MembershipView, NodeInfo, SlotHead, Welcome};
+use crate::log_end::{Doubt, Hold, LogEnd};
 use crate::types::{
     Batch, CommittedLeader, Entry, LeaderId, LogId, Member, Membership, Payload, SnapshotMeta,
     StoredMembership, Vote,
@@ -320,6 +321,7 @@ fn info() -> NodeInfo {
         commands: 4,
         http: "http://n3:8080".to_owned(),
         peer: "n3:8081".to_owned(),
+        run: 0,
     }
 }
 
@@ -332,6 +334,7 @@ pub(crate) fn hello() -> Hello {
         caller: info(),
         founders: Some(0xfeed),
         level: 3,
+        probe: false,
     }
 }
 
@@ -424,6 +427,7 @@ pub(crate) fn status_request() -> codec::StatusRequest {
         commands: 1,
         http: "n2:8080".to_owned(),
         peer: "n2:8081".to_owned(),
+        run: 0,
     };
     codec::StatusRequest { from: 2, info }
 }
@@ -451,6 +455,7 @@ pub(crate) fn report() -> codec::Report {
     };
     let incarnations = (1..=4).map(|id| (id, u128::from(id) << 100)).collect();
     codec::Report {
+        health: None,
         status,
         members: crate::status::Members { at: Some(log_id(9, 302)), incarnations },
     }
@@ -492,4 +497,25 @@ pub(crate) fn backup_frames() -> Vec<u8> {
     let frame = framer.frame(2, |out| out.extend_from_slice(b"a chunk"));
     bytes.extend(frame.expect("a short frame"));
     bytes
+}
+
+pub(crate) fn health() -> codec::Health {
+    let doubt = Doubt { upto: Some(log_id(9, 305)), cost: Hold { floor: 4_000, ttl_ms: 30_000 } };
+    let owed = Hold { floor: 3_000, ttl_ms: 20_000 };
+    let log = LogEnd { last: Some(log_id(9, 303)), doubt: Some(doubt), owed };
+    codec::Health { led: true, spent: false, stalled: true, log }
+}
+
+pub(crate) fn marks() -> codec::Marks {
+    codec::Marks {
+        incarnation: 3 << 100,
+        node: 3,
+        token: 700,
+        ttl_ms: [1_000, 30_000],
+        boot: 0xfeed,
+        closed: true,
+        failed: false,
+        vote: Some(vote()),
+        end: health().log,
+    }
 }

@@ -54,7 +54,7 @@ pub(crate) struct Memory {
     pub(crate) losses: Losses,
     pub(crate) drains: Drains,
     pub(crate) ages: Ages,
-    /// Until when nothing is granted after a restore.
+    /// When the hold ends.
     pub(crate) hold_ends: Option<Instant>,
 }
 
@@ -142,7 +142,11 @@ impl Hub {
         memory.hold_ends = match table.hold_ms() {
             0 => None,
             hold_ms => {
-                tracing::warn!(hold_ms, "the state was restored: nothing is granted before that");
+                tracing::warn!(
+                    hold_ms,
+                    "on hold: nothing is granted until every lock that is not on record has \
+                     expired. `leasehold cluster lift-hold` ends that early"
+                );
                 let at = now + Duration::from_millis(hold_ms);
                 memory.due.add(at, Due::EndHold);
                 Some(at)
@@ -221,7 +225,7 @@ impl Hub {
         }
     }
 
-    /// Milliseconds until locks are granted after a restore, which only the leader knows.
+    /// Milliseconds until the hold ends, which only the leader knows.
     pub(crate) fn hold_left_ms(&self) -> Option<u64> {
         let ends = self.memory().hold_ends;
         ends.map(|at| runtime::ms(at.saturating_duration_since(runtime::now())))

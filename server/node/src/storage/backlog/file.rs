@@ -1,5 +1,6 @@
 //! A redb backend that queues its operations while the disk is full.
 
+use crate::storage::fatal::Fatal;
 use crate::storage::overlay::Overlay;
 use parking_lot::{Mutex, RwLock};
 use redb::backends::FileBackend;
@@ -137,7 +138,7 @@ impl QueuedFile {
 }
 
 #[derive(Debug)]
-pub(super) struct Backend(pub(super) Arc<QueuedFile>);
+pub(super) struct Backend(pub(super) Arc<QueuedFile>, pub(super) Fatal);
 
 impl StorageBackend for Backend {
     fn len(&self) -> io::Result<u64> {
@@ -156,7 +157,9 @@ impl StorageBackend for Backend {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.change(Step::Sync)
+        // Raised here, because redb also syncs when it opens a file or is dropped.
+        let failed = |cause| self.1.raise(self.0.name, "write and sync", cause).to_io();
+        self.0.change(Step::Sync).map_err(failed)
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {

@@ -46,7 +46,8 @@ impl Backlog {
     ) -> Result<Database, DatabaseError> {
         let file = Arc::new(QueuedFile::open(dir, name)?);
         self.files.lock().get_or_insert_default().push(Arc::downgrade(&file));
-        Database::builder().set_cache_size(cache_bytes).create_with_backend(Backend(file))
+        let backend = Backend(file, self.fatal.clone());
+        Database::builder().set_cache_size(cache_bytes).create_with_backend(backend)
     }
 
     /// Whether writes wait for space.

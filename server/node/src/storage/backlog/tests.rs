@@ -1,9 +1,10 @@
 //! The disk fills at each write of a snapshot and its history.
 
 use super::file::{Backend, QueuedFile};
+use crate::storage::fatal::Fatal;
 use crate::storage::history::Filter;
 use crate::storage::open::Opened;
-use crate::storage::testing::{all_records, apply, entries, open_dir, restart};
+use crate::storage::testing::{all_records, append, apply, entries, open_dir, restart};
 use crate::storage::{history, state};
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use redb::StorageBackend;
@@ -24,6 +25,7 @@ fn records(opened: &Opened) -> usize {
 
 /// Starts a snapshot of 20 entries. Returns its task if the disk filled meanwhile.
 async fn stalled_snapshot(opened: &mut Opened) -> Option<JoinHandle<io::Result<()>>> {
+    append(&mut opened.log, entries(1..21)).await.expect("synced");
     apply(&mut opened.machine, entries(1..21)).await;
     let mut builder = opened.machine.try_create_snapshot_builder(true).await.expect("a builder");
     let task = tokio::spawn(async move { builder.build_snapshot().await.map(drop) });
@@ -65,6 +67,7 @@ async fn a_snapshot_and_its_history_go_on_when_space_returns_write_by_write() {
         let mut opened = open_dir(dir.path());
         fill_after(&opened, name, Some(0));
         let snapshot = stalled_snapshot(&mut opened).await.expect("nothing fits");
+        append(&mut opened.log, entries(21..201)).await.expect("synced");
         apply(&mut opened.machine, entries(21..201)).await;
         opened.history.flush(200).expect("a full disk is no fault");
         assert_eq!(opened.machine.snapshot_index(), None);
@@ -84,7 +87,7 @@ fn queued_writes_are_readable_and_none_passes_a_failed_sync() {
     let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("file"), "...").expect("a file");
     let file = Arc::new(QueuedFile::open(dir.path(), "file").expect("it exists"));
-    let backend = Backend(Arc::clone(&file));
+    let backend = Backend(Arc::clone(&file), Fatal::new());
     *file.fault.lock() = Some((0, ErrorKind::StorageFull));
     backend.write(0, b"a").and_then(|()| backend.sync_data()).expect("they are queued");
     *file.fault.lock() = Some((1, ErrorKind::QuotaExceeded));

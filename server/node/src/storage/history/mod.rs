@@ -204,6 +204,17 @@ impl History {
         })
     }
 
+    /// The log has lost its entries after `upto` for good, and others will take their indexes. What
+    /// the lost ones have recorded stays. Blocks.
+    pub(crate) fn rewind(&self, upto: u64) -> Result<(), StorageFault> {
+        self.flush(u64::MAX)?;
+        self.core.pending.rewind(upto);
+        self.core.file.transact(|_, books| {
+            books.layout.applied = books.layout.applied.min(upto);
+            Ok(())
+        })
+    }
+
     /// Replaces [`UNTIL_FIRST_LEADER`] with this instant: the old cluster may have run until now.
     /// Does nothing otherwise. Blocks.
     pub(crate) fn begin(&self, ms: u64) -> Result<(), StorageFault> {

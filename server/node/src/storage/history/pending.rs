@@ -159,6 +159,13 @@ impl Pending {
         self.set_retention(|retention| retention.before_ms = retention.before_ms.max(before_ms));
     }
 
+    /// Takes the entries after `applied` for new ones again.
+    pub(super) fn rewind(&self, applied: u64) {
+        let mut state = self.state.lock();
+        state.applied = state.applied.min(applied);
+        self.durable.fetch_min(applied, Ordering::AcqRel);
+    }
+
     pub(super) fn retention(&self) -> Retention {
         self.state.lock().retention
     }
@@ -211,7 +218,8 @@ impl Pending {
     pub(super) fn next(&self) -> Job {
         let mut state = self.state.lock();
         while !state.is_due(self.batch, self.write_delay()) {
-            self.work.wait_for(&mut state, self.settle.max(Duration::from_millis(1)));
+            let left = time_left(self.settle, state.since, crate::runtime::now());
+            self.work.wait_for(&mut state, left.max(Duration::from_millis(1)));
         }
         let generation = Arc::new(std::mem::take(&mut state.current));
         state.writing = Some(Arc::clone(&generation));
@@ -269,6 +277,11 @@ impl Pending {
         drop(state);
         (newer, writing.map(|older| look(&older)))
     }
+}
+
+/// A first record wakes nobody, so the wait after it is only the rest of its time.
+pub(super) fn time_left(settle: Duration, since: Option<Instant>, now: Instant) -> Duration {
+    settle - since.map(|since| now - since).filter(|it| *it < settle).unwrap_or_default()
 }
 
 impl Unwritten {

@@ -347,3 +347,13 @@ fn a_failed_sync_is_reported_to_its_waiters_and_to_the_node() {
     assert_eq!(fatal.get().expect("the node was told").file, FILE);
     assert_eq!(history.durable_index(), 1);
 }
+
+#[test]
+fn a_first_record_that_comes_during_a_wait_is_due_one_delay_later() {
+    let (settle, now) = (Duration::from_secs(5), crate::runtime::now());
+    let left = |since: Option<u64>| {
+        super::pending::time_left(settle, since.map(|it| now - Duration::from_secs(it)), now)
+    };
+    // An overdue write is put off, and is looked at again after a whole delay.
+    assert_eq!([None, Some(4), Some(9)].map(left), [5, 1, 5].map(Duration::from_secs));
+}

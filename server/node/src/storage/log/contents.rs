@@ -20,7 +20,7 @@ pub(crate) struct Contents {
     pub(crate) vote: Option<Vote>,
     pub(super) was_member: bool,
     pub(super) committed: Option<LogId>,
-    pub(super) purged: Option<LogId>,
+    pub(crate) purged: Option<LogId>,
     /// Consecutive entries.
     entries: VecDeque<Place>,
     replay_from: u64,
@@ -103,7 +103,7 @@ impl Contents {
         self.entries.front().map_or(0, |place| place.id.index)
     }
 
-    pub(super) fn last(&self) -> Option<LogId> {
+    pub(crate) fn last(&self) -> Option<LogId> {
         self.entries.back().map(|place| place.id).or(self.purged)
     }
 

@@ -36,8 +36,12 @@ impl Model {
 fn start(disk: &Arc<Drive>) -> (LogStore, Fatal) {
     let found = Found::read(disk.clone()).expect("readable");
     let fatal = Fatal::new();
-    let setup =
-        LogSetup { observer: Arc::new(Syncs::default()), fatal: fatal.clone(), tail_bytes: 4_000 };
+    let setup = LogSetup {
+        observer: Arc::new(Syncs::default()),
+        fatal: fatal.clone(),
+        tail_bytes: 4_000,
+        watermark: None,
+    };
     (LogStore::start(found, 1, setup).expect("a thread"), fatal)
 }
 

@@ -17,7 +17,7 @@ const IMAGE_STEP: usize = 256 << 10;
 /// A log that is read and checked.
 pub(crate) struct Found {
     pub(crate) contents: Contents,
-    pub(super) wal: Recovered,
+    pub(crate) wal: Recovered,
 }
 
 impl Found {
@@ -26,6 +26,14 @@ impl Found {
         let (replay, mut contents) = (Replay::begin(medium)?, Contents::default());
         contents.apply(0, replay.note())?;
         let wal = replay.run(|at, body| contents.apply(at, body))?;
+        Ok(Self { contents, wal })
+    }
+
+    /// Reads the entries up to the first damage.
+    pub(crate) fn salvage(medium: Arc<dyn Medium>) -> io::Result<Self> {
+        let (replay, mut contents) = (Replay::begin(medium)?, Contents::default());
+        contents.apply(0, replay.note())?;
+        let wal = replay.salvage(|at, body| contents.apply(at, body));
         Ok(Self { contents, wal })
     }
 

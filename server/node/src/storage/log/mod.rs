@@ -12,6 +12,8 @@
 //!   asked for them.
 //! - **L3** The stored `committed` names an entry that the file holds, or one before them all.
 //! - **L4** An entry is in memory or in the file at any moment between its append and its purge.
+//! - **L5** A commit is acknowledged only after the watermark has it.
+//! - **L6** No committed entry is truncated.
 
 mod batch;
 mod contents;
@@ -35,6 +37,7 @@ pub(crate) use record::Record;
 use crate::metrics::{LogStage, Metrics};
 use crate::storage::fatal::{Fatal, StorageFault};
 use crate::storage::wal::{Stream, Wal};
+use crate::storage::watermark::Watermark;
 use crate::types::LogId;
 use contents::Contents;
 use parking_lot::Mutex;
@@ -43,7 +46,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tail::Tail;
 use writer::Writer;
 
@@ -74,6 +77,8 @@ pub(crate) struct LogSetup {
     pub(crate) fatal: Fatal,
     /// Bytes of durable entries kept in memory for readers.
     pub(crate) tail_bytes: usize,
+    /// `None` for a log that is not in a data directory.
+    pub(crate) watermark: Option<Arc<Watermark>>,
 }
 
 /// A shared handle. Dropping the last clone stops the writer.
@@ -99,6 +104,8 @@ struct View {
     spare_bytes: AtomicU64,
     /// The newest `committed` that was saved or found.
     committed: Mutex<Option<LogId>>,
+    /// When the commit began that is being written.
+    writing_since: Mutex<Option<Instant>>,
     /// The node is known to have been a member of its cluster.
     was_member: AtomicBool,
 }
@@ -134,6 +141,7 @@ impl LogStore {
             stream: Arc::clone(wal.stream()),
             wal: Mutex::new(wal.resume()?),
             spare_bytes: AtomicU64::new(0),
+            writing_since: Mutex::new(None),
         });
         view.checkpoint()?;
         let fatal = setup.fatal.clone();
@@ -180,6 +188,11 @@ impl LogStore {
     /// Whether the node is known to have been a member, in this run or one before.
     pub(crate) fn was_member(&self) -> bool {
         self.core.view.was_member.load(Ordering::Relaxed)
+    }
+
+    /// For how long the disk has been busy with the current commit.
+    pub(crate) fn busy_for(&self) -> Duration {
+        self.core.view.writing_since.lock().map_or(Duration::ZERO, crate::runtime::since)
     }
 
     /// The number of operations that wait for the writer.

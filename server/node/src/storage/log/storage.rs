@@ -56,6 +56,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
+        let committed = *self.core.view.committed.lock();
+        if let Some(lost) = committed.filter(|id| Some(id.index) > last_log_id.map(|id| id.index)) {
+            let why = format!("its entry {} is committed, and the leader lacks it", lost.index);
+            return Err(self.core.fatal.raise(super::FILE, "truncate", why).to_io());
+        }
         self.core.view.tail.lock().truncate_after(last_log_id);
         self.submit(Op::TruncateAfter(last_log_id))
     }

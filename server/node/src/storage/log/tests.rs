@@ -5,7 +5,7 @@ use crate::codec::samples::{log_id, vote};
 use crate::storage::open::{Opened, open};
 use crate::storage::state::StateMachine;
 use crate::storage::testing::{
-    Syncs, append, busy_entry, entries, log_state, open_dir, restart, rounds, setup,
+    Syncs, append, busy_entry, entries, log_state, open_dir, restart, rounds, setup, snapshot_at,
 };
 use crate::types::{Entry, TypeConfig};
 use futures_util::TryStreamExt;
@@ -81,9 +81,12 @@ async fn a_committed_id_beyond_the_log_is_not_kept() {
 #[tokio::test]
 async fn a_stored_committed_id_beyond_the_log_is_not_believed() {
     let dir = dir();
-    drop(open_dir(dir.path()));
+    let mut opened = open_dir(dir.path());
+    snapshot_at(&mut opened, 4).await;
+    let incarnation = opened.incarnation;
+    drop(opened);
     for beyond in [log_id(1, 10), log_id(1, 1000), log_id(2, 7)] {
-        let mut image = Image::after(7, 1, log_id(1, 4)).expect("in memory");
+        let mut image = Image::after(incarnation, 1, log_id(1, 4)).expect("in memory");
         for entry in entries(5..10) {
             let mut bytes = Vec::new();
             crate::codec::encode_entry(&entry, &mut bytes);
@@ -126,6 +129,7 @@ async fn a_purge_removes_everything_and_counts_what_is_left() {
     assert!(all > 1_000_000, "{all} bytes");
     let half = opened.log.bytes_since(Some(5_000));
     assert!(half.abs_diff(all / 2) < 100_000, "{half} of {all} bytes");
+    snapshot_at(&mut opened, 9_990).await;
     opened.log.purge(log_id(1, 9_990)).await.expect("queued");
     assert_eq!(read(&mut opened.log, 1..10_001).await, entries(9_991..10_001));
     append(&mut opened.log, entries(10_001..10_002)).await.expect("entries are saved");
@@ -185,6 +189,7 @@ async fn steady_purging_keeps_the_size_and_the_identity_and_never_fails_a_reader
         opened.log.purge(log_id(1, next - 750)).await.expect("queued");
     }
     futures_util::future::try_join_all(readers).await.expect("every read was right");
+    snapshot_at(&mut opened, end - 1).await;
     let mut opened = restart(opened, dir.path());
     assert_eq!((size(), opened.incarnation, opened.log.was_member()), (before, incarnation, true));
     let mut reader = opened.log.get_log_reader().await;

@@ -46,7 +46,11 @@ impl Writer {
                 self.view.checkpoint().map_err(|cause| self.raise(cause))?;
             }
         }
-        self.view.write(Wal::close).map_err(|cause| self.raise(cause))
+        let closed = self.view.write(Wal::close).and_then(|()| match &self.setup.watermark {
+            Some(watermark) => watermark.save(|marks| marks.closed = true),
+            None => Ok(()),
+        });
+        closed.map_err(|cause| self.raise(cause))
     }
 
     fn commit(&mut self, batch: &mut WriteBatch) -> io::Result<()> {
@@ -55,6 +59,11 @@ impl Writer {
             && let Some(queued) = self.backlog.pop_front()
         {
             batch.count_op(&queued);
+            if let (Op::Append { entries, .. }, Some(watermark)) =
+                (&queued.op, &self.setup.watermark)
+            {
+                watermark.count(entries);
+            }
             encode(queued.op, batch, frame.buffer());
         }
         // openraft may commit an entry that a quorum synced before this node did. Storing that id
@@ -64,12 +73,20 @@ impl Writer {
         {
             Record::Committed(id).write(frame.buffer());
         }
+        *self.view.writing_since.lock() = Some(started);
         let (at, write) = self.view.write(|wal| {
             let written = (wal.append(&mut frame)?, crate::runtime::since(started));
             wal.sync().map(|()| written)
         })?;
         // Before the tail may drop the entries (L4).
-        self.view.contents.lock().apply(at, frame.body())?;
+        let mut contents = self.view.contents.lock();
+        contents.apply(at, frame.body())?;
+        let (last, vote) = (contents.last(), contents.vote);
+        drop(contents);
+        if let Some(watermark) = &self.setup.watermark {
+            watermark.advance(last, vote)?;
+        }
+        *self.view.writing_since.lock() = None;
         self.view.tail.lock().mark_durable(&batch.written);
         self.setup.observer.synced(&batch.summary(started, write));
         Ok(())

@@ -1,7 +1,9 @@
 //! The data directory's lock, format file and barrier, and the creation of its files.
 
 use super::{OpenError, io_error, probe};
+use crate::storage::fatal::{Fatal, StorageFault};
 use crate::storage::log::{self, Image};
+use crate::storage::watermark;
 use leasehold_util::durable;
 use redb::Database;
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -38,7 +40,7 @@ impl Format {
 }
 
 /// Whether there is a log of any format.
-pub(crate) fn has_log(dir: &Path) -> bool {
+fn has_log(dir: &Path) -> bool {
     [Format::First, Format::Current].iter().any(|format| dir.join(format.log_file()).exists())
 }
 
@@ -57,8 +59,10 @@ pub(crate) fn take(dir: &Path) -> Result<DirHold, OpenError> {
     if let Some(file) = dir.ancestors().find(|path| path.is_file()) {
         return Err(OpenError::NotADirectory { path: file.to_owned() });
     }
-    fs::create_dir_all(dir)
-        .map_err(|cause| io_error(dir, "could not make the directory", cause))?;
+    let new: Vec<_> = dir.ancestors().take_while(|path| !path.exists()).collect();
+    let made =
+        fs::create_dir_all(dir).and_then(|()| new.into_iter().try_for_each(durable::sync_parent));
+    made.map_err(|cause| io_error(dir, "could not make the directory", cause))?;
     let path = dir.join(LOCK);
     let lock = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
     let lock = lock.map_err(|cause| io_error(&path, "could not open the lock file", cause))?;
@@ -89,8 +93,18 @@ impl Barrier {
         lifted.map_err(|cause| io_error(&self.path, "could not remove", cause))
     }
 
+    /// Bars the directory of a running node, and stops the node.
+    pub(crate) fn stop_node(dir: &Path, fatal: &Fatal, why: String) {
+        if fatal.get().is_none()
+            && let Err(cause) = Self::put(dir, &why)
+        {
+            tracing::error!(%cause, "the data directory could not be barred");
+        }
+        fatal.report(&StorageFault::barred(why));
+    }
+
     /// Refuses a barred directory.
-    pub(super) fn check(dir: &Path) -> Result<(), OpenError> {
+    pub(crate) fn check(dir: &Path) -> Result<(), OpenError> {
         let path = dir.join(BARRED);
         let mut why = Vec::new();
         match File::open(&path).and_then(|file| file.take(WHY_BYTES_MAX).read_to_end(&mut why)) {
@@ -105,7 +119,7 @@ impl Barrier {
 }
 
 /// Checks barrier, format and the presence of the log and `files`. Creates nothing.
-pub(crate) fn check(dir: &Path, files: &[&str]) -> Result<Format, OpenError> {
+fn check(dir: &Path, files: &[&str]) -> Result<Format, OpenError> {
     Barrier::check(dir)?;
     let format = read_format(dir)?;
     let mut paths = files.iter().copied().chain([format.log_file()]).map(|file| dir.join(file));
@@ -151,6 +165,9 @@ pub(super) fn ensure_files(dir: &Path, files: [(&str, Create); 2]) -> Result<For
 
 fn create_files(dir: &Path, files: [(&str, Create); 2], marker: &Path) -> Result<(), OpenError> {
     let (there, missing): (Vec<_>, _) = files.into_iter().partition(|it| dir.join(it.0).exists());
+    if there.is_empty() && dir.join(watermark::FILE).exists() {
+        return Err(OpenError::Gone { path: dir.to_owned() });
+    }
     if !there.is_empty() || dir.join(FORMAT).exists() {
         let format = read_format(dir)?;
         let log = dir.join(format.log_file());
@@ -167,17 +184,20 @@ fn create_files(dir: &Path, files: [(&str, Create); 2], marker: &Path) -> Result
     make(dir, log::FILE, |path| Image::new(crate::runtime::random())?.save(path))
 }
 
-fn read_format(dir: &Path) -> Result<Format, OpenError> {
+pub(crate) fn read_format(dir: &Path) -> Result<Format, OpenError> {
     let path = dir.join(FORMAT);
-    let text = fs::read_to_string(&path).map_err(|cause| match cause.kind() {
+    let text = fs::read(&path).map_err(|cause| match cause.kind() {
         io::ErrorKind::NotFound => OpenError::NoFormat { path: path.clone() },
         _ => io_error(&path, "could not read", cause),
     })?;
-    let found = text.trim_end().strip_prefix(FORMAT_PREFIX).unwrap_or("unknown").to_owned();
-    match found.parse() {
-        Ok(1) => Ok(Format::First),
-        Ok(FORMAT_VERSION) => Ok(Format::Current),
-        _ => Err(OpenError::Format { path, found, reads: FORMAT_VERSION }),
+    let text = String::from_utf8_lossy(&text);
+    match text.trim_end().strip_prefix(FORMAT_PREFIX).and_then(|found| found.parse().ok()) {
+        Some(1) => Ok(Format::First),
+        Some(FORMAT_VERSION) => Ok(Format::Current),
+        Some(found) if found > FORMAT_VERSION => {
+            Err(OpenError::Format { path, found: found.to_string(), reads: FORMAT_VERSION })
+        }
+        _ => Err(OpenError::Refused { path, what: "it names no format".to_owned(), cause: None }),
     }
 }
 

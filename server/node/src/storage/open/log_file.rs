@@ -20,6 +20,14 @@ pub(crate) fn read(dir: &Path, format: Format) -> Result<Found, OpenError> {
     found.map_err(|cause| probe::refused(&path, "it is damaged", cause))
 }
 
+/// Refuses a log with commands above version `knows`.
+pub(crate) fn check_level(dir: &Path, found: &Found, knows: u16) -> Result<(), OpenError> {
+    match found.contents.needs() {
+        needs if needs > knows => Err(OpenError::outdated(dir.join(log::FILE), needs, knows)),
+        _ => Ok(()),
+    }
+}
+
 /// Returns the log as a file of the current format.
 ///
 /// The format file decides which log counts. Until it changes, the old release can still run here,

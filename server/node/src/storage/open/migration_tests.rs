@@ -103,7 +103,8 @@ async fn a_migration_that_is_cut_at_any_step_keeps_every_entry() {
                 assert_eq!(read_new(dir.path(), node).await, old, "{name}, step {step}");
             }
             let left = contents(dir.path());
-            assert!(left.keys().eq(["format", "history.redb", "lock", "log.wal", "state.redb"]));
+            let files = ["format", "history.redb", "lock", "log.wal", "state.redb", "watermark"];
+            assert!(left.keys().eq(files));
             assert_eq!(left["format"], format);
         }
     }

@@ -234,3 +234,10 @@ pub(crate) async fn apply(machine: &mut impl RaftStateMachine<TypeConfig>, entri
     let stream = futures_util::stream::iter(entries.into_iter().map(|entry| Ok((entry, None))));
     machine.apply(stream).await.expect("applying does not fail");
 }
+
+/// Writes an empty snapshot, as Raft does before it purges up to `index`.
+pub(crate) async fn snapshot_at(opened: &mut Opened, index: u64) {
+    use openraft::storage::RaftSnapshotBuilder as _;
+    apply(&mut opened.machine, vec![entry(1, index, Vec::new())]).await;
+    drop(opened.machine.get_snapshot_builder().await.build_snapshot().await.expect("written"));
+}

@@ -8,6 +8,8 @@
 //! ```
 //!
 //! The tag tells a frame from an older one in reused space, and from bytes that a client chose.
+//!
+//! An *end mark* follows the last frame: the complement of the tag that will replace it.
 
 use std::io;
 
@@ -47,6 +49,17 @@ impl Frame {
         self.bytes.resize(self.bytes.len() + self.padding, 0);
         Ok(&self.bytes)
     }
+
+    /// The sealed frame, followed by `mark`.
+    pub(super) fn ending_in(&mut self, mark: [u8; ALIGN]) -> &[u8] {
+        self.padding += ALIGN;
+        self.bytes.extend_from_slice(&mark);
+        &self.bytes
+    }
+}
+
+pub(super) fn end_mark(at: u64, salt: u64) -> [u8; ALIGN] {
+    tag(at, !salt)
 }
 
 pub(super) fn tag(at: u64, salt: u64) -> [u8; ALIGN] {

@@ -1,4 +1,4 @@
-//! A write-ahead log in one preallocated file. A commit is one write and one sync. Only in new
+//! A write-ahead log in one preallocated file. A commit is one frame and one sync. Only in new
 //! space does a commit now and then also write zeros ahead.
 //!
 //! The file has two copies of a `header`, then a `ring` that holds a stream of `frame`s. Positions
@@ -10,6 +10,8 @@
 //! - **W2** Frames go only into space that both durable headers call spare. So either header works.
 //! - **W3** A header is overwritten only while the other one is whole.
 //! - **W4** After a failed write or sync, nothing is written.
+//! - **W5** A frame's tag replaces the end mark, and is written last. So a log that ends in the mark
+//!   has lost no synced frame, and a killed process always leaves such a log.
 //!
 //! Frames share sectors. So the disk must not, in a power cut, harm bytes that a write left equal.
 
@@ -23,9 +25,10 @@ mod tests;
 
 pub(crate) use frame::{Frame, HEAD_BYTES};
 pub(crate) use medium::{Medium, Memory};
-pub(crate) use recovery::{Recovered, Replay};
+pub(crate) use recovery::{End, Recovered, Replay};
 pub(crate) use ring::Stream;
 
+use frame::ALIGN;
 use header::Header;
 use std::io;
 use std::sync::Arc;
@@ -70,18 +73,20 @@ impl Wal {
 
     /// What can be appended without growing.
     pub(crate) fn spare_bytes(&self) -> u64 {
-        self.header.ring.limit() - self.end()
+        (self.header.ring.limit() - self.end()).saturating_sub(ALIGN as u64)
     }
 
     /// Writes a frame, which counts once [`Self::sync`] has returned. Returns its position.
     pub(crate) fn append(&mut self, frame: &mut Frame) -> io::Result<u64> {
-        let at = self.end();
-        let bytes = frame.seal(at, self.header.salt)?;
-        if bytes.len() as u64 > self.spare_bytes() {
-            self.grow(bytes.len() as u64)?;
+        let (at, salt) = (self.end(), self.header.salt);
+        let size = frame.seal(at, salt)?.len() as u64;
+        if size > self.spare_bytes() {
+            self.grow(size + ALIGN as u64)?;
         }
-        self.guarded(|wal| wal.stream.write(at, bytes))?;
-        self.header.end += bytes.len() as u64;
+        let (tag, rest) = frame.ending_in(frame::end_mark(at + size, salt)).split_at(ALIGN);
+        self.guarded(|wal| wal.stream.write(at + ALIGN as u64, rest))?;
+        self.guarded(|wal| wal.stream.write(at, tag))?;
+        self.header.end += size;
         if self.end() > self.zeroed {
             self.zero_ahead()?;
         }
@@ -91,8 +96,9 @@ impl Wal {
     /// The first write to an allocated block changes the file's metadata, which doubles the time of
     /// its sync. This makes one sync pay for the blocks of many frames.
     fn zero_ahead(&mut self) -> io::Result<()> {
-        self.zeroed = self.end() + ZEROED_BYTES.min(self.spare_bytes());
-        for part in self.header.ring.clone().locate(self.end()..self.zeroed) {
+        let after_mark = self.end() + ALIGN as u64;
+        self.zeroed = after_mark + ZEROED_BYTES.min(self.spare_bytes());
+        for part in self.header.ring.clone().locate(after_mark..self.zeroed) {
             if part.end > self.zeroed_offset {
                 let new = part.start.max(self.zeroed_offset)..part.end;
                 self.guarded(|wal| match wal.stream.medium.store_zeros(new) {

@@ -15,6 +15,9 @@ pub(crate) struct Replay {
     wal: Wal,
     window: Vec<u8>,
     window_at: u64,
+    /// The end of the frames that were read.
+    at: u64,
+    synced: u64,
 }
 
 /// A log that is read to its end, and still unchanged.
@@ -22,16 +25,26 @@ pub(crate) struct Recovered {
     wal: Wal,
     /// All before this position is known to be durable.
     synced: u64,
+    pub(crate) end: End,
+}
+
+/// What follows the last whole frame.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum End {
+    /// The end mark: no later frame was ever synced.
+    Mark,
+    /// The tag of a frame that a power cut tore, or that is damaged.
+    BadFrame,
+    /// Neither: a torn or damaged tag, or the log of a release that wrote no mark.
+    Unmarked,
 }
 
 impl Replay {
     pub(crate) fn begin(medium: Arc<dyn Medium>) -> io::Result<Self> {
         let (header, whole_copy) = Header::read(&*medium)?;
-        let (size, had) = (medium.size()?, header.ring.file_bytes());
-        if size < had {
-            return Err(io::Error::other(format!("it has {size} of its {had} bytes")));
-        }
-        Ok(Self { wal: Wal::new(medium, header, whole_copy), window: Vec::new(), window_at: 0 })
+        let (at, synced) = (header.ring.start, header.end);
+        let wal = Wal::new(medium, header, whole_copy);
+        Ok(Self { wal, window: Vec::new(), window_at: 0, at, synced })
     }
 
     /// The note of the last checkpoint.
@@ -39,37 +52,47 @@ impl Replay {
         &self.wal.header.note
     }
 
-    /// Visits the position and body of each frame.
+    /// Visits the position and body of each frame. Refuses a log that has provably lost one.
     pub(crate) fn run(
         mut self,
-        mut each: impl FnMut(u64, &[u8]) -> io::Result<()>,
+        each: impl FnMut(u64, &[u8]) -> io::Result<()>,
     ) -> io::Result<Recovered> {
-        let (salt, mut at) = (self.wal.header.salt, self.wal.header.ring.start);
-        let mut synced = self.wal.end();
-        while let Some(size) = frame::size(self.look(at, HEAD_BYTES)?, at, salt)
-            && let Some(body) = frame::body(self.look(at, size)?, at, salt)
-        {
-            each(at, body)?;
-            synced = synced.max(at);
-            at += size.next_multiple_of(ALIGN) as u64;
+        let (size, had) = (self.wal.stream.medium.size()?, self.wal.header.ring.file_bytes());
+        if size < had {
+            return Err(io::Error::other(format!("it has {size} of its {had} bytes")));
         }
+        self.visit(each)?;
+        let (at, salt) = (self.at, self.wal.header.salt);
+        let end = match self.look(at, ALIGN)?.first_chunk() {
+            Some(word) if *word == frame::end_mark(at, salt) => End::Mark,
+            Some(word) if *word == frame::tag(at, salt) => End::BadFrame,
+            _ => End::Unmarked,
+        };
         if at < self.wal.end() || self.has_tag_from(at + ALIGN as u64)? {
             return Err(io::Error::other(format!("its commit at position {at} is damaged")));
         }
-        if frame::size(
-            &self.wal.stream.read(at..at + HEAD_BYTES as u64)?.unwrap_or_default(),
-            at,
-            salt,
-        )
-        .is_some()
-        {
-            tracing::warn!(
-                position = at,
-                "the last commit in the log is incomplete and is dropped: that is normal after a power cut"
-            );
-        }
         self.wal.header.end = at;
-        Ok(Recovered { wal: self.wal, synced })
+        Ok(Recovered { wal: self.wal, synced: self.synced, end })
+    }
+
+    /// Like [`Self::run`], but takes the first fault for the end. The result is only for reading.
+    pub(crate) fn salvage(mut self, each: impl FnMut(u64, &[u8]) -> io::Result<()>) -> Recovered {
+        let _ = self.visit(each);
+        self.wal.stopped = Some("the log is damaged".to_owned());
+        Recovered { wal: self.wal, synced: self.synced, end: End::Unmarked }
+    }
+
+    fn visit(&mut self, mut each: impl FnMut(u64, &[u8]) -> io::Result<()>) -> io::Result<()> {
+        let salt = self.wal.header.salt;
+        while let at = self.at
+            && let Some(size) = frame::size(self.look(at, HEAD_BYTES)?, at, salt)
+            && let Some(body) = frame::body(self.look(at, size)?, at, salt)
+        {
+            each(at, body)?;
+            self.synced = self.synced.max(at);
+            self.at += size.next_multiple_of(ALIGN) as u64;
+        }
+        Ok(())
     }
 
     /// Even the tag of a later frame proves that all before it were synced (W1).
@@ -102,17 +125,23 @@ impl Recovered {
         &self.wal.stream
     }
 
+    /// The size of the file, which bounds what a lost end can have held.
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.wal.header.ring.file_bytes()
+    }
+
     /// Makes what was read durable, and opens the log for writing.
     pub(crate) fn resume(self) -> io::Result<Wal> {
-        let Self { mut wal, synced } = self;
+        let Self { mut wal, synced, .. } = self;
         // Fills the holes of a sparse copy. A full disk is no reason not to start.
         let _ = wal.stream.medium.allocate(0..wal.header.ring.file_bytes());
         // After a failed sync, the kernel may cache a frame that it will never write.
         let last = wal.stream.read(synced..wal.end())?.unwrap_or_default();
         wal.stream.write(synced, &last)?;
-        // Erases the head of a torn frame. The next one has the same tag, and could complete it.
-        let head = wal.spare_bytes().min(HEAD_BYTES as u64) as usize;
-        wal.stream.write(wal.end(), &[0; HEAD_BYTES][..head])?;
+        // The zeros erase the rest of a torn head, which the tag of the next frame could complete.
+        let head = [frame::end_mark(wal.end(), wal.header.salt), [0; ALIGN]].concat();
+        let room = (wal.header.ring.limit() - wal.end()).min(HEAD_BYTES as u64) as usize;
+        wal.stream.write(wal.end(), &head[..room])?;
         wal.sync()?;
         wal.write_header()?;
         Ok(wal)

@@ -1,7 +1,7 @@
 //! Power cuts, failed syncs, damage and a full disk.
 
 use super::ring::{RING_OFFSET, Ring};
-use super::{Frame, HEAD_BYTES, Medium as _, Recovered, Replay, Wal, ZEROED_BYTES};
+use super::{End, Frame, HEAD_BYTES, Medium as _, Recovered, Replay, Wal, ZEROED_BYTES};
 use crate::storage::testing::{Dice, Drive, Fate, rounds};
 use std::io;
 use std::sync::Arc;
@@ -26,6 +26,10 @@ fn read(drive: &Arc<Drive>) -> io::Result<(Model, Recovered)> {
 
 fn found(drive: &Arc<Drive>) -> Option<Model> {
     read(drive).ok().map(|(model, _)| model)
+}
+
+fn end(drive: &Arc<Drive>) -> Option<End> {
+    read(drive).ok().map(|(_, recovered)| recovered.end)
 }
 
 /// One run of a process.
@@ -98,6 +102,11 @@ fn crash(mut run: Run, before: &[Model], operations: usize, depth: u32, path: &s
         };
         for percent in [None, Some(0), Some(40), Some(90)] {
             let drive = percent.map_or_else(|| moment.kill(), |it| moment.cut_keeping(it, dice));
+            // A kill never costs a doubt.
+            assert!(
+                percent.is_some() || moment.mark == 0 || end(&drive) == Some(End::Mark),
+                "{path} {step}"
+            );
             let (path, model) = (format!("{path}, step {step} {percent:?}"), found(&drive));
             assert!(model.as_ref().is_some_and(|it| allowed.contains(it)), "{path}: {model:?}");
             if depth > 0 && dice.below(60) == 0 {
@@ -145,9 +154,10 @@ fn a_frame_across_the_wrap_counts_only_with_all_its_sectors() {
     let before = run.model.clone();
     run.append(2_000).expect("written");
     assert!(RING_OFFSET + run.wal.end() > run.wal.header.ring.file_bytes());
-    for combination in 0..3_usize.pow(5) {
-        let mut fates = (0..5).map(|sector| combination / 3_usize.pow(sector) % 3);
-        let fate = || [Fate::Kept, Fate::Lost, Fate::Garbage][fates.next().expect("five sectors")];
+    // The tag is a write of its own.
+    for combination in 0..3_usize.pow(6) {
+        let mut fates = (0..6).map(|sector| combination / 3_usize.pow(sector) % 3);
+        let fate = || [Fate::Kept, Fate::Lost, Fate::Garbage][fates.next().expect("six parts")];
         let expected = if combination == 0 { &run.model } else { &before };
         assert_eq!(found(&run.drive.now().cut(fate)).as_ref(), Some(expected), "{combination}");
     }
@@ -160,7 +170,7 @@ fn the_tag_of_a_torn_frame_does_not_complete_an_earlier_one() {
     let before = run.model.clone();
     for (seed, tag, rest) in [(2, Fate::Lost, Fate::Kept), (3, Fate::Kept, Fate::Lost)] {
         run.append(100).expect("written");
-        let mut fates = [tag].into_iter();
+        let mut fates = [rest, tag].into_iter();
         run = Run::start(run.drive.now().cut(|| fates.next().unwrap_or(rest)), seed);
         assert_eq!(run.model, before);
     }
@@ -210,6 +220,19 @@ fn damage_passes_as_a_torn_write_only_in_the_last_frame_of_a_crash() {
 }
 
 #[test]
+fn no_damage_that_costs_a_synced_frame_leaves_the_end_mark() {
+    let run = Run::with_frames(&[40, 0, 600, 24]);
+    assert_eq!(end(&run.drive), Some(End::Mark));
+    for at in 0..run.wal.end() {
+        let mut zeroed = run.drive.now().cache;
+        zeroed[(RING_OFFSET + at) as usize..].fill(0);
+        for drive in [flipped(&run.drive, RING_OFFSET + at), Drive::holding(zeroed)] {
+            assert_ne!(end(&drive), Some(End::Mark), "{at}");
+        }
+    }
+}
+
+#[test]
 fn a_long_hole_or_a_shorter_file_is_refused() {
     let mut image = Run::with_frames(&[300_000, 300_000, 8]).drive.now().cache;
     for size in [0, 100, RING_OFFSET as usize, image.len() - 1] {
@@ -246,11 +269,11 @@ fn a_full_disk_leaves_every_spare_byte_usable() {
 }
 
 #[test]
-fn a_commit_is_one_write_and_one_sync() {
+fn a_commit_is_its_frame_its_tag_and_one_sync() {
     let mut run = Run::with_frames(&[100]);
     let (steps, size) = (run.drive.steps(), run.drive.size().ok());
     run.commit(5_000).expect("synced");
-    assert_eq!((run.drive.steps(), run.drive.size().ok()), (steps + 2, size));
+    assert_eq!((run.drive.steps(), run.drive.size().ok()), (steps + 3, size));
 }
 
 #[test]
@@ -262,7 +285,8 @@ fn new_space_is_zeroed_ahead_of_the_frames_and_only_once() {
         let zeroes = |_: &u64| {
             let steps = run.drive.steps();
             run.commit(4_096 - HEAD_BYTES as u64).expect("synced");
-            run.drive.steps() > steps + 2
+            // A frame across the wrap takes one more write.
+            run.drive.steps() > steps + 4
         };
         let count = (0..lap).filter(zeroes).count();
         assert_eq!(found(&run.drive).as_ref(), Some(&run.model));

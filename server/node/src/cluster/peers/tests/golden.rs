@@ -17,10 +17,10 @@ use tempfile::TempDir;
 /// If set, the current format's directory is rewritten first.
 const REWRITE: &str = "LEASEHOLD_REWRITE_GOLDEN";
 /// The directory that this build writes, named by format and content.
-const WRITTEN: &str = "2-member";
+const WRITTEN: &str = "2-member-71dbd0b";
 /// The expected output of `describe`.
 const EXPECTED: &str = "expected.txt";
-const FILES: [&str; 4] = ["format", "log.wal", "state.redb", "history.redb"];
+const FILES: [&str; 5] = ["format", "log.wal", "watermark", "state.redb", "history.redb"];
 /// The member whose directory it is.
 const MEMBER: u64 = 2;
 

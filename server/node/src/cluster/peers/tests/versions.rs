@@ -155,9 +155,19 @@ fn hello(node: &Node) -> Hello {
         commands: 1,
         http: String::new(),
         peer: "127.0.0.1:1".to_owned(),
+        run: 0,
     };
     let (cluster, founders, level) = (None, None, 1);
-    Hello { protocols: (1, 1), cluster, from: 9, to: node.id(), caller, founders, level }
+    Hello {
+        protocols: (1, 1),
+        cluster,
+        from: 9,
+        to: node.id(),
+        caller,
+        founders,
+        level,
+        probe: false,
+    }
 }
 
 /// Sends a first frame and returns the node's response.

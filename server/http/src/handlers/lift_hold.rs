@@ -1,0 +1,13 @@
+//! `POST /v1/cluster/lift-hold`
+
+use crate::answer::{Answer, Answered};
+use crate::from_wire;
+use crate::request::Request;
+use leasehold_wire as wire;
+
+pub(crate) async fn post(request: Request) -> Answered {
+    let shape: wire::LiftHold<'_> = wire::parse(&request.body)?;
+    let operator = request.caller.operator(from_wire::reason_or_none(Some(&shape.reason))?);
+    let lifted = request.node().lift_hold(request.call, operator).await?;
+    Ok(Answer::json(&wire::HoldLifted { lifted }).no_store())
+}

@@ -1,0 +1,283 @@
+//! Decides whom a node may vote for until a leader has confirmed its log.
+//!
+//! Raft is safe if every voter remembers what it has acknowledged. A node that starts may not: the
+//! end of its log may be damaged, or its whole directory may be an older copy. So:
+//!
+//! - **V1** It first asks the other voters, and adopts their term without a vote in it.
+//! - **V2** It supports no candidate, itself included, whose log is behind that of a voter that
+//!   answers and could lead.
+//! - **V3** In doubt, it supports only a candidate whose log covers all that it may have
+//!   acknowledged. If that is not known, it abstains.
+//! - **V4** Once all voters answer, the longest log is all there is. A committed entry can be missing
+//!   from it only if a quorum is in doubt beyond it. Then every voter owes a hold before any of them
+//!   gives in, so that whoever leads puts it in force.
+//!
+//! Source: "Protocol-Aware Recovery" (Alagappan et al., FAST 2018).
+
+use crate::codec::{Marks, Report};
+use crate::log_end::{Doubt, Hold, LogEnd};
+use crate::runtime;
+use crate::status::RaftState;
+use crate::storage::fatal::Fatal;
+use crate::storage::history::History;
+use crate::storage::open::Opened;
+use crate::storage::watermark::{self, Watermark};
+use crate::types::{CommittedLeader, LeaderId, LogId, Vote, VoteRequest, VoteResponse};
+use openraft::async_runtime::WatchReceiver as _;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Instant;
+use tokio::sync::watch;
+
+/// No node has this id.
+const NOBODY: u64 = u64::MAX;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stance {
+    /// The other voters were not asked yet.
+    Starting,
+    Abstains,
+    /// It supports logs that end here or later.
+    From(Option<LogId>),
+    /// Raft decides alone.
+    Confirmed,
+}
+
+impl Stance {
+    fn supports(self, last: Option<LogId>) -> bool {
+        match self {
+            Self::Starting | Self::Abstains => false,
+            Self::From(least) => last >= least,
+            Self::Confirmed => true,
+        }
+    }
+}
+
+pub(crate) struct VoteGuard {
+    raft: crate::Raft,
+    watermark: Arc<Watermark>,
+    history: History,
+    fatal: Fatal,
+    stance: watch::Sender<Stance>,
+    /// A sole voter that peers can reach waits until then: it may be a copy from before its cluster
+    /// grew, and the leader will call.
+    alone_until: Instant,
+    /// The voters whose term is adopted.
+    heard: Mutex<BTreeSet<u64>>,
+    /// An entry that the leader has committed in its own term. It covers all earlier commits.
+    confirming: Mutex<Option<LogId>>,
+}
+
+impl VoteGuard {
+    pub(crate) fn new(
+        raft: crate::Raft,
+        opened: &Opened,
+        fatal: Fatal,
+        alone_until: Instant,
+    ) -> Self {
+        let guard = Self {
+            raft,
+            watermark: opened.watermark.clone(),
+            history: opened.history.clone(),
+            fatal,
+            stance: watch::Sender::new(Stance::Starting),
+            alone_until,
+            heard: Mutex::default(),
+            confirming: Mutex::default(),
+        };
+        let end = guard.log_end();
+        if let Some(Doubt { upto, .. }) = end.doubt {
+            tracing::warn!(
+                last = end.last.map(|id| id.index),
+                acknowledged = upto.map(|id| id.index),
+                "the end of the log is in doubt: a power cut tore it, or it is damaged or too old"
+            );
+        } else if end.last.is_none() {
+            guard.take(Stance::Confirmed);
+        }
+        guard
+    }
+
+    pub(crate) fn log_end(&self) -> LogEnd {
+        self.watermark.end()
+    }
+
+    pub(crate) fn is_confirmed(&self) -> bool {
+        *self.stance.borrow() == Stance::Confirmed
+    }
+
+    /// The response to a candidate that this node does not support.
+    pub(crate) fn refuse(&self, ask: &VoteRequest) -> Option<VoteResponse> {
+        (!self.stance.borrow().supports(ask.last_log_id)).then(|| {
+            let vote = self.raft.server_metrics().borrow_watched().vote;
+            VoteResponse::new(vote, self.log_end().last, false)
+        })
+    }
+
+    /// Before that, this node could follow a leader that it has voted out (V1).
+    pub(crate) async fn has_asked(&self) {
+        if *self.stance.borrow() == Stance::Starting {
+            let _ = self.stance.subscribe().wait_for(|it| *it != Stance::Starting).await;
+        }
+    }
+
+    pub(crate) async fn may_stand(&self) {
+        let _ = self.stance.subscribe().wait_for(|it| it.supports(self.log_end().last)).await;
+    }
+
+    /// Takes what the other voters have just reported; `None` for one that does not answer.
+    pub(crate) async fn consider(&self, voters: &BTreeMap<u64, Option<&Report>>) {
+        let answers = || voters.iter().filter_map(|(id, report)| Some((*id, &(*report)?.status)));
+        let others: Vec<_> = voters.values().map(|report| Some((*report)?.health?.log)).collect();
+        if !self.raft.is_leader() && answers().all(|(_, it)| it.state != RaftState::Leader) {
+            self.settle(&others).await;
+        }
+        if self.is_confirmed() {
+            return;
+        }
+        // Only the first answer: a later one may be that of a candidate that asks for this vote.
+        let first = answers().filter(|(id, _)| self.heard.lock().insert(*id));
+        if let Some(term) = first.map(|(_, status)| status.term).max()
+            && term > self.raft.server_metrics().borrow_watched().vote.leader_id.term
+        {
+            let _ = self.raft.vote(forced_vote(term, NOBODY)).await;
+        }
+        let waits = voters.is_empty() && runtime::now() < self.alone_until;
+        self.take(if waits { Stance::Abstains } else { stance(self.log_end(), &others) });
+    }
+
+    /// Ends all caution once the log has an entry that the leader has committed in its own term.
+    pub(crate) async fn confirm(&self) {
+        if self.is_confirmed() {
+            return;
+        }
+        let committed = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.cluster_committed.filter(|id| id.leader_id.term == metrics.current_term)
+        };
+        let Some(target) = self.confirming.lock().or(committed) else { return };
+        *self.confirming.lock() = Some(target);
+        let end = self.log_end();
+        if end.last < Some(target) {
+            return;
+        }
+        if end.doubt.is_some() {
+            self.save(|marks| marks.end.doubt = None).await;
+            tracing::info!("the log has all that the leader has committed");
+        }
+        self.take(Stance::Confirmed);
+    }
+
+    /// V4.
+    async fn settle(&self, others: &[Option<LogEnd>]) {
+        let Some(others) = others.iter().copied().collect::<Option<Vec<_>>>() else { return };
+        let own = self.log_end();
+        let (longest, hold) = loss(&[&others[..], &[own]].concat());
+        if own.owed.floor < hold.floor {
+            tracing::warn!(
+                floor = hold.floor,
+                ttl_ms = hold.ttl_ms,
+                "no voter has the end of the log, which may have held acknowledged grants: tokens \
+                 jump above the floor, and new grants wait out the longest recent TTL"
+            );
+            let (history, upto) = (self.history.clone(), longest.map_or(0, |id| id.index));
+            // A failure stops the node.
+            let Some(Ok(())) = runtime::blocking(move || history.rewind(upto)).await else {
+                return;
+            };
+            self.save(move |marks| marks.end.owed = hold).await;
+        }
+        if let Some(doubt) = own.doubt.filter(|doubt| !doubt.is_covered_by(longest))
+            && others.iter().chain([&self.log_end()]).all(|end| end.owed.floor >= hold.floor)
+        {
+            self.save(move |marks| marks.end.doubt = Some(Doubt { upto: longest, ..doubt })).await;
+        }
+    }
+
+    fn take(&self, stance: Stance) {
+        self.raft.runtime_config().elect(stance.supports(self.log_end().last));
+        self.stance.send_replace(stance);
+    }
+
+    async fn save(&self, change: impl FnOnce(&mut Marks) + Send + 'static) {
+        let file = self.watermark.clone();
+        if let Some(Err(cause)) = runtime::blocking(move || file.save(change)).await {
+            self.fatal.raise(watermark::FILE, "write and sync", cause);
+        }
+    }
+}
+
+/// A request that Raft grants in any later term, whatever its log and its leader's lease.
+pub(crate) fn forced_vote(term: u64, voted_for: u64) -> VoteRequest {
+    VoteRequest {
+        vote: Vote { leader_id: LeaderId { term, voted_for }, committed: false },
+        last_log_id: Some(LogId::new(CommittedLeader::new(term), u64::MAX)),
+        leadership_transfer: true,
+    }
+}
+
+/// The longest log of all voters, and the hold that covers what it may lack.
+fn loss(voters: &[LogEnd]) -> (Option<LogId>, Hold) {
+    let longest = voters.iter().filter_map(|end| end.last).max();
+    let beyond = voters.iter().filter_map(|end| end.doubt).filter(|it| !it.is_covered_by(longest));
+    let is_quorum = beyond.clone().count() > voters.len() / 2;
+    (longest, beyond.filter(|_| is_quorum).map(|doubt| doubt.cost).fold(Hold::default(), Hold::max))
+}
+
+/// V2 and V3.
+fn stance(own: LogEnd, others: &[Option<LogEnd>]) -> Stance {
+    let could_lead = |end: &&LogEnd| end.doubt.is_none_or(|doubt| doubt.is_covered_by(end.last));
+    let longest = others.iter().flatten().filter(could_lead).filter_map(|end| end.last).max();
+    match own.doubt {
+        Some(Doubt { upto: None, .. }) => Stance::Abstains,
+        doubt => Stance::From(longest.max(doubt.and_then(|doubt| doubt.upto))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::samples::log_id;
+
+    fn whole(last: u64) -> LogEnd {
+        LogEnd { last: Some(log_id(2, last)), ..LogEnd::default() }
+    }
+
+    fn doubtful(last: u64, upto: Option<u64>) -> LogEnd {
+        let cost = Hold { floor: 1_000 + last, ttl_ms: 100 - last };
+        LogEnd { doubt: Some(Doubt { upto: upto.map(|it| log_id(2, it)), cost }), ..whole(last) }
+    }
+
+    /// The shortest log of the same term that it supports.
+    fn least(own: LogEnd, others: &[Option<LogEnd>]) -> Option<u64> {
+        (0..20).find(|last| stance(own, others).supports(Some(log_id(2, *last))))
+    }
+
+    #[test]
+    fn a_voter_supports_no_log_that_lacks_what_it_or_a_witness_may_have_acknowledged() {
+        assert_eq!(least(whole(5), &[None, None]), Some(0), "Raft compares with its own");
+        assert_eq!(least(whole(5), &[Some(whole(5)), Some(whole(9))]), Some(9));
+        assert_eq!(least(doubtful(5, Some(7)), &[Some(whole(6)), None]), Some(7));
+        assert_eq!(least(doubtful(5, None), &[Some(whole(19)), None]), None);
+        assert!(stance(doubtful(5, Some(7)), &[]).supports(Some(log_id(3, 6))), "a later term");
+    }
+
+    #[test]
+    fn a_longer_log_that_cannot_lead_blocks_no_election() {
+        assert_eq!(least(whole(5), &[Some(whole(5)), Some(doubtful(9, None)), None]), Some(5));
+        assert_eq!(least(whole(5), &[Some(doubtful(9, Some(9))), None]), Some(9));
+    }
+
+    #[test]
+    fn only_a_quorum_in_doubt_beyond_the_longest_log_costs_a_hold() {
+        let hold = |voters: &[LogEnd]| loss(voters).1;
+        assert_eq!(hold(&[doubtful(5, None), whole(5), whole(4)]), Hold::default());
+        assert_eq!(hold(&[doubtful(5, Some(7)), doubtful(6, Some(7)), whole(7)]), Hold::default());
+        assert_eq!(hold(&[doubtful(5, None), whole(5)]), Hold::default());
+        let both = Hold { floor: 1_006, ttl_ms: 95 };
+        assert_eq!(hold(&[doubtful(5, Some(7)), doubtful(6, None), whole(6)]), both);
+        assert_eq!(hold(&[doubtful(5, None)]), Hold { floor: 1_005, ttl_ms: 95 });
+    }
+}

@@ -1,0 +1,137 @@
+//! Why a data directory is refused.
+
+use crate::storage::fatal::StorageFault;
+use crate::types::Outdated;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Why the data directory cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// A file operation failed.
+    #[error("{}: {doing}", path.display())]
+    Io {
+        /// The file or directory.
+        path: PathBuf,
+        /// The operation.
+        doing: &'static str,
+        /// The system's error.
+        #[source]
+        cause: io::Error,
+    },
+    /// The path or one of its ancestors is a file.
+    #[error("{} is a file, not a directory", path.display())]
+    NotADirectory {
+        /// The file.
+        path: PathBuf,
+    },
+    /// Another process has locked the directory.
+    #[error("{}: another process uses this data directory: stop it, or name another `--data-dir`", path.display())]
+    InUse {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// The format version is unknown.
+    #[error(
+        "{}: the data directory has format {found}; this binary reads format {reads}. \
+         Nothing was changed. Start the release that wrote it",
+        path.display()
+    )]
+    Format {
+        /// The directory.
+        path: PathBuf,
+        /// The format that it has.
+        found: String,
+        /// The newest format that this binary reads.
+        reads: u32,
+    },
+    /// A newer release wrote commands that this one does not know.
+    #[error(
+        "{}: this file takes a binary that knows commands of version {}, and this one knows them \
+         up to version {}. Start a newer release on this directory. Nothing was changed",
+        path.display(), outdated.needs, outdated.knows
+    )]
+    Outdated {
+        /// The file.
+        path: PathBuf,
+        /// The needed and the known version.
+        outdated: Outdated,
+    },
+    /// A barrier file forbids starting.
+    #[error("{}: nobody may start on this data directory: {why}", path.display())]
+    Barred {
+        /// The barrier file.
+        path: PathBuf,
+        /// Its content.
+        why: String,
+    },
+    /// There are data files but no format file.
+    #[error("{}: there are data files and no format file beside them. Nothing was changed", path.display())]
+    NoFormat {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// One of the data files is missing.
+    #[error("{}: the file is missing, and others of this node are there. Nothing was changed", path.display())]
+    Missing {
+        /// The file.
+        path: PathBuf,
+    },
+    /// The directory of a node that ran here is gone.
+    #[error(
+        "{}: the files of this node were moved or deleted, and only its watermark is left. Move \
+         them back, or give `--data-dir` their new place. Nothing was changed",
+        path.display()
+    )]
+    Gone {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// Another node's files.
+    #[error(
+        "{}: these are the files of node {found}, and this is node {asked}. Nothing was changed. \
+         Give `--node-id {found}`, or another `--data-dir`",
+        path.display()
+    )]
+    OtherNode {
+        /// The directory.
+        path: PathBuf,
+        /// The node id in the files.
+        found: u64,
+        /// The configured node id.
+        asked: u64,
+    },
+    /// A file is damaged, or is not one of ours.
+    #[error("{}: the file cannot be used: {what}. Nothing was changed", path.display())]
+    Refused {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        what: String,
+        /// The underlying error.
+        #[source]
+        cause: Option<Box<dyn std::error::Error + Send + Sync>>,
+    },
+    /// The storage failed while it was started.
+    #[error(transparent)]
+    Start(#[from] StorageFault),
+}
+
+impl OpenError {
+    /// Whether data is damaged or missing, so that only a peer or a recovery can help.
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused { .. } | Self::Missing { .. } | Self::Gone { .. } | Self::NoFormat { .. }
+        )
+    }
+
+    pub(crate) fn outdated(path: PathBuf, needs: u16, knows: u16) -> Self {
+        Self::Outdated { path, outdated: Outdated { needs, knows } }
+    }
+}
+
+pub(super) fn io_error(path: &Path, doing: &'static str, cause: io::Error) -> OpenError {
+    OpenError::Io { path: path.to_owned(), doing, cause }
+}
