@@ -1,6 +1,7 @@
 //! Clusters of real processes: what clients see when nodes die, freeze and return.
 
 mod client;
+mod copies;
 mod faults;
 mod forwarding;
 mod founding;
@@ -13,8 +14,10 @@ mod policies;
 mod restore;
 mod silence;
 mod storm;
+mod tails;
 mod telemetry;
 mod traces;
+mod upgrade;
 mod watch_moves;
 
 use std::time::Duration;

@@ -1,27 +1,11 @@
 //! A node refuses damaged data and leaves it untouched for repair.
 
-use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
 
-use leasehold_harness::{Server, ask};
+use leasehold_harness::process::client_of;
+use leasehold_harness::{Files, Server, WatchItem, Watcher, ask, eventually, json, with};
 
-use crate::server;
-
-type Files = BTreeMap<PathBuf, Vec<u8>>;
-
-fn read(dir: &Path) -> Files {
-    let mut files = Files::new();
-    for entry in fs::read_dir(dir).expect("the data directory is there") {
-        let path = entry.expect("it can be listed").path();
-        if path.is_dir() {
-            files.extend(read(&path));
-        } else {
-            files.insert(path.clone(), fs::read(&path).expect("it can be read"));
-        }
-    }
-    files
-}
+use crate::{LEASEHOLD, server};
 
 /// A stopped server with some data.
 fn stopped() -> Server {
@@ -55,29 +39,23 @@ fn harms() -> [(&'static str, Harm); 4] {
 #[test]
 fn a_harmed_data_file_is_refused_by_name_and_left_untouched() {
     let mut server = stopped();
-    let whole = read(server.data_dir());
-    let data = |path: &&PathBuf| path.extension().is_some_and(|ext| ext == "redb" || ext == "wal");
-    assert_eq!(whole.keys().filter(data).count(), 3, "{:?}", whole.keys());
-
-    for path in whole.keys().filter(data) {
-        let middle =
-            path.ends_with("log.wal").then_some(("a flipped entry", flip_an_entry as Harm));
+    let whole = Files::read(server.data_dir());
+    for name in ["log.wal", "state.redb", "history.redb"] {
+        let middle = (name == "log.wal").then_some(("a flipped entry", flip_an_entry as Harm));
         for (harm, inflict) in harms().into_iter().chain(middle) {
-            let mut bytes = whole[path].clone();
-            inflict(&mut bytes);
-            fs::write(path, &bytes).expect("the file can be harmed");
-            let harmed = read(server.data_dir());
+            let mut harmed = whole.clone();
+            inflict(harmed.file(name));
+            harmed.put(server.data_dir());
 
-            let case = format!("{} {harm}", path.display());
+            let case = format!("{name} {harm}");
             let refused = server.try_restart().expect_err(&case);
-            assert!(refused.status.code().is_some_and(|code| code != 0), "{case}: {refused:?}");
+            assert_eq!(refused.status.code(), Some(70), "{case}: {refused:?}");
             assert!(!refused.output.contains("panicked"), "{case}: {refused:?}");
-            let name = path.file_name().expect("a file has a name").to_string_lossy();
-            assert!(refused.output.contains(&*name), "{case}: {refused:?}");
-            assert!(read(server.data_dir()) == harmed, "{case}: something was changed");
-            fs::write(path, &whole[path]).expect("the file can be restored");
+            assert!(refused.output.contains(name), "{case}: {refused:?}");
+            assert!(Files::read(server.data_dir()) == harmed, "{case}: something was changed");
         }
     }
+    whole.put(server.data_dir());
 
     // Control: the undamaged files work.
     server.restart();
@@ -93,4 +71,73 @@ fn a_data_directory_that_cannot_be_one_is_refused() {
     let refused = server.try_restart().expect_err("a file is no directory");
     assert!(refused.output.contains(&*dir.to_string_lossy()), "{refused:?}");
     assert_eq!(fs::read(&dir).expect("it is still there"), b"not a directory");
+}
+
+/// A power cut that came before the watermark was synced, and a bad last frame: that of the grant of
+/// `lost`. Returns the token and the revision of that grant.
+fn cut_and_damage(server: &mut Server, ttl_ms: u64) -> (u64, u64) {
+    let synced = Files::read(server.data_dir());
+    let granted = server.client().acquire(&ask("lost", "a", ttl_ms));
+    server.kill9();
+    let mut files = Files::read(server.data_dir());
+    files.take("watermark", &synced);
+    files.flip_in_log("lost");
+    files.put(server.data_dir());
+    server.restart();
+    (granted.token(), granted.revision())
+}
+
+#[test]
+fn a_sole_voter_that_cannot_tell_jumps_its_tokens_and_holds_until_that_is_lifted() {
+    let mut server = server();
+    let kept = server.client().acquire(&ask("kept", "a", 600_000)).token();
+    let waiting = with(ask("kept", "b", 600_000), json!({"request_id": "w"}));
+    let _waiter = server.enqueue(&waiting, 1);
+    let (lost, revision) = cut_and_damage(&mut server, 600_000);
+    assert!(server.read_log().contains("tokens jump"), "{}", server.read_log());
+
+    // The hold outlasts a restart, and even a release grants nothing.
+    for _ in 0..2 {
+        let mut client = server.client();
+        let refusal = client.acquire(&ask("lost", "b", 1_000)).problem(503, "not_ready");
+        assert!(refusal["retry_after_ms"].as_u64() > Some(300_000), "{refusal}");
+        assert!(client.concern("on_hold").is_some());
+        client.renew("kept", kept).ok();
+        server.crash_and_restart();
+    }
+    let mut client = server.client();
+    client.let_go("kept", kept);
+    client.acquire(&waiting).problem(503, "not_ready");
+
+    for said in ["the hold is lifted\n", "there is no hold\n"] {
+        let mut lift = client_of(LEASEHOLD, &server);
+        let output = lift.args(["cluster", "lift-hold", "--reason", "all stopped"]).output();
+        assert_eq!(String::from_utf8_lossy(&output.expect("it runs").stdout), said);
+    }
+    assert_eq!(client.concern("on_hold"), None);
+    let token = client.acquire(&ask("lost", "b", 600_000)).token();
+    assert!(token > lost, "{token}");
+    client.let_go("lost", token);
+    assert_eq!(client.list("grants", 10, "&resource=lost")[0]["token"], token);
+    let audit = client.list("audit", 10, "");
+    let actions: Vec<_> = audit.iter().map(|record| &record["action"]).collect();
+    assert_eq!(actions, ["lift_hold", "lift_hold", "hold"]);
+    let seen = Watcher::new(server.addr(), "", Some(revision)).wait();
+    assert!(matches!(seen, WatchItem::Gap(..)), "{seen:?}");
+}
+
+#[test]
+fn a_hold_ends_by_itself_and_a_kill_costs_none() {
+    let mut server = server();
+    server.client().acquire(&ask("recent", "a", 1_000)).token();
+    let (lost, _) = cut_and_damage(&mut server, 1_000);
+    let (mut client, mut token) = (server.client(), 0);
+    eventually("it grants again", || {
+        let answer = client.acquire(&ask("lost", "b", 600_000));
+        token = answer.json()["token"].as_u64().unwrap_or(0);
+        answer.status == 200
+    });
+    assert!(token > lost + 1, "{token}");
+    server.crash_and_restart();
+    assert_eq!(server.client().acquire(&ask("next", "a", 1_000)).token(), token + 1);
 }

@@ -1,9 +1,11 @@
-//! Single-node faults: killed processes and damaged files.
+//! Killed processes, damaged files and unusual disks.
 
 mod damage;
+mod disks;
 mod exec;
 mod exec_job;
 mod kill;
+mod sweep;
 
 use leasehold_harness::Server;
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use crate::{AddressBook, Client, Network, Server, free_ports, json, within};
+use crate::{AddressBook, Client, Network, Refused, Server, free_ports, json, within};
 
 /// An election takes two seconds at most on an idle machine.
 const LEADER_PATIENCE: Duration = Duration::from_secs(60);
@@ -203,6 +203,14 @@ impl Cluster {
         self.note_addresses();
     }
 
+    /// Restarts a node and waits only until it listens.
+    pub fn try_begin(&mut self, id: u64) -> Result<(), Refused> {
+        self.node_mut(id).try_begin_restart()?;
+        self.down.remove(&id);
+        self.note_addresses();
+        Ok(())
+    }
+
     /// Restarts all stopped nodes in parallel, because readiness needs a quorum.
     #[track_caller]
     pub fn restart_all(&mut self) {
@@ -216,6 +224,22 @@ impl Cluster {
         });
         self.down.clear();
         self.note_addresses();
+    }
+
+    /// A stopped cluster on copies of the data, whose `--peers` name new addresses.
+    pub fn copy(&self) -> Self {
+        let peers = self.nodes.keys().zip(free_ports(self.nodes.len() as u64));
+        let peers = peers.map(|(id, at)| format!("{id}={at}")).collect::<Vec<_>>().join(",");
+        let mut nodes: BTreeMap<_, _> =
+            self.nodes.iter().map(|(id, it)| (*id, it.copy())).collect();
+        nodes.values_mut().for_each(|node| node.set_flag("--peers", &peers));
+        let (down, binary) = (nodes.keys().copied().collect(), self.binary.clone());
+        Self { nodes, down, binary, peers, book: AddressBook::default() }
+    }
+
+    /// The `--peers` of the founders.
+    pub fn peers(&self) -> &str {
+        &self.peers
     }
 
     /// Replaces a dead node with a running one.

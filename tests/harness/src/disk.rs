@@ -37,6 +37,41 @@ impl Disk {
         disk
     }
 
+    /// Btrfs on a loop device, which copies on write.
+    #[track_caller]
+    pub fn btrfs(bytes: u64) -> Self {
+        let image = tempfile::NamedTempFile::new().expect("a temporary file can be made");
+        image.as_file().set_len(bytes).expect("the image can be sized");
+        let made = as_root("mkfs.btrfs", &["-q"], image.path());
+        assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+        let disk = Self::mount_with(&["-o", "loop", &image.path().to_string_lossy()]);
+        as_root("chmod", &["777"], disk.path());
+        disk
+    }
+
+    /// ext4 in a sparse image on this disk. When this disk is full, syncs on that one fail.
+    #[track_caller]
+    pub fn thin_volume(&self, bytes: u64) -> Self {
+        let image = self.path().join("volume");
+        File::create(&image).and_then(|it| it.set_len(bytes)).expect("the image can be made");
+        // Without a journal, which a failed write would abort.
+        let options = ["-t", "ext4", "-b", "4096", "-O", "^has_journal", "-E", "nodiscard"];
+        let made = as_root("mke2fs", &options, &image);
+        assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+        let disk = Self::mount_with(&["-o", "loop", &image.to_string_lossy()]);
+        as_root("chmod", &["777"], disk.path());
+        disk
+    }
+
+    /// Unmounts and mounts a thin volume on `pool`, which empties its cache as a reboot does.
+    #[track_caller]
+    pub fn remount(&self, pool: &Self) {
+        assert!(as_root("umount", &[], self.path()).status.success(), "it is busy");
+        let image = pool.path().join("volume");
+        let mounted = as_root("mount", &["-o", "loop", &image.to_string_lossy()], self.path());
+        assert!(mounted.status.success(), "{}", String::from_utf8_lossy(&mounted.stderr));
+    }
+
     #[track_caller]
     fn mount_with(args: &[&str]) -> Self {
         let mount_point = TempDir::new().expect("a temporary directory can be made");

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::{Client, Value, eventually, json, process, with, within};
+use crate::{Client, Files, Value, eventually, json, process, with, within};
 
 /// Generous, for a loaded machine.
 const START_PATIENCE: Duration = Duration::from_secs(60);
@@ -244,8 +244,21 @@ impl Server {
     /// Like `restart`, but waits only until the server listens.
     #[track_caller]
     pub fn begin_restart(&mut self) {
-        let begun = self.launch(Until::Listening);
-        begun.unwrap_or_else(|refused| panic!("it did not restart: {refused:?}"));
+        self.try_begin_restart()
+            .unwrap_or_else(|refused| panic!("it did not restart: {refused:?}"));
+    }
+
+    /// Like `begin_restart`, but returns a failed start.
+    pub fn try_begin_restart(&mut self) -> Result<(), Refused> {
+        self.launch(Until::Listening)
+    }
+
+    /// A stopped server with the same flags, on a copy of this one's data.
+    pub fn copy(&self) -> Self {
+        let home = TempDir::new().expect("a temporary directory can be made");
+        let data_dir = home.path().join("data");
+        Files::read(&self.data_dir).put(&data_dir);
+        Self { process: None, builder: self.builder.clone(), home, _inside: None, data_dir }
     }
 
     fn launch(&mut self, until: Until) -> Result<(), Refused> {

@@ -102,6 +102,13 @@ impl Client {
         }
     }
 
+    /// The concern with this code, if `/v1/attention` lists it.
+    #[track_caller]
+    pub fn concern(&mut self, code: &str) -> Option<Value> {
+        let attention = self.get("/v1/attention").ok();
+        attention["items"].as_array()?.iter().find(|item| item["code"] == code).cloned()
+    }
+
     /// The current revision.
     #[track_caller]
     pub fn revision(&mut self) -> u64 {

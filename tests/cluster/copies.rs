@@ -1,0 +1,137 @@
+//! Copies of data directories beside their originals, and real moves.
+
+use leasehold_harness::{Cluster, Roaming, Server, Value, ask, eventually, free_ports, within};
+
+use crate::{PATIENCE, nodes};
+
+const BARRED: Option<i32> = Some(80);
+
+fn start() -> Cluster {
+    nodes().flag("--reserve-bytes", 0).start(3)
+}
+
+/// The peer addresses that a node has stored, in the form of `--peers`.
+fn stored_peers(node: &Server) -> String {
+    let status = node.client().get("/v1/cluster").ok();
+    let others = status["nodes"].as_array().expect("a list").iter();
+    let peer =
+        |node: &Value| format!("{}={}", node["id"], node["peer_addr"].as_str().unwrap_or(""));
+    others.map(peer).collect::<Vec<_>>().join(",")
+}
+
+fn grant(cluster: &Cluster, through: u64, resource: &str) -> u64 {
+    let mut client = Roaming::new(vec![cluster.node(through).addr()]);
+    client
+        .post("/v1/acquire-lock", &ask(resource, "a", 600_000), PATIENCE)
+        .expect("it serves")
+        .token()
+}
+
+/// A copy of a node whose `--peers` gives only itself a new address.
+fn copy_elsewhere(cluster: &Cluster, id: u64) -> (Server, String) {
+    let own = format!("{id}={}", free_ports(1)[0]);
+    let peers = cluster.peers().split(',');
+    let peers = peers.map(|peer| if peer.starts_with(&own[..2]) { &own } else { peer });
+    let (mut copy, peers) = (cluster.node(id).copy(), peers.collect::<Vec<_>>().join(","));
+    copy.set_flag("--peers", &peers);
+    (copy, peers)
+}
+
+#[test]
+fn copies_of_all_nodes_with_their_own_peers_never_reach_the_originals() {
+    let mut cluster = start();
+    grant(&cluster, 1, "before");
+    let mut staging = cluster.copy();
+    // The third comes late, and the others restart before it does.
+    for _ in 0..2 {
+        staging.up().into_iter().for_each(|id| staging.kill9(id));
+        [1, 2].into_iter().for_each(|id| staging.try_begin(id).expect("it starts"));
+        staging.leader();
+        eventually("the copies store their own addresses", || {
+            [1, 2].into_iter().all(|id| stored_peers(staging.node(id)) == staging.peers())
+        });
+    }
+    staging.restart(3);
+    grant(&staging, 3, "staging");
+
+    let leader = cluster.leader();
+    assert!(cluster.stop(leader, PATIENCE).success());
+    cluster.restart(leader);
+    let tokens = [(1, "a"), (2, "b"), (3, "c")].map(|(id, name)| (name, grant(&cluster, id, name)));
+    for id in cluster.up() {
+        let mut client = cluster.client(id);
+        assert_eq!(stored_peers(cluster.node(id)), cluster.peers());
+        assert!(tokens.iter().all(|(name, token)| client.holders(name) == [*token]));
+        assert_eq!(client.holders("staging"), [0; 0]);
+        assert_eq!(client.concern("duplicate_node"), None, "no copy has called");
+    }
+}
+
+#[test]
+fn a_copy_that_calls_is_turned_away_for_good_and_is_a_critical_concern() {
+    let cluster = start();
+    let held = grant(&cluster, 1, "before");
+    for id in [cluster.leader(), cluster.follower()] {
+        let (elsewhere, _) = copy_elsewhere(&cluster, id);
+        // As a cloned machine: it announces the address of the original.
+        let mut same_name = cluster.node(id).copy();
+        let address = cluster.peers().split(',').find_map(|it| it.strip_prefix(&format!("{id}=")));
+        same_name.set_flag("--advertise-peer", address.expect("it is a founder"));
+        same_name.set_flag("--peer-listen", free_ports(1)[0]);
+        for mut copy in [elsewhere, same_name] {
+            let refused = copy.try_restart().expect_err("the original answers");
+            assert_eq!(refused.status.code(), BARRED, "{refused:?}");
+            let again = copy.try_restart().expect_err("it is barred");
+            assert!(again.output.contains(&format!("node {id} already runs at")), "{again:?}");
+        }
+    }
+    for id in cluster.up() {
+        let mut client = cluster.client(id);
+        let concern = client.concern("duplicate_node").expect("it is reported");
+        assert_eq!(concern["severity"], "critical");
+        assert_eq!(stored_peers(cluster.node(id)), cluster.peers());
+        assert_eq!(client.holders("before"), [held]);
+    }
+}
+
+#[test]
+fn a_copy_does_not_replace_an_original_that_is_only_frozen() {
+    let cluster = start();
+    let (leader, id) = (cluster.leader(), cluster.follower());
+    let (mut copy, _) = copy_elsewhere(&cluster, id);
+    cluster.node(id).freeze();
+    copy.begin_restart();
+    within(PATIENCE, "the leader has waited for the original", || {
+        cluster.node(leader).read_log().contains("waits until the silent one").then_some(())
+    });
+    cluster.node(id).thaw();
+    assert_eq!(copy.finish_stop(PATIENCE).code(), BARRED);
+    grant(&cluster, id, "after");
+}
+
+#[test]
+fn one_node_moves_and_its_old_directory_cannot_come_back() {
+    let mut cluster = start();
+    let (held, id) = (grant(&cluster, 1, "before"), cluster.follower());
+    cluster.kill9(id);
+    let (mut moved, peers) = copy_elsewhere(&cluster, id);
+    moved.restart();
+    assert_eq!(moved.client().holders("before"), [held]);
+    eventually("the move is stored", || stored_peers(cluster.node(cluster.leader())) == peers);
+    assert_eq!(moved.client().concern("duplicate_node"), None);
+
+    let refused = cluster.node_mut(id).try_restart().expect_err("the moved one answers");
+    assert_eq!(refused.status.code(), BARRED, "{refused:?}");
+    assert!(!moved.has_ended());
+}
+
+#[test]
+fn all_nodes_move_at_once() {
+    let mut cluster = start();
+    let held = grant(&cluster, 1, "before");
+    cluster.up().into_iter().for_each(|id| cluster.kill9(id));
+    let mut moved = cluster.copy();
+    moved.restart_all();
+    assert_eq!(grant(&moved, 3, "after"), held + 1);
+    eventually("the moves are stored", || stored_peers(moved.node(1)) == moved.peers());
+}

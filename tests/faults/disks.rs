@@ -1,0 +1,111 @@
+//! Directories that leave their path, syncs that fail, and file systems with habits of their own.
+
+use std::fs;
+use std::time::Duration;
+
+use leasehold_harness::{Disk, Files, Server, ask, eventually, json};
+
+use crate::{LEASEHOLD, server};
+
+const MIB: u64 = 1 << 20;
+const PATIENCE: Duration = Duration::from_secs(60);
+const DISK_FAILED: Option<i32> = Some(74);
+
+#[test]
+fn a_directory_that_is_exchanged_for_an_older_copy_acknowledges_nothing_more() {
+    let mut server = server();
+    let mut client = server.client();
+    let copy = Files::read(server.data_dir());
+    client.acquire(&ask("ledger", "a", 600_000)).token();
+    copy.put(server.data_dir());
+    let answer = client.try_post("/v1/acquire-lock", &ask("other", "a", 600_000));
+    assert!(!answer.is_ok_and(|answer| answer.status == 200));
+    assert_eq!(server.finish_stop(PATIENCE).code(), DISK_FAILED);
+    assert!(server.read_log().contains("was moved, replaced or deleted"), "{}", server.read_log());
+
+    let refused = server.try_restart().expect_err("the copy lacks a grant");
+    assert!(refused.output.contains("was acknowledged"), "{refused:?}");
+}
+
+#[test]
+fn an_idle_node_whose_directory_is_moved_stops_and_does_not_begin_at_token_one() {
+    let mut server = server();
+    let token = server.client().acquire(&ask("ledger", "a", 600_000)).token();
+    let (dir, moved) = (server.data_dir().to_owned(), server.data_dir().with_file_name("moved"));
+    fs::rename(&dir, &moved).expect("it can be moved");
+    assert_eq!(server.finish_stop(PATIENCE).code(), DISK_FAILED);
+    let refused = server.try_restart().expect_err("it is no new node");
+    assert!(refused.output.contains("Move them back"), "{refused:?}");
+
+    Files::read(&moved).put(&dir);
+    server.restart();
+    assert_eq!(server.client().holders("ledger"), [token]);
+}
+
+#[test]
+fn a_restart_after_a_failed_sync_leaves_files_that_survive_a_reboot() {
+    let pool = Disk::mount(96 * MIB);
+    let volume = pool.thin_volume(256 * MIB);
+    let node = Server::builder(LEASEHOLD).flag("--reserve-bytes", 4 * MIB);
+    let mut server = node.inside(volume.path()).start();
+    let mut client = server.client();
+    let held = client.acquire(&ask("held", "a", 600_000)).token();
+    // The history needs new blocks for these, and writes them within seconds.
+    let name = |n: usize| format!("past/{n}");
+    let tokens = client.acquire_all((0..512).map(name), "a", 600_000);
+    let release = |(n, token)| json!({"op": "release", "resource": name(n), "token": token});
+    let releases: Vec<_> = tokens.iter().enumerate().map(release).collect();
+    releases.chunks(256).for_each(|chunk| drop(client.batch(chunk)));
+    pool.fill(0);
+    assert_eq!(server.finish_stop(PATIENCE).code(), DISK_FAILED);
+    assert!(server.read_log().contains("history.redb"), "{}", server.read_log());
+
+    pool.clear();
+    server.restart();
+    server.begin_stop();
+    assert!(server.finish_stop(PATIENCE).success());
+    volume.remount(&pool);
+    server.restart();
+    let mut client = server.client();
+    assert_eq!(client.holders("held"), [held]);
+    assert_eq!(client.list("grants", 500, "").len(), 513);
+}
+
+#[test]
+fn the_reserve_holds_on_btrfs_also_after_a_plain_copy() {
+    if !fs::read_to_string("/proc/filesystems").is_ok_and(|known| known.contains("btrfs")) {
+        return assert!(std::env::var_os("LEASEHOLD_FULL").is_none(), "the kernel has no Btrfs");
+    }
+    let disk = Disk::btrfs(300 * MIB);
+    let node = Server::builder(LEASEHOLD).flag("--reserve-bytes", 8 * MIB);
+    let mut server = node.inside(disk.path()).start();
+    for is_copy in [false, true] {
+        if is_copy {
+            server.kill9();
+            Files::read(server.data_dir()).put(server.data_dir());
+            server.restart();
+        }
+        let mut client = server.client();
+        eventually("it has space", || client.acquire(&ask("probe", "a", 500)).status != 503);
+        let tokens = client.acquire_all((0..300).map(|n| format!("r/{n}")), "a", 600_000);
+        let _flood = disk.flood();
+        for (n, token) in tokens.into_iter().enumerate() {
+            if n == 150 {
+                server.crash_and_restart();
+                client = server.client();
+            }
+            client.let_go(&format!("r/{n}"), token);
+        }
+    }
+}
+
+#[test]
+fn an_empty_small_volume_is_not_full() {
+    for size in [16, 64, 70] {
+        let disk = Disk::mount(size * MIB);
+        let server = Server::builder(LEASEHOLD).inside(disk.path()).start();
+        let mut client = server.client();
+        client.acquire(&ask("r", "a", 1_000)).token();
+        assert_eq!(client.concern("storage_low"), None, "{size} MiB");
+    }
+}
