@@ -122,6 +122,33 @@ tests:
           - { labels: '{alertname="LeaseholdMemberUnreachable", job="leasehold"}', value: 1 }
       - { eval_time: 15m, expr: *firing }
 
+  - name: a voter catches up after a restart, and later stays unfit
+    interval: 1m
+    input_series:
+      - *up
+      - { series: 'leasehold_attention{job="leasehold", instance="a", code="members_unfit"}', values: 1x3 0 1x9 0x4 }
+    promql_expr_test:
+      - { eval_time: 9m, expr: *firing }
+      - eval_time: 10m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="LeaseholdMemberUnfit", job="leasehold"}', value: 1 }
+      - { eval_time: 15m, expr: *firing }
+
+  - name: two nodes turn a copy away
+    interval: 1m
+    input_series:
+      - *up
+      - { series: 'leasehold_attention{job="leasehold", instance="a", code="duplicate_node"}', values: 0x4 1x14 0x4 }
+      - { series: 'leasehold_attention{job="leasehold", instance="b", code="duplicate_node"}', values: 0x4 1x14 0x4 }
+    promql_expr_test:
+      - { eval_time: 4m, expr: *firing }
+      - eval_time: 6m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="LeaseholdDuplicateNode", job="leasehold"}', value: 1 }
+      - { eval_time: 20m, expr: *firing }
+
   - name: a member lags under two leaders
     interval: 1m
     input_series:

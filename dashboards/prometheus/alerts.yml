@@ -60,6 +60,24 @@ groups:
           description: A node gets no answer from {{ $value | printf "%.0f" }} of the others.
           runbook_url: docs/runbooks.md#leaseholdmemberunreachable
 
+      - alert: LeaseholdMemberUnfit
+        expr: max by (job) (leasehold_attention{code="members_unfit"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A voter of {{ $labels.job }} answers, but cannot help to form a quorum.
+          description: The cluster survives fewer failures. `leasehold cluster status` names the node.
+          runbook_url: docs/runbooks.md#leaseholdmemberunfit
+
+      - alert: LeaseholdDuplicateNode
+        expr: max by (job) (leasehold_attention{code="duplicate_node"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: A copy of a node of {{ $labels.job }} was started.
+          description: Copies that reach each other grant the same locks. `leasehold attention` has the address.
+          runbook_url: docs/runbooks.md#leaseholdduplicatenode
+
       - alert: LeaseholdMemberLagging
         expr: |
           max by (job, node) (max_over_time(leasehold_member_lag_entries[1m])) > 5000
