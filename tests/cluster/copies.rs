@@ -2,6 +2,7 @@
 
 use leasehold_harness::{Cluster, Roaming, Server, Value, ask, eventually, free_ports, within};
 
+use crate::membership::empty;
 use crate::{PATIENCE, nodes};
 
 const BARRED: Option<i32> = Some(80);
@@ -123,6 +124,46 @@ fn one_node_moves_and_its_old_directory_cannot_come_back() {
     let refused = cluster.node_mut(id).try_restart().expect_err("the moved one answers");
     assert_eq!(refused.status.code(), BARRED, "{refused:?}");
     assert!(!moved.has_ended());
+}
+
+#[test]
+fn nodes_that_moved_one_by_one_find_each_other_in_spite_of_their_old_peers() {
+    let mut cluster = start();
+    let held = grant(&cluster, 1, "before");
+    let mut peers = Vec::new();
+    for (id, at) in (1..=3).zip(free_ports(3)) {
+        cluster.kill9(id);
+        for flag in ["--peer-listen", "--advertise-peer"] {
+            cluster.node_mut(id).set_flag(flag, at);
+        }
+        cluster.restart(id);
+        peers.push(format!("{id}={at}"));
+        let is_stored = |id| stored_peers(cluster.node(id)).starts_with(&peers.join(","));
+        eventually("the move is stored", || cluster.up().into_iter().all(is_stored));
+    }
+    assert_eq!(grant(&cluster, 1, "between"), held + 1);
+    cluster.up().into_iter().for_each(|id| cluster.kill9(id));
+    cluster.restart_all();
+    assert_eq!(grant(&cluster, 3, "after"), held + 2);
+}
+
+#[test]
+fn copies_forget_a_member_that_their_peers_do_not_list() {
+    let cluster = start();
+    let learner = empty(4).0.flag("--join", cluster.node(1).url()).start();
+    let mut client = learner.client();
+    eventually("all know of it", || {
+        cluster.up().into_iter().all(|id| stored_peers(cluster.node(id)).contains("4="))
+    });
+    grant(&cluster, 1, "before");
+    let mut staging = cluster.copy();
+    for _ in 0..2 {
+        staging.up().into_iter().for_each(|id| staging.kill9(id));
+        staging.restart_all();
+        let is_stored = |id| stored_peers(staging.node(id)).ends_with("4=unlisted-4");
+        eventually("its address is gone", || staging.up().into_iter().all(is_stored));
+    }
+    assert_eq!(client.concern("duplicate_node"), None, "no copy has called");
 }
 
 #[test]

@@ -115,6 +115,18 @@ fn a_member_in_doubt_is_not_counted_and_waits_for_the_node_that_has_the_grant() 
 }
 
 #[test]
+fn a_leader_that_never_stopped_vouches_for_a_torn_follower_while_the_third_is_away() {
+    let mut cluster = start();
+    cluster.kill9(3);
+    let synced = files(&cluster, 2);
+    let lost = grant(&cluster, "lost");
+    damage(&mut cluster, 2, Some(&synced));
+    eventually("it steps down", || cluster.client(1).metric("leasehold_leading") == 0);
+    cluster.restart(2);
+    assert_eq!(grant(&cluster, "next"), lost + 1);
+}
+
+#[test]
 fn a_write_that_no_quorum_can_have_had_costs_nothing() {
     let mut cluster = start();
     let (kept, synced) = (grant(&cluster, "other"), files(&cluster, 1));

@@ -187,15 +187,15 @@ fn outlast_a_flood(disk: &Disk) {
 }
 
 #[test]
-fn a_disk_of_twice_the_reserve_is_enough_and_too_large_a_reserve_takes_nothing() {
+fn a_disk_of_twice_the_reserve_is_enough_and_too_large_a_reserve_is_fitted_to_it() {
     let disk = Disk::mount(32 * MIB);
     let mut server = configured().flag("--reserve-bytes", 16 * MIB).inside(disk.path()).start();
     let token = server.client().acquire(&ask("r", "a", 600_000)).token();
     server.set_flag("--reserve-bytes", 64 * MIB);
     server.crash_and_restart();
-    server.client().acquire(&ask("new", "a", 60_000)).problem(503, "storage_full");
+    server.client().acquire(&ask("new", "a", 60_000)).token();
     server.client().let_go("r", token);
-    assert!(disk.free() > 8 * MIB);
+    assert!(disk.free() > 20 * MIB);
 }
 
 #[test]

@@ -37,7 +37,9 @@ fn an_idle_node_whose_directory_is_moved_stops_and_does_not_begin_at_token_one()
     let refused = server.try_restart().expect_err("it is no new node");
     assert!(refused.output.contains("Move them back"), "{refused:?}");
 
-    Files::read(&moved).put(&dir);
+    let mut files = Files::read(&moved);
+    files.take("watermark", &Files::read(&dir));
+    files.put(&dir);
     server.restart();
     assert_eq!(server.client().holders("ledger"), [token]);
 }

@@ -11,12 +11,13 @@
 //! This is a pure function of the state and [`Restore`], so every tool restores alike.
 //!
 //! A log that may have lost its last entries takes the same precautions by a command, but keeps its
-//! cluster and its leases.
+//! cluster and the leases of single grants.
 
 use crate::command::{EndedHow, LeftHow};
 use crate::ids::{ClusterId, LeaseId, Token};
 use crate::machine::{LockTable, Step};
 use crate::outcome::{Event, Outcome, Refusal};
+use crate::state::Lease;
 use std::fmt;
 
 /// The base jump of tokens and revisions. It covers twelve days at a million per second.
@@ -210,7 +211,7 @@ impl Step<'_> {
     /// Ends all tickets first, so that none is granted when a grant ends.
     fn end_some(&mut self) {
         if !self.end_some_tickets(LeftHow::LeaseEnded) {
-            self.end_some_leases();
+            self.end_some_leases(|_| true);
         }
     }
 
@@ -225,18 +226,20 @@ impl Step<'_> {
         !tickets.is_empty()
     }
 
-    fn end_some_leases(&mut self) {
-        let leases = self.state.leases.iter().take(PIECE);
+    /// Returns whether there were any of those that `ends` selects.
+    fn end_some_leases(&mut self, ends: fn(&Lease) -> bool) -> bool {
+        let leases = self.state.leases.iter().filter(|(_, lease)| ends(lease)).take(PIECE);
         let leases: Vec<(LeaseId, EndedHow)> =
             leases.map(|(id, lease)| (*id, lease.ending().unwrap_or(EndedHow::Restored))).collect();
         let (mut budget, mut touched) = (PIECE, Vec::new());
-        for (id, how) in leases {
+        for &(id, how) in &leases {
             if budget == 0 {
                 break;
             }
             self.end_within(id, how, &mut budget, &mut touched);
         }
         touched.iter().for_each(|resource| self.drop_idle(resource));
+        !leases.is_empty()
     }
 
     /// Skipping tokens is always safe: they only have to rise.
@@ -254,6 +257,8 @@ impl Step<'_> {
         head.revision = head.revision.max((head.revision + JUMP).min(REVISION_LIMIT));
         // A release would hand its lock to a waiter, hold or not.
         while self.end_some_tickets(LeftHow::Disconnected) {}
+        // A keep-alive names no grants, so it would also renew a client's belief in a lost one.
+        while self.end_some_leases(|lease| !lease.single()) {}
         self.raise_token_floor(floor)
     }
 

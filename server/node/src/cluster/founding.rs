@@ -226,11 +226,16 @@ impl Founding<'_> {
                     once had peers"
                 .to_owned();
         }
-        if !silent.is_empty() && self.replica.guard.log_end().doubt.is_some() {
+        // An earlier release does not tell how far its log goes.
+        let is_unheard = |id: &u64| {
+            round.get(id).is_some_and(|it| it.report().is_none_or(|it| it.health.is_none()))
+        };
+        let unheard: Vec<u64> = voters().filter(is_unheard).collect();
+        if !unheard.is_empty() && self.replica.guard.log_end().doubt.is_some() {
             return format!(
                 "a leader with all that this node has acknowledged, or an answer of every voter: \
-                 the end of its log is in doubt. Start the nodes {silent:?}. If they are lost for \
-                 good: `leasehold recover --unsafe-from-one` on the node with the longest log"
+                 the end of its log is in doubt. Start the nodes {unheard:?} with this release. If \
+                 they are lost for good: `leasehold recover --unsafe-from-one` on the node with the longest log"
             );
         }
         let unfit = self.survey.unfit();

@@ -2,6 +2,7 @@
 
 use crate::cluster::membership_state::MembershipState;
 use crate::cluster::staleness::Contact;
+use crate::cluster::vote_guard::VoteGuard;
 use crate::codec::{Health, Report};
 use crate::config::NodeConfig;
 use crate::metrics::Metrics;
@@ -10,8 +11,8 @@ use crate::status::{Members, NodeStatus};
 use crate::storage::log::LogStore;
 use crate::storage::reserve::Reserve;
 use crate::storage::state::Shared;
-use crate::storage::watermark::Watermark;
 use openraft::async_runtime::WatchReceiver as _;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -25,7 +26,7 @@ pub(crate) struct Reporter {
     pub(crate) reserve: Reserve,
     pub(crate) contact: Arc<Contact>,
     pub(crate) log: LogStore,
-    pub(crate) watermark: Arc<Watermark>,
+    pub(crate) guard: Arc<VoteGuard>,
     pub(crate) metrics: Metrics,
     pub(crate) membership: MembershipState,
     pub(crate) started: Instant,
@@ -65,7 +66,8 @@ impl Reporter {
             led: raft.current_leader.is_some_and(hears),
             spent: self.reserve.is_spent(),
             stalled: self.log.busy_for() > STALLED_AFTER,
-            log: self.watermark.end(),
+            led_term: self.guard.led_term.load(Ordering::Relaxed),
+            log: self.guard.log_end(),
         };
         Report { status, members: members.unwrap_or_default(), health: Some(health) }
     }

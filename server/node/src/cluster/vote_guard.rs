@@ -7,7 +7,8 @@
 //! - **V2** It supports no candidate, itself included, whose log is behind that of a voter that
 //!   answers and could lead.
 //! - **V3** In doubt, it supports only a candidate whose log covers all that it may have
-//!   acknowledged. If that is not known, it abstains.
+//!   acknowledged. If that is not known, it abstains. Its last leader knows, unless that one has
+//!   restarted too.
 //! - **V4** Once all voters answer, the longest log is all there is. A committed entry can be missing
 //!   from it only if a quorum is in doubt beyond it. Then every voter owes a hold before any of them
 //!   gives in, so that whoever leads puts it in force.
@@ -27,6 +28,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Instant;
 use tokio::sync::watch;
 
@@ -56,7 +58,11 @@ impl Stance {
 
 pub(crate) struct VoteGuard {
     raft: crate::Raft,
-    watermark: Arc<Watermark>,
+    pub(crate) watermark: Arc<Watermark>,
+    /// The last term that this process has led, or 0.
+    pub(crate) led_term: AtomicU64,
+    /// The term at the start. All that the log may have lost came from its leader or an earlier one.
+    first_term: u64,
     history: History,
     fatal: Fatal,
     stance: watch::Sender<Stance>,
@@ -76,8 +82,11 @@ impl VoteGuard {
         fatal: Fatal,
         alone_until: Instant,
     ) -> Self {
+        let first_term = raft.server_metrics().borrow_watched().vote.leader_id.term;
         let guard = Self {
             raft,
+            led_term: AtomicU64::new(0),
+            first_term,
             watermark: opened.watermark.clone(),
             history: opened.history.clone(),
             fatal,
@@ -131,7 +140,13 @@ impl VoteGuard {
         let answers = || voters.iter().filter_map(|(id, report)| Some((*id, &(*report)?.status)));
         let others: Vec<_> = voters.values().map(|report| Some((*report)?.health?.log)).collect();
         if !self.raft.is_leader() && answers().all(|(_, it)| it.state != RaftState::Leader) {
-            self.settle(&others).await;
+            let mut healths = voters.values().filter_map(|report| (*report)?.health);
+            match (self.log_end().doubt, healths.find(|it| it.led_term >= self.first_term.max(1))) {
+                (Some(doubt @ Doubt { upto: None, .. }), Some(leader)) => {
+                    self.bound(doubt, leader.log.last).await;
+                }
+                _ => self.settle(&others).await,
+            }
         }
         if self.is_confirmed() {
             return;
@@ -175,7 +190,9 @@ impl VoteGuard {
         let Some(others) = others.iter().copied().collect::<Option<Vec<_>>>() else { return };
         let own = self.log_end();
         let (longest, hold) = loss(&[&others[..], &[own]].concat());
-        if own.owed.floor < hold.floor {
+        // Only a voter in doubt begins: it may yet learn more from its last leader.
+        let is_owed = own.doubt.is_some() || others.iter().any(|end| end.owed.floor >= hold.floor);
+        if is_owed && own.owed.floor < hold.floor {
             tracing::warn!(
                 floor = hold.floor,
                 ttl_ms = hold.ttl_ms,
@@ -192,8 +209,12 @@ impl VoteGuard {
         if let Some(doubt) = own.doubt.filter(|doubt| !doubt.is_covered_by(longest))
             && others.iter().chain([&self.log_end()]).all(|end| end.owed.floor >= hold.floor)
         {
-            self.save(move |marks| marks.end.doubt = Some(Doubt { upto: longest, ..doubt })).await;
+            self.bound(doubt, longest).await;
         }
+    }
+
+    async fn bound(&self, doubt: Doubt, upto: Option<LogId>) {
+        self.save(move |marks| marks.end.doubt = Some(Doubt { upto, ..doubt })).await;
     }
 
     fn take(&self, stance: Stance) {

@@ -184,7 +184,7 @@ impl Node {
         let upkeep =
             Upkeep::new(cluster.reconfigurer.clone(), leader.reserve.clone(), metrics.clone());
         let disk = leader.reserve.clone().run(self.inner.history.clone());
-        let marks = cluster.reporter.watermark.clone().keep(replica.shared.clone(), fatal.clone());
+        let marks = replica.guard.watermark.clone().keep(replica.shared.clone(), fatal.clone());
         self.spawn_vital("upkeep", async move {
             // They keep the files open, so a shutdown does not wait for their rounds to end.
             tokio::select! {
@@ -340,7 +340,7 @@ impl ClusterParts {
                 reserve: leader.reserve.clone(),
                 contact: replica.contact.clone(),
                 log: opened.log.clone(),
-                watermark: opened.watermark.clone(),
+                guard: replica.guard.clone(),
                 metrics: metrics.clone(),
                 membership: replica.membership.clone(),
                 started: runtime::now(),

@@ -1,8 +1,8 @@
 //! A small file that says how far the log has come, so that a start can tell if the log went back.
 //!
 //! It is written after each sync of the log and before the acknowledgement, but synced only once a
-//! second: a second sync would double the time of a commit. So it is exact while the machine keeps
-//! running, and a lower bound after a power cut.
+//! second and with each vote: a second sync would double the time of a commit. So it is exact while
+//! the machine keeps running. After a power cut its vote is, and the rest is a lower bound.
 //!
 //! The file has two copies. Each commit overwrites the first. The second changes only while the
 //! first is durable, so a power cut never takes both.
@@ -40,7 +40,10 @@ const MOVE_ENDS_WITHIN: Duration = Duration::from_secs(1);
 pub(crate) struct Watermark {
     dir: PathBuf,
     file: File,
+    /// Held during a write.
     marks: Mutex<Marks>,
+    /// A copy for readers, whom a disk that hangs must not block.
+    end: Mutex<LogEnd>,
     unsynced: AtomicBool,
     /// The open files of the node with their device and inode, the log first.
     files: Vec<(PathBuf, (u64, u64))>,
@@ -106,11 +109,12 @@ impl Watermark {
         let paths = files.iter().chain(&[FILE]).map(|name| dir.join(name));
         let files =
             paths.map(|path| inode(&path).map(|it| (path, it))).collect::<Result<_, _>>()?;
-        Ok(Self { dir, file, marks: Mutex::new(marks), unsynced: AtomicBool::new(false), files })
+        let (end, marks) = (Mutex::new(marks.end), Mutex::new(marks));
+        Ok(Self { dir, file, marks, end, unsynced: AtomicBool::new(false), files })
     }
 
     pub(crate) fn end(&self) -> LogEnd {
-        self.marks.lock().end
+        *self.end.lock()
     }
 
     /// Changes the marks durably. Blocks.
@@ -118,7 +122,9 @@ impl Watermark {
         let mut marks = self.marks.lock();
         let mut changed = marks.clone();
         change(&mut changed);
-        write_copies(&self.file, &changed).map(|()| *marks = changed)
+        write_copies(&self.file, &changed)?;
+        (*self.end.lock(), *marks) = (changed.end, changed);
+        Ok(())
     }
 
     /// Takes note of entries that are about to be written.
@@ -130,8 +136,13 @@ impl Watermark {
     /// Records a synced commit. Fails if a restart would not find that commit.
     pub(super) fn advance(&self, last: Option<LogId>, vote: Option<Vote>) -> io::Result<()> {
         let mut marks = self.marks.lock();
-        (marks.end.last, marks.vote) = (last, vote);
-        self.file.write_all_at(&codec::encode_marks(&marks), COPIES[0])?;
+        marks.end.last = last;
+        if std::mem::replace(&mut marks.vote, vote) == vote {
+            self.file.write_all_at(&codec::encode_marks(&marks), COPIES[0])?;
+        } else {
+            write_copies(&self.file, &marks)?;
+        }
+        *self.end.lock() = marks.end;
         drop(marks);
         self.unsynced.store(true, Ordering::Release);
         self.check_paths(&self.files[..1])
@@ -177,8 +188,8 @@ impl Watermark {
             let _ = write_both(&self.dir, &marks);
         }
         Err(io::Error::other(format!(
-            "{} was moved, replaced or deleted while the node ran. Stop a node before you move its \
-             files, and start it again where they are now",
+            "{} was moved, replaced or deleted while the node ran. A copy of the files may lack the \
+             last commits: put the `{FILE}` from here into it before you start a node there",
             path.display()
         )))
     }

@@ -11,6 +11,7 @@
 use super::Identity;
 use super::client::{PeerClient, PeerError};
 use crate::codec::{Hello, Unwelcome};
+use rustix::io::Errno;
 use std::io;
 use std::sync::Arc;
 
@@ -22,16 +23,26 @@ pub(super) async fn find_twin(us: &Arc<Identity>, hello: &Hello) -> io::Result<O
             us.note_twin(hello.from, &hello.caller.peer);
             Ok(Some(Unwelcome::Twin(there.peer)))
         }
-        // A frozen process still accepts connections.
-        Err(PeerError::Silent { address, .. }) => {
+        Err(cause) if proves_nothing(&cause) => {
             tracing::warn!(
                 node = hello.from,
-                address,
+                %cause,
                 "a new process calls as this member, and waits until the silent one at its \
                  address answers or is stopped"
             );
             Err(io::ErrorKind::TimedOut.into())
         }
         _ => Ok(None),
+    }
+}
+
+/// A frozen or crowded process is still there, and a node without descriptors cannot look.
+fn proves_nothing(failure: &PeerError) -> bool {
+    match failure {
+        PeerError::Silent { .. } | PeerError::Unwelcome { why: Unwelcome::Full, .. } => true,
+        PeerError::Connect { cause, .. } => {
+            matches!(Errno::from_io_error(cause), Some(Errno::MFILE | Errno::NFILE))
+        }
+        _ => false,
     }
 }

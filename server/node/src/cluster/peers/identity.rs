@@ -125,7 +125,10 @@ impl Identity {
     pub(crate) fn follow(&self, raft: RaftMetrics) {
         let members = raft.borrow_watched().membership_config.clone();
         let stored = members.nodes().map(|(id, member)| (*id, member.peer.clone())).collect();
-        let _ = self.left_behind.set(left_behind(self.id, &self.addresses, stored));
+        // Otherwise `--advertise-peer` has moved this node, and `--peers` is out of date.
+        if self.addresses.get(&self.id) == Some(&self.info().peer) {
+            let _ = self.left_behind.set(left_behind(self.id, &self.addresses, stored));
+        }
         let _ = self.raft.set(raft);
     }
 
@@ -202,16 +205,14 @@ impl Identity {
 
     /// Where the members are now. No address that was left behind stays for a restart to dial.
     pub(crate) fn announced(&self) -> BTreeMap<u64, Member> {
-        let configured = self.addresses.iter().filter_map(|(id, peer)| {
-            let stored = self.known(*id).filter(|it| self.is_left_behind(*id, &it.peer))?;
-            Some((*id, Member { peer: peer.clone(), ..stored }))
+        let configured = self.left_behind.get().into_iter().flatten().filter_map(|(id, old)| {
+            let stored = self.known(*id).filter(|stored| stored.peer == *old)?;
+            // Without a port it leads nowhere, until that member calls.
+            let peer = self.addresses.get(id).cloned().unwrap_or_else(|| format!("unlisted-{id}"));
+            Some((*id, Member { peer, ..stored }))
         });
         let announced = self.announced.lock().clone();
         configured.chain(announced).collect()
-    }
-
-    fn is_left_behind(&self, id: u64, address: &str) -> bool {
-        self.left_behind.get().and_then(|old| old.get(&id)).is_some_and(|old| old == address)
     }
 
     /// The member as which a process calls that does not speak for it yet.
@@ -260,7 +261,8 @@ impl Identity {
         // The caller may have its address from an older membership.
         let stored = self.known(peer).filter(|member| member.incarnation == incarnation);
         let entered = stored.map_or_else(|| entered.to_owned(), |member| member.peer);
-        let entered = Some(entered).filter(|address| !self.is_left_behind(peer, address));
+        let old = self.left_behind.get().and_then(|old| old.get(&peer));
+        let entered = Some(entered).filter(|address| Some(address) != old);
         let all =
             [announced.map(|member| member.peer), entered, self.addresses.get(&peer).cloned()];
         for address in all.into_iter().flatten() {

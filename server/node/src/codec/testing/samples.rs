@@ -503,7 +503,7 @@ pub(crate) fn health() -> codec::Health {
     let doubt = Doubt { upto: Some(log_id(9, 305)), cost: Hold { floor: 4_000, ttl_ms: 30_000 } };
     let owed = Hold { floor: 3_000, ttl_ms: 20_000 };
     let log = LogEnd { last: Some(log_id(9, 303)), doubt: Some(doubt), owed };
-    codec::Health { led: true, spent: false, stalled: true, log }
+    codec::Health { led: true, spent: false, stalled: true, led_term: 8, log }
 }
 
 pub(crate) fn marks() -> codec::Marks {

@@ -194,8 +194,9 @@ impl Files<'_> {
         let may_be_torn = match self.log.wal.end {
             End::Mark => false,
             End::BadFrame => true,
-            // Without a watermark, the log is one of an earlier release.
-            End::Unmarked => self.marks.is_some() && !(marks.closed && marked == last),
+            // Earlier releases wrote no end mark, no watermark and no owner.
+            End::Unmarked if self.marks.is_none() => self.history.owner.is_some(),
+            End::Unmarked => !(marks.closed && marked == last),
         };
         if marked > last || (may_be_torn && last.is_some()) {
             let floor = marks.token + self.log.wal.file_bytes() / TOKEN_BYTES_MIN;

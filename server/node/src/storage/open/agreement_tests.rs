@@ -142,6 +142,16 @@ async fn a_missing_watermark_is_made_again_from_the_log() {
 }
 
 #[tokio::test]
+async fn a_zeroed_end_is_in_doubt_without_a_watermark_too() {
+    let [young, mut grown, ..] = lifetime(1).await;
+    grown.remove(watermark::FILE);
+    let log = grown.get_mut(log::FILE).expect("there is a log");
+    let next_frame = log.iter().zip(&young[log::FILE]).position(|(new, old)| new != old);
+    log[next_frame.expect("it has grown")..].fill(0);
+    assert_eq!(doubt(&mixed(&grown, &[], &grown)).map(|doubt| doubt.upto), Some(None));
+}
+
+#[tokio::test]
 async fn a_committed_entry_is_never_truncated() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut opened = open_dir(dir.path());

@@ -80,7 +80,8 @@ pub enum OpenError {
     /// The directory of a node that ran here is gone.
     #[error(
         "{}: the files of this node were moved or deleted, and only its watermark is left. Move \
-         them back, or give `--data-dir` their new place. Nothing was changed",
+         them back and keep this `watermark`, or copy it to their new place and give that as \
+         `--data-dir`. Nothing was changed",
         path.display()
     )]
     Gone {
