@@ -19,6 +19,7 @@ use leasehold_core::Command;
 use leasehold_core::command::{Action, Basis};
 use leasehold_util::durable;
 use parking_lot::Mutex;
+use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
@@ -205,8 +206,14 @@ impl LastWill for Watermark {
     }
 }
 
+/// Asks for no time stamp: the kernel would then store a fresh one with the next commit, which makes
+/// its sync take half as long again.
 fn inode(path: &Path) -> io::Result<(u64, u64)> {
-    path.metadata().map(|file| (file.dev(), file.ino()))
+    match statx(CWD, path, AtFlags::empty(), StatxFlags::INO) {
+        Ok(file) => Ok((makedev(file.stx_dev_major, file.stx_dev_minor), file.stx_ino)),
+        // Also where the kernel or a sandbox has no `statx`.
+        Err(_) => path.metadata().map(|file| (file.dev(), file.ino())),
+    }
 }
 
 fn write_both(dir: &Path, marks: &Marks) -> io::Result<File> {
