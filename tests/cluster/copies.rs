@@ -1,6 +1,8 @@
 //! Copies of data directories beside their originals, and real moves.
 
-use leasehold_harness::{Cluster, Roaming, Server, Value, ask, eventually, free_ports, within};
+use leasehold_harness::{
+    Cluster, Files, Roaming, Server, Value, ask, eventually, free_ports, within,
+};
 
 use crate::membership::empty;
 use crate::{PATIENCE, nodes};
@@ -66,6 +68,18 @@ fn copies_of_all_nodes_with_their_own_peers_never_reach_the_originals() {
         assert_eq!(client.holders("staging"), [0; 0]);
         assert_eq!(client.concern("duplicate_node"), None, "no copy has called");
     }
+
+    // The directory of a copy does not come back in the place of its original.
+    let id = cluster.follower();
+    staging.kill9(id);
+    cluster.kill9(id);
+    Files::read(staging.node(id).data_dir()).put(cluster.node(id).data_dir());
+    cluster.try_begin(id).expect("only its peers can tell");
+    let leader = cluster.leader_among(&cluster.others(id));
+    eventually("it is turned away", || {
+        cluster.client(leader).get("/v1/cluster").ok().to_string().contains("cannot return")
+    });
+    grant(&cluster, leader, "staging");
 }
 
 #[test]

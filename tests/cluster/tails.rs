@@ -1,7 +1,9 @@
 //! Members that have lost the end of their log, or cannot tell whether they have.
 
 use leasehold_harness::process::client_of;
-use leasehold_harness::{Cluster, Files, Roaming, Server, Value, ask, eventually, json, within};
+use leasehold_harness::{
+    Cluster, Files, Roaming, Server, Value, ask, eventually, json, slow_sync, within,
+};
 
 use crate::membership::empty;
 use crate::{LEASEHOLD, PATIENCE, nodes};
@@ -124,6 +126,20 @@ fn a_leader_that_never_stopped_vouches_for_a_torn_follower_while_the_third_is_aw
     eventually("it steps down", || cluster.client(1).metric("leasehold_leading") == 0);
     cluster.restart(2);
     assert_eq!(grant(&cluster, "next"), lost + 1);
+}
+
+#[test]
+fn a_follower_whose_disk_hangs_is_not_counted_and_protects_the_others_from_removal() {
+    let home = tempfile::tempdir().expect("a directory");
+    let (library, delay) = (slow_sync(home.path()), home.path().join("delay"));
+    let cluster =
+        nodes().with(3, "LD_PRELOAD", &library).with(3, "SLOW_SYNC_FILE", &delay).start(3);
+    cluster.hand_over(Some(1));
+    std::fs::write(&delay, "600000").expect("it can be written");
+    post(&cluster, "/v1/acquire-lock", &ask("r", "a", TTL_MS)).token();
+    eventually("it is named", || status(cluster.node(1)).contains("does not finish a write"));
+    assert!(status(cluster.node(1)).contains("2 of them fit for a quorum, 0 more may fail"));
+    post(&cluster, "/v1/cluster/remove", &json!({"id": 2})).problem(409, "conflict");
 }
 
 #[test]

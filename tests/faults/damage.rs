@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use leasehold_harness::process::client_of;
+use leasehold_harness::process::{clean_command, client_of};
 use leasehold_harness::{Files, Server, WatchItem, Watcher, ask, eventually, json, with};
 
 use crate::{LEASEHOLD, server};
@@ -119,11 +119,24 @@ fn a_sole_voter_that_cannot_tell_jumps_its_tokens_and_holds_until_that_is_lifted
     assert!(token > lost, "{token}");
     client.let_go("lost", token);
     assert_eq!(client.list("grants", 10, "&resource=lost")[0]["token"], token);
+    let seen = Watcher::new(server.addr(), "", Some(revision)).wait();
+    assert!(matches!(seen, WatchItem::Gap(..)), "{seen:?}");
+
+    // A backup is of the version before holds, and still has their audit records.
+    let (backup, dir) = (server.data_dir().with_file_name("backup"), server.data_dir().to_owned());
+    let taken = client_of(LEASEHOLD, &server).arg("backup").arg(&backup).output().expect("it runs");
+    assert!(taken.status.success(), "{taken:?}");
     let audit = client.list("audit", 10, "");
     let actions: Vec<_> = audit.iter().map(|record| &record["action"]).collect();
     assert_eq!(actions, ["lift_hold", "lift_hold", "hold"]);
-    let seen = Watcher::new(server.addr(), "", Some(revision)).wait();
-    assert!(matches!(seen, WatchItem::Gap(..)), "{seen:?}");
+    server.kill9();
+    fs::remove_dir_all(&dir).expect("the data can be removed");
+    let mut restore = clean_command(LEASEHOLD);
+    restore.arg("restore").arg(&backup).arg("--data-dir").arg(&dir);
+    let restored = restore.args(["--token-floor", "auto", "--no-wait"]).output().expect("it runs");
+    assert!(restored.status.success(), "{restored:?}");
+    server.restart();
+    assert_eq!(server.client().list("audit", 10, ""), audit);
 }
 
 #[test]

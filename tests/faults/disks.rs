@@ -28,11 +28,27 @@ fn a_directory_that_is_exchanged_for_an_older_copy_acknowledges_nothing_more() {
 }
 
 #[test]
-fn an_idle_node_whose_directory_is_moved_stops_and_does_not_begin_at_token_one() {
+fn a_directory_that_is_exchanged_for_a_complete_copy_restarts_with_its_locks() {
     let mut server = server();
+    let mut client = server.client();
+    let token = client.acquire(&ask("ledger", "a", 600_000)).token();
+    Files::read(server.data_dir()).put(server.data_dir());
+    let answer = client.try_post("/v1/acquire-lock", &ask("other", "a", 600_000));
+    assert!(!answer.is_ok_and(|answer| answer.status == 200));
+    assert_eq!(server.finish_stop(PATIENCE).code(), DISK_FAILED);
+    server.restart();
+    assert_eq!(server.client().holders("ledger"), [token]);
+}
+
+#[test]
+fn an_idle_node_whose_directory_is_moved_stops_and_does_not_begin_at_token_one() {
+    let root = tempfile::tempdir().expect("a directory");
+    let mut server = Server::builder(LEASEHOLD).inside(root.path()).start();
     let token = server.client().acquire(&ask("ledger", "a", 600_000)).token();
-    let (dir, moved) = (server.data_dir().to_owned(), server.data_dir().with_file_name("moved"));
-    fs::rename(&dir, &moved).expect("it can be moved");
+    // With its parent, as a volume goes.
+    let dir = server.data_dir().to_owned();
+    fs::rename(dir.parent().expect("a parent"), root.path().join("moved")).expect("it is moved");
+    let moved = root.path().join("moved/data");
     assert_eq!(server.finish_stop(PATIENCE).code(), DISK_FAILED);
     let refused = server.try_restart().expect_err("it is no new node");
     assert!(refused.output.contains("Move them back"), "{refused:?}");
@@ -99,6 +115,18 @@ fn the_reserve_holds_on_btrfs_also_after_a_plain_copy() {
             client.let_go(&format!("r/{n}"), token);
         }
     }
+}
+
+#[test]
+fn the_name_of_a_new_directory_is_synced() {
+    let calls = tempfile::NamedTempFile::new().expect("a file");
+    let strace =
+        ["strace", "-D", "-f", "-y", "-e", "trace=fsync", "-o", &calls.path().to_string_lossy()];
+    let server = Server::builder(LEASEHOLD).through(strace.map(str::to_owned).into()).start();
+    let parent = format!("<{}>)", server.data_dir().parent().expect("a parent").display());
+    eventually("it is traced", || {
+        fs::read_to_string(calls.path()).is_ok_and(|it| it.contains(&parent))
+    });
 }
 
 #[test]

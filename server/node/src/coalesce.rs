@@ -65,6 +65,23 @@ async fn run<Q, A: Clone>(
 mod tests {
     use super::*;
 
+    struct Divides;
+
+    impl Round<u64> for Divides {
+        type Output = u64;
+
+        async fn run(&mut self, by: u64) -> u64 {
+            12 / by
+        }
+    }
+
+    #[tokio::test]
+    async fn a_panic_fails_only_its_own_round() {
+        let rounds = Rounds::start(Divides);
+        assert!(rounds.ask(0).await.is_err());
+        assert_eq!(rounds.ask(4).await.ok(), Some(3));
+    }
+
     /// Each round blocks until the test releases it, then returns its input.
     struct Held {
         begun: mpsc::UnboundedSender<oneshot::Sender<()>>,

@@ -65,7 +65,9 @@ pub(super) fn warnings(cluster: &Cluster<'_>) -> Vec<String> {
     for ClusterNode { id, unreachable, unfit, waits_for, storage_full, .. } in nodes {
         warnings.extend(unreachable.iter().map(|why| format!("Node {id} is unreachable: {why}")));
         warnings.extend(unfit.iter().map(|why| format!("Node {id} does not count as up: {why}.")));
-        warnings.extend(waits_for.iter().map(|why| format!("Node {id} is not ready: {why}")));
+        warnings.extend(
+            waits_for.iter().map(|why| format!("Node {id} is not ready: it waits for {why}")),
+        );
         if *storage_full == Some(true) {
             warnings.push(format!("The disk of node {id} is full."));
         }

@@ -113,9 +113,12 @@ fn storage_low(seen: &Seen<'_>) -> Option<Concern<'static>> {
 
 fn on_hold(seen: &Seen<'_>) -> Option<Concern<'static>> {
     (seen.hold_ms > 0).then(|| {
-        let message = "The service was restored, or may have lost the end of its log. It grants \
-             nothing until all earlier leases must have expired, and then resumes by itself. If \
-             all holders have stopped, `leasehold cluster lift-hold` ends that early.";
+        let message = format!(
+            "The service was restored, or may have lost the end of its log. It grants nothing for \
+             {} at most, until all earlier leases must have expired. If all holders have stopped, \
+             `leasehold cluster lift-hold` ends that early.",
+            roughly(seen.hold_ms)
+        );
         concern(Severity::Warning, "on_hold", message, seen.hold_ms, 0)
     })
 }
@@ -157,8 +160,8 @@ fn unfit(seen: &Seen<'_>) -> Option<Concern<'static>> {
 
 fn duplicate_node((id, address): &(u64, String)) -> Concern<'static> {
     let message = format!(
-        "Two processes run as node {id}: somebody started a copy of its data directory, with the \
-         peer address \"{address}\". That one was turned away. Stop it and every other copy: copies \
+        "Two processes run as node {id}: somebody started a copy of its data directory. The later \
+         one, with the peer address \"{address}\", was turned away. Stop every copy: copies \
          that reach each other grant the same locks and tokens as this cluster."
     );
     concern(Severity::Critical, "duplicate_node", message, *id, 0)

@@ -62,7 +62,7 @@ fn make(
     salvage: Salvage,
 ) -> Result<Restored, RestoreFailed> {
     let dir = &settings.dir;
-    let Salvage { log, marks, snapshot, history: recorded, mut losses, .. } = salvage;
+    let Salvage { log, is_cut, marks, snapshot, history: recorded, mut losses, .. } = salvage;
     let copy = unfinished(making, history::FILE);
     if recorded.is_some() {
         let copied = fs::copy(dir.join(history::FILE), &copy);
@@ -97,10 +97,10 @@ fn make(
         return Err(RestoreFailed::Nothing { path: dir.clone() });
     }
     let mut hold_ms = settings.hold_ms;
-    if index > upto || marks.end.doubt.is_some() {
+    if is_cut || index > upto || marks.end.doubt.is_some() {
         losses.push(format!(
-            "the log after entry {upto} is lost, with its changes of policies, domains and limits: \
-             check those, or restore a backup instead"
+            "the log after entry {upto} is lost, with its tokens and its changes of policies, \
+             domains and limits: check those, or restore a backup instead"
         ));
         // The watermark still bounds what the lost entries have granted.
         table.apply(Header { term, at_ms: 0 }, &[Command::RaiseTokenFloor { floor: marks.token }]);

@@ -16,6 +16,8 @@ pub(super) struct Salvage {
     pub(super) node: Option<u64>,
     /// It continues the snapshot.
     pub(super) log: Option<Found>,
+    /// The log is damaged or left out.
+    pub(super) is_cut: bool,
     pub(super) marks: Option<Marks>,
     pub(super) snapshot: Option<(SlotHead, LockTable)>,
     pub(super) history: Option<HistoryFile>,
@@ -31,6 +33,7 @@ impl Salvage {
         let format = usable(directory::read_format(dir), &mut Vec::new())?;
         let format = format.filter(|format| dir.join(format.log_file()).exists());
         let log = usable(log_file::read(dir, format.unwrap_or(Format::Current)), &mut losses)?;
+        let is_whole = log.is_some();
         let log =
             log.or_else(|| Found::salvage(Arc::new(File::open(dir.join(log::FILE)).ok()?)).ok());
         log.as_ref().map_or(Ok(()), |log| log_file::check_level(dir, log, Command::NEWEST))?;
@@ -58,7 +61,7 @@ impl Salvage {
         let node = node.or(marks.as_ref().map(|marks| marks.node));
         let last = snapshot.as_ref().and_then(|(head, _)| head.meta.last_log_id);
         let log = log.filter(|log| log.contents.purged <= last);
-        Ok(Self { node, log, marks, snapshot, history, losses })
+        Ok(Self { node, is_cut: !is_whole || log.is_none(), log, marks, snapshot, history, losses })
     }
 }
 

@@ -11,7 +11,8 @@ fn way_out(id: u64, dir: &std::path::Path) -> String {
     let dir = if is_plain { dir } else { format!("'{}'", dir.replace('\'', r"'\''")).into() };
     format!(
         "If the other members of its cluster serve, replace this node: `leasehold cluster remove \
-         {id}`, then start an empty directory under a new id with `--join`. If it is the only node, \
+         {id}`, then start an empty directory under a new id with `--peer-listen` and `--join`, and \
+         promote it. If it is the only node, \
          or the last: `leasehold recover --unsafe-from-one --data-dir {dir} --token-floor auto` keeps \
          what is whole, and ends all leases"
     )
@@ -23,7 +24,7 @@ pub enum StartError {
     /// Its files could not be opened. They are unchanged.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// Its files are damaged, missing, or do not fit together.
+    /// Its files are unusable, missing, or do not fit together.
     #[error("{}. {way_out}", leasehold_util::error_chain(&**what))]
     Damaged {
         /// What is wrong.

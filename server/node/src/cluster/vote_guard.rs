@@ -16,7 +16,7 @@
 //! Source: "Protocol-Aware Recovery" (Alagappan et al., FAST 2018).
 
 use crate::codec::{Marks, Report};
-use crate::log_end::{Doubt, Hold, LogEnd};
+use crate::log_end::{Doubt, Hold, LogEnd, Site};
 use crate::runtime;
 use crate::status::RaftState;
 use crate::storage::fatal::Fatal;
@@ -112,7 +112,12 @@ impl VoteGuard {
         self.watermark.end()
     }
 
-    pub(crate) fn is_confirmed(&self) -> bool {
+    /// Whether it has nothing more to learn from the other voters.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.is_confirmed() && self.log_end().site.is_some()
+    }
+
+    fn is_confirmed(&self) -> bool {
         *self.stance.borrow() == Stance::Confirmed
     }
 
@@ -139,6 +144,12 @@ impl VoteGuard {
     pub(crate) async fn consider(&self, voters: &BTreeMap<u64, Option<&Report>>) {
         let answers = || voters.iter().filter_map(|(id, report)| Some((*id, &(*report)?.status)));
         let others: Vec<_> = voters.values().map(|report| Some((*report)?.health?.log)).collect();
+        if self.log_end().site.is_none()
+            && let known = others.iter().flatten().find_map(|end| end.site)
+            && let Some(site) = known.or(self.raft.is_leader().then(Site::default))
+        {
+            self.save(move |marks| marks.end.site = Some(site)).await;
+        }
         if !self.raft.is_leader() && answers().all(|(_, it)| it.state != RaftState::Leader) {
             let mut healths = voters.values().filter_map(|report| (*report)?.health);
             match (self.log_end().doubt, healths.find(|it| it.led_term >= self.first_term.max(1))) {

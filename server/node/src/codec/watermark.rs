@@ -2,7 +2,7 @@
 
 use super::raft::{StoredLogId, StoredVote, log_id_in, log_id_out, vote_in, vote_out};
 use super::{DecodeError, Format, Reader, write_bare};
-use crate::log_end::{Doubt, Hold, LogEnd};
+use crate::log_end::{Doubt, Hold, LogEnd, Site};
 use crate::types::Vote;
 use serde::{Deserialize, Serialize};
 
@@ -32,16 +32,17 @@ pub(crate) struct Marks {
     pub(crate) end: LogEnd,
 }
 
-pub(super) type StoredLogEnd = (Option<StoredLogId>, Option<(Option<StoredLogId>, Hold)>, Hold);
+pub(super) type StoredLogEnd =
+    (Option<StoredLogId>, Option<(Option<StoredLogId>, Hold)>, Hold, Option<Site>);
 
 pub(super) fn log_end_out(end: LogEnd) -> StoredLogEnd {
     let doubt = end.doubt.map(|doubt| (doubt.upto.map(log_id_out), doubt.cost));
-    (end.last.map(log_id_out), doubt, end.owed)
+    (end.last.map(log_id_out), doubt, end.owed, end.site)
 }
 
-pub(super) fn log_end_in((last, doubt, owed): StoredLogEnd) -> LogEnd {
+pub(super) fn log_end_in((last, doubt, owed, site): StoredLogEnd) -> LogEnd {
     let doubt = doubt.map(|(upto, cost)| Doubt { upto: upto.map(log_id_in), cost });
-    LogEnd { last: last.map(log_id_in), doubt, owed }
+    LogEnd { last: last.map(log_id_in), doubt, owed, site }
 }
 
 pub(crate) fn encode_marks(marks: &Marks) -> Vec<u8> {

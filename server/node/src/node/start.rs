@@ -25,7 +25,7 @@ use crate::metrics::Metrics;
 use crate::runtime;
 use crate::storage::fatal::{Fatal, StorageFault};
 use crate::storage::log::LogStore;
-use crate::storage::open::{Opened, Setup, Sizes, open};
+use crate::storage::open::{OpenError, Opened, Setup, Sizes, open};
 use crate::storage::replay::replay;
 use crate::storage::reserve::{Reserve, room_to_create};
 use crate::storage::state::StateMachine;
@@ -81,6 +81,11 @@ impl Node {
         let opened = match runtime::blocking(move || open(setup)).await.ok_or(StartError::Lost)? {
             Err(refusal) if refusal.is_damage() => {
                 return Err(StartError::damaged(refusal, config));
+            }
+            Err(refusal @ (OpenError::Io { .. } | OpenError::Start(_))) => {
+                let way_out = "Check the rights and the free space there, or repair and remount the \
+                               file system, and start again";
+                return Err(StartError::Damaged { what: refusal.into(), way_out: way_out.into() });
             }
             opened => opened?,
         };
@@ -258,13 +263,7 @@ async fn start_raft(
     fatal: &Fatal,
     leading: watch::Receiver<Option<CommittedLeader>>,
 ) -> Result<Arc<Replica>, StartError> {
-    let identity = Arc::new(Identity::new(
-        config,
-        opened.incarnation,
-        opened.shared.clone(),
-        opened.log.clone(),
-        fatal.clone(),
-    ));
+    let identity = Arc::new(Identity::new(config, opened, fatal.clone()));
     let raft_config =
         config.raft().validate().map_err(|cause| StartError::Settings(cause.to_string()))?;
     let contact = Arc::new(Contact::new());

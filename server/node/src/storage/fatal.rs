@@ -71,7 +71,7 @@ impl Fatal {
             first.get_or_insert_with(|| fault.clone());
             empty
         });
-        if is_first {
+        if is_first && !fault.is_divergence() {
             let cause = fault.source().map(ToString::to_string).unwrap_or_default();
             tracing::error!(file = fault.file, doing = fault.doing, cause, "storage failed");
         }

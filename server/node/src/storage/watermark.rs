@@ -10,7 +10,7 @@
 //! Source: the persist records of "Protocol-Aware Recovery" (Alagappan et al., FAST 2018).
 
 use crate::codec::{self, MARKS_BYTES, Marks};
-use crate::log_end::LogEnd;
+use crate::log_end::{LogEnd, Site};
 use crate::runtime;
 use crate::storage::fatal::{Fatal, LastWill};
 use crate::storage::state::Shared;
@@ -128,6 +128,12 @@ impl Watermark {
         Ok(())
     }
 
+    /// Stored with the next commit, before which the log cannot part from that of its old site.
+    pub(crate) fn set_site(&self, site: Site) {
+        self.marks.lock().end.site = Some(site);
+        self.end.lock().site = Some(site);
+    }
+
     /// Takes note of entries that are about to be written.
     pub(super) fn count(&self, entries: &[Entry]) {
         let mut marks = self.marks.lock();
@@ -136,6 +142,7 @@ impl Watermark {
 
     /// Records a synced commit. Fails if a restart would not find that commit.
     pub(super) fn advance(&self, last: Option<LogId>, vote: Option<Vote>) -> io::Result<()> {
+        self.check_paths(&self.files[..1])?;
         let mut marks = self.marks.lock();
         marks.end.last = last;
         if std::mem::replace(&mut marks.vote, vote) == vote {
@@ -144,9 +151,8 @@ impl Watermark {
             write_copies(&self.file, &marks)?;
         }
         *self.end.lock() = marks.end;
-        drop(marks);
         self.unsynced.store(true, Ordering::Release);
-        self.check_paths(&self.files[..1])
+        Ok(())
     }
 
     /// Syncs the file, watches the paths and forgets old TTLs, until a fault.
@@ -185,7 +191,7 @@ impl Watermark {
         let marks = self.marks.lock();
         if read(&self.dir).is_none_or(|there| there.incarnation == marks.incarnation) {
             // Where nothing can be written, no node can start either.
-            let _ = fs::create_dir(&self.dir);
+            let _ = fs::create_dir_all(&self.dir);
             let _ = write_both(&self.dir, &marks);
         }
         Err(io::Error::other(format!(

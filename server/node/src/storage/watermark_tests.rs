@@ -18,7 +18,12 @@ fn the_largest_marks_fit_their_copy() {
         ttl_ms: [u64::MAX; 2],
         boot: u32::MAX,
         vote: Some(vote),
-        end: LogEnd { last: id, doubt: Some(Doubt { upto: id, cost: hold }), owed: hold },
+        end: LogEnd {
+            last: id,
+            doubt: Some(Doubt { upto: id, cost: hold }),
+            owed: hold,
+            ..samples::marks().end
+        },
         ..samples::marks()
     };
     assert_eq!(codec::decode_marks(&codec::encode_marks(&marks)).ok(), Some(marks));

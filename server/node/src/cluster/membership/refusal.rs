@@ -143,8 +143,8 @@ pub enum MembershipError {
     },
     /// The new voters would have no reachable quorum.
     #[error(
-        "of the {voters} voters that there would be, {needed} have to be reachable, and \
-         {silent:?} are not: bring them back, or remove the unreachable ones first"
+        "of the {voters} voters that there would be, {needed} have to be reachable and fit, and \
+         {silent:?} are not: bring them back, or remove those first"
     )]
     QuorumAtRisk {
         /// How many voters there would be.

@@ -27,7 +27,7 @@ use std::time::Duration;
 /// The interval between status requests.
 const ASK_AGAIN: Duration = Duration::from_secs(2);
 /// The interval while a voter's disk is nearly full: the leader must know before it grants more.
-/// Also while a voter is unfit, or this node's votes depend on the answers.
+/// Also while a voter is unfit, or the vote guard waits for answers.
 const ASK_SOON: Duration = Duration::from_millis(200);
 /// The time-out of an address update.
 const CHANGED_WITHIN: Duration = Duration::from_secs(5);
@@ -124,7 +124,7 @@ impl Upkeep {
         }
         self.hand_over_if_full(&round).await;
         let is_calm =
-            self.replica.guard.is_confirmed() && self.reconfigurer.survey.unfit().is_empty();
+            self.replica.guard.is_settled() && self.reconfigurer.survey.unfit().is_empty();
         if is_calm { again } else { ASK_SOON }
     }
 

@@ -6,11 +6,14 @@
 use super::PROTOCOLS;
 use crate::codec::{Hello, MembershipView, NodeInfo, StatusRequest, Unwelcome};
 use crate::config::{NodeConfig, PeerConfig};
+use crate::log_end::Site;
 use crate::runtime;
-use crate::storage::fatal::Fatal;
+use crate::storage::fatal::{Fatal, StorageFault};
 use crate::storage::log::LogStore;
+use crate::storage::open::Opened;
 use crate::storage::open::directory::Barrier;
 use crate::storage::state::Shared;
+use crate::storage::watermark::Watermark;
 use crate::types::{Member, Outdated, TypeConfig};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::metrics::RaftServerMetrics;
@@ -18,7 +21,7 @@ use openraft::type_config::alias::WatchReceiverOf;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
@@ -36,6 +39,7 @@ pub(crate) struct Identity {
     addresses: BTreeMap<u64, String>,
     shared: Arc<Shared>,
     log: LogStore,
+    watermark: Arc<Watermark>,
     /// The addresses that members have announced, by id.
     announced: Mutex<BTreeMap<u64, Member>>,
     /// The process that speaks for each member.
@@ -46,6 +50,7 @@ pub(crate) struct Identity {
     twin: Mutex<Option<(Instant, u64, String)>>,
     dir: PathBuf,
     fatal: Fatal,
+    barred: Once,
     /// Set once Raft runs.
     raft: OnceLock<RaftMetrics>,
     /// Set once this node is found to be too old for its cluster.
@@ -87,16 +92,10 @@ impl std::fmt::Debug for Identity {
 }
 
 impl Identity {
-    pub(crate) fn new(
-        config: &NodeConfig,
-        incarnation: u128,
-        shared: Arc<Shared>,
-        log: LogStore,
-        fatal: Fatal,
-    ) -> Self {
+    pub(crate) fn new(config: &NodeConfig, opened: &Opened, fatal: Fatal) -> Self {
         let peers = config.peers.as_ref();
         let info = NodeInfo {
-            incarnation,
+            incarnation: opened.incarnation,
             commands: config.commands,
             http: config.http.clone(),
             peer: peers.map(|peers| peers.advertise.clone()).unwrap_or_default(),
@@ -108,8 +107,10 @@ impl Identity {
             info: RwLock::new(info),
             founders,
             addresses: peers.map(|peers| peers.founders.clone()).unwrap_or_default(),
-            shared,
-            log,
+            shared: opened.shared.clone(),
+            log: opened.log.clone(),
+            watermark: opened.watermark.clone(),
+            barred: Once::new(),
             announced: Mutex::default(),
             processes: Mutex::default(),
             left_behind: OnceLock::new(),
@@ -127,7 +128,11 @@ impl Identity {
         let stored = members.nodes().map(|(id, member)| (*id, member.peer.clone())).collect();
         // Otherwise `--advertise-peer` has moved this node, and `--peers` is out of date.
         if self.addresses.get(&self.id) == Some(&self.info().peer) {
-            let _ = self.left_behind.set(left_behind(self.id, &self.addresses, stored));
+            let old =
+                self.left_behind.get_or_init(|| left_behind(self.id, &self.addresses, stored));
+            if let Some(peers) = self.founders.filter(|_| !old.is_empty()) {
+                self.watermark.set_site(self.site().unwrap_or_default().moved_to(peers));
+            }
         }
         let _ = self.raft.set(raft);
     }
@@ -245,7 +250,16 @@ impl Identity {
 
     /// Stops this node, and bars its data directory.
     pub(crate) fn stop_barred(&self, why: String) {
-        Barrier::stop_node(&self.dir, &self.fatal, why);
+        self.barred.call_once(|| {
+            if let Err(cause) = Barrier::put(&self.dir, &why) {
+                tracing::error!(%cause, "the data directory could not be barred");
+            }
+            self.fatal.report(&StorageFault::barred(why));
+        });
+    }
+
+    fn site(&self) -> Option<Site> {
+        self.watermark.end().site
     }
 
     /// The addresses to try for a peer, the likeliest first. A wrong one is harmless, because the
@@ -298,6 +312,7 @@ impl Identity {
             founders: self.founders.filter(|_| self.is_empty()),
             level: self.level(),
             probe: false,
+            site: self.site(),
         }
     }
 
@@ -370,6 +385,9 @@ impl Identity {
         }
         if self.is_other_incarnation(hello.from, hello.caller.incarnation) {
             return Err(Unwelcome::OtherIncarnation(hello.from));
+        }
+        if self.site().zip(hello.site).is_some_and(|(ours, theirs)| ours != theirs) {
+            return Err(Unwelcome::OtherSite);
         }
         self.same_commands(hello)?;
         match (self.founders.filter(|_| self.is_empty()), hello.founders) {

@@ -2,6 +2,7 @@
 
 use super::frame::{HELLO, WELCOME, message, open_kind, read_head};
 use crate::codec::{DecodeError, write_tail};
+use crate::log_end::Site;
 use serde::{Deserialize, Serialize};
 
 /// The first message of a connection.
@@ -26,6 +27,8 @@ pub(crate) struct Hello {
     /// The caller only asks who answers at this address.
     #[serde(skip)]
     pub(crate) probe: bool,
+    #[serde(skip)]
+    pub(crate) site: Option<Site>,
 }
 
 /// A node's incarnation, version and addresses.
@@ -100,11 +103,17 @@ pub(crate) enum Unwelcome {
     /// Another process answers under the caller's identity, at this address.
     #[error("another process runs as the calling node, at {0}")]
     Twin(String),
+    /// One of the two has data from a copy of the whole cluster.
+    #[error(
+        "one of the two nodes was moved or copied with a `--peers` that the other never had. After a \
+         move, give both the same; the data of a copy cannot return, so replace that node"
+    )]
+    OtherSite,
 }
 
 pub(crate) fn encode_hello(hello: &Hello) -> Vec<u8> {
     let mut tail = Vec::new();
-    write_tail(&(hello.caller.run, hello.probe), &mut tail);
+    write_tail(&(hello.caller.run, hello.probe, hello.site), &mut tail);
     message(HELLO, hello, &tail)
 }
 
@@ -118,7 +127,7 @@ pub(crate) fn encode_welcome(welcome: &Welcome) -> Vec<u8> {
 
 pub(crate) fn decode_hello(bytes: &[u8]) -> Result<Hello, DecodeError> {
     let (mut hello, mut tail): (Hello, _) = read_head(open_kind(HELLO, bytes)?)?;
-    (hello.caller.run, hello.probe) = tail.read().unwrap_or_default();
+    (hello.caller.run, hello.probe, hello.site) = tail.read().unwrap_or_default();
     Ok(hello)
 }
 

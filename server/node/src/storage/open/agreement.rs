@@ -191,14 +191,15 @@ impl Files<'_> {
         }
         self.log.walk(marked.map_or(0, |id| id.index + 1), |entry| marks.count(&entry))?;
 
-        let may_be_torn = match self.log.wal.end {
-            End::Mark => false,
+        let is_unsure = match self.log.wal.end {
             End::BadFrame => true,
-            // Earlier releases wrote no end mark, no watermark and no owner.
-            End::Unmarked if self.marks.is_none() => self.history.owner.is_some(),
+            // Without its watermark, a log may be an older one. Earlier releases wrote none, and no
+            // end mark and no owner either.
+            _ if self.marks.is_none() => self.history.owner.is_some(),
+            End::Mark => false,
             End::Unmarked => !(marks.closed && marked == last),
         };
-        if marked > last || (may_be_torn && last.is_some()) {
+        if marked > last || (is_unsure && last.is_some()) {
             let floor = marks.token + self.log.wal.file_bytes() / TOKEN_BYTES_MIN;
             let ttl_ms = Some(marks.recent_ttl_ms()).filter(|ms| *ms > 0).unwrap_or(TTL_UNKNOWN_MS);
             let upto = marked.filter(|_| marked > last && marks.is_exact());
@@ -211,7 +212,8 @@ impl Files<'_> {
         }
         // A vote that the log has lost was cast all the same.
         let vote = if marks.vote > contents.vote { marks.vote } else { contents.vote };
-        marks.end.last = last;
+        // The last frame may only be in the cache until the log has started.
+        marks.end.last = if self.marks.is_some() { marked.min(last) } else { last };
         let (incarnation, node, boot) = (contents.incarnation, self.node, watermark::boot());
         Ok(Marks { incarnation, node, vote, boot, closed: true, failed: false, ..marks })
     }

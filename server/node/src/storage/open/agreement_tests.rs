@@ -131,24 +131,14 @@ async fn after_a_power_cut_only_a_log_without_its_end_mark_is_in_doubt() {
 }
 
 #[tokio::test]
-async fn a_missing_watermark_is_made_again_from_the_log() {
+async fn a_missing_watermark_is_made_again_from_the_log_which_may_be_an_older_one() {
     let [.., last] = lifetime(1).await;
     let dir = mixed(&last, &[], &last);
     fs::remove_file(dir.path().join(watermark::FILE)).expect("it is there");
-    assert_eq!(doubt(&dir), None);
+    assert_eq!(doubt(&dir).map(|doubt| doubt.upto), Some(None));
     let marks = watermark::read(dir.path()).expect("it is written");
     assert_eq!((marks.end.last, marks.recent_ttl_ms()), (Some(log_id(1, 50)), 30_000));
     assert!(marks.token >= 50, "{marks:?}");
-}
-
-#[tokio::test]
-async fn a_zeroed_end_is_in_doubt_without_a_watermark_too() {
-    let [young, mut grown, ..] = lifetime(1).await;
-    grown.remove(watermark::FILE);
-    let log = grown.get_mut(log::FILE).expect("there is a log");
-    let next_frame = log.iter().zip(&young[log::FILE]).position(|(new, old)| new != old);
-    log[next_frame.expect("it has grown")..].fill(0);
-    assert_eq!(doubt(&mixed(&grown, &[], &grown)).map(|doubt| doubt.upto), Some(None));
 }
 
 #[tokio::test]

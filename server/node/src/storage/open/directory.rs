@@ -1,7 +1,6 @@
 //! The data directory's lock, format file and barrier, and the creation of its files.
 
 use super::{OpenError, io_error, probe};
-use crate::storage::fatal::{Fatal, StorageFault};
 use crate::storage::log::{self, Image};
 use crate::storage::watermark;
 use leasehold_util::durable;
@@ -91,16 +90,6 @@ impl Barrier {
     pub(crate) fn lift(self) -> Result<(), OpenError> {
         let lifted = fs::remove_file(&self.path).and_then(|()| durable::sync_parent(&self.path));
         lifted.map_err(|cause| io_error(&self.path, "could not remove", cause))
-    }
-
-    /// Bars the directory of a running node, and stops the node.
-    pub(crate) fn stop_node(dir: &Path, fatal: &Fatal, why: String) {
-        if fatal.get().is_none()
-            && let Err(cause) = Self::put(dir, &why)
-        {
-            tracing::error!(%cause, "the data directory could not be barred");
-        }
-        fatal.report(&StorageFault::barred(why));
     }
 
     /// Refuses a barred directory.

@@ -79,9 +79,9 @@ pub enum OpenError {
     },
     /// The directory of a node that ran here is gone.
     #[error(
-        "{}: the files of this node were moved or deleted, and only its watermark is left. Move \
-         them back and keep this `watermark`, or copy it to their new place and give that as \
-         `--data-dir`. Nothing was changed",
+        "{0}: the files of this node were moved or deleted, and only its watermark is left. Move \
+         them back beside it with `mv -n PLACE/* {0}/`, or copy it to their new place and give that \
+         as `--data-dir`. Nothing was changed",
         path.display()
     )]
     Gone {

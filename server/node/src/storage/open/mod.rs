@@ -170,9 +170,10 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
         tail_bytes: sizes.tail_bytes,
         watermark: Some(Arc::clone(&watermark)),
     };
+    let last = found.contents.last();
     let log = LogStore::start(found, setup.node, log_setup)
         .map_err(|cause| io_error(&path(log::FILE), "could not start its writer", cause))?;
-    watermark.save(|marks| marks.closed = false).map_err(unwritten)?;
+    watermark.save(|marks| (marks.end.last, marks.closed) = (last, false)).map_err(unwritten)?;
     let slots = open_file(state::FILE, sizes.state_cache_bytes)?;
     let (shared, slots) = state_store(&setup, slots, &backlog, state.snapshot);
     let Setup { sink, fatal, .. } = setup;
