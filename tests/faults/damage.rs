@@ -73,8 +73,8 @@ fn a_data_directory_that_cannot_be_one_is_refused() {
     assert_eq!(fs::read(&dir).expect("it is still there"), b"not a directory");
 }
 
-/// A power cut that came before the watermark was synced, and a bad last frame: that of the grant of
-/// `lost`. Returns the token and the revision of that grant.
+/// A power cut that came before the watermark was synced, and a bad last frame: that of the grant
+/// of `lost`. Returns the token and the revision of that grant.
 fn cut_and_damage(server: &mut Server, ttl_ms: u64) -> (u64, u64) {
     let synced = Files::read(server.data_dir());
     let granted = server.client().acquire(&ask("lost", "a", ttl_ms));

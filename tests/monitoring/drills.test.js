@@ -4,10 +4,11 @@
 // outlasts its drill. The rule tests show that those clear.
 
 import assert from "node:assert/strict";
+import { cpSync } from "node:fs";
 import { connect } from "node:net";
 import { after, test } from "node:test";
 import { Node } from "../browser/harness/cluster.js";
-import { until } from "../browser/harness/process.js";
+import { freePort, temporaryDirectory, until } from "../browser/harness/process.js";
 import { NOT_PROVOKED } from "./exceptions.js";
 import { DISK_BYTES } from "./harness/disk.js";
 import { bindPolicy, repeat } from "./harness/load.js";
@@ -72,6 +73,24 @@ drill("one disk is slow, then all are", async (t) => {
   assert.equal((await prometheus.query('ALERTS{alertname="LeaseholdFsyncSlow"}')).length, 1);
   for (const disk of disks) disk.delaySyncs(260);
   await fires("AcquireSlow");
+});
+
+drill("the disk of a follower hangs", async () => {
+  const [follower] = await cluster.followers();
+  disks[follower.id - 1].delaySyncs(15_000);
+  await fires("MemberUnfit");
+  disks[follower.id - 1].delaySyncs(0);
+  await clears("MemberUnfit");
+});
+
+drill("somebody starts a copy of a member", async (t) => {
+  const [follower] = await cluster.followers();
+  const dataDir = temporaryDirectory();
+  cpSync(disks[follower.id - 1].dataDir, dataDir, { recursive: true });
+  const flags = [`--peer-listen=127.0.0.1:${await freePort()}`];
+  const copy = new Node(follower.id, await freePort(), flags, { dataDir });
+  t.after(() => copy.kill());
+  await fires("DuplicateNode");
 });
 
 drill("an enforced policy traps", async (t) => {

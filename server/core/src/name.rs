@@ -1,7 +1,8 @@
 //! Validated names.
 //!
 //! Parsing and deserializing both validate, so no other code checks again. A lock, its grant, its
-//! events and its history all hold a name, so a short one is stored inline and a long one is shared.
+//! events and its history all hold a name, so a short one is stored inline and a long one is
+//! shared.
 //!
 //! The order of fields is the stored format: see [`crate::stored`].
 
@@ -51,7 +52,8 @@ fn validate(text: &str, max_bytes: usize) -> Result<SmolStr, NameError> {
     if text.len() > max_bytes {
         return Err(NameError::TooLong { max_bytes });
     }
-    // Most names are printable ASCII. Without an early exit, the compiler checks many bytes at once.
+    // Most names are printable ASCII. Without an early exit, the compiler checks many bytes at
+    // once.
     if text.bytes().fold(true, |plain, byte| plain & matches!(byte, b' '..=b'~')) {
         return Ok(SmolStr::new(text));
     }

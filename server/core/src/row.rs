@@ -1,7 +1,8 @@
 //! The state as a stream of rows, for snapshots and digests.
 //!
 //! The order is canonical: [`Row::Head`], limits, domains, leases, grants, tickets, live requests,
-//! ended ones and the catalog, each by key. Equal states give equal streams, whatever their history.
+//! ended ones and the catalog, each by key. Equal states give equal streams, whatever their
+//! history.
 //!
 //! The order of fields and variants is the stored format: see [`crate::stored`].
 
@@ -83,7 +84,8 @@ pub struct Head {
     pub at_ms: u64,
     /// The highest version of commands that the log may hold. See [`Command::version`].
     pub level: u16,
-    /// After a restore or a lost end of the log: how long a leader blocks grants after its takeover.
+    /// After a restore or a lost end of the log: how long a leader blocks grants after its
+    /// takeover.
     pub hold_ms: u64,
 }
 

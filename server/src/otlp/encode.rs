@@ -1,4 +1,5 @@
-//! The JSON form of OTLP's `ExportTraceServiceRequest`. Ids are hexadecimal, 64-bit numbers are text.
+//! The JSON form of OTLP's `ExportTraceServiceRequest`. Ids are hexadecimal, 64-bit numbers are
+//! text.
 
 use leasehold_http::SpanRecord;
 use serde::Serialize;

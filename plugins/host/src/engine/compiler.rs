@@ -88,7 +88,8 @@ fn work(queue: &Mutex<Queue>, changed: &Condvar, loader: &Loader) {
         let now = Instant::now();
         let modules = queue.modules.iter().filter_map(Weak::upgrade);
         let left = modules.filter_map(|module| Some((module.due_in(now)?, module)));
-        // First attempts go first: slow failures that are due again could keep them waiting for ever.
+        // First attempts go first: slow failures that are due again could keep them waiting for
+        // ever.
         let next = left.min_by_key(|(pause, module)| (*pause, !module.is_compiling()));
         let Some((pause, module)) = next else { break };
         if pause.is_zero() {

@@ -90,7 +90,8 @@ impl Module {
         self.policy().is_none().then(|| due.saturating_duration_since(now))
     }
 
-    /// Makes one attempt. It ends also if `load` panics, because requests and readiness wait for it.
+    /// Makes one attempt. It ends also if `load` panics, because requests and readiness wait for
+    /// it.
     pub(super) fn attempt(&self, load: impl FnOnce(&[u8]) -> Result<Arc<Policy>, String>) {
         let loaded = catch_unwind(AssertUnwindSafe(|| load(&self.source()?)));
         match loaded.unwrap_or_else(|_| Err("the sandbox panicked".to_owned())) {

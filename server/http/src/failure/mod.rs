@@ -156,8 +156,8 @@ fn refused(refusal: Refusal) -> Problem<'static> {
         Refusal::NotWaiting => Problem::new(404, Code::NotFound, "no such request waits"),
         Refusal::OnHold { hold_ms } => {
             let detail = "the service was restored, or may have lost the end of its log; nothing \
-                          is granted while somebody may still believe in a lock from before, unless an \
-                          operator runs `leasehold cluster lift-hold`";
+                          is granted while somebody may still believe in a lock from before, \
+                          unless an operator runs `leasehold cluster lift-hold`";
             retry(hold_ms.max(50), Problem::new(503, Code::NotReady, detail))
         }
         // The term changed before the command was applied, so it had no effect.

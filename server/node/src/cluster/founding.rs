@@ -235,7 +235,8 @@ impl Founding<'_> {
             return format!(
                 "a leader with all that this node has acknowledged, or an answer of every voter: \
                  the end of its log is in doubt. Start the nodes {unheard:?} with this release. If \
-                 they are lost for good: `leasehold recover --unsafe-from-one` on the node with the longest log"
+                 they are lost for good: `leasehold recover --unsafe-from-one` on the node with the \
+                 longest log"
             );
         }
         let unfit = self.survey.unfit();

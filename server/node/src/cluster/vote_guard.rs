@@ -9,9 +9,9 @@
 //! - **V3** In doubt, it supports only a candidate whose log covers all that it may have
 //!   acknowledged. If that is not known, it abstains. Its last leader knows, unless that one has
 //!   restarted too.
-//! - **V4** Once all voters answer, the longest log is all there is. A committed entry can be missing
-//!   from it only if a quorum is in doubt beyond it. Then every voter owes a hold before any of them
-//!   gives in, so that whoever leads puts it in force.
+//! - **V4** Once all voters answer, the longest log is all there is. A committed entry can be
+//!   missing from it only if a quorum is in doubt beyond it. Then every voter owes a hold before
+//!   any of them gives in, so that whoever leads puts it in force.
 //!
 //! Source: "Protocol-Aware Recovery" (Alagappan et al., FAST 2018).
 
@@ -61,7 +61,8 @@ pub(crate) struct VoteGuard {
     pub(crate) watermark: Arc<Watermark>,
     /// The last term that this process has led, or 0.
     pub(crate) led_term: AtomicU64,
-    /// The term at the start. All that the log may have lost came from its leader or an earlier one.
+    /// The term at the start. All that the log may have lost came from its leader or an earlier
+    /// one.
     first_term: u64,
     history: History,
     fatal: Fatal,

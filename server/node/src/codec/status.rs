@@ -40,7 +40,8 @@ pub(crate) struct Health {
     pub(crate) spent: bool,
     /// A commit has been waiting for its disk for seconds.
     pub(crate) stalled: bool,
-    /// The last term that this process has led, or 0. It has all that was committed up to that term.
+    /// The last term that this process has led, or 0. It has all that was committed up to that
+    /// term.
     pub(crate) led_term: u64,
     #[serde(skip)]
     pub(crate) log: LogEnd,

@@ -212,8 +212,8 @@ impl LastWill for Watermark {
     }
 }
 
-/// Asks for no time stamp: the kernel would then store a fresh one with the next commit, which makes
-/// its sync take half as long again.
+/// Asks for no time stamp: the kernel would then store a fresh one with the next commit, which
+/// makes its sync take half as long again.
 fn inode(path: &Path) -> io::Result<(u64, u64)> {
     match statx(CWD, path, AtFlags::empty(), StatxFlags::INO) {
         Ok(file) => Ok((makedev(file.stx_dev_major, file.stx_dev_minor), file.stx_ino)),

@@ -1,6 +1,7 @@
 //! Keeps a copy of a data directory apart from the node that it was copied from.
 //!
-//! A copy and a moved node have the same files. Only the original can tell them apart, by answering.
+//! A copy and a moved node have the same files. Only the original can tell them apart, by
+//! answering.
 //!
 //! - **C1** A process that calls for the first time as a member is admitted only if no other one
 //!   answers at the member's known address. Otherwise it is told, bars its directory and exits.

@@ -1,7 +1,9 @@
-//! This node's identity, the addresses of its peers, and which callers it admits.
+//! This node's identity, and which callers it admits.
 //!
 //! As in Raft, the members are those of the newest membership in the log, committed or not. It is
 //! known from the start, before any entry is applied.
+
+mod addresses;
 
 use super::PROTOCOLS;
 use crate::codec::{Hello, MembershipView, NodeInfo, StatusRequest, Unwelcome};
@@ -22,12 +24,8 @@ use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Once, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tokio::sync::watch;
-
-/// How long a second process under a member's identity is reported.
-const TWIN_REMEMBERED: Duration = Duration::from_secs(900);
-const ADDRESS_CHARS_MAX: usize = 300;
 
 type RaftMetrics = WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
 
@@ -124,16 +122,7 @@ impl Identity {
 
     /// Reads the membership from Raft, which has published it, from now on.
     pub(crate) fn follow(&self, raft: RaftMetrics) {
-        let members = raft.borrow_watched().membership_config.clone();
-        let stored = members.nodes().map(|(id, member)| (*id, member.peer.clone())).collect();
-        // Otherwise `--advertise-peer` has moved this node, and `--peers` is out of date.
-        if self.addresses.get(&self.id) == Some(&self.info().peer) {
-            let old =
-                self.left_behind.get_or_init(|| left_behind(self.id, &self.addresses, stored));
-            if let Some(peers) = self.founders.filter(|_| !old.is_empty()) {
-                self.watermark.set_site(self.site().unwrap_or_default().moved_to(peers));
-            }
-        }
+        self.notice_move(&raft.borrow_watched().membership_config.clone());
         let _ = self.raft.set(raft);
     }
 
@@ -172,82 +161,6 @@ impl Identity {
         member_of(&self.info.read())
     }
 
-    /// Records both addresses that a member announces.
-    pub(super) fn note(&self, caller: &Caller, info: &NodeInfo) {
-        if self.admits(caller) == Admission::Everything {
-            self.keep(caller.id, member_of(info));
-        }
-    }
-
-    /// Records the process, and only its peer address: a starting node connects before it knows its
-    /// HTTP address.
-    pub(super) fn note_address(&self, id: u64, info: &NodeInfo) {
-        if self.is_other_member(id, info.incarnation) {
-            let mut processes = self.processes.lock();
-            processes.retain(|id, _| self.known(*id).is_some());
-            processes.insert(id, info.process());
-        }
-        let announced = self.announced.lock().get(&id).cloned();
-        let Some(Member { http, .. }) = announced.or_else(|| self.known(id)) else { return };
-        self.keep(id, Member { http, ..member_of(info) });
-    }
-
-    /// Keeps one entry per current member and incarnation. Former members are dropped.
-    fn keep(&self, id: u64, member: Member) {
-        let is_member = |id: u64, it: &Member| self.is_other_member(id, it.incarnation);
-        if member.peer.is_empty() || !is_member(id, &member) {
-            return;
-        }
-        let mut announced = self.announced.lock();
-        announced.retain(|id, known| is_member(*id, known));
-        announced.insert(id, member);
-    }
-
-    /// False until this node is a member itself: its log may end in addresses of long ago.
-    fn is_other_member(&self, id: u64, incarnation: u128) -> bool {
-        self.member_incarnation(id) == Some(incarnation) && self.known(self.id).is_some()
-    }
-
-    /// Where the members are now. No address that was left behind stays for a restart to dial.
-    pub(crate) fn announced(&self) -> BTreeMap<u64, Member> {
-        let configured = self.left_behind.get().into_iter().flatten().filter_map(|(id, old)| {
-            let stored = self.known(*id).filter(|stored| stored.peer == *old)?;
-            // Without a port it leads nowhere, until that member calls.
-            let peer = self.addresses.get(id).cloned().unwrap_or_else(|| format!("unlisted-{id}"));
-            Some((*id, Member { peer, ..stored }))
-        });
-        let announced = self.announced.lock().clone();
-        configured.chain(announced).collect()
-    }
-
-    /// The member as which a process calls that does not speak for it yet.
-    pub(super) fn unverified(&self, hello: &Hello) -> Option<Member> {
-        let is_new = self.processes.lock().get(&hello.from) != Some(&hello.caller.process());
-        let is_member = self.is_other_member(hello.from, hello.caller.incarnation);
-        self.known(hello.from).filter(|_| is_new && is_member)
-    }
-
-    pub(super) fn note_twin(&self, id: u64, address: &str) {
-        let address = address.chars().take(ADDRESS_CHARS_MAX).collect();
-        *self.twin.lock() = Some((runtime::now(), id, address));
-    }
-
-    /// The member as which a second process has called lately, and the address of that process.
-    pub(crate) fn twin(&self) -> Option<(u64, String)> {
-        let (at, id, address) = self.twin.lock().clone()?;
-        (runtime::since(at) < TWIN_REMEMBERED).then_some((id, address))
-    }
-
-    /// Member `by` has found another process under this node's identity at `address`.
-    pub(super) fn stop_as_copy(&self, by: u64, address: &str) {
-        self.stop_barred(format!(
-            "node {} already runs at {address}, as node {by} says, so this directory is a copy of \
-             its data. For a cluster of its own, use `leasehold backup` and `leasehold restore`. If \
-             the other process is the copy, stop it, remove the file `barred` here and start again",
-            self.id
-        ));
-    }
-
     /// Stops this node, and bars its data directory.
     pub(crate) fn stop_barred(&self, why: String) {
         self.barred.call_once(|| {
@@ -260,31 +173,6 @@ impl Identity {
 
     fn site(&self) -> Option<Site> {
         self.watermark.end().site
-    }
-
-    /// The addresses to try for a peer, the likeliest first. A wrong one is harmless, because the
-    /// handshake identifies the node.
-    ///
-    /// 1. The announced one. Committing it may need the vote of the node that moved.
-    /// 2. The one in the newest membership, else `entered`, unless it was left behind.
-    /// 3. The configured one, for when most members moved at once.
-    pub(super) fn addresses(&self, peer: u64, incarnation: u128, entered: &str) -> Vec<String> {
-        let announced = self.announced.lock().get(&peer).cloned();
-        let announced = announced.filter(|member| member.incarnation == incarnation);
-        let mut addresses: Vec<String> = Vec::with_capacity(3);
-        // The caller may have its address from an older membership.
-        let stored = self.known(peer).filter(|member| member.incarnation == incarnation);
-        let entered = stored.map_or_else(|| entered.to_owned(), |member| member.peer);
-        let old = self.left_behind.get().and_then(|old| old.get(&peer));
-        let entered = Some(entered).filter(|address| Some(address) != old);
-        let all =
-            [announced.map(|member| member.peer), entered, self.addresses.get(&peer).cloned()];
-        for address in all.into_iter().flatten() {
-            if !address.is_empty() && !addresses.contains(&address) {
-                addresses.push(address);
-            }
-        }
-        addresses
     }
 
     /// Persists that this node has been a member. Only such a node can have been removed.
@@ -427,18 +315,6 @@ impl Identity {
 
 pub(crate) fn member_of(info: &NodeInfo) -> Member {
     Member { http: info.http.clone(), peer: info.peer.clone(), incarnation: info.incarnation }
-}
-
-/// The `stored` addresses, if `configured` moves this node and every other member that it lists.
-/// Otherwise `--peers` may just be out of date, or some members stay where they are.
-fn left_behind(
-    id: u64,
-    configured: &BTreeMap<u64, String>,
-    stored: BTreeMap<u64, String>,
-) -> BTreeMap<u64, String> {
-    let mut listed = stored.iter().filter_map(|(id, old)| Some((*id, configured.get(id)? != old)));
-    let is_listed = listed.clone().any(|(it, _)| it == id) && listed.clone().count() > 1;
-    if is_listed && listed.all(|(_, moved)| moved) { stored } else { BTreeMap::new() }
 }
 
 /// Equal on nodes that are configured with the same founders.

@@ -11,8 +11,8 @@
 //! barred        if present, why no node may start here
 //! ```
 //!
-//! An unusable directory is refused unchanged. A redb file is first verified through an overlay that
-//! keeps all writes in memory, crash repair included. Only then is it opened for writing.
+//! An unusable directory is refused unchanged. A redb file is first verified through an overlay
+//! that keeps all writes in memory, crash repair included. Only then is it opened for writing.
 
 pub(crate) mod agreement;
 pub(crate) mod directory;

@@ -10,8 +10,8 @@
 //! - **W2** Frames go only into space that both durable headers call spare. So either header works.
 //! - **W3** A header is overwritten only while the other one is whole.
 //! - **W4** After a failed write or sync, nothing is written.
-//! - **W5** A frame's tag replaces the end mark, and is written last. So a log that ends in the mark
-//!   has lost no synced frame, and a killed process always leaves such a log.
+//! - **W5** A frame's tag replaces the end mark, and is written last. So a log that ends in the
+//!   mark has lost no synced frame, and a killed process always leaves such a log.
 //!
 //! Frames share sectors. So the disk must not, in a power cut, harm bytes that a write left equal.
 
