@@ -57,6 +57,7 @@ fn copies_of_all_nodes_with_their_own_peers_never_reach_the_originals() {
     staging.restart(3);
     grant(&staging, 3, "staging");
 
+    grant(&staging, 3, "commits the one before");
     let leader = cluster.leader();
     assert!(cluster.stop(leader, PATIENCE).success());
     cluster.restart(leader);
@@ -74,11 +75,10 @@ fn copies_of_all_nodes_with_their_own_peers_never_reach_the_originals() {
     staging.kill9(id);
     cluster.kill9(id);
     Files::read(staging.node(id).data_dir()).put(cluster.node(id).data_dir());
-    cluster.try_begin(id).expect("only its peers can tell");
-    let leader = cluster.leader_among(&cluster.others(id));
-    eventually("it is turned away", || {
-        cluster.client(leader).get("/v1/cluster").ok().to_string().contains("cannot return")
-    });
+    let refused = cluster.node_mut(id).try_restart().expect_err("its peers can tell");
+    assert_eq!(refused.status.code(), BARRED, "{refused:?}");
+    assert!(refused.output.contains("went its own way"), "{refused:?}");
+    let leader = cluster.leader();
     grant(&cluster, leader, "staging");
 }
 
@@ -178,6 +178,39 @@ fn copies_forget_a_member_that_their_peers_do_not_list() {
         eventually("its address is gone", || staging.up().into_iter().all(is_stored));
     }
     assert_eq!(client.concern("duplicate_node"), None, "no copy has called");
+}
+
+#[test]
+fn a_node_that_only_spells_all_addresses_otherwise_stays_a_member() {
+    let mut cluster = start();
+    let (held, id) = (grant(&cluster, 1, "before"), cluster.follower());
+    let numbers = cluster.peers().to_owned();
+    for (nth, peers) in (1..).zip([numbers.replace("127.0.0.1", "localhost"), numbers]) {
+        assert!(cluster.stop(id, PATIENCE).success());
+        cluster.node_mut(id).set_flag("--peers", peers);
+        cluster.restart(id);
+        assert_eq!(grant(&cluster, id, &format!("after/{nth}")), held + nth);
+    }
+}
+
+#[test]
+fn a_member_that_was_down_during_two_moves_of_all_catches_up() {
+    let mut cluster = start();
+    let held = grant(&cluster, 1, "before");
+    for nth in 1..=2 {
+        cluster.up().into_iter().for_each(|id| cluster.kill9(id));
+        cluster = cluster.copy();
+        // The second start finds the new addresses stored.
+        for _ in 0..2 {
+            cluster.up().into_iter().for_each(|id| cluster.kill9(id));
+            [1, 2].into_iter().for_each(|id| cluster.try_begin(id).expect("it starts"));
+            let is_stored = |id| stored_peers(cluster.node(id)) == cluster.peers();
+            eventually("the move is stored", || [1, 2].into_iter().all(is_stored));
+        }
+        assert_eq!(grant(&cluster, 1, &format!("after/{nth}")), held + nth);
+    }
+    cluster.restart(3);
+    assert_eq!(grant(&cluster, 3, "last"), held + 3);
 }
 
 #[test]

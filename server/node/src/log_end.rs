@@ -13,27 +13,6 @@ pub(crate) struct LogEnd {
     pub(crate) doubt: Option<Doubt>,
     /// As a leader, this node puts that hold in force before it serves.
     pub(crate) owed: Hold,
-    /// `None` until it is learned from a voter, or this node leads.
-    pub(crate) site: Option<Site>,
-}
-
-/// Changes when a whole cluster is started at new addresses. Original and copy may then both go on,
-/// with other entries under the same log ids. The order of fields is the encoded format.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Site {
-    /// A checksum of the site before.
-    before: u32,
-    /// The checksum of the `--peers` that moved it.
-    peers: u32,
-}
-
-impl Site {
-    /// The same on every member that is started with these `peers`, however often.
-    pub(crate) fn moved_to(self, peers: u32) -> Self {
-        let before =
-            crc32fast::hash([self.before, self.peers].map(u32::to_le_bytes).as_flattened());
-        if peers == self.peers { self } else { Self { before, peers } }
-    }
 }
 
 /// The node may have acknowledged entries that its log lacks.
@@ -41,6 +20,8 @@ impl Site {
 pub(crate) struct Doubt {
     /// The last of them, if that is known.
     pub(crate) upto: Option<LogId>,
+    /// The watermark was there, so no vote is lost with them.
+    pub(crate) has_vote: bool,
     /// What makes going on safe if no member has them.
     pub(crate) cost: Hold,
 }

@@ -16,7 +16,7 @@
 //! Source: "Protocol-Aware Recovery" (Alagappan et al., FAST 2018).
 
 use crate::codec::{Marks, Report};
-use crate::log_end::{Doubt, Hold, LogEnd, Site};
+use crate::log_end::{Doubt, Hold, LogEnd};
 use crate::runtime;
 use crate::status::RaftState;
 use crate::storage::fatal::Fatal;
@@ -113,12 +113,7 @@ impl VoteGuard {
         self.watermark.end()
     }
 
-    /// Whether it has nothing more to learn from the other voters.
-    pub(crate) fn is_settled(&self) -> bool {
-        self.is_confirmed() && self.log_end().site.is_some()
-    }
-
-    fn is_confirmed(&self) -> bool {
+    pub(crate) fn is_confirmed(&self) -> bool {
         *self.stance.borrow() == Stance::Confirmed
     }
 
@@ -145,16 +140,10 @@ impl VoteGuard {
     pub(crate) async fn consider(&self, voters: &BTreeMap<u64, Option<&Report>>) {
         let answers = || voters.iter().filter_map(|(id, report)| Some((*id, &(*report)?.status)));
         let others: Vec<_> = voters.values().map(|report| Some((*report)?.health?.log)).collect();
-        if self.log_end().site.is_none()
-            && let known = others.iter().flatten().find_map(|end| end.site)
-            && let Some(site) = known.or(self.raft.is_leader().then(Site::default))
-        {
-            self.save(move |marks| marks.end.site = Some(site)).await;
-        }
         if !self.raft.is_leader() && answers().all(|(_, it)| it.state != RaftState::Leader) {
             let mut healths = voters.values().filter_map(|report| (*report)?.health);
             match (self.log_end().doubt, healths.find(|it| it.led_term >= self.first_term.max(1))) {
-                (Some(doubt @ Doubt { upto: None, .. }), Some(leader)) => {
+                (Some(doubt @ Doubt { upto: None, has_vote: true, .. }), Some(leader)) => {
                     self.bound(doubt, leader.log.last).await;
                 }
                 _ => self.settle(&others).await,
@@ -280,7 +269,10 @@ mod tests {
 
     fn doubtful(last: u64, upto: Option<u64>) -> LogEnd {
         let cost = Hold { floor: 1_000 + last, ttl_ms: 100 - last };
-        LogEnd { doubt: Some(Doubt { upto: upto.map(|it| log_id(2, it)), cost }), ..whole(last) }
+        LogEnd {
+            doubt: Some(Doubt { upto: upto.map(|it| log_id(2, it)), has_vote: true, cost }),
+            ..whole(last)
+        }
     }
 
     /// The shortest log of the same term that it supports.

@@ -2,7 +2,7 @@
 
 use super::raft::{StoredLogId, StoredVote, log_id_in, log_id_out, vote_in, vote_out};
 use super::{DecodeError, Format, Reader, write_bare};
-use crate::log_end::{Doubt, Hold, LogEnd, Site};
+use crate::log_end::{Doubt, Hold, LogEnd};
 use crate::types::Vote;
 use serde::{Deserialize, Serialize};
 
@@ -33,16 +33,17 @@ pub(crate) struct Marks {
 }
 
 pub(super) type StoredLogEnd =
-    (Option<StoredLogId>, Option<(Option<StoredLogId>, Hold)>, Hold, Option<Site>);
+    (Option<StoredLogId>, Option<(Option<StoredLogId>, bool, Hold)>, Hold);
 
 pub(super) fn log_end_out(end: LogEnd) -> StoredLogEnd {
-    let doubt = end.doubt.map(|doubt| (doubt.upto.map(log_id_out), doubt.cost));
-    (end.last.map(log_id_out), doubt, end.owed, end.site)
+    let doubt = end.doubt.map(|doubt| (doubt.upto.map(log_id_out), doubt.has_vote, doubt.cost));
+    (end.last.map(log_id_out), doubt, end.owed)
 }
 
-pub(super) fn log_end_in((last, doubt, owed, site): StoredLogEnd) -> LogEnd {
-    let doubt = doubt.map(|(upto, cost)| Doubt { upto: upto.map(log_id_in), cost });
-    LogEnd { last: last.map(log_id_in), doubt, owed, site }
+pub(super) fn log_end_in((last, doubt, owed): StoredLogEnd) -> LogEnd {
+    let doubt =
+        doubt.map(|(upto, has_vote, cost)| Doubt { upto: upto.map(log_id_in), has_vote, cost });
+    LogEnd { last: last.map(log_id_in), doubt, owed }
 }
 
 pub(crate) fn encode_marks(marks: &Marks) -> Vec<u8> {

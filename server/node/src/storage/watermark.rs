@@ -10,7 +10,7 @@
 //! Source: the persist records of "Protocol-Aware Recovery" (Alagappan et al., FAST 2018).
 
 use crate::codec::{self, MARKS_BYTES, Marks};
-use crate::log_end::{LogEnd, Site};
+use crate::log_end::LogEnd;
 use crate::runtime;
 use crate::storage::fatal::{Fatal, LastWill};
 use crate::storage::state::Shared;
@@ -126,12 +126,6 @@ impl Watermark {
         write_copies(&self.file, &changed)?;
         (*self.end.lock(), *marks) = (changed.end, changed);
         Ok(())
-    }
-
-    /// Stored with the next commit, before which the log cannot part from that of its old site.
-    pub(crate) fn set_site(&self, site: Site) {
-        self.marks.lock().end.site = Some(site);
-        self.end.lock().site = Some(site);
     }
 
     /// Takes note of entries that are about to be written.

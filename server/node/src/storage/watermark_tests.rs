@@ -20,9 +20,8 @@ fn the_largest_marks_fit_their_copy() {
         vote: Some(vote),
         end: LogEnd {
             last: id,
-            doubt: Some(Doubt { upto: id, cost: hold }),
+            doubt: Some(Doubt { upto: id, has_vote: true, cost: hold }),
             owed: hold,
-            ..samples::marks().end
         },
         ..samples::marks()
     };

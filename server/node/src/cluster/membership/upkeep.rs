@@ -124,7 +124,7 @@ impl Upkeep {
         }
         self.hand_over_if_full(&round).await;
         let is_calm =
-            self.replica.guard.is_settled() && self.reconfigurer.survey.unfit().is_empty();
+            self.replica.guard.is_confirmed() && self.reconfigurer.survey.unfit().is_empty();
         if is_calm { again } else { ASK_SOON }
     }
 

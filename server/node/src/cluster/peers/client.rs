@@ -208,6 +208,14 @@ impl PeerClient {
                     Unwelcome::Twin(other) if self.incarnation.is_some() => {
                         self.us.stop_as_copy(self.peer, other);
                     }
+                    Unwelcome::Forked if self.incarnation.is_some() => {
+                        self.us.stop_barred(format!(
+                            "node {} never had the addresses that this directory has stored, so it \
+                             is from a copy of the cluster that went its own way. Start the original \
+                             directory of this node, or replace the node",
+                            self.peer
+                        ));
+                    }
                     _ => {}
                 }
                 Err(connection.unwelcome(why))

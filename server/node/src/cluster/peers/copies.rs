@@ -7,8 +7,8 @@
 //!   answers at the member's known address. Otherwise it is told, bars its directory and exits.
 //! - **C2** Only the process that was last admitted or reached speaks for a member.
 //! - **C3** A node that was started with new addresses for the whole cluster never dials the old
-//!   ones, so copies of all members form a cluster of their own. They take a new `Site`, so that
-//!   none of their directories is admitted by the original.
+//!   ones, so copies of all members form a cluster of their own. A directory from there that
+//!   comes back looks like such a move, from addresses that the original never had: it is barred too.
 
 use super::Identity;
 use super::client::{PeerClient, PeerError};

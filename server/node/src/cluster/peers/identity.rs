@@ -8,15 +8,13 @@ mod addresses;
 use super::PROTOCOLS;
 use crate::codec::{Hello, MembershipView, NodeInfo, StatusRequest, Unwelcome};
 use crate::config::{NodeConfig, PeerConfig};
-use crate::log_end::Site;
 use crate::runtime;
 use crate::storage::fatal::{Fatal, StorageFault};
 use crate::storage::log::LogStore;
 use crate::storage::open::Opened;
 use crate::storage::open::directory::Barrier;
 use crate::storage::state::Shared;
-use crate::storage::watermark::Watermark;
-use crate::types::{Member, Outdated, TypeConfig};
+use crate::types::{LogId, Member, Outdated, TypeConfig};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
@@ -37,13 +35,14 @@ pub(crate) struct Identity {
     addresses: BTreeMap<u64, String>,
     shared: Arc<Shared>,
     log: LogStore,
-    watermark: Arc<Watermark>,
     /// The addresses that members have announced, by id.
     announced: Mutex<BTreeMap<u64, Member>>,
     /// The process that speaks for each member.
     processes: Mutex<BTreeMap<u64, u64>>,
     /// The addresses that the members had before the whole cluster was moved or copied.
     left_behind: OnceLock<BTreeMap<u64, String>>,
+    /// See [`Hello::moved_from`].
+    moved_from: OnceLock<(LogId, u32)>,
     /// When a second process last called as a member, the member, and the address of that process.
     twin: Mutex<Option<(Instant, u64, String)>>,
     dir: PathBuf,
@@ -107,7 +106,7 @@ impl Identity {
             addresses: peers.map(|peers| peers.founders.clone()).unwrap_or_default(),
             shared: opened.shared.clone(),
             log: opened.log.clone(),
-            watermark: opened.watermark.clone(),
+            moved_from: OnceLock::new(),
             barred: Once::new(),
             announced: Mutex::default(),
             processes: Mutex::default(),
@@ -171,10 +170,6 @@ impl Identity {
         });
     }
 
-    fn site(&self) -> Option<Site> {
-        self.watermark.end().site
-    }
-
     /// Persists that this node has been a member. Only such a node can have been removed.
     pub(crate) fn note_membership(&self) {
         self.log.note_member();
@@ -200,7 +195,7 @@ impl Identity {
             founders: self.founders.filter(|_| self.is_empty()),
             level: self.level(),
             probe: false,
-            site: self.site(),
+            moved_from: self.moved_from.get().copied(),
         }
     }
 
@@ -274,8 +269,8 @@ impl Identity {
         if self.is_other_incarnation(hello.from, hello.caller.incarnation) {
             return Err(Unwelcome::OtherIncarnation(hello.from));
         }
-        if self.site().zip(hello.site).is_some_and(|(ours, theirs)| ours != theirs) {
-            return Err(Unwelcome::OtherSite);
+        if hello.moved_from.is_some_and(|from| self.is_fork(from)) {
+            return Err(Unwelcome::Forked);
         }
         self.same_commands(hello)?;
         match (self.founders.filter(|_| self.is_empty()), hello.founders) {

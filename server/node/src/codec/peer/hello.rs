@@ -2,7 +2,7 @@
 
 use super::frame::{HELLO, WELCOME, message, open_kind, read_head};
 use crate::codec::{DecodeError, write_tail};
-use crate::log_end::Site;
+use crate::types::{CommittedLeader, LogId};
 use serde::{Deserialize, Serialize};
 
 /// The first message of a connection.
@@ -27,8 +27,10 @@ pub(crate) struct Hello {
     /// The caller only asks who answers at this address.
     #[serde(skip)]
     pub(crate) probe: bool,
+    /// If the caller was started as part of a move of its whole cluster: the membership that it had
+    /// committed, and a checksum of the addresses in it.
     #[serde(skip)]
-    pub(crate) site: Option<Site>,
+    pub(crate) moved_from: Option<(LogId, u32)>,
 }
 
 /// A node's incarnation, version and addresses.
@@ -103,17 +105,15 @@ pub(crate) enum Unwelcome {
     /// Another process answers under the caller's identity, at this address.
     #[error("another process runs as the calling node, at {0}")]
     Twin(String),
-    /// One of the two has data from a copy of the whole cluster.
-    #[error(
-        "one of the two nodes was moved or copied with a `--peers` that the other never had. After a \
-         move, give both the same; the data of a copy cannot return, so replace that node"
-    )]
-    OtherSite,
+    /// The caller has committed addresses that this cluster never had.
+    #[error("the calling node has the data of a copy of the cluster")]
+    Forked,
 }
 
 pub(crate) fn encode_hello(hello: &Hello) -> Vec<u8> {
     let mut tail = Vec::new();
-    write_tail(&(hello.caller.run, hello.probe, hello.site), &mut tail);
+    let moved_from = hello.moved_from.map(|(id, sum)| (id.leader_id.term, id.index, sum));
+    write_tail(&(hello.caller.run, hello.probe, moved_from), &mut tail);
     message(HELLO, hello, &tail)
 }
 
@@ -127,7 +127,10 @@ pub(crate) fn encode_welcome(welcome: &Welcome) -> Vec<u8> {
 
 pub(crate) fn decode_hello(bytes: &[u8]) -> Result<Hello, DecodeError> {
     let (mut hello, mut tail): (Hello, _) = read_head(open_kind(HELLO, bytes)?)?;
-    (hello.caller.run, hello.probe, hello.site) = tail.read().unwrap_or_default();
+    let moved_from: Option<(u64, u64, u32)>;
+    (hello.caller.run, hello.probe, moved_from) = tail.read().unwrap_or_default();
+    hello.moved_from =
+        moved_from.map(|(term, index, sum)| (LogId::new(CommittedLeader::new(term), index), sum));
     Ok(hello)
 }
 

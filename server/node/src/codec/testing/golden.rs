@@ -147,8 +147,11 @@ fn what_the_fourth_version_adds_keeps_its_bytes() {
     let entry = crate::types::Entry { log_id: samples::log_id(9, 301), payload };
     let mut encodings = vec![("Entry", encode_with(|out| encode_entry(&entry, out)))];
 
-    let mut hello =
-        codec::Hello { probe: true, site: samples::health().log.site, ..samples::hello() };
+    let mut hello = codec::Hello {
+        probe: true,
+        moved_from: Some((samples::log_id(9, 300), 0xfeed)),
+        ..samples::hello()
+    };
     hello.caller.run = 77;
     let bytes = codec::encode_hello(&hello);
     assert_eq!(codec::decode_hello(&bytes).expect("it was just written"), hello);

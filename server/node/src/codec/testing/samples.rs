@@ -2,7 +2,7 @@
 
 use crate::change::{Change, ChangeKind, Named};
 use crate::codec::{self, Hello, MembershipView, NodeInfo, SlotHead, Welcome};
-use crate::log_end::{Doubt, Hold, LogEnd, Site};
+use crate::log_end::{Doubt, Hold, LogEnd};
 use crate::types::{
     Batch, CommittedLeader, Entry, LeaderId, LogId, Member, Membership, Payload, SnapshotMeta,
     StoredMembership, Vote,
@@ -335,7 +335,7 @@ pub(crate) fn hello() -> Hello {
         founders: Some(0xfeed),
         level: 3,
         probe: false,
-        site: None,
+        moved_from: None,
     }
 }
 
@@ -501,14 +501,13 @@ pub(crate) fn backup_frames() -> Vec<u8> {
 }
 
 pub(crate) fn health() -> codec::Health {
-    let doubt = Doubt { upto: Some(log_id(9, 305)), cost: Hold { floor: 4_000, ttl_ms: 30_000 } };
-    let owed = Hold { floor: 3_000, ttl_ms: 20_000 };
-    let log = LogEnd {
-        last: Some(log_id(9, 303)),
-        doubt: Some(doubt),
-        owed,
-        site: Some(Site::default().moved_to(0xfeed)),
+    let doubt = Doubt {
+        upto: Some(log_id(9, 305)),
+        has_vote: true,
+        cost: Hold { floor: 4_000, ttl_ms: 30_000 },
     };
+    let owed = Hold { floor: 3_000, ttl_ms: 20_000 };
+    let log = LogEnd { last: Some(log_id(9, 303)), doubt: Some(doubt), owed };
     codec::Health { led: true, spent: false, stalled: true, led_term: 8, log }
 }
 

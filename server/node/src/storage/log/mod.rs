@@ -176,6 +176,11 @@ impl LogStore {
         self.core.view.tail.lock().last().map(|id| id.index)
     }
 
+    /// Whether this entry is in the file, or its index is purged.
+    pub(crate) fn holds(&self, id: LogId) -> bool {
+        self.core.view.contents.lock().holds(id)
+    }
+
     /// Persists beside the vote that this node has been a member. Only the first call writes.
     pub(crate) fn note_member(&self) {
         if !self.core.view.was_member.swap(true, Ordering::Relaxed)

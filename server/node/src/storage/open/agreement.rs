@@ -203,9 +203,11 @@ impl Files<'_> {
             let floor = marks.token + self.log.wal.file_bytes() / TOKEN_BYTES_MIN;
             let ttl_ms = Some(marks.recent_ttl_ms()).filter(|ms| *ms > 0).unwrap_or(TTL_UNKNOWN_MS);
             let upto = marked.filter(|_| marked > last && marks.is_exact());
-            let mut doubt = Doubt { upto, cost: Hold { floor, ttl_ms } };
+            let mut doubt =
+                Doubt { upto, has_vote: self.marks.is_some(), cost: Hold { floor, ttl_ms } };
             if let Some(earlier) = marks.end.doubt {
                 doubt.upto = upto.zip(earlier.upto).map(|(new, old)| new.max(old));
+                doubt.has_vote = earlier.has_vote;
                 doubt.cost = doubt.cost.max(earlier.cost);
             }
             marks.end.doubt = Some(doubt);

@@ -108,7 +108,7 @@ async fn a_member_whose_log_went_back_keeps_its_vote_and_knows_what_it_lacks() {
         // The second start finds a log without a trace of the loss.
         for _ in 0..2 {
             let mut opened = open_dir(dir.path());
-            let Doubt { upto, cost } = opened.watermark.end().doubt.expect("it is in doubt");
+            let Doubt { upto, cost, .. } = opened.watermark.end().doubt.expect("it is in doubt");
             assert_eq!((upto, cost.ttl_ms), (Some(log_id(1, 50)), 30_000));
             assert!(cost.floor > 50, "{cost:?}");
             let kept = opened.log.get_log_reader().await.read_vote().await.expect("in memory");
@@ -135,7 +135,7 @@ async fn a_missing_watermark_is_made_again_from_the_log_which_may_be_an_older_on
     let [.., last] = lifetime(1).await;
     let dir = mixed(&last, &[], &last);
     fs::remove_file(dir.path().join(watermark::FILE)).expect("it is there");
-    assert_eq!(doubt(&dir).map(|doubt| doubt.upto), Some(None));
+    assert_eq!(doubt(&dir).map(|doubt| (doubt.upto, doubt.has_vote)), Some((None, false)));
     let marks = watermark::read(dir.path()).expect("it is written");
     assert_eq!((marks.end.last, marks.recent_ttl_ms()), (Some(log_id(1, 50)), 30_000));
     assert!(marks.token >= 50, "{marks:?}");

@@ -3,7 +3,9 @@
 use super::{Admission, Caller, Identity, member_of};
 use crate::codec::{Hello, NodeInfo};
 use crate::runtime;
-use crate::types::{Member, StoredMembership};
+use crate::types::{LogId, Member, StoredMembership};
+use openraft::async_runtime::WatchReceiver as _;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -19,10 +21,26 @@ impl Identity {
         if self.addresses.get(&self.id) == Some(&self.info().peer) {
             let old =
                 self.left_behind.get_or_init(|| left_behind(self.id, &self.addresses, stored));
-            if let Some(peers) = self.founders.filter(|_| !old.is_empty()) {
-                self.watermark.set_site(self.site().unwrap_or_default().moved_to(peers));
+            let committed = self.shared.membership();
+            if let Some(id) = committed.log_id().filter(|_| !old.is_empty()) {
+                let _ = self.moved_from.set((id, addresses_checksum(&committed)));
             }
         }
+    }
+
+    /// Whether a caller that has moved `from` that membership is no member that comes late. A node
+    /// that is where its log says has followed every move, and so has had every such membership.
+    pub(super) fn is_fork(&self, (from, checksum): (LogId, u32)) -> bool {
+        let Some(raft) = self.raft.get() else { return false };
+        let ours = raft.borrow_watched().membership_config.clone();
+        let stays = ours.get_node(&self.id).is_some_and(|own| own.peer == self.info().peer)
+            && self.left_behind.get().is_none_or(BTreeMap::is_empty);
+        stays
+            && match Some(from).cmp(ours.log_id()) {
+                Ordering::Greater => true,
+                Ordering::Equal => checksum != addresses_checksum(&ours),
+                Ordering::Less => !self.log.holds(from),
+            }
     }
 
     /// Records both addresses that a member announces.
@@ -142,4 +160,9 @@ fn left_behind(
     let mut listed = stored.iter().filter_map(|(id, old)| Some((*id, configured.get(id)? != old)));
     let is_listed = listed.clone().any(|(it, _)| it == id) && listed.clone().count() > 1;
     if is_listed && listed.all(|(_, moved)| moved) { stored } else { BTreeMap::new() }
+}
+
+fn addresses_checksum(members: &StoredMembership) -> u32 {
+    let addresses: Vec<&str> = members.nodes().map(|(_, member)| &*member.peer).collect();
+    crc32fast::hash(addresses.join(",").as_bytes())
 }

@@ -167,7 +167,7 @@ fn hello(node: &Node) -> Hello {
         founders,
         level,
         probe: false,
-        site: None,
+        moved_from: None,
     }
 }
 
