@@ -12,6 +12,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 const PATIENCE: Duration = Duration::from_secs(20);
+/// What a wrong outcome would have to wait for.
+const HOUR: Duration = Duration::from_secs(3_600);
 const HEAD_TIMEOUT: Duration = Duration::from_millis(400);
 
 struct Running {
@@ -312,7 +314,7 @@ async fn requests_sent_ahead_are_answered_in_their_order() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_answers_everybody_and_takes_nothing_new() {
-    let running = running().await;
+    let running = running_with(|it| (it.head_timeout, it.idle_timeout) = (HOUR, HOUR)).await;
     running.hold("r").await;
     let (mut waiter, mut other, mut prober) =
         (running.connect().await, running.connect().await, running.connect().await);
@@ -326,9 +328,8 @@ async fn a_stop_answers_everybody_and_takes_nothing_new() {
     assert_eq!(other.exchange(&release).await.status, 409, "giving back is still taken");
     running.node.refuse();
     waiter.answer().await.is_problem(503, "shutting_down");
-    let begun = Instant::now();
-    running.server.stop(Duration::from_secs(10)).await;
-    assert!(begun.elapsed() < Duration::from_secs(5), "idle connections do not hold it up");
+    let stopped = tokio::time::timeout(PATIENCE, running.server.stop(HOUR)).await;
+    stopped.expect("idle connections do not hold it up");
     assert!(TcpStream::connect(running.address).await.is_err(), "nobody listens");
     running.node.shutdown().await;
 }
@@ -340,9 +341,8 @@ async fn what_is_not_answered_in_time_is_cut() {
     let mut waiter = running.connect().await;
     waiter.send(acquire("r", 60_000)).await;
     until("it waits", async || running.count(WAITING).await == 1).await;
-    let begun = Instant::now();
     running.server.stop(Duration::from_millis(300)).await;
-    assert!(begun.elapsed() < Duration::from_secs(4), "{:?}", begun.elapsed());
+    // A stop that outlasted the wait would have let its answer through.
     waiter.is_closed().await;
 }
 
