@@ -1,7 +1,5 @@
 //! At each bound the service refuses at once, names the bound and keeps serving.
 
-use std::time::Duration;
-
 use leasehold_harness::{Client, Response, Server, Value, ask, ask_on, eventually, json, with};
 
 use crate::{configured, server};
@@ -188,12 +186,10 @@ fn a_full_queue_in_front_of_the_log_refuses_acquires_at_once_and_no_answer_hangs
         for (i, client) in clients.iter_mut().enumerate() {
             client.begin_acquire(&ask(&format!("r{round}/{i}"), "a", 60_000));
         }
-        // A hanging request would fail here.
+        // A request that hangs fails here, or ends as `outcome_unknown` and fails below.
         let answers: Vec<Response> = clients.iter_mut().map(Client::finish).collect();
         let mut granted = Vec::new();
         for (i, answer) in answers.iter().enumerate() {
-            let took = answer.received - answer.sent;
-            assert!(took < Duration::from_secs(20), "{took:?} until {answer}");
             let resource = format!("r{round}/{i}");
             if answer.status == 200 {
                 granted.push((resource, answer.token()));

@@ -78,7 +78,7 @@ fn a_worker_that_pauses_past_its_lease_learns_that_its_token_is_not_current() {
 
     // A pauses. B gets the lock only after A's lease expires.
     b.acquire(&ask("invoice/42", "b", 10_000)).problem(409, "held");
-    let new = within(Duration::from_secs(10), "b gets the lock", || {
+    let new = within(Duration::from_secs(60), "b gets the lock", || {
         let answer = b.acquire(&ask("invoice/42", "b", 10_000));
         (answer.status == 200).then(|| answer.token())
     });

@@ -55,6 +55,10 @@ use leasehold_harness::{Builder, Server};
 
 const LEASEHOLD: &str = env!("CARGO_BIN_EXE_leasehold");
 
+/// A TTL or window that no test outlasts. What wrongly waits for it fails the test on any machine,
+/// so no test needs an upper bound on wall time.
+const HOUR_MS: u64 = 3_600_000;
+
 /// Starts a server with default settings.
 fn server() -> Server {
     configured().start()

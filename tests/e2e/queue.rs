@@ -1,11 +1,10 @@
 //! Queue order, lost wake-ups, and ghosts (waiters that have disconnected).
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
 
 use leasehold_harness::{Client, History, Random, Server, ask, by_tier, eventually, json, with};
 
-use crate::{configured, server};
+use crate::{HOUR_MS, configured, server};
 
 #[test]
 fn many_waiters_are_served_in_the_order_of_their_arrival_one_at_a_time() {
@@ -41,7 +40,7 @@ fn ghosts(server: &Server, holder: &mut Client) -> (Vec<Client>, Client) {
         .map(|i| {
             let mut ghost = server.client();
             let more = json!({"wait_ms": 60_000, "request_id": "1"});
-            ghost.begin_acquire(&with(ask("r", &format!("g{i}"), 60_000), more));
+            ghost.begin_acquire(&with(ask("r", &format!("g{i}"), HOUR_MS), more));
             ghost
         })
         .collect();
@@ -52,17 +51,19 @@ fn ghosts(server: &Server, holder: &mut Client) -> (Vec<Client>, Client) {
 
 #[test]
 fn a_hundred_ghosts_whose_hang_up_was_seen_delay_a_live_waiter_by_nothing() {
-    let server = server();
+    let server = configured().flag("--claim-window-ms", HOUR_MS).start();
     let mut holder = server.client();
     let token = holder.acquire(&ask("r", "holder", 60_000)).token();
     let (ghosts, mut live) = ghosts(&server, &mut holder);
     drop(ghosts);
-    // Their tickets last for one claim window.
-    eventually("they are gone", || holder.queue_length("r") == 1);
-    let released = Instant::now();
+    eventually("only the live one is attached", || {
+        let lock = holder.lock("r");
+        let queue = lock["queue"].as_array().expect("a queue");
+        queue.iter().filter(|ticket| ticket["attached"] == true).count() == 1
+    });
     holder.let_go("r", token);
     assert_eq!(live.finish().ok()["client_id"], "live");
-    assert!(released.elapsed() < Duration::from_secs(2), "it took {:?}", released.elapsed());
+    assert_eq!(holder.queue_length("r"), 100, "the ghosts keep their places");
 }
 
 #[test]
@@ -72,11 +73,9 @@ fn a_hundred_ghosts_that_vanish_with_the_release_delay_a_live_waiter_by_one_wind
     let token = holder.acquire(&ask("r", "holder", 60_000)).token();
     let (ghosts, mut live) = ghosts(&server, &mut holder);
     drop(ghosts);
-    let released = Instant::now();
     holder.let_go("r", token);
+    // One window is 2 s. A hundred would outlast the wait of a minute.
     assert_eq!(live.finish().ok()["client_id"], "live");
-    // One window is 2 s; a hundred would be more than three minutes.
-    assert!(released.elapsed() < Duration::from_secs(8), "it took {:?}", released.elapsed());
 }
 
 /// Handovers race with arrivals, short waits and disconnects. The lock is held only briefly, so a
@@ -88,7 +87,6 @@ fn many_random_rounds_lose_no_wake_up() {
     let server = server();
     let history = History::default();
     let rounds = AtomicU64::new(0);
-    let started = Instant::now();
     std::thread::scope(|scope| {
         for worker in 0..8 {
             let (server, history, rounds) = (&server, &history, &rounds);
@@ -103,8 +101,6 @@ fn many_random_rounds_lose_no_wake_up() {
     });
     assert_eq!(history.breaches(), []);
     assert!(history.grants() as u64 > count / 2, "only {} grants", history.grants());
-    let took = started.elapsed();
-    assert!(took < Duration::from_secs(300), "{count} rounds took {took:?}");
     let mut watcher = server.client();
     for resource in ["hot/0", "hot/1"] {
         eventually("nothing is left behind", || watcher.lock(resource)["state"] == "free");
@@ -131,7 +127,7 @@ impl Contender<'_> {
             return;
         }
         let hasty = self.random.chance(10);
-        let wait = if hasty { self.random.below(5) } else { 20_000 };
+        let wait = if hasty { self.random.below(5) } else { 60_000 };
         let answer = self.client.acquire(&with(ask, json!({"wait_ms": wait})));
         if hasty && answer.status == 409 {
             return;

@@ -1,16 +1,23 @@
 //! Draining, and the queues after a restart.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use leasehold_harness::{Client, Value, ask, eventually, json, with};
+use leasehold_harness::{Client, Server, Value, ask, eventually, json, with};
 
-use crate::server;
+use crate::{HOUR_MS, configured};
 
-/// The drain time, with slack for a loaded machine.
-const DRAIN: Duration = Duration::from_secs(12);
+/// Only a stop that hangs reaches this.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A node on which a stop that waits for a connection, or a lock that waits for a departed client,
+/// waits for an hour.
+fn server() -> Server {
+    let flags = ["--drain-ms", "--idle-timeout-ms", "--claim-window-ms"];
+    flags.iter().fold(configured(), |node, flag| node.flag(flag, HOUR_MS)).start()
+}
 
 fn patient(client: &str, more: Value) -> Value {
-    with(with(ask("r", client, 60_000), json!({"wait_ms": 60_000})), more)
+    with(with(ask("r", client, HOUR_MS), json!({"wait_ms": 60_000})), more)
 }
 
 #[track_caller]
@@ -32,7 +39,7 @@ fn after_a_stop_a_named_waiter_finds_its_place_again_and_a_nameless_one_has_left
     for waiter in [&mut first, &mut second, &mut third] {
         waiter.finish().problem(503, "shutting_down");
     }
-    let status = server.finish_stop(DRAIN);
+    let status = server.finish_stop(PATIENCE);
     assert!(status.success(), "{status}");
 
     server.restart();
@@ -62,7 +69,7 @@ fn a_release_right_after_a_restart_grants_to_no_departed_waiter() {
     for waiter in &mut waiters {
         waiter.finish().problem(503, "shutting_down");
     }
-    server.finish_stop(DRAIN);
+    server.finish_stop(PATIENCE);
 
     server.restart();
     let mut client = server.client();
@@ -70,10 +77,8 @@ fn a_release_right_after_a_restart_grants_to_no_departed_waiter() {
     let lock = client.lock("r");
     assert_eq!((&lock["state"], &lock["last_token"]), (&json!("free"), &json!(token)), "{lock}");
     // Detached tickets do not delay a live waiter.
-    let asked = Instant::now();
     let grant = client.acquire(&patient("live", json!({})));
     assert_eq!(grant.ok()["client_id"], "live");
-    assert!(asked.elapsed() < Duration::from_secs(2), "it took {:?}", asked.elapsed());
 }
 
 #[test]
@@ -97,7 +102,7 @@ fn a_release_during_the_stop_is_done_or_refused_and_grants_nothing_either_way() 
         }
     }
     assert_eq!(granted, [0; 0], "who was told to come back later must not hold it");
-    let status = server.finish_stop(DRAIN);
+    let status = server.finish_stop(PATIENCE);
     assert!(status.success(), "{status}");
 
     server.restart();
@@ -116,13 +121,13 @@ fn a_release_during_the_stop_is_done_or_refused_and_grants_nothing_either_way() 
     assert_eq!((&lock["state"], &lock["last_token"]), (&json!("free"), &json!(token)), "{lock}");
 }
 
-/// The node never saw these waiters disconnect, so each may get a grant and cost a claim window.
-/// All their tickets expire one TTL after the takeover.
+/// The node never saw these waiters disconnect, so one may get a grant and cost its TTL. If each
+/// did, they would outlast the live one's wait of a minute.
 #[test]
 fn ghosts_of_a_killed_node_delay_a_live_waiter_by_their_ttl_at_most() {
     let mut server = server();
     let token = server.client().acquire(&ask("r", "a", 60_000)).token();
-    let ghosts: Vec<Client> = (1..=20)
+    let ghosts: Vec<Client> = (1..=40)
         .map(|i| {
             // Only a ticket with a request id can be reattached.
             let more = if i % 2 == 0 { json!({"request_id": "1"}) } else { json!({}) };
@@ -138,12 +143,8 @@ fn ghosts_of_a_killed_node_delay_a_live_waiter_by_their_ttl_at_most() {
     let mut live = server.client();
     live.begin_acquire(&patient("live", json!({})));
     eventually("it is in line", || line(&mut client).iter().any(|who| who == "live"));
-    let released = Instant::now();
     client.let_go("r", token);
     assert_eq!(live.finish().ok()["client_id"], "live");
-    // One TTL, the last ghost's claim window, and slack.
-    let delay = released.elapsed();
-    assert!(delay < Duration::from_secs(11), "the live one waited {delay:?}");
 }
 
 #[test]
@@ -161,26 +162,25 @@ fn a_drain_answers_waiters_and_exits_with_success() {
         .collect();
     eventually("all are in line", || client.queue_length("r") == 20);
 
-    let asked = Instant::now();
     server.begin_stop();
     for waiter in &mut waiters {
         waiter.finish().problem(503, "shutting_down");
     }
     // Idle connections must not delay the exit.
-    let status = server.finish_stop(DRAIN);
+    let status = server.finish_stop(PATIENCE);
     assert!(status.success(), "{status}");
-    assert!(asked.elapsed() < DRAIN);
 
     server.restart();
     assert_eq!(server.client().holders("r"), [token]);
 }
 
 #[test]
-fn an_idle_node_stops_at_once() {
+fn a_stop_does_not_wait_for_idle_connections() {
     let mut server = server();
-    let _idle = server.client();
+    let (_silent, mut idle) = (server.client(), server.client());
+    idle.lock("r");
     server.begin_stop();
-    let status = server.finish_stop(Duration::from_secs(5));
+    let status = server.finish_stop(PATIENCE);
     assert!(status.success(), "{status}");
 }
 

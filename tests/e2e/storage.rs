@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Child;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leasehold_harness::process::clean_command;
 use leasehold_harness::{Client, Disk, Server, ask, eventually, json, with};
@@ -118,15 +118,14 @@ fn a_reserve_that_is_used_up_ends_the_process_and_takes_back_nothing_that_was_an
     }
 
     let flood = disk.flood();
-    let started = Instant::now();
     let mut rounds = 0;
     let gone = loop {
         match known.round(&mut client, rounds) {
             Ok(()) => rounds += 1,
             Err(error) => break error,
         }
-        let took = started.elapsed();
-        assert!(took < Duration::from_secs(120), "{rounds} rounds on a full disk in {took:?}");
+        // Each round logs more than 16 bytes, so these are several times the log's free space.
+        assert!(rounds < 100_000, "it goes on acknowledging on a full disk");
     };
     let status = server.finish_stop(Duration::from_secs(20));
     assert_eq!(status.code(), Some(74), "{status} after {rounds} rounds and {gone}");

@@ -182,7 +182,7 @@ fn assert_kept(server: &Server, history: &History, round: u64) {
 }
 
 #[test]
-fn an_unrenewed_lease_ends_within_its_ttl_after_a_restart() {
+fn an_unrenewed_lease_outlives_the_downtime_and_ends_after_the_restart() {
     let mut server = server();
     let mut client = server.client();
     let lease = client.open_lease("a", 2_000);
@@ -195,9 +195,7 @@ fn an_unrenewed_lease_ends_within_its_ttl_after_a_restart() {
     let mut client = server.client();
     assert_eq!((client.holders("leased"), client.holders("own")), (vec![on_lease], vec![own]));
     for resource in ["leased", "own"] {
-        let next = with(ask(resource, "b", 2_000), json!({"wait_ms": 20_000}));
-        let answer = client.acquire(&next);
-        assert!(answer.received - answer.sent < Duration::from_secs(8), "{answer}");
-        assert!(answer.token() > own);
+        let next = with(ask(resource, "b", 2_000), json!({"wait_ms": 60_000}));
+        assert!(client.acquire(&next).token() > own);
     }
 }

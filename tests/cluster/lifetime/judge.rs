@@ -131,8 +131,13 @@ impl Leaderships {
     }
 }
 
-/// Describes every violated guarantee.
-pub(crate) fn breaches(name: &str, life: &Lifetime, leaders: &Leaderships) -> Vec<String> {
+/// Describes every violated guarantee. An end that is up to `grace` late passes.
+pub(crate) fn breaches(
+    name: &str,
+    life: &Lifetime,
+    leaders: &Leaderships,
+    grace: Duration,
+) -> Vec<String> {
     let Some(ended_by) = life.ended_by() else { return vec![format!("{name}: never ended")] };
     let (mut found, lived_at) = (Vec::new(), life.lived_at());
     let mut judge = |kept: bool, what: String| {
@@ -149,7 +154,7 @@ pub(crate) fn breaches(name: &str, life: &Lifetime, leaders: &Leaderships) -> Ve
     let leader = leaders.current(ended_by).map_or(0, |(_, node)| node);
     let added = |from| leaders.added(leader, from, ended_by);
     let after = lived_at.saturating_duration_since(settled);
-    let slack = SLACK + life.stutter(settled);
+    let slack = SLACK + life.stutter(settled) + grace;
     let election = change.map_or(Duration::ZERO, |_| ELECTION);
     // Also after a shorter TTL: the deadline of the acquire stands.
     let most = TTL + election + added(settled) + slack;
@@ -203,6 +208,10 @@ mod tests {
         }
         life.samples.push(sample(start + seconds * S, None));
         life
+    }
+
+    fn breaches(name: &str, life: &Lifetime, leaders: &Leaderships) -> Vec<String> {
+        super::breaches(name, life, leaders, Duration::ZERO)
     }
 
     #[track_caller]

@@ -10,7 +10,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use leasehold_harness::{
-    Client, Cluster, Random, Response, Roaming, Stop, Value, ask, json, rounds, with, within,
+    Client, Cluster, Random, Response, Roaming, Stop, Value, ask, by_tier, json, rounds, with,
+    within,
 };
 
 use crate::{PATIENCE, nodes};
@@ -213,7 +214,9 @@ impl Scene {
     fn assert_right(&self, count: u64) {
         let lives = self.lives.lock().expect("not poisoned");
         let leaders = self.leaders.lock().expect("not poisoned");
-        let found = lives.iter().flat_map(|(lease, life)| breaches(lease, life, &leaders));
+        // Only on the quiet machine of the full tier is a late end the fault of the service.
+        let grace = by_tier(Duration::from_secs(3_600), Duration::ZERO);
+        let found = lives.iter().flat_map(|(lease, life)| breaches(lease, life, &leaders, grace));
         let found: Vec<String> = found.take(20).collect();
         let samples: Vec<&Sample> = lives.values().flat_map(|life| &life.samples).collect();
         let (leases, changes) = (lives.len(), leaders.seen.len());

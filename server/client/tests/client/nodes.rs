@@ -256,7 +256,8 @@ async fn a_watch_is_not_delayed_by_servers_that_cannot_tell() {
         problem.retry_after_ms = Some(3_600_000);
         fake(move |_| Reply::problem(&problem))
     };
-    let (first, second) = (refusing().await, refusing().await);
+    // A watch cuts the pause that they ask for to ten seconds. Twelve would outlast the patience.
+    let refusing = futures_util::future::join_all((0..12).map(|_| refusing())).await;
     let (sender, pieces) = mpsc::unbounded_channel();
     sender.send(granted_event(1)).expect("the receiver is here");
     let mut pieces = Some(pieces);
@@ -265,9 +266,8 @@ async fn a_watch_is_not_delayed_by_servers_that_cannot_tell() {
         None => Reply::Silence,
     })
     .await;
-    let client = client_of([first.url(), second.url(), telling.url()]);
+    let client = client_of(refusing.iter().chain([&telling]).map(Fake::url));
     let mut watch = client.watch(WatchFilter::All, None);
-    // The pause that they ask for is cut off at ten seconds for a watch; two would be twenty.
-    let seen = timeout(Duration::from_secs(15), watch.next()).await.expect("no pause in between");
+    let seen = timeout(PATIENCE, watch.next()).await.expect("no pause in between");
     assert!(matches!(seen, Some(Ok(WatchItem::Event(_)))), "{seen:?}");
 }
