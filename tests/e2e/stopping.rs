@@ -81,8 +81,9 @@ fn a_release_right_after_a_restart_grants_to_no_departed_waiter() {
     assert_eq!(grant.ok()["client_id"], "live");
 }
 
+/// Each waiter leaves by an entry of its own, so the release can still reach one that has not left.
 #[test]
-fn a_release_during_the_stop_is_done_or_refused_and_grants_nothing_either_way() {
+fn a_release_during_the_stop_is_done_or_refused_and_grants_to_nobody_who_was_sent_away() {
     let mut server = server();
     let mut holder = server.client();
     let token = holder.acquire(&ask("r", "a", 60_000)).token();
@@ -101,14 +102,13 @@ fn a_release_during_the_stop_is_done_or_refused_and_grants_nothing_either_way() 
             _ => drop(answer.problem(503, "shutting_down")),
         }
     }
-    assert_eq!(granted, [0; 0], "who was told to come back later must not hold it");
     let status = server.finish_stop(PATIENCE);
     assert!(status.success(), "{status}");
 
     server.restart();
     let mut client = server.client();
     match release {
-        Ok(answer) if answer.status == 200 => assert_eq!(client.holders("r"), [0; 0]),
+        Ok(answer) if answer.status == 200 => {}
         Ok(answer) => {
             answer.problem(503, "shutting_down");
             assert_eq!(client.holders("r"), [token]);
@@ -117,8 +117,8 @@ fn a_release_during_the_stop_is_done_or_refused_and_grants_nothing_either_way() 
         // The outcome is unknown, so a retry must succeed either way.
         Err(_) => drop(client.release("r", token).ok()),
     }
-    let lock = client.lock("r");
-    assert_eq!((&lock["state"], &lock["last_token"]), (&json!("free"), &json!(token)), "{lock}");
+    assert_eq!(client.holders("r"), granted, "who was told to come back later must not hold it");
+    assert_eq!(client.lock("r")["last_token"], token + granted.len() as u64);
 }
 
 /// The node never saw these waiters disconnect, so one may get a grant and cost its TTL. If each
