@@ -21,7 +21,11 @@ use crate::{LEASEHOLD, configured, server};
 const NOBODY: u32 = 65_534;
 
 pub(crate) fn exec(server: &Server, flags: &[&str], script: &str) -> Command {
-    let mut command = client_of(LEASEHOLD, server);
+    exec_from(LEASEHOLD, server, flags, script)
+}
+
+fn exec_from(binary: &str, server: &Server, flags: &[&str], script: &str) -> Command {
+    let mut command = client_of(binary, server);
     command.arg("exec").args(flags).args(["--", "sh", "-c", script]);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
@@ -290,33 +294,30 @@ fn a_lock_whose_grant_was_not_heard_of_is_given_back() {
     assert!(lock["last_token"].as_u64() > Some(0), "it had been granted: {lock}");
 }
 
-/// Starts `exec` as `unreachable` and adds a root process to the job's group. Prints a notice and
-/// returns `None` if the binary cannot run as another user.
-fn joined_by_root(server: &Server, ttl: &str, script: &str) -> Option<(Child, u32, Child)> {
-    let program = LEASEHOLD;
-    let probe = Command::new(program).arg("--version").uid(NOBODY).gid(NOBODY).output();
-    if !probe.is_ok_and(|probe| probe.status.success()) {
-        let _ = writeln!(io::stderr(), "skipped: {program} cannot be run as another user");
-        return None;
-    }
+/// Starts `exec` as [`NOBODY`] and adds a root process to the job's group.
+fn joined_by_root(server: &Server, ttl: &str, script: &str) -> (Child, u32, Child, TempDir) {
     let dir = TempDir::new().expect("a directory");
     fs::set_permissions(dir.path(), Permissions::from_mode(0o777)).expect("it is ours");
+    // The build may be in a directory that only root can enter.
+    let program = dir.path().join("leasehold").display().to_string();
+    let copied = Command::new("install").args(["-m", "755", LEASEHOLD, &program]).status();
+    assert!(copied.expect("it runs").success());
     let mark = dir.path().join("mark");
     let script = format!("echo $$ > {}; {script}", mark.display());
-    let mut command = exec(server, &["--resource", "r", "--ttl", ttl], &script);
+    let mut command = exec_from(&program, server, &["--resource", "r", "--ttl", ttl], &script);
     let child = command.uid(NOBODY).gid(NOBODY).spawn().expect("the binary is there");
     eventually("the job runs", || fs::read_to_string(&mark).is_ok_and(|pid| pid.ends_with('\n')));
     let job = job(&dir);
     let group = i32::try_from(job).expect("a process id");
     let foreign = Command::new("sleep").arg("600").process_group(group).spawn();
-    Some((child, job, foreign.expect("it joins the group")))
+    (child, job, foreign.expect("it joins the group"), dir)
 }
 
 #[test]
 fn a_process_that_may_not_be_signalled_does_not_keep_the_lock() {
     let server = server();
     let script = "trap 'exit 7' USR1; while :; do sleep 0.05; done";
-    let Some((child, job, mut foreign)) = joined_by_root(&server, "2s", script) else { return };
+    let (child, job, mut foreign, _dir) = joined_by_root(&server, "2s", script);
     signal(child.id(), Signal::USR1);
     let output = finish(child);
     let said = text(&output.stderr);
@@ -333,9 +334,7 @@ fn a_process_that_may_not_be_signalled_does_not_keep_the_lock() {
 #[test]
 fn a_lost_lock_is_reported_in_time_although_a_process_may_not_be_signalled() {
     let server = server();
-    let Some((child, job, mut foreign)) = joined_by_root(&server, "1s", "exec sleep 600") else {
-        return;
-    };
+    let (child, job, mut foreign, _dir) = joined_by_root(&server, "1s", "exec sleep 600");
     server.freeze();
     let output = finish(child);
     server.thaw();

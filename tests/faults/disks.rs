@@ -90,9 +90,10 @@ fn a_restart_after_a_failed_sync_leaves_files_that_survive_a_reboot() {
 }
 
 #[test]
+#[allow(clippy::print_stderr)]
 fn the_reserve_holds_on_btrfs_also_after_a_plain_copy() {
-    if !fs::read_to_string("/proc/filesystems").is_ok_and(|known| known.contains("btrfs")) {
-        return assert!(std::env::var_os("LEASEHOLD_FULL").is_none(), "the kernel has no Btrfs");
+    if std::env::var_os("LEASEHOLD_WITHOUT_BTRFS").is_some() {
+        return eprintln!("SKIPPED, as LEASEHOLD_WITHOUT_BTRFS is set");
     }
     let disk = Disk::btrfs(300 * MIB);
     let node = Server::builder(LEASEHOLD).flag("--reserve-bytes", 8 * MIB);

@@ -258,6 +258,7 @@ const CHILD: &str = "LEASEHOLD_TEST_FENCE_FILE";
 
 /// The child process of the next test. Prints each token after sealing it.
 #[test]
+#[ignore = "the process that the next test starts, not a test"]
 fn child_that_seals() {
     let Some(path) = std::env::var_os(CHILD) else { return };
     block_on(async {
@@ -276,7 +277,7 @@ fn what_was_sealed_survives_a_kill() {
     let mut highest = 0;
     for round in 1..=10 {
         let mut child = Command::new(std::env::current_exe().expect("this test"))
-            .args(["--exact", "fence::on_disk::child_that_seals", "--nocapture"])
+            .args(["--exact", "fence::on_disk::child_that_seals", "--ignored", "--nocapture"])
             .env(CHILD, &path)
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
