@@ -6,7 +6,7 @@ use std::process::Child;
 use std::time::Duration;
 
 use leasehold_harness::process::clean_command;
-use leasehold_harness::{Client, Disk, Server, ask, eventually, json, with};
+use leasehold_harness::{Client, Disk, Server, ask, by_tier, eventually, json, with};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{LEASEHOLD, configured};
@@ -151,7 +151,7 @@ fn a_reserve_that_is_used_up_ends_the_process_and_takes_back_nothing_that_was_an
 #[test]
 fn beside_a_writer_that_does_not_stop_a_node_releases_expires_and_restarts() {
     outlast_a_flood(&Disk::mount(64 * MIB));
-    if std::env::var_os("LEASEHOLD_FULL").is_some() {
+    if by_tier(false, true) {
         outlast_a_flood(&Disk::format("ext4", 64 * MIB));
         // It has no `fallocate`.
         outlast_a_flood(&Disk::format("ext3", 64 * MIB));

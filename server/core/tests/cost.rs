@@ -1,5 +1,5 @@
 //! The work of a command does not grow with the table. Counts are always asserted; ratios of times
-//! only if `LEASEHOLD_FULL` is set, because the machine may be shared. To see the times:
+//! only in the full tier, because the machine may be shared. To see the times:
 //! `cargo test -p leasehold-core cost -- --nocapture`.
 #![allow(
     clippy::disallowed_methods,

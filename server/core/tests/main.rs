@@ -28,5 +28,5 @@ mod show;
 
 /// Whether to run the long form of a test.
 fn full_tier() -> bool {
-    std::env::var_os("LEASEHOLD_FULL").is_some()
+    leasehold_harness::by_tier(false, true)
 }

@@ -11,7 +11,7 @@ pub(super) fn random_texts(count: usize) -> impl Iterator<Item = String> {
     const PIECES: &str = "a|0|12|03:12|2026-05-04|18446744073709551615|T|Z|pm|min|ago|yesterday| |\
         \t|\r\n|\0|%|%2|%ff|+|-|=|&|&lt;|#|?|/|.|,|:|@|'|\"|`|\\|{|}|<|<i>|é|א|🔒|\u{202e}|\u{feff}";
     let pieces: Vec<_> = PIECES.split('|').collect();
-    let factor = if std::env::var_os("LEASEHOLD_FULL").is_some() { 30 } else { 1 };
+    let factor = leasehold_harness::by_tier(1, 30);
     let mut rng = Rng::with_seed(1);
     (0..count * factor)
         .map(move |_| (0..rng.u8(1..7)).map(|_| pieces[rng.usize(..pieces.len())]).collect())

@@ -17,7 +17,7 @@ const STANDARD: Limits = *Tier::Standard.limits();
 const PATIENCE: Duration = Duration::from_secs(120);
 
 fn count<T>(short: T, full: T) -> T {
-    if std::env::var_os("LEASEHOLD_FULL").is_some() { full } else { short }
+    leasehold_harness::by_tier(short, full)
 }
 
 fn load(guest: &[u8]) -> Policy {

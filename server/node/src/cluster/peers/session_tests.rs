@@ -195,7 +195,7 @@ async fn the_largest_uploads_may_take_long_and_leave_room_for_other_requests() {
     let oversized = forward("/upload", largest + 1).await.expect("no panic");
     assert!(matches!(oversized, Err(Failure::Internal(_))), "{oversized:?}");
     // The silence itself is under test.
-    let timeouts = if std::env::var_os("LEASEHOLD_FULL").is_some() { 90 } else { 2 };
+    let timeouts = leasehold_harness::by_tier(2, 90);
     runtime::sleep(timeouts * IDLE_TIMEOUT).await;
     for (bytes, upload, go) in uploads {
         drop(go);

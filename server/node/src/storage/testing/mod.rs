@@ -43,7 +43,7 @@ pub(crate) async fn until_closed(dir: &Path) {
 
 /// A count for CI, or for the full tier.
 pub(crate) fn rounds(short: u64, full: u64) -> u64 {
-    if std::env::var_os("LEASEHOLD_FULL").is_some() { full } else { short }
+    leasehold_harness::by_tier(short, full)
 }
 
 /// A seeded pseudo-random sequence.

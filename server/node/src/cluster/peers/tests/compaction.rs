@@ -71,7 +71,7 @@ async fn every_node_purges_by_itself_and_its_files_stop_growing() {
         || -> Vec<u64> { cluster.dirs.iter().map(|dir| bytes(&dir.path().join("data"))).collect() };
     paced_work(&cluster, leader, ROUNDS).await;
     let before = sizes();
-    let more = if std::env::var_os("LEASEHOLD_FULL").is_some() { 3 } else { 1 };
+    let more = leasehold_harness::by_tier(1, 3);
     paced_work(&cluster, leader, more * ROUNDS).await;
     let after = sizes();
     for (before, after) in before.iter().zip(&after) {
