@@ -1,8 +1,11 @@
-//! A stand-in for the next release. It announces one more command version and keeps proposing a
-//! command of that version.
+//! `leasehold serve` of the release that the variable `RELEASE` names. One binary plays all three,
+//! because each takes long to link.
 //!
-//! It prints a line whenever the outcome of the proposal changes. With `AS_LEVEL_2` in its
-//! environment it stands in for the release before the catalog instead.
+//! | `RELEASE` | is |
+//! | --- | --- |
+//! | `before` | the release before the catalog |
+//! | `next` | a release with one more command version. It keeps proposing such a command, and prints a line whenever the outcome changes. |
+//! | anything else | this release |
 
 use leasehold_core::Command;
 use leasehold_node::{Failure, Node};
@@ -14,18 +17,22 @@ use std::time::Duration;
 /// The first version that this release does not know.
 const NEXT: u16 = Command::NEWEST + 1;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     if let Some(code) = leasehold_server::policy::compile_if_asked() {
         return code;
     }
     let matches = args::command().get_matches();
     let code = match matches.subcommand() {
-        Some(("serve", given)) if std::env::var_os("AS_LEVEL_2").is_some() => {
-            serve::main_knowing(given, Command::SECOND, drop)
-        }
-        Some(("serve", given)) => serve::main_knowing(given, NEXT, |node| {
-            tokio::spawn(propose(node));
-        }),
+        Some(("serve", given)) => match std::env::var("RELEASE").as_deref() {
+            Ok("before") => serve::main_knowing(given, Command::SECOND, drop),
+            Ok("next") => serve::main_knowing(given, NEXT, |node| {
+                tokio::spawn(propose(node));
+            }),
+            _ => serve::main(given),
+        },
         _ => ExitCode::from(args::exit::USAGE),
     };
     leasehold_cli::log::flush();

@@ -8,8 +8,11 @@ use std::time::Duration;
 use leasehold_core::Command;
 use leasehold_harness::{Cluster, Nodes, Refused, ask, guest, json, within};
 
-const THIS: &str = env!("CARGO_BIN_EXE_leasehold-this");
-const NEXT: &str = env!("CARGO_BIN_EXE_leasehold-next");
+/// The variable that tells the binary which release to play, and its values.
+const RELEASE: &str = "RELEASE";
+const BEFORE: &str = "before";
+const THIS: &str = "this";
+const NEXT: &str = "next";
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The exit code of an outdated node.
 const OUTDATED: Option<i32> = Some(78);
@@ -18,14 +21,15 @@ const LEVEL: u64 = Command::NEWEST as u64;
 
 type Files = BTreeMap<String, Vec<u8>>;
 
-fn nodes(binary: &str) -> Nodes {
-    Nodes::of(binary).flag("--reserve-bytes", 0)
+fn nodes(release: &str) -> Nodes {
+    let nodes = Nodes::of(env!("CARGO_BIN_EXE_leasehold-next")).flag("--reserve-bytes", 0);
+    (1..=3).fold(nodes, |nodes, id| nodes.with(id, RELEASE, Path::new(release)))
 }
 
-/// Kills a node and restarts it from `binary`.
-fn run_from(cluster: &mut Cluster, id: u64, binary: &str) {
+/// Kills a node and restarts it as `release`.
+fn restart_as(cluster: &mut Cluster, id: u64, release: &str) {
     cluster.kill9(id);
-    cluster.node_mut(id).run_from(binary);
+    cluster.node_mut(id).set_env(RELEASE, release);
     cluster.restart(id);
 }
 
@@ -97,7 +101,7 @@ fn a_cluster_is_upgraded_node_by_node_and_nothing_older_comes_back() {
     let first = take(&cluster, 1, "before");
     let last = cluster.leader();
     for id in [1, 2, 3].into_iter().filter(|id| *id != last) {
-        run_from(&mut cluster, id, NEXT);
+        restart_as(&mut cluster, id, NEXT);
     }
 
     // The new leader proposes new commands while one member is still old.
@@ -115,7 +119,7 @@ fn a_cluster_is_upgraded_node_by_node_and_nothing_older_comes_back() {
     assert!(!cluster.node(leader).read_log().contains("a newer command was applied"));
     let old_files = files(cluster.node(last).data_dir());
 
-    cluster.node_mut(last).run_from(NEXT);
+    cluster.node_mut(last).set_env(RELEASE, NEXT);
     cluster.restart(last);
     await_log(&cluster, cluster.leader(), "a newer command was applied");
     for id in 1..=3 {
@@ -128,7 +132,7 @@ fn a_cluster_is_upgraded_node_by_node_and_nothing_older_comes_back() {
     cluster.kill9(last);
     let dir = cluster.node(last).data_dir().to_owned();
     let new_files = files(&dir);
-    cluster.node_mut(last).run_from(THIS);
+    cluster.node_mut(last).set_env(RELEASE, THIS);
     assert_too_old(cluster.node_mut(last).try_restart());
     assert!(files(&dir) == new_files, "a refusal changed a file");
     // With files from before the upgrade, the node learns the level from its peers.
@@ -137,7 +141,7 @@ fn a_cluster_is_upgraded_node_by_node_and_nothing_older_comes_back() {
     assert_too_old(cluster.stranger(4).try_start().map(drop));
 
     put(&dir, &new_files);
-    cluster.node_mut(last).run_from(NEXT);
+    cluster.node_mut(last).set_env(RELEASE, NEXT);
     cluster.restart(last);
     for (resource, token) in [("before", first), ("between", between), ("after", after)] {
         assert_eq!(cluster.client(last).holders(resource), [token]);
@@ -149,20 +153,19 @@ fn a_node_alone_goes_to_the_next_release_and_not_back() {
     let mut cluster = nodes(THIS).start(1);
     let token = take(&cluster, 1, "r");
     at_level(&cluster, 1, LEVEL);
-    run_from(&mut cluster, 1, NEXT);
+    restart_as(&mut cluster, 1, NEXT);
     await_log(&cluster, 1, "a newer command was applied");
     assert_eq!(cluster.client(1).holders("r"), [token]);
     cluster.kill9(1);
-    cluster.node_mut(1).run_from(THIS);
+    cluster.node_mut(1).set_env(RELEASE, THIS);
     assert_too_old(cluster.node_mut(1).try_restart());
 }
 
 #[test]
 fn policies_wait_for_the_last_member_of_an_older_release() {
-    let older = (1..=3).fold(nodes(NEXT), |nodes, id| nodes.with(id, "AS_LEVEL_2", Path::new("1")));
-    let mut cluster = older.start(3);
+    let mut cluster = nodes(BEFORE).start(3);
     for id in [1, 2] {
-        run_from(&mut cluster, id, THIS);
+        restart_as(&mut cluster, id, THIS);
     }
     cluster.hand_over(Some(1));
     let refused = cluster.client(2).upload("hostile", &guest("hostile")).problem(503, "not_ready");
@@ -170,7 +173,7 @@ fn policies_wait_for_the_last_member_of_an_older_release() {
     assert_eq!(cluster.client(2).get("/v1/policies").ok()["items"], json!([]));
     let before = take(&cluster, 3, "guarded/before");
 
-    run_from(&mut cluster, 3, THIS);
+    restart_as(&mut cluster, 3, THIS);
     at_level(&cluster, 3, LEVEL);
     cluster.leader();
     let mut client = cluster.client(3);

@@ -217,6 +217,11 @@ impl Server {
         }
     }
 
+    /// Gives an environment variable another value from the next start on.
+    pub fn set_env(&mut self, name: &str, value: impl Into<PathBuf>) {
+        self.builder.environment.push((name.to_owned(), value.into()));
+    }
+
     /// Runs another binary from the next start on.
     pub fn run_from(&mut self, binary: impl Into<PathBuf>) {
         self.builder.binary = binary.into();
