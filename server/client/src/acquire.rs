@@ -2,15 +2,14 @@
 
 use crate::answer::Answer;
 use crate::backoff;
-use crate::builder::SPAN_MAX;
-use crate::call::{Call, Repeat};
-use crate::client::Client;
+use crate::call::Call;
+use crate::client::{Client, SPAN_MAX};
+use crate::encode::ms;
 use crate::error::Error;
 use crate::guard::Guard;
-use crate::lease;
-use crate::verbs::{ms, new_request_id};
+use crate::lease::{self, Lease};
+use crate::verbs::new_request_id;
 use crate::wire::{self, Code, Grant, Holding, Metadata, Mode};
-use hyper::Method;
 use std::future::IntoFuture;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -58,11 +57,13 @@ enum Basis {
     LeaseId(String),
 }
 
-impl Acquire {
-    pub(crate) fn new(client: &Client, resource: String) -> Self {
-        Self {
-            client: client.clone(),
-            resource,
+impl Client {
+    /// Requests a lock; await it for a [`Guard`]. Tries once unless [`Acquire::wait`] is
+    /// set.
+    pub fn acquire(&self, resource: impl Into<String>) -> Acquire {
+        Acquire {
+            client: self.clone(),
+            resource: resource.into(),
             basis: Basis::Ttl(TTL),
             mode: Mode::Exclusive,
             wait: Duration::ZERO,
@@ -74,10 +75,20 @@ impl Acquire {
         }
     }
 
-    pub(crate) fn on(client: &Client, resource: String, lease: Arc<lease::Shared>) -> Self {
-        Self { basis: Basis::Lease(lease), ..Self::new(client, resource) }
+    /// An alias of [`Client::acquire`] for a call without a wait.
+    pub fn try_acquire(&self, resource: impl Into<String>) -> Acquire {
+        self.acquire(resource)
     }
+}
 
+impl Lease {
+    /// Asks for a lock on this lease; await it for a [`Guard`].
+    pub fn acquire(&self, resource: impl Into<String>) -> Acquire {
+        Acquire { basis: Basis::Lease(Arc::clone(&self.shared)), ..self.client.acquire(resource) }
+    }
+}
+
+impl Acquire {
     /// How long the lock outlives the last renewal. Default 10 s. Ignored on an existing lease.
     /// A policy may shorten it: the grant has the TTL that applies.
     pub fn ttl(mut self, ttl: Duration) -> Self {
@@ -178,7 +189,12 @@ impl Acquire {
         };
         let wait_ends = Instant::now() + self.wait;
         let deadline = wait_ends + self.client.budget;
-        let mut cleanup = Cleanup::new(&self, &request_id)?;
+        let mut cleanup = Cleanup {
+            armed: true,
+            acquire: &self,
+            request_id: &request_id,
+            runtime: Handle::current(),
+        };
         let mut late = false;
         let mut early = 0;
         loop {
@@ -212,7 +228,11 @@ impl Acquire {
                 early = SPREAD.min(early + 1);
             }
         }
-        Err(too_late(request_id))
+        Err(Error::OutcomeUnknown {
+            detail: "the grant came too late to be of use".to_owned(),
+            problem: None,
+            request_id: Some(request_id.clone()),
+        })
     }
 
     /// Sends one request with the next part of the wait.
@@ -232,7 +252,7 @@ impl Acquire {
     fn call(&self, request_id: &str, wait: Duration, keep_place: bool) -> Result<Call, Error> {
         let (ttl_ms, lease_id) = match &self.basis {
             Basis::Ttl(ttl) => (Some(ms(*ttl)), None),
-            Basis::Lease(lease) => (None, Some(lease.id().to_string().into())),
+            Basis::Lease(lease) => (None, Some(lease.id.to_string().into())),
             Basis::LeaseId(id) => (None, Some(id.as_str().into())),
         };
         let pair = |(name, value): &(String, String)| (name.clone().into(), value.clone().into());
@@ -251,8 +271,7 @@ impl Acquire {
                 .then(|| Metadata(self.metadata.iter().map(pair).collect())),
         };
         let wait_ends = (!wait.is_zero()).then(|| Instant::now() + wait);
-        let call = Call::new(Method::POST, "/v1/acquire-lock".into(), Repeat::Freely);
-        Ok(call.json(&body)?.waiting(wait_ends, request_id))
+        Ok(Call::post("/v1/acquire-lock", &body)?.waiting(wait_ends, request_id))
     }
 
     /// Whether this error may have left a ticket or a grant behind.
@@ -279,57 +298,30 @@ fn held((resource, token): &(String, u64)) -> Holding<'_> {
     Holding { resource: resource.into(), token: *token }
 }
 
-fn too_late(request_id: String) -> Error {
-    Error::OutcomeUnknown {
-        detail: "the grant came too late to be of use".to_owned(),
-        problem: None,
-        request_id: Some(request_id),
-    }
-}
-
 /// Cancels the ticket or releases the grant when an acquire is dropped or runs out of time.
-struct Cleanup {
+struct Cleanup<'a> {
     armed: bool,
-    client: Client,
-    resource: String,
-    request_id: String,
-    /// The same request, without a wait: finds the grant if there is one.
-    find: Call,
+    acquire: &'a Acquire,
+    request_id: &'a str,
     runtime: Handle,
 }
 
-impl Cleanup {
-    fn new(acquire: &Acquire, request_id: &str) -> Result<Self, Error> {
-        Ok(Self {
-            armed: true,
-            client: acquire.client.with_budget(CLEANUP_BUDGET),
-            resource: acquire.resource.clone(),
-            request_id: request_id.to_owned(),
-            find: acquire.call(request_id, Duration::ZERO, false)?,
-            runtime: Handle::current(),
-        })
-    }
-}
-
-impl Drop for Cleanup {
+impl Drop for Cleanup<'_> {
     fn drop(&mut self) {
         if self.armed {
-            let (client, find) = (self.client.clone(), self.find.clone());
-            let (resource, request_id) =
-                (std::mem::take(&mut self.resource), std::mem::take(&mut self.request_id));
-            drop(self.runtime.spawn(async move {
-                leave(&client, find, &resource, &request_id).await;
-            }));
+            drop(self.runtime.spawn(leave(self.acquire.clone(), self.request_id.to_owned())));
         }
     }
 }
 
-async fn leave(client: &Client, find: Call, resource: &str, request_id: &str) {
-    if let Ok(true) = client.cancel_wait(request_id).await {
+async fn leave(acquire: Acquire, request_id: String) {
+    let (client, resource) = (acquire.client.with_budget(CLEANUP_BUDGET), &acquire.resource);
+    if let Ok(true) = client.cancel_wait(&request_id).await {
         return;
     }
     // Not queued: the request was granted, refused or lost. Repeat it and release any grant.
-    if let Ok(granted) = client.run::<Grant<'static>>(find).await
+    if let Ok(find) = acquire.call(&request_id, Duration::ZERO, false)
+        && let Ok(granted) = client.run::<Grant<'static>>(find).await
         && let Err(error) = client.release(resource, granted.token).await
     {
         tracing::debug!(resource, %error, "an abandoned grant stays until its TTL is over");

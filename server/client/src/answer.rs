@@ -1,8 +1,8 @@
 //! A response with its metadata.
 
 use crate::clock::BootInstant;
-use crate::renewal::Extension;
-use crate::wire::{Grant, LeaseOpened, Renewed};
+use crate::wire::{DrainingGrant, EndedGrant, Grant, LeaseOpened, Renewed};
+use serde::Deserialize;
 use std::ops::Deref;
 use std::time::Duration;
 
@@ -30,13 +30,19 @@ impl<T> Deref for Answer<T> {
 impl<T> Answer<T> {
     /// Converts the body and keeps the metadata.
     pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Answer<U> {
-        Answer {
-            value: change(self.value),
-            sent: self.sent,
-            revision: self.revision,
-            age_ms: self.age_ms,
-        }
+        let Self { value, sent, revision, age_ms } = self;
+        Answer { value: change(value), sent, revision, age_ms }
     }
+}
+
+/// The fields that the responses to a renewal and to a keep-alive share.
+#[derive(Debug, Deserialize)]
+pub struct Extension {
+    pub(crate) valid_for_ms: u64,
+    #[serde(default)]
+    pub(crate) ended_grants: Vec<EndedGrant<'static>>,
+    #[serde(default)]
+    pub(crate) draining_grants: Vec<DrainingGrant<'static>>,
 }
 
 macro_rules! with_validity {

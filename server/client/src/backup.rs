@@ -2,15 +2,14 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::failure::{Failure, stream_of};
-use crate::servers::Fault;
+use crate::failure::Failure;
 use crate::transport;
 use bytes::Bytes;
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, HeaderValue, USER_AGENT};
 use std::fmt;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// A backup download. Only its trailer proves it complete, so the caller must check the file.
 pub struct Backup {
@@ -60,33 +59,20 @@ impl Client {
             let pause = self.pause(&failure, failures);
             let too_late = Instant::now() + pause >= deadline;
             if !failure.is_transient() || too_late {
-                return Err(failure.into_read_error());
+                return Err(failure.into_error(None, false));
             }
             sleep(pause).await;
         }
     }
 
     async fn begin_backup(&self) -> Result<Backup, Failure> {
-        let (choice, attempt) = (self.inner.servers.choice(), self.inner.times.attempt);
-        let opened = match timeout(attempt, self.open_backup(self.inner.servers.base(choice))).await
-        {
-            Ok(opened) => opened,
-            Err(_) => Err(Failure::Silent(format!("no answer within {attempt:?}"))),
-        };
-        if let Err(failure) = &opened {
-            self.inner.servers.move_on(choice, failure.server_fault().unwrap_or(Fault::Unable));
-        }
-        opened
-    }
-
-    async fn open_backup(&self, base: &str) -> Result<Backup, Failure> {
-        let mut request = transport::request(base, "/v1/backup")?;
+        let choice = self.inner.servers.choice();
+        let mut request = transport::request(self.inner.servers.base(choice), "/v1/backup")?;
         request.headers_mut().insert(ACCEPT, HeaderValue::from_static("application/octet-stream"));
         // Without it a node leaves out what the first release cannot read.
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static("leasehold"));
-        let (head, body) = stream_of(self.inner.transport.open(request).await?).await?;
-        let revision = head.headers.get("leasehold-revision");
-        let revision = revision.and_then(|text| text.to_str().ok()).map(str::to_owned);
+        let (headers, body) = self.open_stream(choice, request, self.inner.times.attempt).await?;
+        let revision = transport::header(&headers, "leasehold-revision").map(str::to_owned);
         Ok(Backup { body, silence: self.inner.times.silence, revision })
     }
 }

@@ -1,11 +1,9 @@
 //! A shared handle on the client's view of one grant or lease.
 
 use crate::clock::BootInstant;
-use crate::renewal::Renewal;
 use crate::timer;
 use crate::validity::{Lost, State, Validity};
 use parking_lot::Mutex;
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -14,20 +12,14 @@ use tokio::sync::watch;
 /// lock and may outlive it.
 #[derive(Debug, Clone)]
 pub struct Belief {
-    shared: Arc<Shared>,
-}
-
-#[derive(Debug)]
-struct Shared {
-    validity: Mutex<Validity>,
+    validity: Arc<Mutex<Validity>>,
     /// Wakes waiters when `validity` changes.
-    changes: watch::Sender<u64>,
+    changes: watch::Sender<()>,
 }
 
 impl Belief {
     pub(crate) fn new(validity: Validity) -> Self {
-        let shared = Shared { validity: Mutex::new(validity), changes: watch::Sender::new(0) };
-        Self { shared: Arc::new(shared) }
+        Self { validity: Arc::new(Mutex::new(validity)), changes: watch::Sender::new(()) }
     }
 
     /// The current state. Reads the clock, so it does not depend on a background task.
@@ -84,66 +76,43 @@ impl Belief {
         self.look(Validity::lost)
     }
 
-    pub(crate) fn apply(&self, renewal: &Renewal) {
-        self.change(|validity, now| match renewal {
-            Renewal::Confirmed(reply) => {
-                validity.confirm(now, reply.sent, Duration::from_millis(reply.valid_for_ms));
-            }
-            Renewal::Failed(_) => validity.doubt(now),
-            Renewal::Draining => validity.drain(now),
-            Renewal::Ended(why, _) => validity.end(now, why.clone()),
-        });
-    }
-
-    pub(crate) fn drain(&self) {
-        self.change(|validity, now| validity.drain(now));
-    }
-
     pub(crate) fn end(&self, why: Lost) {
         self.change(|validity, now| validity.end(now, why));
     }
 
     /// Settles first, so that a loss stays final when the wall clock jumps back again.
     fn look<T>(&self, look: impl FnOnce(&Validity, BootInstant) -> T) -> T {
-        let mut validity = self.shared.validity.lock();
+        let mut validity = self.validity.lock();
         let now = BootInstant::now();
         let before = validity.until();
         validity.settle(now);
         if validity.until() != before {
-            self.shared.changes.send_modify(|count| *count = count.wrapping_add(1));
+            self.changes.send_replace(());
         }
         look(&validity, now)
     }
 
-    fn change(&self, change: impl FnOnce(&mut Validity, BootInstant)) {
-        change(&mut self.shared.validity.lock(), BootInstant::now());
-        self.shared.changes.send_modify(|count| *count = count.wrapping_add(1));
+    pub(crate) fn change(&self, change: impl FnOnce(&mut Validity, BootInstant)) {
+        change(&mut self.validity.lock(), BootInstant::now());
+        self.changes.send_replace(());
     }
 
     /// Runs `look` after each change, and at the instant that its last `Err` named.
-    fn when<T>(
+    async fn when<T>(
         &self,
         look: impl Fn(&Validity, BootInstant) -> Result<T, Option<BootInstant>>,
-    ) -> impl Future<Output = T> {
-        let shared = Arc::clone(&self.shared);
-        async move {
-            let mut changes = shared.changes.subscribe();
-            loop {
-                let again_at = {
-                    let mut validity = shared.validity.lock();
-                    let now = BootInstant::now();
-                    validity.settle(now);
-                    match look(&validity, now) {
-                        Ok(value) => return value,
-                        Err(again_at) => again_at,
-                    }
-                };
-                let Some(again_at) = again_at else { return std::future::pending().await };
-                tokio::select! {
-                    // The sender is in `shared`, so this cannot fail.
-                    _ = changes.changed() => {}
-                    () = timer::sleep_until(again_at) => {}
-                }
+    ) -> T {
+        let mut changes = self.changes.subscribe();
+        loop {
+            let again_at = match self.look(&look) {
+                Ok(value) => return value,
+                Err(Some(again_at)) => again_at,
+                Err(None) => return std::future::pending().await,
+            };
+            tokio::select! {
+                // The sender is in `self`, so this cannot fail.
+                _ = changes.changed() => {}
+                () = timer::sleep_until(again_at) => {}
             }
         }
     }

@@ -1,15 +1,13 @@
 //! Client settings.
 
-use crate::client::Client;
+use crate::client::{Client, Inner, SPAN_MAX, Times};
 use crate::error::Error;
 use crate::servers::Servers;
 use crate::transport::{OnWarning, Transport};
 use hyper::header::HeaderValue;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
-
-/// Caps every duration at a year, so that deadlines cannot overflow.
-pub(crate) const SPAN_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Settings of a [`Client`]; start with [`Client::builder`].
 #[derive(Clone)]
@@ -19,18 +17,6 @@ pub struct Builder {
     credential: Option<String>,
     on_warning: OnWarning,
     times: Times,
-}
-
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Times {
-    /// A whole call with its retries, excluding the wait in the queue.
-    pub(crate) budget: Duration,
-    /// One attempt, excluding the wait in the queue.
-    pub(crate) attempt: Duration,
-    /// One connection to one server.
-    pub(crate) connect: Duration,
-    /// A watch without a single byte.
-    pub(crate) silence: Duration,
 }
 
 impl Default for Builder {
@@ -54,6 +40,19 @@ impl fmt::Debug for Builder {
             .field("client_id", &self.client_id)
             .field("times", &self.times)
             .finish_non_exhaustive()
+    }
+}
+
+impl Client {
+    /// A client of one server, with a unique label. [`Error::Invalid`] means a wrong URL.
+    pub fn new(url: impl Into<String>) -> Result<Self, Error> {
+        Self::builder().server(url).build()
+    }
+
+    /// A client with settings.
+    #[must_use]
+    pub fn builder() -> Builder {
+        Builder::default()
     }
 }
 
@@ -135,7 +134,9 @@ impl Builder {
             return Err(Error::invalid("client_id", "the client id must have 1 to 256 bytes"));
         }
         let transport = Transport::new(self.times.connect, credential, self.on_warning);
-        Ok(Client::new_with(servers, transport, client_id, self.times))
+        let inner = Inner { servers, transport, times: self.times, searching: false.into() };
+        let (client_id, budget) = (client_id.into(), self.times.budget);
+        Ok(Client { inner: Arc::new(inner), client_id, budget, fail_fast: None })
     }
 }
 

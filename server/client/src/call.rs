@@ -4,18 +4,19 @@ use crate::answer::Answer;
 use crate::backoff;
 use crate::client::Client;
 use crate::clock::BootInstant;
+use crate::encode::{ms, with_query};
 use crate::error::Error;
-use crate::failure::{Failure, refusal};
-use crate::liveness::FIRST_SHARE;
-use crate::servers::Choice;
+use crate::failure::Failure;
+use crate::servers::{Choice, Fault};
 use crate::transport::{self, FullResponse};
-use crate::verbs::ms;
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use hyper::body::Incoming;
+use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Method, Request};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::fmt::Display;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -24,6 +25,8 @@ const TIMEOUT_MS_MAX: u64 = 86_400_000;
 /// Lets the service end a wait with a proper response before our timeout cuts it.
 const WAIT_SLACK: Duration = Duration::from_millis(250);
 
+/// The timeout of a first attempt, as a share of the attempt timeout.
+const FIRST_SHARE: f64 = 0.25;
 /// A wait that was cut after this long had reached the queue: a proxy's idle timeout ended it.
 const STOOD_MIN: Duration = Duration::from_millis(500);
 
@@ -75,6 +78,20 @@ impl Call {
         }
     }
 
+    /// An idempotent POST.
+    pub(crate) fn post<B: Serialize + ?Sized>(path: &str, body: &B) -> Result<Self, Error> {
+        Self::new(Method::POST, path.to_owned(), Repeat::Freely).json(body)
+    }
+
+    /// A change that is not repeated once it may have taken effect.
+    pub(crate) fn change<'a>(
+        method: Method,
+        path: &str,
+        query: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> Self {
+        Self::new(method, with_query(path, query), Repeat::IfNothingWasDone)
+    }
+
     pub(crate) fn json<B: Serialize + ?Sized>(self, body: &B) -> Result<Self, Error> {
         Ok(self.body("application/json", serde_json::to_vec(body).map_err(Error::transport)?))
     }
@@ -89,10 +106,15 @@ impl Call {
         Self { work, ..self }
     }
 
-    pub(crate) fn header(mut self, name: &'static str, value: &str) -> Result<Self, Error> {
-        let value = HeaderValue::from_str(value)
+    /// Makes it conditional on the version of its subject. `None`: the subject must not exist.
+    pub(crate) fn only_at(mut self, version: Option<impl Display>) -> Result<Self, Error> {
+        let (name, value) = match version {
+            Some(version) => ("if-match", format!("\"{version}\"")),
+            None => ("if-none-match", "*".to_owned()),
+        };
+        let value = HeaderValue::from_str(&value)
             .map_err(|_| Error::invalid(name, format!("`{name}` cannot be sent in a header")))?;
-        self.headers.insert(HeaderName::from_static(name), value);
+        self.headers.insert(name, value);
         Ok(self)
     }
 
@@ -129,7 +151,7 @@ impl Done {
         let value = serde_json::from_slice(&self.whole.body).map_err(|error| {
             Error::transport(format!("the answer is not of the expected shape: {error}"))
         })?;
-        let text = |name| self.whole.headers.get(name)?.to_str().ok();
+        let text = |name| transport::header(&self.whole.headers, name);
         let revision = text("leasehold-revision").map(str::to_owned);
         let age_ms = text("leasehold-age-ms").and_then(|age| age.parse().ok());
         Ok(Answer { value, sent: self.sent, revision, age_ms })
@@ -157,10 +179,10 @@ impl Client {
                 Ok(done) => return Ok(done),
                 Err(failure) => failure,
             };
-            doubt |= !failure.nothing_was_done();
+            doubt |= call.repeat != Repeat::Reading && !failure.nothing_was_done();
             let may_repeat = !doubt || call.repeat != Repeat::IfNothingWasDone;
             if !failure.is_transient() || !may_repeat {
-                return Err(failure.into_error(call.repeat, call.request_id.as_deref(), doubt));
+                return Err(failure.into_error(call.request_id.as_deref(), doubt));
             }
             failures += 1;
             absent = match failure {
@@ -183,7 +205,7 @@ impl Client {
             let left = deadline.saturating_duration_since(now);
             if pause >= left || fast_deadline.is_some_and(|end| now >= end) {
                 let failure = failure.or_refusal(last_refusal);
-                return Err(failure.into_error(call.repeat, call.request_id.as_deref(), doubt));
+                return Err(failure.into_error(call.request_id.as_deref(), doubt));
             }
             tracing::debug!(target = call.target, ?failure, ?pause, "repeating a call");
             if let Failure::Refused(problem) = &failure {
@@ -246,6 +268,24 @@ impl Client {
         outcome
     }
 
+    /// Makes one attempt to open a stream, and fails over after any failure.
+    pub(crate) async fn open_stream(
+        &self,
+        choice: Choice,
+        request: Request<Full<Bytes>>,
+        patience: Duration,
+    ) -> Result<(HeaderMap, Incoming), Failure> {
+        let opened = timeout(patience, self.inner.transport.stream(request)).await;
+        opened
+            .unwrap_or_else(|_| Err(Failure::Silent(format!("no answer within {patience:?}"))))
+            .inspect_err(|failure| self.fail_over(choice, failure))
+    }
+
+    /// Leaves the server of a stream that failed.
+    pub(crate) fn fail_over(&self, choice: Choice, failure: &Failure) {
+        self.inner.servers.move_on(choice, failure.server_fault().unwrap_or(Fault::Unable));
+    }
+
     async fn attempt(
         &self,
         call: &Call,
@@ -272,7 +312,7 @@ impl Client {
         }
         match answered {
             Ok(Ok(whole)) if whole.status.is_success() => Ok(Done { sent, whole }),
-            Ok(Ok(whole)) => Err(refusal(&whole)),
+            Ok(Ok(whole)) => Err(Failure::of_answer(whole.status, &whole.body)),
             Ok(Err(failure)) => Err(failure),
             // The caller's limit cut the attempt short, so the server does not count as silent.
             Err(_) if within < patience => {

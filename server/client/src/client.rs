@@ -1,13 +1,14 @@
 //! The handle, and what all its calls share.
 
-use crate::builder::{Builder, SPAN_MAX, Times};
-use crate::error::Error;
-use crate::leader::Search;
 use crate::servers::Servers;
 use crate::transport::Transport;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
+
+/// Caps every duration at a year, so that deadlines cannot overflow.
+pub(crate) const SPAN_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// A client of one Leasehold service. Cheap to clone; clones share connections.
 ///
@@ -31,7 +32,7 @@ use std::time::Duration;
 #[derive(Clone)]
 pub struct Client {
     pub(crate) inner: Arc<Inner>,
-    client_id: Arc<str>,
+    pub(crate) client_id: Arc<str>,
     pub(crate) budget: Duration,
     pub(crate) fail_fast: Option<Duration>,
 }
@@ -40,7 +41,20 @@ pub(crate) struct Inner {
     pub(crate) servers: Servers,
     pub(crate) transport: Transport,
     pub(crate) times: Times,
-    pub(crate) search: Search,
+    /// Set during a search for the leader and the pause after it.
+    pub(crate) searching: AtomicBool,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Times {
+    /// A whole call with its retries, excluding the wait in the queue.
+    pub(crate) budget: Duration,
+    /// One attempt, excluding the wait in the queue.
+    pub(crate) attempt: Duration,
+    /// One connection to one server.
+    pub(crate) connect: Duration,
+    /// A watch without a single byte.
+    pub(crate) silence: Duration,
 }
 
 impl fmt::Debug for Client {
@@ -53,33 +67,6 @@ impl fmt::Debug for Client {
 }
 
 impl Client {
-    /// A client of one server, with a unique label. [`Error::Invalid`] means a wrong URL.
-    pub fn new(url: impl Into<String>) -> Result<Self, Error> {
-        Self::builder().server(url).build()
-    }
-
-    /// A client with settings.
-    #[must_use]
-    pub fn builder() -> Builder {
-        Builder::default()
-    }
-
-    pub(crate) fn new_with(
-        servers: Servers,
-        transport: Transport,
-        client_id: String,
-        times: Times,
-    ) -> Self {
-        let search = Search::default();
-        let inner = Inner { servers, transport, times, search };
-        Self {
-            inner: Arc::new(inner),
-            client_id: client_id.into(),
-            budget: times.budget,
-            fail_fast: None,
-        }
-    }
-
     /// A clone with another time limit for each call, retries included.
     #[must_use]
     pub fn with_budget(&self, budget: Duration) -> Self {

@@ -1,7 +1,8 @@
-//! Text in headers, paths and queries.
+//! Text and times as they stand in requests.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::fmt::Write as _;
+use std::time::Duration;
 
 /// All but the unreserved characters of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -26,6 +27,11 @@ pub(crate) fn with_query<'a>(
         let _ = write!(target, "{separator}{name}={}", utf8_percent_encode(value, RESERVED));
     }
     target
+}
+
+/// Whole milliseconds, rounded up so that a short time does not become none.
+pub(crate) fn ms(span: Duration) -> u64 {
+    u64::try_from(span.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

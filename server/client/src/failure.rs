@@ -1,13 +1,9 @@
 //! Classifies a failed attempt for the retry logic.
 
-use crate::call::Repeat;
 use crate::error::Error;
 use crate::servers::Fault;
-use crate::transport::{FullResponse, whole};
 use crate::wire::{Code, Problem};
-use hyper::Response;
-use hyper::body::Incoming;
-use hyper::http::response::Parts;
+use hyper::StatusCode;
 use std::time::Duration;
 
 #[derive(Debug)]
@@ -24,6 +20,20 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    /// Parses an error response.
+    pub(crate) fn of_answer(status: StatusCode, body: &[u8]) -> Self {
+        match serde_json::from_slice(body) {
+            Ok(problem) => Self::Refused(problem),
+            // A proxy lost its upstream; the request may have gone through.
+            Err(_) if matches!(status.as_u16(), 502..=504) => {
+                Self::Unanswered(format!("a proxy answered {status} in place of the service"))
+            }
+            Err(_) => Self::Malformed(format!(
+                "the answer, {status}, is not from Leasehold: check the server URL and any proxy"
+            )),
+        }
+    }
+
     /// The attempt cannot have changed anything.
     pub(crate) fn nothing_was_done(&self) -> bool {
         match self {
@@ -88,23 +98,17 @@ impl Failure {
         }
     }
 
-    pub(crate) fn into_read_error(self) -> Error {
-        self.into_error(Repeat::Reading, None, false)
-    }
-
-    /// The final error of a call. `doubt` means that some attempt may have taken effect.
-    pub(crate) fn into_error(self, repeat: Repeat, request_id: Option<&str>, doubt: bool) -> Error {
-        match self {
-            Self::Malformed(detail) => Error::Transport { detail },
-            Self::Refused(problem) if problem.status != 503 => (*problem).into(),
-            other if doubt && repeat != Repeat::Reading => {
-                let (detail, problem) = other.into_parts();
-                Error::OutcomeUnknown { detail, problem, request_id: request_id.map(str::to_owned) }
-            }
-            other => {
-                let (detail, problem) = other.into_parts();
-                Error::Unavailable { detail, problem }
-            }
+    /// The final error of a call. `doubt` means that some attempt may have changed something.
+    pub(crate) fn into_error(self, request_id: Option<&str>, doubt: bool) -> Error {
+        let (detail, problem) = match self {
+            Self::Malformed(detail) => return Error::Transport { detail },
+            Self::Refused(problem) if problem.status != 503 => return (*problem).into(),
+            other => other.into_parts(),
+        };
+        if doubt {
+            Error::OutcomeUnknown { detail, problem, request_id: request_id.map(str::to_owned) }
+        } else {
+            Error::Unavailable { detail, problem }
         }
     }
 }
@@ -116,30 +120,4 @@ fn policy_failed(problem: &Problem<'_>) -> bool {
             problem.reason.as_deref(),
             Some("trap" | "cpu" | "memory" | "stack" | "bad_value")
         )
-}
-
-/// Splits a successful streamed response, or reads the refusal.
-pub(crate) async fn stream_of(answer: Response<Incoming>) -> Result<(Parts, Incoming), Failure> {
-    let (head, body) = answer.into_parts();
-    if head.status.is_success() {
-        return Ok((head, body));
-    }
-    let body = whole(body).await.map_err(Failure::Unanswered)?;
-    Err(refusal(&FullResponse { status: head.status, headers: head.headers, body }))
-}
-
-/// Parses an error response.
-pub(crate) fn refusal(whole: &FullResponse) -> Failure {
-    match serde_json::from_slice::<Problem<'static>>(&whole.body) {
-        Ok(problem) => Failure::Refused(Box::new(problem)),
-        // A proxy lost its upstream; the request may have gone through.
-        Err(_) if matches!(whole.status.as_u16(), 502..=504) => Failure::Unanswered(format!(
-            "a proxy answered {} in place of the service",
-            whole.status
-        )),
-        Err(_) => Failure::Malformed(format!(
-            "the answer, {}, is not from Leasehold: check the server URL and any proxy",
-            whole.status
-        )),
-    }
 }

@@ -49,15 +49,14 @@ pub struct LeasesFilter {
 
 impl LocksFilter {
     pub(crate) fn query(self) -> Query {
-        let mut query = given([
+        given([
             ("prefix", self.prefix),
             ("domain", self.domain),
             ("client_id", self.client_id),
             ("state", self.state),
             ("limit", self.limit.map(|limit| limit.to_string())),
-        ]);
-        query.extend(stale(self.stale));
-        query
+            stale(self.stale),
+        ])
     }
 }
 
@@ -76,9 +75,7 @@ impl GrantsFilter {
 impl LeasesFilter {
     pub(crate) fn query(self) -> Query {
         let limit = self.limit.map(|limit| limit.to_string());
-        let mut query = given([("client_id", self.client_id), ("limit", limit)]);
-        query.extend(stale(self.stale));
-        query
+        given([("client_id", self.client_id), ("limit", limit), stale(self.stale)])
     }
 }
 
@@ -86,6 +83,6 @@ fn given<const N: usize>(pairs: [(&'static str, Option<String>); N]) -> Query {
     pairs.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
 
-fn stale(stale: bool) -> Option<(&'static str, String)> {
-    stale.then(|| ("consistency", "stale".to_owned()))
+fn stale(stale: bool) -> (&'static str, Option<String>) {
+    ("consistency", stale.then(|| "stale".to_owned()))
 }

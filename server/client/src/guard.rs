@@ -84,7 +84,7 @@ impl Guard {
                 renewer.due = BootInstant::now();
             }
             let target = belief.clone();
-            let task = renewer.run(belief.clone(), move |renewal| target.apply(renewal));
+            let task = renewer.run(belief.clone(), move |renewal| renewal.apply_to(&target));
             Some(runtime.spawn(task).abort_handle())
         };
         Ok(Self { grant, belief, client: client.clone(), renewals, lease, runtime, settled: false })

@@ -8,7 +8,7 @@ use crate::transport::{self, FullResponse};
 use futures_util::future::join_all;
 use serde::Deserialize;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -17,10 +17,6 @@ const HEADER: &str = "leasehold-leader";
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The minimum pause between searches.
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
-
-/// Set during a search and the pause after it.
-#[derive(Debug, Default)]
-pub(crate) struct Search(AtomicBool);
 
 /// The part of `/v1/stats` that the search reads.
 #[derive(Deserialize)]
@@ -35,10 +31,10 @@ impl Client {
         if answer.status.as_u16() == 503 {
             return;
         }
-        let named = answer.headers.get(HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
+        let named = transport::header(&answer.headers, HEADER).and_then(|id| id.parse().ok());
         let Some(leader) = named else { return };
         let unknown = self.inner.servers.follow_leader(choice, leader) == Hint::Unknown;
-        if unknown && !self.inner.search.0.swap(true, Ordering::Relaxed) {
+        if unknown && !self.inner.searching.swap(true, Ordering::Relaxed) {
             drop(tokio::spawn(search(Arc::clone(&self.inner), leader)));
         }
     }
@@ -53,7 +49,7 @@ async fn search(inner: Arc<Inner>, leader: u64) {
     drop(inner);
     tokio::time::sleep(AGAIN_AFTER).await;
     if let Some(inner) = inner_left.upgrade() {
-        inner.search.0.store(false, Ordering::Relaxed);
+        inner.searching.store(false, Ordering::Relaxed);
     }
 }
 

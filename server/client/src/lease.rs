@@ -1,14 +1,13 @@
 //! A lease that can hold many grants.
 
-use crate::acquire::Acquire;
-use crate::answer::Answer;
 use crate::belief::Belief;
 use crate::client::Client;
 use crate::clock::BootInstant;
+use crate::encode::ms;
 use crate::error::Error;
 use crate::renewal::{Extension, Renewal, Renewer};
 use crate::validity::{Lost, State, Validity};
-use crate::wire::{Code, Grant, HexId, LeaseOpened};
+use crate::wire::{Code, Grant, HexId, OpenLease};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -42,8 +41,8 @@ use tokio::task::AbortHandle;
 #[derive(Debug)]
 #[must_use = "dropping it ends the lease"]
 pub struct Lease {
-    shared: Arc<Shared>,
-    client: Client,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) client: Client,
     renewals: AbortHandle,
     runtime: Handle,
     settled: bool,
@@ -52,7 +51,7 @@ pub struct Lease {
 /// Shared by the lease, its renewal task and its guards.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    id: HexId,
+    pub(crate) id: HexId,
     belief: Belief,
     grants: Mutex<Grants>,
 }
@@ -73,13 +72,18 @@ enum Fate {
     Draining,
 }
 
-impl Lease {
-    pub(crate) fn new(
-        client: &Client,
-        opened: Answer<LeaseOpened<'static>>,
-    ) -> Result<Self, Error> {
+impl Client {
+    /// Opens a lease that can hold many grants, and renews it in the background.
+    ///
+    /// # Errors
+    /// [`Error::OutcomeUnknown`] if the answer was lost: the lease may be open, with nothing on
+    /// it, until its TTL is over. It is not asked for again, since that could open two.
+    pub async fn open_lease(&self, ttl: Duration) -> Result<Lease, Error> {
+        let body =
+            OpenLease { client_id: self.client_id().into(), ttl_ms: ms(ttl), metadata: None };
+        let opened = self.open_lease_raw(&body).await?;
         let valid_for = Duration::from_millis(opened.valid_for_ms);
-        let renewer = Renewer::for_lease(client, &opened)?;
+        let renewer = Renewer::for_lease(self, &opened)?;
         let shared = Arc::new(Shared {
             id: opened.lease_id,
             belief: Belief::new(Validity::new(opened.sent, valid_for)),
@@ -89,18 +93,15 @@ impl Lease {
         let target = Arc::clone(&shared);
         let task = renewer.run(shared.belief.clone(), move |renewal| target.apply(renewal));
         let renewals = runtime.spawn(task).abort_handle();
-        Ok(Self { shared, client: client.clone(), renewals, runtime, settled: false })
+        Ok(Lease { shared, client: self.clone(), renewals, runtime, settled: false })
     }
+}
 
+impl Lease {
     /// The lease id. It is a secret: it suffices to use and end the lease.
     #[must_use]
     pub fn id(&self) -> HexId {
         self.shared.id
-    }
-
-    /// Asks for a lock on this lease; await it for a [`crate::Guard`].
-    pub fn acquire(&self, resource: impl Into<String>) -> Acquire {
-        Acquire::on(&self.client, resource.into(), Arc::clone(&self.shared))
     }
 
     /// The current state.
@@ -175,10 +176,6 @@ impl Drop for Lease {
 }
 
 impl Shared {
-    pub(crate) fn id(&self) -> HexId {
-        self.id
-    }
-
     /// Tracks a new grant, which may already have ended.
     pub(crate) fn add_grant(&self, grant: &Grant<'_>, belief: &Belief) {
         let mut grants = self.grants.lock();
@@ -197,12 +194,12 @@ impl Shared {
     /// Applies a renewal to the lease and to every grant that is still on it.
     fn apply(&self, renewal: &Renewal) {
         let mut grants = self.grants.lock();
-        self.belief.apply(renewal);
+        renewal.apply_to(&self.belief);
         if let Renewal::Confirmed(reply) = renewal {
             grants.reported = fates(reply);
             grants.apply_fates();
         }
-        grants.believed.values().for_each(|belief| belief.apply(renewal));
+        grants.believed.values().for_each(|belief| renewal.apply_to(belief));
     }
 
     /// Marks the lease and its grants as lost.
@@ -221,7 +218,7 @@ impl Grants {
         for (token, fate) in &self.reported {
             let Some(belief) = self.believed.get(token) else { continue };
             match fate {
-                Fate::Draining => belief.drain(),
+                Fate::Draining => belief.change(Validity::drain),
                 Fate::Ended(lost) => {
                     belief.end(lost.clone());
                     self.believed.remove(token);

@@ -38,16 +38,18 @@
 //! # }
 //! ```
 //!
+//! A file imports only files that stand below it or in its own row. Several add methods to [`Client`].
+//!
 //! | file | holds |
 //! | --- | --- |
-//! | [`Client`] (`client`, `builder`, `verbs`, `readers`, `operator`, `policies`) | the handle and its calls |
-//! | [`Acquire`], [`Guard`], [`Lease`] | a lock request, a held lock, a lease with many locks |
-//! | [`Belief`], [`validity`], `renewal` | held, uncertain, lost; the renewal rule |
-//! | [`BootInstant`] (`clock`), [`Alarm`], `timer` | the clock that runs through a suspend |
-//! | [`Watch`] (`watch`, `sse`), [`Pages`], [`Backup`] | events, lists, backups |
+//! | [`Acquire`], [`Guard`], [`Lease`], `renewal` | a lock request, a held lock, a lease with many locks; the renewal rule |
+//! | `operator`, `policies`, `readers`, `verbs`, `filters`, [`Watch`], `sse`, [`Pages`], [`Backup`] | the calls; events, lists, backups |
+//! | `call`, `leader`, `liveness`, `backoff` | retries, leader discovery, probes |
+//! | [`Builder`], [`Client`], `transport`, `failure`, `servers` | the handle, its connections, failover |
+//! | [`Answer`], [`Error`], `encode` | what calls take and return |
+//! | [`Belief`], [`validity`] | held, uncertain, lost |
+//! | `timer`, [`Alarm`], [`BootInstant`] (`clock`) | the clock that runs through a suspend |
 //! | [`fence`] | fencing for storage written in Rust |
-//! | [`Error`], `call`, `failure`, `backoff`, `transport`, `encode` | HTTP, errors and retries |
-//! | `servers`, `leader`, `liveness` | failover, leader discovery, probes |
 //!
 //! Invariants:
 //!

@@ -11,11 +11,9 @@ use std::future::pending;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// The probe interval, as a share of the attempt timeout. Together with [`FIRST_SHARE`] it must
+/// The probe interval, as a share of the attempt timeout. Together with the first timeout it must
 /// stay below the 3 s that a ticket outlives its node: 1 s of detection and 2 s of claim window.
 const EVERY_SHARE: f64 = 0.3;
-/// The timeout of a first attempt, as a share of the attempt timeout.
-pub(crate) const FIRST_SHARE: f64 = 0.25;
 
 impl Client {
     /// Resolves when a probe gets no response within `patience`, and marks the server as silent.

@@ -1,12 +1,12 @@
 //! Operator calls: force-release, membership and domains.
 //!
 //! A change is never retried once it may have taken effect: the retry would conflict with the first
-//! attempt and add an audit record. After [`Error::OutcomeUnknown`], read the current state.
+//! attempt, which may still wait for silent members, and add an audit record. After
+//! [`Error::OutcomeUnknown`], read the current state.
 
 use crate::answer::Answer;
-use crate::call::{Call, Repeat};
+use crate::call::Call;
 use crate::client::Client;
-use crate::encode::with_query;
 use crate::error::Error;
 use crate::pages::Pages;
 use crate::wire::{
@@ -14,8 +14,6 @@ use crate::wire::{
     LeadershipTransferred, LiftHold, NodeChanged, SetDomain, TransferLeadership,
 };
 use hyper::Method;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 impl Client {
     /// Ends the grant with this token against its holder's will.
@@ -27,8 +25,7 @@ impl Client {
         &self,
         request: &ForceRelease<'_>,
     ) -> Result<Answer<ForceReleased>, Error> {
-        let target = "/v1/lock/force-release".to_owned();
-        self.run(Call::new(Method::POST, target, Repeat::IfNothingWasDone).json(request)?).await
+        self.post_once("/v1/lock/force-release", request).await
     }
 
     /// The status of all nodes, as the responding node sees it. Needs no leader.
@@ -41,18 +38,7 @@ impl Client {
     /// # Errors
     /// [`Error::Problem`] with `conflict`, whose `reason` names the obstacle.
     pub async fn add_node(&self, request: &AddNode<'_>) -> Result<Answer<NodeChanged>, Error> {
-        self.change_cluster("add", request).await
-    }
-
-    /// A membership change may wait for silent members. An early retry on another server would
-    /// conflict with it.
-    async fn change_cluster<T: DeserializeOwned>(
-        &self,
-        what: &str,
-        request: &impl Serialize,
-    ) -> Result<Answer<T>, Error> {
-        let target = format!("/v1/cluster/{what}");
-        self.run(Call::new(Method::POST, target, Repeat::IfNothingWasDone).json(request)?).await
+        self.post_once("/v1/cluster/add", request).await
     }
 
     /// Makes a caught-up learner a voter. Fails like [`Client::add_node`]; the reason `behind` is
@@ -61,7 +47,7 @@ impl Client {
         &self,
         request: &ChangeNode<'_>,
     ) -> Result<Answer<NodeChanged>, Error> {
-        self.change_cluster("promote", request).await
+        self.post_once("/v1/cluster/promote", request).await
     }
 
     /// Removes a node, reachable or not.
@@ -73,7 +59,7 @@ impl Client {
         &self,
         request: &ChangeNode<'_>,
     ) -> Result<Answer<NodeChanged>, Error> {
-        self.change_cluster("remove", request).await
+        self.post_once("/v1/cluster/remove", request).await
     }
 
     /// Transfers leadership to the given voter, or to the most up-to-date one.
@@ -85,7 +71,7 @@ impl Client {
         &self,
         request: &TransferLeadership<'_>,
     ) -> Result<Answer<LeadershipTransferred>, Error> {
-        self.change_cluster("transfer", request).await
+        self.post_once("/v1/cluster/transfer", request).await
     }
 
     /// Ends the hold after a restore or a lost end of the log, so that locks are granted again.
@@ -93,7 +79,7 @@ impl Client {
     /// # Errors
     /// [`Error::OutcomeUnknown`] if the answer was lost.
     pub async fn lift_hold(&self, request: &LiftHold<'_>) -> Result<Answer<HoldLifted>, Error> {
-        self.change_cluster("lift-hold", request).await
+        self.post_once("/v1/cluster/lift-hold", request).await
     }
 
     /// The domains that have settings.
@@ -120,10 +106,7 @@ impl Client {
         version: &str,
         reason: Option<&str>,
     ) -> Result<Answer<Domain<'static>>, Error> {
-        let call = change(Method::PUT, domain, reason)
-            .json(settings)?
-            .header("if-match", &format!("\"{version}\""))?;
-        self.run(call).await
+        self.run(change(Method::PUT, domain, Some(version), reason)?.json(settings)?).await
     }
 
     /// Creates a domain's settings. `reason` goes into the audit record.
@@ -137,9 +120,7 @@ impl Client {
         settings: &SetDomain,
         reason: Option<&str>,
     ) -> Result<Answer<Domain<'static>>, Error> {
-        let call =
-            change(Method::PUT, domain, reason).json(settings)?.header("if-none-match", "*")?;
-        self.run(call).await
+        self.run(change(Method::PUT, domain, None, reason)?.json(settings)?).await
     }
 
     /// Removes a domain's settings if its version is `version`. `reason` goes into the audit
@@ -150,14 +131,16 @@ impl Client {
         version: &str,
         reason: Option<&str>,
     ) -> Result<Answer<DomainReset<'static>>, Error> {
-        let call =
-            change(Method::DELETE, domain, reason).header("if-match", &format!("\"{version}\""))?;
-        self.run(call).await
+        self.run(change(Method::DELETE, domain, Some(version), reason)?).await
     }
 }
 
-fn change(method: Method, domain: &str, reason: Option<&str>) -> Call {
-    let reason = reason.map(|reason| ("reason", reason));
-    let target = with_query("/v1/domains", [("domain", domain)].into_iter().chain(reason));
-    Call::new(method, target, Repeat::IfNothingWasDone)
+fn change(
+    method: Method,
+    domain: &str,
+    version: Option<&str>,
+    reason: Option<&str>,
+) -> Result<Call, Error> {
+    let query = [("domain", domain)].into_iter().chain(reason.map(|reason| ("reason", reason)));
+    Call::change(method, "/v1/domains", query).only_at(version)
 }

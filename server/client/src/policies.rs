@@ -43,7 +43,8 @@ impl Client {
         wasm: Vec<u8>,
         reason: Option<&str>,
     ) -> Result<Answer<PolicyUploaded>, Error> {
-        let target = with_reason(&(path("policies", name)? + "/versions"), reason);
+        let path = path("policies", name)? + "/versions";
+        let target = with_query(&path, reason.map(|reason| ("reason", reason)));
         let call = Call::new(Method::POST, target, Repeat::Freely).slow(COMPILE_MAX);
         self.run(call.body("application/wasm", wasm)).await
     }
@@ -91,7 +92,7 @@ impl Client {
         reason: Option<&str>,
     ) -> Result<Answer<Binding>, Error> {
         let call = change(Method::PUT, &path("bindings", name)?, reason).json(binding)?;
-        self.run(only_at(call, current)?).await
+        self.run(call.only_at(current)?).await
     }
 
     /// Makes a new revision that equals revision `to`, by default the one before `current`.
@@ -103,7 +104,7 @@ impl Client {
         reason: Option<&str>,
     ) -> Result<Answer<Binding>, Error> {
         let call = change(Method::POST, &(path("bindings", name)? + "/rollback"), reason);
-        self.run(only_at(call.json(&Rollback { revision: to })?, Some(current))?).await
+        self.run(call.json(&Rollback { revision: to })?.only_at(Some(current))?).await
     }
 
     /// Deletes a binding if its revision is `current`.
@@ -114,7 +115,7 @@ impl Client {
         reason: Option<&str>,
     ) -> Result<Answer<BindingDeleted>, Error> {
         let call = change(Method::DELETE, &path("bindings", name)?, reason);
-        self.run(only_at(call, Some(current))?).await
+        self.run(call.only_at(Some(current))?).await
     }
 }
 
@@ -126,17 +127,6 @@ fn path(list: &str, name: &str) -> Result<String, Error> {
     Ok(format!("/v1/{list}/{name}"))
 }
 
-fn with_reason(path: &str, reason: Option<&str>) -> String {
-    with_query(path, reason.map(|reason| ("reason", reason)))
-}
-
 fn change(method: Method, path: &str, reason: Option<&str>) -> Call {
-    Call::new(method, with_reason(path, reason), Repeat::IfNothingWasDone).slow(COMPILE_MAX)
-}
-
-fn only_at(call: Call, revision: Option<u64>) -> Result<Call, Error> {
-    match revision {
-        Some(revision) => call.header("if-match", &format!("\"{revision}\"")),
-        None => call.header("if-none-match", "*"),
-    }
+    Call::change(method, path, reason.map(|reason| ("reason", reason))).slow(COMPILE_MAX)
 }

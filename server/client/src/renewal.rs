@@ -5,16 +5,16 @@
 
 use crate::answer::Answer;
 use crate::belief::Belief;
-use crate::call::{Call, Repeat};
+use crate::call::Call;
 use crate::client::Client;
 use crate::clock::BootInstant;
 use crate::error::Error;
 use crate::failure::Failure;
 use crate::validity::Lost;
-use crate::wire::{Code, DrainingGrant, EndedGrant, Grant, KeepAlive, LeaseOpened, Renew};
-use hyper::Method;
-use serde::Deserialize;
+use crate::wire::{Code, Grant, LeaseOpened};
 use std::time::Duration;
+
+pub use crate::answer::Extension;
 
 /// The longest pause while no server responds, so that a restarted service is found quickly.
 const UNREACHABLE_PAUSE_MAX: Duration = Duration::from_millis(400);
@@ -38,16 +38,17 @@ impl Renewal {
     pub fn is_final(&self) -> bool {
         matches!(self, Self::Draining | Self::Ended(..))
     }
-}
 
-/// The fields that the responses to a renewal and to a keep-alive share.
-#[derive(Debug, Deserialize)]
-pub struct Extension {
-    pub(crate) valid_for_ms: u64,
-    #[serde(default)]
-    pub(crate) ended_grants: Vec<EndedGrant<'static>>,
-    #[serde(default)]
-    pub(crate) draining_grants: Vec<DrainingGrant<'static>>,
+    pub(crate) fn apply_to(&self, belief: &Belief) {
+        belief.change(|validity, now| match self {
+            Self::Confirmed(reply) => {
+                validity.confirm(now, reply.sent, Duration::from_millis(reply.valid_for_ms));
+            }
+            Self::Failed(_) => validity.doubt(now),
+            Self::Draining => validity.drain(now),
+            Self::Ended(why, _) => validity.end(now, why.clone()),
+        });
+    }
 }
 
 /// Schedules and sends the renewals of one grant or lease.
@@ -68,13 +69,7 @@ pub struct Renewer {
 impl Renewer {
     /// A renewer for one grant.
     pub fn for_grant(client: &Client, grant: &Answer<Grant<'_>>) -> Result<Self, Error> {
-        let body = Renew {
-            resource: grant.resource.as_ref().into(),
-            token: grant.token,
-            client_id: Some(client.client_id().into()),
-            ttl_ms: None,
-        };
-        let call = Call::new(Method::POST, "/v1/renew-lock".into(), Repeat::Freely).json(&body)?;
+        let call = client.renew_call(&grant.resource, grant.token, None)?;
         let token = Some(grant.token);
         Ok(Self { token, ..Self::new(client, call, grant.ttl_ms, grant.valid_until()) })
     }
@@ -83,9 +78,7 @@ impl Renewer {
         client: &Client,
         lease: &Answer<LeaseOpened<'_>>,
     ) -> Result<Self, Error> {
-        let body = KeepAlive { client_id: Some(client.client_id().into()) };
-        let path = format!("/v1/leases/{}/keep-alive", lease.lease_id);
-        let call = Call::new(Method::POST, path, Repeat::Freely).json(&body)?;
+        let call = client.keep_alive_call(lease.lease_id)?;
         Ok(Self::new(client, call, lease.ttl_ms, lease.valid_until()))
     }
 
@@ -165,7 +158,7 @@ fn classify(failure: Failure) -> Renewal {
         }
     }
     let doubt = !failure.nothing_was_done();
-    Renewal::Failed(failure.into_error(Repeat::Freely, None, doubt))
+    Renewal::Failed(failure.into_error(None, doubt))
 }
 
 /// The jitter spreads the renewals of grants that were made together.

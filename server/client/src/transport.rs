@@ -79,10 +79,7 @@ impl Transport {
     }
 
     /// Sends a request and reads the head of the answer.
-    pub(crate) async fn open(
-        &self,
-        mut request: Request<Full<Bytes>>,
-    ) -> Result<Response<Incoming>, Failure> {
+    async fn open(&self, mut request: Request<Full<Bytes>>) -> Result<Response<Incoming>, Failure> {
         if let Some(credential) = &self.credential {
             request.headers_mut().insert(AUTHORIZATION, credential.clone());
         }
@@ -110,15 +107,32 @@ impl Transport {
         request: Request<Full<Bytes>>,
     ) -> Result<FullResponse, Failure> {
         let (head, body) = self.open(request).await?.into_parts();
-        let body = whole(body).await.map_err(Failure::Unanswered)?;
+        let body = whole(body).await?;
         Ok(FullResponse { status: head.status, headers: head.headers, body })
+    }
+
+    /// Sends a request, and leaves the body of a success to be streamed.
+    pub(crate) async fn stream(
+        &self,
+        request: Request<Full<Bytes>>,
+    ) -> Result<(HeaderMap, Incoming), Failure> {
+        let (head, body) = self.open(request).await?.into_parts();
+        if !head.status.is_success() {
+            return Err(Failure::of_answer(head.status, &whole(body).await?));
+        }
+        Ok((head.headers, body))
     }
 }
 
 /// A whole body, within the bound.
-pub(crate) async fn whole(body: Incoming) -> Result<Bytes, String> {
+async fn whole(body: Incoming) -> Result<Bytes, Failure> {
     let collected = Limited::new(body, BODY_BYTES_MAX).collect().await;
-    collected.map(http_body_util::Collected::to_bytes).map_err(|error| error.to_string())
+    Ok(collected.map_err(|error| Failure::Unanswered(error.to_string()))?.to_bytes())
+}
+
+/// A header of an answer, if it is text.
+pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
 }
 
 /// The innermost cause; hyper's outer errors add nothing useful.

@@ -2,13 +2,11 @@
 //!
 //! Most callers want [`Client::acquire`] and [`Client::open_lease`], which also renew.
 
-use crate::acquire::Acquire;
 use crate::answer::Answer;
 use crate::call::{Call, Repeat};
 use crate::client::Client;
-use crate::encode::with_query;
+use crate::encode::{ms, with_query};
 use crate::error::Error;
-use crate::lease::Lease;
 use crate::wire::batch::{RawOperation, Verb};
 use crate::wire::{
     Batch, BatchResults, CancelWait, Code, HexId, KeepAlive, KeptAlive, LeaseEnded, LeaseOpened,
@@ -20,37 +18,13 @@ use serde::de::DeserializeOwned;
 use std::time::Duration;
 
 impl Client {
-    /// Requests a lock; await it for a [`crate::Guard`]. Tries once unless [`Acquire::wait`] is
-    /// set.
-    pub fn acquire(&self, resource: impl Into<String>) -> Acquire {
-        Acquire::new(self, resource.into())
-    }
-
-    /// An alias of [`Client::acquire`] for a call without a wait.
-    pub fn try_acquire(&self, resource: impl Into<String>) -> Acquire {
-        self.acquire(resource)
-    }
-
-    /// Opens a lease that can hold many grants, and renews it in the background.
-    ///
-    /// # Errors
-    /// [`Error::OutcomeUnknown`] if the answer was lost: the lease may be open, with nothing on
-    /// it, until its TTL is over. It is not asked for again, since that could open two.
-    pub async fn open_lease(&self, ttl: Duration) -> Result<Lease, Error> {
-        let body =
-            OpenLease { client_id: self.client_id().into(), ttl_ms: ms(ttl), metadata: None };
-        let opened = self.open_lease_raw(&body).await?;
-        Lease::new(self, opened)
-    }
-
     /// Opens a lease that the caller renews with [`Client::keep_alive`]. Fails like
     /// [`Client::open_lease`].
     pub async fn open_lease_raw(
         &self,
         request: &OpenLease<'_>,
     ) -> Result<Answer<LeaseOpened<'static>>, Error> {
-        let call = Call::new(Method::POST, "/v1/leases".into(), Repeat::IfNothingWasDone);
-        self.run(call.json(request)?).await
+        self.post_once("/v1/leases", request).await
     }
 
     /// Renews a lease and everything on it.
@@ -58,8 +32,12 @@ impl Client {
     /// # Errors
     /// [`Error::Ended`] if it has ended.
     pub async fn keep_alive(&self, lease: HexId) -> Result<Answer<KeptAlive<'static>>, Error> {
+        self.run(self.keep_alive_call(lease)?).await
+    }
+
+    pub(crate) fn keep_alive_call(&self, lease: HexId) -> Result<Call, Error> {
         let body = KeepAlive { client_id: Some(self.client_id().into()) };
-        self.post(&format!("/v1/leases/{lease}/keep-alive"), &body).await
+        Call::post(&format!("/v1/leases/{lease}/keep-alive"), &body)
     }
 
     /// Ends a lease with all its grants and tickets.
@@ -82,13 +60,17 @@ impl Client {
         token: u64,
         ttl: Option<Duration>,
     ) -> Result<Answer<Renewed<'static>>, Error> {
-        let body = Renew {
-            resource: resource.into(),
-            token,
-            client_id: Some(self.client_id().into()),
-            ttl_ms: ttl.map(ms),
-        };
-        self.post("/v1/renew-lock", &body).await
+        self.run(self.renew_call(resource, token, ttl.map(ms))?).await
+    }
+
+    pub(crate) fn renew_call(
+        &self,
+        name: &str,
+        token: u64,
+        ttl_ms: Option<u64>,
+    ) -> Result<Call, Error> {
+        let client_id = Some(self.client_id().into());
+        Call::post("/v1/renew-lock", &Renew { resource: name.into(), token, client_id, ttl_ms })
     }
 
     /// Releases a grant.
@@ -139,17 +121,21 @@ impl Client {
         path: &str,
         body: &B,
     ) -> Result<Answer<T>, Error> {
-        self.run(Call::new(Method::POST, path.into(), Repeat::Freely).json(body)?).await
+        self.run(Call::post(path, body)?).await
+    }
+
+    /// Sends a POST that is not repeated once it may have taken effect.
+    pub(crate) async fn post_once<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<Answer<T>, Error> {
+        self.run(Call::change(Method::POST, path, []).json(body)?).await
     }
 }
 
-/// Whole milliseconds, rounded up so that a short time does not become none.
-pub(crate) fn ms(span: Duration) -> u64 {
-    u64::try_from(span.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
-}
-
-/// 128 random bits in hexadecimal, for [`Acquire::request_id`]. Fails with [`Error::Transport`] if
-/// the system has no randomness.
+/// 128 random bits in hexadecimal, for [`crate::Acquire::request_id`]. Fails with
+/// [`Error::Transport`] if the system has no randomness.
 pub fn new_request_id() -> Result<String, Error> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes)

@@ -4,16 +4,13 @@ use crate::backoff;
 use crate::client::Client;
 use crate::encode::with_query;
 use crate::error::Error;
-use crate::failure::{Failure, stream_of};
-use crate::servers::{Choice, Fault};
+use crate::failure::Failure;
+use crate::servers::Choice;
 use crate::sse::{Block, Parser};
 use crate::transport::{self, next_chunk};
 use crate::wire::{Event, Gap};
-use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt as _};
-use http_body_util::Full;
-use hyper::Request;
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, HeaderValue};
 use serde::de::DeserializeOwned;
@@ -22,7 +19,7 @@ use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// Caps the server's `retry_after`.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -197,15 +194,14 @@ impl Reader {
 
     /// Drops the connection and switches servers.
     fn cut(&mut self, failure: Failure) {
-        let fault = failure.server_fault().unwrap_or(Fault::Unable);
-        let (why, _) = failure.into_parts();
-        tracing::debug!(why, position = ?self.position, "a watch was cut and reconnects");
         let mut lasted = Duration::ZERO;
         if let Some(link) = self.link.take() {
             lasted = link.opened.elapsed();
-            self.client.inner.servers.move_on(link.choice, fault);
+            self.client.fail_over(link.choice, &failure);
         }
         self.failures = failures_after(self.failures, lasted);
+        let (why, _) = failure.into_parts();
+        tracing::debug!(why, position = ?self.position, "a watch was cut and reconnects");
     }
 
     /// Tries to connect once. Pauses only after a round of all servers.
@@ -214,21 +210,11 @@ impl Reader {
         if self.failures > 0 && self.failures.is_multiple_of(count) {
             sleep(backoff::pause(self.failures / count - 1, None)).await;
         }
-        let servers = &self.client.inner.servers;
-        let choice = servers.choice();
-        let patience = self.client.brief(self.failures);
-        let request = self.request(servers.base(choice))?;
-        let failure = match timeout(patience, self.open(request, choice)).await {
-            Ok(Ok(())) => return Ok(()),
-            Ok(Err(failure)) => failure,
-            Err(_) => Failure::Silent(format!("no answer within {patience:?}")),
-        };
+        let Err(failure) = self.open().await else { return Ok(()) };
         self.failures = self.failures.saturating_add(1);
-        let fault = failure.server_fault().unwrap_or(Fault::Unable);
-        self.client.inner.servers.move_on(choice, fault);
         let too_late = !self.connected && self.begun.elapsed() >= self.client.budget;
         if !(failure.is_transient() || failure.is_shed()) || too_late {
-            return Err(failure.into_read_error());
+            return Err(failure.into_error(None, false));
         }
         let asked_all = self.failures.is_multiple_of(count);
         if let Some(pause) = failure.retry_after().filter(|_| asked_all) {
@@ -237,7 +223,7 @@ impl Reader {
         Ok(())
     }
 
-    fn request(&self, base: &str) -> Result<Request<Full<Bytes>>, Error> {
+    async fn open(&mut self) -> Result<(), Failure> {
         let filter = match &self.filter {
             WatchFilter::All => None,
             WatchFilter::Resource(name) => Some(("resource", name.as_str())),
@@ -246,23 +232,23 @@ impl Reader {
         };
         let from = self.position.as_deref().map(|position| ("from", position));
         let target = with_query("/v1/watch", filter.into_iter().chain(from));
-        let mut request = transport::request(base, &target).map_err(Failure::into_read_error)?;
+        let (client, choice) = (&self.client, self.client.inner.servers.choice());
+        let mut request = transport::request(client.inner.servers.base(choice), &target)?;
         request.headers_mut().insert(ACCEPT, HeaderValue::from_static("text/event-stream"));
-        Ok(request)
-    }
-
-    async fn open(&mut self, request: Request<Full<Bytes>>, choice: Choice) -> Result<(), Failure> {
-        let (head, body) = stream_of(self.client.inner.transport.open(request).await?).await?;
-        let text = |name| head.headers.get(name)?.to_str().ok();
+        let patience = client.brief(self.failures);
+        let (headers, body) = client.open_stream(choice, request, patience).await?;
+        let text = |name| transport::header(&headers, name);
         if !text("content-type").is_some_and(|kind| kind.starts_with("text/event-stream")) {
-            return Err(Failure::Malformed("the answer is no stream of events".to_owned()));
+            let failure = Failure::Malformed("the answer is no stream of events".to_owned());
+            client.fail_over(choice, &failure);
+            return Err(failure);
         }
         // Remember the starting revision, so that a cut before the first event loses nothing.
         if self.position.is_none() {
             self.position = text("leasehold-revision").map(str::to_owned);
         }
         self.link = Some(Link { choice, opened: Instant::now(), body, parser: Parser::default() });
-        self.client.inner.servers.served(choice);
+        client.inner.servers.served(choice);
         self.connected = true;
         Ok(())
     }
@@ -300,13 +286,8 @@ impl Reader {
 
     /// Advances the position. Returns false if `revision` is not later.
     fn move_on(&mut self, revision: &str) -> bool {
-        if revision.is_empty() {
-            return false;
-        }
-        let later = match &self.position {
-            Some(position) => is_later(revision, position),
-            None => true,
-        };
+        let later = !revision.is_empty()
+            && self.position.as_ref().is_none_or(|position| is_later(revision, position));
         if later {
             self.position = Some(revision.to_owned());
         }
