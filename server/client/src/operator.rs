@@ -28,7 +28,8 @@ impl Client {
         self.post_once("/v1/lock/force-release", request).await
     }
 
-    /// The status of all nodes, as the responding node sees it. Needs no leader.
+    /// The status of all nodes, as the responding node sees it. Needs no leader. To learn which
+    /// are unfit, [`get`](Client::get) a [`crate::wire::ClusterStatus`].
     pub async fn cluster(&self) -> Result<Answer<Cluster<'static>>, Error> {
         self.get("/v1/cluster", &[]).await
     }

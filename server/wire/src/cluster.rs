@@ -5,8 +5,9 @@ use crate::schema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
+use std::ops::Deref;
 
-/// `GET /v1/cluster`: the cluster as the answering node sees it.
+/// A [`ClusterStatus`] with only the fields of release 0.2.0. Programs build it, so it cannot grow.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Cluster<'a> {
     /// Its id: 32 hexadecimal digits. Absent before it is founded.
@@ -81,12 +82,46 @@ pub struct ClusterNode<'a> {
     /// Why it did not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unreachable: Option<Cow<'a, str>>,
+}
+
+/// `GET /v1/cluster`: the cluster as the answering node sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Cluster")]
+pub struct ClusterStatus<'a> {
+    /// Its id: 32 hexadecimal digits. Absent before it is founded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<Cow<'a, str>>,
+    /// The node that leads, by what the nodes that answered say; null if none does.
+    pub leader: Option<u64>,
+    /// The newest term that one of them knows.
+    pub term: u64,
+    /// The node that answers.
+    pub this_node: u64,
+    /// All members, by id.
+    pub nodes: Vec<NodeStatus<'a>>,
+}
+
+/// One member. What only the node itself knows is absent if it did not answer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ClusterNode")]
+pub struct NodeStatus<'a> {
+    /// The other fields, to which it dereferences.
+    #[serde(flatten)]
+    pub node: ClusterNode<'a>,
     /// Why it could not help to form a quorum, although it answers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unfit: Option<Cow<'a, str>>,
 }
 
-impl ClusterNode<'_> {
+impl<'a> Deref for NodeStatus<'a> {
+    type Target = ClusterNode<'a>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.node
+    }
+}
+
+impl NodeStatus<'_> {
     /// Whether it could help to form a quorum now, if it has a vote.
     #[must_use]
     pub fn is_fit(&self) -> bool {

@@ -69,8 +69,8 @@ pub use binding::{
 pub use cancel_wait::{CancelWait, WaitCancelled};
 pub use client::ClientSummary;
 pub use cluster::{
-    AddNode, ChangeNode, Cluster, ClusterNode, HoldLifted, LeadershipTransferred, LiftHold,
-    NodeChanged, NodeRole, NodeStanding, TransferLeadership,
+    AddNode, ChangeNode, Cluster, ClusterNode, ClusterStatus, HoldLifted, LeadershipTransferred,
+    LiftHold, NodeChanged, NodeRole, NodeStanding, NodeStatus, TransferLeadership,
 };
 pub use code::Code;
 pub use domain::{Domain, DomainReset, SetDomain};

@@ -1,7 +1,7 @@
 //! The cluster: its quorum in words, and each node.
 
 use super::prelude::*;
-use wire::{Cluster, ClusterNode, NodeRole};
+use wire::{ClusterStatus, NodeRole, NodeStatus};
 
 /// How many voters there are, and how many of them answer.
 #[derive(Clone, Copy)]
@@ -12,7 +12,7 @@ pub(super) struct Quorum {
 
 impl Quorum {
     /// Counts the nodes that `votes` selects, so it can also describe a planned membership.
-    pub(super) fn of(cluster: &Cluster<'_>, votes: impl Fn(&ClusterNode<'_>) -> bool) -> Self {
+    pub(super) fn of(cluster: &ClusterStatus<'_>, votes: impl Fn(&NodeStatus<'_>) -> bool) -> Self {
         let voters = || cluster.nodes.iter().filter(|node| votes(node));
         let up = voters().filter(|node| node.is_fit()).count();
         Self { voters: voters().count(), up }
@@ -46,23 +46,24 @@ impl Quorum {
 #[template(path = "cluster.html")]
 struct Page<'a> {
     cx: &'a Context<'a>,
-    cluster: Cluster<'a>,
+    cluster: ClusterStatus<'a>,
     quorum: Quorum,
 }
 
 impl Page<'_> {
     /// Committed entries that the node has not applied yet.
-    fn lag(&self, node: &ClusterNode<'_>) -> Option<u64> {
+    fn lag(&self, node: &NodeStatus<'_>) -> Option<u64> {
         let committed = self.cluster.nodes.iter().filter_map(|node| node.committed_index).max()?;
         Some(committed.saturating_sub(node.applied_index?))
     }
 }
 
 /// What is wrong with single nodes, and where nodes differ although they should not.
-pub(super) fn warnings(cluster: &Cluster<'_>) -> Vec<String> {
+pub(super) fn warnings(cluster: &ClusterStatus<'_>) -> Vec<String> {
     let nodes = &cluster.nodes;
     let mut warnings = Vec::new();
-    for ClusterNode { id, unreachable, unfit, waits_for, storage_full, .. } in nodes {
+    for NodeStatus { node, unfit } in nodes {
+        let wire::ClusterNode { id, unreachable, waits_for, storage_full, .. } = node;
         warnings.extend(unreachable.iter().map(|why| format!("Node {id} is unreachable: {why}")));
         warnings.extend(unfit.iter().map(|why| format!("Node {id} does not count as up: {why}.")));
         warnings.extend(

@@ -3,7 +3,7 @@
 use super::cluster::{Quorum, warnings};
 use super::prelude::*;
 use crate::chart::{Unit, sparkline};
-use wire::{Cluster, Percentiles, Performance, RefusalKind, Refusals, Severity};
+use wire::{ClusterStatus, Percentiles, Performance, RefusalKind, Refusals, Severity};
 
 /// The most locks that the page lists.
 const ROWS: usize = 5;
@@ -15,7 +15,7 @@ const SORTED_MAX: u64 = 500;
 struct Overview<'a> {
     cx: &'a Context<'a>,
     attention: Block<wire::Attention<'a>>,
-    cluster: Block<Cluster<'a>>,
+    cluster: Block<ClusterStatus<'a>>,
     performance: Block<Performance>,
     refusals: Block<Refusals>,
     contended: Block<wire::Page<'a, wire::LockSummary<'a>>>,
@@ -84,7 +84,7 @@ impl Overview<'_> {
         Health { tone, title, concerns }
     }
 
-    fn quorum(cluster: &Cluster<'_>) -> String {
+    fn quorum(cluster: &ClusterStatus<'_>) -> String {
         Quorum::of(cluster, |node| node.voter).words()
     }
 

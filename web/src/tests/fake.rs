@@ -29,7 +29,7 @@ static SCHEMAS: LazyLock<Map<String, Value>> = LazyLock::new(|| {
         ("bindings", of.answer::<Page<'_, wire::Binding>>()),
         ("bindings/*", of.answer::<wire::Binding>()),
         ("clients", of.answer::<Page<'_, wire::ClientSummary<'_>>>()),
-        ("cluster", of.answer::<wire::Cluster<'_>>()),
+        ("cluster", of.answer::<wire::ClusterStatus<'_>>()),
         ("grants", of.answer::<Page<'_, wire::GrantRecord<'_>>>()),
         ("leases", of.answer::<Page<'_, wire::Lease<'_>>>()),
         ("leases/*", of.answer::<wire::Lease<'_>>()),

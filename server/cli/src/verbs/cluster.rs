@@ -9,8 +9,8 @@ use crate::table::Table;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use leasehold_client::{Answer, Error};
 use leasehold_wire::{
-    AddNode, ChangeNode, Cluster, ClusterNode, Code, LiftHold, NodeChanged, NodeRole, NodeStanding,
-    TransferLeadership,
+    AddNode, ChangeNode, ClusterStatus, Code, LiftHold, NodeChanged, NodeRole, NodeStanding,
+    NodeStatus, TransferLeadership,
 };
 use std::time::{Duration, Instant};
 
@@ -92,10 +92,10 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
     let client = &service.client;
     let changed = match given.subcommand() {
         Some(("status", _)) => {
-            return service
-                .show(&service.get::<Cluster<'static>>("/v1/cluster", &[]).await?, |cluster| {
-                    format!("{}\n\n{}", render(cluster), details(cluster))
-                });
+            return service.show(
+                &service.get::<ClusterStatus<'static>>("/v1/cluster", &[]).await?,
+                |cluster| format!("{}\n\n{}", render(cluster), details(cluster)),
+            );
         }
         Some(("add", given)) => {
             let (id, reason) = (id(given), given_reason(given));
@@ -177,7 +177,7 @@ fn render_change(changed: &NodeChanged) -> String {
     }
 }
 
-fn render(cluster: &Cluster<'_>) -> String {
+fn render(cluster: &ClusterStatus<'_>) -> String {
     let id = cluster.cluster_id.as_deref().map_or_else(|| "none yet".to_owned(), escape);
     let leads = match cluster.leader {
         Some(leader) => format!("node {leader} leads in term {}", cluster.term),
@@ -200,7 +200,7 @@ fn render(cluster: &Cluster<'_>) -> String {
     format!("Cluster {id}: {leads}, {}.\n\n{table}", majority(cluster))
 }
 
-fn details(cluster: &Cluster<'_>) -> Table {
+fn details(cluster: &ClusterStatus<'_>) -> Table {
     let mut table = Table::new(&[
         "NODE",
         "LOG",
@@ -233,7 +233,7 @@ fn details(cluster: &Cluster<'_>) -> Table {
 }
 
 /// Describes how many more voters may fail.
-fn majority(cluster: &Cluster<'_>) -> String {
+fn majority(cluster: &ClusterStatus<'_>) -> String {
     let voters = || cluster.nodes.iter().filter(|node| node.voter);
     let answering = voters().filter(|node| node.role != NodeRole::Unreachable).count();
     let needed = voters().count() / 2 + 1;
@@ -255,7 +255,7 @@ const CLOCK_OFF_MS: u64 = 1_000;
 /// A smaller lag is normal under load.
 const BEHIND: u64 = 100;
 
-fn notes(node: &ClusterNode<'_>, cluster: &Cluster<'_>, newest: u64) -> Vec<String> {
+fn notes(node: &NodeStatus<'_>, cluster: &ClusterStatus<'_>, newest: u64) -> Vec<String> {
     let mut notes = Vec::new();
     if node.id == cluster.this_node {
         notes.push("gave this answer".to_owned());
@@ -281,7 +281,7 @@ fn notes(node: &ClusterNode<'_>, cluster: &Cluster<'_>, newest: u64) -> Vec<Stri
 }
 
 /// Mixed profiles break election timing.
-fn profiles_differ(cluster: &Cluster<'_>) -> bool {
+fn profiles_differ(cluster: &ClusterStatus<'_>) -> bool {
     let mut profiles = cluster.nodes.iter().filter_map(|node| node.raft_profile.as_deref());
     let first = profiles.next();
     profiles.any(|profile| Some(profile) != first)

@@ -12,7 +12,7 @@ pub(super) fn entries() -> Vec<Entry> {
             "The answering node asks all others at once; one that does not answer within a \
              second is `unreachable`. Needs no leader.",
         )
-        .gives::<wire::Cluster<'static>>(),
+        .gives::<wire::ClusterStatus<'static>>(),
         Entry::new(
             "add-node",
             Tag::Cluster,

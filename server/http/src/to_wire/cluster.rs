@@ -3,8 +3,8 @@
 use leasehold_node::{ClusterView, NodeRole, NodeView};
 use leasehold_wire as wire;
 
-pub(crate) fn cluster(view: &ClusterView) -> wire::Cluster<'_> {
-    wire::Cluster {
+pub(crate) fn cluster(view: &ClusterView) -> wire::ClusterStatus<'_> {
+    wire::ClusterStatus {
         cluster_id: view.cluster.map(|id| id.to_string().into()),
         leader: view.leader,
         term: view.term,
@@ -13,9 +13,9 @@ pub(crate) fn cluster(view: &ClusterView) -> wire::Cluster<'_> {
     }
 }
 
-fn node(view: &NodeView) -> wire::ClusterNode<'_> {
+fn node(view: &NodeView) -> wire::NodeStatus<'_> {
     let status = view.status.as_ref();
-    wire::ClusterNode {
+    let node = wire::ClusterNode {
         id: view.id,
         peer_addr: (&*view.peer_addr).into(),
         http_addr: (&*view.http_addr).into(),
@@ -36,8 +36,8 @@ fn node(view: &NodeView) -> wire::ClusterNode<'_> {
         clock_ahead_ms: view.clock_ahead_ms,
         waits_for: status.and_then(|status| status.waits_for.as_deref()).map(Into::into),
         unreachable: view.unreachable.as_deref().map(Into::into),
-        unfit: view.unfit.map(Into::into),
-    }
+    };
+    wire::NodeStatus { node, unfit: view.unfit.map(Into::into) }
 }
 
 fn role(role: NodeRole) -> wire::NodeRole {

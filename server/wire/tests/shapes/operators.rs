@@ -43,7 +43,6 @@ fn node(id: u64, role: NodeRole) -> ClusterNode<'static> {
         clock_ahead_ms: Some(-3),
         waits_for: None,
         unreachable: None,
-        unfit: None,
     }
 }
 
@@ -76,6 +75,11 @@ fn a_cluster_and_its_changes() {
         nodes: vec![leader, node(2, NodeRole::Follower), away, starting],
     };
     check("cluster_most", &most);
+    let mut json = serde_json::to_value(&most).expect("it is JSON");
+    json["nodes"][1]["unfit"] = "its disk is full".into();
+    let status: ClusterStatus<'_> = serde_json::from_value(json.clone()).expect("a status");
+    assert!(status.nodes.iter().map(NodeStatus::is_fit).eq([true, false, false, true]));
+    assert_eq!(serde_json::to_value(status).expect("it is JSON"), json);
     let least = Cluster { cluster_id: None, leader: None, nodes: vec![], ..most };
     check("cluster_least", &least);
     let add = AddNode { id: 4, peer_addr: "10.0.0.4:7171".into(), reason: None };
