@@ -8,6 +8,12 @@ use leasehold_harness::{Server, eventually};
 
 use crate::server;
 
+// Newer formats and lints must not ask for an edit.
+#[rustfmt::skip]
+#[allow(warnings)]
+#[path = "../golden/client-0.2.0.rs"]
+mod released;
+
 fn client(server: &Server, id: &str) -> Client {
     let url = server.url();
     Client::builder().server(url).client_id(id).build().expect("the address is right")
@@ -131,4 +137,10 @@ async fn lists_go_through_all_their_pages() {
     assert_eq!(tokens, guards.iter().map(|guard| guard.token()).collect::<Vec<_>>());
     lease.end().await.expect("it ends");
     assert!(guards.iter().all(|guard| guard.state() == State::Lost), "all that was on it");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_for_the_client_of_the_last_release_runs_unchanged() {
+    let server = server();
+    released::main(server.url()).await.expect("it succeeds");
 }
