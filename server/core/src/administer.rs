@@ -1,6 +1,7 @@
-//! Operator actions. Each leaves an audit record, even if it is refused.
+//! Operator actions. Each leaves an audit record, even if it is refused; a write of the catalog
+//! only if it succeeds.
 
-use crate::command::{Action, Administer, EndedHow, Expected, Stage};
+use crate::command::{Action, Administer, CatalogAudit, EndedHow, Expected, Stage, WriteCatalog};
 use crate::ids::{LeaseId, Revision};
 use crate::limits::{DOMAINS_MAX, DomainLimits, DomainSettings};
 use crate::machine::Step;
@@ -76,6 +77,25 @@ impl Step<'_> {
         }
         self.emit(EventKind::DomainChanged { domain: domain.clone() });
         Ok(limits.map(|_| version))
+    }
+
+    /// Makes all writes or none. A refusal leaves no audit record, so the history has nothing of
+    /// this command version while the catalog was never written.
+    pub(crate) fn write_catalog(&mut self, write: &WriteCatalog) -> Outcome {
+        let catalog = &mut self.state.catalog;
+        if let Err(refusal) = catalog.check(write) {
+            return Outcome::Refused(refusal);
+        }
+        write.writes.iter().for_each(|(key, value)| catalog.set(key, value.as_ref()));
+        catalog.version = catalog.version.saturating_add(1);
+        if let Some(CatalogAudit { by, source, reason, action, target }) = write.audit.clone() {
+            self.emit(EventKind::CatalogChanged { action: action.clone(), target: target.clone() });
+            let action = Action::ChangeCatalog { action, target };
+            let order = Administer { by, source, reason, action };
+            let record = AuditRecord { order, result: AuditResult::Done };
+            self.emit(EventKind::Audited(Arc::new(record)));
+        }
+        Outcome::Done { more: false }
     }
 }
 

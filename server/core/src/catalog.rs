@@ -5,14 +5,14 @@
 //!
 //! The bounds decide outcomes, so changing one takes a new command version.
 
-use crate::command::{Action, Administer, CatalogAudit, WriteCatalog};
+use crate::command::WriteCatalog;
 use crate::ids::Revision;
-use crate::machine::Step;
-use crate::outcome::{AuditRecord, AuditResult, Bound, EventKind, Outcome, Refusal};
+use crate::outcome::{Bound, Refusal};
 use crate::row::Row;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
+
+pub use crate::value::Value;
 
 /// The longest value.
 pub const VALUE_BYTES_MAX: usize = 128 << 10;
@@ -22,33 +22,6 @@ pub const WRITE_BYTES_MAX: usize = 176 << 10;
 pub const KEYS_MAX: usize = 16_384;
 /// The most bytes of keys and values.
 pub const BYTES_MAX: u64 = 320 << 20;
-
-/// Shared bytes with their digest, so that a digest of the state does not read them again.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Value {
-    pub(crate) digest: u128,
-    bytes: Arc<[u8]>,
-}
-
-impl Value {
-    /// Digests the bytes.
-    #[must_use]
-    pub fn new(bytes: Arc<[u8]>) -> Self {
-        Self { digest: crate::digest::Digest::new().bytes(&bytes).finish(), bytes }
-    }
-
-    /// The content.
-    #[must_use]
-    pub fn bytes(&self) -> &Arc<[u8]> {
-        &self.bytes
-    }
-}
-
-impl fmt::Debug for Value {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} bytes, digest {:032x}", self.bytes.len(), self.digest)
-    }
-}
 
 /// The catalog at one version. A clone copies nothing and never changes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -145,26 +118,5 @@ impl WriteCatalog {
     pub fn bytes(&self) -> usize {
         let values = self.writes.values().flatten().map(|value| value.bytes.len());
         values.chain(self.writes.keys().map(|key| key.len() + 8)).sum()
-    }
-}
-
-impl Step<'_> {
-    /// Makes all writes or none. A refusal leaves no audit record, so the history has nothing of
-    /// this command version while the catalog was never written.
-    pub(crate) fn write_catalog(&mut self, write: &WriteCatalog) -> Outcome {
-        let catalog = &mut self.state.catalog;
-        if let Err(refusal) = catalog.check(write) {
-            return Outcome::Refused(refusal);
-        }
-        write.writes.iter().for_each(|(key, value)| catalog.set(key, value.as_ref()));
-        catalog.version = catalog.version.saturating_add(1);
-        if let Some(CatalogAudit { by, source, reason, action, target }) = write.audit.clone() {
-            self.emit(EventKind::CatalogChanged { action: action.clone(), target: target.clone() });
-            let action = Action::ChangeCatalog { action, target };
-            let order = Administer { by, source, reason, action };
-            let record = AuditRecord { order, result: AuditResult::Done };
-            self.emit(EventKind::Audited(Arc::new(record)));
-        }
-        Outcome::Done { more: false }
     }
 }

@@ -6,10 +6,10 @@
 //!
 //! The order of fields and variants is the stored format: see [`crate::stored`].
 
-use crate::catalog::Value;
 use crate::ids::{ClusterId, LeaseId, Revision, TicketId, Token};
 use crate::limits::{DomainLimits, Limits};
 use crate::name::{Owner, RequestId, ResourceName};
+use crate::value::Value;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,9 +1,9 @@
 //! A digest of rows that is stable across builds.
 //!
-//! Lengths and tags precede the fields, so different rows give different input. Two FNV-1a lanes
-//! with different bases make 128 bits.
+//! Lengths and tags precede the fields, so different rows give different input.
 
 use crate::command::{EndedHow, Metadata, Mode, PolicyVerdict};
+use crate::fnv::Digest;
 use crate::ids::{ClusterId, LeaseId};
 use crate::limits::Limits;
 use crate::name::Owner;
@@ -11,43 +11,9 @@ use crate::outcome::Grant;
 use crate::row::{EndedRow, EndedWhat, Got, LeaseRow, LiveRequest, Row, Ticket};
 use std::net::IpAddr;
 
-const PRIME: u64 = 0x0000_0100_0000_01b3;
-
-pub(crate) struct Digest {
-    low: u64,
-    high: u64,
-}
-
 impl Digest {
-    pub(crate) fn new() -> Self {
-        Self { low: 0xcbf2_9ce4_8422_2325, high: 0x6c62_272e_07bb_0142 }
-    }
-
-    pub(crate) fn finish(&self) -> u128 {
-        (u128::from(self.high) << 64) | u128::from(self.low)
-    }
-
-    /// Eight bytes at a time: a million rows are digested in well under a second.
-    fn word(&mut self, word: u64) -> &mut Self {
-        self.low = (self.low ^ word).wrapping_mul(PRIME).rotate_left(23);
-        self.high = (self.high ^ word.rotate_left(32))
-            .wrapping_mul(PRIME ^ 0x9e37_79b9_7f4a_7c14)
-            .rotate_left(29);
-        self
-    }
-
     fn text(&mut self, text: &str) -> &mut Self {
         self.bytes(text.as_bytes())
-    }
-
-    pub(crate) fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
-        self.word(bytes.len() as u64);
-        for piece in bytes.chunks(8) {
-            let mut word = [0u8; 8];
-            word[..piece.len()].copy_from_slice(piece);
-            self.word(u64::from_le_bytes(word));
-        }
-        self
     }
 
     fn maybe(&mut self, number: Option<u64>) -> &mut Self {

@@ -44,9 +44,24 @@ impl TicketId {
     pub const LIMIT: u64 = 1 << 62;
 }
 
+/// For `#[serde(with)]`: 128 random bits as 16 big-endian bytes. A varint would be longer.
+pub mod be_bytes {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    /// Writes the 16 bytes.
+    pub fn serialize<S: Serializer>(value: &u128, to: S) -> Result<S::Ok, S::Error> {
+        value.to_be_bytes().serialize(to)
+    }
+
+    /// Reads the 16 bytes.
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u128, D::Error> {
+        Deserialize::deserialize(from).map(u128::from_be_bytes)
+    }
+}
+
 /// 128 random bits, drawn when a cluster is founded or restored. It keeps clusters apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct ClusterId(#[serde(with = "crate::stored::be_bytes")] pub u128);
+pub struct ClusterId(#[serde(with = "be_bytes")] pub u128);
 
 impl fmt::Display for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -56,7 +71,7 @@ impl fmt::Display for ClusterId {
 
 /// A lease's secret id: 128 random bits, drawn by the proposer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct LeaseId(#[serde(with = "crate::stored::be_bytes")] pub u128);
+pub struct LeaseId(#[serde(with = "be_bytes")] pub u128);
 
 impl fmt::Display for LeaseId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

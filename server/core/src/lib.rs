@@ -7,7 +7,7 @@
 //! | [`LockTable`] | the state and its entry point, [`LockTable::apply`] |
 //! | `acquire`, `release`, `renew`, `lease`, `expire`, `trim` | one rule per file |
 //! | `administer`, `force` | operator actions and audit records |
-//! | [`catalog`] | a replicated map of bytes |
+//! | [`catalog`], `value` | a replicated map of bytes |
 //! | `queue`, `deadlock`, `requests` | queue order, deadlock detection, idempotency |
 //! | [`row`], `snapshot`, `digest`, `import` | the state as canonical rows |
 //! | [`stored`] | the rules of the stored format |
@@ -66,6 +66,7 @@ mod sound;
 mod state;
 pub mod stored;
 mod trim;
+mod value;
 pub mod view;
 
 pub use catalog::Catalog;

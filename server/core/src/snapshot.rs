@@ -88,7 +88,7 @@ impl Frozen {
 /// The digest of the state that has these rows.
 #[must_use]
 pub fn digest_of(rows: impl Iterator<Item = Row>) -> u128 {
-    let mut digest = crate::digest::Digest::new();
+    let mut digest = crate::fnv::Digest::new();
     rows.for_each(|row| digest.row(&row));
     digest.finish()
 }

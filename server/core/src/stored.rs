@@ -6,25 +6,12 @@
 //! stores it separately, as it does `address`. Always encode through that module; its golden files
 //! pin the bytes.
 
-use crate::catalog::Value;
 use crate::command::{Basis, ForceWhen};
 use crate::outcome::Grant;
+use crate::value::Value;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// For `#[serde(with)]`: 128 random bits as 16 big-endian bytes. A varint would be longer.
-pub mod be_bytes {
-    use super::{Deserialize, Deserializer, Serialize, Serializer};
-
-    /// Writes the 16 bytes.
-    pub fn serialize<S: Serializer>(value: &u128, to: S) -> Result<S::Ok, S::Error> {
-        value.to_be_bytes().serialize(to)
-    }
-
-    /// Reads the 16 bytes.
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u128, D::Error> {
-        Deserialize::deserialize(from).map(u128::from_be_bytes)
-    }
-}
+pub use crate::ids::be_bytes;
 
 impl Serialize for Basis {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {

@@ -85,7 +85,7 @@ pub struct KeepAliveMany<'a> {
 
 impl KeepAliveMany<'_> {
     /// How many leases one request may name.
-    pub const LEASES_MAX: usize = 1_000;
+    pub const LEASES_MAX: usize = schema::LEASES_MAX;
 }
 
 impl<'a> Shape<'a> for KeepAliveMany<'a> {

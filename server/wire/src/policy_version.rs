@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The longest name of a policy or a binding, in bytes.
-pub const NAME_MAX: usize = 64;
+pub const NAME_MAX: usize = crate::schema::POLICY_NAME_MAX;
 /// What [`is_name`] takes, for people.
 pub const NAME_ALLOWED: &str =
     "1 to 64 lower-case letters, digits, `-`, `_` and `.`, the first a letter or a digit";

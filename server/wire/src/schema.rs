@@ -18,6 +18,8 @@ pub const CLIENT_ID_MAX: u32 = 256;
 pub const REQUEST_ID_MAX: u32 = 128;
 /// The longest reason of an operator, in bytes.
 pub const REASON_MAX: u32 = 512;
+pub(crate) const POLICY_NAME_MAX: usize = 64;
+pub(crate) const LEASES_MAX: usize = 1_000;
 /// The largest whole number that every reader of JSON reads exactly; tokens end here.
 pub const EXACT_MAX: u64 = (1 << 53) - 1;
 
@@ -202,7 +204,7 @@ pub fn policy_name(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "string",
         "minLength": 1,
-        "maxLength": crate::policy_version::NAME_MAX,
+        "maxLength": POLICY_NAME_MAX,
         "pattern": "^[a-z0-9][a-z0-9_.-]*$",
     })
 }
@@ -240,7 +242,7 @@ pub(crate) fn lease_ids(generator: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "array",
         "items": item,
-        "maxItems": crate::KeepAliveMany::LEASES_MAX,
+        "maxItems": LEASES_MAX,
     })
 }
 

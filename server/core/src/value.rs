@@ -1,0 +1,32 @@
+//! A value of the catalog.
+
+use crate::fnv::Digest;
+use std::fmt;
+use std::sync::Arc;
+
+/// Shared bytes with their digest, so that a digest of the state does not read them again.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Value {
+    pub(crate) digest: u128,
+    pub(crate) bytes: Arc<[u8]>,
+}
+
+impl Value {
+    /// Digests the bytes.
+    #[must_use]
+    pub fn new(bytes: Arc<[u8]>) -> Self {
+        Self { digest: Digest::new().bytes(&bytes).finish(), bytes }
+    }
+
+    /// The content.
+    #[must_use]
+    pub fn bytes(&self) -> &Arc<[u8]> {
+        &self.bytes
+    }
+}
+
+impl fmt::Debug for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes, digest {:032x}", self.bytes.len(), self.digest)
+    }
+}
