@@ -27,7 +27,6 @@ mod requirement;
 mod resp;
 mod session;
 mod storm;
-mod transport;
 mod versus;
 mod watchers;
 mod zookeeper;
@@ -81,8 +80,6 @@ enum Command {
     Guard(Guard),
     /// Compare writes to nginx with and without the fence proxy.
     Proxy(Proxy),
-    /// Compare the peer framing with HTTP/2 on one connection.
-    Transport(Guard),
     /// Compare cycles with and without watchers of other resources.
     Watchers(watchers::Args),
     /// Time the pages on a full node, and compare cycles with and without open dashboards.
@@ -222,7 +219,6 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Million(args) => million::run(&args).await?,
         Command::Guard(args) => guard::run(&args).await?,
         Command::Proxy(args) => proxy::run(&args).await?,
-        Command::Transport(args) => transport::run(&args).await?,
         Command::Watchers(args) => watchers::run(&args).await?,
         Command::Dashboard(args) => dashboard::run(&args).await?,
         Command::Metrics(args) => metrics::run(&args).await?,
