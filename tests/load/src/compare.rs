@@ -4,27 +4,26 @@ mod batch;
 mod field;
 mod floor;
 mod renewals;
+mod three;
 
-use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::ensure;
 use clap::ValueEnum;
 
 use self::field::Field;
-use crate::figures::{Figures, ratio};
-use crate::requirement::{self, Ratios};
+use crate::drive;
+use crate::figures::Figures;
+use crate::requirement::{self, Ratio, Requirement};
 use crate::session::Target;
-use crate::{Compare, compare3, drive};
-
-type Measured = BTreeMap<Target, Vec<Figures>>;
 
 /// The number of connections wherever `--connections` does not apply.
 const CONNECTIONS: usize = 64;
 
 /// A part of the comparison, with the names of its ratios.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Part {
+enum Part {
     /// `renewals`, `renewals-many`, `idle-writes`
     Renewals,
     /// `floor`, `floor-durable`
@@ -35,17 +34,53 @@ pub(crate) enum Part {
     Hot,
     /// `batch-etcd`, `batch-redis`, `batch-txn`, `batch-pipeline`
     Batch,
-    /// `etcd3@64` and the others of `compare3`
+    /// `three-spread`, `three-leader`, `three-followers`
     Three,
 }
 
-impl Compare {
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// An optimised build of the server.
+    #[arg(long)]
+    leasehold_bin: PathBuf,
+    #[arg(long, default_value = "/usr/bin/etcd")]
+    etcd_bin: PathBuf,
+    #[arg(long, default_value = "/usr/bin/redis-server")]
+    redis_bin: PathBuf,
+    /// It is run by the `java` on the path.
+    #[arg(long, default_value = "/usr/share/java/zookeeper.jar")]
+    zookeeper_jar: PathBuf,
+    /// Seconds of load before ZooKeeper is measured, so that its code is compiled.
+    #[arg(long, default_value_t = 30)]
+    jvm_warm_up: u16,
+    /// Measure only these parts.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    only: Vec<Part>,
+    /// All data goes below this directory, so that all sync to the same disk.
+    #[arg(long, default_value = "target/load")]
+    dir: PathBuf,
+    #[arg(long, value_delimiter = ',', default_values_t = [1, 64])]
+    connections: Vec<usize>,
+    /// Runs per contender.
+    #[arg(long, default_value_t = 5)]
+    rounds: usize,
+    #[arg(long, default_value_t = drive::SECONDS)]
+    seconds: f64,
+    /// A ratio that must be reached: `etcd@64=3`, `constant@64=0.45`, `hot=3`.
+    #[arg(long)]
+    require: Vec<Requirement>,
+    /// A figure that must not be exceeded: `floor=1.5`, `idle-writes=0`.
+    #[arg(long)]
+    at_most: Vec<Requirement>,
+}
+
+impl Args {
     fn runs(&self, part: Part) -> bool {
         self.only.is_empty() || self.only.contains(&part)
     }
 }
 
-pub(crate) async fn run(args: &Compare) -> anyhow::Result<()> {
+pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     let time = Duration::try_from_secs_f64(args.seconds).unwrap_or_default();
     ensure!(!time.is_zero(), "--seconds {}: write a number above 0", args.seconds);
     ensure!(args.rounds > 0, "--rounds 0: write at least 1");
@@ -53,24 +88,23 @@ pub(crate) async fn run(args: &Compare) -> anyhow::Result<()> {
     ensure!(args.leasehold_bin.is_file(), "{} is not a file", args.leasehold_bin.display());
     std::fs::create_dir_all(&args.dir)?;
 
-    let mut ratios = one_node(args, time).await?;
-    if args.runs(Part::Three) {
+    let mut ratios = Vec::new();
+    if args.only != [Part::Three] {
+        ratios.extend(one_node(args, time).await?);
         println!();
-        ratios.extend(compare3::ratios(&compare3::Args::like(args, CONNECTIONS)).await?);
     }
-    println!(
-        "\nratios (etcd: by the faster of its two protocols; floor, idle-writes: low is good)"
-    );
-    for (what, ratio) in &ratios {
-        println!("{what:<14} {ratio:>6.2}");
+    if args.runs(Part::Three) {
+        ratios.extend(three::ratios(args, time).await?);
     }
+    println!("\nLeasehold relative to each peer (floor, idle-writes: low is good)");
+    requirement::print(&ratios);
     let reached = requirement::judge(&args.require, &ratios);
     reached.and(requirement::judge_at_most(&args.at_most, &ratios))
 }
 
-async fn one_node(args: &Compare, time: Duration) -> anyhow::Result<Ratios> {
+async fn one_node(args: &Args, time: Duration) -> anyhow::Result<Vec<Ratio>> {
     let field = Field::start(args, time).await?;
-    let mut ratios = Ratios::new();
+    let mut ratios = Vec::new();
     // First, because the history of the other parts is written late and would count as idle writes.
     if args.runs(Part::Renewals) {
         ratios.extend(renewals::ratios(&field).await?);
@@ -92,51 +126,35 @@ async fn one_node(args: &Compare, time: Duration) -> anyhow::Result<Ratios> {
     Ok(ratios)
 }
 
-async fn cycles(field: &Field, connections: usize) -> anyhow::Result<Ratios> {
+async fn cycles(field: &Field, connections: usize) -> anyhow::Result<Vec<Ratio>> {
     let title = format!("acquire + release, {connections} connections");
-    let once = async |&target: &_| field.cycles(target, connections).await;
-    let measured = measure(field, &title, Target::value_variants(), once).await?;
-    let peers: [(_, &[_]); 5] = [
-        ("etcd", &[Target::Etcd, Target::EtcdGrpc]),
-        ("zookeeper", &[Target::Zookeeper]),
-        ("redis", &[Target::Redis]),
-        ("durable", &[Target::Durable]),
-        ("constant", &[Target::Constant]),
-    ];
-    let named = |(name, ways)| against(&measured, &format!("{name}@{connections}"), ways);
-    Ok(peers.into_iter().filter_map(named).collect())
+    let once = async |&target: &_| field.service(target).cycles(connections, field.time).await;
+    let name = |peer: Target| format!("{}@{connections}", peer.name());
+    measure(field, &title, Target::value_variants(), name, once).await
 }
 
 /// Redis is absent: without a queue the client that releases takes the lock again.
-async fn hot(field: &Field) -> anyhow::Result<Ratios> {
+async fn hot(field: &Field) -> anyhow::Result<Vec<Ratio>> {
     let title = format!("one hot lock, {CONNECTIONS} waiters, handovers as cycles");
-    let targets = [Target::Leasehold, Target::Etcd, Target::EtcdGrpc, Target::Zookeeper];
-    let once = async |&target: &_| {
-        drive::hot(target, &[field.addr(target)], CONNECTIONS, field.time).await
-    };
-    let measured = measure(field, &title, &targets, once).await?;
-    let etcd = against(&measured, "hot", &[Target::Etcd, Target::EtcdGrpc]);
-    Ok(etcd.into_iter().chain(against(&measured, "hot-zookeeper", &[Target::Zookeeper])).collect())
+    let targets = [Target::Leasehold, Target::Etcd, Target::Zookeeper];
+    let once = async |&target: &_| field.service(target).hot(CONNECTIONS, field.time).await;
+    let name = |peer| if peer == Target::Etcd { "hot" } else { "hot-zookeeper" }.to_owned();
+    measure(field, &title, &targets, name, once).await
 }
 
-/// Measures and prints those of the targets that run.
+/// Measures and prints those of the targets that run. Returns the ratios of the first to the others.
 async fn measure(
     field: &Field,
     title: &str,
     targets: &[Target],
+    name: impl Fn(Target) -> String,
     once: impl AsyncFnMut(&Target) -> anyhow::Result<Figures>,
-) -> anyhow::Result<Measured> {
+) -> anyhow::Result<Vec<Ratio>> {
     let targets: Vec<_> = targets.iter().copied().filter(|&target| field.has(target)).collect();
     let runs = field.alternate(title, &targets, once).await?;
-    let measured: Measured = targets.into_iter().zip(runs).collect();
-    for (target, runs) in &measured {
-        println!("{:<12} {}", target.name(), Figures::middle(runs));
+    for (target, runs) in targets.iter().zip(&runs) {
+        println!("{:<10} {}", target.name(), Figures::middle(runs));
     }
-    Ok(measured)
-}
-
-/// The ratio to the fastest way of reaching a peer, if it was measured.
-fn against(measured: &Measured, name: &str, ways: &[Target]) -> Option<(String, f64)> {
-    let to = |way| Some(ratio(&measured[&Target::Leasehold], measured.get(way)?));
-    Some((name.to_owned(), ways.iter().filter_map(to).reduce(f64::min)?))
+    let peers = targets.iter().zip(&runs).skip(1);
+    Ok(peers.map(|(&peer, theirs)| Ratio::of_rates(name(peer), &runs[0], theirs)).collect())
 }

@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use futures_util::future::try_join_all;
-use leasehold_harness::{Server, ask, eventually, with};
+use leasehold_harness::{Client, Server, ask, eventually, with};
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-use crate::connection::{Connection, cut};
-use crate::figures::{Figures, alternate, median, ratio};
-use crate::session::Target;
-use crate::{drive, million};
+use crate::connection::Connection;
+use crate::drive::{self, Service};
+use crate::figures::{Figures, Spread, alternate, median, ratio};
+use crate::million;
 
 /// Each page, and a text that shows that it is no error. The open dashboards take them in turn.
 const PAGES: &[(&str, &str)] = &[
@@ -49,7 +49,7 @@ const TICK: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A release build of the server.
+    /// An optimised build of the server.
     #[arg(long)]
     leasehold_bin: PathBuf,
     /// All data goes below this directory.
@@ -65,7 +65,7 @@ pub(crate) struct Args {
     /// Pairs of runs, in alternating order.
     #[arg(long, default_value = "5")]
     rounds: NonZeroUsize,
-    #[arg(long, default_value_t = 4.0)]
+    #[arg(long, default_value_t = drive::SECONDS)]
     seconds: f64,
     /// Fail if a page takes more than this many times what it takes among 1,000 locks.
     #[arg(long)]
@@ -79,34 +79,35 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     let time = Duration::try_from_secs_f64(args.seconds).context("--seconds")?;
     std::fs::create_dir_all(&args.dir)?;
     let (few, full) = (start(args, FEW), start(args, args.locks));
-    let waiters = [enqueue(&few, FEW).await?, enqueue(&full, args.locks).await?];
+    let waiters = [enqueue(&few, FEW)?, enqueue(&full, args.locks)?];
     println!("{:<38} {:>10} {FEW:>10} locks, a tenth with a waiter", "", args.locks);
     let slowest = compare(args, PAGES, [full.addr(), few.addr()]).await?;
-    println!("the slowest page takes {slowest:.2} times what it takes among 1,000 locks\n\nscans:");
+    println!("the slowest page takes {slowest} times what it takes among 1,000 locks\n\nscans:");
     compare(args, SCANS, [full.addr(), few.addr()]).await?;
     ensure!(has_waiters(&few, waiters[0].len()), "the waits ended early: use fewer rounds");
     // A wait lasts a minute at most, and its end would disturb a run.
     drop((waiters, few));
     eventually("the waiters have left", || has_waiters(&full, 0));
 
-    let addrs = [full.addr()];
+    let service = Service::of(&full);
     let measure = async |&open: &u32| {
         let tabs = (0..open).zip(PAGES.iter().cycle());
-        let tabs = tabs.map(|(i, page)| refresh(addrs[0], *page, TICK * i / open));
+        let tabs = tabs.map(|(i, page)| refresh(full.addr(), *page, TICK * i / open));
         tokio::select! {
             Err(error) = try_join_all(tabs) => Err(error),
-            figures = drive::cycles(Target::Leasehold, &addrs, args.connections, time) => figures,
+            figures = service.cycles(args.connections, time) => figures,
         }
     };
     let runs = alternate(&[args.dashboards, 0], args.rounds.get(), measure).await?;
     let share = ratio(&runs[0], &runs[1]);
-    let pairs = runs[0].iter().zip(&runs[1]).map(|(a, b)| a.per_second / b.per_second);
     println!("\nwith     {}\nwithout  {}", Figures::middle(&runs[0]), Figures::middle(&runs[1]));
-    println!("pairs    {:.3?}", pairs.collect::<Vec<_>>());
-    println!("with {} open dashboards: {share:.3} of the cycles without", args.dashboards);
-    ensure!(args.pages_at_most.is_none_or(|most| slowest <= most), "pages too slow when full");
+    println!("with {} open dashboards: {share} of the cycles without", args.dashboards);
     ensure!(
-        args.throughput_at_least.is_none_or(|least| share >= least),
+        args.pages_at_most.is_none_or(|most| slowest.median <= most),
+        "pages too slow when full"
+    );
+    ensure!(
+        args.throughput_at_least.is_none_or(|least| share.median >= least),
         "dashboards cost too much"
     );
     Ok(())
@@ -124,13 +125,13 @@ fn start(args: &Args, locks: u64) -> Server {
     server
 }
 
-async fn enqueue(server: &Server, locks: u64) -> anyhow::Result<Vec<Connection>> {
+fn enqueue(server: &Server, locks: u64) -> anyhow::Result<Vec<Client>> {
     let mut waiters = Vec::new();
     for i in (0..locks).step_by(10) {
         let client = format!("worker-{}", 51 + i / 10 % 5);
         let body = with(ask(&name(i), &client, 600_000), json!({"wait_ms": 60_000}));
-        let mut waiter = Connection::open(server.addr()).await.context("see `ulimit -n`")?;
-        waiter.begin("/v1/acquire-lock", body.to_string().as_bytes()).await?;
+        let mut waiter = Client::try_new(server.addr()).context("see `ulimit -n`")?;
+        waiter.begin("/v1/acquire-lock", &body);
         waiters.push(waiter);
         // In portions, which the node does not shed.
         if waiters.len() % 500 == 0 || i + 10 >= locks {
@@ -149,20 +150,20 @@ async fn compare(
     args: &Args,
     pages: &[(&str, &str)],
     nodes: [SocketAddr; 2],
-) -> anyhow::Result<f64> {
-    let mut largest: f64 = 0.0;
+) -> anyhow::Result<Spread> {
+    let mut largest = Spread::of([]);
     for page in pages {
         let measure = async |&addr: &SocketAddr| {
             let (mut connection, mut times) = (Connection::open(addr).await?, Vec::new());
             for _ in 0..SAMPLES {
                 times.push(fetch(&mut connection, *page).await?.as_secs_f64() * 1_000.0);
             }
-            Ok(median(times.into_iter()))
+            Ok(median(times))
         };
         let runs = alternate(&nodes, args.rounds.get(), measure).await?;
-        let ratio = median(runs[0].iter().zip(&runs[1]).map(|(full, few)| full / few));
+        let ratio = Spread::of_pairs(&runs[0], &runs[1], |ms| *ms);
         let [full, few] = [0, 1].map(|node| median(runs[node].iter().copied()));
-        println!("/ui/{:<34} {full:>7.3} ms {few:>7.3} ms {ratio:>5.2}", page.0);
+        println!("/ui/{:<34} {full:>7.3} ms {few:>7.3} ms   {ratio}", page.0);
         largest = largest.max(ratio);
     }
     Ok(largest)
@@ -175,7 +176,8 @@ async fn fetch(
     let started = Instant::now();
     let html = connection.get(&format!("/ui/{page}")).await?;
     let time = started.elapsed();
-    cut(html, text, b">").with_context(|| format!("/ui/{page}"))?;
+    let html = String::from_utf8_lossy(&html);
+    ensure!(html.contains(text), "/ui/{page}: no {text} in {html}");
     Ok(time)
 }
 

@@ -8,7 +8,7 @@ use anyhow::{Context as _, ensure};
 use leasehold_client::Client;
 use leasehold_harness::{Cluster, Nodes, Roaming, Watcher, ask};
 
-use crate::figures::median;
+use crate::figures::Spread;
 
 /// The default maximum election timeout.
 const ELECTION_MAX: Duration = Duration::from_millis(800);
@@ -81,22 +81,17 @@ async fn fail_over(cluster: &mut Cluster, leader: u64, kill: usize) -> anyhow::R
 }
 
 fn report(gaps: &[Gap], at_most: Option<f64>) -> anyhow::Result<()> {
-    let middle =
-        |pick: fn(&Gap) -> Duration| median(gaps.iter().map(|gap| pick(gap).as_secs_f64()));
+    let seconds =
+        |pick: fn(&Gap) -> Duration| Spread::of(gaps.iter().map(|gap| pick(gap).as_secs_f64()));
     let bound = ELECTION_MAX.as_secs_f64();
-    let (client, service) = (middle(|gap| gap.client), middle(|gap| gap.service));
-    let longest = gaps.iter().map(|gap| gap.client).max().unwrap_or_default();
+    let (client, service) = (seconds(|gap| gap.client), seconds(|gap| gap.service));
+    let times = client.median / bound;
     println!(
-        "median of {} kills: {:.0} ms until the next lock (longest {} ms), {:.2} times the upper \
-         election bound of {} ms; the service alone {:.2} times",
+        "median of {} kills: {client} s until the next lock, {times:.2} times the upper election \
+         bound of {bound} s; the service alone {service} s",
         gaps.len(),
-        client * 1_000.0,
-        longest.as_millis(),
-        client / bound,
-        ELECTION_MAX.as_millis(),
-        service / bound,
     );
-    ensure!(at_most.is_none_or(|most| client / bound <= most), "it takes longer than is allowed");
+    ensure!(at_most.is_none_or(|most| times <= most), "it takes longer than is allowed");
     Ok(())
 }
 

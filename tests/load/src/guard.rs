@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 
+use crate::Guard;
 use crate::drive::{Writer, closed_loops};
-use crate::figures::{self, Figures, ratio};
-use crate::{Guard, requirement};
+use crate::figures::{self, Figures};
+use crate::requirement::{self, Ratio};
 
 /// A store and the ways to write to it. The first way is the baseline.
 pub(crate) trait Store {
@@ -33,24 +34,18 @@ pub(crate) async fn run(args: &Guard) -> anyhow::Result<()> {
     ratios.extend(beside(&redis, "Redis, one SET", args).await?);
 
     println!("\nratios of throughput, each to the same write without a fence");
-    for (what, ratio) in &ratios {
-        println!("{what:<20} {ratio:>6.2}");
-    }
+    requirement::print(&ratios);
     ratios.extend(lowest(&ratios));
     requirement::judge(&args.require, &ratios)
 }
 
 /// Returns each way's ratio to the baseline at each connection count.
-async fn beside<S: Store>(
-    store: &S,
-    title: &str,
-    args: &Guard,
-) -> anyhow::Result<Vec<(String, f64)>> {
+async fn beside<S: Store>(store: &S, title: &str, args: &Guard) -> anyhow::Result<Vec<Ratio>> {
     let mut ratios = Vec::new();
     for &connections in &args.connections {
         let measured = measure_ways(store, title, connections, args).await?;
         for ((name, _), runs) in S::WAYS.iter().zip(&measured).skip(1) {
-            ratios.push((format!("{name}@{connections}"), ratio(runs, &measured[0])));
+            ratios.push(Ratio::of_rates(format!("{name}@{connections}"), runs, &measured[0]));
         }
     }
     Ok(ratios)
@@ -69,7 +64,7 @@ pub(crate) async fn measure_ways<S: Store>(
         for connection in 0..connections {
             writers.push(store.open(way, connection).await?);
         }
-        closed_loops(writers, time).await.with_context(|| format!("{title}: {name}"))
+        closed_loops(writers, &[], time).await.with_context(|| format!("{title}: {name}"))
     })
     .await?;
     println!("\n{title}, {connections} at once, median of {} rounds", args.rounds);
@@ -80,13 +75,14 @@ pub(crate) async fn measure_ways<S: Store>(
 }
 
 /// `guard` stands for the lowest of all `guard@N`.
-fn lowest(ratios: &[(String, f64)]) -> Vec<(String, f64)> {
-    let mut lowest: Vec<(String, f64)> = Vec::new();
-    for (what, ratio) in ratios {
-        let name = what.split('@').next().unwrap_or(what);
-        match lowest.iter_mut().find(|(known, _)| known == name) {
-            Some((_, least)) => *least = least.min(*ratio),
-            None => lowest.push((name.to_owned(), *ratio)),
+fn lowest(ratios: &[Ratio]) -> Vec<Ratio> {
+    let mut lowest: Vec<Ratio> = Vec::new();
+    for Ratio { name, spread, .. } in ratios {
+        let name = name.split('@').next().unwrap_or(name);
+        match lowest.iter_mut().find(|known| known.name == name) {
+            Some(known) if spread.median < known.spread.median => known.spread = *spread,
+            Some(_) => {}
+            None => lowest.push(Ratio::new(name, *spread)),
         }
     }
     lowest
@@ -95,11 +91,16 @@ fn lowest(ratios: &[(String, f64)]) -> Vec<(String, f64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::figures::Spread;
 
     #[test]
     fn a_name_without_a_number_stands_for_the_lowest() {
         let ratios = [("guard@1", 0.9), ("guard@16", 0.8), ("redis@1", 1.0)];
-        let ratios = ratios.map(|(name, ratio)| (name.to_owned(), ratio));
-        assert_eq!(lowest(&ratios), [("guard".to_owned(), 0.8), ("redis".to_owned(), 1.0)]);
+        let ratios = ratios.map(|(name, ratio)| Ratio::new(name, Spread::of([ratio])));
+        let lowest = lowest(&ratios).into_iter().map(|it| (it.name, it.spread.median));
+        assert_eq!(
+            lowest.collect::<Vec<_>>(),
+            [("guard".to_owned(), 0.8), ("redis".to_owned(), 1.0)]
+        );
     }
 }

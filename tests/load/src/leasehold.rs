@@ -1,100 +1,109 @@
-//! Clients for Leasehold and the constant server.
+//! Locks in Leasehold and the constant servers, as a program with hyper and serde takes them.
 
-use std::io::Write as _;
 use std::net::SocketAddr;
 
 use anyhow::ensure;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 
-use crate::connection::{Connection, cut};
+use crate::connection::Connection;
 
-/// Longer than any run, so that no lease ends in the middle of one.
+/// Longer than any run, so that no lease or wait ends in the middle of one.
 const TTL_MS: u64 = 60_000;
 
+#[derive(Serialize)]
+struct Acquire<'a> {
+    resource: &'a str,
+    client_id: &'a str,
+    ttl_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    wait_ms: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct Release<'a> {
+    resource: &'a str,
+    token: u64,
+}
+
+#[derive(Serialize)]
+#[serde(tag = "op", rename_all = "lowercase")]
+enum Operation<'a> {
+    Acquire(Acquire<'a>),
+    Release(Release<'a>),
+}
+
+#[derive(Serialize)]
+struct Batch<'a> {
+    operations: Vec<Operation<'a>>,
+}
+
+#[derive(Deserialize)]
+struct Results<T> {
+    results: Vec<T>,
+}
+
+#[derive(Deserialize)]
+struct Granted {
+    grant: Grant,
+}
+
+#[derive(Deserialize)]
+struct Grant {
+    token: u64,
+}
+
+/// In a batch it is wrapped in a field of the same name.
+#[derive(Deserialize)]
+struct Released<T = bool> {
+    released: T,
+}
+
+/// Takes several locks in one batch.
 #[derive(Debug)]
 pub(crate) struct Leasehold {
     connection: Connection,
-    acquire: Vec<u8>,
-    release: Vec<u8>,
-    release_prefix: usize,
+    client_id: String,
+    names: Vec<String>,
 }
 
 impl Leasehold {
-    pub(crate) async fn open(addr: SocketAddr, name: &str, client: usize) -> anyhow::Result<Self> {
-        // A free lock is granted at once, so both workloads send the same request.
-        let acquire = format!(
-            r#"{{"resource":"{name}","client_id":"w{client}","ttl_ms":{TTL_MS},"wait_ms":60000}}"#
-        );
-        let release = format!(r#"{{"resource":"{name}","token":"#).into_bytes();
-        Ok(Self {
-            connection: Connection::open(addr).await?,
-            acquire: acquire.into_bytes(),
-            release_prefix: release.len(),
-            release,
-        })
-    }
-
-    pub(crate) async fn lock(&mut self) -> anyhow::Result<u64> {
-        let grant = self.connection.post("/v1/acquire-lock", &self.acquire).await?;
-        let token = cut(grant, r#""token":"#, b",}")?;
-        self.release.truncate(self.release_prefix);
-        self.release.extend_from_slice(token);
-        self.release.write_all(b"}")?;
-        Ok(std::str::from_utf8(token)?.parse()?)
-    }
-
-    pub(crate) async fn unlock(&mut self) -> anyhow::Result<()> {
-        self.connection.post("/v1/release-lock", &self.release).await?;
-        Ok(())
-    }
-}
-
-/// Takes many locks in one request.
-#[derive(Debug)]
-pub(crate) struct Batch {
-    connection: Connection,
-    names: Vec<String>,
-    acquire: Vec<u8>,
-    tokens: Vec<u64>,
-}
-
-impl Batch {
     pub(crate) async fn open(
         addr: SocketAddr,
         names: Vec<String>,
         client: usize,
     ) -> anyhow::Result<Self> {
-        let id = format!("w{client}");
-        let one =
-            |name| json!({"op": "acquire", "resource": name, "client_id": id, "ttl_ms": TTL_MS});
-        let operations: Vec<_> = names.iter().map(one).collect();
-        let acquire = serde_json::to_vec(&json!({"operations": operations}))?;
-        Ok(Self { connection: Connection::open(addr).await?, names, acquire, tokens: Vec::new() })
+        let connection = Connection::open(addr).await?;
+        Ok(Self { connection, client_id: format!("w{client}"), names })
     }
 
-    /// Returns the token of each lock.
-    pub(crate) async fn lock(&mut self) -> anyhow::Result<&[u64]> {
-        let answer = std::str::from_utf8(self.connection.post("/v1/batch", &self.acquire).await?)?;
-        self.tokens.clear();
-        for grant in answer.split(r#""status":200,"grant":"#).skip(1) {
-            let token = cut(grant.as_bytes(), r#""token":"#, b",}")?;
-            self.tokens.push(std::str::from_utf8(token)?.parse()?);
+    pub(crate) async fn lock(&mut self) -> anyhow::Result<Vec<u64>> {
+        let client_id = &self.client_id;
+        let ask = |resource, wait_ms| Acquire { resource, client_id, ttl_ms: TTL_MS, wait_ms };
+        if let [name] = &self.names[..] {
+            // A free lock is granted at once, so both workloads send the same request.
+            let ask = ask(name, Some(TTL_MS));
+            let grant: Grant = self.connection.call("/v1/acquire-lock", &ask).await?;
+            return Ok(vec![grant.token]);
         }
-        ensure!(self.tokens.len() == self.names.len(), "not all were granted: {answer}");
-        Ok(&self.tokens)
+        let asks = self.names.iter().map(|name| Operation::Acquire(ask(name, None)));
+        let batch = Batch { operations: asks.collect() };
+        let answer: Results<Granted> = self.connection.call("/v1/batch", &batch).await?;
+        Ok(answer.results.iter().map(|one| one.grant.token).collect())
     }
 
-    pub(crate) async fn unlock(&mut self) -> anyhow::Result<()> {
-        let mut body = Vec::with_capacity(self.acquire.len());
-        let mut before = r#"{"operations":["#;
-        for (name, token) in self.names.iter().zip(&self.tokens) {
-            write!(body, r#"{before}{{"op":"release","resource":"{name}","token":{token}}}"#)?;
-            before = ",";
-        }
-        body.extend_from_slice(b"]}");
-        let answer = std::str::from_utf8(self.connection.post("/v1/batch", &body).await?)?;
-        let released = answer.matches(r#""released":true"#).count();
-        ensure!(released == self.names.len(), "not all were released: {answer}");
+    pub(crate) async fn unlock(&mut self, tokens: &[u64]) -> anyhow::Result<()> {
+        let asks = self.names.iter().zip(tokens);
+        let asks = asks.map(|(resource, &token)| Release { resource, token });
+        let released = if let ([resource], &[token]) = (&self.names[..], tokens) {
+            let ask = Release { resource, token };
+            self.connection.call::<Released>("/v1/release-lock", &ask).await?.released
+        } else {
+            let batch = Batch { operations: asks.map(Operation::Release).collect() };
+            let answer: Results<Released<Released>> =
+                self.connection.call("/v1/batch", &batch).await?;
+            answer.results.iter().all(|one| one.released.released)
+        };
+        ensure!(released, "a lock was lost before its release");
         Ok(())
     }
 }

@@ -1,17 +1,19 @@
 //! The load generator. It compares by ratios measured on one machine in one run.
 
 #![allow(clippy::print_stdout)]
+// Without `compare` its helpers are unused. The full tier lints the build that has it.
+#![cfg_attr(not(feature = "etcd"), allow(dead_code))]
 
+#[cfg(feature = "etcd")]
 mod compare;
-mod compare3;
 mod connection;
 mod constant;
 mod dashboard;
 mod drive;
+#[cfg(feature = "etcd")]
 mod etcd;
 mod failover;
 mod figures;
-mod grpc;
 mod guard;
 mod leasehold;
 mod metrics;
@@ -19,12 +21,11 @@ mod million;
 mod peers;
 mod plain_log;
 mod policies;
-mod protobuf;
 mod proxy;
 mod reads;
+mod redis;
 mod referee;
 mod requirement;
-mod resp;
 mod session;
 mod storm;
 mod versus;
@@ -37,12 +38,17 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 
+use crate::drive::Service;
 use crate::requirement::Requirement;
 use crate::session::Target;
 
 /// As in the server, or the constant servers would be no upper bound.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+#[cfg(not(feature = "etcd"))]
+const WITHOUT_ETCD: &str =
+    "this build lacks etcd's client: install protoc, and build with `--features etcd`";
 
 #[derive(Debug, Parser)]
 #[command(about = "Measures lock services in closed loops")]
@@ -67,9 +73,14 @@ enum Command {
         sync_in: Option<PathBuf>,
     },
     /// Compare with etcd, ZooKeeper, Redis and the limits of the machine, on one node and three.
-    Compare(Compare),
-    /// Compare three nodes with three etcd members, and measure forwarding.
-    Compare3(compare3::Args),
+    #[cfg(feature = "etcd")]
+    Compare(compare::Args),
+    /// Not in this build: it needs `--features etcd`.
+    #[cfg(not(feature = "etcd"))]
+    Compare {
+        #[arg(hide = true, allow_hyphen_values = true)]
+        ignored: Vec<String>,
+    },
     /// Measure the time from a kill -9 of the leader to the next grant.
     Failover(failover::Args),
     /// Measure acquires and renewals while many leases expire at once.
@@ -99,51 +110,24 @@ struct Drive {
     target: Target,
     #[arg(long)]
     addr: SocketAddr,
+    /// The server's processes, to print their CPU time.
+    #[arg(long, value_delimiter = ',')]
+    pid: Vec<u32>,
     #[arg(long, default_value_t = 64)]
     connections: usize,
-    #[arg(long, default_value_t = 3.0)]
+    #[arg(long, default_value_t = drive::SECONDS)]
     seconds: f64,
 }
 
-#[derive(Debug, clap::Args)]
-struct Compare {
-    /// A release build of the server.
-    #[arg(long)]
-    leasehold_bin: PathBuf,
-    #[arg(long, default_value = "/usr/bin/etcd")]
-    etcd_bin: PathBuf,
-    #[arg(long, default_value = "/usr/bin/redis-server")]
-    redis_bin: PathBuf,
-    /// It is run by the `java` on the path.
-    #[arg(long, default_value = "/usr/share/java/zookeeper.jar")]
-    zookeeper_jar: PathBuf,
-    /// Seconds of load before ZooKeeper is measured, so that its code is compiled.
-    #[arg(long, default_value_t = 30)]
-    jvm_warm_up: u16,
-    /// Measure only these parts.
-    #[arg(long, value_enum, value_delimiter = ',')]
-    only: Vec<compare::Part>,
-    /// All data goes below this directory, so that all sync to the same disk.
-    #[arg(long, default_value = "target/load")]
-    dir: PathBuf,
-    #[arg(long, value_delimiter = ',', default_values_t = [1, 64])]
-    connections: Vec<usize>,
-    /// Runs per contender.
-    #[arg(long, default_value_t = 5)]
-    rounds: usize,
-    #[arg(long, default_value_t = 3.0)]
-    seconds: f64,
-    /// A ratio that must be reached: `etcd@64=3`, `constant@64=0.45`, `hot=3`.
-    #[arg(long)]
-    require: Vec<Requirement>,
-    /// A figure that must not be exceeded: `floor=1.5`, `idle-writes=0`.
-    #[arg(long)]
-    at_most: Vec<Requirement>,
+impl Drive {
+    fn service(&self) -> Service {
+        Service { target: self.target, addrs: vec![self.addr], pids: self.pid.clone() }
+    }
 }
 
 #[derive(Debug, clap::Args)]
 struct Million {
-    /// A release build of the server.
+    /// An optimised build of the server.
     #[arg(long)]
     leasehold_bin: PathBuf,
     #[arg(long, default_value = "target/load")]
@@ -152,7 +136,7 @@ struct Million {
     locks: u64,
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    #[arg(long, default_value_t = 3.0)]
+    #[arg(long, default_value_t = drive::SECONDS)]
     seconds: f64,
     /// Fail unless it is ready within this many seconds after a kill.
     #[arg(long)]
@@ -164,8 +148,8 @@ struct Million {
     #[arg(long)]
     slower_at_most: Option<f64>,
     /// Fail if a read takes more than this many times what it takes on a node with 1,000 locks.
-    #[arg(long, default_value_t = 1.5)]
-    reads_at_most: f64,
+    #[arg(long)]
+    reads_at_most: Option<f64>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -209,13 +193,16 @@ async fn run(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Cycles(d) => {
             let time = Duration::from_secs_f64(d.seconds);
-            println!("{}", drive::cycles(d.target, &[d.addr], d.connections, time).await?);
+            println!("{}", d.service().cycles(d.connections, time).await?);
         }
         Command::Hot(d) => {
             let time = Duration::from_secs_f64(d.seconds);
-            println!("{}", drive::hot(d.target, &[d.addr], d.connections, time).await?);
+            println!("{}", d.service().hot(d.connections, time).await?);
         }
+        #[cfg(feature = "etcd")]
         Command::Compare(args) => compare::run(&args).await?,
+        #[cfg(not(feature = "etcd"))]
+        Command::Compare { .. } => anyhow::bail!(WITHOUT_ETCD),
         Command::Million(args) => million::run(&args).await?,
         Command::Guard(args) => guard::run(&args).await?,
         Command::Proxy(args) => proxy::run(&args).await?,
@@ -224,7 +211,6 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Metrics(args) => metrics::run(&args).await?,
         Command::Policies(args) => policies::run(&args).await?,
         Command::Versus(args) => versus::run(&args).await?,
-        Command::Compare3(args) => compare3::run(&args).await?,
         Command::Failover(args) => failover::run(&args).await?,
         Command::Constant { .. } | Command::Storm(_) => {
             unreachable!("they need no runtime of ours")

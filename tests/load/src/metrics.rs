@@ -9,15 +9,15 @@ use anyhow::{Context as _, ensure};
 use leasehold_harness::Server;
 
 use crate::connection::Connection;
-use crate::figures::{Figures, alternate, median, ratio};
-use crate::session::Target;
-use crate::{drive, million};
+use crate::drive::{self, Service};
+use crate::figures::{Figures, Spread, alternate, ratio};
+use crate::million;
 
 const SAMPLES: usize = 200;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A release build of the server.
+    /// An optimised build of the server.
     #[arg(long)]
     leasehold_bin: PathBuf,
     /// All data goes below this directory.
@@ -34,7 +34,7 @@ pub(crate) struct Args {
     /// Pairs of runs, in alternating order.
     #[arg(long, default_value = "5")]
     rounds: NonZeroUsize,
-    #[arg(long, default_value_t = 4.0)]
+    #[arg(long, default_value_t = drive::SECONDS)]
     seconds: f64,
     /// Fail if the median scrape of the full node takes more milliseconds.
     #[arg(long)]
@@ -65,8 +65,8 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     let scrape_ms = full.max(time_scrapes(&server).await?);
     drop(idle);
 
-    let addrs = [addr];
-    let cycles = || drive::cycles(Target::Leasehold, &addrs, args.connections, time);
+    let service = Service::of(&server);
+    let cycles = || service.cycles(args.connections, time);
     // The first run also pays for closing the idle connections.
     cycles().await?;
     let measure = async |&scraped: &bool| {
@@ -77,12 +77,13 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     };
     let runs = alternate(&[true, false], args.rounds.get(), measure).await?;
     let share = ratio(&runs[0], &runs[1]);
-    let pairs = runs[0].iter().zip(&runs[1]).map(|(a, b)| a.per_second / b.per_second);
     println!("\nwith     {}\nwithout  {}", Figures::middle(&runs[0]), Figures::middle(&runs[1]));
-    println!("pairs    {:.3?}", pairs.collect::<Vec<_>>());
-    println!("with a scrape each second: {share:.3} of the cycles without");
+    println!("with a scrape each second: {share} of the cycles without");
     ensure!(args.scrape_ms_at_most.is_none_or(|most| scrape_ms <= most), "scrapes are too slow");
-    ensure!(args.throughput_at_least.is_none_or(|least| share >= least), "scrapes cost too much");
+    ensure!(
+        args.throughput_at_least.is_none_or(|least| share.median >= least),
+        "scrapes cost too much"
+    );
     Ok(())
 }
 
@@ -94,16 +95,16 @@ async fn time_scrapes(server: &Server) -> anyhow::Result<f64> {
         connection.get("/metrics").await?;
         times.push(started.elapsed().as_secs_f64() * 1_000.0);
     }
-    let (slowest, middle) = (times.iter().copied().fold(0.0, f64::max), median(times.into_iter()));
+    let ms = Spread::of(times);
     let scrape = server.client().get("/metrics");
     let text = String::from_utf8_lossy(&scrape.body);
     println!(
-        "{:>7} locks {:>6} descriptors {:>5} series: a scrape takes {middle:.2} ms, at most {slowest:.2} ms",
+        "{:>7} locks {:>6} descriptors {:>5} series: a scrape takes {ms} ms",
         scrape.metric("leasehold_grants "),
         scrape.metric("process_open_fds "),
         text.lines().filter(|line| !line.starts_with('#')).count(),
     );
-    Ok(middle)
+    Ok(ms.median)
 }
 
 /// Returns only on failure.

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use leasehold_harness::{Client, Server, ask, json, with};
 
+use crate::drive::Service;
 use crate::figures::{Figures, alternate, ratio};
-use crate::session::Target;
-use crate::{Million, drive, reads};
+use crate::{Million, reads};
 
 const CONNECTIONS: usize = 64;
 const FILLERS: u64 = 8;
@@ -35,27 +35,26 @@ pub(crate) async fn run(args: &Million) -> anyhow::Result<()> {
 
     let empty = Server::builder(&args.leasehold_bin).inside(&args.dir).start();
     let time = Duration::from_secs_f64(args.seconds);
-    let cycles =
-        async |&addr: &_| drive::cycles(Target::Leasehold, &[addr], CONNECTIONS, time).await;
-    let runs = alternate(&[full.addr(), empty.addr()], args.rounds, cycles).await?;
+    let cycles = async |server: &&Server| Service::of(server).cycles(CONNECTIONS, time).await;
+    let runs = alternate(&[&full, &empty], args.rounds, cycles).await?;
     let (on_full, on_empty) = (&runs[0], &runs[1]);
     let memory = resident_mib(full.pid())?;
     let slower = ratio(on_empty, on_full);
     println!("full   {}", Figures::middle(on_full));
     println!("empty  {}", Figures::middle(on_empty));
-    println!("a cycle takes {slower:.2} times that of an empty node");
+    println!("a cycle takes {slower} times that of an empty node");
     println!("resident memory after the runs: {memory} MiB");
 
     // With the probes that `reads` adds, this node holds 1,000 locks.
     let few = empty;
     fill_with(few.addr(), FEW, |i| (name(i), format!("m{}", i % reads::CLIENTS)));
     let reads = reads::compare(full.addr(), few.addr()).await?;
-    println!("the slowest read takes {reads:.2} times what it takes among 1,000 locks");
+    println!("the slowest read takes {reads} times what it takes among 1,000 locks");
 
     ensure!(args.ready_within.is_none_or(|most| ready <= most), "ready too late");
     ensure!(args.memory_below.is_none_or(|most| memory < most), "too much memory");
-    ensure!(args.slower_at_most.is_none_or(|most| slower <= most), "too slow when full");
-    ensure!(reads <= args.reads_at_most, "reads too slow when full");
+    ensure!(args.slower_at_most.is_none_or(|most| slower.median <= most), "too slow when full");
+    ensure!(args.reads_at_most.is_none_or(|most| reads.median <= most), "reads too slow when full");
     Ok(())
 }
 

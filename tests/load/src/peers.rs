@@ -11,6 +11,8 @@ use leasehold_harness::process::clean_command;
 use leasehold_harness::{Client, free_ports, within};
 use tempfile::TempDir;
 
+use crate::drive::Service;
+use crate::session::Target;
 use crate::zookeeper::SESSION_MS;
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -119,6 +121,10 @@ impl Peer {
 
     pub(crate) fn pid(&self) -> u32 {
         self.child.id()
+    }
+
+    pub(crate) fn service(&self, target: Target) -> Service {
+        Service { target, addrs: vec![self.addr], pids: vec![self.pid()] }
     }
 
     /// Runs this program's `constant` command in a separate process.

@@ -8,10 +8,8 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, ensure};
 use leasehold_harness::{Client, Server, Stop, ask, guest, json};
 
-use crate::drive;
-use crate::figures::{Figures, alternate, median};
-use crate::session::Target;
-use crate::versus::cpu_micros;
+use crate::drive::{self, Service};
+use crate::figures::{Figures, Spread, alternate, ratio};
 
 /// The numbers of bound policies. The first is the baseline.
 const CHAINS: [u32; 3] = [0, 1, 4];
@@ -21,7 +19,7 @@ const EVIL_PAUSE: Duration = Duration::from_millis(2);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A release build of the server. The guests come from `plugins/build`.
+    /// An optimised build of the server. The guests come from `plugins/build`.
     #[arg(long)]
     leasehold_bin: PathBuf,
     /// All data goes below this directory.
@@ -32,7 +30,7 @@ pub(crate) struct Args {
     /// Runs per contender, in alternating order.
     #[arg(long, default_value = "5")]
     rounds: NonZeroUsize,
-    #[arg(long, default_value_t = 3.0)]
+    #[arg(long, default_value_t = drive::SECONDS)]
     seconds: f64,
     /// Fail if a policy adds more than this many percent to the CPU time of a cycle.
     #[arg(long)]
@@ -45,37 +43,34 @@ pub(crate) struct Args {
     hostile_at_most: Option<f64>,
 }
 
-/// One run with honest policies.
-struct Cost {
-    figures: Figures,
-    cpu_us: f64,
-    evaluation_us: f64,
-}
-
 pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     ensure!(args.leasehold_bin.is_file(), "{} is not a file", args.leasehold_bin.display());
     std::fs::create_dir_all(&args.dir)?;
     let mut missed = 0;
-    let mut report = |what: &str, value: f64, most: Option<f64>| {
+    let mut report = |what: &str, value: Spread, most: Option<f64>| {
         let verdict = most.map_or(String::new(), |most| {
-            missed += usize::from(value > most);
-            format!("  at most {most}: {}", if value > most { "MISSED" } else { "met" })
+            let met = value.median <= most;
+            missed += usize::from(!met);
+            format!("  at most {most}: {}", if met { "met" } else { "MISSED" })
         });
-        println!("    {what:<40} {value:>7.2}{verdict}");
+        println!("    {what:<40} {value}{verdict}");
     };
 
     let rounds = args.rounds.get();
     println!("acquire + release, {} connections, median of {rounds} rounds", args.connections);
     let runs = alternate(&CHAINS, rounds, async |&count| cost(args, count).await).await?;
-    for (count, own) in CHAINS.into_iter().zip(&runs) {
-        let figures: Vec<_> = own.iter().map(|run| run.figures.clone()).collect();
-        println!("{count} bound {}", Figures::middle(&figures));
-        report("CPU µs a cycle", median(own.iter().map(|run| run.cpu_us)), None);
+    let (base, _): (Vec<_>, Vec<_>) = runs[0].iter().cloned().unzip();
+    for (count, own) in CHAINS.into_iter().zip(runs) {
+        let (own, evaluation_us): (Vec<_>, Vec<_>) = own.into_iter().unzip();
+        println!("{count} bound {}", Figures::middle(&own));
         if count > 0 {
-            let ratios = own.iter().zip(&runs[0]).map(|(run, base)| run.cpu_us / base.cpu_us);
-            let each = (median(ratios) - 1.0) * 100.0 / f64::from(count);
-            report("added by each policy, %", each, args.cpu_percent_at_most);
-            let p99 = median(own.iter().map(|run| run.evaluation_us));
+            report("cycles, relative to none", ratio(&own, &base), None);
+            let added = |(run, base): (&Figures, &Figures)| {
+                (run.server_us() / base.server_us() - 1.0) * 100.0 / f64::from(count)
+            };
+            let each = Spread::of(own.iter().zip(&base).map(added));
+            report("CPU time that each policy adds, %", each, args.cpu_percent_at_most);
+            let p99 = Spread::of(evaluation_us);
             report("P99 of an evaluation, µs (bucket bound)", p99, args.evaluation_us_at_most);
         }
     }
@@ -83,8 +78,7 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     println!("\nother resources, while a policy refuses a stream of requests for evil/**");
     let runs = alternate(&[false, true], rounds, async |&loops| beside(args, loops).await).await?;
     println!("honest  {}\nlooping {}", Figures::middle(&runs[0]), Figures::middle(&runs[1]));
-    let pairs = runs[1].iter().zip(&runs[0]);
-    let ratio = median(pairs.map(|(looping, honest)| looping.p99.div_duration_f64(honest.p99)));
+    let ratio = Spread::of_pairs(&runs[1], &runs[0], |run| run.p99.as_secs_f64());
     report("P99 looping / honest", ratio, args.hostile_at_most);
     ensure!(missed == 0, "{missed} requirements missed");
     Ok(())
@@ -103,21 +97,20 @@ fn start(args: &Args, count: u32) -> Server {
 
 async fn cycles(args: &Args, server: &Server) -> anyhow::Result<Figures> {
     let time = Duration::try_from_secs_f64(args.seconds).context("--seconds")?;
-    drive::cycles(Target::Leasehold, &[server.addr()], args.connections, time).await
+    Service::of(server).cycles(args.connections, time).await
 }
 
-async fn cost(args: &Args, count: u32) -> anyhow::Result<Cost> {
+/// Returns the figures of one run, and the P99 of its evaluations in microseconds.
+async fn cost(args: &Args, count: u32) -> anyhow::Result<(Figures, f64)> {
     let server = start(args, count);
-    let startup = cpu_micros(server.pid())?;
     let figures = cycles(args, &server).await?;
-    let cpu = cpu_micros(server.pid())? - startup;
     let mut client = server.client();
     let grants = client.get("/v1/stats").ok()["last_token"].as_u64().context("no token")?;
     let metrics = client.get("/metrics");
     let verdicts = metrics.total("leasehold_policy_evaluations_total", &[]);
     ensure!(verdicts == grants * u64::from(count), "{verdicts} verdicts for {grants} grants");
     let evaluation_us = p99_seconds(&String::from_utf8_lossy(&metrics.body)) * 1e6;
-    Ok(Cost { figures, cpu_us: cpu / grants as f64, evaluation_us: evaluation_us.round() })
+    Ok((figures, evaluation_us.round()))
 }
 
 /// The lowest bucket bound that covers 99 % of all evaluations. Infinite if none does.

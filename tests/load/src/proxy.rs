@@ -2,21 +2,24 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::Context as _;
+use bytes::Bytes;
+use hyper::Request;
+use hyper::header::CONNECTION;
 use leasehold_harness::Server;
 use leasehold_harness::nginx::Nginx;
 
+use crate::Proxy;
 use crate::connection::Connection;
 use crate::drive::Writer;
-use crate::figures::{Figures, median, ratio};
+use crate::figures::Spread;
 use crate::guard::{Store, measure_ways};
 use crate::peers::Peer;
-use crate::{Proxy, requirement};
+use crate::requirement::{self, Ratio};
 
 /// Small, so that the disk does not dominate.
-const BODY: [u8; 1024] = [b'x'; 1024];
+const BODY: &[u8] = &[b'x'; 1024];
 
 /// nginx, the proxy, and the lock service that the proxy needs.
 struct Storage {
@@ -38,7 +41,7 @@ struct Put {
     addr: SocketAddr,
     connection: Connection,
     path: String,
-    headers: String,
+    resource: String,
 }
 
 impl Storage {
@@ -66,15 +69,19 @@ impl Store for Storage {
             addr,
             connection: Connection::open(addr).await?,
             path: format!("/{connection}"),
-            headers: format!("Fencing-Resource: r/{connection}\r\nFencing-Token: 34\r\n"),
+            resource: format!("r/{connection}"),
         })
     }
 }
 
 impl Writer for Put {
     async fn write(&mut self) -> anyhow::Result<()> {
-        let goes_on = self.connection.put(&self.path, &self.headers, &BODY).await?;
-        if !goes_on {
+        let head = Request::put(&self.path)
+            .header("fencing-resource", &self.resource)
+            .header("fencing-token", "34");
+        let answer = self.connection.send(head, Bytes::from_static(BODY)).await?;
+        // nginx limits the requests of a connection.
+        if answer.headers().get(CONNECTION).is_some_and(|value| value == "close") {
             self.connection = Connection::open(self.addr).await?;
         }
         Ok(())
@@ -91,38 +98,12 @@ pub(crate) async fn run(args: &Proxy) -> anyhow::Result<()> {
         let measured =
             measure_ways(&storage, "nginx, a PUT of 1 KiB", connections, &args.measure).await?;
         let (direct, through) = (&measured[0], &measured[1]);
-        let p50 = times(through, direct, |run| run.p50);
-        let p99 = times(through, direct, |run| run.p99);
-        let throughput = ratio(through, direct);
-        println!(
-            "through the proxy: {throughput:.2} of the throughput, {p50:.2} times the P50, {p99:.2} \
-             times the P99"
-        );
-        ratios.push((format!("proxy@{connections}"), throughput));
+        let p50 = Spread::of_pairs(through, direct, |run| run.p50.as_secs_f64());
+        let p99 = Spread::of_pairs(through, direct, |run| run.p99.as_secs_f64());
+        println!("through the proxy: {p50} times the P50, {p99} times the P99");
+        ratios.push(Ratio::of_rates(format!("proxy@{connections}"), through, direct));
     }
+    println!("\nratios of throughput, each to the same write without the proxy");
+    requirement::print(&ratios);
     requirement::judge(&args.measure.require, &ratios)
-}
-
-/// The median latency ratio of paired runs.
-fn times(ours: &[Figures], theirs: &[Figures], pick: fn(&Figures) -> Duration) -> f64 {
-    let pairs = ours.iter().zip(theirs);
-    median(pairs.map(|(our, their)| pick(our).as_secs_f64() / pick(their).as_secs_f64()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn how_many_times_as_long_is_said_pair_by_pair() {
-        let run = |seconds| Figures {
-            p999: Duration::ZERO,
-            per_second: 1.0,
-            p50: Duration::from_secs(seconds),
-            p99: Duration::from_secs(seconds * 10),
-        };
-        let (ours, theirs) = ([run(4), run(30), run(6)], [run(2), run(10), run(2)]);
-        assert_eq!(times(&ours, &theirs, |run| run.p50), 3.0);
-        assert_eq!(times(&ours, &theirs, |run| run.p99), 3.0);
-    }
 }

@@ -5,11 +5,12 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use leasehold_harness::encode;
+use bytes::Bytes;
+use leasehold_harness::{Client, encode};
 use serde_json::{Value, json};
 
 use crate::connection::Connection;
-use crate::figures::median;
+use crate::figures::{Spread, median};
 
 /// The number of locks in the domain `probe`, and also in the default domain.
 const PROBES: usize = 100;
@@ -30,13 +31,13 @@ struct Node {
     connection: Connection,
     asks: Vec<(&'static str, ReadRequest)>,
     /// Each is one request that waits.
-    _waiters: Vec<Connection>,
+    _waiters: Vec<Client>,
 }
 
 /// One read, the same on both nodes but for cursors and ids.
 enum ReadRequest {
     Get(String),
-    Post(&'static str, String),
+    Post(&'static str, Bytes),
 }
 
 /// Node-specific cursors and ids.
@@ -49,7 +50,7 @@ struct Known {
 }
 
 /// Times all reads on both nodes, prints the ratios and returns the largest.
-pub(crate) async fn compare(full: SocketAddr, few: SocketAddr) -> anyhow::Result<f64> {
+pub(crate) async fn compare(full: SocketAddr, few: SocketAddr) -> anyhow::Result<Spread> {
     let (mut full, mut few) = (Node::prepare(full).await?, Node::prepare(few).await?);
     let mut blocks: Vec<Vec<Block>> = full.asks.iter().map(|_| Vec::new()).collect();
     for _ in 0..BLOCKS {
@@ -61,12 +62,12 @@ pub(crate) async fn compare(full: SocketAddr, few: SocketAddr) -> anyhow::Result
         let left = node.contended().await?;
         ensure!(left == CONTENDED, "only {left} locks were waited for until the end");
     }
-    let mut largest: f64 = 0.0;
+    let mut largest = Spread::of([]);
     for ((name, _), blocks) in full.asks.iter().zip(&blocks) {
         let middle = |pick: fn(&Block) -> f64| median(blocks.iter().map(pick));
-        let ratio = middle(|block| block.full / block.few);
+        let ratio = Spread::of(blocks.iter().map(|block| block.full / block.few));
         let (on_full, on_few) = (middle(|b| b.full) * 1_000.0, middle(|b| b.few) * 1_000.0);
-        println!("{name:<28} {on_full:>7.3} ms, {on_few:>7.3} ms among few: {ratio:.2}");
+        println!("{name:<28} {on_full:>7.3} ms, {on_few:>7.3} ms among few: {ratio}");
         largest = largest.max(ratio);
     }
     Ok(largest)
@@ -88,7 +89,7 @@ impl Block {
                 times.push(node.time(at).await?.as_secs_f64());
             }
         }
-        Ok(Self { full: median(on_full.into_iter()), few: median(on_few.into_iter()) })
+        Ok(Self { full: median(on_full), few: median(on_few) })
     }
 }
 
@@ -132,7 +133,7 @@ fn asks(known: &Known) -> Vec<(&'static str, ReadRequest)> {
         ("domains", get("domains")),
         ("stats", get("stats")),
         ("attention", get("attention")),
-        ("fence check", ReadRequest::Post("/v1/fence/check", check.to_string())),
+        ("fence check", ReadRequest::Post("/v1/fence/check", check.to_string().into())),
     ]
 }
 
@@ -144,11 +145,11 @@ impl Node {
         (known.locks_cursor, known.leases_cursor) =
             (node.middle("/v1/locks").await?, node.middle("/v1/leases").await?);
         for i in 0..CONTENDED {
-            let mut waiter = Connection::open(addr).await?;
+            let mut waiter = Client::try_new(addr)?;
             let body = json!({
                 "resource": probe(i), "client_id": "waiter", "ttl_ms": TTL_MS, "wait_ms": WAIT_MS,
             });
-            waiter.begin("/v1/acquire-lock", body.to_string().as_bytes()).await?;
+            waiter.begin("/v1/acquire-lock", &body);
             node._waiters.push(waiter);
         }
         let started = Instant::now();
@@ -164,9 +165,7 @@ impl Node {
         for i in 0..PROBES {
             for resource in [format!("without-a-domain-{i:03}"), probe(i)] {
                 let body = json!({"resource": resource, "client_id": "probe", "ttl_ms": TTL_MS});
-                let body = body.to_string();
-                let grant = self.connection.post("/v1/acquire-lock", body.as_bytes()).await?;
-                let grant: Value = serde_json::from_slice(grant)?;
+                let grant: Value = self.connection.call("/v1/acquire-lock", &body).await?;
                 let token = grant["token"].as_u64().context("a grant has a token")?;
                 let lease = grant["lease_id"].as_str().context("a grant has a lease")?.to_owned();
                 let (locks_cursor, leases_cursor) = (String::new(), String::new());
@@ -201,14 +200,14 @@ impl Node {
     }
 
     async fn page(&mut self, path: &str) -> anyhow::Result<Value> {
-        Ok(serde_json::from_slice(self.connection.get(path).await?)?)
+        Ok(serde_json::from_slice(&self.connection.get(path).await?)?)
     }
 
     async fn time(&mut self, at: usize) -> anyhow::Result<Duration> {
         let started = Instant::now();
         match &self.asks[at].1 {
             ReadRequest::Get(path) => self.connection.get(path).await?,
-            ReadRequest::Post(path, body) => self.connection.post(path, body.as_bytes()).await?,
+            ReadRequest::Post(path, body) => self.connection.post(path, body.clone()).await?,
         };
         Ok(started.elapsed())
     }

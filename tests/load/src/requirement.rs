@@ -1,11 +1,51 @@
-//! A ratio that a comparison must reach, or must not exceed.
+//! The ratios of a comparison, and the bounds that they must keep.
 
 use std::str::FromStr;
 
 use anyhow::Context as _;
 
-/// Measured ratios with their names.
-pub(crate) type Ratios = Vec<(String, f64)>;
+use crate::figures::{Figures, Spread, ratio};
+
+/// A measured figure with its name.
+#[derive(Debug, Clone)]
+pub(crate) struct Ratio {
+    pub(crate) name: String,
+    pub(crate) spread: Spread,
+    /// The median run of the measured side and of its baseline.
+    pub(crate) sides: Option<[Figures; 2]>,
+}
+
+impl Ratio {
+    pub(crate) fn new(name: impl Into<String>, spread: Spread) -> Self {
+        Self { name: name.into(), spread, sides: None }
+    }
+
+    pub(crate) fn of_rates(name: impl Into<String>, ours: &[Figures], theirs: &[Figures]) -> Self {
+        let sides = Some([ours, theirs].map(Figures::middle));
+        Self { sides, ..Self::new(name, ratio(ours, theirs)) }
+    }
+}
+
+/// Prints a Markdown table with the columns of the manual.
+pub(crate) fn print(ratios: &[Ratio]) {
+    let row = |[name, ratio, range, rates, cpu]: [&str; 5]| {
+        println!("| {name:<20} | {ratio:>6} | {range:>13} | {rates:>17} | {cpu:>15} |");
+    };
+    row(["name", "ratio", "range", "cycles a second", "CPU µs a cycle"]);
+    row(["---"; 5]);
+    for Ratio { name, spread: Spread { median, least, most }, sides } in ratios {
+        let both =
+            |pick: fn(&Figures) -> f64| match sides.as_ref().map(|it| it.each_ref().map(pick)) {
+                Some([ours, theirs]) if ours.is_finite() => {
+                    let digits = usize::from(ours.min(theirs) < 10.0);
+                    format!("{ours:.digits$} / {theirs:.digits$}")
+                }
+                _ => String::new(),
+            };
+        let (ratio, range) = (format!("{median:.2}"), format!("{least:.2}–{most:.2}"));
+        row([name, &ratio, &range, &both(|run| run.per_second), &both(Figures::server_us)]);
+    }
+}
 
 /// `etcd@64=3`: at 64 connections at least 3 times etcd. `hot=3`: at least 3 times etcd's handovers.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,33 +66,30 @@ impl FromStr for Requirement {
 }
 
 /// Prints each verdict. Fails if a requirement is missed or was not measured.
-pub(crate) fn judge(required: &[Requirement], measured: &[(String, f64)]) -> anyhow::Result<()> {
+pub(crate) fn judge(required: &[Requirement], measured: &[Ratio]) -> anyhow::Result<()> {
     judge_by(required, measured, "at least", f64::ge)
 }
 
 /// Like [`judge`], for upper bounds.
-pub(crate) fn judge_at_most(
-    required: &[Requirement],
-    measured: &[(String, f64)],
-) -> anyhow::Result<()> {
+pub(crate) fn judge_at_most(required: &[Requirement], measured: &[Ratio]) -> anyhow::Result<()> {
     judge_by(required, measured, "at most", f64::le)
 }
 
 fn judge_by(
     required: &[Requirement],
-    measured: &[(String, f64)],
+    measured: &[Ratio],
     words: &str,
     meets: fn(&f64, &f64) -> bool,
 ) -> anyhow::Result<()> {
     let mut missed = 0;
     for one in required {
-        let found = measured.iter().find(|(what, _)| *what == one.what).map(|(_, ratio)| *ratio);
+        let found = measured.iter().find(|it| it.name == one.what).map(|it| it.spread.median);
         // A peer that completed nothing gives an infinite ratio, which proves nothing.
         let met = found.is_some_and(|ratio| ratio.is_finite() && meets(&ratio, &one.bound));
         missed += usize::from(!met);
         let verdict = if met { "met" } else { "MISSED" };
         let found = found.map_or("not measured".to_owned(), |ratio| format!("{ratio:.2}"));
-        println!("{:<14} {words:<8} {:>5.2}: {found} {verdict}", one.what, one.bound);
+        println!("{:<16} {words:<8} {:>5.2}: {found} {verdict}", one.what, one.bound);
     }
     anyhow::ensure!(missed == 0, "{missed} of {} requirements missed", required.len());
     Ok(())
@@ -62,19 +99,23 @@ fn judge_by(
 mod tests {
     use super::*;
 
+    fn measured(name: &str, value: f64) -> [Ratio; 1] {
+        [Ratio::new(name, Spread::of([value]))]
+    }
+
     #[test]
     fn what_was_not_measured_is_not_met() {
         let required = ["hot=3".parse().expect("a requirement")];
-        assert!(judge(&required, &[("hot".to_owned(), 3.0)]).is_ok());
-        assert!(judge(&required, &[("hot".to_owned(), 2.9)]).is_err());
-        assert!(judge(&required, &[("cold".to_owned(), 9.0)]).is_err());
-        assert!(judge(&required, &[("hot".to_owned(), f64::INFINITY)]).is_err());
+        assert!(judge(&required, &measured("hot", 3.0)).is_ok());
+        assert!(judge(&required, &measured("hot", 2.9)).is_err());
+        assert!(judge(&required, &measured("cold", 9.0)).is_err());
+        assert!(judge(&required, &measured("hot", f64::INFINITY)).is_err());
     }
 
     #[test]
     fn an_upper_bound_is_missed_above_it() {
         let required = ["floor=1.5".parse().expect("a requirement")];
-        assert!(judge_at_most(&required, &[("floor".to_owned(), 1.5)]).is_ok());
-        assert!(judge_at_most(&required, &[("floor".to_owned(), 1.6)]).is_err());
+        assert!(judge_at_most(&required, &measured("floor", 1.5)).is_ok());
+        assert!(judge_at_most(&required, &measured("floor", 1.6)).is_err());
     }
 }

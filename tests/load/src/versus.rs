@@ -7,9 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use leasehold_harness::Server;
 
-use crate::drive;
-use crate::figures::{alternate, median};
-use crate::session::Target;
+use crate::drive::{self, Service};
+use crate::figures::{Spread, alternate, median};
 
 /// The title, the number of connections, and whether they share one lock.
 const WORKLOADS: [(&str, usize, bool); 3] = [
@@ -17,9 +16,7 @@ const WORKLOADS: [(&str, usize, bool); 3] = [
     ("64 connections", 64, false),
     ("one hot lock, 64 waiters", 64, true),
 ];
-const FIGURES: [&str; 4] = ["cycles/s", "P50 µs", "P99 µs", "CPU µs/cycle"];
-/// Linux reports CPU time in ticks of 1/100 s.
-const TICK_MICROS: f64 = 10_000.0;
+const FIGURES: [&str; 4] = ["cycles/s", "CPU µs/cycle", "P50 µs", "P99 µs"];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -35,7 +32,7 @@ pub(crate) struct Args {
     /// Pairs of runs per workload.
     #[arg(long, default_value = "5")]
     rounds: NonZeroUsize,
-    #[arg(long, default_value_t = 3.0)]
+    #[arg(long, default_value_t = drive::SECONDS)]
     seconds: f64,
 }
 
@@ -45,12 +42,12 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
         let once = async |binary: &&PathBuf| measure(args, binary, connections, hot).await;
         let runs = alternate(&[&args.before, &args.after], args.rounds.get(), once).await?;
         println!("\nacquire + release, {title}, median of {} pairs", args.rounds);
-        println!("{:>24} {:>10} {:>13}", "before", "after", "after/before");
+        println!("{:>24} {:>10}   after/before (range)", "before", "after");
         for (at, name) in FIGURES.iter().enumerate() {
             let values = |build: usize| runs[build].iter().map(|run| run[at]);
-            let ratio = median(values(0).zip(values(1)).map(|(before, after)| after / before));
+            let ratio = Spread::of_pairs(&runs[1], &runs[0], |run| run[at]);
             let (before, after) = (median(values(0)), median(values(1)));
-            println!("{name:<13} {before:>10.0} {after:>10.0} {ratio:>13.2}");
+            println!("{name:<13} {before:>10.1} {after:>10.1}   {ratio}");
         }
     }
     Ok(())
@@ -66,22 +63,10 @@ async fn measure(
     ensure!(binary.is_file(), "{} is not a file", binary.display());
     let time = Duration::try_from_secs_f64(args.seconds).context("--seconds")?;
     let server = Server::builder(binary).inside(&args.dir).start();
-    let startup = cpu_micros(server.pid())?;
     let figures = match hot {
-        true => drive::hot(Target::Leasehold, &[server.addr()], connections, time).await?,
-        false => drive::cycles(Target::Leasehold, &[server.addr()], connections, time).await?,
+        true => Service::of(&server).hot(connections, time).await?,
+        false => Service::of(&server).cycles(connections, time).await?,
     };
-    let cpu = cpu_micros(server.pid())? - startup;
-    // Each cycle takes one token, so this count includes the warm-up, as the CPU time does.
-    let cycles =
-        server.client().get("/v1/stats").ok()["last_token"].as_f64().context("no token")?;
     let [p50, p99] = [figures.p50, figures.p99].map(|latency| latency.as_secs_f64() * 1e6);
-    Ok([figures.per_second, p50, p99, cpu / cycles])
-}
-
-/// The user and system time of a process: fields 14 and 15 of its `stat`.
-pub(crate) fn cpu_micros(pid: u32) -> anyhow::Result<f64> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    let (_, fields) = stat.rsplit_once(") ").context("no process name")?;
-    fields.split(' ').skip(11).take(2).map(|ticks| Ok(ticks.parse::<f64>()? * TICK_MICROS)).sum()
+    Ok([figures.per_second, figures.server_us(), p50, p99])
 }

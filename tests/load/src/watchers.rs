@@ -7,13 +7,12 @@ use std::time::Duration;
 use anyhow::ensure;
 use leasehold_harness::{Server, WatchItem, Watcher, ask, eventually};
 
-use crate::drive;
+use crate::drive::{self, Service};
 use crate::figures::{Figures, alternate, ratio};
-use crate::session::Target;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A release build of the server.
+    /// An optimised build of the server.
     #[arg(long)]
     leasehold_bin: PathBuf,
     /// All data goes below this directory.
@@ -27,7 +26,7 @@ pub(crate) struct Args {
     /// Pairs of runs, with and without watchers, in alternating order.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    #[arg(long, default_value_t = 3.0)]
+    #[arg(long, default_value_t = drive::SECONDS)]
     seconds: f64,
     /// Fail if the ratio is below this.
     #[arg(long)]
@@ -41,7 +40,7 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     let (addr, time) = (server.addr(), Duration::from_secs_f64(args.seconds));
     let measure = async |&count: &usize| {
         let watchers = (0..count).map(|i| connect(addr, i)).collect();
-        let figures = drive::cycles(Target::Leasehold, &[addr], args.connections, time).await?;
+        let figures = Service::of(&server).cycles(args.connections, time).await?;
         check_and_close(&server, watchers).map(|()| figures)
     };
     let runs = alternate(&[args.watchers, 0], args.rounds, measure).await?;
@@ -49,8 +48,8 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     let ratio = ratio(with, without);
     println!("with     {}", Figures::middle(with));
     println!("without  {}", Figures::middle(without));
-    println!("with {} watchers of other names: {ratio:.2} of the cycles without", args.watchers);
-    ensure!(args.at_least.is_none_or(|least| ratio >= least), "too slow with watchers");
+    println!("with {} watchers of other names: {ratio} of the cycles without", args.watchers);
+    ensure!(args.at_least.is_none_or(|least| ratio.median >= least), "too slow with watchers");
     Ok(())
 }
 

@@ -1,17 +1,15 @@
 //! One node of each service: started, described, warmed up, and measured in turns.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use leasehold_harness::Server;
 
-use super::{CONNECTIONS, Part};
-use crate::figures::{Figures, alternate};
+use super::{Args, CONNECTIONS, Part};
+use crate::drive::{Service, cpu_time};
+use crate::figures::alternate;
 use crate::peers::{self, Peer};
 use crate::session::Target;
-use crate::versus::cpu_micros;
-use crate::{Compare, drive};
 
 /// The servers are quiet when they use no tick of CPU time for this long.
 const QUIET: Duration = Duration::from_millis(30);
@@ -27,7 +25,7 @@ pub(super) struct Field {
 
 impl Field {
     /// Prints what is compared, so that a reader can judge whether it is fair.
-    pub(super) async fn start(args: &Compare, time: Duration) -> anyhow::Result<Self> {
+    pub(super) async fn start(args: &Args, time: Duration) -> anyhow::Result<Self> {
         println!("each service syncs to {} before it answers", args.dir.display());
         let leasehold = Server::builder(&args.leasehold_bin).inside(&args.dir).start();
         println!("{}: all settings as they come", peers::version(&args.leasehold_bin)?);
@@ -49,40 +47,25 @@ impl Field {
             let peer = Peer::zookeeper(&args.zookeeper_jar, &args.dir)?;
             println!("its JVM warms up for {} s", args.jvm_warm_up);
             let quarter = Duration::from_secs(args.jvm_warm_up.into()) / 4;
-            drive::hot(Target::Zookeeper, &[peer.addr], CONNECTIONS, quarter).await?;
-            drive::cycles(Target::Zookeeper, &[peer.addr], CONNECTIONS, 3 * quarter).await?;
+            let service = peer.service(Target::Zookeeper);
+            if !quarter.is_zero() {
+                service.hot(CONNECTIONS, quarter).await?;
+                service.cycles(CONNECTIONS, 3 * quarter).await?;
+            }
             peers.insert(Target::Zookeeper, peer);
         }
         Ok(Self { leasehold, time, rounds: args.rounds, peers })
     }
 
-    /// The address and the process id.
-    fn find(&self, target: Target) -> Option<(SocketAddr, u32)> {
-        match target {
-            Target::Leasehold => Some((self.leasehold.addr(), self.leasehold.pid())),
-            Target::EtcdGrpc => self.find(Target::Etcd),
-            _ => self.peers.get(&target).map(|peer| (peer.addr, peer.pid())),
-        }
-    }
-
     pub(super) fn has(&self, target: Target) -> bool {
-        self.find(target).is_some()
+        target == Target::Leasehold || self.peers.contains_key(&target)
     }
 
-    pub(super) fn addr(&self, target: Target) -> SocketAddr {
-        self.find(target).expect("it runs").0
-    }
-
-    pub(super) fn cpu_seconds(&self, target: Target) -> anyhow::Result<f64> {
-        Ok(cpu_micros(self.find(target).expect("it runs").1)? / 1e6)
-    }
-
-    pub(super) async fn cycles(
-        &self,
-        target: Target,
-        connections: usize,
-    ) -> anyhow::Result<Figures> {
-        drive::cycles(target, &[self.addr(target)], connections, self.time).await
+    pub(super) fn service(&self, target: Target) -> Service {
+        match target {
+            Target::Leasehold => Service::of(&self.leasehold),
+            _ => self.peers[&target].service(target),
+        }
     }
 
     /// Prints the title and returns the runs by contender.
@@ -102,13 +85,12 @@ impl Field {
 
     /// Gives the work that one server has put off a moment to end, so that it does not slow the next.
     async fn settle(&self) -> anyhow::Result<()> {
-        let used = || -> anyhow::Result<f64> {
-            self.peers.values().map(Peer::pid).chain([self.leasehold.pid()]).map(cpu_micros).sum()
-        };
+        let all: Vec<_> =
+            self.peers.values().map(Peer::pid).chain([self.leasehold.pid()]).collect();
         for _ in 0..QUIET_TRIES {
-            let before = used()?;
+            let before = cpu_time(&all)?;
             tokio::time::sleep(QUIET).await;
-            if used()? <= before {
+            if cpu_time(&all)? <= before {
                 break;
             }
         }

@@ -4,29 +4,29 @@ use std::path::Path;
 
 use super::field::Field;
 use crate::drive::{Writer, closed_loops};
-use crate::figures::{Figures, median};
+use crate::figures::{Figures, Spread};
 use crate::plain_log::PlainLog;
-use crate::requirement::Ratios;
+use crate::requirement::Ratio;
 use crate::session::Target;
 
 /// The median cycles of Leasehold and of the durable server, as multiples of the floor.
-pub(super) async fn ratios(field: &Field, dir: &Path) -> anyhow::Result<Ratios> {
+pub(super) async fn ratios(field: &Field, dir: &Path) -> anyhow::Result<Vec<Ratio>> {
     let contenders = [Some(Target::Leasehold), Some(Target::Durable), Some(Target::Constant), None];
     let once = async |contender: &Option<Target>| match *contender {
-        Some(target) => field.cycles(target, 1).await,
-        None => closed_loops(vec![Syncs(PlainLog::open(dir)?)], field.time).await,
+        Some(target) => field.service(target).cycles(1, field.time).await,
+        None => closed_loops(vec![Syncs(PlainLog::open(dir)?)], &[], field.time).await,
     };
     let runs = field.alternate("the floor of a cycle, 1 connection", &contenders, once).await?;
     for (contender, runs) in contenders.iter().zip(&runs) {
-        println!("{:<12} {}", contender.map_or("two syncs", Target::name), Figures::middle(runs));
+        println!("{:<10} {}", contender.map_or("two syncs", Target::name), Figures::middle(runs));
     }
     let of_floor = |ours: &[Figures]| {
         let floors = runs[2].iter().zip(&runs[3]).map(|(http, disk)| http.p50 + disk.p50);
-        median(ours.iter().zip(floors).map(|(ours, floor)| ours.p50.div_duration_f64(floor)))
+        Spread::of(ours.iter().zip(floors).map(|(ours, floor)| ours.p50.div_duration_f64(floor)))
     };
     Ok(vec![
-        ("floor".to_owned(), of_floor(&runs[0])),
-        ("floor-durable".to_owned(), of_floor(&runs[1])),
+        Ratio::new("floor", of_floor(&runs[0])),
+        Ratio::new("floor-durable", of_floor(&runs[1])),
     ])
 }
 
