@@ -3,9 +3,11 @@
 //! Tags 0 to 18 are version 1 and equal the variant's position in [`Command`]. Later tags are
 //! listed here, because a command that gains a field takes a second tag.
 
-use super::{DecodeError, Reader, write_bare};
+use super::{DecodeError, Grow, Reader};
 use leasehold_core::Command;
 use leasehold_core::command::{Acquire, OpenLease};
+use postcard::ser_flavors::{Flavor, Size};
+use postcard::serialize_with_flavor as write;
 
 const ACQUIRE_FROM: u32 = 19;
 const OPEN_LEASE_FROM: u32 = 20;
@@ -14,18 +16,27 @@ const NOTE_RENEWALS: u32 = 22;
 const WRITE_CATALOG: u32 = 23;
 
 pub(super) fn write_command(command: &Command, out: &mut Vec<u8>) {
-    match command {
+    encode(command, Grow(out));
+}
+
+/// The size of a command in a log entry. Allocates nothing.
+pub(crate) fn command_bytes(command: &Command) -> usize {
+    encode(command, Size::default())
+}
+
+fn encode<F: Flavor>(command: &Command, out: F) -> F::Output {
+    let written = match command {
         Command::Acquire(acquire) => match acquire.address {
-            Some(address) => write_bare(&(ACQUIRE_FROM, acquire, address), out),
-            None => write_bare(command, out),
+            Some(address) => write(&(ACQUIRE_FROM, acquire, address), out),
+            None => write(command, out),
         },
         Command::OpenLease(open) => match open.address {
-            Some(address) => write_bare(&(OPEN_LEASE_FROM, open, address), out),
-            None => write_bare(command, out),
+            Some(address) => write(&(OPEN_LEASE_FROM, open, address), out),
+            None => write(command, out),
         },
-        Command::RaiseTokenFloor { floor } => write_bare(&(RAISE_TOKEN_FLOOR, floor), out),
-        Command::NoteRenewals(renewals) => write_bare(&(NOTE_RENEWALS, renewals), out),
-        Command::WriteCatalog(write) => write_bare(&(WRITE_CATALOG, write), out),
+        Command::RaiseTokenFloor { floor } => write(&(RAISE_TOKEN_FLOOR, floor), out),
+        Command::NoteRenewals(renewals) => write(&(NOTE_RENEWALS, renewals), out),
+        Command::WriteCatalog(change) => write(&(WRITE_CATALOG, change), out),
         // Version 1. There is no wildcard, so a new variant does not compile without a tag.
         Command::Release(_)
         | Command::Renew { .. }
@@ -43,8 +54,9 @@ pub(super) fn write_command(command: &Command, out: &mut Vec<u8>) {
         | Command::Found { .. }
         | Command::ConfirmEnded { .. }
         | Command::RaiseLevel { .. }
-        | Command::EndHold { .. } => write_bare(command, out),
-    }
+        | Command::EndHold { .. } => write(command, out),
+    };
+    written.expect("no output is bounded, and every skipped variant has a tag")
 }
 
 pub(super) fn read_command(reader: &mut Reader<'_>) -> Result<Command, DecodeError> {

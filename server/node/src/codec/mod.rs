@@ -34,6 +34,7 @@ pub(crate) use backup::{
     decode_backup_end, decode_backup_head, decode_backup_piece, encode_backup_end,
     encode_backup_head, encode_backup_piece,
 };
+pub(crate) use command::command_bytes;
 pub(crate) use entry::{Peeked, decode_entry, encode_entry, peek_entry};
 pub(crate) use history::{
     decode_audit, decode_changes, decode_record, encode_audit, encode_changes, encode_record,

@@ -8,15 +8,16 @@
 use crate::answer::Failure;
 use crate::config::QueueSettings;
 use crate::leader::hub::cell::ReplyTo;
-use crate::runtime;
+use crate::{codec, runtime};
 use leasehold_core::Command;
-use leasehold_core::command::Action;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 /// An entry stays below the bound of a Raft entry (256 KiB) with room for its frame.
 const BATCH_BYTES_MAX: usize = 192 << 10;
+/// A lease id and a time. The batcher notes the last renewal of each lease that a command may end.
+const RENEWAL_BYTES: usize = 16 + 10;
 /// How long a patient command waits for a batch to join.
 const PATIENCE: Duration = Duration::from_millis(1);
 
@@ -40,13 +41,18 @@ pub(crate) struct Proposal {
     pub(crate) deadline: Option<Instant>,
     pub(crate) queued: Instant,
     patient: bool,
+    /// The most that it adds to an entry.
+    bytes: usize,
     /// The lease of the grant that the command may end.
     pub(crate) lease: Option<leasehold_core::LeaseId>,
 }
 
 impl Proposal {
     pub(crate) fn new(command: Command, reply: ReplyTo, deadline: Option<Instant>) -> Self {
-        Self { command, reply, deadline, queued: runtime::now(), patient: false, lease: None }
+        let leases = if let Command::Expire { leases, .. } = &command { leases.len() } else { 1 };
+        let bytes = codec::command_bytes(&command) + leases * RENEWAL_BYTES;
+        let queued = runtime::now();
+        Self { command, reply, deadline, queued, patient: false, bytes, lease: None }
     }
 
     /// A patient proposal waits briefly to join a batch instead of starting one.
@@ -133,7 +139,7 @@ impl Proposals {
         let mut guard = self.queues.lock();
         let queues = &mut *guard;
         // Reserve room for one background command, or a busy service would never expire a lease.
-        let kept = queues.background.front().map_or(0, |next| command_bytes(&next.command));
+        let kept = queues.background.front().map_or(0, |next| next.bytes);
         batch.bytes += kept;
         batch.max -= usize::from(kept > 0 && batch.max > 1);
         batch.fill(&mut queues.ends, usize::MAX, |_| false, &mut dropped);
@@ -171,7 +177,7 @@ impl Batching {
     ) {
         let mut taken = 0;
         while let Some(next) = queue.front() {
-            let bytes = command_bytes(&next.command);
+            let bytes = next.bytes;
             let full = self.proposals.len() >= self.max || self.bytes + bytes > BATCH_BYTES_MAX;
             if taken >= at_most || (full && !self.proposals.is_empty()) {
                 return;
@@ -186,70 +192,6 @@ impl Batching {
             self.proposals.push(proposal);
         }
     }
-}
-
-/// An upper bound on the encoded size of a command.
-fn command_bytes(command: &Command) -> usize {
-    /// Numbers, tags and lengths of any one command.
-    const FIXED: usize = 160;
-    match command {
-        Command::Acquire(request) => {
-            let holding: usize =
-                request.holding.iter().map(|held| held.resource.as_str().len() + 16).sum();
-            let metadata = request.metadata.iter().flat_map(|pairs| pairs.iter());
-            let metadata: usize = metadata.map(|(key, value)| key.len() + value.len() + 8).sum();
-            let policies = request.policies.iter().flat_map(|all| all.iter());
-            let policies: usize =
-                policies.map(|p| p.name.len() + p.version.len() + p.verdict.len() + 12).sum();
-            let names = request.resource.as_str().len() + owner_bytes(&request.owner);
-            FIXED
-                + names
-                + request.request_id.as_ref().map_or(0, |id| id.as_str().len())
-                + holding
-                + metadata
-                + policies
-        }
-        Command::Release(grant) | Command::Renew { grant, .. } => {
-            let client = grant.caller.client.as_ref().map_or(0, |client| client.as_str().len());
-            FIXED + grant.resource.as_str().len() + client + grant.caller.principal.as_str().len()
-        }
-        Command::OpenLease(open) => {
-            let metadata = open.metadata.iter().flat_map(|pairs| pairs.iter());
-            FIXED
-                + owner_bytes(&open.owner)
-                + metadata.map(|(key, value)| key.len() + value.len() + 8).sum::<usize>()
-        }
-        Command::Administer(order) => {
-            let words = order.by.as_str().len() + order.source.len() + order.reason.len();
-            let target = match &order.action {
-                Action::ForceRelease { resource, .. } => resource.as_str().len(),
-                Action::SetDomain { domain, .. } => domain.len(),
-                Action::ChangeCatalog { action, target } => action.len() + target.len(),
-                Action::RevokeLease { .. }
-                | Action::ChangeCluster { .. }
-                | Action::Hold { .. }
-                | Action::LiftHold => 0,
-            };
-            FIXED + words + target
-        }
-        Command::WriteCatalog(write) => {
-            let words = write.audit.iter().flat_map(|audit| {
-                [audit.by.as_str(), &*audit.source, &*audit.reason, &*audit.action, &*audit.target]
-            });
-            FIXED + write.bytes() + words.map(str::len).sum::<usize>()
-        }
-        // With the last renewal of each.
-        Command::Expire { leases, .. } => FIXED + leases.len() * 48,
-        Command::ConfirmEnded { tokens, .. } => FIXED + tokens.len() * 10,
-        Command::CancelWait { owner, request_id } => {
-            FIXED + owner_bytes(owner) + request_id.as_str().len()
-        }
-        _ => 2 * FIXED,
-    }
-}
-
-fn owner_bytes(owner: &leasehold_core::Owner) -> usize {
-    owner.principal.as_str().len() + owner.client.as_str().len()
 }
 
 #[cfg(test)]

@@ -85,7 +85,10 @@ fn a_batch_is_bounded_by_count_and_by_bytes() {
             .expect("there is room");
     }
     let batch = queue.cut(runtime::now());
-    let bytes: usize = batch.iter().map(|proposal| command_bytes(&proposal.command)).sum();
+    let renewals = leases.iter().map(|lease| (*lease, u64::MAX)).cycle().take(64 * batch.len());
+    let mut commands = vec![Command::NoteRenewals(renewals.collect())];
+    commands.extend(batch.into_iter().map(|proposal| proposal.command));
+    let bytes: usize = commands.iter().map(codec::command_bytes).sum();
     assert!(bytes <= BATCH_BYTES_MAX && bytes > BATCH_BYTES_MAX / 2, "{bytes} bytes");
 }
 
