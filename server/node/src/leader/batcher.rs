@@ -42,7 +42,7 @@ pub(crate) struct Batcher {
     leading: watch::Receiver<Option<CommittedLeader>>,
     /// Held while a batch is cut and handed over, so that batches enter Raft in the order in
     /// which they were cut.
-    gate: Mutex<Gate>,
+    flight: Mutex<Flight>,
     alarm_set: Notify,
     /// Raft is done with a batch.
     settled: Notify,
@@ -50,7 +50,7 @@ pub(crate) struct Batcher {
 }
 
 #[derive(Debug, Default)]
-struct Gate {
+struct Flight {
     in_flight: usize,
     seq: u64,
     /// Raft did not take the last batch at once; nothing may overtake it.
@@ -67,7 +67,7 @@ pub(crate) struct Held(Arc<Batcher>);
 impl Held {
     /// Returns when no batch is in flight.
     pub(crate) async fn idle(&self) {
-        while self.0.gate.lock().in_flight > 0 {
+        while self.0.flight.lock().in_flight > 0 {
             self.0.settled.notified().await;
         }
     }
@@ -75,7 +75,7 @@ impl Held {
 
 impl Drop for Held {
     fn drop(&mut self) {
-        self.0.gate.lock().held = false;
+        self.0.flight.lock().held = false;
         self.0.kick();
     }
 }
@@ -105,7 +105,7 @@ impl Batcher {
             shared: replica.shared.clone(),
             level: AtomicU16::new(0),
             leading: replica.leading.clone(),
-            gate: Mutex::default(),
+            flight: Mutex::default(),
             alarm_set: Notify::new(),
             settled: Notify::new(),
             spawner: runtime::Spawner::here(),
@@ -203,18 +203,18 @@ impl Batcher {
 
     /// Pauses hand-overs until the guard is dropped; `None` if they are already paused.
     pub(crate) fn hold(self: &Arc<Self>) -> Option<Held> {
-        let was_held = std::mem::replace(&mut self.gate.lock().held, true);
+        let was_held = std::mem::replace(&mut self.flight.lock().held, true);
         (!was_held).then(|| Held(self.clone()))
     }
 
     fn hand_over_ready(self: &Arc<Self>) {
-        let mut gate = self.gate.lock();
+        let mut flight = self.flight.lock();
         loop {
             // Checked first: without a leader, nothing may wait for a batch of an earlier term.
             let Some(leader) = *self.leading.borrow() else {
                 return self.fail_queued(&Failure::NoLeader);
             };
-            if gate.in_flight >= self.proposals.in_flight_max() || gate.blocked || gate.held {
+            if flight.in_flight >= self.proposals.in_flight_max() || flight.blocked || flight.held {
                 // The thread that makes room kicks again.
                 return;
             }
@@ -223,8 +223,8 @@ impl Batcher {
                 None => return,
                 // Only patient commands are queued. An alarm that is set already is for older ones.
                 Some(at) if at > now => {
-                    if gate.alarm.is_none() {
-                        gate.alarm = Some(at);
+                    if flight.alarm.is_none() {
+                        flight.alarm = Some(at);
                         self.alarm_set.notify_one();
                     }
                     return;
@@ -235,20 +235,20 @@ impl Batcher {
             if proposals.is_empty() {
                 continue;
             }
-            self.hand_over(&mut gate, leader, proposals, now);
+            self.hand_over(&mut flight, leader, proposals, now);
         }
     }
 
     fn hand_over(
         self: &Arc<Self>,
-        gate: &mut Gate,
+        flight: &mut Flight,
         leader: CommittedLeader,
         proposals: Vec<Proposal>,
         cut: Instant,
     ) {
-        gate.seq += 1;
-        gate.in_flight += 1;
-        let seq = gate.seq;
+        flight.seq += 1;
+        flight.in_flight += 1;
+        let seq = flight.seq;
         let mut commands = Vec::with_capacity(proposals.len());
         let mut replies = Vec::with_capacity(proposals.len());
         let at_ms = runtime::wall_clock_ms();
@@ -272,11 +272,11 @@ impl Batcher {
         if write.as_mut().now_or_never().is_none() {
             // Raft's channel is full, or tokio's task budget is used up. The calling request may be
             // dropped at any time, so a task of its own finishes the write.
-            gate.blocked = true;
+            flight.blocked = true;
             let this = self.clone();
             self.spawner.spawn(async move {
                 write.await;
-                this.gate.lock().blocked = false;
+                this.flight.lock().blocked = false;
                 this.kick();
             });
         }
@@ -322,7 +322,7 @@ impl Batcher {
                 self.give_up(handed.batch.seq, &Failure::UNKNOWN);
             }
         }
-        self.gate.lock().in_flight -= 1;
+        self.flight.lock().in_flight -= 1;
         self.settled.notify_one();
         self.kick();
     }
@@ -352,7 +352,7 @@ impl Batcher {
         let mut leading = self.leading.clone();
         loop {
             self.kick();
-            let alarm = self.gate.lock().alarm;
+            let alarm = self.flight.lock().alarm;
             let rings = async {
                 match alarm {
                     Some(at) => runtime::sleep_until(at).await,
@@ -361,7 +361,7 @@ impl Batcher {
             };
             tokio::select! {
                 () = self.alarm_set.notified() => {}
-                () = rings => self.gate.lock().alarm = None,
+                () = rings => self.flight.lock().alarm = None,
                 changed = leading.changed() => if changed.is_err() { return },
             }
         }

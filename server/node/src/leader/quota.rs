@@ -25,9 +25,9 @@ pub(crate) struct Quota {
     in_flight: Clients,
 }
 
-/// The result of an attempt to admit a request.
+/// The result of an attempt to count a request against its client's bound.
 pub(crate) enum QuotaCheck {
-    Admitted(Admitted),
+    Room(Counted),
     Full {
         max: u64,
     },
@@ -35,7 +35,7 @@ pub(crate) enum QuotaCheck {
     Wait(watch::Receiver<()>),
 }
 
-/// A client's requests that were admitted and are not applied yet.
+/// A client's requests that were counted and are not applied yet.
 #[derive(Debug, Default)]
 struct Unapplied {
     count: u64,
@@ -48,14 +48,14 @@ struct Unapplied {
 
 /// Counts one request as in flight until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Admitted {
+pub(crate) struct Counted {
     client: u64,
     grants: u32,
     tickets: u32,
     in_flight: Clients,
 }
 
-impl Drop for Admitted {
+impl Drop for Counted {
     fn drop(&mut self) {
         let mut in_flight = self.in_flight.lock();
         if let Some(client) = in_flight.get_mut(&self.client) {
@@ -100,9 +100,9 @@ impl Quota {
         Self { max, hasher: RandomState::new(), in_flight: Arc::default() }
     }
 
-    /// Admits a request within its client's bound. A repeat always passes. The caller holds the
+    /// Counts a request within its client's bound. A repeat always passes. The caller holds the
     /// table lock, so no request moves from one count to the other.
-    pub(crate) fn try_admit(&self, table: &LockTable, demand: Demand<'_>) -> QuotaCheck {
+    pub(crate) fn try_count(&self, table: &LockTable, demand: Demand<'_>) -> QuotaCheck {
         let (room, max) = self.room(table, demand);
         if room == 0 {
             return QuotaCheck::Full { max };
@@ -117,12 +117,7 @@ impl Quota {
         unapplied.count += 1;
         unapplied.grants += grants;
         unapplied.tickets += tickets;
-        QuotaCheck::Admitted(Admitted {
-            client,
-            grants,
-            tickets,
-            in_flight: self.in_flight.clone(),
-        })
+        QuotaCheck::Room(Counted { client, grants, tickets, in_flight: self.in_flight.clone() })
     }
 
     /// A client's grants and tickets, counting its requests in flight.

@@ -2,7 +2,7 @@
 
 use super::Node;
 use crate::answer::{ANSWER_WITHIN, Call, Failure};
-use crate::leader::quota::{Admitted, Demand, QuotaCheck};
+use crate::leader::quota::{Counted, Demand, QuotaCheck};
 use crate::runtime;
 
 impl Node {
@@ -33,16 +33,16 @@ impl Node {
         Ok(())
     }
 
-    /// Repeats a quota `check` until it admits or refuses the request.
-    pub(crate) async fn admit(
+    /// Repeats a quota `check` until it counts or refuses the request.
+    pub(crate) async fn count_in(
         &self,
         call: Call,
         demand: Demand<'_>,
         mut check: QuotaCheck,
-    ) -> Result<Admitted, Failure> {
+    ) -> Result<Counted, Failure> {
         loop {
             let mut settled = match check {
-                QuotaCheck::Admitted(admitted) => return Ok(admitted),
+                QuotaCheck::Room(counted) => return Ok(counted),
                 QuotaCheck::Full { max } => {
                     self.inner.metrics.count_refusal("client_grants");
                     return Err(Failure::ClientFull { max });
@@ -55,7 +55,7 @@ impl Node {
                 return Err(Failure::Overloaded);
             }
             self.inner.replica.check_open()?;
-            check = self.inner.leader.quota.try_admit(&self.table(), demand);
+            check = self.inner.leader.quota.try_count(&self.table(), demand);
         }
     }
 }

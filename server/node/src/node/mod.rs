@@ -60,7 +60,7 @@ pub(crate) struct Inner {
     opened: parking_lot::Mutex<Option<Opened>>,
 }
 
-/// What admits, proposes and times requests while this node leads.
+/// What bounds, proposes and times requests while this node leads.
 pub(crate) struct LeaderParts {
     pub(crate) hub: Arc<Hub>,
     pub(crate) batcher: Arc<Batcher>,

@@ -279,7 +279,7 @@ async fn start_raft(
     .await
     .map_err(|cause| StartError::damaged(format!("raft did not start: {cause}"), config))?;
     contact.follow(raft.data_metrics());
-    // Wait until Raft has published the membership, which the admission of peers needs.
+    // Wait until Raft has published the membership, which decides what peers may ask.
     raft.with_raft_state(|_| ()).await.map_err(|cause| StartError::Raft(cause.to_string()))?;
     identity.follow(raft.server_metrics());
     let alone_for = config.peers.as_ref().map(|_| config.timing.election()).unwrap_or_default();

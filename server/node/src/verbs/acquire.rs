@@ -144,10 +144,10 @@ impl Node {
             leader.token_floor.check(&table)?;
             (
                 request.wait && table.is_held(&request.resource),
-                leader.quota.try_admit(&table, demand),
+                leader.quota.try_count(&table, demand),
             )
         };
-        let cell = Cell::new(Some(self.admit(call, demand, quota).await?));
+        let cell = Cell::new(Some(self.count_in(call, demand, quota).await?));
         let (answer, resolution) = oneshot::channel();
         let has_request_id = request.request_id.is_some();
         let reply = ReplyTo::Acquire(Acquirer { cell: cell.clone(), answer, has_request_id });

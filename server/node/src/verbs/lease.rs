@@ -19,8 +19,8 @@ impl Node {
         self.inner.replica.check_open()?;
         self.check_storage()?;
         let demand = Demand::Lease(&request.owner);
-        let check = self.inner.leader.quota.try_admit(&self.table(), demand);
-        let _admitted = self.admit(call, demand, check).await?;
+        let check = self.inner.leader.quota.try_count(&self.table(), demand);
+        let _counted = self.count_in(call, demand, check).await?;
         let lease = request.lease;
         let entry = self
             .batcher()

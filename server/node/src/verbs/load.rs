@@ -1,4 +1,4 @@
-//! What an admission may know about a request, from this node's memory and without a quorum round.
+//! What a policy may know about a request, from this node's memory and without a quorum round.
 
 use crate::answer::Holder;
 use crate::node::Node;

@@ -1,4 +1,4 @@
-//! This node's identity, and which callers it admits.
+//! This node's identity, and which callers it trusts.
 //!
 //! As in Raft, the members are those of the newest membership in the log, committed or not. It is
 //! known from the start, before any entry is applied.
@@ -73,7 +73,7 @@ impl From<&Hello> for Caller {
 
 /// Which requests a caller may send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Admission {
+pub(super) enum Trust {
     /// A member.
     Everything,
     /// Perhaps a member that this node does not know of yet.
@@ -232,17 +232,17 @@ impl Identity {
     /// term and log. Forwarded requests and reads are for members only.
     ///
     /// Source: Ongaro's dissertation (2014), section 4.1.
-    pub(super) fn admits(&self, caller: &Caller) -> Admission {
+    pub(super) fn trusts(&self, caller: &Caller) -> Trust {
         if let Some(known) = self.member_incarnation(caller.id) {
             let process = self.processes.lock().get(&caller.id).copied();
             let same = known == caller.incarnation && process.is_none_or(|it| it == caller.process);
-            return if same { Admission::Everything } else { Admission::Nothing };
+            return if same { Trust::Everything } else { Trust::Nothing };
         }
         let ours = self.cluster();
         if self.is_empty() || (ours.is_some() && ours == caller.cluster) {
-            return Admission::Raft;
+            return Trust::Raft;
         }
-        Admission::Nothing
+        Trust::Nothing
     }
 
     /// This node's cluster, and whether the caller is a member of it.

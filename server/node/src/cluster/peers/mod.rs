@@ -2,7 +2,7 @@
 //!
 //! | file | holds |
 //! | --- | --- |
-//! | `identity` | this node's identity; which callers it admits |
+//! | `identity` | this node's identity; which callers it trusts |
 //! | `copies` | two processes under one identity |
 //! | `client` | the calling end: dialling, handshake, requests |
 //! | `listener`, `serve` | the serving end |

@@ -1,7 +1,7 @@
 //! Serves one peer connection, passing its requests to Raft in order.
 
 use super::append_age::FollowerSide;
-use super::identity::{Admission, Caller};
+use super::identity::{Caller, Trust};
 use super::listener::Host;
 use super::snapshot::Arriving;
 use super::{Frames, HANDSHAKE_WITHIN};
@@ -60,7 +60,7 @@ pub(super) async fn serve(mut frames: Frames, host: Host, caller: Caller) -> io:
                     let ask = codec::decode_peer_request(&frame?, us.knows());
                     // A stranger must not be able to mark this node as outdated.
                     if let Err(DecodeError::Commands { needs, .. }) = ask
-                        && us.admits(&serving.caller) != Admission::Nothing
+                        && us.trusts(&serving.caller) != Trust::Nothing
                     {
                         us.require_version(needs);
                     }
@@ -89,7 +89,7 @@ async fn next_frame(
     caller: &Caller,
     frames: &mut Frames,
 ) -> Option<io::Result<BytesMut>> {
-    if host.us.admits(caller) != Admission::Nothing {
+    if host.us.trusts(caller) != Trust::Nothing {
         return frames.next().await;
     }
     runtime::timeout_at(runtime::now() + HANDSHAKE_WITHIN, frames.next()).await.flatten()
@@ -147,15 +147,15 @@ impl Serving {
         if self.lacks_space_for(ask) {
             return Some("its disk is full");
         }
-        match (self.host.us.admits(&self.caller), ask) {
+        match (self.host.us.trusts(&self.caller), ask) {
             // A removed node learns of its removal from the status, and may not know its cluster
             // id.
-            (Admission::Everything, _) | (_, PeerRequest::Status(_)) => None,
+            (Trust::Everything, _) | (_, PeerRequest::Status(_)) => None,
             (_, PeerRequest::Session | PeerRequest::ReadIndex | PeerRequest::Report(..)) => {
                 Some("only members of the cluster may ask that")
             }
-            (Admission::Raft, _) => None,
-            (Admission::Nothing, _) => Some("the caller is no member of the cluster"),
+            (Trust::Raft, _) => None,
+            (Trust::Nothing, _) => Some("the caller is no member of the cluster"),
         }
     }
 

@@ -5,7 +5,7 @@
 
 use crate::answer::Failure;
 use crate::leader::hub::due::PassOn;
-use crate::leader::quota::Admitted;
+use crate::leader::quota::Counted;
 use leasehold_core::TicketId;
 use leasehold_core::outcome::{Grant, Outcome};
 use parking_lot::Mutex;
@@ -32,13 +32,13 @@ pub(crate) enum Phase {
 #[derive(Debug)]
 pub(crate) struct Cell {
     /// The request counts against its client's quota until its command has an outcome.
-    progress: Mutex<(Phase, Option<Admitted>)>,
+    progress: Mutex<(Phase, Option<Counted>)>,
     changed: Notify,
 }
 
 impl Cell {
-    pub(crate) fn new(admitted: Option<Admitted>) -> Arc<Self> {
-        Arc::new(Self { progress: Mutex::new((Phase::Proposed, admitted)), changed: Notify::new() })
+    pub(crate) fn new(counted: Option<Counted>) -> Arc<Self> {
+        Arc::new(Self { progress: Mutex::new((Phase::Proposed, counted)), changed: Notify::new() })
     }
 
     pub(crate) fn phase(&self) -> Phase {

@@ -1,6 +1,6 @@
 //! Where the other members are, and which process speaks for each. `copies` has the rules.
 
-use super::{Admission, Caller, Identity, member_of};
+use super::{Caller, Identity, Trust, member_of};
 use crate::codec::{Hello, NodeInfo};
 use crate::runtime;
 use crate::types::{LogId, Member, StoredMembership};
@@ -45,7 +45,7 @@ impl Identity {
 
     /// Records both addresses that a member announces.
     pub(in crate::cluster::peers) fn note(&self, caller: &Caller, info: &NodeInfo) {
-        if self.admits(caller) == Admission::Everything {
+        if self.trusts(caller) == Trust::Everything {
             self.keep(caller.id, member_of(info));
         }
     }
