@@ -3,7 +3,7 @@
 //! Version 4 of the commands stores only audit records, which version 3 can hold by their names. So
 //! every backup is of version 3 at most. What version 2 stores is only for display, so a backup for
 //! release 0.1.0 restores the same locks and tokens without it. Version 3 stores nothing before the
-//! first write of the catalog. After that there is no such backup: it would lack the policies.
+//! first write of the catalog. After that there is no such backup: it would lack the catalog.
 
 use crate::change::action_name;
 use crate::codec::{self, DecodeError};
