@@ -233,8 +233,9 @@ fn render(report: &Report) -> String {
     let held = match report.hold_ms {
         0 => "locks are granted as soon as it starts".to_owned(),
         ms => format!(
-            "nothing is granted in the first {} after it starts; a lock that is not on record \
-                 may have been granted for longer, which only --wait covers",
+            "nothing is granted in the first {} after it starts\n\
+             if a lock with a longer TTL may have been granted after this data was saved, \
+             start over with --wait and that TTL",
             human(ms)
         ),
     };
