@@ -2,10 +2,10 @@
 
 use crate::codec::{Marks, SlotHead};
 use crate::storage::log::{self, Found};
-use crate::storage::open::agreement::{HistoryFile, StateFile, majority};
+use crate::storage::open::agreement::{HistoryFile, StateFile, strangers};
 use crate::storage::open::directory::{self, Barrier, Format};
 use crate::storage::open::{OpenError, log_file};
-use crate::storage::{history, state, watermark};
+use crate::storage::watermark;
 use leasehold_core::{Command, LockTable};
 use std::fs::File;
 use std::path::Path;
@@ -42,15 +42,9 @@ impl Salvage {
         let state = usable(StateFile::read(dir, node, Command::NEWEST), &mut losses)?;
         let history = usable(HistoryFile::read(dir), &mut losses)?;
 
-        let owners = [
-            log.as_ref().map(|log| log.contents.incarnation),
-            marks.as_ref().map(|marks| marks.incarnation),
-            state.as_ref().and_then(|state| state.owner),
-            history.and_then(|history| history.owner),
-        ];
-        let own = owners.map(|owner| owner.is_none() || owner == majority(&owners));
-        let names = [log::FILE, watermark::FILE, state::FILE, history::FILE];
-        let strange = names.into_iter().zip(own).filter(|(_, own)| !own);
+        let files = strangers(log.as_ref(), marks.as_ref(), state.as_ref(), history);
+        let own = files.map(|(_, is_strange)| !is_strange);
+        let strange = files.into_iter().filter(|(_, is_strange)| *is_strange);
         losses
             .extend(strange.map(|(name, _)| format!("{name} is another node's, and is left out")));
         let (log, marks) = (log.filter(|_| own[0]), marks.filter(|_| own[1]));

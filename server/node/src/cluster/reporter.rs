@@ -12,7 +12,6 @@ use crate::storage::log::LogStore;
 use crate::storage::reserve::Reserve;
 use crate::storage::state::Shared;
 use openraft::async_runtime::WatchReceiver as _;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -66,7 +65,7 @@ impl Reporter {
             led: raft.current_leader.is_some_and(hears),
             spent: self.reserve.is_spent(),
             stalled: self.log.busy_for() > STALLED_AFTER,
-            led_term: self.guard.led_term.load(Ordering::Relaxed),
+            led_term: self.guard.led_term(),
             log: self.guard.log_end(),
         };
         Report { status, members: members.unwrap_or_default(), health: Some(health) }

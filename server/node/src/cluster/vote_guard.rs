@@ -28,7 +28,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 use tokio::sync::watch;
 
@@ -58,9 +58,9 @@ impl Stance {
 
 pub(crate) struct VoteGuard {
     raft: crate::Raft,
-    pub(crate) watermark: Arc<Watermark>,
+    watermark: Arc<Watermark>,
     /// The last term that this process has led, or 0.
-    pub(crate) led_term: AtomicU64,
+    led_term: AtomicU64,
     /// The term at the start. All that the log may have lost came from its leader or an earlier
     /// one.
     first_term: u64,
@@ -111,6 +111,14 @@ impl VoteGuard {
 
     pub(crate) fn log_end(&self) -> LogEnd {
         self.watermark.end()
+    }
+
+    pub(crate) fn led_term(&self) -> u64 {
+        self.led_term.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_leading(&self, term: u64) {
+        self.led_term.store(term, Ordering::Relaxed);
     }
 
     pub(crate) fn is_confirmed(&self) -> bool {

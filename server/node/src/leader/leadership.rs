@@ -23,7 +23,6 @@ use leasehold_core::command::{Action, Administer};
 use leasehold_core::{Command, Limits, Principal};
 use openraft::async_runtime::WatchReceiver;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
@@ -144,7 +143,7 @@ impl Leadership {
         self.hub.begin(leader.term, won_at, &table);
         let revision = table.revision();
         drop(table);
-        self.replica.guard.led_term.store(leader.term, Ordering::Relaxed);
+        self.replica.guard.note_leading(leader.term);
         self.metrics.leader_changes.inc();
         self.metrics.leading.set(1);
         tracing::info!(term = leader.term, "leading");

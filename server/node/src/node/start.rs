@@ -29,6 +29,7 @@ use crate::storage::open::{OpenError, Opened, Setup, Sizes, open};
 use crate::storage::replay::replay;
 use crate::storage::reserve::{Reserve, room_to_create};
 use crate::storage::state::StateMachine;
+use crate::storage::watermark::Watermark;
 use crate::token_floor::FloorWatch;
 use crate::types::CommittedLeader;
 use futures_util::FutureExt as _;
@@ -98,6 +99,7 @@ impl Node {
         let leader = LeaderParts::new(config, &replica, hub, reserve, &metrics);
         let cluster = ClusterParts::new(config, &replica, &leader, &opened, &metrics);
         let (log, machine) = (opened.log.clone(), opened.machine.clone());
+        let watermark = opened.watermark.clone();
         let inner = Inner {
             shared: opened.shared.clone(),
             history: opened.history.clone(),
@@ -110,7 +112,7 @@ impl Node {
             opened: parking_lot::Mutex::new(Some(opened)),
         };
         let node = Self { inner: Arc::new(inner) };
-        node.start_cluster_tasks(config, listener);
+        node.start_cluster_tasks(config, listener, watermark);
         node.start_leader_tasks(config, leading, log, machine);
         Ok(node)
     }
@@ -164,7 +166,12 @@ impl Node {
         }
     }
 
-    fn start_cluster_tasks(&self, config: &NodeConfig, listener: Option<PeerListener>) {
+    fn start_cluster_tasks(
+        &self,
+        config: &NodeConfig,
+        listener: Option<PeerListener>,
+        watermark: Arc<Watermark>,
+    ) {
         let Inner { replica, leader, cluster, metrics, fatal, .. } = &*self.inner;
         metrics.command_version.set(i64::from(config.commands));
         let mut stop = cluster.stop_peers.subscribe();
@@ -189,7 +196,7 @@ impl Node {
         let upkeep =
             Upkeep::new(cluster.reconfigurer.clone(), leader.reserve.clone(), metrics.clone());
         let disk = leader.reserve.clone().run(self.inner.history.clone());
-        let marks = replica.guard.watermark.clone().keep(replica.shared.clone(), fatal.clone());
+        let marks = watermark.keep(replica.shared.clone(), fatal.clone());
         self.spawn_vital("upkeep", async move {
             // They keep the files open, so a shutdown does not wait for their rounds to end.
             tokio::select! {

@@ -81,10 +81,23 @@ pub(super) fn claim(db: &Database, incarnation: u128) -> Result<(), redb::Error>
     Ok(())
 }
 
-/// The incarnation that most files name; of equals the first.
-pub(crate) fn majority(owners: &[Option<u128>]) -> Option<u128> {
-    let named = owners.iter().flatten().rev();
-    named.clone().max_by_key(|one| named.clone().filter(|other| other == one).count()).copied()
+/// Each file's name, and whether it is strange: whether it names another incarnation than most
+/// files do. Of equals the first counts.
+pub(crate) fn strangers(
+    log: Option<&Found>,
+    marks: Option<&Marks>,
+    state: Option<&StateFile>,
+    history: Option<HistoryFile>,
+) -> [(&'static str, bool); 4] {
+    let owners = [
+        (log::FILE, log.map(|log| log.contents.incarnation)),
+        (watermark::FILE, marks.map(|marks| marks.incarnation)),
+        (state::FILE, state.and_then(|state| state.owner)),
+        (history::FILE, history.and_then(|history| history.owner)),
+    ];
+    let named = || owners.iter().filter_map(|(_, owner)| *owner).rev();
+    let ours = named().max_by_key(|one| named().filter(|other| other == one).count());
+    owners.map(|(name, owner)| (name, owner.is_some() && owner != ours))
 }
 
 /// The files of a directory, read and unchanged.
@@ -125,15 +138,9 @@ impl Files<'_> {
     }
 
     fn check_owners(&self) -> Result<(), OpenError> {
-        let names = [log::FILE, watermark::FILE, state::FILE, history::FILE];
-        let owners = [
-            Some(self.log.contents.incarnation),
-            self.marks.as_ref().map(|marks| marks.incarnation),
-            self.state.owner,
-            self.history.owner,
-        ];
-        let ours = majority(&owners);
-        let strange = names.into_iter().zip(owners).find(|(_, it)| it.is_some() && *it != ours);
+        let files =
+            strangers(Some(self.log), self.marks.as_ref(), Some(self.state), Some(self.history));
+        let strange = files.into_iter().find(|(_, is_strange)| *is_strange);
         let what = "it belongs to another node or cluster than the other files";
         strange.map_or(Ok(()), |(name, _)| Err(self.refuse(name, what.to_owned())))
     }
