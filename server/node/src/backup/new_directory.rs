@@ -9,7 +9,7 @@ use crate::runtime;
 use crate::storage::fatal::StorageFault;
 use crate::storage::history::{self, Effects, History, HistorySetup};
 use crate::storage::log::{self, Image};
-use crate::storage::open::{OpenError, agreement, directory};
+use crate::storage::open::{OpenError, agreement, directory, io_error};
 use crate::storage::state::{self, slots};
 use crate::types::{CommittedLeader, LogId, Member, Membership, SnapshotMeta, StoredMembership};
 use leasehold_core::restore::{FLOOR_MAX, RestoreError, UsedFloor};
@@ -99,20 +99,9 @@ pub enum RestoreFailed {
     /// The token floor or the revision is out of range.
     #[error(transparent)]
     Rule(#[from] RestoreError),
-    /// The directory cannot be used.
+    /// The directory cannot be used, or a file operation failed.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// A file operation failed.
-    #[error("{}: {doing}", path.display())]
-    Io {
-        /// The file or directory.
-        path: PathBuf,
-        /// The operation.
-        doing: &'static str,
-        /// The system's error.
-        #[source]
-        cause: io::Error,
-    },
     /// A new file cannot be written.
     #[error(transparent)]
     Storage(#[from] StorageFault),
@@ -266,7 +255,7 @@ impl NewDirectory<'_> {
         let incarnation = runtime::random();
         let path = unfinished(self.dir, log::FILE);
         let made = Image::after(incarnation, self.node, last).and_then(|image| image.save(&path));
-        made.map_err(|cause| RestoreFailed::Io { path, doing: "could not make the log", cause })?;
+        made.map_err(|cause| io_error(&path, "could not make the log", cause))?;
 
         let path = unfinished(self.dir, state::FILE);
         directory::create_database(&path, slots::create).map_err(|cause| database(&path, cause))?;

@@ -10,6 +10,7 @@ use super::new_directory::{
 use super::salvage::Salvage;
 use crate::runtime;
 use crate::storage::open::directory::{self, Barrier, FORMAT, Format};
+use crate::storage::open::io_error;
 use crate::storage::{history, log, state, watermark};
 use crate::types::Payload;
 use leasehold_core::limits::Limits;
@@ -66,7 +67,7 @@ fn make(
     let copy = unfinished(making, history::FILE);
     if recorded.is_some() {
         let copied = fs::copy(dir.join(history::FILE), &copy);
-        copied.map_err(|cause| io(&copy, "could not copy the history", cause))?;
+        copied.map_err(|cause| io_error(&copy, "could not copy the history", cause))?;
     }
     let history = open_history(&copy)?;
     let (head, table) = snapshot.unzip();
@@ -86,7 +87,7 @@ fn make(
             last = Some(id);
         })
     });
-    walked.map_err(|cause| io(dir, "could not read the log", cause))?;
+    walked.map_err(|cause| io_error(dir, "could not read the log", cause))?;
     let (term, upto) = last.map_or((0, 0), |id| (id.leader_id.term, id.index));
     history.flush(upto)?;
 
@@ -140,14 +141,11 @@ fn swap(dir: &Path, making: &Path) -> Result<PathBuf, RestoreFailed> {
 
 fn create_stamped_dir(dir: &Path, what: &str) -> Result<PathBuf, RestoreFailed> {
     let path = dir.join(format!("{what}-{}", runtime::wall_clock_ms()));
-    fs::create_dir(&path).map_err(|cause| io(&path, "could not make the directory", cause))?;
+    fs::create_dir(&path)
+        .map_err(|cause| io_error(&path, "could not make the directory", cause))?;
     Ok(path)
 }
 
 fn rename(from: &Path, to: &Path) -> Result<(), RestoreFailed> {
-    fs::rename(from, to).map_err(|cause| io(from, "could not move the file", cause))
-}
-
-fn io(path: &Path, doing: &'static str, cause: std::io::Error) -> RestoreFailed {
-    RestoreFailed::Io { path: path.to_owned(), doing, cause }
+    fs::rename(from, to).map_err(|cause| io_error(from, "could not move the file", cause).into())
 }

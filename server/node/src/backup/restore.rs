@@ -6,6 +6,7 @@ use super::new_directory::{
 };
 use super::read::{self, BackupError, Piece, Reader};
 use crate::storage::open::directory::{self, Barrier};
+use crate::storage::open::io_error;
 use crate::storage::{history, log, state};
 use leasehold_core::LockTable;
 use std::fs::{self, File};
@@ -102,11 +103,7 @@ fn open(file: &Path) -> Result<BufReader<File>, BackupError> {
 const NO_CONTENT: &str = "lost+found";
 
 fn refuse_content(dir: &Path) -> Result<(), RestoreFailed> {
-    let io = |cause| RestoreFailed::Io {
-        path: dir.to_owned(),
-        doing: "could not look into the directory",
-        cause,
-    };
+    let io = |cause| RestoreFailed::from(io_error(dir, "could not look into the directory", cause));
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => return Ok(()),

@@ -133,6 +133,6 @@ impl OpenError {
     }
 }
 
-pub(super) fn io_error(path: &Path, doing: &'static str, cause: io::Error) -> OpenError {
+pub(crate) fn io_error(path: &Path, doing: &'static str, cause: io::Error) -> OpenError {
     OpenError::Io { path: path.to_owned(), doing, cause }
 }

@@ -34,7 +34,7 @@ pub(crate) use directory::DirHold;
 pub use directory::FORMAT_VERSION as DATA_FORMAT;
 use directory::{Barrier, Format};
 pub use error::OpenError;
-use error::io_error;
+pub(crate) use error::io_error;
 
 use crate::codec::SlotHead;
 use crate::storage::backlog::Backlog;
