@@ -120,10 +120,10 @@ fn the_pure_packages_depend_on_nothing_that_has_effects() {
         BTreeSet::from(["serde", "smol_str"].map(str::to_owned)),
         "the core needs only serde and a string type"
     );
-    let wire = BTreeSet::from(["schemars", "serde", "serde_json"].map(str::to_owned));
+    let wire = BTreeSet::from(["jiff", "schemars", "serde", "serde_json"].map(str::to_owned));
     assert!(
         arrows["server/wire"].is_subset(&wire),
-        "the wire needs serde, and what describes its shapes"
+        "the wire needs serde, a calendar, and what describes its shapes"
     );
     // Of tokio it uses only `join!`.
     let web =

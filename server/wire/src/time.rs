@@ -1,5 +1,9 @@
 //! Wall-clock times as text: RFC 3339, UTC, milliseconds.
+//!
+//! jiff knows the calendar. Its grammar is not ours: it takes `12:00Z`, and refuses `12:00:00 UTC`.
 
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::{self, Deserialize, Deserializer};
 use serde::ser::{Serialize, Serializer};
@@ -11,57 +15,19 @@ use std::fmt;
 pub struct Time(pub u64);
 
 const SHAPE: &[u8; 24] = b"0000-00-00T00:00:00.000Z";
-const DAY_MS: u64 = 86_400_000;
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 /// The last millisecond of the year 9999, the latest time that RFC 3339 can write.
 const LATEST_MS: u64 = 253_402_300_799_999;
-const MONTHS: [u64; 12] = [31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-
-fn is_leap(year: u64) -> bool {
-    year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
-}
-
-/// Days from 0001-01-01 to the first day of `year`.
-fn days_before(year: u64) -> u64 {
-    let past = year - 1;
-    past * 365 + past / 4 - past / 100 + past / 400
-}
-
-fn month_days(year: u64) -> [u64; 12] {
-    let mut days = MONTHS;
-    days[1] += u64::from(is_leap(year));
-    days
-}
-
-/// Year, month and day of the month, from days since 1970-01-01.
-fn date(days: u64) -> (u64, usize, u64) {
-    let days = days + days_before(1970);
-    // The estimate is off by at most a year, which the loops correct.
-    let mut year = days * 400 / 146_097 + 1;
-    while days_before(year + 1) <= days {
-        year += 1;
-    }
-    while days_before(year) > days {
-        year -= 1;
-    }
-    let mut day = days - days_before(year);
-    let mut month = 0;
-    let lengths = month_days(year);
-    while day >= lengths[month] {
-        day -= lengths[month];
-        month += 1;
-    }
-    (year, month + 1, day + 1)
-}
 
 impl fmt::Display for Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let at = self.0.min(LATEST_MS);
-        let (year, month, day) = date(at / DAY_MS);
-        let ms = at % DAY_MS;
-        let (hour, minute, second) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60);
+        let ms = self.0.min(LATEST_MS).cast_signed();
+        let at = EPOCH.saturating_add(SignedDuration::from_millis(ms));
+        let [month, day, hour, minute, second] =
+            [at.month(), at.day(), at.hour(), at.minute(), at.second()].map(i16::from);
         // By hand: every grant has a time, and `write!` would take a third of its answer's cost.
         let mut text = *SHAPE;
-        let fields = [year, month as u64, day, hour, minute, second, ms % 1_000];
+        let fields = [at.year(), month, day, hour, minute, second, at.millisecond()];
         for (digits, mut number) in text.split_mut(|byte| *byte != b'0').zip(fields) {
             for digit in digits.iter_mut().rev() {
                 *digit += (number % 10) as u8;
@@ -79,23 +45,12 @@ impl Time {
         let bytes = text.as_bytes();
         let fits = bytes.len() == SHAPE.len()
             && bytes.iter().zip(SHAPE).all(|(b, s)| b == s || (*s == b'0' && b.is_ascii_digit()));
-        if !fits {
+        // jiff would read a leap second as the second before it.
+        if !fits || &text[17..19] == "60" {
             return None;
         }
-        let number = |from: usize, to: usize| text[from..to].parse::<u64>().ok();
-        let (year, month, day) = (number(0, 4)?, number(5, 7)?, number(8, 10)?);
-        let (hour, minute, second) = (number(11, 13)?, number(14, 16)?, number(17, 19)?);
-        let lengths = month_days(year.max(1));
-        let length = *lengths.get(usize::try_from(month).ok()?.checked_sub(1)?)?;
-        let real =
-            year >= 1970 && (1..=length).contains(&day) && hour < 24 && minute < 60 && second < 60;
-        if !real {
-            return None;
-        }
-        let months: u64 = lengths.iter().take(usize::try_from(month).ok()? - 1).sum();
-        let days = days_before(year) - days_before(1970) + months + day - 1;
-        let ms = hour * 3_600_000 + minute * 60_000 + second * 1_000 + number(20, 23)?;
-        Some(Self(days * DAY_MS + ms))
+        let at: DateTime = text.strip_suffix('Z')?.parse().ok()?;
+        at.duration_since(EPOCH).as_millis().try_into().ok().map(Self)
     }
 
     /// Reads RFC 3339 as people write it: with any number of fractional digits or none, and with
@@ -191,6 +146,8 @@ impl JsonSchema for Time {
 mod tests {
     use super::*;
 
+    const DAY_MS: u64 = 86_400_000;
+
     #[test]
     fn known_instants_are_written_and_read() {
         for (ms, text) in [
@@ -272,6 +229,8 @@ mod tests {
             "2024-02-30T00:00:00.000Z",
             "2024-13-01T00:00:00.000Z",
             "2024-01-01T24:00:00.000Z",
+            "2016-12-31T23:59:60.000Z",
+            "1969-12-31T23:59:59.999Z",
             "2024-01-01 00:00:00.000Z",
             "2024-01-01T00:00:00Z",
             "2024-00-01T00:00:00.000Z",
