@@ -4,22 +4,6 @@ use crate::{backup, restore, settings};
 use clap::Command;
 use leasehold_cli::args::switch;
 
-/// Exit codes, after `sysexits.h` where it has one.
-pub mod exit {
-    /// Wrong use of the command line or wrong settings.
-    pub const USAGE: u8 = leasehold_cli::exit::USAGE;
-    /// The service could not start, or stopped by itself.
-    pub const FAILED: u8 = leasehold_cli::exit::FAILED;
-    /// The disk failed a sync; nothing after it was acknowledged.
-    pub const DISK: u8 = 74;
-    /// The node was removed from its cluster. Starting it again changes nothing.
-    pub const REMOVED: u8 = 77;
-    /// The cluster or the data directory needs a newer release.
-    pub const OUTDATED: u8 = 78;
-    /// This node's state differs from the majority's.
-    pub const DIVERGED: u8 = 80;
-}
-
 const AFTER_SERVE: &str = "\
 Settings are taken from defaults, then --config FILE (TOML, one `key = value` a line), then the
 environment (LEASEHOLD_ and the key in upper case), then flags. --print-config shows each value
@@ -75,7 +59,7 @@ pub fn command() -> Command {
 
 pub(crate) fn serve() -> Command {
     let fixed = [
-        leasehold_cli::settings::config_flag(),
+        leasehold_process::settings::config_flag(),
         switch("check-config", "Check the settings and exit"),
         switch("print-config", "Print every setting with its value and source, and exit"),
     ];

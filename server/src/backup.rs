@@ -1,10 +1,11 @@
 //! `leasehold backup`: saves state and history to one file.
 
 use clap::{Arg, ArgMatches, Command, value_parser};
+use leasehold_cli::Failure;
 use leasehold_cli::args::switch;
 use leasehold_cli::output::escape;
 use leasehold_cli::service::{self, Service};
-use leasehold_cli::{Failure, exit};
+use leasehold_process::exit;
 use leasehold_util::{durable, error_chain};
 use leasehold_wire::Time;
 use serde::Serialize;

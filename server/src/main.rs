@@ -1,6 +1,7 @@
 //! `leasehold`: a distributed lock service with fencing tokens.
 
 use leasehold_cli::{call, execute, fence_proxy};
+use leasehold_process::{exit, log};
 use leasehold_server::{args, backup, policy, restore, serve, telemetry, usage};
 use std::process::ExitCode;
 
@@ -12,7 +13,7 @@ fn main() -> ExitCode {
         return code;
     }
     let code = run();
-    leasehold_cli::log::flush();
+    log::flush();
     code
 }
 
@@ -21,7 +22,7 @@ fn run() -> ExitCode {
         Ok(matches) => matches,
         Err(error) => {
             // Clap reports help and version as errors too.
-            let code = if error.use_stderr() { args::exit::USAGE } else { 0 };
+            let code = if error.use_stderr() { exit::USAGE } else { 0 };
             let _ = usage::with_advice(error, std::env::args_os()).print();
             return ExitCode::from(code);
         }
@@ -35,6 +36,6 @@ fn run() -> ExitCode {
         Some(("recover", given)) => execute(given, restore::recover),
         Some((name, given)) => leasehold_cli::main(name, given, args::command()),
         // Without a subcommand the help is printed by the parser itself.
-        None => ExitCode::from(args::exit::USAGE),
+        None => ExitCode::from(exit::USAGE),
     }
 }

@@ -1,11 +1,12 @@
 //! `leasehold restore` and `leasehold recover`: a new cluster from a backup or from one node.
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use leasehold_cli::args::{ms, option, switch, text};
-use leasehold_cli::duration::{duration, human};
-use leasehold_cli::{Failure, block_on, complain, data_dir, highest_token, output};
+use leasehold_cli::args::{option, switch, text};
+use leasehold_cli::{Failure, block_on, complain, highest_token, output};
 use leasehold_core::restore::RestoreError;
 use leasehold_node::backup::{self, FloorChoice, RecoverSettings, RestoreFailed, RestoreSettings};
+use leasehold_process::data_dir;
+use leasehold_process::duration::{duration, human, ms};
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,15 +1,14 @@
 //! `leasehold serve`: starts the parts in order, waits, and stops them in reverse.
 
-use crate::args::exit;
 use crate::otlp::Exporter;
 use crate::settings::{Raw, Settings};
 use crate::{join, process_metrics, telemetry, token_floor};
 use clap::ArgMatches;
-use leasehold_cli::init::stop_signal;
-use leasehold_cli::log;
 use leasehold_core::{Command, Limits};
 use leasehold_http::{SURPLUS_CONNECTIONS, Server, Sockets, SpanSink};
 use leasehold_node::{Metrics, Node, OpenError, Outdated, Removed, StartError, StorageFault};
+use leasehold_process::init::stop_signal;
+use leasehold_process::{exit, log};
 use leasehold_util::error_chain;
 use prometheus::Registry;
 use std::error::Error;
@@ -28,7 +27,7 @@ pub fn main(given: &ArgMatches) -> ExitCode {
 #[doc(hidden)]
 #[must_use]
 pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> ExitCode {
-    let raw = Raw::gather(given, &leasehold_cli::settings::environment());
+    let raw = Raw::gather(given, &leasehold_process::settings::environment());
     if given.get_flag("print-config") {
         let _ = write!(std::io::stdout(), "{}", raw.print());
     }
@@ -62,7 +61,7 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
         say("the settings are right");
         return ExitCode::SUCCESS;
     }
-    leasehold_cli::init::reap_orphans();
+    leasehold_process::init::reap_orphans();
     settings.http.connections_max = connections_possible(settings.http.connections_max);
     match tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("node").build() {
         Ok(runtime) => runtime.block_on(serve(settings, &raw, started)),
@@ -254,7 +253,7 @@ async fn take_part(settings: &Settings, node: &Node, server: &Server, started: f
 fn connections_possible(wanted: usize) -> usize {
     /// Files, listeners, what the runtime itself needs, and connections that are being refused.
     const OWN: usize = 128 + SURPLUS_CONNECTIONS;
-    let limit = leasehold_cli::descriptors::raise_limit();
+    let limit = leasehold_process::descriptors::raise_limit();
     let Some(limit) = limit.and_then(|limit| usize::try_from(limit).ok()) else { return wanted };
     let possible = limit.saturating_sub(OWN).max(limit / 2);
     if possible < wanted {

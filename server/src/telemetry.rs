@@ -1,6 +1,6 @@
 //! Log lines on standard error. Nothing waits for their reader.
 
-use leasehold_cli::log;
+use leasehold_process::log;
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::IsTerminal as _;
 use tracing::level_filters::LevelFilter;

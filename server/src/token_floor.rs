@@ -1,8 +1,9 @@
 //! `--token-floor` and `--fence-url`: asks storage for the highest token that it has seen.
 
 use crate::settings::{Floor, Settings};
-use leasehold_cli::{exit, highest_token};
+use leasehold_cli::highest_token;
 use leasehold_node::TokenFloor;
+use leasehold_process::exit;
 use std::time::Duration;
 
 /// Why the floor may be too low.

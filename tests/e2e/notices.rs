@@ -58,7 +58,7 @@ fn valid_for(printed: &[u8]) -> Duration {
     let printed = text(printed);
     let rest = printed.split_once("valid for ").expect("a validity").1;
     let span = rest.split([',', '\n']).next().unwrap_or_default();
-    leasehold_cli::duration::duration(span).expect("a duration")
+    leasehold_process::duration::duration(span).expect("a duration")
 }
 
 #[test]

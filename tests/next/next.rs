@@ -33,9 +33,9 @@ fn main() -> ExitCode {
             }),
             _ => serve::main(given),
         },
-        _ => ExitCode::from(args::exit::USAGE),
+        _ => ExitCode::from(leasehold_process::exit::USAGE),
     };
-    leasehold_cli::log::flush();
+    leasehold_process::log::flush();
     code
 }
 

@@ -1,11 +1,11 @@
 //! Arguments that several commands share.
 
 use crate::duration::duration;
+pub(crate) use crate::duration::ms;
 use clap::builder::PossibleValuesParser;
 use clap::builder::TypedValueParser as _;
 use clap::{Arg, ArgAction, ArgMatches};
 use leasehold_wire::Mode;
-use std::time::Duration;
 
 pub(crate) fn resource() -> Arg {
     Arg::new("resource").value_name("RESOURCE").required(true).help("The name of the lock")
@@ -75,11 +75,6 @@ pub fn switch(name: &'static str, help: &'static str) -> Arg {
 
 pub(crate) fn reason() -> Arg {
     option("reason", "TEXT", "Why, for the audit: 1 to 512 bytes")
-}
-
-/// Whole milliseconds.
-pub fn ms(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The value of a string argument; `None` also if the command does not define it.

@@ -7,37 +7,28 @@
 //! | [`policy`] | uploads and binds policies |
 //! | `fence`, [`fence_proxy`], [`highest_token`] | the storage side |
 //! | `completions` | shell completions |
-//! | [`args`], [`service`], [`duration`], [`data_dir`] | shared flags and their parsers |
-//! | [`settings`] | file, environment and flags of `serve` and `fence-proxy` |
+//! | [`args`], [`service`] | shared flags, and the client that they describe |
 //! | [`output`], `pages`, `table`, `when`, `holder` | standard output |
-//! | `notice`, `waiting`, [`log`] | standard error |
-//! | [`init`], [`descriptors`] | signals, orphans, the descriptor limit |
-//! | `failure`, [`exit`] | failures and exit codes |
+//! | `notice`, `waiting` | standard error |
+//! | `failure` | failures and their exit codes |
 //!
 //! Standard output carries only the result. An error starts with its `code`, and each code has one
 //! exit code.
 
 pub mod args;
 mod completions;
-pub mod data_dir;
-pub mod descriptors;
-pub mod duration;
 pub mod exec;
-pub mod exit;
 mod failure;
 mod fence;
 pub mod fence_proxy;
 pub mod highest_token;
 mod holder;
-pub mod init;
-pub mod log;
 mod nesting;
 mod notice;
 pub mod output;
 mod pages;
 pub mod policy;
 pub mod service;
-pub mod settings;
 mod table;
 mod verbs;
 mod waiting;
@@ -45,6 +36,7 @@ mod when;
 
 use clap::{ArgMatches, Command};
 pub use failure::Failure;
+use leasehold_process::{data_dir, descriptors, duration, exit, init, log, settings};
 use output::Output;
 use service::Service;
 use std::process::{ExitCode, Termination};

@@ -1,12 +1,12 @@
 //! Times for people: how long ago, and when.
 
-use crate::duration::human;
+use crate::duration::{human, ms};
 use leasehold_wire::Time;
 use std::time::SystemTime;
 
 pub(crate) fn now() -> Time {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    Time(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    Time(ms(since))
 }
 
 /// Relative time. Up to 5 s in the future is clock skew and prints as "now".

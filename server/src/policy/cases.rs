@@ -2,10 +2,11 @@
 
 use super::local;
 use clap::ArgMatches;
+use leasehold_cli::Failure;
 use leasehold_cli::output::{self, escape};
 use leasehold_cli::policy::input;
-use leasehold_cli::{Failure, exit};
 use leasehold_policy_host::sandbox::Policy;
+use leasehold_process::exit;
 use leasehold_wire::{PolicyInput, PolicyLoad, PolicyOutcome, PolicyRequest, Settings};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};

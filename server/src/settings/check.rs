@@ -8,7 +8,7 @@ use std::path::Path;
 pub(super) fn check(name: &str, text: &str) -> Result<(), String> {
     let mut items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
     match name {
-        "data_dir" => leasehold_cli::data_dir::check(Path::new(text)),
+        "data_dir" => leasehold_process::data_dir::check(Path::new(text)),
         "hosts" => items.try_for_each(host),
         "peers" => {
             items.filter_map(|item| item.split_once('=')).try_for_each(|(_, at)| address(at.trim()))

@@ -48,7 +48,7 @@ integers!(u32, u64, usize);
 
 impl Number for Duration {
     fn get(&self) -> u64 {
-        leasehold_cli::args::ms(*self)
+        leasehold_process::duration::ms(*self)
     }
 
     fn set(&mut self, value: u64) -> Option<()> {

@@ -3,9 +3,9 @@
 use super::Settings;
 use super::keys::{KEYS, Kind};
 use clap::ArgMatches;
-use leasehold_cli::duration::duration;
-use leasehold_cli::settings::{Environment, Origin, Sources};
 use leasehold_core::Limits;
+use leasehold_process::duration::duration;
+use leasehold_process::settings::{Environment, Origin, Sources};
 use leasehold_wire::Setting;
 use std::ffi::OsStr;
 

@@ -5,10 +5,10 @@ use super::check::check;
 use super::keys::{KEYS, Kind, Number};
 use crate::otlp::{self, Collector};
 use ipnet::IpNet;
-use leasehold_cli::settings::Origin;
 use leasehold_core::restore::FLOOR_MAX;
 use leasehold_node::{NodeConfig, PeerConfig, Timing};
 use leasehold_policy_host::Redaction;
+use leasehold_process::settings::Origin;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -54,7 +54,7 @@ impl Settings {
             json_log: false,
             collector: None,
             drain: Duration::from_secs(10),
-            log_queue_bytes: leasehold_cli::log::QUEUE_BYTES,
+            log_queue_bytes: leasehold_process::log::QUEUE_BYTES,
             token_floor: None,
             fence_urls: Vec::new(),
             fence_ca_file: None,

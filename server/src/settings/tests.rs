@@ -49,7 +49,7 @@ fn check_config_refuses_a_data_directory_that_is_a_file() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     let line = ["serve", "--check-config", "--data-dir", file.path().to_str().expect("text")];
     let code = crate::serve::main(&crate::args::serve().get_matches_from(line));
-    assert_eq!(code, crate::args::exit::USAGE.into());
+    assert_eq!(code, leasehold_process::exit::USAGE.into());
 }
 
 #[test]

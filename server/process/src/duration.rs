@@ -44,6 +44,11 @@ fn milliseconds(number: &str, unit_ms: u64) -> Result<u64, &'static str> {
     u64::try_from(scaled / scale).map_err(|_| TOO_LONG)
 }
 
+/// Whole milliseconds.
+pub fn ms(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// A share of something, in whole percent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Share(u32);
@@ -155,7 +160,7 @@ mod tests {
             (90_000_000, "1d1h"),
         ] {
             assert_eq!(human(ms), text);
-            assert_eq!(duration(text).map(crate::args::ms).map(human).as_deref(), Ok(text));
+            assert_eq!(duration(text).map(super::ms).map(human).as_deref(), Ok(text));
         }
     }
 }

@@ -6,22 +6,30 @@ pub const REFUSED: u8 = 1;
 pub const USAGE: u8 = 64;
 /// No server could be reached or could serve.
 pub const UNAVAILABLE: u8 = 69;
-/// A part of the program itself could not start.
+/// A part of the program itself could not start, or stopped by itself.
 pub const FAILED: u8 = 70;
 /// Writing to standard output failed. A closed pipe does not count.
 pub const OUTPUT: u8 = 74;
+/// `serve`: the disk failed a sync; nothing after it was acknowledged.
+pub const DISK: u8 = 74;
 /// The lock was not granted: held, wait timed out, or request shed.
 pub const NOT_GOT: u8 = 75;
 /// The lock was lost, or had ended.
 pub const LOST: u8 = 76;
+/// `serve`: the node was removed from its cluster. Starting it again changes nothing.
+pub const REMOVED: u8 = 77;
+/// `serve`: the cluster or the data directory needs a newer release.
+pub const OUTDATED: u8 = 78;
 /// `fence-proxy`: the drain time ended with writes in flight.
 pub const UNCLEAN: u8 = 79;
+/// `serve`: this node's state differs from the majority's.
+pub const DIVERGED: u8 = 80;
 /// `exec`: the command was found and cannot be run.
 pub const COMMAND_NOT_EXECUTABLE: u8 = 126;
 /// `exec`: there is no such command.
 pub const COMMAND_NOT_FOUND: u8 = 127;
 
-/// All of them, for `--help`.
+/// Those of the client commands, for `--help`.
 pub const HELP: &str = "\
 Exit codes: 0 done, 1 refused, 64 wrong use, 69 no server could serve, 74 the output could not be
 written, 75 the lock was not got (held, wait over, or refused to protect others), 76 the lock was

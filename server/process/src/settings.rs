@@ -26,7 +26,10 @@ pub fn environment() -> Environment {
 /// `--config FILE`.
 #[must_use]
 pub fn config_flag() -> Arg {
-    crate::args::option("config", "FILE", "Read settings from this TOML file")
+    Arg::new("config")
+        .long("config")
+        .value_name("FILE")
+        .help("Read settings from this TOML file")
         .value_parser(value_parser!(PathBuf))
 }
 
@@ -133,7 +136,7 @@ impl Sources {
 type Keys<'a> = BTreeMap<String, &'a Arg>;
 
 /// The flags of `command` that are settings, by key.
-pub(crate) fn keys(command: &Command) -> Keys<'_> {
+pub fn keys(command: &Command) -> Keys<'_> {
     let flags = command.get_arguments().map(|arg| (arg.get_id().as_str(), arg));
     let settings = flags.filter(|(flag, _)| !FLAGS_ONLY.contains(flag));
     settings.map(|(flag, arg)| (flag.replace('-', "_"), arg)).collect()

@@ -24,7 +24,7 @@ pub fn reap_orphans() {
 }
 
 /// As process 1, exits on SIGTERM and SIGINT: the kernel drops them if there is no handler.
-pub(crate) async fn exit_on_signal<T>() -> T {
+pub async fn exit_on_signal<T>() -> T {
     if getpid().is_init()
         && let Ok(mut term) = signal(SignalKind::terminate())
         && let Ok(mut interrupt) = signal(SignalKind::interrupt())

@@ -88,7 +88,7 @@ impl Stream {
     }
 
     /// Writes a message of a command: directly, unless the queue is in use.
-    pub(crate) fn message(&'static self, text: impl Display) {
+    pub fn message(&'static self, text: impl Display) {
         if self.thread.is_completed() {
             self.line(text);
         } else {
