@@ -92,6 +92,15 @@ mod tests {
     }
 
     #[test]
+    fn only_the_long_help_has_the_tuning_flags() {
+        for (command, flag) in [("serve", "--end-piece-max"), ("fence-proxy", "--checks-max")] {
+            let short = message(&format!("leasehold {command} -h"));
+            assert!(short.contains("--data-dir") && !short.contains(flag), "{short}");
+            assert!(message(&format!("leasehold {command} --help")).contains(flag));
+        }
+    }
+
+    #[test]
     fn paragraphs_fill_the_terminal_and_examples_keep_their_lines() {
         let help = message("leasehold lock --help");
         assert!(help.contains("could not be written, 75 the lock was not got (held"), "{help}");

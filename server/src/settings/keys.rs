@@ -11,6 +11,8 @@ pub(super) struct Key {
     pub(super) value: &'static str,
     pub(super) help: &'static str,
     pub(super) kind: Kind,
+    /// Rarely changed and explained in no page, so `-h` leaves it to `--help`.
+    is_tuning: bool,
 }
 
 pub(super) enum Kind {
@@ -79,6 +81,7 @@ pub(crate) fn flags() -> impl Iterator<Item = Arg> {
     let mut defaults = Settings::defaults();
     KEYS.iter().map(move |key| {
         let flag = Arg::new(key.name).long(key.name.replace('_', "-")).help(key.help);
+        let flag = flag.hide_short_help(key.is_tuning);
         let default = match key.kind {
             Kind::Switch => return flag.action(ArgAction::SetTrue),
             Kind::Text { default } => default.to_owned(),
@@ -95,15 +98,19 @@ pub(crate) fn flags() -> impl Iterator<Item = Arg> {
 type Str = &'static str;
 
 const fn text(name: Str, value: Str, default: Str, help: Str) -> Key {
-    Key { name, value, help, kind: Kind::Text { default } }
+    Key { name, value, help, kind: Kind::Text { default }, is_tuning: false }
 }
 
 const fn switch(name: Str, help: Str) -> Key {
-    Key { name, value: "", help, kind: Kind::Switch }
+    Key { name, value: "", help, kind: Kind::Switch, is_tuning: false }
 }
 
 const fn number(name: Str, value: Str, min: u64, field: Field, help: Str) -> Key {
-    Key { name, value, help, kind: Kind::Number { min, field } }
+    Key { name, value, help, kind: Kind::Number { min, field }, is_tuning: false }
+}
+
+const fn tuning(name: Str, value: Str, min: u64, field: Field, help: Str) -> Key {
+    Key { is_tuning: true, ..number(name, value, min, field, help) }
 }
 
 /// In the order of the help. The third column is the default of a text, the minimum of a number.
@@ -143,16 +150,16 @@ pub(super) const KEYS: &[Key] = &[
     text("otlp_headers", "NAME=VALUE,...", "", "Headers for the collector, such as credentials"),
     text("trace_ratio", "SHARE", "1",
         "Share of the requests without a traceparent that are traced, from 0 to 1"),
-    number("http_workers", "N", 0, |it| &mut it.http.workers,
+    tuning("http_workers", "N", 0, |it| &mut it.http.workers,
         "HTTP threads; 0 is one per core"),
     number("connections_max", "N", 1, |it| &mut it.http.connections_max, "Open connections"),
-    number("body_max_bytes", "BYTES", 1_024, |it| &mut it.http.body_max,
+    tuning("body_max_bytes", "BYTES", 1_024, |it| &mut it.http.body_max,
         "Largest body of a single operation"),
-    number("bulk_body_max_bytes", "BYTES", 1_024, |it| &mut it.http.bulk_body_max,
+    tuning("bulk_body_max_bytes", "BYTES", 1_024, |it| &mut it.http.bulk_body_max,
         "Largest body of a batch"),
-    number("head_max_bytes", "BYTES", 1_024, |it| &mut it.http.head_max,
+    tuning("head_max_bytes", "BYTES", 1_024, |it| &mut it.http.head_max,
         "Largest head of a request, at most 131072"),
-    number("body_timeout_ms", "MS", 1, |it| &mut it.http.body_timeout,
+    tuning("body_timeout_ms", "MS", 1, |it| &mut it.http.body_timeout,
         "How long a body may take to arrive"),
     number("idle_timeout_ms", "MS", 1, |it| &mut it.http.idle_timeout,
         "How long a connection may be idle"),
@@ -176,7 +183,7 @@ pub(super) const KEYS: &[Key] = &[
     number("drain_ms", "MS", 0, |it| &mut it.drain, "How long shutdown waits for requests in flight"),
     number("propose_queue_max", "N", 1, |it| &mut it.node.queue.queue_max,
         "Commands that wait for a log entry before acquires are refused"),
-    number("batch_max", "N", 1, |it| &mut it.node.queue.batch_max, "Commands in one log entry"),
+    tuning("batch_max", "N", 1, |it| &mut it.node.queue.batch_max, "Commands in one log entry"),
     number("batches_in_flight_max", "N", 1, |it| &mut it.node.queue.in_flight_max,
         "Log entries handed to Raft and not applied; more suit nodes that are far from each other"),
     number("reserve_bytes", "BYTES", 0, |it| &mut it.node.reserve_bytes,
@@ -203,7 +210,7 @@ pub(super) const KEYS: &[Key] = &[
         "Grants and waiting requests of one lease (new cluster)"),
     number("metadata_max_bytes", "BYTES", 0, |it| &mut it.node.limits.metadata_bytes_max,
         "Metadata of clients in all (new cluster)"),
-    number("client_remembered_max", "N", 1, |it| &mut it.node.limits.client_ended_max,
+    tuning("client_remembered_max", "N", 1, |it| &mut it.node.limits.client_ended_max,
         "Ended requests remembered for one client (new cluster)"),
     number("remembered_max", "N", 1, |it| &mut it.node.limits.ended_max,
         "Ended requests remembered in all (new cluster)"),
@@ -211,11 +218,11 @@ pub(super) const KEYS: &[Key] = &[
         "How long an ended request is remembered (new cluster)"),
     number("claim_window_ms", "MS", 0, |it| &mut it.node.limits.claim_window_ms,
         "How long a lost connection keeps its place in line (new cluster)"),
-    number("end_piece_max", "N", 1, |it| &mut it.node.limits.piece_max,
+    tuning("end_piece_max", "N", 1, |it| &mut it.node.limits.piece_max,
         "Grants that one step of ending a lease ends (new cluster)"),
-    number("deadlock_walk_max", "N", 0, |it| &mut it.node.limits.walk_max,
+    tuning("deadlock_walk_max", "N", 0, |it| &mut it.node.limits.walk_max,
         "Edges that one search for a deadlock looks at (new cluster)"),
-    number("overtaken_max", "N", 1, |it| &mut it.node.limits.overtaken_max,
+    tuning("overtaken_max", "N", 1, |it| &mut it.node.limits.overtaken_max,
         "How often a waiter is overtaken before its priority rises (new cluster)"),
     number("history_max", "N", 1, |it| &mut it.node.limits.history_max,
         "Ended grants on record (new cluster)"),

@@ -88,6 +88,16 @@ const COUNTS: &[Bound<usize>] = &[
         "How many tokens the service is asked about at a time"),
 ];
 
+/// Rarely changed and explained in no page, so `-h` leaves them to `--help`.
+const TUNING: [&str; 6] = [
+    "upstream-idle",
+    "connect-timeout",
+    "head-timeout",
+    "client-timeout",
+    "check-timeout",
+    "checks-max",
+];
+
 pub(crate) fn command() -> Command {
     let text =
         |name: &'static str, value: &'static str| Arg::new(name).long(name).value_name(value);
@@ -116,7 +126,11 @@ pub(crate) fn command() -> Command {
 }
 
 fn bound(flag: &'static str, help: &str, default: impl Display) -> Arg {
-    Arg::new(flag).long(flag).help_heading("Bounds").help(format!("{help} [default: {default}]"))
+    Arg::new(flag)
+        .long(flag)
+        .help_heading("Bounds")
+        .hide_short_help(TUNING.contains(&flag))
+        .help(format!("{help} [default: {default}]"))
 }
 
 fn time(&(flag, field, help): &Bound<Duration>) -> Arg {
