@@ -6,8 +6,8 @@
 -- Running it again only revokes unsafe privileges and repairs altered triggers.
 --
 -- Order: checks, table steps, token validation, user functions, trigger mode, privileges.
--- `leasehold fence` also runs the three queries between Begin and End markers, and remove.sql has a
--- copy of the first. Add every new function and column to that query.
+-- `leasehold fence` also runs the three queries between Begin and End markers, and puts the first
+-- into remove.sql. Add every new function and column to that query.
 --
 -- Never change what a released table step leaves; add a new step. Never drop a released signature:
 -- prepared statements would fail during the upgrade.

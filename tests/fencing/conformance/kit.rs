@@ -321,6 +321,8 @@ fn what_would_be_run_can_be_printed_and_is_the_script() {
         let output = fence(&["install", "--print", "--kind", kind]).output().expect("it is there");
         assert_eq!(text(&output.stdout), script, "{kind}");
     }
+    let output = fence(&["remove", "--print"]).output().expect("it is there");
+    assert_eq!(text(&output.stdout), leasehold_fences::postgres::remove_script());
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! A server with the kit, and SQL helpers.
 
 use std::future::poll_fn;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use leasehold_harness::Value;
@@ -10,7 +11,8 @@ use tokio_postgres::{AsyncMessage, Client, Error, NoTls};
 pub(super) const INSTALL: &str = include_str!("../../../plugins/fences/postgres/install.sql");
 /// Version 2, byte for byte as it was released.
 pub(crate) const KIT_2: &str = include_str!("kit-2.sql");
-pub(super) const REMOVE: &str = include_str!("../../../plugins/fences/postgres/remove.sql");
+pub(super) static REMOVE: LazyLock<String> =
+    LazyLock::new(leasehold_fences::postgres::remove_script);
 
 /// How long a session may take to block, on a loaded machine.
 const PATIENCE: Duration = Duration::from_secs(60);

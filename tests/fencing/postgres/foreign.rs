@@ -118,7 +118,7 @@ async fn whatever_the_kit_has_not_made_is_refused_and_the_hint_undoes_it() {
     for (statement, undo) in CHANGES {
         run(&admin, statement).await;
         let hinted = undone_by(&admin, INSTALL).await;
-        assert_eq!(hinted, undone_by(&admin, REMOVE).await, "{statement}");
+        assert_eq!(hinted, undone_by(&admin, &REMOVE).await, "{statement}");
         let undo = undo.or(hinted.as_deref()).unwrap_or_else(|| panic!("{statement}: no hint"));
         run(&admin, undo).await;
         if let Err(error) = admin.batch_execute(INSTALL).await {
@@ -126,7 +126,7 @@ async fn whatever_the_kit_has_not_made_is_refused_and_the_hint_undoes_it() {
         }
     }
     assert_eq!(number(&admin, "SELECT leasehold.highest_token('a')").await, Some(34));
-    run(&admin, REMOVE).await;
+    run(&admin, &REMOVE).await;
 }
 
 /// Routine maintenance is allowed.
@@ -166,7 +166,7 @@ async fn what_looks_after_the_tables_is_not_strange() {
     .await;
     run(&admin, INSTALL).await;
     run(&admin, "DROP TABLE leasehold.copied").await;
-    run(&admin, REMOVE).await;
+    run(&admin, &REMOVE).await;
 }
 
 #[tokio::test]
@@ -250,11 +250,11 @@ async fn what_was_left_on_a_table_that_was_taken_over_never_runs() {
         }
         assert_eq!(refused_as(&admin, uses).await, "XXTRP", "{fence}: or it is no bait");
         run(&admin, "RESET ROLE").await;
-        for script in [INSTALL, REMOVE] {
+        for script in [INSTALL, &REMOVE] {
             undone_by(&admin, script).await;
         }
         run(&admin, "SET leasehold.forget_tokens = 'yes'").await;
-        undone_by(&admin, REMOVE).await;
+        undone_by(&admin, &REMOVE).await;
         run(
             &admin,
             "DROP SCHEMA leasehold, lair CASCADE; DROP OWNED BY mallory; DROP ROLE mallory",
@@ -316,7 +316,7 @@ async fn the_trigger_that_keeps_the_tokens_is_made_anew_by_installing() {
     for trigger in remade {
         run(&admin, &format!("DROP TRIGGER keep ON leasehold.fence; {trigger}; ALTER TABLE leasehold.fence ENABLE ALWAYS TRIGGER keep")).await;
         assert_eq!(
-            undone_by(&admin, REMOVE).await.as_deref(),
+            undone_by(&admin, &REMOVE).await.as_deref(),
             Some("DROP TRIGGER keep ON leasehold.fence")
         );
         run(&admin, INSTALL).await;
@@ -340,9 +340,9 @@ async fn nothing_of_an_older_kit_is_strange() {
     let admin = session(&server).await;
     run(&admin, super::fixture::KIT_2).await;
     run(&admin, "SELECT leasehold.seal('a', 34)").await;
-    run(&admin, REMOVE).await;
+    run(&admin, &REMOVE).await;
     run(&admin, INSTALL).await;
     assert_eq!(number(&admin, "SELECT leasehold.highest_token('a')").await, Some(34));
     run(&admin, INSTALL).await;
-    run(&admin, REMOVE).await;
+    run(&admin, &REMOVE).await;
 }

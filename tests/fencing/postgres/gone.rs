@@ -77,7 +77,7 @@ async fn a_column_that_is_made_anew_lets_no_used_token_pass_again() {
 async fn a_fence_alone_goes_on_with_its_tokens() {
     let (_server, admin) = installed().await;
     run(&admin, "SELECT leasehold.seal('a', 50)").await;
-    run(&admin, REMOVE).await;
+    run(&admin, &REMOVE).await;
     run(&admin, "DROP TABLE leasehold.kit; DROP FUNCTION leasehold.keep() CASCADE").await;
     let error = admin.batch_execute(INSTALL).await.expect_err("nothing tells its version");
     let error = error.as_db_error().expect("the server says it");
@@ -127,13 +127,13 @@ async fn removal_takes_what_there_is_and_says_what_is_left() {
             run(&admin, &format!("SELECT leasehold.seal('a', 34); {statement}")).await;
             let Some(message) = message else {
                 // The remaining functions are the only evidence of lost tokens, so they stay.
-                for script in [REMOVE, INSTALL] {
+                for script in [REMOVE.as_str(), INSTALL] {
                     assert_eq!(refused_as(&admin, script).await, "55000", "{statement}");
                 }
                 continue;
             };
             let set = format!("SET leasehold.forget_tokens = '{forget}'");
-            let notices = collect_notices(&server, &format!("{set}; {REMOVE}")).await;
+            let notices = collect_notices(&server, &format!("{set}; {}", *REMOVE)).await;
             let notices: Vec<_> = notices.iter().map(|(_, message)| message.as_str()).collect();
             assert_eq!(notices, [message], "{statement}");
             let calls =
@@ -146,7 +146,7 @@ async fn removal_takes_what_there_is_and_says_what_is_left() {
             let left = i64::from(forget == "no");
             assert_eq!(number(&admin, schema).await, Some(left), "{statement}, {forget}");
             // A second removal does not claim to have removed anything.
-            let again = collect_notices(&server, REMOVE).await;
+            let again = collect_notices(&server, &REMOVE).await;
             assert!(!again[0].1.contains("kit is removed"), "{again:?}");
         }
     }
@@ -156,10 +156,10 @@ async fn removal_takes_what_there_is_and_says_what_is_left() {
 async fn removal_without_the_view_still_finds_the_tables_in_trigger_mode() {
     let (_server, admin) = with_invoices().await;
     run(&admin, "SELECT leasehold.protect('invoice'); DROP VIEW leasehold.protected").await;
-    let error = admin.batch_execute(REMOVE).await.expect_err("it is refused");
+    let error = admin.batch_execute(&REMOVE).await.expect_err("it is refused");
     let error = error.as_db_error().expect("the server says it");
     assert_eq!(error.message(), "these tables are in trigger mode: public.invoice");
     run(&admin, "SET leasehold.unprotect = 'yes'").await;
-    run(&admin, REMOVE).await;
+    run(&admin, &REMOVE).await;
     run(&admin, "DELETE FROM invoice").await;
 }

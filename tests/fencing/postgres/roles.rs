@@ -190,9 +190,9 @@ async fn neither_installer_nor_remover_runs_what_others_put_into_the_path() {
         run(&admin, INSTALL).await;
         run(&admin, "CREATE TABLE public.bill (n int); SELECT leasehold.protect('public.bill')")
             .await;
-        assert_eq!(refused_as(&admin, super::fixture::REMOVE).await, "2BP01", "{path}");
+        assert_eq!(refused_as(&admin, &super::fixture::REMOVE).await, "2BP01", "{path}");
         run(&admin, "SET leasehold.unprotect = 'yes'; SET leasehold.forget_tokens = 'yes'").await;
-        run(&admin, super::fixture::REMOVE).await;
+        run(&admin, &super::fixture::REMOVE).await;
         run(
             &admin,
             "DROP TABLE public.bill; RESET leasehold.unprotect; RESET leasehold.forget_tokens",
@@ -218,15 +218,15 @@ async fn a_superuser_removes_the_kit_of_another_role_and_runs_nothing_of_it() {
             AS $$BEGIN RAISE 'trapped'; END$$")
     .await;
     let app = session_as(&server, "app").await;
-    let error = app.batch_execute(super::fixture::REMOVE).await.expect_err("it is not its own");
+    let error = app.batch_execute(&super::fixture::REMOVE).await.expect_err("it is not its own");
     let reply = error.as_db_error().expect("the server says it");
     assert_eq!(reply.code().code(), "42501");
     assert!(reply.hint().is_some_and(|hint| hint.contains("dbo")), "{reply:?}");
     run(&admin, "SET leasehold.unprotect = 'yes'").await;
-    run(&admin, super::fixture::REMOVE).await;
+    run(&admin, &super::fixture::REMOVE).await;
     // A view could run dbo's functions, so it is not read.
     run(&dbo, "ALTER TABLE leasehold.fence RENAME TO before; CREATE VIEW leasehold.fence AS SELECT 1 AS token").await;
-    assert_eq!(refused_as(&admin, super::fixture::REMOVE).await, "42809");
+    assert_eq!(refused_as(&admin, &super::fixture::REMOVE).await, "42809");
 }
 
 /// mallory's imitation of the kit's tables. Counting rows runs an index predicate, which raises
@@ -258,7 +258,7 @@ async fn the_index_of_another_role_is_not_looked_at() {
         ["RESET ROLE", "SET ROLE mallory", "SET leasehold.forget_tokens = 'yes'", "RESET ROLE"]
     {
         run(&admin, how).await;
-        assert_eq!(refused_as(&admin, super::fixture::REMOVE).await, "42809", "{how}");
+        assert_eq!(refused_as(&admin, &super::fixture::REMOVE).await, "42809", "{how}");
     }
 }
 
@@ -287,7 +287,7 @@ async fn a_right_that_was_handed_on_for_a_column_is_taken_back() {
 async fn the_path_and_the_patience_of_a_migration_are_as_they_were() {
     let server = Postgres::start();
     let admin = session(&server).await;
-    for script in [INSTALL, INSTALL, super::fixture::REMOVE, super::fixture::REMOVE] {
+    for script in [INSTALL, INSTALL, &super::fixture::REMOVE, &super::fixture::REMOVE] {
         run(&admin, "BEGIN; SET LOCAL search_path = \"$user\", mine, public").await;
         run(&admin, script).await;
         let path = admin.query_one("SHOW search_path", &[]).await.expect("it is one");

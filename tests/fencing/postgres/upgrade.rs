@@ -144,7 +144,7 @@ async fn the_scripts_want_to_see_what_is_committed_meanwhile() {
     let server = Postgres::start();
     let admin = session(&server).await;
     for level in ["REPEATABLE READ", "SERIALIZABLE"] {
-        for script in [INSTALL, REMOVE] {
+        for script in [INSTALL, &REMOVE] {
             run(&admin, &format!("BEGIN ISOLATION LEVEL {level}")).await;
             let error = admin.batch_execute(script).await.expect_err("it is refused");
             assert_eq!(state(&error), "25000", "{level}");
@@ -157,7 +157,7 @@ async fn the_scripts_want_to_see_what_is_committed_meanwhile() {
     let schema = "SELECT count(*) FROM pg_namespace WHERE nspname = 'leasehold'";
     assert_eq!(number(&admin, schema).await, Some(0));
     for level in ["READ COMMITTED", "READ UNCOMMITTED"] {
-        for script in [INSTALL, REMOVE] {
+        for script in [INSTALL, &REMOVE] {
             run(&admin, &format!("BEGIN ISOLATION LEVEL {level}; {script}; COMMIT")).await;
         }
     }
@@ -167,17 +167,17 @@ async fn the_scripts_want_to_see_what_is_committed_meanwhile() {
 async fn removal_keeps_the_tokens_unless_asked_to_forget_them() {
     let (_server, admin) = installed().await;
     run(&admin, "SELECT leasehold.seal('a', 34)").await;
-    run(&admin, REMOVE).await;
+    run(&admin, &REMOVE).await;
     assert_eq!(refused_as(&admin, "SELECT leasehold.guard('a', 33)").await, "42883");
     assert_eq!(refused_as(&admin, "DELETE FROM leasehold.fence").await, "23001");
     run(&admin, INSTALL).await;
     assert_eq!(refused_as(&admin, "SELECT leasehold.guard('a', 33)").await, "LH001");
-    run(&admin, REMOVE).await;
+    run(&admin, &REMOVE).await;
     run(&admin, "SET leasehold.forget_tokens = 'yes'").await;
-    run(&admin, REMOVE).await;
+    run(&admin, &REMOVE).await;
     let sql = "SELECT count(*) FROM pg_namespace WHERE nspname = 'leasehold'";
     assert_eq!(number(&admin, sql).await, Some(0));
-    run(&admin, REMOVE).await;
+    run(&admin, &REMOVE).await;
     run(&admin, INSTALL).await;
     run(&admin, "SELECT leasehold.guard('a', 33)").await;
 }
@@ -222,7 +222,7 @@ async fn a_column_that_took_the_old_name_does_not_get_the_guard() {
 async fn removal_stops_at_what_still_stands_on_the_kit() {
     let (_server, admin) = with_invoices().await;
     run(&admin, "SELECT leasehold.protect('invoice', 'resource')").await;
-    let error = admin.batch_execute(REMOVE).await.expect_err("it is refused");
+    let error = admin.batch_execute(&REMOVE).await.expect_err("it is refused");
     assert_eq!(state(&error), "2BP01");
     assert!(error.as_db_error().expect("the server says it").message().contains("invoice"));
     run(
@@ -230,10 +230,10 @@ async fn removal_stops_at_what_still_stands_on_the_kit() {
         "SET leasehold.unprotect = 'yes'; CREATE VIEW mine AS SELECT leasehold.highest_token('a')",
     )
     .await;
-    assert_eq!(refused_as(&admin, REMOVE).await, "2BP01");
+    assert_eq!(refused_as(&admin, &REMOVE).await, "2BP01");
     assert_eq!(refused_as(&admin, "DELETE FROM invoice").await, "LH003");
     run(&admin, "DROP VIEW mine").await;
-    run(&admin, REMOVE).await;
+    run(&admin, &REMOVE).await;
     run(&admin, "DELETE FROM invoice").await;
 }
 
@@ -251,11 +251,11 @@ async fn removal_finds_what_a_partition_took_with_it() {
     .await;
     assert_eq!(refused_as(&admin, "TRUNCATE low").await, "LH003");
     run(&admin, "INSERT INTO low VALUES (1)").await;
-    let error = admin.batch_execute(REMOVE).await.expect_err("it is refused");
+    let error = admin.batch_execute(&REMOVE).await.expect_err("it is refused");
     assert_eq!(state(&error), "2BP01");
     assert!(error.as_db_error().expect("the server says it").message().contains("low"));
     run(&admin, "SET leasehold.unprotect = 'yes'").await;
-    run(&admin, REMOVE).await;
+    run(&admin, &REMOVE).await;
     run(&admin, "TRUNCATE low").await;
     let ours = "SELECT count(*) FROM pg_trigger WHERE tgname LIKE 'leasehold%'";
     assert_eq!(number(&admin, ours).await, Some(0));

@@ -148,7 +148,7 @@ async fn installer_and_remover_give_up_waiting_for_another_one() {
     let (server, admin) = installed().await;
     run(&admin, "BEGIN; SELECT pg_advisory_xact_lock(7810758011010182508)").await;
     let (one, other) = (session(&server).await, session(&server).await);
-    let both = async { tokio::join!(one.batch_execute(INSTALL), other.batch_execute(REMOVE)) };
+    let both = async { tokio::join!(one.batch_execute(INSTALL), other.batch_execute(&REMOVE)) };
     let (install, remove) = tokio::time::timeout(PATIENCE, both).await.expect("they give up");
     for outcome in [install, remove] {
         assert_eq!(state(&outcome.expect_err("somebody else is at it")), "55P03");

@@ -2,7 +2,7 @@
 
 use super::connect::{Database, failure, is_true, rows, transaction, value};
 use super::protected::{self, Protected};
-use super::scripts::{INSTALL, REMOVE, VERSION};
+use super::scripts::{INSTALL, VERSION, remove_script};
 use super::{findings, integrity};
 use crate::error::Error;
 use crate::report::Finding;
@@ -215,7 +215,8 @@ pub async fn remove(database: &Database, how: Removal) -> Result<Removed, Error>
         [how.unprotect, how.forget_tokens].map(|wanted| if wanted { "yes" } else { "no" });
     let script = transaction(&format!(
         "{ROLE_LOCK_TIMEOUT} SET LOCAL leasehold.unprotect = '{unprotect}'; \
-         SET LOCAL leasehold.forget_tokens = '{forget}'; {REMOVE}"
+         SET LOCAL leasehold.forget_tokens = '{forget}'; {}",
+        remove_script()
     ));
     client.batch_execute(&script).await.map_err(|error| not_removed(&error))?;
     let kept = has_tokens(&client).await?;

@@ -25,6 +25,6 @@ pub use kit::{
     Installed, Removal, Removed, Status, highest, install, install_script, remove, status,
 };
 pub use protected::Protected;
-pub use scripts::{INSTALL, REMOVE, VERSION};
+pub use scripts::{INSTALL, VERSION, remove_script};
 pub use session::{Isolation, Transactions};
 pub use test::test;

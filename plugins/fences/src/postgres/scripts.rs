@@ -4,8 +4,9 @@
 
 /// Installs or upgrades the kit.
 pub const INSTALL: &str = include_str!("../../postgres/install.sql");
-/// Removes the kit.
-pub const REMOVE: &str = include_str!("../../postgres/remove.sql");
+/// Removes the kit, once [`DEFECTS`] stands in the place of [`GAP`].
+const REMOVE: &str = include_str!("../../postgres/remove.template.sql");
+const GAP: &str = "{the query of install.sql, which `leasehold fence remove --print` puts here}";
 /// The version that [`INSTALL`] installs.
 pub const VERSION: i64 = 3;
 
@@ -25,6 +26,12 @@ pub(super) const PROTECTED: &str =
 /// former name.
 pub(super) const JUDGED: &str =
     between(INSTALL, "-- Begin: the column by which the rows of a table are judged.", "-- End.");
+
+/// The SQL that removes the kit.
+#[must_use]
+pub fn remove_script() -> String {
+    REMOVE.replacen(GAP, DEFECTS.trim(), 1)
+}
 
 /// The text between two markers. A missing marker fails the build.
 const fn between(script: &'static str, begin: &str, end: &str) -> &'static str {
@@ -62,7 +69,7 @@ mod tests {
     #[test]
     fn both_scripts_know_the_same_things_as_strange() {
         assert!(DEFECTS.trim().starts_with("WITH") && DEFECTS.trim().ends_with("ORDER BY 4, 1"));
-        assert!(REMOVE.contains(DEFECTS), "remove.sql has to have the query of install.sql");
+        assert!(remove_script().contains(DEFECTS.trim()), "the template has lost its gap");
         assert!(PROTECTED.trim().starts_with("WITH") && PROTECTED.trim().ends_with("whole AS w"));
     }
 }

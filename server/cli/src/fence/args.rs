@@ -155,7 +155,11 @@ pub(crate) fn command() -> Command {
                     "forget-tokens",
                     "PostgreSQL: remove the highest tokens as well; any holder of an older \
                      lock can write then",
-                )),
+                ))
+                .arg(
+                    switch("print", "PostgreSQL: print the script, and run nothing")
+                        .conflicts_with_all(["redis", "unprotect", "forget-tokens"]),
+                ),
         )
         .subcommand(test(sub(
             "test",

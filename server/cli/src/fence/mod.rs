@@ -7,8 +7,10 @@ mod test;
 pub(crate) use args::{NAME, command};
 
 use crate::failure::Failure;
+use crate::output;
 use args::Store;
 use clap::ArgMatches;
+use leasehold_fences::postgres;
 use std::process::ExitCode;
 
 pub(crate) async fn run(given: &ArgMatches) -> Result<ExitCode, Failure> {
@@ -17,6 +19,9 @@ pub(crate) async fn run(given: &ArgMatches) -> Result<ExitCode, Failure> {
     };
     if name == "install" && given.get_flag("print") {
         return kit::print(given).map(|()| ExitCode::SUCCESS);
+    }
+    if name == "remove" && given.get_flag("print") {
+        return output::part(&postgres::remove_script()).map(|()| ExitCode::SUCCESS);
     }
     let store = Store::from(given)?;
     match name {
