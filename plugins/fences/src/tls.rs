@@ -2,13 +2,11 @@
 
 use crate::ca_file::authorities;
 use crate::error::Error;
+use leasehold_util::tls::{builder, client};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{
-    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, RootCertStore,
-    SignatureScheme, WantsVerifier,
-};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, SignatureScheme};
 use std::path::Path;
 use std::sync::Arc;
 use x509_cert::Certificate;
@@ -17,30 +15,13 @@ use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 /// Trusts the authorities of the machine, or those in `ca_file` alone.
 pub(crate) fn config(ca_file: Option<&Path>) -> Result<ClientConfig, Error> {
-    let roots = match ca_file {
-        Some(path) => authorities(path)?,
-        None => of_the_machine(),
-    };
-    Ok(builder()?.with_root_certificates(roots).with_no_client_auth())
+    Ok(client(ca_file.map(authorities).transpose()?))
 }
 
 /// Encrypts, and accepts any certificate. Only for a client that would accept no TLS at all.
-pub(crate) fn unverified() -> Result<ClientConfig, Error> {
+pub(crate) fn unverified() -> ClientConfig {
     let any = AnyCertificate(ring::default_provider().signature_verification_algorithms);
-    Ok(builder()?.dangerous().with_custom_certificate_verifier(Arc::new(any)).with_no_client_auth())
-}
-
-fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, Error> {
-    ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| Error::Usage(format!("TLS: {error}")))
-}
-
-/// Skips unreadable certificates. The handshake reports a missing one.
-fn of_the_machine() -> RootCertStore {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    roots
+    builder().dangerous().with_custom_certificate_verifier(Arc::new(any)).with_no_client_auth()
 }
 
 /// Checks only that the server has the key of its certificate, which SCRAM channel binding relies on.

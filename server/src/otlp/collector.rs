@@ -9,11 +9,9 @@ use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::TokioExecutor;
 use leasehold_util::error_chain;
 use percent_encoding::percent_decode_str;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::RootCertStore;
 use serde_json::Value;
 use std::hash::{BuildHasher as _, RandomState};
-use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 use url::Url;
 
@@ -83,21 +81,13 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    pub(super) fn new(mut collector: Collector) -> io::Result<Self> {
+    pub(super) fn new(mut collector: Collector) -> Self {
         collector.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        let mut roots = RootCertStore::empty();
-        if collector.url.scheme_str() == Some("https") {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let tls = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(io::Error::other)?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let is_plain = collector.url.scheme_str() != Some("https");
+        let tls = leasehold_util::tls::client(is_plain.then(RootCertStore::empty));
         let https =
             HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
-        Ok(Self { collector, client: Client::builder(TokioExecutor::new()).build(https.build()) })
+        Self { collector, client: Client::builder(TokioExecutor::new()).build(https.build()) }
     }
 
     /// Repeats after the failures that OTLP calls retryable.
@@ -173,7 +163,7 @@ mod tests {
             write!(stream, "HTTP/1.1 {head}\r\ncontent-length: 0\r\n\r\n").expect("it waits");
         });
         let collector = Collector { url: url.expect("a URL"), headers: HeaderMap::new() };
-        let sender = Sender::new(collector).expect("no TLS");
+        let sender = Sender::new(collector);
         sender.post(Bytes::new()).await.expect_err("a refusal")
     }
 

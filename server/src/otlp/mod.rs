@@ -53,7 +53,7 @@ impl Exporter {
         let (queue, spans) = mpsc::channel(QUEUE_MAX);
         let ((stop, stopped), (end, ended)) = (oneshot::channel(), oneshot::channel());
         let dropped = counters.with_label_values(&["dropped"]);
-        let sender = Sender::new(collector.clone())?;
+        let sender = Sender::new(collector.clone());
         std::thread::Builder::new().name("otlp".to_owned()).spawn(move || {
             match tokio::runtime::Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => runtime.block_on(export(&sender, node, spans, stopped, &counters)),

@@ -4,6 +4,8 @@ pub mod durable;
 pub mod loader;
 #[cfg(feature = "metrics")]
 pub mod metrics;
+#[cfg(feature = "tls")]
+pub mod tls;
 
 use std::error::Error;
 

@@ -10,11 +10,11 @@ use crate::start_error::StartError;
 use crate::takeover::Takeover;
 use crate::upstream::Upstream;
 use crate::upstream_lock::{LOCK_PREFIX, UpstreamLock};
-use crate::{accept, ops, tls};
+use crate::{accept, ops};
 use leasehold_client::fence::redb::{CloseError, OpenError};
 use leasehold_client::fence::{Options, RedbFence, Usage};
 use leasehold_client::{Client, Guard};
-use leasehold_util::error_chain;
+use leasehold_util::{error_chain, tls};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,7 +55,7 @@ impl Proxy {
     pub async fn start(settings: Settings, home: Home, client: Client) -> Result<Self, StartError> {
         let limits = settings.limits.clone();
         let lock = lock_of(&settings)?;
-        let tls = tls::config(settings.upstream_ca.as_ref()).map_err(StartError::Setting)?;
+        let tls = tls::client(settings.upstream_ca.clone());
         let metrics = Metrics::new(&limits);
         let metrics = metrics.map_err(|error| StartError::Setting(error.to_string()))?;
         let fence = open(&home, &limits)?;

@@ -65,7 +65,7 @@ impl Database {
             config.application_name("leasehold");
         }
         let tls = match (config.get_ssl_mode(), ca_file) {
-            (SslMode::Prefer, None) => tls::unverified()?,
+            (SslMode::Prefer, None) => tls::unverified(),
             _ => tls::config(ca_file)?,
         };
         Ok(Self { config, tls: MakeRustlsConnect::new(tls) })
