@@ -5,6 +5,26 @@ use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, Opts, Registry, Result,
 };
 
+/// Declares a struct of metrics. Each field names the function of [`Maker`] that makes it, and the
+/// struct's function `register` calls them all.
+#[macro_export]
+macro_rules! declare_metrics {
+    ($(#[$about:meta])* $vis:vis struct $name:ident {
+        $($(#[$doc:meta])* $field_vis:vis $field:ident: $type:ty = $how:ident($($with:expr),+),)+
+    }) => {
+        $(#[$about])*
+        $vis struct $name {
+            $($(#[$doc])* $field_vis $field: $type,)+
+        }
+
+        impl $name {
+            pub(crate) fn register(make: $crate::metrics::Maker<'_>) -> prometheus::Result<Self> {
+                Ok(Self { $($field: make.$how($($with),+)?,)+ })
+            }
+        }
+    };
+}
+
 /// Makes metrics and registers them. Callers write whole names, so that grep finds them.
 #[derive(Debug, Clone, Copy)]
 pub struct Maker<'a>(pub &'a Registry);
@@ -66,6 +86,11 @@ impl Maker<'_> {
     ) -> Result<HistogramVec> {
         let opts = HistogramOpts::new(name, help).buckets(buckets.into());
         self.register(HistogramVec::new(opts, labels)?)
+    }
+
+    /// A field of [`declare_metrics`](crate::declare_metrics) that is not one metric.
+    pub fn part<T>(self, make: impl FnOnce(Self) -> Result<T>) -> Result<T> {
+        make(self)
     }
 
     /// Registers a collector of any other kind.

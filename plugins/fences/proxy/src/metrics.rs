@@ -6,6 +6,7 @@
 use crate::problem::Code;
 use crate::settings::{Bound, Limits};
 use leasehold_client::fence::Stats;
+use leasehold_util::declare_metrics;
 use leasehold_util::metrics::{GaugeGuard, Maker};
 use parking_lot::Mutex;
 use prometheus::{
@@ -24,34 +25,58 @@ const GOOD: &str = "good";
 const VERDICTS: [&str; 4] =
     [GOOD, Code::StaleToken.as_str(), Code::UnknownToken.as_str(), Code::CheckUnavailable.as_str()];
 
-#[derive(Debug)]
-pub(crate) struct Metrics {
-    registry: Registry,
-    requests: IntCounterVec,
-    connections: IntGauge,
-    settling: IntGauge,
-    cut: IntCounter,
-    checks: IntCounterVec,
-    asking: IntGauge,
-    durations: Histogram,
-    ready: IntGauge,
-    fence: FenceMetrics,
-    /// Serialises the copying of the fence's statistics.
-    scrape: Mutex<()>,
+declare_metrics! {
+    #[derive(Debug)]
+    pub(crate) struct Metrics {
+        registry: Registry = part(|make| Ok(make.0.clone())),
+        requests: IntCounterVec = counters_by("leasehold_fence_proxy_requests_total",
+            "Requests, by what came of them: passed, or the code of the refusal.",
+            "outcome", Code::ALL.iter().map(|code| code.as_str()).chain([PASSED])),
+        connections: IntGauge = gauge("leasehold_fence_proxy_connections",
+            "Connections of clients."),
+        settling: IntGauge = gauge("leasehold_fence_proxy_settling",
+            "Writes that ended without a complete answer and still count as in flight."),
+        cut: IntCounter = counter("leasehold_fence_proxy_cut_total",
+            "Writes that ended without a complete answer."),
+        checks: IntCounterVec = counters_by("leasehold_fence_proxy_checks_total",
+            "Tokens that the service was asked about: good, or the code of the refusal.",
+            "verdict", VERDICTS),
+        asking: IntGauge = gauge("leasehold_fence_proxy_checks_in_flight",
+            "Tokens that the service is being asked about."),
+        durations: Histogram = histogram("leasehold_fence_proxy_request_seconds",
+            "From the head of a request to the head of its answer.", &SECONDS),
+        ready: IntGauge = gauge("leasehold_fence_proxy_ready", "1 while writes may be begun."),
+        fence: FenceMetrics = part(FenceMetrics::register),
+        /// Serialises the copying of the fence's statistics.
+        scrape: Mutex<()> = part(|_| Ok(Mutex::default())),
+    }
 }
 
-#[derive(Debug)]
-struct FenceMetrics {
-    in_flight: IntGauge,
-    held: IntGauge,
-    waiting: IntGauge,
-    recording: IntGauge,
-    resources: IntGauge,
-    floor: IntGauge,
-    refused: IntCounterVec,
-    raises: IntCounter,
-    commits: IntCounter,
-    folded: IntCounter,
+declare_metrics! {
+    #[derive(Debug)]
+    struct FenceMetrics {
+        in_flight: IntGauge = gauge("leasehold_fence_proxy_writes_in_flight",
+            "Writes let through that are not over."),
+        held: IntGauge = gauge("leasehold_fence_proxy_held_seconds",
+            "How much longer newer tokens wait, as the upstream was not left in order."),
+        waiting: IntGauge = gauge("leasehold_fence_proxy_waiting",
+            "Requests that wait for older writes in flight."),
+        recording: IntGauge = gauge("leasehold_fence_proxy_recording",
+            "Requests that wait for their token to be durable."),
+        resources: IntGauge = gauge("leasehold_fence_proxy_resources",
+            "Resources with a highest token of their own."),
+        floor: IntGauge = gauge("leasehold_fence_proxy_floor_token",
+            "The highest token of all other resources."),
+        refused: IntCounterVec = counters_by("leasehold_fence_proxy_fence_refused_total",
+            "Requests that the fence itself refused, by why.",
+            "reason", refusals(&Stats::default()).map(|(reason, _)| reason)),
+        raises: IntCounter = counter("leasehold_fence_proxy_raises_total",
+            "Tokens that were made durable."),
+        commits: IntCounter = counter("leasehold_fence_proxy_commits_total",
+            "Syncs of the disk that this took."),
+        folded: IntCounter = counter("leasehold_fence_proxy_folded_total",
+            "Resources that gave up their highest token for the common one."),
+    }
 }
 
 impl Metrics {
@@ -59,45 +84,7 @@ impl Metrics {
         let registry = Registry::new();
         let make = Maker(&registry);
         bounds(make, limits)?;
-        let outcomes = Code::ALL.iter().map(|code| code.as_str());
-        let metrics = Self {
-            requests: make.counters_by(
-                "leasehold_fence_proxy_requests_total",
-                "Requests, by what came of them: passed, or the code of the refusal.",
-                "outcome",
-                outcomes.chain([PASSED]),
-            )?,
-            connections: make
-                .gauge("leasehold_fence_proxy_connections", "Connections of clients.")?,
-            settling: make.gauge(
-                "leasehold_fence_proxy_settling",
-                "Writes that ended without a complete answer and still count as in flight.",
-            )?,
-            cut: make.counter(
-                "leasehold_fence_proxy_cut_total",
-                "Writes that ended without a complete answer.",
-            )?,
-            checks: make.counters_by(
-                "leasehold_fence_proxy_checks_total",
-                "Tokens that the service was asked about: good, or the code of the refusal.",
-                "verdict",
-                VERDICTS,
-            )?,
-            asking: make.gauge(
-                "leasehold_fence_proxy_checks_in_flight",
-                "Tokens that the service is being asked about.",
-            )?,
-            durations: make.histogram(
-                "leasehold_fence_proxy_request_seconds",
-                "From the head of a request to the head of its answer.",
-                &SECONDS,
-            )?,
-            ready: make.gauge("leasehold_fence_proxy_ready", "1 while writes may be begun.")?,
-            fence: FenceMetrics::new(make)?,
-            scrape: Mutex::default(),
-            registry: registry.clone(),
-        };
-        Ok(metrics.into())
+        Self::register(make).map(Arc::new)
     }
 
     pub(crate) fn passed(&self) {
@@ -145,52 +132,6 @@ impl Metrics {
 }
 
 impl FenceMetrics {
-    fn new(make: Maker<'_>) -> prometheus::Result<Self> {
-        let none = Stats::default();
-        Ok(Self {
-            in_flight: make.gauge(
-                "leasehold_fence_proxy_writes_in_flight",
-                "Writes let through that are not over.",
-            )?,
-            held: make.gauge(
-                "leasehold_fence_proxy_held_seconds",
-                "How much longer newer tokens wait, as the upstream was not left in order.",
-            )?,
-            waiting: make.gauge(
-                "leasehold_fence_proxy_waiting",
-                "Requests that wait for older writes in flight.",
-            )?,
-            recording: make.gauge(
-                "leasehold_fence_proxy_recording",
-                "Requests that wait for their token to be durable.",
-            )?,
-            resources: make.gauge(
-                "leasehold_fence_proxy_resources",
-                "Resources with a highest token of their own.",
-            )?,
-            floor: make.gauge(
-                "leasehold_fence_proxy_floor_token",
-                "The highest token of all other resources.",
-            )?,
-            refused: make.counters_by(
-                "leasehold_fence_proxy_fence_refused_total",
-                "Requests that the fence itself refused, by why.",
-                "reason",
-                refusals(&none).map(|(reason, _)| reason),
-            )?,
-            raises: make
-                .counter("leasehold_fence_proxy_raises_total", "Tokens that were made durable.")?,
-            commits: make.counter(
-                "leasehold_fence_proxy_commits_total",
-                "Syncs of the disk that this took.",
-            )?,
-            folded: make.counter(
-                "leasehold_fence_proxy_folded_total",
-                "Resources that gave up their highest token for the common one.",
-            )?,
-        })
-    }
-
     fn take_over(&self, stats: &Stats) {
         let gauge = |gauge: &IntGauge, now: u64| gauge.set(i64::try_from(now).unwrap_or(i64::MAX));
         gauge(&self.in_flight, stats.in_flight);

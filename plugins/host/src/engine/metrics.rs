@@ -1,9 +1,9 @@
 //! The metrics of calls. Labels come from the catalog, never from a policy's own text.
 
 use crate::sandbox::FailureKind;
-use leasehold_util::metrics::Maker;
+use leasehold_util::declare_metrics;
 use leasehold_wire::{BindingMode, BindingRevision, Verdict};
-use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, Registry};
+use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec};
 
 const SECONDS: [f64; 13] =
     [2e-6, 5e-6, 10e-6, 15e-6, 20e-6, 30e-6, 50e-6, 100e-6, 300e-6, 1e-3, 3e-3, 10e-3, 30e-3];
@@ -38,12 +38,19 @@ impl Cause {
     }
 }
 
-#[derive(Debug)]
-pub(super) struct Metrics {
-    evaluations: IntCounterVec,
-    failures: IntCounterVec,
-    fuel: IntCounterVec,
-    seconds: HistogramVec,
+declare_metrics! {
+    #[derive(Debug)]
+    pub(super) struct Metrics {
+        evaluations: IntCounterVec = counters("leasehold_policy_evaluations_total",
+            "Requests that were put to a policy, by its verdict.",
+            &["policy", "version", "mode", "verdict"]),
+        failures: IntCounterVec = counters("leasehold_policy_failures_total",
+            "Requests to which a policy gave no answer.", &["policy", "version", "kind"]),
+        fuel: IntCounterVec = counters("leasehold_policy_fuel_total",
+            "The fuel that answers cost: about one unit an instruction.", &["policy", "version"]),
+        seconds: HistogramVec = histograms("leasehold_policy_evaluation_seconds",
+            "How long one call of a policy took.", &["policy", "version"], &SECONDS),
+    }
 }
 
 /// The series of one binding, looked up once.
@@ -57,33 +64,6 @@ pub(super) struct Series {
 }
 
 impl Metrics {
-    pub(super) fn new(registry: &Registry) -> prometheus::Result<Self> {
-        let make = Maker(registry);
-        Ok(Self {
-            evaluations: make.counters(
-                "leasehold_policy_evaluations_total",
-                "Requests that were put to a policy, by its verdict.",
-                &["policy", "version", "mode", "verdict"],
-            )?,
-            failures: make.counters(
-                "leasehold_policy_failures_total",
-                "Requests to which a policy gave no answer.",
-                &["policy", "version", "kind"],
-            )?,
-            fuel: make.counters(
-                "leasehold_policy_fuel_total",
-                "The fuel that answers cost: about one unit an instruction.",
-                &["policy", "version"],
-            )?,
-            seconds: make.histograms(
-                "leasehold_policy_evaluation_seconds",
-                "How long one call of a policy took.",
-                &["policy", "version"],
-                &SECONDS,
-            )?,
-        })
-    }
-
     pub(super) fn series(&self, rule: &BindingRevision) -> Series {
         let (policy, version, mode) =
             (&*rule.policy, &*rule.version.to_string(), rule.mode.as_str());

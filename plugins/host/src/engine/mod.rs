@@ -22,6 +22,7 @@ pub use status::{Lacks, add_states};
 use crate::catalog::Catalog;
 use crate::sandbox::{self, Policy, Rejection, Sandbox};
 use compiler::Compiler;
+use leasehold_util::metrics::Maker;
 use leasehold_wire::PolicyOperation;
 use metrics::Metrics;
 use parking_lot::{Mutex, RwLock};
@@ -78,7 +79,7 @@ impl Policies {
             syncing: Mutex::default(),
             uploads: Mutex::default(),
             compiler: Compiler::new(sandbox, registry)?,
-            metrics: Metrics::new(registry)?,
+            metrics: Metrics::register(Maker(registry))?,
         })
     }
 
