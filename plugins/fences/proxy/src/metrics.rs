@@ -176,6 +176,7 @@ fn bounds(make: Maker<'_>, limits: &Limits) -> prometheus::Result<()> {
             Bound::Time(time) => (&seconds, time.as_secs_f64()),
             Bound::Bytes(size) => (&bytes, size as f64),
             Bound::Count(count) => (&counts, count as f64),
+            Bound::Rows(rows) => (&counts, rows as f64),
         };
         gauges.get_metric_with_label_values(&[of])?.set(value);
     }

@@ -35,74 +35,73 @@ pub struct Settings {
     pub limits: Limits,
 }
 
-/// Time-outs and size limits.
-#[derive(Debug, Clone)]
-pub struct Limits {
+/// Each row has a limit's name, type and default, and what gives it a unit for the metrics.
+macro_rules! limits {
+    ($($(#[$doc:meta])+ $name:ident: $type:ty = $default:expr, $unit:path;)+) => {
+        /// Time-outs and size limits.
+        #[derive(Debug, Clone)]
+        pub struct Limits {
+            $($(#[$doc])+ pub $name: $type,)+
+        }
+
+        impl Default for Limits {
+            fn default() -> Self {
+                Self { $($name: $default,)+ }
+            }
+        }
+
+        impl Limits {
+            /// The limits by name, for the metrics.
+            pub(crate) fn bounds(&self) -> Vec<(&'static str, Bound)> {
+                vec![$((stringify!($name), $unit(self.$name)),)+]
+            }
+        }
+    };
+}
+
+limits! {
     /// How long connecting to the upstream may take, TLS included.
-    pub connect_timeout: Duration,
+    connect_timeout: Duration = Duration::from_secs(5), Bound::Time;
     /// How long the upstream may stall, reading or responding.
-    pub upstream_timeout: Duration,
+    upstream_timeout: Duration = Duration::from_secs(60), Bound::Time;
     /// How long a write without a complete answer counts as in flight after its connection ended.
-    pub upstream_settle: Duration,
+    upstream_settle: Duration = Duration::from_secs(30), Bound::Time;
     /// How long a connection to the upstream is kept for the next request. Shorter than the
     /// upstream keeps it: a write that meets a closing connection has an unknown outcome.
-    pub upstream_idle: Duration,
+    upstream_idle: Duration = Duration::from_secs(3), Bound::Time;
     /// How long a newer write waits for older ones.
-    pub wait_max: Duration,
+    wait_max: Duration = Duration::from_secs(30), Bound::Time;
     /// How many requests may wait for older writes.
-    pub waiting_max: usize,
+    waiting_max: usize = 10_000, Bound::Count;
     /// How many resources have a highest token of their own.
-    pub resources_max: u64,
+    resources_max: u64 = 1_000_000, Bound::Rows;
     /// How long one write may take in all.
-    pub write_max: Duration,
+    write_max: Duration = Duration::from_secs(600), Bound::Time;
     /// How many clients are connected at a time; more wait to be accepted.
-    pub connections_max: usize,
+    connections_max: usize = 10_000, Bound::Count;
     /// How large the head of a request or an answer may be, in bytes.
-    pub head_max: usize,
+    head_max: usize = 64 * 1024, Bound::Bytes;
     /// How long a client may take for a head, and how long it may leave a connection unused.
-    pub head_timeout: Duration,
+    head_timeout: Duration = Duration::from_secs(30), Bound::Time;
     /// How long a client may stall, sending or reading.
-    pub client_timeout: Duration,
+    client_timeout: Duration = Duration::from_secs(30), Bound::Time;
     /// How many token checks may run at once.
-    pub checks_max: usize,
+    checks_max: usize = 64, Bound::Count;
     /// How long a token check may take.
-    pub check_timeout: Duration,
+    check_timeout: Duration = Duration::from_secs(5), Bound::Time;
     /// How long a stop waits for requests in flight.
-    pub drain: Duration,
+    drain: Duration = Duration::from_secs(25), Bound::Time;
     /// The TTL of the proxy's own lock.
-    pub lock_ttl: Duration,
+    lock_ttl: Duration = Duration::from_secs(10), Bound::Time;
 }
 
 /// One bound, with its unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Bound {
     Time(Duration),
-    Bytes(u64),
-    Count(u64),
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        let seconds = Duration::from_secs;
-        Self {
-            connect_timeout: seconds(5),
-            upstream_timeout: seconds(60),
-            upstream_settle: seconds(30),
-            upstream_idle: seconds(3),
-            wait_max: seconds(30),
-            waiting_max: 10_000,
-            resources_max: 1_000_000,
-            write_max: seconds(600),
-            connections_max: 10_000,
-            head_max: 64 * 1024,
-            head_timeout: seconds(30),
-            client_timeout: seconds(30),
-            checks_max: 64,
-            check_timeout: seconds(5),
-            drain: seconds(25),
-            lock_ttl: seconds(10),
-        }
-    }
+    Bytes(usize),
+    Count(usize),
+    Rows(u64),
 }
 
 impl Limits {
@@ -145,29 +144,6 @@ impl Limits {
     /// time-out, or the settle time.
     pub(crate) fn takeover_settle(&self) -> Duration {
         self.upstream_settle.max(self.upstream_timeout)
-    }
-
-    /// The limits by name, for the metrics.
-    pub(crate) fn bounds(&self) -> [(&'static str, Bound); 16] {
-        let count = |count: usize| Bound::Count(count as u64);
-        [
-            ("connect_timeout", Bound::Time(self.connect_timeout)),
-            ("upstream_timeout", Bound::Time(self.upstream_timeout)),
-            ("upstream_settle", Bound::Time(self.upstream_settle)),
-            ("upstream_idle", Bound::Time(self.upstream_idle)),
-            ("wait_max", Bound::Time(self.wait_max)),
-            ("waiting_max", count(self.waiting_max)),
-            ("resources_max", Bound::Count(self.resources_max)),
-            ("write_max", Bound::Time(self.write_max)),
-            ("connections_max", count(self.connections_max)),
-            ("head_max", Bound::Bytes(self.head_max as u64)),
-            ("head_timeout", Bound::Time(self.head_timeout)),
-            ("client_timeout", Bound::Time(self.client_timeout)),
-            ("checks_max", count(self.checks_max)),
-            ("check_timeout", Bound::Time(self.check_timeout)),
-            ("drain", Bound::Time(self.drain)),
-            ("lock_ttl", Bound::Time(self.lock_ttl)),
-        ]
     }
 }
 
