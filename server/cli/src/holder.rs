@@ -1,17 +1,9 @@
-//! Formats a holder's address, last renewal, metadata and policy verdicts.
+//! Formats a holder's name, times, metadata and policy verdicts.
 
 use crate::duration::human;
 use crate::output::escape;
 use crate::when;
-use leasehold_wire::{Holder, Metadata, Mode, PolicyVerdict, Time};
-
-pub(crate) fn address(address: Option<&str>) -> String {
-    address.unwrap_or_default().to_owned()
-}
-
-pub(crate) fn renewed(at: Option<Time>) -> String {
-    at.map(when::ago).unwrap_or_default()
-}
+use leasehold_wire::{Holder, Metadata, Mode, PolicyVerdict};
 
 /// A remark, and then `name=value` for each pair.
 pub(crate) fn note(remark: Option<&str>, attached: &[&Option<Metadata<'_>>]) -> String {
@@ -37,7 +29,7 @@ pub(crate) fn name(holder: &Holder<'_>) -> String {
 pub(crate) fn facts(holder: &Holder<'_>) -> String {
     let mut facts = vec![
         format!("token {}", holder.token),
-        mode(holder.mode),
+        mode(holder.mode).to_owned(),
         format!("granted {}", when::ago(holder.granted_at)),
     ];
     facts.extend(holder.renewed_at.map(|at| format!("renewed {}", when::ago(at))));
@@ -52,6 +44,6 @@ pub(crate) fn verdicts(verdicts: &[PolicyVerdict<'_>]) -> String {
     escape(&each.collect::<Vec<_>>().join(", "))
 }
 
-pub(crate) fn mode(mode: Mode) -> String {
-    if mode == Mode::Shared { "shared" } else { "exclusive" }.to_owned()
+pub(crate) fn mode(mode: Mode) -> &'static str {
+    if mode == Mode::Shared { "shared" } else { "exclusive" }
 }

@@ -1,8 +1,9 @@
 //! Tables for people: aligned columns, one row a line.
 
 use crate::output::escape;
-use std::fmt;
+use std::fmt::{self, Display};
 use std::io::IsTerminal as _;
+use std::iter::once;
 
 /// The widest cell on a terminal: one long name must not push every row over the edge.
 const CELL_MAX: usize = 60;
@@ -10,26 +11,43 @@ const CELL_MAX: usize = 60;
 #[derive(Debug)]
 pub(crate) struct Table {
     rows: Vec<Vec<String>>,
-    on_terminal: bool,
+}
+
+/// A table in the making: one row for each item.
+pub(crate) struct Columns<T> {
+    items: Vec<T>,
+    table: Table,
+}
+
+impl<T: Copy> Columns<T> {
+    pub(crate) fn column<D: Display>(mut self, head: &str, cell: impl Fn(T) -> D) -> Self {
+        let cells = self.items.iter().map(|item| escape(&cell(*item).to_string()));
+        for (row, cell) in self.table.rows.iter_mut().zip(once(head.to_owned()).chain(cells)) {
+            row.push(cell);
+        }
+        self
+    }
+
+    /// A column whose cells may be absent.
+    pub(crate) fn optional<D: Display>(self, head: &str, cell: impl Fn(T) -> Option<D>) -> Self {
+        self.column(head, |item| cell(item).map(|cell| cell.to_string()).unwrap_or_default())
+    }
+
+    pub(crate) fn table(self) -> Table {
+        if std::io::stdout().is_terminal() { self.table.shortened() } else { self.table }
+    }
 }
 
 impl Table {
-    pub(crate) fn new(head: &[&str]) -> Self {
-        Self {
-            rows: vec![head.iter().map(|&name| name.to_owned()).collect()],
-            on_terminal: std::io::stdout().is_terminal(),
-        }
+    pub(crate) fn of<T>(items: impl IntoIterator<Item = T>) -> Columns<T> {
+        let items = Vec::from_iter(items);
+        Columns { table: Self { rows: vec![Vec::new(); items.len() + 1] }, items }
     }
 
-    /// Cells that have no head are left out.
-    pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
-        let columns = self.rows.first().map_or(0, Vec::len);
-        let mut row: Vec<String> = cells.iter().take(columns).map(|cell| escape(cell)).collect();
-        if self.on_terminal {
-            // A long last cell shifts no other column.
-            row.iter_mut().rev().skip(1).for_each(shorten);
-        }
-        self.rows.push(row);
+    fn shortened(mut self) -> Self {
+        // A long last cell shifts no other column.
+        self.rows.iter_mut().flat_map(|row| row.iter_mut().rev().skip(1)).for_each(shorten);
+        self
     }
 
     pub(crate) fn without(mut self, head: &str) -> Self {
@@ -56,13 +74,6 @@ impl Table {
     /// Renders one page of a long table. `widths` is empty for the first page, which alone has the
     /// head, and carries the column widths to the next page.
     pub(crate) fn page(&self, widths: &mut Vec<usize>) -> String {
-        let mut text = String::new();
-        // Writing to a string cannot fail.
-        let _ = self.write(&mut text, widths);
-        text
-    }
-
-    fn write(&self, f: &mut impl fmt::Write, widths: &mut Vec<usize>) -> fmt::Result {
         let rows = &self.rows[usize::from(!widths.is_empty())..];
         widths.resize(self.rows[0].len(), 0);
         for row in rows {
@@ -70,24 +81,19 @@ impl Table {
                 *width = cell.chars().count().max(*width);
             }
         }
-        for (number, row) in rows.iter().enumerate() {
-            if number > 0 {
-                writeln!(f)?;
-            }
-            for (column, cell) in row.iter().enumerate() {
-                // The last column is not padded: it would wrap narrow terminals with blanks.
-                let width = if column + 1 == row.len() { 0 } else { widths[column] };
-                let gap = if column == 0 { "" } else { "  " };
-                write!(f, "{gap}{cell:width$}")?;
-            }
-        }
-        Ok(())
+        // The last column is not padded: it would wrap narrow terminals with blanks.
+        widths[self.rows[0].len() - 1] = 0;
+        let line = |row: &Vec<String>| {
+            let cells = row.iter().zip(&*widths).map(|(cell, width)| format!("{cell:width$}"));
+            cells.collect::<Vec<_>>().join("  ")
+        };
+        rows.iter().map(line).collect::<Vec<_>>().join("\n")
     }
 }
 
-impl fmt::Display for Table {
+impl Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.write(f, &mut Vec::new())
+        f.write_str(&self.page(&mut Vec::new()))
     }
 }
 
@@ -99,19 +105,17 @@ mod tests {
     fn a_long_name_is_shortened_on_a_terminal_only() {
         let name = format!("a{}z", "é".repeat(255));
         let short = format!("a{}…{}z", "é".repeat(28), "é".repeat(29));
-        for (on_terminal, first) in [(true, &short), (false, &name)] {
-            let mut table = Table { on_terminal, ..Table::new(&["LOCK", "NOTE"]) };
-            table.row([name.clone(), name.clone()]);
-            assert_eq!(table.rows[1], [first.clone(), name.clone()]);
-        }
+        let columns = Table::of([&name]).column("LOCK", |name| name).column("NOTE", |name| name);
+        assert_eq!(columns.table.rows[1], [name.clone(), name.clone()]);
+        assert_eq!(columns.table.shortened().rows[1], [short, name.clone()]);
     }
 
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {
-        let mut table = Table::new(&["RESOURCE", "TOKEN"]);
-        assert!(table.is_empty());
-        table.row(["a".to_owned(), "7".to_owned()]);
-        table.row(["größer/als".to_owned(), String::new()]);
+        let table = Table::of([("a", Some(7)), ("größer/als", None)])
+            .column("RESOURCE", |one| one.0)
+            .optional("TOKEN", |one| one.1)
+            .table();
         assert_eq!(table.to_string(), "RESOURCE    TOKEN\na           7\ngrößer/als  -");
     }
 }

@@ -167,10 +167,11 @@ pub(super) fn findings(found: &[Finding]) -> Vec<String> {
     if found.is_empty() {
         return Vec::new();
     }
-    let mut table = Table::new(&["", "FINDING", "WHAT IS SO"]);
-    for one in found {
-        table.row([one.severity.name().to_owned(), one.code.to_owned(), one.detail.clone()]);
-    }
+    let table = Table::of(found)
+        .column("", |one| one.severity.name())
+        .column("FINDING", |one| one.code)
+        .column("WHAT IS SO", |one| &one.detail)
+        .table();
     let mut lines = vec![String::new(), table.to_string(), String::new()];
     for one in found {
         let line = format!("{}: {}", one.code, escape(&one.advice));

@@ -149,33 +149,18 @@ fn human(report: &Report) -> String {
 }
 
 fn table(rows: &[Row]) -> Table {
-    let mut table = Table::new(&[
-        "STATEMENTS",
-        "ISOLATION",
-        "RACE",
-        "ROUNDS",
-        "WRITES",
-        "REFUSED",
-        "RETRIED",
-        "GOT THROUGH",
-        "HOLDER REFUSED",
-        "OUTCOME",
-    ]);
-    for row in rows {
-        table.row([
-            row.schema.clone(),
-            row.isolation.unwrap_or_default().to_owned(),
-            row.race.to_owned(),
-            row.rounds.to_string(),
-            row.writes.to_string(),
-            row.refused.to_string(),
-            row.retries.to_string(),
-            row.got_through.to_string(),
-            row.denied.to_string(),
-            remark(row).to_owned(),
-        ]);
-    }
-    table
+    Table::of(rows)
+        .column("STATEMENTS", |row| &row.schema)
+        .optional("ISOLATION", |row| row.isolation)
+        .column("RACE", |row| row.race)
+        .column("ROUNDS", |row| row.rounds)
+        .column("WRITES", |row| row.writes)
+        .column("REFUSED", |row| row.refused)
+        .column("RETRIED", |row| row.retries)
+        .column("GOT THROUGH", |row| row.got_through)
+        .column("HOLDER REFUSED", |row| row.denied)
+        .column("OUTCOME", remark)
+        .table()
 }
 
 /// How the figures of a row are to be read.

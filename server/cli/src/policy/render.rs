@@ -5,21 +5,23 @@ use crate::output::escape;
 use crate::table::Table;
 use crate::when;
 use leasehold_wire::{
-    Backtested, Binding, BindingMode, BindingRevision, Policy, PolicyAbout, PolicyOutcome,
-    PolicyUploaded, Settings,
+    Backtested, Binding, BindingMode, BindingRevision, Policy, PolicyAbout, PolicyOnNode,
+    PolicyOutcome, PolicyUploaded, Settings,
 };
 use serde_json::json;
 
 /// What a policy does, and a table of its settings.
 #[must_use]
 pub fn about(about: &PolicyAbout) -> String {
-    let mut table = Table::new(&["SETTING", "TYPE", "DEFAULT", "MEANING"]);
-    for one in &about.settings {
-        let default = one.default.as_ref().map(|value| json!(value).to_string());
-        let default =
-            if one.required { "required".to_owned() } else { default.unwrap_or_default() };
-        table.row([one.key.clone(), one.kind.clone(), default, one.help.clone()]);
-    }
+    let table = Table::of(&about.settings)
+        .column("SETTING", |one| &one.key)
+        .column("TYPE", |one| &one.kind)
+        .optional("DEFAULT", |one| match &one.default {
+            _ if one.required => Some("required".to_owned()),
+            default => default.as_ref().map(|value| json!(value).to_string()),
+        })
+        .column("MEANING", |one| &one.help)
+        .table();
     let head = escape(&format!("{} {}: {}", about.name, about.version, about.summary));
     if table.is_empty() { head } else { format!("{head}\n\n{table}") }
 }
@@ -51,11 +53,11 @@ pub(super) fn versions(policy: &Policy) -> String {
 }
 
 pub(super) fn overview(policies: &[Policy], bindings: &[Binding]) -> String {
-    let mut table = Table::new(&["POLICY", "VERSIONS", "SUMMARY"]);
-    for one in policies {
-        let summary = one.versions.last().map(|newest| newest.about.summary.clone());
-        table.row([one.name.clone(), versions(one), summary.unwrap_or_default()]);
-    }
+    let table = Table::of(policies)
+        .column("POLICY", |one| &one.name)
+        .column("VERSIONS", versions)
+        .optional("SUMMARY", |one| one.versions.last().map(|newest| &newest.about.summary))
+        .table();
     let bound = revisions(bindings.iter().map(|one| (&one.name, &one.current)));
     match (policies, bindings) {
         ([], _) => "No policy is uploaded.".to_owned(),
@@ -65,24 +67,20 @@ pub(super) fn overview(policies: &[Policy], bindings: &[Binding]) -> String {
 }
 
 pub(super) fn policy(policy: &Policy) -> String {
-    let head = ["VERSION", "SHA256", "BYTES", "TIER", "UPLOADED", "BY", "BINDINGS", "NODES"];
-    let mut table = Table::new(&head);
-    for one in &policy.versions {
-        let nodes = one.nodes.iter().map(|on| match &on.detail {
-            Some(detail) => format!("{} {} ({detail})", on.node, on.state),
-            None => format!("{} {}", on.node, on.state),
-        });
-        table.row([
-            format!("{}@{}", policy.name, one.version),
-            one.sha256.chars().take(12).collect(),
-            one.bytes.to_string(),
-            one.tier.to_string(),
-            when::ago(one.uploaded_at),
-            one.uploaded_by.clone(),
-            one.bindings.join(", "),
-            join(nodes.map(|state| format!("node {state}")), ", "),
-        ]);
-    }
+    let node = |on: &PolicyOnNode| match &on.detail {
+        Some(detail) => format!("node {} {} ({detail})", on.node, on.state),
+        None => format!("node {} {}", on.node, on.state),
+    };
+    let table = Table::of(&policy.versions)
+        .column("VERSION", |one| format!("{}@{}", policy.name, one.version))
+        .column("SHA256", |one| format!("{:.12}", one.sha256))
+        .column("BYTES", |one| one.bytes)
+        .column("TIER", |one| one.tier)
+        .column("UPLOADED", |one| when::ago(one.uploaded_at))
+        .column("BY", |one| &one.uploaded_by)
+        .column("BINDINGS", |one| one.bindings.join(", "))
+        .column("NODES", |one| join(one.nodes.iter().map(node), ", "))
+        .table();
     let newest = policy.versions.last().map(|newest| about(&newest.about));
     format!("{}\n\n{table}", newest.unwrap_or_default())
 }
@@ -117,27 +115,20 @@ pub(super) fn quarantines(policy: &Policy, binding: &str) -> Vec<String> {
 }
 
 fn revisions<'a>(rows: impl Iterator<Item = (&'a String, &'a BindingRevision)>) -> Table {
-    let mut table = Table::new(&[
-        "BINDING", "REVISION", "PATTERN", "POLICY", "MODE", "ROLE", "ORDER", "FAILS", "RENEWALS",
-        "CHANGED", "BY", "SETTINGS",
-    ]);
-    for (name, one) in rows {
-        table.row([
-            name.clone(),
-            one.revision.to_string(),
-            one.pattern.clone(),
-            format!("{}@{}", one.policy, one.version),
-            one.mode.to_string(),
-            one.role.to_string(),
-            one.order.to_string(),
-            one.on_failure.to_string(),
-            if one.on_renew { "judged" } else { "" }.to_owned(),
-            when::ago(one.changed_at),
-            one.changed_by.clone(),
-            settings(&one.settings),
-        ]);
-    }
-    table
+    Table::of(rows)
+        .column("BINDING", |(name, _)| name)
+        .column("REVISION", |(_, one)| one.revision)
+        .column("PATTERN", |(_, one)| &one.pattern)
+        .column("POLICY", |(_, one)| format!("{}@{}", one.policy, one.version))
+        .column("MODE", |(_, one)| one.mode)
+        .column("ROLE", |(_, one)| one.role)
+        .column("ORDER", |(_, one)| one.order)
+        .column("FAILS", |(_, one)| one.on_failure)
+        .column("RENEWALS", |(_, one)| if one.on_renew { "judged" } else { "" })
+        .column("CHANGED", |(_, one)| when::ago(one.changed_at))
+        .column("BY", |(_, one)| &one.changed_by)
+        .column("SETTINGS", |(_, one)| settings(&one.settings))
+        .table()
 }
 
 pub(super) fn settings(settings: &Settings) -> String {
@@ -153,25 +144,24 @@ pub(super) fn backtested(tested: &Backtested) -> String {
     if evaluated < recorded {
         text += &format!(" The time ran out before the other {}.", recorded - evaluated);
     }
-    let mut counts = Table::new(&["", "ALLOW", "ADJUST", "DENY", "SHED", "FAILED"]);
-    for (name, of) in [("before", tested.before), ("after", tested.after)] {
-        let [allow, adjust, deny, shed, failed] =
-            [of.allow, of.adjust, of.deny, of.shed, of.failed].map(|count| count.to_string());
-        counts.row([name.to_owned(), allow, adjust, deny, shed, failed]);
-    }
-    let mut changes = Table::new(&["WHEN", "LOCK", "CLIENT", "BEFORE", "AFTER"]);
-    for one in &tested.changes {
-        let before = one.before.as_ref().map_or("failed".to_owned(), outcome);
-        let failed = || format!("failed: {}", one.failure.as_deref().unwrap_or_default());
-        let after = one.after.as_ref().map_or_else(failed, outcome);
-        changes.row([
-            when::ago(one.at),
-            one.resource.clone(),
-            one.client_id.clone(),
-            before,
-            after,
-        ]);
-    }
+    let counts = Table::of([("before", tested.before), ("after", tested.after)])
+        .column("", |(name, _)| name)
+        .column("ALLOW", |(_, of)| of.allow)
+        .column("ADJUST", |(_, of)| of.adjust)
+        .column("DENY", |(_, of)| of.deny)
+        .column("SHED", |(_, of)| of.shed)
+        .column("FAILED", |(_, of)| of.failed)
+        .table();
+    let changes = Table::of(&tested.changes)
+        .column("WHEN", |one| when::ago(one.at))
+        .column("LOCK", |one| &one.resource)
+        .column("CLIENT", |one| &one.client_id)
+        .column("BEFORE", |one| one.before.as_ref().map_or("failed".to_owned(), outcome))
+        .column("AFTER", |one| match &one.after {
+            Some(after) => outcome(after),
+            None => format!("failed: {}", one.failure.as_deref().unwrap_or_default()),
+        })
+        .table();
     let changes = (!changes.is_empty()).then(|| changes.to_string());
     join([text, counts.to_string()].into_iter().chain(changes), "\n\n")
 }

@@ -19,16 +19,15 @@ pub(crate) async fn run(_given: &ArgMatches, service: &Service) -> Result<(), Fa
 }
 
 fn render(attention: &Attention<'_>) -> String {
-    let mut table = Table::new(&["SEVERITY", "WHAT", "VALUE", "BOUND", "MESSAGE"]);
-    for one in &attention.items {
-        let severity = if one.severity == Severity::Critical { "critical" } else { "warning" };
-        table.row([
-            severity.to_owned(),
-            one.code.clone().into_owned(),
-            one.value.to_string(),
-            one.threshold.to_string(),
-            one.message.clone().into_owned(),
-        ]);
-    }
+    let table = Table::of(&attention.items)
+        .column(
+            "SEVERITY",
+            |one| if one.severity == Severity::Critical { "critical" } else { "warning" },
+        )
+        .column("WHAT", |one| &one.code)
+        .column("VALUE", |one| one.value)
+        .column("BOUND", |one| one.threshold)
+        .column("MESSAGE", |one| &one.message)
+        .table();
     if table.is_empty() { "Nothing needs attention.".to_owned() } else { table.to_string() }
 }

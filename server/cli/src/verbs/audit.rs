@@ -24,21 +24,15 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
 }
 
 fn table(records: &[AuditRecord<'static>]) -> Table {
-    let mut table = Table::new(&[
-        "WHEN", "WHO", "FROM", "ACTION", "TARGET", "TOKEN", "RESULT", "REVISION", "REASON",
-    ]);
-    for one in records {
-        table.row([
-            when::both(one.happened_at),
-            one.principal.clone().into_owned(),
-            one.source.clone().into_owned(),
-            one.action.clone().into_owned(),
-            one.target.clone().into_owned(),
-            one.token.map(|token| token.to_string()).unwrap_or_default(),
-            one.result.clone().into_owned(),
-            one.revision.clone().into_owned(),
-            one.reason.clone().into_owned(),
-        ]);
-    }
-    table
+    Table::of(records)
+        .column("WHEN", |one| when::both(one.happened_at))
+        .column("WHO", |one| &one.principal)
+        .column("FROM", |one| &one.source)
+        .column("ACTION", |one| &one.action)
+        .column("TARGET", |one| &one.target)
+        .optional("TOKEN", |one| one.token)
+        .column("RESULT", |one| &one.result)
+        .column("REVISION", |one| &one.revision)
+        .column("REASON", |one| &one.reason)
+        .table()
 }

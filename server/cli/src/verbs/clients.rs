@@ -3,7 +3,7 @@
 use crate::failure::Failure;
 use crate::service::Service;
 use crate::table::Table;
-use crate::{args, holder, pages};
+use crate::{args, holder, pages, when};
 use clap::{ArgMatches, Command};
 use leasehold_wire::ClientSummary;
 
@@ -26,27 +26,14 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
 }
 
 fn table(clients: &[ClientSummary<'static>]) -> Table {
-    let mut table = Table::new(&[
-        "CLIENT",
-        "LEASES",
-        "GRANTS",
-        "WAITING",
-        "PRINCIPAL",
-        "FROM",
-        "RENEWED",
-        "NOTE",
-    ]);
-    for one in clients {
-        table.row([
-            one.client_id.clone().into_owned(),
-            one.leases.to_string(),
-            one.grants.to_string(),
-            one.waiting.to_string(),
-            one.principal.clone().into_owned(),
-            holder::address(one.address.as_deref()),
-            holder::renewed(one.renewed_at),
-            holder::note(None, &[&one.metadata]),
-        ]);
-    }
-    table
+    Table::of(clients)
+        .column("CLIENT", |one| &one.client_id)
+        .column("LEASES", |one| one.leases)
+        .column("GRANTS", |one| one.grants)
+        .column("WAITING", |one| one.waiting)
+        .column("PRINCIPAL", |one| &one.principal)
+        .optional("FROM", |one| one.address.as_deref())
+        .optional("RENEWED", |one| one.renewed_at.map(when::ago))
+        .column("NOTE", |one| holder::note(None, &[&one.metadata]))
+        .table()
 }

@@ -183,53 +183,34 @@ fn render(cluster: &ClusterStatus<'_>) -> String {
         Some(leader) => format!("node {leader} leads in term {}", cluster.term),
         None => "nobody leads".to_owned(),
     };
-    let mut table = Table::new(&["NODE", "ROLE", "PEERS", "CLIENTS", "APPLIED", "VERSION", "NOTE"]);
     let newest = cluster.nodes.iter().filter_map(|node| node.log_index).max().unwrap_or(0);
-    for node in &cluster.nodes {
-        let text = |text: &str| text.to_owned();
-        table.row([
-            node.id.to_string(),
-            text(node.role.as_str()),
-            text(&node.peer_addr),
-            text(&node.http_addr),
-            node.applied_index.map(|index| index.to_string()).unwrap_or_default(),
-            text(node.version.as_deref().unwrap_or_default()),
-            notes(node, cluster, newest).join("; "),
-        ]);
-    }
+    let table = Table::of(&cluster.nodes)
+        .column("NODE", |node| node.id)
+        .column("ROLE", |node| node.role.as_str())
+        .column("PEERS", |node| &node.peer_addr)
+        .column("CLIENTS", |node| &node.http_addr)
+        .optional("APPLIED", |node| node.applied_index)
+        .optional("VERSION", |node| node.version.as_deref())
+        .column("NOTE", |node| notes(node, cluster, newest).join("; "))
+        .table();
     format!("Cluster {id}: {leads}, {}.\n\n{table}", majority(cluster))
 }
 
 fn details(cluster: &ClusterStatus<'_>) -> Table {
-    let mut table = Table::new(&[
-        "NODE",
-        "LOG",
-        "COMMITTED",
-        "SNAPSHOT",
-        "REVISION",
-        "UP",
-        "DISK FREE",
-        "PROFILE",
-        "COMMANDS",
-        "COMMIT",
-    ]);
-    let number = |number: Option<u64>| number.map(|number| number.to_string()).unwrap_or_default();
-    let text = |text: Option<&str>| text.unwrap_or_default().to_owned();
-    for node in cluster.nodes.iter().filter(|node| node.role != NodeRole::Unreachable) {
-        table.row([
-            node.id.to_string(),
-            number(node.log_index),
-            number(node.committed_index),
-            number(node.snapshot_index),
-            text(node.revision.as_deref()),
-            crate::when::left(node.uptime_ms),
-            node.disk_free_bytes.map(|bytes| format!("{} MiB", bytes >> 20)).unwrap_or_default(),
-            text(node.raft_profile.as_deref()),
-            number(node.commands_version.map(u64::from)),
-            text(node.commit.as_deref()),
-        ]);
-    }
-    table
+    Table::of(cluster.nodes.iter().filter(|node| node.role != NodeRole::Unreachable))
+        .column("NODE", |node| node.id)
+        .optional("LOG", |node| node.log_index)
+        .optional("COMMITTED", |node| node.committed_index)
+        .optional("SNAPSHOT", |node| node.snapshot_index)
+        .optional("REVISION", |node| node.revision.as_deref())
+        .optional("UP", |node| node.uptime_ms.map(human))
+        .optional("DISK FREE", |node| {
+            node.disk_free_bytes.map(|bytes| format!("{} MiB", bytes >> 20))
+        })
+        .optional("PROFILE", |node| node.raft_profile.as_deref())
+        .optional("COMMANDS", |node| node.commands_version)
+        .optional("COMMIT", |node| node.commit.as_deref())
+        .table()
 }
 
 /// Describes how many more voters may fail.

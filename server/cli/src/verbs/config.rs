@@ -19,9 +19,9 @@ pub(crate) async fn run(_given: &ArgMatches, service: &Service) -> Result<(), Fa
 }
 
 fn render(config: &Config<'_>) -> Table {
-    let mut table = Table::new(&["SETTING", "VALUE", "FROM"]);
-    for one in &config.settings {
-        table.row([&one.name, &one.value, &one.origin].map(|cell| cell.clone().into_owned()));
-    }
-    table
+    Table::of(&config.settings)
+        .column("SETTING", |one| &one.name)
+        .column("VALUE", |one| &one.value)
+        .column("FROM", |one| &one.origin)
+        .table()
 }

@@ -122,13 +122,9 @@ fn render(domain: &Domain<'_>) -> String {
 }
 
 fn table(domains: &[Domain<'static>]) -> Table {
-    let mut table = Table::new(&["DOMAIN", "QUEUE MAX", "VERSION"]);
-    for one in domains {
-        table.row([
-            one.domain.clone().into_owned(),
-            one.queue_max.map(|max| max.to_string()).unwrap_or_default(),
-            one.version.clone().into_owned(),
-        ]);
-    }
-    table
+    Table::of(domains)
+        .column("DOMAIN", |one| &one.domain)
+        .optional("QUEUE MAX", |one| one.queue_max)
+        .column("VERSION", |one| &one.version)
+        .table()
 }

@@ -39,38 +39,23 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
 }
 
 fn table(grants: &[GrantRecord<'static>]) -> Table {
-    let mut table = Table::new(&[
-        "TOKEN",
-        "LOCK",
-        "CLIENT",
-        "MODE",
-        "GRANTED",
-        "STATE",
-        "WAITED",
-        "PRINCIPAL",
-        "FROM",
-        "RENEWED",
-        "POLICIES",
-        "NOTE",
-        "VALID THEN",
-    ]);
-    for one in grants {
-        table.row([
-            one.token.to_string(),
-            one.resource.clone().into_owned(),
-            one.client_id.clone().into_owned(),
-            holder::mode(one.mode),
-            when::both(one.granted_at),
-            state(one),
-            human(one.granted_at.0.saturating_sub(one.asked_at.0)),
-            one.principal.clone().into_owned(),
-            holder::address(one.address.as_deref()),
-            holder::renewed(one.renewed_at),
-            holder::verdicts(&one.policies),
-            holder::note(ended_by(one).as_deref(), &[&one.metadata, &one.lease_metadata]),
-            one.valid.map(|valid| if valid { "yes" } else { "no" }.to_owned()).unwrap_or_default(),
-        ]);
-    }
+    let table = Table::of(grants)
+        .column("TOKEN", |one| one.token)
+        .column("LOCK", |one| &one.resource)
+        .column("CLIENT", |one| &one.client_id)
+        .column("MODE", |one| holder::mode(one.mode))
+        .column("GRANTED", |one| when::both(one.granted_at))
+        .column("STATE", state)
+        .column("WAITED", |one| human(one.granted_at.0.saturating_sub(one.asked_at.0)))
+        .column("PRINCIPAL", |one| &one.principal)
+        .optional("FROM", |one| one.address.as_deref())
+        .optional("RENEWED", |one| one.renewed_at.map(when::ago))
+        .column("POLICIES", |one| holder::verdicts(&one.policies))
+        .column("NOTE", |one| {
+            holder::note(ended_by(one).as_deref(), &[&one.metadata, &one.lease_metadata])
+        })
+        .optional("VALID THEN", |one| one.valid.map(|valid| if valid { "yes" } else { "no" }))
+        .table();
     // Only a question about a time has an answer there.
     if grants.iter().any(|one| one.valid.is_some()) { table } else { table.without("VALID THEN") }
 }

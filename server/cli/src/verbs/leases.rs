@@ -97,7 +97,7 @@ async fn keep_alive(id: HexId, service: &Service) -> Result<(), Failure> {
     let path = format!("/v1/leases/{id}/keep-alive");
     let answer = service.post::<KeptAlive<'static>>(&path, &KeepAlive::default()).await?;
     service.show(&answer, |kept| {
-        let valid = when::left(kept.valid_for_ms.map(|ms| answer.remaining_ms(ms)));
+        let valid = kept.valid_for_ms.map(|ms| human(answer.remaining_ms(ms))).unwrap_or_default();
         format!("valid for {valid}{}", losses(&kept.ended_grants, &kept.draining_grants))
     })
 }
@@ -143,15 +143,12 @@ async fn show(id: HexId, service: &Service) -> Result<(), Failure> {
 }
 
 fn render(lease: &Lease<'_>) -> String {
-    let mut table = Table::new(&["LOCK", "TOKEN", "MODE", "SINCE"]);
-    for one in lease.grants.iter().flatten() {
-        table.row([
-            one.resource.clone().into_owned(),
-            one.token.to_string(),
-            holder::mode(one.mode),
-            when::both(one.granted_at),
-        ]);
-    }
+    let table = Table::of(lease.grants.iter().flatten())
+        .column("LOCK", |one| &one.resource)
+        .column("TOKEN", |one| one.token)
+        .column("MODE", |one| holder::mode(one.mode))
+        .column("SINCE", |one| when::both(one.granted_at))
+        .table();
     let summary = self::table(std::slice::from_ref(lease));
     let waits: String = lease
         .waiting_for
@@ -167,33 +164,17 @@ fn render(lease: &Lease<'_>) -> String {
 }
 
 fn table(leases: &[Lease<'_>]) -> Table {
-    let mut table = Table::new(&[
-        "LEASE",
-        "CLIENT",
-        "TTL",
-        "OPENED",
-        "ENDS IN",
-        "AT MOST",
-        "HOLDS",
-        "WAITS FOR",
-        "FROM",
-        "RENEWED",
-        "NOTE",
-    ]);
-    for one in leases {
-        table.row([
-            one.lease_id.to_string(),
-            one.client_id.clone().into_owned(),
-            human(one.ttl_ms),
-            when::ago(one.opened_at),
-            human(one.earliest_end_in_ms),
-            human(one.latest_end_in_ms),
-            one.grants_total.to_string(),
-            one.waiting_total.to_string(),
-            holder::address(one.address.as_deref()),
-            holder::renewed(one.renewed_at),
-            holder::note(one.single.then_some("for one grant"), &[&one.metadata]),
-        ]);
-    }
-    table
+    Table::of(leases)
+        .column("LEASE", |one| one.lease_id)
+        .column("CLIENT", |one| &one.client_id)
+        .column("TTL", |one| human(one.ttl_ms))
+        .column("OPENED", |one| when::ago(one.opened_at))
+        .column("ENDS IN", |one| human(one.earliest_end_in_ms))
+        .column("AT MOST", |one| human(one.latest_end_in_ms))
+        .column("HOLDS", |one| one.grants_total)
+        .column("WAITS FOR", |one| one.waiting_total)
+        .optional("FROM", |one| one.address.as_deref())
+        .optional("RENEWED", |one| one.renewed_at.map(when::ago))
+        .column("NOTE", |one| holder::note(one.single.then_some("for one grant"), &[&one.metadata]))
+        .table()
 }

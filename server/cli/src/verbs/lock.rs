@@ -1,5 +1,6 @@
 //! `leasehold lock`: one lock with its holders and its queue.
 
+use crate::duration::human;
 use crate::failure::Failure;
 use crate::output::escape;
 use crate::service::Service;
@@ -49,38 +50,28 @@ fn render(lock: &Lock<'_>) -> String {
 }
 
 pub(crate) fn holders(holders: &[Holder<'_>]) -> Table {
-    let mut table =
-        Table::new(&["HOLDER", "TOKEN", "MODE", "SINCE", "ENDS IN", "FROM", "RENEWED", "NOTE"]);
-    for one in holders {
-        table.row([
-            one.client_id.clone().into_owned(),
-            one.token.to_string(),
-            holder::mode(one.mode),
-            when::both(one.granted_at),
-            when::left(one.expires_in_ms),
-            holder::address(one.address.as_deref()),
-            holder::renewed(one.renewed_at),
-            holder::note_of(one),
-        ]);
-    }
-    table
+    Table::of(holders)
+        .column("HOLDER", |one| &one.client_id)
+        .column("TOKEN", |one| one.token)
+        .column("MODE", |one| holder::mode(one.mode))
+        .column("SINCE", |one| when::both(one.granted_at))
+        .optional("ENDS IN", |one| one.expires_in_ms.map(human))
+        .optional("FROM", |one| one.address.as_deref())
+        .optional("RENEWED", |one| one.renewed_at.map(when::ago))
+        .column("NOTE", holder::note_of)
+        .table()
 }
 
 pub(crate) fn waiters(waiters: &[Waiter<'_>]) -> Table {
-    let mut table = Table::new(&["#", "WAITER", "MODE", "PRIORITY", "WAITS FOR", "FROM", "NOTE"]);
-    for one in waiters {
-        table.row([
-            one.position.to_string(),
-            one.client_id.clone().into_owned(),
-            holder::mode(one.mode),
-            one.priority.to_string(),
-            when::left(Some(one.waiting_ms)),
-            holder::address(one.address.as_deref()),
-            holder::note(
-                (!one.attached).then_some("connection lost, place kept"),
-                &[&one.metadata],
-            ),
-        ]);
-    }
-    table
+    Table::of(waiters)
+        .column("#", |one| one.position)
+        .column("WAITER", |one| &one.client_id)
+        .column("MODE", |one| holder::mode(one.mode))
+        .column("PRIORITY", |one| one.priority)
+        .column("WAITS FOR", |one| human(one.waiting_ms))
+        .optional("FROM", |one| one.address.as_deref())
+        .column("NOTE", |one| {
+            holder::note((!one.attached).then_some("connection lost, place kept"), &[&one.metadata])
+        })
+        .table()
 }

@@ -1,5 +1,6 @@
 //! `leasehold locks`: the locks that are held or waited for.
 
+use crate::duration::human;
 use crate::failure::Failure;
 use crate::service::Service;
 use crate::table::Table;
@@ -48,28 +49,19 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
 }
 
 fn table(locks: &[LockSummary<'static>]) -> Table {
-    let mut table = Table::new(&[
-        "LOCK", "HOLDER", "TOKEN", "SINCE", "ENDS IN", "WAITING", "MODE", "FROM", "RENEWED", "NOTE",
-    ]);
-    for lock in locks {
-        let first = lock.holders.first();
-        let more = lock.holders_total.saturating_sub(1);
-        let holder = first.map(|one| match more {
-            0 => one.client_id.clone().into_owned(),
-            _ => format!("{} and {more} more", one.client_id),
-        });
-        table.row([
-            lock.resource.clone().into_owned(),
-            holder.unwrap_or_default(),
-            first.map(|one| one.token.to_string()).unwrap_or_default(),
-            first.map(|one| when::ago(one.granted_at)).unwrap_or_default(),
-            when::left(first.and_then(|one| one.expires_in_ms)),
-            lock.queue_length.to_string(),
-            first.map(|one| holder::mode(one.mode)).unwrap_or_default(),
-            holder::address(first.and_then(|one| one.address.as_deref())),
-            holder::renewed(first.and_then(|one| one.renewed_at)),
-            first.map(holder::note_of).unwrap_or_default(),
-        ]);
-    }
-    table
+    Table::of(locks.iter().map(|lock| (lock, lock.holders.first())))
+        .column("LOCK", |(lock, _)| &lock.resource)
+        .optional("HOLDER", |(lock, first)| match lock.holders_total.saturating_sub(1) {
+            0 => Some(first?.client_id.to_string()),
+            more => Some(format!("{} and {more} more", first?.client_id)),
+        })
+        .optional("TOKEN", |(_, first)| Some(first?.token))
+        .optional("SINCE", |(_, first)| Some(when::ago(first?.granted_at)))
+        .optional("ENDS IN", |(_, first)| first?.expires_in_ms.map(human))
+        .column("WAITING", |(lock, _)| lock.queue_length)
+        .optional("MODE", |(_, first)| Some(holder::mode(first?.mode)))
+        .optional("FROM", |(_, first)| first?.address.as_deref())
+        .optional("RENEWED", |(_, first)| first?.renewed_at.map(when::ago))
+        .optional("NOTE", |(_, first)| first.map(holder::note_of))
+        .table()
 }

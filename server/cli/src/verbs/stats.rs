@@ -44,18 +44,16 @@ fn render(stats: &Stats<'_>) -> String {
         escape(stats.cluster_id.as_deref().unwrap_or_default()),
         escape(stats.oldest_event.as_deref().unwrap_or_default()),
     );
-    let mut bounds = Table::new(&["BOUND", "USED", "OF"]);
-    for one in &stats.usage {
-        bounds.row([one.name.clone().into_owned(), one.used.to_string(), one.max.to_string()]);
-    }
-    let mut routes = Table::new(&["ROUTE", "REQUESTS", "HALF WITHIN", "99% WITHIN"]);
-    for one in &stats.latency {
-        routes.row([
-            one.route.clone().into_owned(),
-            one.count.to_string(),
-            format!("{}ms", one.p50_ms),
-            format!("{}ms", one.p99_ms),
-        ]);
-    }
+    let bounds = Table::of(&stats.usage)
+        .column("BOUND", |one| &one.name)
+        .column("USED", |one| one.used)
+        .column("OF", |one| one.max)
+        .table();
+    let routes = Table::of(&stats.latency)
+        .column("ROUTE", |one| &one.route)
+        .column("REQUESTS", |one| one.count)
+        .column("HALF WITHIN", |one| format!("{}ms", one.p50_ms))
+        .column("99% WITHIN", |one| format!("{}ms", one.p99_ms))
+        .table();
     format!("{head}\n\n{bounds}\n\n{routes}")
 }

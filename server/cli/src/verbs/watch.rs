@@ -90,7 +90,7 @@ fn sentence(event: &Event<'_>) -> String {
     parts.extend(
         named.filter_map(|(name, text)| Some(format!("{name} {}", escape(text.as_ref()?)))),
     );
-    parts.extend(event.mode.map(crate::holder::mode));
+    parts.extend(event.mode.map(|mode| crate::holder::mode(mode).to_owned()));
     parts.extend(event.ttl_ms.map(|ms| format!("ttl {}", crate::duration::human(ms))));
     parts.extend(event.priority.map(|priority| format!("priority {priority}")));
     parts.extend(event.granted_at.map(|at| format!("granted at {at}")));
