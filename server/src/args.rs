@@ -2,7 +2,7 @@
 
 use crate::{backup, restore, settings};
 use clap::Command;
-use leasehold_cli::args::switch;
+use leasehold_cli::args::{group, switch};
 
 const AFTER_SERVE: &str = "\
 Settings are taken from defaults, then --config FILE (TOML, one `key = value` a line), then the
@@ -45,13 +45,10 @@ fn long_version() -> String {
 #[must_use]
 pub fn command() -> Command {
     let data = [backup::command(), restore::restore_command(), restore::recover_command()];
-    Command::new("leasehold")
-        .about("A distributed lock service with fencing tokens")
+    group("leasehold", "A distributed lock service with fencing tokens")
         .version(version())
         .long_version(long_version())
         .propagate_version(true)
-        .subcommand_required(true)
-        .arg_required_else_help(true)
         .subcommand(serve())
         .subcommands(leasehold_cli::commands(data))
         .mut_subcommands(crate::usage::reflow)

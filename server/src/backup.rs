@@ -1,8 +1,8 @@
 //! `leasehold backup`: saves state and history to one file.
 
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::{ArgMatches, Command, value_parser};
 use leasehold_cli::Failure;
-use leasehold_cli::args::switch;
+use leasehold_cli::args::{positional, switch};
 use leasehold_cli::output::escape;
 use leasehold_cli::service::{self, Service};
 use leasehold_process::exit;
@@ -26,13 +26,7 @@ pub(crate) fn command() -> Command {
     Command::new("backup")
         .about("Write a backup of the whole service into a file")
         .after_help(format!("{AFTER}\n\n{}", exit::HELP))
-        .arg(
-            Arg::new("file")
-                .value_name("FILE")
-                .required(true)
-                .value_parser(value_parser!(PathBuf))
-                .help("The file to create"),
-        )
+        .arg(positional("file", "FILE", "The file to create").value_parser(value_parser!(PathBuf)))
         .arg(switch("force", "Replace an existing file"))
         .args(service::flags())
 }

@@ -1,7 +1,7 @@
 //! `leasehold restore` and `leasehold recover`: a new cluster from a backup or from one node.
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use leasehold_cli::args::{option, switch, text};
+use leasehold_cli::args::{option, positional, switch, text};
 use leasehold_cli::{Failure, block_on, complain, highest_token, output};
 use leasehold_core::restore::RestoreError;
 use leasehold_node::backup::{self, FloorChoice, RecoverSettings, RestoreFailed, RestoreSettings};
@@ -64,13 +64,7 @@ pub(crate) fn restore_command() -> Command {
     Command::new("restore")
         .about("Make a new cluster of one node from a backup")
         .after_help(format!("{AFTER}\n\n{RESTORE_EXAMPLE}"))
-        .arg(
-            Arg::new("file")
-                .value_name("FILE")
-                .required(true)
-                .value_parser(value_parser!(PathBuf))
-                .help("The backup"),
-        )
+        .arg(positional("file", "FILE", "The backup").value_parser(value_parser!(PathBuf)))
         .args(arguments())
         .arg(
             option("node-id", "N", "The id of the new node")

@@ -2,21 +2,16 @@
 
 use crate::duration::duration;
 pub(crate) use crate::duration::ms;
-use clap::builder::PossibleValuesParser;
-use clap::builder::TypedValueParser as _;
-use clap::{Arg, ArgAction, ArgMatches};
+use clap::builder::{PossibleValuesParser, StyledStr, TypedValueParser as _};
+use clap::{Arg, ArgAction, ArgMatches, Command};
 use leasehold_wire::Mode;
 
 pub(crate) fn resource() -> Arg {
-    Arg::new("resource").value_name("RESOURCE").required(true).help("The name of the lock")
+    positional("resource", "RESOURCE", "The name of the lock")
 }
 
 pub(crate) fn token() -> Arg {
-    Arg::new("token")
-        .value_name("TOKEN")
-        .required(true)
-        .value_parser(clap::value_parser!(u64))
-        .help("The token of the grant")
+    positional("token", "TOKEN", "The token of the grant").value_parser(clap::value_parser!(u64))
 }
 
 pub(crate) fn client_id() -> Arg {
@@ -33,15 +28,12 @@ pub(crate) fn wait() -> Arg {
 
 pub(crate) fn mode() -> Arg {
     let words = PossibleValuesParser::new(["exclusive", "shared"]);
-    Arg::new("mode")
-        .long("mode")
-        .value_name("MODE")
+    option("mode", "MODE", "exclusive, or shared: many readers, no writer")
         .value_parser(words.map(|word| match word.as_str() {
             "shared" => Mode::Shared,
             _ => Mode::Exclusive,
         }))
         .default_value("exclusive")
-        .help("exclusive, or shared: many readers, no writer")
         .hide_possible_values(true)
 }
 
@@ -50,12 +42,13 @@ pub(crate) fn metadata() -> Arg {
         let pair = text.split_once('=').ok_or("write NAME=VALUE");
         pair.map(|(name, value)| (name.to_owned(), value.to_owned()))
     };
-    Arg::new("metadata")
-        .long("metadata")
-        .value_name("NAME=VALUE")
-        .action(ArgAction::Append)
-        .value_parser(pair)
-        .help("A string pair that readers of the lock see; may be given several times")
+    option(
+        "metadata",
+        "NAME=VALUE",
+        "A string pair that readers of the lock see; may be given several times",
+    )
+    .action(ArgAction::Append)
+    .value_parser(pair)
 }
 
 /// The values of [`metadata`].
@@ -64,8 +57,18 @@ pub(crate) fn pairs(given: &ArgMatches) -> impl Iterator<Item = &(String, String
 }
 
 /// A flag with a value.
-pub fn option(name: &'static str, value: &'static str, help: &'static str) -> Arg {
-    Arg::new(name).long(name).value_name(value).help(help)
+pub fn option(name: &'static str, value: &'static str, help: impl Into<StyledStr>) -> Arg {
+    Arg::new(name).long(name).value_name(value).help(help.into())
+}
+
+/// A required argument without a flag.
+pub fn positional(name: &'static str, value: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).value_name(value).required(true).help(help)
+}
+
+/// A command that only holds others.
+pub fn group(name: &'static str, about: &'static str) -> Command {
+    Command::new(name).about(about).subcommand_required(true).arg_required_else_help(true)
 }
 
 /// A flag without a value.

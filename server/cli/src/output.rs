@@ -1,5 +1,6 @@
 //! Standard output: for people or for programs.
 
+use crate::args::option;
 use crate::failure::Failure;
 use clap::{Arg, ArgMatches};
 use serde::Serialize;
@@ -34,14 +35,15 @@ impl Output {
 
 /// `--output`.
 pub fn flag() -> Arg {
-    Arg::new("output")
-        .long("output")
-        .value_name("human|json")
-        .value_parser(["human", "json"])
-        .default_value("human")
-        .global(true)
-        .hide_possible_values(true)
-        .help("For people, or for programs: the JSON of the service, one document a line")
+    option(
+        "output",
+        "human|json",
+        "For people, or for programs: the JSON of the service, one document a line",
+    )
+    .value_parser(["human", "json"])
+    .default_value("human")
+    .global(true)
+    .hide_possible_values(true)
 }
 
 /// The value of `--output`; human for a command without that flag.

@@ -17,11 +17,12 @@ const PAGE_MAX: u16 = 1_000;
 /// The flags of every list.
 pub(crate) fn flags() -> [Arg; 3] {
     [
-        Arg::new("limit")
-            .long("limit")
-            .value_name("N")
-            .value_parser(value_parser!(u16).range(1..=i64::from(PAGE_MAX)))
-            .help("Rows a page, 1 to 1000 [default: 100 on a terminal, else all rows]"),
+        args::option(
+            "limit",
+            "N",
+            "Rows a page, 1 to 1000 [default: 100 on a terminal, else all rows]",
+        )
+        .value_parser(value_parser!(u16).range(1..=i64::from(PAGE_MAX))),
         args::option("cursor", "CURSOR", "Go on where a page ended: its `next_cursor`"),
         args::switch("all", "Print all pages; as JSON, one document per page"),
     ]

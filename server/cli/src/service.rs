@@ -22,25 +22,25 @@ const CREDENTIAL_MAX: u64 = 64 * 1024;
 /// The flags that every client command has.
 pub fn flags() -> [Arg; 3] {
     [
-        Arg::new("server")
-            .long("server")
-            .value_name("URL")
-            .action(ArgAction::Append)
-            .global(true)
-            .help_heading("Service")
-            .help(format!(
+        args::option(
+            "server",
+            "URL",
+            format!(
                 "A server; may be given several times [env: {SERVER}, with commas] \
                  [default: {DEFAULT_SERVER}]"
-            )),
-        Arg::new("credential-file")
-            .long("credential-file")
-            .value_name("FILE")
-            .value_parser(value_parser!(PathBuf))
-            .global(true)
-            .help_heading("Service")
-            .help(format!(
-                "A file with the credential in it [env: {CREDENTIAL} has the credential]"
-            )),
+            ),
+        )
+        .action(ArgAction::Append)
+        .global(true)
+        .help_heading("Service"),
+        args::option(
+            "credential-file",
+            "FILE",
+            format!("A file with the credential in it [env: {CREDENTIAL} has the credential]"),
+        )
+        .value_parser(value_parser!(PathBuf))
+        .global(true)
+        .help_heading("Service"),
         output::flag().help_heading("Service"),
     ]
 }

@@ -65,13 +65,10 @@ pub(crate) fn is_part(name: &str) -> bool {
 }
 
 fn command_arg() -> Arg {
-    Arg::new("command")
-        .value_name("CMD")
-        .required(true)
+    args::positional("command", "CMD", "The command and its arguments, after --")
         .num_args(1..)
         .last(true)
         .value_parser(value_parser!(OsString))
-        .help("The command and its arguments, after --")
 }
 
 fn exec() -> Command {
@@ -91,22 +88,12 @@ fn exec() -> Command {
                 .help("How long to stand in line for the lock; 0s tries once. Servers that cannot be reached are tried for 15s more"),
         )
         .arg(
-            Arg::new("conflict-exit-code")
-                .long("conflict-exit-code")
-                .short('E')
-                .value_name("CODE")
-                .value_parser(value_parser!(u8))
-                .help("Wait in silence, and exit with this code (0 to 255) if somebody else still holds the lock"),
+            args::option("conflict-exit-code", "CODE", "Wait in silence, and exit with this code (0 to 255) if somebody else still holds the lock").short('E').value_parser(value_parser!(u8)),
         )
         .arg(args::mode())
         .arg(args::metadata())
         .arg(
-            Arg::new("lease-margin")
-                .long("lease-margin")
-                .value_name("PERCENT")
-                .value_parser(share)
-                .default_value("20%")
-                .help("The share of the TTL that stopping CMD may take"),
+            args::option("lease-margin", "PERCENT", "The share of the TTL that stopping CMD may take").value_parser(share).default_value("20%"),
         )
         .arg(args::client_id().help("The label of the holder [default: USER@HOST/PID, or that of the exec around this one]"))
         .arg(command_arg())

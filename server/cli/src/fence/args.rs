@@ -1,6 +1,6 @@
 //! The command lines of `fence`, and the choice of store.
 
-use crate::args::{option, switch, text};
+use crate::args::{group, option, switch, text};
 use crate::duration::duration;
 use crate::failure::Failure;
 use crate::output::{self, Output};
@@ -124,11 +124,8 @@ pub(crate) const NAME: &str = "fence";
 
 pub(crate) fn command() -> Command {
     let sub = |name, about| Command::new(name).about(about).args(address());
-    Command::new(NAME)
-        .about("Install, inspect, remove and test the fence in a store")
+    group(NAME, "Install, inspect, remove and test the fence in a store")
         .after_help(format!("{AFTER}\n\n{}", exit::HELP))
-        .subcommand_required(true)
-        .arg_required_else_help(true)
         .arg(output::flag())
         .subcommand(
             sub("install", "Install the kit, or bring an older one up to date")

@@ -1,6 +1,6 @@
 //! The command line of `policy`.
 
-use crate::args::{option, reason, switch};
+use crate::args::{group, option, positional, reason, switch};
 use crate::service;
 use clap::{Arg, ArgAction, ArgGroup, Command, value_parser};
 use leasehold_wire::{BindingMode, BindingRole, OnFailure};
@@ -45,11 +45,8 @@ fn named(text: &str) -> Result<Named, &'static str> {
 }
 
 pub(crate) fn command() -> Command {
-    Command::new(super::NAME)
-        .about("Try, upload and bind the Wasm policies that judge requests")
+    group(super::NAME, "Try, upload and bind the Wasm policies that judge requests")
         .after_help(AFTER)
-        .subcommand_required(true)
-        .arg_required_else_help(true)
         .subcommands(local())
         .subcommands(versions())
         .subcommands(bindings())
@@ -145,10 +142,6 @@ fn bindings() -> [Command; 5] {
             .arg(revision("to", "Which one [default: the one before the current one]")),
         command("unbind", "Delete a binding and its revisions"),
     ]
-}
-
-fn positional(name: &'static str, value: &'static str, help: &'static str) -> Arg {
-    Arg::new(name).value_name(value).required(true).help(help)
 }
 
 fn file() -> Arg {

@@ -4,7 +4,7 @@ use crate::duration::{duration, human};
 use crate::failure::Failure;
 use crate::service::Service;
 use crate::{args, holder, nesting, notice, output, waiting, when};
-use clap::{Arg, ArgAction, ArgMatches, Command};
+use clap::{ArgAction, ArgMatches, Command};
 use leasehold_wire::{Grant, Mode};
 use std::time::Duration;
 
@@ -34,19 +34,19 @@ pub(crate) fn command() -> Command {
         .arg(args::wait().default_value("0s").help("How long to stand in line; 0s tries once"))
         .arg(args::mode())
         .arg(args::client_id().help("The label of the holder [default: USER@HOST]"))
-        .arg(
-            Arg::new("request-id")
-                .long("request-id")
-                .value_name("ID")
-                .help("Makes a repeat find the same grant [default: a random one]"),
-        )
+        .arg(args::option(
+            "request-id",
+            "ID",
+            "Makes a repeat find the same grant [default: a random one]",
+        ))
         .arg(args::metadata())
         .arg(
-            Arg::new("claim")
-                .long("claim")
-                .value_name("TIME")
-                .value_parser(duration)
-                .help("The lock passes on unless a renewal or release comes within this time"),
+            args::option(
+                "claim",
+                "TIME",
+                "The lock passes on unless a renewal or release comes within this time",
+            )
+            .value_parser(duration),
         )
         .arg(
             args::switch(
@@ -56,12 +56,13 @@ pub(crate) fn command() -> Command {
             .requires("request-id"),
         )
         .arg(
-            Arg::new("holding")
-                .long("holding")
-                .value_name("RESOURCE=TOKEN")
-                .action(ArgAction::Append)
-                .value_parser(held)
-                .help("A lock that you hold, for deadlock detection; may be given several times"),
+            args::option(
+                "holding",
+                "RESOURCE=TOKEN",
+                "A lock that you hold, for deadlock detection; may be given several times",
+            )
+            .action(ArgAction::Append)
+            .value_parser(held),
         )
 }
 

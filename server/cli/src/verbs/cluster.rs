@@ -28,22 +28,18 @@ Replace node 3, which is gone for good, by a new one under an id that was never 
   leasehold cluster promote 4 --wait 5m";
 
 pub(crate) fn command() -> Command {
-    Command::new("cluster")
-        .about("Show node status, change the membership, transfer leadership")
+    args::group("cluster", "Show node status, change the membership, transfer leadership")
         .after_help(AFTER)
-        .subcommand_required(true)
-        .arg_required_else_help(true)
         .subcommand(Command::new("status").about("Show the status of each node"))
         .subcommand(
             Command::new("add")
                 .about("Add a node that is running and empty, without a vote")
                 .arg(node("Its id, which no node of this cluster had before"))
-                .arg(
-                    Arg::new("peer-addr")
-                        .value_name("HOST:PORT")
-                        .required(true)
-                        .help("Its peer address: its --peer-listen"),
-                )
+                .arg(args::positional(
+                    "peer-addr",
+                    "HOST:PORT",
+                    "Its peer address: its --peer-listen",
+                ))
                 .arg(args::reason()),
         )
         .subcommand(
@@ -85,7 +81,7 @@ pub(crate) fn command() -> Command {
 
 fn node(help: &'static str) -> Arg {
     let id = value_parser!(u64).range(1..);
-    Arg::new("id").value_name("NODE").required(true).value_parser(id).help(help)
+    args::positional("id", "NODE", help).value_parser(id)
 }
 
 pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {

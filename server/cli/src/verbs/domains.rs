@@ -15,13 +15,9 @@ Example:
   leasehold domains set payments --queue-max 500";
 
 pub(crate) fn command() -> Command {
-    let name =
-        || Arg::new("domain").value_name("DOMAIN").required(true).help("The name of the domain");
-    Command::new("domains")
-        .about("Show and set the settings of domains")
+    let name = || args::positional("domain", "DOMAIN", "The name of the domain");
+    args::group("domains", "Show and set the settings of domains")
         .after_help(AFTER)
-        .subcommand_required(true)
-        .arg_required_else_help(true)
         .subcommand(
             Command::new("list").about("List the domains with settings").args(pages::flags()),
         )

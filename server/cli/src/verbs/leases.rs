@@ -6,7 +6,7 @@ use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
 use crate::{args, holder, pages, when};
-use clap::{Arg, ArgMatches, Command};
+use clap::{ArgMatches, Command};
 use leasehold_wire::{
     DrainingGrant, EndedGrant, HexId, KeepAlive, KeptAlive, Lease, Metadata, OpenLease,
 };
@@ -18,20 +18,13 @@ Example:
 
 pub(crate) fn command() -> Command {
     let id = || {
-        Arg::new("lease")
-            .value_name("LEASE_ID")
-            .required(true)
-            .value_parser(|text: &str| {
-                HexId::parse(text).ok_or("a lease id has 32 hexadecimal digits")
-            })
-            .help("The id that `open` printed")
+        args::positional("lease", "LEASE_ID", "The id that `open` printed").value_parser(
+            |text: &str| HexId::parse(text).ok_or("a lease id has 32 hexadecimal digits"),
+        )
     };
     let sub = |name, about| Command::new(name).about(about);
-    Command::new("leases")
-        .about("Open, keep, show and end leases that hold many grants")
+    args::group("leases", "Open, keep, show and end leases that hold many grants")
         .after_help(AFTER)
-        .subcommand_required(true)
-        .arg_required_else_help(true)
         .subcommand(
             sub("list", "List the leases that are open")
                 .arg(args::option("client-id", "LABEL", "Of this client"))

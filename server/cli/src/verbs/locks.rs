@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::service::Service;
 use crate::table::Table;
 use crate::{args, holder, pages, when};
-use clap::{Arg, ArgMatches, Command};
+use clap::{ArgMatches, Command};
 use leasehold_wire::LockSummary;
 
 const AFTER: &str = "\
@@ -20,12 +20,13 @@ pub(crate) fn command() -> Command {
         .arg(args::option("domain", "DOMAIN", "Names in this domain"))
         .arg(args::option("client-id", "LABEL", "Held by this client"))
         .arg(
-            Arg::new("state")
-                .long("state")
-                .value_name("held|contended")
-                .value_parser(["held", "contended"])
-                .hide_possible_values(true)
-                .help("Only those that are held, or held and waited for"),
+            args::option(
+                "state",
+                "held|contended",
+                "Only those that are held, or held and waited for",
+            )
+            .value_parser(["held", "contended"])
+            .hide_possible_values(true),
         )
         .arg(args::switch("stale", "Allow a stale read from any node"))
         .args(pages::flags())
