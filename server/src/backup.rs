@@ -2,7 +2,7 @@
 
 use clap::{ArgMatches, Command, value_parser};
 use leasehold_cli::Failure;
-use leasehold_cli::args::{positional, switch};
+use leasehold_cli::args::{positional, switch, value};
 use leasehold_cli::output::escape;
 use leasehold_cli::service::{self, Service};
 use leasehold_process::exit;
@@ -33,7 +33,7 @@ pub(crate) fn command() -> Command {
 
 /// Runs `leasehold backup`.
 pub async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
-    let file = given.get_one::<PathBuf>("file").cloned().unwrap_or_default();
+    let file = value::<PathBuf>(given, "file");
     if file.exists() && !given.get_flag("force") {
         let why = "is there already; --force replaces it";
         return Err(Failure::Usage(format!("{}: {why}", file.display())));

@@ -1,7 +1,7 @@
 //! `leasehold restore` and `leasehold recover`: a new cluster from a backup or from one node.
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use leasehold_cli::args::{option, positional, switch, text};
+use leasehold_cli::args::{all, option, positional, switch, text, value};
 use leasehold_cli::{Failure, block_on, complain, highest_token, output};
 use leasehold_core::restore::RestoreError;
 use leasehold_node::backup::{self, FloorChoice, RecoverSettings, RestoreFailed, RestoreSettings};
@@ -109,7 +109,7 @@ fn arguments() -> [Arg; 7] {
 
 /// Runs `leasehold restore`.
 pub fn restore(given: &ArgMatches) -> Result<(), Failure> {
-    let file = given.get_one::<PathBuf>("file").cloned().unwrap_or_default();
+    let file = value::<PathBuf>(given, "file");
     let node = given.get_one::<u64>("node-id").copied().unwrap_or(1);
     let RecoverSettings { dir, floor, hold_ms } = settings(given)?;
     let settings = RestoreSettings { file, dir, node, floor, hold_ms };
@@ -134,7 +134,7 @@ pub fn recover(given: &ArgMatches) -> Result<(), Failure> {
 fn settings(given: &ArgMatches) -> Result<RecoverSettings, Failure> {
     let hold = given.get_one::<Duration>("wait").copied();
     let hold = if given.get_flag("no-wait") { Some(Duration::ZERO) } else { hold };
-    let dir = given.get_one::<PathBuf>("data-dir").cloned().unwrap_or_default();
+    let dir = value::<PathBuf>(given, "data-dir");
     data_dir::check(&dir).map_err(|why| Failure::Usage(format!("--data-dir {why}")))?;
     Ok(RecoverSettings { dir, floor: floor(given)?, hold_ms: hold.map(ms) })
 }
@@ -153,7 +153,7 @@ fn floor(given: &ArgMatches) -> Result<FloorChoice, Failure> {
             Failure::Usage(format!("--token-floor {digits}: it is a whole number, or auto"))
         })?),
     };
-    let urls: Vec<String> = given.get_many("fence-url").unwrap_or_default().cloned().collect();
+    let urls = all(given, "fence-url");
     let ca_file = given.get_one::<PathBuf>("ca-file").map(PathBuf::as_path);
     // No start-up waits for this, so only the timeouts of the store's client apply.
     let highest = block_on(highest_token::read(&urls, ca_file, Duration::MAX))?;

@@ -84,3 +84,13 @@ pub(crate) fn reason() -> Arg {
 pub fn text<'a>(given: &'a ArgMatches, name: &str) -> Option<&'a str> {
     given.try_get_one::<String>(name).ok().flatten().map(String::as_str)
 }
+
+/// The parsed value of an argument, or the default of its type if there is none.
+pub fn value<T: Clone + Default + Send + Sync + 'static>(given: &ArgMatches, name: &str) -> T {
+    given.get_one(name).cloned().unwrap_or_default()
+}
+
+/// The values of a string argument that may be repeated.
+pub fn all(given: &ArgMatches, name: &str) -> Vec<String> {
+    given.get_many(name).unwrap_or_default().cloned().collect()
+}

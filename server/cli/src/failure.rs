@@ -5,7 +5,7 @@ use crate::output::escape;
 use crate::{exit, holder};
 use leasehold_client::Error;
 use leasehold_wire::{Code, Problem};
-use serde::Serialize;
+use serde_json::json;
 use std::io;
 
 /// Why a command failed.
@@ -27,13 +27,6 @@ pub enum Failure {
     Policy(String),
     /// Any other local failure.
     Local(String),
-}
-
-/// The JSON of a failure without a problem from the service.
-#[derive(Serialize)]
-struct Own<'a> {
-    code: &'a str,
-    detail: &'a str,
 }
 
 impl Failure {
@@ -78,11 +71,8 @@ impl Failure {
             Self::Service(error) => error.problem(),
             _ => None,
         };
-        let own = || serde_json::to_string(&Own { code: self.code(), detail: &self.detail() });
-        let text = problem.map_or_else(own, serde_json::to_string);
-        text.unwrap_or_else(|error| {
-            format!("{{\"code\":\"local_failure\",\"detail\":\"{error}\"}}")
-        })
+        let theirs = problem.and_then(|problem| serde_json::to_string(problem).ok());
+        theirs.unwrap_or_else(|| json!({"code": self.code(), "detail": self.detail()}).to_string())
     }
 
     /// The exit code for this failure.

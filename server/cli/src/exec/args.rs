@@ -111,7 +111,7 @@ pub(crate) struct ExecOptions {
 
 impl ExecOptions {
     pub(crate) fn from(given: &ArgMatches) -> Result<Self, Failure> {
-        let span = |name| given.get_one::<Duration>(name).copied().unwrap_or_default();
+        let span = |name| args::value::<Duration>(given, name);
         let ttl = span("ttl");
         if ttl < Duration::from_millis(100) {
             return Err(Failure::Usage(
@@ -121,8 +121,8 @@ impl ExecOptions {
         Ok(Self {
             margin: given.get_one("lease-margin").copied(),
             request: LockRequest {
-                resource: given.get_one::<String>("resource").cloned().unwrap_or_default(),
-                mode: given.get_one::<Mode>("mode").copied().unwrap_or_default(),
+                resource: args::value::<String>(given, "resource"),
+                mode: args::value::<Mode>(given, "mode"),
                 ttl,
                 wait: span("wait"),
                 request_id: leasehold_client::new_request_id()?,

@@ -1,7 +1,7 @@
 //! `install`, `status`, `remove`.
 
 use super::args::Store;
-use crate::args::text;
+use crate::args::{all, text};
 use crate::failure::Failure;
 use crate::output::{self, escape};
 use crate::table::Table;
@@ -12,7 +12,7 @@ use std::process::ExitCode;
 
 /// Prints what would be installed.
 pub(super) fn print(given: &ArgMatches) -> Result<(), Failure> {
-    let roles = roles(given);
+    let roles = all(given, "grant-to");
     if text(given, "kind") != Some("redis") && text(given, "redis").is_none() {
         return output::line(&postgres::install_script(&roles).trim_end());
     }
@@ -22,12 +22,8 @@ pub(super) fn print(given: &ArgMatches) -> Result<(), Failure> {
     output::line(&redis::INSTALL.trim_end())
 }
 
-fn roles(given: &ArgMatches) -> Vec<String> {
-    given.get_many::<String>("grant-to").unwrap_or_default().cloned().collect()
-}
-
 pub(super) async fn install(store: &Store, given: &ArgMatches) -> Result<(), Failure> {
-    let roles = roles(given);
+    let roles = all(given, "grant-to");
     match store {
         Store::Postgres(database) => {
             let done = postgres::install(database, &roles).await?;

@@ -2,7 +2,7 @@
 
 use super::args::Store;
 use super::kit::findings;
-use crate::args::text;
+use crate::args::{all, text, value};
 use crate::failure::Failure;
 use crate::output::{self, escape};
 use crate::table::Table;
@@ -59,7 +59,7 @@ fn stop_on_signals(stop: &Stop) -> Result<(), Failure> {
 }
 
 fn stop_in_time(stop: &Stop, given: &ArgMatches) {
-    let limit = given.get_one::<Duration>("time-limit").copied().unwrap_or_default();
+    let limit = value::<Duration>(given, "time-limit");
     let stop = stop.clone();
     tokio::spawn(async move {
         tokio::time::sleep(limit).await;
@@ -90,24 +90,16 @@ fn wish(store: &Store, given: &ArgMatches) -> Result<TestPlan, Failure> {
         refusals: all(given, "refusal"),
     });
     Ok(TestPlan {
-        rounds: number(given, "rounds"),
-        lanes: usize::try_from(number(given, "lanes")).unwrap_or(1),
+        rounds: value(given, "rounds"),
+        lanes: usize::try_from(value::<u64>(given, "lanes")).unwrap_or(1),
         races: races(given),
         parts: all(given, "only"),
         isolations: isolations(&all(given, "isolation")),
         own,
         resources: all(given, "resource"),
         overwrite: given.get_flag("overwrite"),
-        token_from: number(given, "token-from"),
+        token_from: value(given, "token-from"),
     })
-}
-
-fn all(given: &ArgMatches, name: &str) -> Vec<String> {
-    given.get_many::<String>(name).unwrap_or_default().cloned().collect()
-}
-
-fn number(given: &ArgMatches, name: &str) -> u64 {
-    given.get_one::<u64>(name).copied().unwrap_or(1)
 }
 
 fn races(given: &ArgMatches) -> Vec<Race> {

@@ -3,6 +3,7 @@
 mod args;
 mod sources;
 
+use crate::args::value;
 use crate::failure::Failure;
 use crate::init::stop_signal;
 use crate::service::{self, ATTEMPT_MAX, Service};
@@ -46,7 +47,7 @@ fn run(given: &ArgMatches) -> Result<(), Failure> {
     for warning in args::without_effect(given, &settings) {
         tracing::warn!("{warning}");
     }
-    let dir = given.get_one::<PathBuf>("data-dir").cloned().unwrap_or_default();
+    let dir = value::<PathBuf>(given, "data-dir");
     crate::data_dir::check(&dir).map_err(|why| Failure::Usage(format!("--data-dir {why}")))?;
     // Validate first, so that a failed start leaves nothing in the directory.
     Proxy::check(&settings).map_err(not_started)?;

@@ -1,5 +1,6 @@
 //! Reads what a `policy` command is given: files, and settings in the types that the policy names.
 
+use crate::args::value;
 use crate::duration::duration;
 use crate::failure::Failure;
 use crate::output::escape;
@@ -15,7 +16,7 @@ const FILE_MAX: u64 = 64 << 20;
 
 /// The bytes of the file that the argument `name` names.
 pub fn file(given: &ArgMatches, name: &str) -> Result<Vec<u8>, Failure> {
-    let path = given.get_one::<PathBuf>(name).cloned().unwrap_or_default();
+    let path = value::<PathBuf>(given, name);
     let wrong = |why: &dyn Display| Failure::Usage(format!("{}: {why}", path.display()));
     let mut bytes = Vec::new();
     match File::open(&path).and_then(|file| file.take(FILE_MAX + 1).read_to_end(&mut bytes)) {

@@ -2,7 +2,7 @@
 
 use super::args::Named;
 use super::{input, render};
-use crate::args::text;
+use crate::args::{text, value};
 use crate::failure::Failure;
 use crate::notice;
 use crate::output::escape;
@@ -60,7 +60,7 @@ pub(super) async fn show(given: &ArgMatches, service: &Service) -> Result<(), Fa
 }
 
 pub(super) async fn delete(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
-    let Named { name, version } = given.get_one("policy").cloned().unwrap_or_default();
+    let Named { name, version } = value(given, "policy");
     let version =
         version.ok_or_else(|| Failure::Usage(format!("which version? Write {name}@1")))?;
     let deleted = service.client.delete_policy(&name, version, text(given, "reason")).await?;
@@ -68,7 +68,7 @@ pub(super) async fn delete(given: &ArgMatches, service: &Service) -> Result<(), 
 }
 
 pub(super) async fn backtest(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
-    let named: Named = given.get_one("policy").cloned().unwrap_or_default();
+    let named: Named = value(given, "policy");
     let candidate = find(service, &named).await?;
     let binding = text(given, "binding").map(str::to_owned);
     let bound = match &binding {

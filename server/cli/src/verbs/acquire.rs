@@ -68,8 +68,8 @@ pub(crate) fn command() -> Command {
 
 pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let resource = args::text(given, "resource").unwrap_or_default();
-    let wait = span(given, "wait").unwrap_or_default();
-    let outers = nesting::check(&service.client, resource, mode(given)).await?;
+    let (wait, mode): (Duration, Mode) = (args::value(given, "wait"), args::value(given, "mode"));
+    let outers = nesting::check(&service.client, resource, mode).await?;
     // Inside `exec` the caller keeps its label, which owns its leases and request ids. It takes the
     // label of `exec` only if `--holding` names that lock.
     let outer = holding(given).find_map(|(name, token)| nesting::label_of(&outers, name, *token));
@@ -77,10 +77,10 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         Some(label) => service.client.with_client_id(&label),
         None => service.client.clone(),
     };
-    let mut request = client.acquire(resource).wait(wait).mode(mode(given));
+    let mut request = client.acquire(resource).wait(wait).mode(mode);
     request = match args::text(given, "lease") {
         Some(lease) => request.lease_id(lease),
-        None => request.ttl(span(given, "ttl").unwrap_or_default()),
+        None => request.ttl(args::value(given, "ttl")),
     };
     if given.get_flag("keep-place") {
         if wait.is_zero() {
@@ -91,7 +91,7 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
     if let Some(id) = args::text(given, "request-id") {
         request = request.request_id(id);
     }
-    if let Some(claim) = span(given, "claim") {
+    if let Some(&claim) = given.get_one("claim") {
         request = request.claim(claim);
     }
     for (name, value) in args::pairs(given) {
@@ -103,14 +103,6 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
     let line = async { Some(waiting::for_lock(client, resource, wait).await) };
     let granted = waiting::announce(request.grant(), line).await?;
     service.output.show(&granted.value, |grant| render(grant, granted.remaining()))
-}
-
-fn span(given: &ArgMatches, name: &str) -> Option<Duration> {
-    given.get_one(name).copied()
-}
-
-fn mode(given: &ArgMatches) -> Mode {
-    given.get_one("mode").copied().unwrap_or_default()
 }
 
 fn holding(given: &ArgMatches) -> impl Iterator<Item = &(String, u64)> {

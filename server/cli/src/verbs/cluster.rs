@@ -94,7 +94,7 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
             );
         }
         Some(("add", given)) => {
-            let (id, reason) = (id(given), given_reason(given));
+            let (id, reason) = (args::value(given, "id"), given_reason(given));
             let peer_addr = args::text(given, "peer-addr").unwrap_or_default().into();
             client.add_node(&AddNode { id, peer_addr, reason }).await?
         }
@@ -110,22 +110,17 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
     service.output.show(&changed.value, render_change)
 }
 
-fn id(given: &ArgMatches) -> u64 {
-    given.get_one("id").copied().unwrap_or_default()
-}
-
 fn given_reason(given: &ArgMatches) -> Option<std::borrow::Cow<'_, str>> {
     args::text(given, "reason").map(Into::into)
 }
 
 fn change(given: &ArgMatches) -> ChangeNode<'_> {
-    ChangeNode { id: id(given), reason: given_reason(given) }
+    ChangeNode { id: args::value(given, "id"), reason: given_reason(given) }
 }
 
 /// Retries transient refusals. The pause grows, because each attempt leaves an audit record.
 async fn promote(given: &ArgMatches, service: &Service) -> Result<Answer<NodeChanged>, Error> {
-    let (began, wait) =
-        (Instant::now(), given.get_one::<Duration>("wait").copied().unwrap_or_default());
+    let (began, wait) = (Instant::now(), args::value::<Duration>(given, "wait"));
     let passes = |error: &Error| {
         error.problem().is_some_and(|problem| {
             problem.retry_after_ms.is_some()

@@ -34,7 +34,7 @@ pub(crate) fn command() -> Command {
 pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let body = ForceRelease {
         resource: args::text(given, "resource").unwrap_or_default().into(),
-        token: given.get_one("token").copied().unwrap_or_default(),
+        token: args::value(given, "token"),
         reason: args::text(given, "reason").unwrap_or_default().into(),
         when: if given.get_flag("now") { ForceWhen::Now } else { ForceWhen::Drain },
     };

@@ -72,7 +72,7 @@ async fn list(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
 }
 
 async fn open(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
-    let ttl = given.get_one::<Duration>("ttl").copied().unwrap_or_default();
+    let ttl = args::value::<Duration>(given, "ttl");
     let pairs: Vec<_> =
         args::pairs(given).map(|(name, value)| (name.into(), value.into())).collect();
     let request = OpenLease {

@@ -24,7 +24,7 @@ pub(crate) fn command() -> Command {
 pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let body = Release {
         resource: args::text(given, "resource").unwrap_or_default().into(),
-        token: given.get_one("token").copied().unwrap_or_default(),
+        token: args::value(given, "token"),
         client_id: args::text(given, "client-id").map(Into::into),
     };
     let released = service.post::<Released>("/v1/release-lock", &body).await?;

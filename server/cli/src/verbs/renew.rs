@@ -28,7 +28,7 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
     let ttl = given.get_one::<Duration>("ttl").copied();
     let body = leasehold_wire::Renew {
         resource: args::text(given, "resource").unwrap_or_default().into(),
-        token: given.get_one("token").copied().unwrap_or_default(),
+        token: args::value(given, "token"),
         client_id: args::text(given, "client-id").map(Into::into),
         ttl_ms: ttl.map(args::ms),
     };
