@@ -64,61 +64,54 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
     leasehold_process::init::reap_orphans();
     settings.http.connections_max = connections_possible(settings.http.connections_max);
     match tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("node").build() {
-        Ok(runtime) => runtime.block_on(serve(settings, &raw, started)),
+        Ok(runtime) => {
+            runtime.block_on(serve(settings, &raw, started)).unwrap_or_else(|error| failed(&*error))
+        }
         Err(error) => failed(&error),
     }
 }
 
-async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode {
+async fn serve(
+    mut settings: Settings,
+    raw: &Raw,
+    started: fn(Node),
+) -> Result<ExitCode, Box<dyn Error>> {
     // Listen first: the kernel drops signals for which process 1 has no handler.
     let mut stop = tokio::spawn(stop_signal());
     let registry = Registry::new();
-    let counted = registry.register(Box::new(log::DROPPED.clone()));
-    let counted = counted.and_then(|()| process_metrics::register(&registry));
-    let metrics = match counted.and_then(|()| Metrics::new(&registry)) {
-        Ok(metrics) => metrics,
-        Err(error) => return failed(&error),
-    };
-    let exporter = match Exporter::start(settings.collector.as_ref(), settings.node.id, &registry) {
-        Ok(exporter) => exporter,
-        Err(error) => return failed(&error),
-    };
+    registry.register(Box::new(log::DROPPED.clone()))?;
+    process_metrics::register(&registry)?;
+    let metrics = Metrics::new(&registry)?;
+    let exporter = Exporter::start(settings.collector.as_ref(), settings.node.id, &registry)?;
     // Bind first: the first message to a peer carries the HTTP address.
-    let sockets = match Sockets::bind(&settings.http) {
-        Ok(sockets) => sockets,
-        Err(error) => return failed(&error),
-    };
+    let sockets = Sockets::bind(&settings.http)?;
     // Reading a large state takes seconds, and a failed liveness probe would restart the node.
-    let starting = match sockets.answer_probes() {
-        Ok(starting) => starting,
-        Err(error) => return failed(&error),
-    };
+    let starting = sockets.answer_probes()?;
     if let Some(address) = sockets.addresses().first().filter(|_| settings.http_as_bound) {
         settings.node.http = address.to_string();
     }
     let (floor, doubt) = tokio::select! {
         found = token_floor::find(&settings) => found,
-        _ = &mut stop => return ExitCode::SUCCESS,
+        _ = &mut stop => return Ok(ExitCode::SUCCESS),
     };
     settings.node.token_floor = floor;
     // On a full disk this waits for space.
     let opened = tokio::select! {
         opened = Node::open(&settings.node, metrics) => opened,
-        _ = &mut stop => return ExitCode::SUCCESS,
+        _ = &mut stop => return Ok(ExitCode::SUCCESS),
     };
     let node = match opened {
-        Ok(node) => node,
         Err(error @ StartError::Open(OpenError::Outdated { .. })) => {
             complain(&error_chain(&error));
-            return ExitCode::from(exit::OUTDATED);
+            return Ok(ExitCode::from(exit::OUTDATED));
         }
-        Err(error) => return failed(&error),
+        opened => opened?,
     };
     match doubt {
         Some(doubt) if node.is_empty() && settings.join.is_empty() => {
             node.shutdown().await;
             complain(&doubt.why);
-            return ExitCode::from(doubt.exit_code);
+            return Ok(ExitCode::from(doubt.exit_code));
         }
         // Locks must come back after an outage even if the storage does not.
         Some(doubt) => tracing::warn!(why = doubt.why, "the cluster exists: starting all the same"),
@@ -130,7 +123,7 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
         Ok(server) => server,
         Err(error) => {
             node.shutdown().await;
-            return failed(&error);
+            return Err(error.into());
         }
     };
     let end = tokio::select! {
@@ -161,7 +154,7 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
         }
         // No drain: nothing in memory may be acknowledged now. The next start reads what is
         // durable.
-        End::Disk(fault) => return stopped_by(&fault),
+        End::Disk(fault) => return Ok(stopped_by(&fault)),
     };
     tracing::info!("stopping");
     let stopped = async {
@@ -179,9 +172,9 @@ async fn serve(mut settings: Settings, raw: &Raw, started: fn(Node)) -> ExitCode
     tokio::select! {
         () = stopped => {
             tracing::info!("stopped");
-            code
+            Ok(code)
         }
-        fault = node.storage_failed() => stopped_by(&fault),
+        fault = node.storage_failed() => Ok(stopped_by(&fault)),
     }
 }
 

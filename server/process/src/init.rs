@@ -25,28 +25,21 @@ pub fn reap_orphans() {
 
 /// As process 1, exits on SIGTERM and SIGINT: the kernel drops them if there is no handler.
 pub async fn exit_on_signal<T>() -> T {
-    if getpid().is_init()
-        && let Ok(mut term) = signal(SignalKind::terminate())
-        && let Ok(mut interrupt) = signal(SignalKind::interrupt())
-    {
-        let kind = tokio::select! {
-            _ = term.recv() => SignalKind::terminate(),
-            _ = interrupt.recv() => SignalKind::interrupt(),
-        };
-        std::process::exit(128 + kind.as_raw_value());
+    if getpid().is_init() {
+        std::process::exit(128 + stop_signal().await.as_raw_value());
     }
     pending().await
 }
 
 /// Returns at SIGTERM or SIGINT.
-pub async fn stop_signal() {
+pub async fn stop_signal() -> SignalKind {
     let (term, int) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
     let (Ok(mut term), Ok(mut int)) = (term, int) else {
         // Without handlers the signals end the process by themselves.
-        return std::future::pending().await;
+        return pending().await;
     };
     tokio::select! {
-        _ = term.recv() => {}
-        _ = int.recv() => {}
+        _ = term.recv() => SignalKind::terminate(),
+        _ = int.recv() => SignalKind::interrupt(),
     }
 }
