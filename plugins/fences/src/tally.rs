@@ -8,6 +8,11 @@ use crate::races::store::Session;
 use crate::races::{self, Race};
 use crate::report::{Report, Row, Weight};
 use crate::stop::Stop;
+use std::time::Duration;
+
+const TIDY_TRIES: u32 = 3;
+/// Bounds each cleanup attempt against a hung store.
+const TIDY_TIME: Duration = Duration::from_secs(8);
 
 /// Called after each race.
 pub type OnRow<'a> = &'a dyn Fn(&Row);
@@ -159,6 +164,22 @@ async fn walk<S: Session>(lanes: &mut [Lane<S>], stop: &Stop) -> (Count, Result<
     let lanes = lanes.split_at_mut(lanes.len().min(1)).0;
     let rounds = lanes.iter().map(|lane| lane.walk.rounds()).sum();
     races::run(lanes, Race::Widths, rounds, stop).await
+}
+
+/// Tries a cleanup a few times. `attempt` learns whether it is a repeat.
+pub(crate) async fn tidy<T>(
+    mut attempt: impl AsyncFnMut(bool) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let mut tries = 0;
+    loop {
+        let done = tokio::time::timeout(TIDY_TIME, attempt(tries > 0)).await;
+        let done = done.unwrap_or_else(|_| Err(Error::Unreachable("no answer".to_owned())));
+        tries += 1;
+        if done.is_ok() || tries == TIDY_TRIES {
+            return done;
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 #[cfg(test)]

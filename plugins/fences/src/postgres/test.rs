@@ -18,7 +18,6 @@ use crate::report::{Finding, Report, Severity, Stopped};
 use crate::stop::Stop;
 use crate::tally::{self, Course, OnRow};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 
@@ -27,9 +26,6 @@ const LOCK: i64 = 0x6c68_2066_656e_6365;
 const LOCK_PATIENCE: &str = "5s";
 const PREFIX: &str = "leasehold_fence_test_";
 const RESOURCE: &str = "leasehold-fence-test";
-const TIDY_TRIES: u32 = 3;
-/// Bounds each cleanup attempt against a hung store.
-const TIDY_TIME: Duration = Duration::from_secs(8);
 
 const REMEDIES: Remedies = Remedies {
     guard: "call SELECT leasehold.guard(resource, token) as the first statement of the transaction \
@@ -425,18 +421,10 @@ impl<'a> Test<'a> {
 
     /// Removes what the test created, and returns what remains.
     async fn tidy(&mut self, version: Option<i64>) -> Vec<String> {
-        let mut last = None;
-        for attempt in 0..TIDY_TRIES {
-            if attempt > 0 {
-                tokio::time::sleep(Duration::from_secs(1)).await;
-            }
-            match tokio::time::timeout(TIDY_TIME, self.try_to_tidy(version)).await {
-                Ok(Ok(left)) => return left,
-                Ok(Err(error)) => last = Some(error),
-                Err(_) => last = Some(Error::Unreachable("no answer".to_owned())),
-            }
-        }
-        let why = last.map(|error| error.to_string()).unwrap_or_default();
+        let why = match tally::tidy(async |_| self.try_to_tidy(version).await).await {
+            Ok(left) => return left,
+            Err(why) => why,
+        };
         vec![match &self.plan.own {
             None => format!("perhaps the schema {} ({why})", self.place),
             Some(_) => format!("what --setup made for {} ({why})", self.names()),

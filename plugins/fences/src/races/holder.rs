@@ -3,6 +3,7 @@
 use super::count::Count;
 use super::store::{Holder, Session, StepResult};
 use crate::error::Error;
+use std::mem::take;
 use std::time::{Duration, Instant};
 
 /// The limit on consecutive serialisation failures.
@@ -28,13 +29,8 @@ pub(crate) async fn take_turn(
     order: Order,
     count: &mut Count,
 ) -> Result<bool, Error> {
-    for failures in 0..AGAIN_MAX {
-        let answer = attempt(session, holder, order).await?;
-        if let Some(accepted) = settled(session, answer, failures, count).await? {
-            return Ok(count.writes(accepted));
-        }
-    }
-    Err(never())
+    let accepted = settle(session, count, async |it| attempt(it, holder, order).await).await?;
+    Ok(count.writes(accepted))
 }
 
 async fn attempt(
@@ -77,13 +73,7 @@ pub(crate) async fn seal(
     holder: Holder<'_>,
     count: &mut Count,
 ) -> Result<bool, Error> {
-    for failures in 0..AGAIN_MAX {
-        let answer = session.seal(holder).await?;
-        if let Some(accepted) = settled(session, answer, failures, count).await? {
-            return Ok(accepted);
-        }
-    }
-    Err(never())
+    settle(session, count, async |it| it.seal(holder).await).await
 }
 
 pub(crate) async fn read(
@@ -129,14 +119,9 @@ pub(crate) async fn finish(
     mut from: usize,
     count: &mut Count,
 ) -> Result<bool, Error> {
-    for failures in 0..AGAIN_MAX {
-        let answer = steps(session, holder, value, from).await?;
-        from = 0;
-        if let Some(accepted) = settled(session, answer, failures, count).await? {
-            return Ok(count.writes(accepted));
-        }
-    }
-    Err(never())
+    let accepted =
+        settle(session, count, async |it| steps(it, holder, value, take(&mut from)).await).await?;
+    Ok(count.writes(accepted))
 }
 
 async fn steps(
@@ -154,22 +139,23 @@ async fn steps(
     Ok(StepResult::Done(()))
 }
 
-/// Returns whether the step was accepted, or `None` to retry.
-async fn settled(
-    session: &mut impl Session,
-    answer: StepResult<()>,
-    failures: u32,
+/// Repeats `work` until the store accepts or refuses it. Returns whether it was accepted.
+async fn settle<S: Session>(
+    session: &mut S,
     count: &mut Count,
-) -> Result<Option<bool>, Error> {
-    match answer {
-        StepResult::Done(()) => Ok(Some(true)),
-        StepResult::Refused(why) => {
-            count.refusal.get_or_insert(why);
-            session.abandon().await?;
-            Ok(Some(false))
+    mut work: impl AsyncFnMut(&mut S) -> Result<StepResult<()>, Error>,
+) -> Result<bool, Error> {
+    for failures in 0..AGAIN_MAX {
+        match work(session).await? {
+            StepResult::Done(()) => return Ok(true),
+            StepResult::Refused(why) => {
+                count.refusal.get_or_insert(why);
+                return session.abandon().await.map(|()| false);
+            }
+            StepResult::Again => again(session, failures, count).await?,
         }
-        StepResult::Again => again(session, failures, count).await.map(|()| None),
     }
+    Err(never())
 }
 
 /// Backs off after repeated failures, so that one contender succeeds.

@@ -17,11 +17,6 @@ use crate::tally::{self, Course, OnRow};
 use ::redis::aio::MultiplexedConnection;
 use ::redis::{Value, cmd};
 use std::sync::Arc;
-use std::time::Duration;
-
-const TIDY_TRIES: u32 = 3;
-/// Bounds each cleanup attempt against a hung store.
-const TIDY_TIME: Duration = Duration::from_secs(8);
 
 const REMEDIES: Remedies = Remedies {
     guard: "write with FCALL leasehold_set, leasehold_hset, leasehold_del or leasehold_call, which \
@@ -251,31 +246,21 @@ impl<'a> Test<'a> {
 
     /// Removes what the test created, and returns what remains.
     async fn tidy(&mut self) -> Vec<String> {
-        let mut last = None;
-        for attempt in 0..TIDY_TRIES {
-            match tokio::time::timeout(TIDY_TIME, self.try_to_tidy(attempt)).await {
-                Ok(Ok(())) => return self.without_cleanup(),
-                Ok(Err(error)) => last = Some(error),
-                Err(_) => last = Some(Error::Unreachable("no answer".to_owned())),
-            }
-        }
-        let why = last.map(|error| error.to_string()).unwrap_or_default();
+        let done = tally::tidy(async |is_repeat| self.try_to_tidy(is_repeat).await).await;
         let names: Vec<&str> = self.resources.iter().map(|(name, _)| name.as_str()).collect();
-        vec![format!("perhaps the keys of {} ({why})", names.join(", "))]
-    }
-
-    fn without_cleanup(&self) -> Vec<String> {
+        let names = names.join(", ");
         let without = |own: &Own| own.cleanup.is_empty() && !own.setup.is_empty() && self.made;
-        if !self.plan.own.as_ref().is_some_and(without) {
-            return Vec::new();
+        match done {
+            Err(why) => vec![format!("perhaps the keys of {names} ({why})")],
+            Ok(()) if self.plan.own.as_ref().is_some_and(without) => {
+                vec![format!("what --setup made for {names}: give --cleanup")]
+            }
+            Ok(()) => Vec::new(),
         }
-        let names: Vec<&str> = self.resources.iter().map(|(name, _)| name.as_str()).collect();
-        vec![format!("what --setup made for {}: give --cleanup", names.join(", "))]
     }
 
-    async fn try_to_tidy(&mut self, attempt: u32) -> Result<(), Error> {
-        if attempt > 0 {
-            tokio::time::sleep(Duration::from_secs(1)).await;
+    async fn try_to_tidy(&mut self, is_repeat: bool) -> Result<(), Error> {
+        if is_repeat {
             self.admin = self.server.connect().await?;
         }
         // All the library's schemas share one cleanup.
