@@ -4,10 +4,11 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use leasehold_cli::args::{all, option, positional, switch, text, value};
 use leasehold_cli::{Failure, block_on, complain, highest_token, output};
 use leasehold_core::restore::RestoreError;
-use leasehold_node::backup::{self, FloorChoice, RecoverSettings, RestoreFailed, RestoreSettings};
+use leasehold_node::backup::{
+    self, FloorChoice, RecoverSettings, RestoreFailed, RestoreSettings, Restored,
+};
 use leasehold_process::data_dir;
 use leasehold_process::duration::{duration, human, ms};
-use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -113,7 +114,7 @@ pub fn restore(given: &ArgMatches) -> Result<(), Failure> {
     let node = given.get_one::<u64>("node-id").copied().unwrap_or(1);
     let RecoverSettings { dir, floor, hold_ms } = settings(given)?;
     let settings = RestoreSettings { file, dir, node, floor, hold_ms };
-    report(given, backup::restore(&settings).map_err(explain)?, settings.dir)
+    report(given, &backup::restore(&settings).map_err(explain)?)
 }
 
 /// Runs `leasehold recover`.
@@ -126,7 +127,7 @@ pub fn recover(given: &ArgMatches) -> Result<(), Failure> {
         ));
     }
     let settings = settings(given)?;
-    report(given, backup::recover(&settings).map_err(explain)?, settings.dir)?;
+    report(given, &backup::recover(&settings).map_err(explain)?)?;
     complain(LOSS);
     Ok(())
 }
@@ -180,50 +181,14 @@ fn explain(error: RestoreFailed) -> Failure {
     Failure::Local(leasehold_util::error_chain(&error) + advice)
 }
 
-/// The JSON output.
-#[derive(Debug, Serialize)]
-struct Report {
-    cluster_id: String,
-    node: u64,
-    data_dir: PathBuf,
-    token_floor: u64,
-    last_token: u64,
-    revision_before: String,
-    revision: String,
-    hold_ms: u64,
-    grants_ended: usize,
-    leases_ended: usize,
-    waiters_dropped: usize,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    files_before: Option<PathBuf>,
-}
-
-fn report(
-    given: &ArgMatches,
-    restored: backup::Restored,
-    data_dir: PathBuf,
-) -> Result<(), Failure> {
+fn report(given: &ArgMatches, restored: &Restored) -> Result<(), Failure> {
     restored.warnings.iter().for_each(|warning| complain(warning));
-    let report = Report {
-        cluster_id: restored.cluster,
-        node: restored.node,
-        data_dir,
-        token_floor: restored.token_floor,
-        last_token: restored.last_token,
-        revision_before: restored.before.to_string(),
-        revision: restored.revision.to_string(),
-        hold_ms: restored.hold_ms,
-        grants_ended: restored.grants,
-        leases_ended: restored.leases,
-        waiters_dropped: restored.waiters,
-        files_before: restored.kept,
-    };
-    output::format(given).show(&report, render)
+    output::format(given).show(restored, render)
 }
 
-fn render(report: &Report) -> String {
-    let Report { cluster_id, node, data_dir, token_floor, last_token, .. } = report;
-    let Report { grants_ended, leases_ended, waiters_dropped, .. } = report;
+fn render(report: &Restored) -> String {
+    let Restored { cluster_id, node, data_dir, token_floor, last_token, .. } = report;
+    let Restored { grants_ended, leases_ended, waiters_dropped, .. } = report;
     let dir = data_dir.display();
     let held = match report.hold_ms {
         0 => "locks are granted as soon as it starts".to_owned(),

@@ -15,6 +15,7 @@ use crate::types::{CommittedLeader, LogId, Member, Membership, SnapshotMeta, Sto
 use leasehold_core::restore::{FLOOR_MAX, RestoreError, UsedFloor};
 use leasehold_core::{ClusterId, LockTable, Restore};
 use redb::Database;
+use serde::{Serialize, Serializer};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -31,33 +32,43 @@ pub enum FloorChoice {
     },
 }
 
-/// The result of a restore or recovery.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The result of a restore or recovery. Its fields are the JSON output of the two commands.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Restored {
     /// The new cluster, as 32 hexadecimal digits.
-    pub cluster: String,
+    pub cluster_id: String,
     /// The id of its only node.
     pub node: u64,
+    /// Its data directory.
+    pub data_dir: PathBuf,
     /// Every new token is above this one.
     pub token_floor: u64,
     /// The newest token that was on record.
     pub last_token: u64,
     /// The revision before the restore.
-    pub before: u64,
+    #[serde(serialize_with = "as_text")]
+    pub revision_before: u64,
     /// The revision after it.
+    #[serde(serialize_with = "as_text")]
     pub revision: u64,
     /// How long the node grants nothing after its start, in milliseconds.
     pub hold_ms: u64,
     /// Grants that were live and have ended.
-    pub grants: usize,
+    pub grants_ended: usize,
     /// Leases that were open and have ended.
-    pub leases: usize,
+    pub leases_ended: usize,
     /// Tickets that were dropped.
-    pub waiters: usize,
+    pub waiters_dropped: usize,
     /// Where a recovery moved the old files.
-    pub kept: Option<PathBuf>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub files_before: Option<PathBuf>,
     /// Warnings about the floor, for the operator.
+    #[serde(skip)]
     pub warnings: Vec<String>,
+}
+
+fn as_text<S: Serializer>(revision: &u64, to: S) -> Result<S::Ok, S::Error> {
+    to.collect_str(revision)
 }
 
 /// Why nothing was restored.
@@ -236,17 +247,18 @@ impl NewDirectory<'_> {
         let last = LogId::new(CommittedLeader::new(self.term + 1), index);
         self.make_state(&table, last)?;
         Ok(Restored {
-            cluster: restore.cluster.to_string(),
+            cluster_id: restore.cluster.to_string(),
             node: self.node,
+            data_dir: self.dir.to_owned(),
             token_floor: restore.token_floor,
             last_token,
-            before,
+            revision_before: before,
             revision: table.revision(),
             hold_ms: table.hold_ms(),
-            grants: counts.grants,
-            leases: counts.leases,
-            waiters: counts.tickets,
-            kept: None,
+            grants_ended: counts.grants,
+            leases_ended: counts.leases,
+            waiters_dropped: counts.tickets,
+            files_before: None,
             warnings: Vec::new(),
         })
     }

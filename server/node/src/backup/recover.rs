@@ -49,7 +49,7 @@ pub fn recover(settings: &RecoverSettings) -> Result<Restored, RestoreFailed> {
     let restored = made.inspect_err(|_| drop(fs::remove_dir_all(&making)))?;
     let kept = swap(dir, &making)?;
     drop(hold);
-    Ok(Restored { kept: Some(kept), ..restored })
+    Ok(Restored { data_dir: dir.clone(), files_before: Some(kept), ..restored })
 }
 
 fn data_files() -> [&'static str; 5] {

@@ -156,7 +156,7 @@ async fn what_is_restored_holds_nothing_and_issues_no_token_twice() {
 
     let restored = restore(&settings(&file, &dir)).expect("the directory is new");
     assert!(restored.token_floor >= newest + JUMP);
-    assert_eq!((restored.grants, restored.hold_ms), (13, 0));
+    assert_eq!((restored.grants_ended, restored.hold_ms), (13, 0));
 
     let started_ms = later_ms().await;
     let node = start(&dir).await;
@@ -460,8 +460,8 @@ async fn one_node_that_is_left_begins_a_cluster_of_its_own() {
 
     let auto = FloorChoice::Auto { seen: 0 };
     let recovered = recover(&RecoverSettings { floor: auto, ..wanted }).expect("it is stopped");
-    assert_eq!((recovered.node, recovered.last_token, recovered.grants), (1, newest, 14));
-    let kept = recovered.kept.expect("there were files");
+    assert_eq!((recovered.node, recovered.last_token, recovered.grants_ended), (1, newest, 14));
+    let kept = recovered.files_before.expect("there were files");
     assert_eq!(fs::read(kept.join("log.wal")).expect("kept"), before);
 
     let started_ms = later_ms().await;
@@ -533,7 +533,7 @@ async fn a_large_state_comes_back_whole() {
 
     let (file, dir) = (home.path().join("backup"), home.path().join("second"));
     fs::write(&file, &bytes).expect("writable");
-    assert_eq!(restore(&settings(&file, &dir)).expect("new").grants, tokens.len() / 2);
+    assert_eq!(restore(&settings(&file, &dir)).expect("new").grants_ended, tokens.len() / 2);
     let node = start(&dir).await;
     for (nth, (_, token)) in tokens.iter().enumerate().step_by(37) {
         let how = if nth % 2 == 0 { EndedHow::Released } else { EndedHow::Restored };

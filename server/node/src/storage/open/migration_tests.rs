@@ -161,10 +161,10 @@ fn a_recovery_reads_both_formats_alike_and_keeps_the_old_files() {
             let settings = RecoverSettings { dir: dir.path().to_owned(), floor, hold_ms: None };
             let done = recover(&settings).expect("it is stopped");
             before.retain(|file, _| file != "lock" && file != "reserve");
-            assert!(contents(&done.kept.expect("there were files")) == before);
+            assert!(contents(&done.files_before.expect("there were files")) == before);
             assert_eq!(open_as(dir.path(), node).shared.table.read().revision(), done.revision);
-            assert_ne!(done.grants, 0);
-            (done.last_token, done.before, done.grants)
+            assert_ne!(done.grants_ended, 0);
+            (done.last_token, done.revision_before, done.grants_ended)
         });
         assert_eq!(first, second);
     }
