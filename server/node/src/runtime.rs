@@ -6,6 +6,7 @@
 #![allow(clippy::disallowed_methods, reason = "this is the seam")]
 
 pub(crate) mod for_raft;
+pub(crate) mod held;
 pub(crate) mod inline;
 pub(crate) mod record_clock;
 

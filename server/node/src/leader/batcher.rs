@@ -198,6 +198,7 @@ impl Batcher {
     /// Hands over what is ready, as far as there is room in flight. Raft then runs on this thread,
     /// so neither the table nor the hub may be locked here, or around a `commit` or `propose`.
     pub(crate) fn kick(self: &Arc<Self>) {
+        debug_assert!(runtime::held::is_none(), "a kick under the lock of table or hub");
         runtime::inline::scope(|| self.hand_over_ready());
     }
 

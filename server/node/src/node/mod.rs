@@ -24,6 +24,7 @@ use crate::leader::hub::Hub;
 use crate::leader::quota::Quota;
 use crate::metrics::Metrics;
 use crate::runtime;
+use crate::runtime::held::Guard;
 use crate::storage::fatal::{Fatal, StorageFault};
 use crate::storage::history::History;
 use crate::storage::open::Opened;
@@ -91,7 +92,7 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    pub(crate) fn table(&self) -> RwLockReadGuard<'_, LockTable> {
+    pub(crate) fn table(&self) -> Guard<RwLockReadGuard<'_, LockTable>> {
         self.inner.shared.table.read()
     }
 

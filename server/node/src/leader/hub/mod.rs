@@ -13,6 +13,7 @@ pub(crate) mod losses;
 use crate::answer::Failure;
 use crate::metrics::{LockEvents, Metrics, Stages};
 use crate::runtime;
+use crate::runtime::held::Guard;
 use ages::{Ages, Oldest};
 use cell::{Acquirer, ReplyTo};
 use clock::LeaseClock;
@@ -99,8 +100,8 @@ impl Hub {
         })
     }
 
-    pub(crate) fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock()
+    pub(crate) fn memory(&self) -> Guard<MutexGuard<'_, Memory>> {
+        Guard::new(self.memory.lock())
     }
 
     pub(crate) fn term(&self) -> Option<u64> {

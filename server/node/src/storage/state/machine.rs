@@ -60,7 +60,7 @@ impl StateMachine {
 
     async fn apply_chunk(&self, items: Vec<EntryResponder<TypeConfig>>) {
         // This may be the log's thread, which must wait for neither a backlog nor a long read.
-        if items.len() > INLINE_MAX || self.shared.table.try_write_for(SHORT_READ).is_none() {
+        if items.len() > INLINE_MAX || !self.shared.table.is_free_within(SHORT_READ) {
             inline::leave().await;
         }
         self.history.room().await;

@@ -28,10 +28,11 @@ pub(crate) use data::{SnapshotData, SnapshotError, Totals};
 pub(crate) use incoming::Incoming;
 pub(crate) use machine::StateMachine;
 
+use crate::runtime::held;
 use crate::types::{Batch, LogId, StoredMembership};
 use digests::Digests;
 use leasehold_core::{Applied, Catalog, LockTable};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::watch;
@@ -58,7 +59,7 @@ pub(crate) trait Sink: Send + Sync + 'static {
 /// The applied state, shared between the state machine and readers.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    pub(crate) table: RwLock<LockTable>,
+    pub(crate) table: held::Lock<LockTable>,
     /// Changed only under the write lock of `table`.
     position: Mutex<Position>,
     pub(crate) digests: Arc<Digests>,
@@ -77,7 +78,7 @@ impl Shared {
     pub(crate) fn new(table: LockTable, position: Position) -> Self {
         let digests = Arc::default();
         let catalog = watch::Sender::new(table.catalog().clone());
-        Self { table: RwLock::new(table), position: Mutex::new(position), digests, catalog }
+        Self { table: held::Lock::new(table), position: Mutex::new(position), digests, catalog }
     }
 
     fn publish_catalog(&self, table: &LockTable) {
