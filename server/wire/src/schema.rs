@@ -209,15 +209,9 @@ pub fn policy_name(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// A version of a policy or a revision of a binding.
-pub fn serial(_: &mut SchemaGenerator) -> Schema {
-    json_schema!({ "type": "integer", "minimum": 1, "maximum": EXACT_MAX })
-}
-
-/// The id of a node.
-pub fn node_id(_: &mut SchemaGenerator) -> Schema {
-    json_schema!({ "type": "integer", "minimum": 1, "maximum": EXACT_MAX })
-}
+/// Versions of policies, revisions of bindings, ids of nodes, and durations whose bounds are
+/// settings have the range of a token.
+pub use {token as duration_ms, token as node_id, token as serial};
 
 /// A node's peer address.
 pub fn peer_addr(_: &mut SchemaGenerator) -> Schema {
@@ -230,11 +224,6 @@ pub fn peer_addr(_: &mut SchemaGenerator) -> Schema {
             "(6553[0-5]|655[0-2][0-9]|65[0-4][0-9]{2}|6[0-4][0-9]{3}|[1-5][0-9]{4}|[1-9][0-9]{0,3})$"
         ),
     })
-}
-
-/// A duration whose bounds are settings.
-pub fn duration_ms(_: &mut SchemaGenerator) -> Schema {
-    json_schema!({ "type": "integer", "minimum": 1, "maximum": EXACT_MAX })
 }
 
 pub(crate) fn lease_ids(generator: &mut SchemaGenerator) -> Schema {
