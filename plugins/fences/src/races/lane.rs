@@ -46,16 +46,10 @@ impl<S: Session> Lane<S> {
         Ok(count)
     }
 
-    fn next(&mut self) -> u64 {
-        self.token += 1;
-        self.token
-    }
-
     /// The older holder has read and is paused. The newer one seals, reads, and writes before or
     /// after the older one wakes up and writes.
     async fn paused(&mut self, number: u64, count: &mut Count) -> Result<(), Error> {
-        let (t, u) = (self.next(), self.next());
-        let (old, new) = (holder(&self.resource, t), holder(&self.resource, u));
+        let [old, new] = next_holders(&self.resource, &mut self.token);
         own(seal(&mut self.older, old, count).await?, count);
         let before = read(&mut self.older, old, count).await?;
         own(seal(&mut self.newer, new, count).await?, count);
@@ -78,8 +72,7 @@ impl<S: Session> Lane<S> {
 
     /// The older holder stops between two steps of its write, while the newer one takes its turn.
     async fn stopped(&mut self, number: u64, count: &mut Count) -> Result<(), Error> {
-        let (t, u) = (self.next(), self.next());
-        let (old, new) = (holder(&self.resource, t), holder(&self.resource, u));
+        let [old, new] = next_holders(&self.resource, &mut self.token);
         own(seal(&mut self.older, old, count).await?, count);
         let before = read(&mut self.older, old, count).await?;
         let between = self.older.steps().saturating_sub(1).max(1) as u64;
@@ -111,8 +104,7 @@ impl<S: Session> Lane<S> {
     /// The older write is sent and blocks on a lock, if the store has locks. Then the newer holder
     /// takes its turn.
     async fn on_the_wire(&mut self, number: u64, count: &mut Count) -> Result<(), Error> {
-        let (t, u) = (self.next(), self.next());
-        let (old, new) = (holder(&self.resource, t), holder(&self.resource, u));
+        let [old, new] = next_holders(&self.resource, &mut self.token);
         own(seal(&mut self.older, old, count).await?, count);
         let before = read(&mut self.older, old, count).await?;
         let wholly = !number.is_multiple_of(2);
@@ -144,29 +136,28 @@ impl<S: Session> Lane<S> {
 
     /// Three holders at once, each with a token of its own.
     async fn updates(&mut self, order: Order, count: &mut Count) -> Result<(), Error> {
-        let (t, u, v) = (self.next(), self.next(), self.next());
-        let before = read(&mut self.watcher, holder(&self.resource, t), count).await?;
-        let (mut counts, resource) = ([(); 3].map(|()| Count::default()), &self.resource);
+        let [first, second, last] = next_holders(&self.resource, &mut self.token);
+        let before = read(&mut self.watcher, first, count).await?;
+        let mut counts = [(); 3].map(|()| Count::default());
         let [one, two, three] = &mut counts;
         let (one, two, three) = join3(
-            take_turn(&mut self.older, holder(resource, t), order, one),
-            take_turn(&mut self.newer, holder(resource, u), order, two),
-            take_turn(&mut self.third, holder(resource, v), order, three),
+            take_turn(&mut self.older, first, order, one),
+            take_turn(&mut self.newer, second, order, two),
+            take_turn(&mut self.third, last, order, three),
         )
         .await;
         let accepted = u64::from(one?) + u64::from(two?) + own(three?, count);
         for one in counts {
             *count += one;
         }
-        let after = read(&mut self.watcher, holder(&self.resource, v), count).await?;
+        let after = read(&mut self.watcher, last, count).await?;
         count.balance(accepted, before, after);
         Ok(())
     }
 
     /// Two seals at once, the lower one once more after the higher, and then the lower one's write.
     async fn seals(&mut self, count: &mut Count) -> Result<(), Error> {
-        let (t, u) = (self.next(), self.next());
-        let (old, new) = (holder(&self.resource, t), holder(&self.resource, u));
+        let [old, new] = next_holders(&self.resource, &mut self.token);
         let before = read(&mut self.watcher, old, count).await?;
         let mut older_count = Count::default();
         let (_, newer) =
@@ -187,8 +178,7 @@ impl<S: Session> Lane<S> {
 
     /// The holder writes three times.
     async fn equal(&mut self, count: &mut Count) -> Result<(), Error> {
-        let token = self.next();
-        let new = holder(&self.resource, token);
+        let [new] = next_holders(&self.resource, &mut self.token);
         own(seal(&mut self.newer, new, count).await?, count);
         let before = read(&mut self.newer, new, count).await?;
         let mut accepted = 0;
@@ -203,8 +193,7 @@ impl<S: Session> Lane<S> {
 
     /// Three writes with one token at once, where each token passes once.
     async fn once(&mut self, count: &mut Count) -> Result<(), Error> {
-        let token = self.next();
-        let new = holder(&self.resource, token);
+        let [new] = next_holders(&self.resource, &mut self.token);
         own(seal(&mut self.newer, new, count).await?, count);
         let before = read(&mut self.newer, new, count).await?;
         let mut counts = [(); 3].map(|()| Count::default());
@@ -225,8 +214,12 @@ impl<S: Session> Lane<S> {
     }
 }
 
-pub(super) fn holder(resource: &str, token: u64) -> Holder<'_> {
-    Holder { resource, token }
+/// Holders with the next tokens, the oldest first.
+fn next_holders<'a, const N: usize>(resource: &'a str, token: &mut u64) -> [Holder<'a>; N] {
+    [(); N].map(|()| {
+        *token += 1;
+        Holder { resource, token: *token }
+    })
 }
 
 /// Counts a refusal of the current holder as a fault. Returns 1 if accepted, else 0.

@@ -2,8 +2,8 @@
 
 use super::count::Count;
 use super::holder::{read, seal, write};
-use super::lane::{Lane, holder, own};
-use super::store::Session;
+use super::lane::{Lane, own};
+use super::store::{Holder, Session};
 use crate::error::Error;
 
 /// An older token and the newer one after it, the lowest first:
@@ -64,7 +64,7 @@ impl<S: Session> Lane<S> {
         let at = usize::try_from(number).unwrap_or(usize::MAX);
         let Some(&(t, u)) = self.walk.crossings.get(at) else { return Ok(()) };
         self.walk.token = u;
-        let (old, new) = (holder(&self.walk.resource, t), holder(&self.walk.resource, u));
+        let [old, new] = [t, u].map(|token| Holder { resource: &self.walk.resource, token });
         let first = number == 0;
         let sealed = seal(&mut self.older, old, count).await;
         own(tolerate_overflow(sealed, first, &mut self.older, count).await?, count);
