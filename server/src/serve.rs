@@ -204,7 +204,6 @@ fn listen(
         node: node.clone(),
         registry,
         list_settings: Arc::new(move |limits: &Limits| raw.effective(limits)),
-        admission: None,
         spans,
     };
     let server = leasehold_http::start(sockets, parts)?;

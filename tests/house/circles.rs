@@ -13,10 +13,7 @@ const CIRCLE_MAX: usize = 3;
 
 /// Crates without any circle, with the folders whose children count as modules of their own.
 const WITHOUT_CIRCLES: &[(&str, &[&str])] =
-    &[("server/node/src", &["cluster", "leader", "storage", "verbs"])];
-
-/// Crates that are not held to [`CIRCLE_MAX`].
-const EXCEPTIONS: &[&str] = &["server/http/src"];
+    &[("server/node/src", &["cluster", "leader", "storage", "verbs"]), ("server/http/src", &[])];
 
 type ModulePath = Vec<String>;
 
@@ -187,7 +184,7 @@ impl Graph {
 fn no_crate_has_a_large_circle() {
     let (roots, mut found) = (arrows::crate_roots(), Vec::new());
     assert!(roots.iter().any(|root| root.ends_with("server/client/src/lib.rs")), "{roots:?}");
-    for root in roots.iter().filter(|root| !EXCEPTIONS.iter().any(|it| root.starts_with(it))) {
+    for root in &roots {
         let code = Crate::at(root);
         let mut circles = code.top_modules(&[]).circles_above(CIRCLE_MAX);
         circles.extend(code.graph(<[String]>::len).circles_above(CIRCLE_MAX));

@@ -22,5 +22,5 @@ mod refusal;
 pub mod sandbox;
 
 pub use catalog::{Author, Catalog, Change, Writes};
-pub use engine::{Admitted, Chain, Lacks, Options, Policies, Redaction, Ruling, add_states};
+pub use engine::{Chain, Lacks, Options, Policies, Redaction, Ruling, Terms, add_states};
 pub use refusal::Refusal;

@@ -63,7 +63,9 @@ impl Step<'_> {
             Basis::Explicit { lease } => self.check_explicit(lease, request)?,
         };
         match request.ttl_cap_ms {
-            Some(cap_ms) if ttl_ms > cap_ms || cap_ms == 0 => Err(Refusal::TtlAboveCap { cap_ms }),
+            Some(cap_ms) if ttl_ms > cap_ms || cap_ms == Acquire::REPEAT_ONLY => {
+                Err(Refusal::TtlAboveCap { cap_ms })
+            }
             _ => Ok(()),
         }
     }

@@ -101,13 +101,21 @@ pub struct Acquire {
     /// The longest TTL that the policies allow on this grant, in milliseconds.
     ///
     /// From level 3 on, a single lease is shortened to it unless it is below the shortest TTL. Any
-    /// other lease above it is refused. With 0, only a repeat succeeds.
+    /// other lease above it is refused. With [`Self::REPEAT_ONLY`], only a repeat succeeds.
     pub ttl_cap_ms: Option<u64>,
     /// The verdicts of the policies.
     pub policies: Option<Arc<[PolicyVerdict]>>,
     /// The address that the request came from.
     #[serde(skip)]
     pub address: Option<IpAddr>,
+}
+
+impl Acquire {
+    /// The TTL cap of a repeat that no policy has judged. A new request is refused under it.
+    pub const REPEAT_ONLY: u64 = 0;
+    /// The TTL cap of an acquire on a lease that is not live, which no policy has judged. Every
+    /// lease exceeds it. Unlike [`Self::REPEAT_ONLY`] it lets the rule name the lease as the cause.
+    pub const DEAD_LEASE: u64 = 1;
 }
 
 /// Opens a lease that can hold many grants.

@@ -203,8 +203,8 @@ impl LockTable {
             let hold_ms = state.head.hold_ms;
             return (!self.remembers(request)).then_some(Refusal::OnHold { hold_ms });
         }
-        if request.ttl_cap_ms == Some(0) && !self.remembers(request) {
-            return Some(Refusal::TtlAboveCap { cap_ms: 0 });
+        if request.ttl_cap_ms == Some(Acquire::REPEAT_ONLY) && !self.remembers(request) {
+            return Some(Refusal::TtlAboveCap { cap_ms: Acquire::REPEAT_ONLY });
         }
         let lock = state.locks.get(&request.resource);
         let queue_length = lock.map_or(0, Lock::queue_len);

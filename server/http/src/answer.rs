@@ -1,24 +1,21 @@
-//! Turns answers and faults into HTTP responses.
+//! An answer, whoever made it: a handler, a refusal, the leader or a page.
 
-use crate::failure::Fault;
-use crate::request::trace::TraceId;
-use actix_web::HttpResponse;
-use actix_web::body::{BodySize, BodyStream, BoxBody, MessageBody as _};
+use crate::failure::{self, Fault};
+use crate::gate::PIECE;
+use crate::trace::TraceId;
+use actix_web::http::StatusCode;
 use actix_web::http::header::{self, HeaderName, HeaderValue};
-use actix_web::http::{ConnectionType, StatusCode};
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, Stream, StreamExt as _};
 use leasehold_node::ForwardedAnswer;
 use serde::Serialize;
 use std::io;
 
-const JSON: HeaderValue = HeaderValue::from_static("application/json");
+pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream; charset=utf-8");
 const PROBLEM: HeaderValue = HeaderValue::from_static("application/problem+json");
-const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
-const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
 
-const FENCING_TOKEN: HeaderName = HeaderName::from_static("fencing-token");
+pub(crate) const FENCING_TOKEN: HeaderName = HeaderName::from_static("fencing-token");
 const REVISION: HeaderName = HeaderName::from_static("leasehold-revision");
 const AGE: HeaderName = HeaderName::from_static("leasehold-age-ms");
 const LEADER: HeaderName = HeaderName::from_static("leasehold-leader");
@@ -33,20 +30,14 @@ const WARNING_BYTES_MAX: usize = 400;
 /// The result of a handler.
 pub(crate) type Answered = Result<Answer, Fault>;
 
-/// A successful answer.
 pub(crate) struct Answer {
-    body: Content,
-    content_type: HeaderValue,
-    fencing_token: Option<u64>,
-    revision: Option<u64>,
-    age_ms: Option<u64>,
-    tag: Option<u64>,
-    stored: bool,
-    warnings: Vec<String>,
+    pub(crate) status: StatusCode,
+    pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
+    pub(crate) body: Content,
 }
 
-enum Content {
-    Whole(Vec<u8>),
+pub(crate) enum Content {
+    Whole(Bytes),
     Stream(BoxStream<'static, io::Result<Bytes>>),
 }
 
@@ -56,11 +47,11 @@ impl Answer {
     }
 
     pub(crate) fn bytes(mut body: Vec<u8>, content_type: HeaderValue) -> Self {
-        if body.len() > crate::connection::outgoing::PIECE {
+        if body.len() > PIECE {
             // Only its length counts against `answers_max`.
             body.shrink_to_fit();
         }
-        Self::new(Content::Whole(body), content_type)
+        Self::new(Content::Whole(body.into()), content_type)
     }
 
     /// Server-sent events.
@@ -73,185 +64,146 @@ impl Answer {
         chunks: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
         content_type: HeaderValue,
     ) -> Self {
-        Self::new(Content::Stream(chunks.boxed()), content_type).no_store()
+        // Otherwise nginx holds events back until its buffer is full, and spools backups.
+        let unbuffered = Some(HeaderValue::from_static("no"));
+        Self::new(Content::Stream(chunks.boxed()), content_type)
+            .no_store()
+            .with(BUFFERING, unbuffered)
     }
 
     fn new(body: Content, content_type: HeaderValue) -> Self {
-        Self {
-            body,
-            content_type,
-            fencing_token: None,
-            revision: None,
-            age_ms: None,
-            tag: None,
-            stored: true,
-            warnings: Vec::new(),
-        }
+        let answer = Self { status: StatusCode::OK, headers: Vec::new(), body };
+        answer.with(header::CONTENT_TYPE, Some(content_type))
+    }
+
+    /// The answer of the leader or of a page, unchanged.
+    pub(crate) fn of_parts(
+        status: u16,
+        headers: &[(impl AsRef<str>, impl AsRef<[u8]>)],
+        body: Bytes,
+    ) -> Self {
+        let headers = headers.iter().filter_map(|(name, value)| {
+            name.as_ref().parse().ok().zip(HeaderValue::from_bytes(value.as_ref()).ok())
+        });
+        Self { status: to_status(status), headers: headers.collect(), body: Content::Whole(body) }
+    }
+
+    fn with(mut self, name: HeaderName, value: Option<impl Into<HeaderValue>>) -> Self {
+        self.headers.extend(value.map(|value| (name, value.into())));
+        self
     }
 
     /// Sets the `ETag`.
     pub(crate) fn tagged(self, version: u64) -> Self {
-        Self { tag: Some(version), ..self }
+        self.with(header::ETAG, HeaderValue::try_from(format!("\"{version}\"")).ok())
     }
 
     /// Sets `Fencing-Token`, which the holder passes to its storage.
     pub(crate) fn with_token(self, token: Option<u64>) -> Self {
-        Self { fencing_token: token, ..self }
+        self.with(FENCING_TOKEN, token)
     }
 
     /// The revision that the answer reflects.
     pub(crate) fn at(self, revision: u64) -> Self {
-        Self { revision: Some(revision), ..self }
+        self.with(REVISION, Some(revision))
     }
 
     /// Sets the upper bound on staleness.
     pub(crate) fn aged(self, age_ms: Option<u64>) -> Self {
-        Self { age_ms, ..self }
+        self.with(AGE, age_ms)
     }
 
     /// Forbids caching.
     pub(crate) fn no_store(self) -> Self {
-        Self { stored: false, ..self }
+        self.with(header::CACHE_CONTROL, Some(HeaderValue::from_static("no-store")))
     }
 
-    /// The bytes that the answer keeps in memory. A stream is made as it is read.
-    pub(crate) fn size(&self) -> usize {
-        match &self.body {
-            Content::Whole(body) => body.len(),
-            Content::Stream(_) => 0,
-        }
+    /// Sets `Leasehold-Leader`, unless a forwarded answer has it already.
+    pub(crate) fn led_by(self, leader: Option<u64>) -> Self {
+        if self.header(&LEADER).is_some() { self } else { self.with(LEADER, leader) }
     }
 
-    pub(crate) fn respond(self) -> HttpResponse {
-        let streams = matches!(self.body, Content::Stream(_));
-        let body = match self.body {
-            Content::Whole(body) => BoxBody::new(Bytes::from(body)),
-            Content::Stream(chunks) => BoxBody::new(BodyStream::new(chunks)),
-        };
-        let mut response = HttpResponse::with_body(StatusCode::OK, body);
-        let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, self.content_type);
-        let tag = self.tag.and_then(|tag| HeaderValue::from_str(&format!("\"{tag}\"")).ok());
-        if let Some(tag) = tag {
-            headers.insert(header::ETAG, tag);
+    /// Adds one `Leasehold-Warning` for each warning, in printable ASCII, before those that it has.
+    pub(crate) fn warn(&mut self, warnings: &[String]) {
+        if warnings.is_empty() {
+            return;
         }
-        for (name, number) in
-            [(FENCING_TOKEN, self.fencing_token), (REVISION, self.revision), (AGE, self.age_ms)]
-        {
-            if let Some(number) = number {
-                headers.insert(name, HeaderValue::from(number));
+        let printable = |warning: &String| {
+            let mut text = String::new();
+            for c in warning.chars() {
+                match c {
+                    ' '..='~' => text.push(c),
+                    _ => text.extend(c.escape_default()),
+                }
             }
+            text.truncate(WARNING_BYTES_MAX);
+            (WARNING, HeaderValue::try_from(text).expect("printable ASCII is a legal header"))
+        };
+        let earlier: Vec<_> = self.headers.extract_if(.., |(name, _)| *name == WARNING).collect();
+        self.headers.extend(warnings.iter().map(printable).chain(earlier).take(WARNINGS_MAX));
+    }
+
+    pub(crate) fn header(&self, wanted: &HeaderName) -> Option<&HeaderValue> {
+        self.headers.iter().find(|(name, _)| name == wanted).map(|(_, value)| value)
+    }
+
+    /// The bytes that the answer keeps in memory. A stream is made as it is read, so it has none.
+    pub(crate) fn whole(&self) -> &[u8] {
+        match &self.body {
+            Content::Whole(body) => body,
+            Content::Stream(_) => &[],
         }
-        if !self.stored {
-            headers.insert(header::CACHE_CONTROL, NO_STORE);
+    }
+
+    pub(crate) fn into_whole(self) -> Bytes {
+        match self.body {
+            Content::Whole(body) => body,
+            Content::Stream(_) => Bytes::new(),
         }
-        if streams {
-            // Otherwise nginx holds events back until its buffer is full, and spools backups.
-            headers.insert(BUFFERING, HeaderValue::from_static("no"));
+    }
+}
+
+impl From<Answer> for ForwardedAnswer {
+    fn from(answer: Answer) -> Self {
+        let headers = answer.headers.iter();
+        Self {
+            status: answer.status.as_u16(),
+            headers: headers.map(|(name, it)| (name.to_string(), it.as_bytes().to_vec())).collect(),
+            body: answer.into_whole(),
         }
-        warn(&mut response, &self.warnings);
-        response
     }
 }
 
 impl Fault {
-    pub(crate) fn respond(mut self, trace: TraceId) -> HttpResponse {
-        crate::failure::spread(&mut self.problem);
+    pub(crate) fn answer(self, trace: TraceId) -> Answer {
+        let Self { mut problem, allow, warnings, .. } = self;
+        failure::spread(&mut problem);
         let trace = trace.to_string();
-        let status =
-            StatusCode::from_u16(self.problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let traced = HeaderValue::from_str(&trace).expect("hexadecimal digits are a legal header");
-        self.problem.trace_id = Some(trace.into());
-        let mut response =
-            HttpResponse::with_body(status, BoxBody::new(Bytes::from(write(&*self.problem))));
-        let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, PROBLEM);
-        headers.insert(header::CACHE_CONTROL, NO_STORE);
-        headers.insert(header::X_CONTENT_TYPE_OPTIONS, NOSNIFF);
-        headers.insert(TRACE, traced);
-        if let Some(ms) = self.problem.retry_after_ms {
-            headers.insert(header::RETRY_AFTER, HeaderValue::from(ms.div_ceil(1_000)));
-        }
-        if let Some(allow) = self.allow.and_then(|allow| HeaderValue::from_str(&allow).ok()) {
-            headers.insert(header::ALLOW, allow);
-        }
-        warn(&mut response, &self.warnings);
-        response
+        let traced = HeaderValue::from_str(&trace).ok();
+        problem.trace_id = Some(trace.into());
+        let mut answer = Answer::bytes(write(&*problem), PROBLEM)
+            .no_store()
+            .with(header::X_CONTENT_TYPE_OPTIONS, Some(HeaderValue::from_static("nosniff")))
+            .with(TRACE, traced)
+            .with(header::RETRY_AFTER, problem.retry_after_ms.map(|ms| ms.div_ceil(1_000)))
+            .with(header::ALLOW, allow.and_then(|allow| HeaderValue::try_from(allow).ok()));
+        answer.status = to_status(problem.status);
+        answer.warn(&warnings);
+        answer
     }
 }
 
 /// Attaches warnings to a handler's result, good or bad.
-pub(crate) fn with_warnings(answered: Answered, warnings: Vec<String>) -> Answered {
-    match answered {
-        Ok(answer) => Ok(Answer { warnings, ..answer }),
-        Err(fault) => Err(Fault { warnings, ..fault }),
+pub(crate) fn with_warnings(mut answered: Answered, warnings: Vec<String>) -> Answered {
+    match &mut answered {
+        Ok(answer) => answer.warn(&warnings),
+        Err(fault) => fault.warnings = warnings,
     }
+    answered
 }
 
-/// Adds one `Leasehold-Warning` for each warning, in printable ASCII, before those that it has.
-pub(crate) fn warn(response: &mut HttpResponse, warnings: &[String]) {
-    if warnings.is_empty() {
-        return;
-    }
-    let printable = |warning: &String| {
-        let mut text = String::new();
-        for c in warning.chars() {
-            match c {
-                ' '..='~' => text.push(c),
-                _ => text.extend(c.escape_default()),
-            }
-        }
-        text.truncate(WARNING_BYTES_MAX);
-        HeaderValue::try_from(text).expect("printable ASCII is a legal header")
-    };
-    let headers = response.headers_mut();
-    for value in warnings.iter().map(printable).chain(headers.remove(WARNING)).take(WARNINGS_MAX) {
-        headers.append(WARNING, value);
-    }
-}
-
-/// Makes a stream end with its connection, as HTTP/1.0 has no chunks. False if it is no stream.
-pub(crate) fn end_by_close(response: &mut HttpResponse) -> bool {
-    let streams = response.body().size() == BodySize::Stream;
-    if streams {
-        response.head_mut().no_chunking(true);
-        response.head_mut().set_connection_type(ConnectionType::Close);
-    }
-    streams
-}
-
-/// Sets `Leasehold-Leader`, unless the forwarded answer has it already.
-pub(crate) fn name_leader(response: &mut HttpResponse, leader: u64) {
-    let headers = response.headers_mut();
-    if !headers.contains_key(LEADER) {
-        headers.insert(LEADER, HeaderValue::from(leader));
-    }
-}
-
-/// The leader's answer, unchanged.
-pub(crate) fn from_leader(answer: ForwardedAnswer) -> HttpResponse {
-    let status = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    let mut response = HttpResponse::with_body(status, BoxBody::new(answer.body));
-    for (name, value) in &answer.headers {
-        let name = HeaderName::from_bytes(name.as_bytes());
-        if let (Ok(name), Ok(value)) = (name, HeaderValue::from_bytes(value)) {
-            response.headers_mut().append(name, value);
-        }
-    }
-    response
-}
-
-/// Packs a response for the node that forwarded the request. A stream's body would be lost.
-pub(crate) fn whole(response: HttpResponse) -> ForwardedAnswer {
-    let (head, body) = response.into_parts();
-    let headers = head.headers().iter();
-    ForwardedAnswer {
-        status: head.status().as_u16(),
-        headers: headers
-            .map(|(name, value)| (name.as_str().to_owned(), value.as_bytes().to_vec()))
-            .collect(),
-        body: body.try_into_bytes().unwrap_or_default(),
-    }
+fn to_status(status: u16) -> StatusCode {
+    StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
 fn write(shape: &impl Serialize) -> Vec<u8> {

@@ -1,26 +1,28 @@
-//! What all handlers share.
+//! The parts that handlers work with. No part knows the whole.
 
-use crate::admission::{Admission, Latency, Turns};
-use crate::dashboard::Dashboard;
+use crate::answer::Answered;
+use crate::caller::Caller;
 use crate::failure::Fault;
 use crate::forward::Forwarder;
+use crate::gate::Gate;
+use crate::judge::Judge;
 use crate::metrics::{Metrics, Operations};
 use crate::policies::Host;
-use crate::request::caller::Caller;
-use crate::request::upload::Uploads;
-use crate::server::watchdog::Watchdog;
+use crate::request::{Request, accept};
+use crate::route::{self, Found, Route, Serves};
 use crate::settings::Settings;
-use crate::span::SpanSink;
+use crate::span::{SpanSink, Spans};
 use crate::telemetry::Telemetry;
+use crate::watchdog::Watchdog;
+use actix_http::RequestHead;
+use futures_util::future::BoxFuture;
 use leasehold_core::Limits;
 use leasehold_node::Node;
 use leasehold_wire::Setting;
 use prometheus::Registry;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Instant;
-use tokio::sync::{Semaphore, watch};
 
 /// Lists the node's settings with the limits in force, without secrets.
 pub type ListSettings = Arc<dyn Fn(&Limits) -> Vec<Setting<'static>> + Send + Sync>;
@@ -36,21 +38,19 @@ pub struct Parts {
     pub registry: Registry,
     /// The source of `GET /v1/config`.
     pub list_settings: ListSettings,
-    /// Judges every acquire before the policies do.
-    pub admission: Option<Arc<dyn Admission>>,
     /// Turns traces on.
     pub spans: Option<SpanSink>,
 }
 
 /// The state that all workers of a server share.
 pub(crate) struct App {
+    pub(crate) table: &'static [Row],
     pub(crate) node: Node,
-    pub(crate) admission: Option<Arc<dyn Admission>>,
+    pub(crate) gate: Gate,
+    pub(crate) judge: Judge,
     pub(crate) policies: Arc<Host>,
-    pub(crate) turns: Turns,
-    pub(crate) latency: Latency,
     pub(crate) telemetry: Telemetry,
-    pub(crate) spans: Option<SpanSink>,
+    pub(crate) spans: Spans,
     pub(crate) forwarder: Arc<dyn Forwarder>,
     pub(crate) settings: Settings,
     pub(crate) metrics: Metrics,
@@ -60,49 +60,36 @@ pub(crate) struct App {
     pub(crate) list_settings: ListSettings,
     pub(crate) started: Instant,
     pub(crate) watchdog: Watchdog,
-    /// Bytes of large answers that are being sent.
-    pub(crate) unread: AtomicUsize,
-    /// Permits to build a page of a list.
-    pub(crate) pages: Semaphore,
-    pub(crate) uploads: Uploads,
-    pub(crate) dashboard: Dashboard,
-    /// Whether the warning about unchecked credentials was logged.
-    pub(crate) logged_credential: AtomicBool,
-    /// Whether a refused host name was logged.
-    pub(crate) logged_host: AtomicBool,
-    stopping: watch::Sender<bool>,
 }
 
 impl App {
-    pub(crate) fn new(parts: Parts) -> prometheus::Result<Self> {
-        let Parts { settings, node, registry, list_settings, admission, spans } = parts;
+    pub(crate) fn new(parts: Parts, table: &'static [Row]) -> prometheus::Result<Self> {
+        let Parts { settings, node, registry, list_settings, spans } = parts;
         let metrics = Metrics::new(&registry)?;
-        let (anonymous, forwarder) = (Caller::anonymous(), Arc::new(node.clone()));
-        let (stopping, started) = (watch::Sender::new(false), Instant::now());
+        let telemetry = Telemetry::new(node.clone(), Operations::new(&registry)?);
+        let policies = Arc::new(Host::new(node.clone(), &settings, &registry)?);
         Ok(Self {
-            telemetry: Telemetry::new(node.clone(), Operations::new(&registry)?),
+            table,
+            gate: Gate::new(node.clone(), &settings, &metrics),
+            judge: Judge::new(node.clone(), &policies, &telemetry.recorder, &metrics),
+            spans: Spans::new(spans, &settings),
+            forwarder: Arc::new(node.clone()),
             node,
-            admission,
-            policies: Arc::new(Host::new(&settings, &registry)?),
-            turns: Turns::default(),
-            latency: Latency::new(started),
-            dashboard: Dashboard::new(&settings, &metrics),
-            spans,
-            forwarder,
+            policies,
+            telemetry,
             settings,
             metrics,
             registry,
-            anonymous,
+            anonymous: Caller::anonymous(),
             list_settings,
-            started,
+            started: Instant::now(),
             watchdog: Watchdog::default(),
-            unread: AtomicUsize::new(0),
-            pages: Semaphore::new(crate::overload::PAGES_MAX),
-            uploads: Uploads::default(),
-            logged_credential: AtomicBool::new(false),
-            logged_host: AtomicBool::new(false),
-            stopping,
         })
+    }
+
+    pub(crate) fn find(&self, serves: Serves, head: &RequestHead) -> Found {
+        let routes = self.table.iter().map(|row| &row.route);
+        route::find(routes, serves, head, || accept::names_html(&head.headers))
     }
 
     /// The answer of `/readyz`.
@@ -110,28 +97,50 @@ impl App {
         if let Some(name) = self.watchdog.stuck() {
             return Err(Fault::stuck(name));
         }
-        let stopping = self.stopping().then(|| "its end: it is stopping".to_owned());
+        let stopping = self.gate.is_draining().then(|| "its end: it is stopping".to_owned());
         let unready = stopping.or_else(|| self.node.unready());
-        let unready = unready.or_else(|| self.policies.waits_for(&self.node));
+        let unready = unready.or_else(|| self.policies.waits_for());
         unready.map_or(Ok(()), |what| Err(Fault::not_ready(&what)))
-    }
-
-    pub(crate) fn stopping(&self) -> bool {
-        *self.stopping.borrow()
-    }
-
-    /// Turns true when the node begins to stop.
-    pub(crate) fn stop_signal(&self) -> watch::Receiver<bool> {
-        self.stopping.subscribe()
-    }
-
-    pub(crate) fn begin_stopping(&self) {
-        self.stopping.send_replace(true);
     }
 }
 
 impl fmt::Debug for App {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("App").field("settings", &self.settings).finish_non_exhaustive()
+    }
+}
+
+/// A route with its handler.
+#[derive(Clone)]
+pub(crate) struct Row {
+    pub(crate) route: Route,
+    pub(crate) handler: Handler,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Handler {
+    Api(&'static (dyn for<'a> Handle<'a> + Sync)),
+    /// A page cannot leave its thread, so the origin renders it.
+    Page,
+}
+
+/// Any `async fn(&App, &Request) -> Answered`.
+pub(crate) trait Handle<'a> {
+    fn handle(&self, app: &'a App, request: &'a Request<'a>) -> BoxFuture<'a, Answered>;
+}
+
+impl<'a, F, Work> Handle<'a> for F
+where
+    F: Fn(&'a App, &'a Request<'a>) -> Work,
+    Work: Future<Output = Answered> + Send + 'a,
+{
+    fn handle(&self, app: &'a App, request: &'a Request<'a>) -> BoxFuture<'a, Answered> {
+        Box::pin(self(app, request))
+    }
+}
+
+impl Route {
+    pub(crate) fn to(self, handler: impl for<'a> Handle<'a> + Sync + 'static) -> Row {
+        Row { route: self, handler: Handler::Api(Box::leak(Box::new(handler))) }
     }
 }

@@ -1,20 +1,19 @@
 //! The HTTP layer of Leasehold: everything between a socket and the node.
 //!
-//! | module, in the order of a request | does |
+//! | module, from the top down | does |
 //! | --- | --- |
-//! | `server` | starts and stops listeners and workers; notices stuck and dead threads |
-//! | `connection`, `overload` | socket options, time-outs, pipelining; bounds on connections and answers |
-//! | `routes` | the table of routes and their properties |
-//! | `dispatch`, `request` | the steps that all requests share; head, body, query, caller, deadline |
-//! | `span` | the request log, and the records for traces |
-//! | `dashboard` | serves the pages, whose calls of the API take the same steps |
-//! | `forward` | sends a request to the leader, and serves it there |
-//! | `handlers`, `openapi` | one file for each verb; the API's description |
-//! | `from_wire` | validates wire shapes and converts them to core types |
-//! | `admission` | judges acquires and renewals; the only way to a grant |
-//! | `policies` | follows and changes the replicated catalog of policies; hands over if another node runs more of them |
-//! | `telemetry` | latency and refusals of the last hour, merged over the nodes |
-//! | `to_wire`, `failure`, `answer` | results to shapes, failures to problems, both to responses |
+//! | `server` | starts and stops listeners and workers |
+//! | `origins` | takes requests from sockets, other nodes and the dashboard |
+//! | `door` | the one way to a handler: head, gate, authenticate, body, gate, handler |
+//! | `table`, `handlers`, `openapi` | declares, serves and describes each route |
+//! | `app` | holds the parts below, which do not know it |
+//! | `forward` | sends a request to the leader |
+//! | `judge` | asks the policies; the only way to a grant |
+//! | `policies`, `catalog` | runs, follows and changes the policies; writes to the catalog |
+//! | `connection`, `gate` | socket options, time-outs, pipelining; all bounds on requests |
+//! | `request`, `route`, `caller`, `from_wire` | reads and validates what comes in |
+//! | `answer`, `failure`, `to_wire` | turns results and failures into answers |
+//! | `span`, `trace`, `telemetry`, `metrics`, `watchdog` | logs, traces, figures, stuck threads |
 //!
 //! Invariants:
 //!
@@ -25,34 +24,38 @@
 //! - Every error of the API is a problem document. `connection` names the one exception.
 //! - Health and metrics wait for nothing but a worker thread.
 
-mod admission;
 mod answer;
 mod app;
+mod caller;
+mod catalog;
 mod connection;
-mod dashboard;
-mod dispatch;
+mod door;
 mod failure;
 mod forward;
 mod from_wire;
+mod gate;
 mod handlers;
+mod judge;
 mod metrics;
 mod openapi;
-mod overload;
+mod origins;
 mod policies;
 mod request;
-mod routes;
+mod route;
 mod server;
 mod settings;
 mod span;
+mod table;
 mod telemetry;
 #[cfg(test)]
 mod testing;
 mod to_wire;
+mod trace;
+mod watchdog;
 
-pub use admission::{Admission, Candidate, Verdict};
 pub use app::{ListSettings, Parts};
 pub use connection::starting::Starting;
-pub use overload::SURPLUS_CONNECTIONS;
+pub use gate::SURPLUS_CONNECTIONS;
 pub use server::{Server, Sockets, StartError, start};
 pub use settings::Settings;
 pub use span::{SpanRecord, SpanSink};

@@ -2,11 +2,14 @@
 //!
 //! Every request has a trace id. Only one that is logged or sampled allocates a record.
 
-use crate::app::App;
+use crate::answer::{Answer, FENCING_TOKEN};
 use crate::request::Request;
-use crate::request::trace::{self, TraceContext, TraceId};
-use crate::routes::{Body, Route};
-use actix_web::HttpResponse;
+use crate::request::head::{self, TRACE_STATE};
+use crate::route::{Body, Route};
+use crate::settings::Settings;
+use crate::trace::{self, TraceContext, TraceId};
+use actix_http::RequestHead;
+use actix_web::http::header::HeaderValue;
 use actix_web::web::Query;
 use leasehold_core::{ClientId, ResourceName};
 use leasehold_wire::Code;
@@ -59,21 +62,17 @@ pub struct SpanRecord {
     pub outcome: &'static str,
 }
 
-/// What is known of a request before any check.
-pub(crate) struct Arrival<'a> {
-    pub(crate) method: &'a str,
-    pub(crate) path: &'a str,
-    pub(crate) traceparent: Option<&'a [u8]>,
-    pub(crate) tracestate: Vec<&'a [u8]>,
-    pub(crate) route: Option<&'static Route>,
-    pub(crate) source: Option<IpAddr>,
-    pub(crate) forwarded: bool,
+/// Where the records go.
+pub(crate) struct Spans {
+    sink: Option<SpanSink>,
+    ratio: f64,
+    log: bool,
 }
 
 /// Reports when it is dropped, so also if the client hangs up.
 pub(crate) struct Span<'a> {
-    app: &'a App,
-    pub(crate) received: Instant,
+    spans: &'a Spans,
+    received: Instant,
     /// The parent for the leader's span.
     pub(crate) context: TraceContext,
     record: Option<Box<SpanRecord>>,
@@ -85,41 +84,54 @@ struct Names {
     client_id: Option<String>,
 }
 
-impl<'a> Span<'a> {
-    pub(crate) fn begin(app: &'a App, received: Instant, arrival: &Arrival<'_>) -> Self {
-        let parent = arrival.traceparent.and_then(TraceContext::parse);
-        let ratio = if app.spans.is_some() { app.settings.trace_ratio } else { 0.0 };
-        let mut context = parent.unwrap_or_else(|| TraceContext::root(ratio));
+impl Spans {
+    pub(crate) fn new(sink: Option<SpanSink>, settings: &Settings) -> Self {
+        let ratio = if sink.is_some() { settings.trace_ratio } else { 0.0 };
+        Self { sink, ratio, log: settings.log_requests }
+    }
+
+    pub(crate) fn begin(
+        &self,
+        received: Instant,
+        head: &RequestHead,
+        route: Option<&Route>,
+        forwarded: bool,
+    ) -> Span<'_> {
+        let parent = head::trace_parent(head);
+        let mut context = parent.unwrap_or_else(|| TraceContext::root(self.ratio));
         // A node that exports nothing passes the parent on: the leader's span would be an orphan.
-        let exported = context.sampled && app.spans.is_some();
+        let exported = context.sampled && self.sink.is_some();
         if exported {
             context.span = trace::span_id();
         }
-        let wanted = exported || app.settings.log_requests;
-        let record = (wanted && !arrival.route.is_some_and(Route::is_ops)).then(|| {
+        let record = ((exported || self.log) && !route.is_some_and(Route::is_ops)).then(|| {
             let cut = |text: &str| text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
+            let state: Vec<_> =
+                head.headers.get_all(TRACE_STATE).map(HeaderValue::as_bytes).collect();
             Box::new(SpanRecord {
                 trace_id: context.trace.0,
                 span_id: context.span,
                 parent_id: parent.map(|parent| parent.span),
-                trace_state: parent.map(|_| trace::state(&arrival.tracestate)).unwrap_or_default(),
+                trace_state: parent.map(|_| trace::state(&state)).unwrap_or_default(),
                 start: SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(),
-                method: cut(arrival.method),
-                path: cut(arrival.path),
-                route: arrival.route.map(|route| route.path),
-                forwarded: arrival.forwarded,
-                source: arrival.source,
+                method: cut(head.method.as_str()),
+                path: cut(head.uri.path()),
+                route: route.map(|route| route.path),
+                forwarded,
+                source: head.peer_addr.map(|peer| peer.ip()),
                 outcome: "hung_up",
                 ..SpanRecord::default()
             })
         });
-        Self { app, received, context, record }
+        Span { spans: self, received, context, record }
     }
+}
 
+impl Span<'_> {
     /// Notes who asks for what. Metadata and other fields of the body are never recorded.
-    pub(crate) fn describe(&mut self, request: &Request) {
+    pub(crate) fn describe(&mut self, request: &Request<'_>) {
         let Some(record) = &mut self.record else { return };
-        let query = Query::<Names>::from_query(request.head.query_string());
+        let query = Query::<Names>::from_query(head::query(request.head));
         let query = query.map(Query::into_inner).unwrap_or_default();
         let body = match request.route.body {
             Body::Single(_) | Body::Bulk(_) => {
@@ -131,15 +143,14 @@ impl<'a> Span<'a> {
             (body.resource.or(query.resource), body.client_id.or(query.client_id));
         record.resource = resource.and_then(|name| ResourceName::parse(&name).ok());
         record.client = client.and_then(|name| ClientId::parse(&name).ok());
-        record.route = Some(request.route.path);
         record.source = request.caller.source.map(|source| source.ip());
     }
 
-    pub(crate) fn end(mut self, response: &HttpResponse, problem: Option<Code>) {
+    pub(crate) fn end(mut self, answer: &Answer, problem: Option<Code>) {
         let Some(record) = &mut self.record else { return };
-        let token = response.headers().get("fencing-token");
+        let token = answer.header(&FENCING_TOKEN);
         record.token = token.and_then(|token| token.to_str().ok()?.parse().ok());
-        record.status = Some(response.status().as_u16());
+        record.status = Some(answer.status.as_u16());
         record.outcome = problem.map_or("ok", |code| code.as_str());
     }
 }
@@ -148,10 +159,10 @@ impl Drop for Span<'_> {
     fn drop(&mut self) {
         let Some(mut record) = self.record.take() else { return };
         record.duration = self.received.elapsed();
-        if self.app.settings.log_requests {
+        if self.spans.log {
             log(&record);
         }
-        if let Some(sink) = self.app.spans.as_ref().filter(|_| self.context.sampled) {
+        if let Some(sink) = self.spans.sink.as_ref().filter(|_| self.context.sampled) {
             sink(record);
         }
     }

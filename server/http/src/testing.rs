@@ -1,15 +1,17 @@
 //! Test support: an application with a real single node and fake peers.
 
-use crate::app::{App, Parts};
+use crate::app::{App, Handle, Handler, Parts, Row};
 use crate::forward::Forwarder;
-use crate::request::{Request, head::Head};
-use crate::routes::{self, Serves};
+use crate::origins::peer::Peers;
+use crate::origins::socket::Listener;
+use crate::route::{Route, Serves};
 use crate::settings::Settings;
+use crate::table::TABLE;
 use actix_web::http::{StatusCode, header::HeaderMap};
-use actix_web::test::{TestRequest, call_service, init_service, read_body};
+use actix_web::test::TestRequest;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use leasehold_node::{Call, Failure, Forwarded, ForwardedAnswer, Node, NodeConfig};
+use leasehold_node::{AnswerForwarded as _, Failure, Forwarded, ForwardedAnswer, Node, NodeConfig};
 use leasehold_wire::Problem;
 use parking_lot::Mutex;
 use prometheus::Registry;
@@ -76,6 +78,10 @@ impl Forwarder for FakePeers {
             | Leader::Replaced(id, _)
             | Leader::Silent(id) => Some(id),
         }
+    }
+
+    fn other_leader(&self) -> Option<u64> {
+        self.leader().filter(|leader| *leader != 1)
     }
 
     fn age(&self) -> Option<Duration> {
@@ -151,7 +157,7 @@ pub(crate) async fn starting(leaders: impl IntoIterator<Item = Leader>) -> Alone
         ..Settings::default()
     };
     let (seen, events) = unbounded_channel();
-    let mut app = App::new(parts(settings, &node, registry)).expect("new names");
+    let mut app = App::new(parts(settings, &node, registry), &TABLE).expect("new names");
     app.forwarder =
         Arc::new(FakePeers { leaders: Mutex::new(leaders.into_iter().collect()), seen });
     Alone { app: Arc::new(app), events, files }
@@ -169,16 +175,9 @@ pub(crate) async fn ready_for_policies() -> Alone {
     alone
 }
 
-/// An anonymous request without content, received now.
-pub(crate) fn request_to(alone: &Alone) -> Request {
-    let head = Head::of(&TestRequest::default().to_http_request(), Vec::new());
-    let (app, caller) = (Arc::clone(&alone.app), alone.app.anonymous.clone());
-    Request { app, route: &routes::TABLE[0], head, body: Bytes::new(), caller, call: Call::now() }
-}
-
 pub(crate) fn parts(settings: Settings, node: &Node, registry: Registry) -> Parts {
     let list_settings = Arc::new(|_: &_| Vec::new());
-    Parts { settings, node: node.clone(), registry, list_settings, admission: None, spans: None }
+    Parts { settings, node: node.clone(), registry, list_settings, spans: None }
 }
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
@@ -200,12 +199,39 @@ impl Response {
 }
 
 pub(crate) async fn exchange(alone: &Alone, request: TestRequest) -> Response {
-    let paths = Arc::new(routes::Paths::new(Serves::Everything, &alone.app.metrics));
-    let service = actix_web::App::new();
-    let service = service.configure(|config| routes::configure(&alone.app, &paths, config));
-    let response = call_service(&init_service(service).await, request.to_request()).await;
+    let listener = Listener::new(&alone.app, Serves::Everything);
+    let Ok(response) = listener.serve(request.to_request()).await;
     let (status, headers) = (response.status(), response.headers().clone());
-    Response { status, headers, body: read_body(response).await }
+    let body = actix_web::body::to_bytes(response.into_body()).await.expect("a whole body");
+    Response { status, headers, body }
+}
+
+impl Alone {
+    /// The application, before anything shares it.
+    pub(crate) fn app_mut(&mut self) -> &mut App {
+        Arc::get_mut(&mut self.app).expect("not shared yet")
+    }
+
+    /// Gives every route of the API this handler.
+    pub(crate) fn handle_all_with(
+        &mut self,
+        handler: impl for<'a> Handle<'a> + Copy + Sync + 'static,
+    ) {
+        let replace = |row: &Row| match row.handler {
+            Handler::Api(_) => row.route.clone().to(handler),
+            Handler::Page => row.clone(),
+        };
+        self.app_mut().table = TABLE.iter().map(replace).collect::<Vec<_>>().leak();
+    }
+
+    pub(crate) fn answer_peer(&self, request: Forwarded) -> BoxFuture<'static, ForwardedAnswer> {
+        Peers(Arc::downgrade(&self.app)).answer(request)
+    }
+}
+
+/// The routes of the API, without the dashboard's.
+pub(crate) fn api() -> impl Iterator<Item = &'static Route> + Clone {
+    TABLE.iter().map(|row| &row.route).filter(|route| route.about.tag.is_some())
 }
 
 /// A request as another node forwards it.

@@ -14,7 +14,7 @@ use std::time::Instant;
 
 /// The terms on which a request may go on. Of several adjustments the lowest counts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Admitted {
+pub struct Terms {
     /// The longest TTL that the grant may ever have. It may be above the one that was asked for.
     pub ttl_cap_ms: Option<u64>,
     /// Who set it.
@@ -29,7 +29,7 @@ pub struct Admitted {
     pub verdicts: Vec<Ruling>,
 }
 
-impl Admitted {
+impl Terms {
     fn tighten(&mut self, outcome: &PolicyOutcome, asked_wait_ms: u64, by: &Ruling) {
         if outcome.ttl_ms.is_some_and(|ms| self.ttl_cap_ms.is_none_or(|cap| ms < cap)) {
             (self.ttl_cap_ms, self.ttl_by) = (outcome.ttl_ms, Some(by.clone()));
@@ -102,20 +102,20 @@ impl Chain {
     }
 
     /// Asks the policies and records the request.
-    pub fn judge(&self, input: PolicyInput, now: Instant) -> Result<Admitted, Refusal> {
+    pub fn judge(&self, input: PolicyInput, now: Instant) -> Result<Terms, Refusal> {
         self.run(input, Tier::Large, now)
     }
 
     /// As [`Self::judge`], when no thread is free: large policies give no answer, the others run.
-    pub fn busy(&self, input: PolicyInput, now: Instant) -> Result<Admitted, Refusal> {
+    pub fn busy(&self, input: PolicyInput, now: Instant) -> Result<Terms, Refusal> {
         self.run(input, Tier::Standard, now)
     }
 
-    fn run(&self, mut input: PolicyInput, up_to: Tier, now: Instant) -> Result<Admitted, Refusal> {
+    fn run(&self, mut input: PolicyInput, up_to: Tier, now: Instant) -> Result<Terms, Refusal> {
         self.readable()?;
         let recording = &self.snapshot.recording;
         let mut steps = Vec::with_capacity(if recording.is_on() { self.indexes.len() } else { 0 });
-        let mut result = Ok(Admitted::default());
+        let mut result = Ok(Terms::default());
         for link in self.links() {
             let (enforced, priority) = (link.enforced(), input.request.priority);
             let said = match &mut result {

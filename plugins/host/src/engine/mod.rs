@@ -14,7 +14,7 @@ mod tally;
 #[cfg(test)]
 mod tests;
 
-pub use chain::{Admitted, Chain};
+pub use chain::{Chain, Terms};
 pub use link::Ruling;
 pub use recording::Redaction;
 pub use status::{Lacks, add_states};

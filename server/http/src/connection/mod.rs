@@ -16,9 +16,9 @@ pub(crate) mod starting;
 use crate::connection::pipeline::Pipeline;
 use crate::connection::progress::Progress;
 use crate::connection::request_line::RequestLine;
+use crate::gate::{SHORT_TIMEOUT, Slot};
 use crate::metrics::RouteMetrics;
-use crate::overload::{SHORT_TIMEOUT, Slot};
-use crate::request::trace::TraceId;
+use crate::trace::TraceId;
 use actix_web::rt::net::TcpStream;
 use leasehold_util::metrics::GaugeGuard;
 use leasehold_wire::{Code, Problem};
@@ -367,7 +367,7 @@ mod tests {
         let metrics = Metrics::new(&prometheus::Registry::new()).expect("new names");
         let (short, long) = (Duration::from_secs(10), Duration::from_secs(600));
         let timeouts = Timeouts { head: long, write: long };
-        let slot = crate::overload::Slots::new(1).take().expect("one is free");
+        let slot = crate::gate::Slots::new(1).take().expect("one is free");
         let mut connection = Connection::new(
             socket,
             timeouts,

@@ -1,59 +1,34 @@
-//! The body of an answer while it is sent, counted against `answers_max`.
+//! The body of an answer while it is sent.
 
-use crate::app::App;
+use crate::answer::Content;
 use crate::connection::progress::Progress;
-use actix_web::body::{BodySize, BoxBody, MessageBody};
+use crate::gate::{Charge, PIECE};
+use actix_web::body::{BodySize, MessageBody};
 use bytes::Bytes;
+use futures_util::stream::{BoxStream, StreamExt as _};
+use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 
-/// The HTTP layer copies what it is given, so it gets a large body in pieces. An answer of one
-/// piece fits the buffer that every connection has, and is not counted.
-pub(crate) const PIECE: usize = 32 << 10;
-
-/// Bytes that count as unread until this is dropped.
-#[derive(Debug)]
-pub(crate) struct Charge {
-    app: Arc<App>,
-    bytes: usize,
-    /// The only large answer always fits, or it could never be read.
-    pub(crate) fits: bool,
-}
-
-impl Charge {
-    pub(crate) fn of(app: &Arc<App>, bytes: usize) -> Option<Self> {
-        (bytes > PIECE).then(|| {
-            let before = app.unread.fetch_add(bytes, Relaxed);
-            app.metrics.unread.add(bytes as i64);
-            let fits = before == 0 || before + bytes <= app.settings.answers_max;
-            Self { app: Arc::clone(app), bytes, fits }
-        })
-    }
-}
-
-impl Drop for Charge {
-    fn drop(&mut self) {
-        self.app.unread.fetch_sub(self.bytes, Relaxed);
-        self.app.metrics.unread.sub(self.bytes as i64);
-    }
-}
-
-/// A body that keeps its charge, and its connection busy, until its last piece is taken.
+/// A body that keeps its charge, and its connection busy, until its last piece is taken. The HTTP
+/// layer copies what it is given, so it gets a large body in pieces.
 pub(crate) struct Outgoing {
-    body: BoxBody,
     rest: Bytes,
+    stream: Option<BoxStream<'static, io::Result<Bytes>>>,
     progress: Rc<Progress>,
     _charge: Option<Charge>,
 }
 
 impl Outgoing {
-    pub(crate) fn new(body: BoxBody, progress: Rc<Progress>, charge: Option<Charge>) -> Self {
+    pub(crate) fn new(body: Content, progress: Rc<Progress>, charge: Option<Charge>) -> Self {
         progress.sending.set(true);
         progress.over_bound.set(charge.as_ref().is_some_and(|charge| !charge.fits));
-        Self { body, rest: Bytes::new(), progress, _charge: charge }
+        let (rest, stream) = match body {
+            Content::Whole(bytes) => (bytes, None),
+            Content::Stream(chunks) => (Bytes::new(), Some(chunks)),
+        };
+        Self { rest, stream, progress, _charge: charge }
     }
 }
 
@@ -64,18 +39,20 @@ impl Drop for Outgoing {
 }
 
 impl MessageBody for Outgoing {
-    type Error = <BoxBody as MessageBody>::Error;
+    type Error = io::Error;
 
     fn size(&self) -> BodySize {
-        self.body.size()
+        self.stream.as_ref().map_or(BodySize::Sized(self.rest.len() as u64), |_| BodySize::Stream)
     }
 
     fn poll_next(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Bytes, Self::Error>>> {
-        if self.rest.is_empty() {
-            match ready!(Pin::new(&mut self.body).poll_next(cx)) {
+    ) -> Poll<Option<io::Result<Bytes>>> {
+        // An empty chunk would end the body.
+        while self.rest.is_empty() {
+            let Some(stream) = &mut self.stream else { return Poll::Ready(None) };
+            match ready!(stream.poll_next_unpin(cx)) {
                 Some(Ok(bytes)) => self.rest = bytes,
                 end => return Poll::Ready(end),
             }

@@ -1,4 +1,4 @@
-//! The progress of the current request, shared by the connection and the dispatcher.
+//! The progress of the current request, shared by the connection and `origins::socket`.
 //!
 //! Actix neither times every head nor bounds the input that arrives while a request is served. The
 //! connection does both with this state.
@@ -84,7 +84,7 @@ impl Progress {
         self.stage.set(Stage::Serving);
     }
 
-    /// The dispatcher calls this, not the write: the next request may arrive before the write.
+    /// This is called before the write: the next request may arrive before it.
     pub(crate) fn answered(&self) {
         let next = match self.stage.get() {
             Stage::Body { chunked: true } => Stage::Rest { since: Instant::now() },

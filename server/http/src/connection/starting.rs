@@ -5,8 +5,8 @@
 
 use crate::connection;
 use crate::failure::Fault;
-use crate::overload::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS};
-use crate::request::trace::TraceId;
+use crate::gate::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS};
+use crate::trace::TraceId;
 use std::io;
 use std::sync::Arc;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};

@@ -1,6 +1,7 @@
 //! The error type of handlers.
 
 use leasehold_wire::{Code, Invalid, Problem};
+use std::any::Any;
 
 /// A problem with its headers and its cause for the log.
 #[derive(Debug)]
@@ -14,9 +15,15 @@ pub(crate) struct Fault {
     pub(crate) warnings: Vec<String>,
 }
 
+impl From<Box<Problem<'static>>> for Fault {
+    fn from(problem: Box<Problem<'static>>) -> Self {
+        Self { problem, allow: None, internal: None, warnings: Vec::new() }
+    }
+}
+
 impl From<Problem<'static>> for Fault {
     fn from(problem: Problem<'static>) -> Self {
-        Self { problem: Box::new(problem), allow: None, internal: None, warnings: Vec::new() }
+        Box::new(problem).into()
     }
 }
 
@@ -57,6 +64,18 @@ impl Fault {
     pub(crate) fn not_ready(waits_for: &str) -> Self {
         let detail = format!("the node is not ready to serve: it waits for {waits_for}");
         super::retry(super::SOON_MS, Problem::new(503, Code::NotReady, detail)).into()
+    }
+
+    /// A refusal at a bound of this node.
+    pub(crate) fn at_bound(code: Code, reason: &'static str, max: usize, detail: String) -> Self {
+        let problem = super::retry(super::SOON_MS, Problem::new(503, code, detail));
+        Problem { reason: Some(reason.into()), max: Some(max as u64), ..problem }.into()
+    }
+
+    pub(crate) fn panicked(panic: &(dyn Any + Send)) -> Self {
+        let text = panic.downcast_ref::<&str>().copied();
+        let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+        Self::internal(format!("the handler panicked: {}", text.unwrap_or("no message")))
     }
 
     /// A fault of the service; `cause` goes to the log and not to the client.

@@ -259,10 +259,8 @@ fn clients_that_are_refused_together_come_back_apart() {
     let full = || Failure::ClientFull { max: 3 };
     check(full(), 429, Code::Shed, "{max:3,reason:client,retry_after_ms:2000}");
     let alone = || {
-        let sent = crate::answer::whole(
-            Fault::from(full()).respond(crate::request::trace::TraceId::random()),
-        );
-        serde_json::from_slice::<Problem<'_>>(&sent.body).expect("a problem").retry_after_ms
+        let sent = Fault::from(full()).answer(crate::trace::TraceId::random());
+        serde_json::from_slice::<Problem<'_>>(sent.whole()).expect("a problem").retry_after_ms
     };
     let in_batch = || problem(full()).retry_after_ms;
     for pause in [&alone as &dyn Fn() -> Option<u64>, &in_batch] {

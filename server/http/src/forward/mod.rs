@@ -4,21 +4,16 @@
 //! reported. If the leader is lost, the outcome is unknown: a repeatable request goes to the next
 //! leader, and any other gets `outcome_unknown`.
 
-pub(crate) mod inbound;
-
-use crate::app::App;
+use crate::answer::Answer;
 use crate::failure::{self, Fault};
-use crate::handlers::acquire;
+use crate::gate::Gate;
+use crate::metrics::Metrics;
+use crate::request::Request;
 use crate::request::deadline::overdue;
-use crate::request::head::Head;
-use crate::request::{Request, query};
-use crate::routes::{Answers, Effect, Repeat, Route};
+use crate::request::head::{self, TRACE_PARENT};
+use actix_web::http::header::{HeaderName, HeaderValue, VIA};
 use futures_util::future::BoxFuture;
-use leasehold_core::RequestId;
 use leasehold_node::{Failure, Forwarded, ForwardedAnswer, Node};
-use leasehold_wire::parse::without_bom;
-use serde::Deserialize;
-use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
 /// The node's view of the leader. Tests replace it.
@@ -26,6 +21,8 @@ pub(crate) trait Forwarder: Send + Sync {
     fn leads(&self) -> bool;
     /// Who leads, as far as this node knows.
     fn leader(&self) -> Option<u64>;
+    /// The same, unless it is this node.
+    fn other_leader(&self) -> Option<u64>;
     /// The upper bound on this node's staleness, if known.
     fn age(&self) -> Option<Duration>;
     /// Sends a request to the leader. Dropping the future cancels it there.
@@ -41,6 +38,10 @@ impl Forwarder for Node {
 
     fn leader(&self) -> Option<u64> {
         Self::leader(self)
+    }
+
+    fn other_leader(&self) -> Option<u64> {
+        Self::leader(self).filter(|leader| *leader != self.id())
     }
 
     fn age(&self) -> Option<Duration> {
@@ -63,45 +64,37 @@ const STOP_PATIENCE: Duration = Duration::from_secs(1);
 /// How long a request waits for the next leader: above most elections, below client time-outs.
 const NEXT_LEADER_WITHIN: Duration = Duration::from_secs(3);
 
-pub(crate) fn needs_leader(route: &Route, head: &Head) -> bool {
-    match route.answers {
-        Answers::Here => false,
-        Answers::Leader => true,
-        Answers::Either => !query::says_stale(head.query_string()),
-    }
-}
-
-/// The node to forward to. Without a known leader the local handler runs and reports that.
-pub(crate) fn remote_leader(app: &App, route: &Route, head: &Head) -> Option<u64> {
-    if !needs_leader(route, head) || app.forwarder.leads() {
-        return None;
-    }
-    app.forwarder.leader().filter(|leader| *leader != app.node.id())
-}
-
 /// The result of forwarding.
 pub(crate) enum Relayed {
-    Answered {
-        leader: u64,
-        answer: ForwardedAnswer,
-    },
-    /// This node has become the leader. With `doubt`, an earlier attempt may have taken effect.
+    Answered(Answer),
+    /// This node has become the leader, or knows none, which its handler reports. With `doubt`, an
+    /// earlier attempt may have taken effect.
     Here {
         doubt: bool,
     },
 }
 
 /// Forwards a request and waits for its answer.
-pub(crate) async fn to_leader(request: &Request, leader: u64) -> Result<Relayed, Fault> {
-    let mut counted = request.app.metrics.count_forward();
+pub(crate) async fn to_leader(
+    forwarder: &dyn Forwarder,
+    metrics: &Metrics,
+    gate: &Gate,
+    request: &Request<'_>,
+) -> Result<Relayed, Fault> {
+    let Some(leader) = forwarder.other_leader() else { return Ok(Relayed::Here { doubt: false }) };
+    let mut counted = metrics.count_forward();
+    let stopped = async {
+        gate.draining().await;
+        tokio::time::sleep(STOP_PATIENCE).await;
+    };
     let result = tokio::select! {
         biased;
-        result = send(request, leader) => result,
-        () = stopped(&request.app) => Err(Failure::OutcomeUnknown { request_id: None }),
+        result = send(forwarder, request, leader) => result,
+        () = stopped => Err(Failure::OutcomeUnknown { request_id: None }),
         () = overdue(request.call.deadline) => Err(Failure::OutcomeUnknown { request_id: None }),
     };
     counted.ended(match &result {
-        Ok(Relayed::Answered { .. }) => "answered",
+        Ok(Relayed::Answered(_)) => "answered",
         Ok(Relayed::Here { .. }) | Err(Failure::OutcomeUnknown { .. }) => "no_answer",
         Err(_) => "not_sent",
     });
@@ -109,9 +102,12 @@ pub(crate) async fn to_leader(request: &Request, leader: u64) -> Result<Relayed,
 }
 
 /// Sends a request once, or until it is answered if it is repeatable.
-async fn send(request: &Request, mut leader: u64) -> Result<Relayed, Failure> {
+async fn send(
+    forwarder: &dyn Forwarder,
+    request: &Request<'_>,
+    mut leader: u64,
+) -> Result<Relayed, Failure> {
     let unknown = || Failure::OutcomeUnknown { request_id: None };
-    let forwarder = &request.app.forwarder;
     // Set once an attempt may have taken effect.
     let mut doubt_ends: Option<Instant> = None;
     loop {
@@ -119,7 +115,10 @@ async fn send(request: &Request, mut leader: u64) -> Result<Relayed, Failure> {
         match result {
             // A 503 says nothing about the earlier attempt.
             Ok(answer) if doubt_ends.is_some() && answer.status == 503 => {}
-            Ok(answer) => return Ok(Relayed::Answered { leader, answer }),
+            Ok(ForwardedAnswer { status, headers, body }) => {
+                let answer = Answer::of_parts(status, &headers, body);
+                return Ok(Relayed::Answered(answer.led_by(Some(leader))));
+            }
             Err(Failure::OutcomeUnknown { .. }) if is_safe_to_repeat(request) => {
                 doubt_ends = Some(Instant::now() + patience(request));
             }
@@ -148,46 +147,44 @@ async fn send(request: &Request, mut leader: u64) -> Result<Relayed, Failure> {
 }
 
 /// How long to wait for a leader.
-fn patience(request: &Request) -> Duration {
+fn patience(request: &Request<'_>) -> Duration {
     let deadline = request.call.deadline;
     let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
     left.map_or(NEXT_LEADER_WITHIN, |left| left.min(NEXT_LEADER_WITHIN))
 }
 
-fn is_safe_to_repeat(request: &Request) -> bool {
-    match request.route.repeat {
-        Repeat::Always => true,
-        Repeat::WithId => request_id_of(request).is_some(),
-        Repeat::Never => false,
-    }
+/// Not a release, although its repeat is harmless: the client would get the repeat's result.
+fn is_safe_to_repeat(request: &Request<'_>) -> bool {
+    let route = request.route;
+    route.is_read() || route.reads("idempotency-key") && request.request_id().is_some()
 }
 
 /// Turns a 503 into an unknown outcome, because an earlier attempt may have taken effect.
-pub(crate) fn keep_doubt(request: &Request, fault: Fault) -> Fault {
+pub(crate) fn keep_doubt(request: &Request<'_>, fault: Fault) -> Fault {
     if fault.problem.status == 503 {
         return unanswered(request, Failure::OutcomeUnknown { request_id: None });
     }
     fault
 }
 
-/// Returns a moment after the node began to stop.
-async fn stopped(app: &App) {
-    let mut stopping = app.stop_signal();
-    // This cannot fail: `app` holds the sender.
-    let _ = stopping.wait_for(|stopping| *stopping).await;
-    tokio::time::sleep(STOP_PATIENCE).await;
-}
-
-fn forwarded(request: &Request) -> Forwarded {
-    let (head, caller) = (&request.head, &request.caller);
-    let now = Instant::now();
-    let headers = head.headers.iter();
+fn forwarded(request: &Request<'_>) -> Forwarded {
+    let (head, caller, now) = (request.head, &request.caller, Instant::now());
+    let pair = |name: &HeaderName, it: &HeaderValue| (name.to_string(), it.as_bytes().to_vec());
+    let kept = head.headers.iter().filter(|(name, _)| match name.as_str() {
+        "idempotency-key" | "last-event-id" | "if-match" | "if-none-match" => true,
+        // A state belongs to the client's trace, not to one that began here.
+        "tracestate" => head::trace_parent(head).is_some(),
+        other => request.route.reads(other),
+    });
+    let mut headers: Vec<_> = kept.map(|(name, value)| pair(name, value)).collect();
+    if head::is_proxied(head) {
+        headers.push(pair(&VIA, &HeaderValue::from_static("1.1 proxy")));
+    }
+    headers.push(pair(&TRACE_PARENT, &request.trace.header()));
     Forwarded {
         method: head.method.as_str().to_owned(),
         target: head.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned(),
-        headers: headers
-            .map(|(name, value)| (name.as_str().to_owned(), value.as_bytes().to_vec()))
-            .collect(),
+        headers,
         body: request.body.clone(),
         principal: caller.principal.as_str().to_owned(),
         role: caller.role.as_str().to_owned(),
@@ -198,31 +195,17 @@ fn forwarded(request: &Request) -> Forwarded {
 }
 
 /// The fault for a request that the leader did not answer.
-fn unanswered(request: &Request, failure: Failure) -> Fault {
+fn unanswered(request: &Request<'_>, failure: Failure) -> Fault {
     match failure {
-        Failure::OutcomeUnknown { .. } if request.route.effect == Effect::Read => {
+        Failure::OutcomeUnknown { .. } if request.route.is_read() => {
             failure::leader_silent().into()
         }
         Failure::OutcomeUnknown { request_id } => {
-            Failure::OutcomeUnknown { request_id: request_id.or_else(|| request_id_of(request)) }
+            Failure::OutcomeUnknown { request_id: request_id.or_else(|| request.request_id()) }
                 .into()
         }
         other => other.into(),
     }
-}
-
-/// The only field that a forwarding node reads.
-#[derive(Deserialize)]
-struct Named<'a> {
-    #[serde(borrow)]
-    request_id: Cow<'a, str>,
-}
-
-/// The request id from the body or the header. The leader validates the rest.
-pub(crate) fn request_id_of(request: &Request) -> Option<RequestId> {
-    let named = serde_json::from_slice::<Named<'_>>(without_bom(&request.body)).ok();
-    let key = acquire::idempotency_key(&request.head, None).ok().flatten();
-    RequestId::parse(&named.map(|named| named.request_id).or(key)?).ok()
 }
 
 #[cfg(test)]

@@ -1,14 +1,13 @@
 //! Which requests are forwarded, and what the client gets when that fails.
 
 use super::*;
-use crate::request::accept::Gives;
-use crate::routes::TABLE;
-use crate::testing::{Alone, Leader, PATIENCE, PeerEvent, alone, alone_with, exchange};
-use crate::{dispatch, server};
+use crate::route::{Answers, Gives};
+use crate::server;
+use crate::testing::{Alone, Leader, PATIENCE, PeerEvent, alone, alone_with, api, exchange};
 use actix_web::http::{Method, StatusCode};
 use actix_web::test::TestRequest;
 use bytes::Bytes;
-use leasehold_wire::{Code, Problem};
+use leasehold_wire::Code;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::io::AsyncWriteExt as _;
@@ -102,7 +101,7 @@ async fn what_the_head_and_the_size_decide_is_not_sent() {
         assert_eq!(response.status.as_u16(), status);
         assert!(response.header("leasehold-leader").is_empty());
     }
-    alone.app.begin_stopping();
+    alone.app.gate.drain();
     let response = exchange(&alone, post("/v1/acquire-lock", "{}")).await;
     assert_eq!(response.problem().code, Code::ShuttingDown);
     assert!(alone.events.try_recv().is_err(), "nothing was sent");
@@ -112,7 +111,7 @@ async fn what_the_head_and_the_size_decide_is_not_sent() {
 #[actix_web::test]
 async fn each_route_is_answered_where_the_table_says() {
     let mut alone = alone(Leader::Answers(7, answer(200, "{}"))).await;
-    for route in TABLE {
+    for route in api() {
         let uri = route.path.replace(['{', '}'], "");
         for query in ["", "?consistency=stale", "?consistency=linearizable"] {
             let uri = format!("{uri}{query}");
@@ -402,47 +401,11 @@ async fn a_stopping_node_says_that_it_does_not_know() {
     let mut alone = alone(Leader::Silent(7)).await;
     let response = {
         let asking = exchange(&alone, post("/v1/renew-lock", ACQUIRE));
-        alone.app.begin_stopping();
+        alone.app.gate.drain();
         timeout(PATIENCE, asking).await.expect("in time")
     };
     assert_eq!(response.problem().code, Code::OutcomeUnknown);
     assert!(matches!(alone.events.try_recv(), Ok(PeerEvent::Received(_))));
     assert_eq!(alone.events.try_recv().ok(), Some(PeerEvent::Dropped));
     alone.app.node.shutdown().await;
-}
-
-#[actix_web::test]
-async fn a_panic_costs_one_answer() {
-    let alone = alone(Leader::Here).await;
-    let broken = async { if alone.app.node.id() == 1 { panic!("broken") } else { Ok(()) } };
-    let fault = dispatch::catch_panic(&alone.app, broken).await.expect_err("it panicked");
-    assert_eq!((fault.problem.status, fault.problem.code), (500, Code::Internal));
-    assert!(fault.internal.expect("for the log").contains("broken"));
-    assert_eq!(alone.app.metrics.panics.get(), 1);
-    alone.app.node.shutdown().await;
-}
-
-#[actix_web::test]
-async fn a_handler_that_ignores_the_deadline_is_ended() {
-    let alone = alone(Leader::Here).await;
-    let app = &alone.app;
-    for (effect, code, id) in
-        [(Effect::Read, Code::Overloaded, None), (Effect::Write, Code::OutcomeUnknown, Some("r-1"))]
-    {
-        let route = Route {
-            method: Method::POST,
-            effect,
-            handler: |_| Box::pin(std::future::pending()),
-            ..TABLE[0]
-        };
-        let paths = crate::routes::Paths::of([&*vec![route].leak()].into_iter(), &app.metrics);
-        let request = post(TABLE[0].path, r#"{"request_id":"r-1"}"#);
-        let request = request.insert_header(("Leasehold-Timeout-Ms", "1")).to_srv_request();
-        let answered =
-            timeout(PATIENCE, dispatch::dispatch(Arc::clone(app), Arc::new(paths), request));
-        let sent =
-            crate::answer::whole(answered.await.expect("in time").expect("an answer").into());
-        let problem: Problem<'_> = serde_json::from_slice(&sent.body).expect("a problem");
-        assert_eq!((sent.status, problem.code, problem.request_id.as_deref()), (503, code, id));
-    }
 }

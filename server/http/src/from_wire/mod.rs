@@ -1,6 +1,6 @@
 //! Converts wire shapes to core types. Every value is validated here, once.
 
-use crate::request::caller::Caller;
+use crate::caller::Caller;
 use leasehold_core::command::{self, Basis, ForceWhen, GrantRef, Holding};
 use leasehold_core::limits::DomainLimits;
 use leasehold_core::name::NameError;

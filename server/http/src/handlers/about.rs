@@ -12,14 +12,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// `GET /v1/stats`
-pub(crate) async fn stats(request: Request) -> Answered {
+pub(crate) async fn stats(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
-    Ok(Answer::json(&to_stats(&request, &request.node().stats().await?)).no_store())
+    Ok(Answer::json(&to_stats(app, &app.node.stats().await?)).no_store())
 }
 
-fn to_stats(request: &Request, stats: &Stats) -> wire::Stats<'static> {
-    let (app, node) = (&request.app, request.node());
-    let counts = &stats.counts;
+fn to_stats(app: &App, stats: &Stats) -> wire::Stats<'static> {
+    let (node, counts) = (&app.node, &stats.counts);
     wire::Stats {
         node_id: node.id(),
         cluster_id: node.cluster().map(|id| id.to_string().into()),
@@ -41,11 +40,11 @@ fn to_stats(request: &Request, stats: &Stats) -> wire::Stats<'static> {
 }
 
 /// `GET /v1/attention`
-pub(crate) async fn attention(request: Request) -> Answered {
+pub(crate) async fn attention(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
-    let mut all = to_attention(&request.app, &request.node().stats_in_memory());
-    for (node, report) in request.node().reports(Topic::Attention, Vec::new()).await {
-        if node != request.node().id()
+    let mut all = to_attention(app, &app.node.stats_in_memory());
+    for (node, report) in app.node.reports(Topic::Attention, Vec::new()).await {
+        if node != app.node.id()
             && let Some(Ok(wire::Attention { items })) =
                 report.map(|it| serde_json::from_slice(&it))
         {
@@ -93,7 +92,7 @@ fn to_attention(app: &App, stats: &Stats) -> wire::Attention<'static> {
         oldest_waiter_ms: stats.oldest_waiter_ms,
         usage: &usage,
     };
-    let mut others = crate::overload::concerns(app);
+    let mut others = app.gate.concerns();
     others.extend(app.policies.engine.concerns(Instant::now()));
     // Only a request ends a quarantine, and a former leader judges none.
     others.retain(|concern| stats.leading || concern.code != "policy_quarantined");
@@ -104,9 +103,9 @@ fn to_attention(app: &App, stats: &Stats) -> wire::Attention<'static> {
 }
 
 /// `GET /v1/config`
-pub(crate) async fn config(request: Request) -> Answered {
+pub(crate) async fn config(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
-    let settings = (request.app.list_settings)(&request.node().limits());
+    let settings = (app.list_settings)(&app.node.limits());
     Ok(Answer::json(&wire::Config { settings }).no_store())
 }
 

@@ -4,9 +4,10 @@
 //! connection is reset. The file also has its own end mark.
 
 use crate::answer::{self, Answer, Answered};
+use crate::app::App;
 use crate::request::Request;
 use actix_web::http::Method;
-use actix_web::http::header::HeaderValue;
+use actix_web::http::header::{HeaderValue, USER_AGENT};
 use bytes::Bytes;
 use futures_util::stream;
 use leasehold_node::backup::Backup;
@@ -17,13 +18,13 @@ const BACKUP: HeaderValue = HeaderValue::from_static("application/octet-stream")
 const FIRST_RELEASE: &str = "without a User-Agent the backup is one that release 0.1.0 can read: \
     its grants lack client addresses, last renewals and the metadata of ended leases";
 
-pub(crate) async fn get(request: Request) -> Answered {
+pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
     if request.head.method == Method::HEAD {
         return Ok(Answer::stream(stream::empty(), BACKUP));
     }
     // `leasehold backup` of release 0.1.0 sends none, and discards a file that it cannot read.
-    let backup = request.node().backup(!request.head.has_user_agent).await?;
+    let backup = app.node.backup(!request.head.headers.contains_key(USER_AGENT)).await?;
     let first_release = backup.is_for_first_release();
     let revision = backup.revision();
     let answer = Answer::stream(stream::unfold(backup, next), BACKUP).at(revision);

@@ -1,16 +1,17 @@
 //! `POST /v1/batch`
 
-use crate::admission::{self, Verdict};
 use crate::answer::{self, Answer, Answered};
+use crate::app::App;
+use crate::judge::Verdict;
 use crate::request::{Request, ignored};
 use crate::telemetry::{Measure, Subject};
 use crate::{from_wire, to_wire};
 use leasehold_node::{Operated, Operation};
 use leasehold_wire::{self as wire, BatchResult};
 
-pub(crate) async fn post(request: Request) -> Answered {
+pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::Batch<'_> = wire::parse(&request.body)?;
-    let operations = from_wire::batch(shape, &request.rules())?;
+    let operations = from_wire::batch(shape, &request.rules(&app.node))?;
     let mut warnings = Vec::new();
     for (index, operation) in operations.iter().enumerate() {
         if let Operation::Acquire(command) = operation {
@@ -19,10 +20,10 @@ pub(crate) async fn post(request: Request) -> Answered {
         }
     }
     let subjects: Vec<_> = operations.iter().map(Subject::of).collect();
-    let operated = admission::batch(&request, operations).await?;
+    let operated = app.judge.batch(request.call, operations).await?;
     let took = request.call.received.elapsed();
     for (subject, result) in subjects.iter().zip(&operated.value) {
-        request.app.telemetry.operated(subject, result, measure, took);
+        app.telemetry.operated(subject, result, measure, took);
     }
     let results = operated.value.iter().map(result).collect();
     answer::with_warnings(

@@ -1,14 +1,15 @@
 //! `POST /v1/cancel-wait`
 
 use crate::answer::{Answer, Answered};
+use crate::app::App;
 use crate::from_wire;
 use crate::request::Request;
 use leasehold_wire as wire;
 
-pub(crate) async fn post(request: Request) -> Answered {
+pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::CancelWait<'_> = wire::parse(&request.body)?;
     let (owner, request_id) = from_wire::cancel_wait(&shape, &request.caller)?;
-    let cancelled = request.node().cancel_wait(request.call, owner, request_id).await?;
-    request.app.telemetry.recorder.served(None, &[]);
+    let cancelled = app.node.cancel_wait(request.call, owner, request_id).await?;
+    app.telemetry.recorder.served(None, &[]);
     Ok(Answer::json(&wire::WaitCancelled { cancelled: cancelled.value }).at(cancelled.revision))
 }

@@ -1,12 +1,14 @@
 //! `GET /v1/clients`
 
+use super::locks::Reading;
 use crate::answer::{Answer, Answered};
+use crate::app::App;
 use crate::request::Request;
 use crate::request::query::bad_cursor;
 use crate::to_wire;
 use leasehold_node::ClientsFilter;
 
-pub(crate) async fn list(request: Request) -> Answered {
+pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let stale = query.stale()?;
     let mut filter = ClientsFilter {
@@ -17,7 +19,7 @@ pub(crate) async fn list(request: Request) -> Answered {
     if let Some(cursor) = query.text("cursor") {
         filter = filter.go_on(cursor).ok_or_else(bad_cursor)?;
     }
-    let reading = request.reading(stale);
-    let page = request.node().clients(filter, stale).await?;
+    let reading = Reading::begin(&*app.forwarder, stale);
+    let page = app.node.clients(filter, stale).await?;
     Ok(reading.stamp(Answer::json(&to_wire::clients(&page.value)), page.revision))
 }

@@ -4,8 +4,8 @@
 //! leader changes in between, the next leader writes `done`.
 
 use crate::answer::{Answer, Answered};
+use crate::app::App;
 use crate::failure::Fault;
-use crate::policies::lead;
 use crate::request::Request;
 use crate::{from_wire, to_wire};
 use leasehold_core::command::ClusterChange;
@@ -15,39 +15,40 @@ use leasehold_wire::{self as wire, Code, NodeStanding};
 use std::future::Future;
 
 /// `GET /v1/cluster`. Asks every member for its status, and works without a leader.
-pub(crate) async fn get(request: Request) -> Answered {
+pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
-    let view = request.node().cluster_view().await;
+    let view = app.node.cluster_view().await;
     Ok(Answer::json(&to_wire::cluster::cluster(&view)).no_store())
 }
 
 /// `POST /v1/cluster/add`
-pub(crate) async fn add(request: Request) -> Answered {
+pub(crate) async fn add(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::AddNode<'_> = wire::parse(&request.body)?;
     let node = from_wire::node_id("id", shape.id)?;
     let address = from_wire::peer_addr(&shape.peer_addr)?;
-    let adding = request.node().add_learner(node, address);
-    change(&request, shape.reason.as_deref(), ClusterChange::Add { node }, adding).await?;
+    let adding = app.node.add_learner(node, address);
+    change(app, request, shape.reason.as_deref(), ClusterChange::Add { node }, adding).await?;
     // An existing member keeps its role.
-    let voter = request.node().is_voter(node);
+    let voter = app.node.is_voter(node);
     Ok(changed(node, if voter { NodeStanding::Voter } else { NodeStanding::Learner }))
 }
 
 /// `POST /v1/cluster/promote`
-pub(crate) async fn promote(request: Request) -> Answered {
+pub(crate) async fn promote(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::ChangeNode<'_> = wire::parse(&request.body)?;
     let node = from_wire::node_id("id", shape.id)?;
-    let promoting = request.node().promote(node);
-    change(&request, shape.reason.as_deref(), ClusterChange::Promote { node }, promoting).await?;
+    let promoting = app.node.promote(node);
+    change(app, request, shape.reason.as_deref(), ClusterChange::Promote { node }, promoting)
+        .await?;
     Ok(changed(node, NodeStanding::Voter))
 }
 
 /// `POST /v1/cluster/remove`
-pub(crate) async fn remove(request: Request) -> Answered {
+pub(crate) async fn remove(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::ChangeNode<'_> = wire::parse(&request.body)?;
     let node = from_wire::node_id("id", shape.id)?;
-    let removing = request.node().remove(node);
-    change(&request, shape.reason.as_deref(), ClusterChange::Remove { node }, removing).await?;
+    let removing = app.node.remove(node);
+    change(app, request, shape.reason.as_deref(), ClusterChange::Remove { node }, removing).await?;
     Ok(changed(node, NodeStanding::Removed))
 }
 
@@ -56,24 +57,27 @@ fn changed(id: u64, standing: NodeStanding) -> Answer {
 }
 
 /// `POST /v1/cluster/transfer`
-pub(crate) async fn transfer(request: Request) -> Answered {
-    let shape: wire::TransferLeadership<'_> = match request.body.is_empty() {
-        true => wire::TransferLeadership::default(),
-        false => wire::parse(&request.body)?,
-    };
+pub(crate) async fn transfer(app: &App, request: &Request<'_>) -> Answered {
+    let shape: wire::TransferLeadership<'_> = request.body_or_default()?;
     let node = shape.to.map(|to| from_wire::node_id("to", to)).transpose()?;
     let transferring = async {
-        let to = lead::successor(&request.app, node).await?;
-        request.node().transfer(to).await.map_err(Fault::from)
+        let to = app.policies.successor(node).await?;
+        app.node.transfer(to).await.map_err(Fault::from)
     };
-    let change =
-        change(&request, shape.reason.as_deref(), ClusterChange::Transfer { node }, transferring);
+    let change = change(
+        app,
+        request,
+        shape.reason.as_deref(),
+        ClusterChange::Transfer { node },
+        transferring,
+    );
     Ok(Answer::json(&wire::LeadershipTransferred { leader: change.await? }).no_store())
 }
 
 /// Runs a change between its two audit records.
 async fn change<T, E>(
-    request: &Request,
+    app: &App,
+    request: &Request<'_>,
     reason: Option<&str>,
     change: ClusterChange,
     run: impl Future<Output = Result<T, E>>,
@@ -83,7 +87,7 @@ where
 {
     let operator = request.caller.operator(from_wire::reason_or_none(reason)?);
     let note = async |operator: Operator, stage| {
-        request.node().note_cluster_change(request.call, operator, change, stage).await
+        app.node.note_cluster_change(request.call, operator, change, stage).await
     };
     note(operator.clone(), Begun).await?;
     let done = run.await.map_err(Fault::from);

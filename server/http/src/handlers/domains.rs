@@ -1,6 +1,7 @@
 //! `/v1/domains`: per-domain settings.
 
 use crate::answer::{Answer, Answered};
+use crate::app::App;
 use crate::failure::Fault;
 use crate::from_wire;
 use crate::request::query::{Query, bad_cursor};
@@ -11,25 +12,25 @@ use leasehold_wire::{self as wire, Code, Invalid, Problem};
 use std::sync::Arc;
 
 /// `GET /v1/domains`: one of them, or a page of all.
-pub(crate) async fn get(request: Request) -> Answered {
+pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let limit = query.limit()?;
-    let Some(name) = query.text("domain") else { return list(request, &query, limit).await };
+    let Some(name) = query.text("domain") else { return list(app, &query, limit).await };
     if query.text("cursor").is_some() {
         let allowed = "a domain, or a cursor of the list";
         return Err(Invalid::field("cursor", "stands beside `domain`", allowed).into());
     }
     let domain = from_wire::domain(name)?;
-    let found = request.node().domain(&domain).await?;
+    let found = app.node.domain(&domain).await?;
     let settings = found.value.ok_or_else(|| none_set(&domain))?;
     let answer = Answer::json(&shape(&domain, settings)).tagged(settings.version.0);
     Ok(answer.at(found.revision).no_store())
 }
 
-async fn list(request: Request, query: &Query, limit: usize) -> Answered {
+async fn list(app: &App, query: &Query, limit: usize) -> Answered {
     let after = query.text("cursor").map(|text| text.strip_prefix('d').ok_or_else(bad_cursor));
     let after = after.transpose()?.map(from_wire::domain).transpose().map_err(|_| bad_cursor())?;
-    let page = request.node().domains(after.as_deref(), limit).await?;
+    let page = app.node.domains(after.as_deref(), limit).await?;
     let value = &page.value;
     let shape = wire::Page {
         items: value.items.iter().map(|(name, settings)| shape(name, *settings)).collect(),
@@ -40,10 +41,10 @@ async fn list(request: Request, query: &Query, limit: usize) -> Answered {
 }
 
 /// `PUT /v1/domains?domain=`
-pub(crate) async fn put(request: Request) -> Answered {
+pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     let wanted: wire::SetDomain = wire::parse(&request.body)?;
     let limits = from_wire::domain_limits(&wanted)?;
-    let (domain, version, revision) = change(&request, Some(limits)).await?;
+    let (domain, version, revision) = change(app, request, Some(limits)).await?;
     let version =
         version.ok_or_else(|| Fault::internal("no version of what was set".to_owned()))?;
     let settings = DomainSettings { limits, version };
@@ -52,31 +53,31 @@ pub(crate) async fn put(request: Request) -> Answered {
 }
 
 /// `DELETE /v1/domains?domain=`
-pub(crate) async fn delete(request: Request) -> Answered {
-    let (domain, _, revision) = change(&request, None).await?;
+pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
+    let (domain, _, revision) = change(app, request, None).await?;
     let shape = wire::DomainReset { domain: (&*domain).into(), reset: true };
     Ok(Answer::json(&shape).at(revision).no_store())
 }
 
 /// Sets or resets a domain if the precondition holds. Returns its name, version and revision.
 async fn change(
-    request: &Request,
+    app: &App,
+    request: &Request<'_>,
     limits: Option<DomainLimits>,
 ) -> Result<(Arc<str>, Option<Revision>, u64), Fault> {
     let query = request.query()?;
     let domain = from_wire::domain(query.required("domain")?)?;
     let reason = from_wire::reason_or_none(query.text("reason"))?;
     let operator = request.caller.operator(reason);
-    let current = request.node().domain(&domain).await?.value;
+    let current = app.node.domain(&domain).await?.value;
     let version = current.map(|settings| settings.version);
-    let expected = precondition::expected(&request.head, version, "the domain has set nothing")?;
+    let expected =
+        precondition::expected(&request.head.headers, version, "the domain has set nothing")?;
     if limits.is_none() && current.is_none() {
         return Err(none_set(&domain).into());
     }
-    let done = request
-        .node()
-        .set_domain(request.call, operator, Arc::clone(&domain), limits, expected)
-        .await?;
+    let done =
+        app.node.set_domain(request.call, operator, Arc::clone(&domain), limits, expected).await?;
     Ok((domain, done.value, done.revision))
 }
 

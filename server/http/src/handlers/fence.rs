@@ -1,13 +1,14 @@
 //! `POST /v1/fence/check`
 
 use crate::answer::{Answer, Answered};
+use crate::app::App;
 use crate::request::Request;
 use crate::{from_wire, to_wire};
 use leasehold_wire as wire;
 
-pub(crate) async fn check(request: Request) -> Answered {
+pub(crate) async fn check(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::FenceCheck<'_> = wire::parse(&request.body)?;
     let (resource, token) = from_wire::fence_check(&shape)?;
-    let checked = request.node().fence_check(resource, token).await?;
+    let checked = app.node.fence_check(resource, token).await?;
     Ok(Answer::json(&to_wire::fence(checked.value)).at(checked.revision))
 }

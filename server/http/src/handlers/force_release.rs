@@ -1,15 +1,16 @@
 //! `POST /v1/lock/force-release`: an operator ends a grant against its holder's will.
 
 use crate::answer::{Answer, Answered};
+use crate::app::App;
 use crate::from_wire;
 use crate::request::Request;
 use leasehold_wire as wire;
 
-pub(crate) async fn post(request: Request) -> Answered {
+pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::ForceRelease<'_> = wire::parse(&request.body)?;
     let (resource, token, when) = from_wire::force_release(&shape)?;
     let operator = request.caller.operator(from_wire::reason(&shape.reason)?);
-    let done = request.node().force_release(request.call, operator, resource, token, when).await?;
+    let done = app.node.force_release(request.call, operator, resource, token, when).await?;
     let shape = wire::ForceReleased {
         ended: done.value.ended,
         expires_in_ms: done.value.expires_in_ms,

@@ -1,6 +1,7 @@
 //! `GET /v1/grants`: the history of grants.
 
 use crate::answer::{Answer, Answered};
+use crate::app::App;
 use crate::failure::Fault;
 use crate::request::Request;
 use crate::request::query::{Query, bad_cursor};
@@ -9,14 +10,14 @@ use leasehold_core::{ResourceName, Token};
 use leasehold_node::{GrantSeen, GrantsFilter, NoGrant};
 use leasehold_wire::{self as wire, Code, Invalid, Problem, Time};
 
-pub(crate) async fn list(request: Request) -> Answered {
+pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
-    let at_ms = query.text("at").map(|text| instant(text, &request)).transpose()?;
+    let at_ms = query.text("at").map(|text| instant(text, app.node.wall_clock_ms())).transpose()?;
     let resource = query.text("resource").map(from_wire::resource).transpose()?;
     if let Some(token) = query.token()? {
-        return one(request, &query, token, resource, at_ms).await;
+        return one(app, &query, token, resource, at_ms).await;
     }
-    let since_ms = request.node().grants_complete_since_ms();
+    let since_ms = app.node.grants_complete_since_ms();
     if at_ms.is_some_and(|at_ms| at_ms < since_ms) {
         return Err(before_the_record(since_ms).into());
     }
@@ -26,7 +27,7 @@ pub(crate) async fn list(request: Request) -> Answered {
         return Err(bad_cursor().into());
     }
     let limit = query.limit()?;
-    let page = request.node().grants(filter, cursor, limit).await?;
+    let page = app.node.grants(filter, cursor, limit).await?;
     let shape = to_wire::page(&page.value, |seen| to_wire::history::grant_record(seen, None));
     let shape = wire::Page { total: None, ..shape };
     Ok(Answer::json(&shape).at(page.revision).no_store())
@@ -34,7 +35,7 @@ pub(crate) async fn list(request: Request) -> Answered {
 
 /// One grant by its token: with `at`, the answer to "was token N valid at time T".
 async fn one(
-    request: Request,
+    app: &App,
     query: &Query,
     token: Token,
     resource: Option<ResourceName>,
@@ -46,7 +47,7 @@ async fn one(
         return Err(Invalid::field(other, "stands beside `token`", allowed).into());
     }
     query.limit()?;
-    let found = request.node().grant(token).await?;
+    let found = app.node.grant(token).await?;
     let seen = found.value.map_err(|why| unknown(token, why))?;
     if resource.is_some_and(|resource| seen.grant.resource != resource) {
         return Err(other_resource(&seen).into());
@@ -57,11 +58,11 @@ async fn one(
 }
 
 /// Parses a time, which must be in the past.
-fn instant(text: &str, request: &Request) -> Result<u64, Invalid> {
+fn instant(text: &str, now_ms: u64) -> Result<u64, Invalid> {
     let allowed = "a time in the past, like 2026-05-04T03:02:01.000Z";
     let read =
         Time::read(text).ok_or_else(|| Invalid::field("at", Time::explain(text), allowed))?;
-    if read.0 > request.node().wall_clock_ms() {
+    if read.0 > now_ms {
         return Err(Invalid::field("at", "lies in the future", allowed));
     }
     Ok(read.0)

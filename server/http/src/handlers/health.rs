@@ -1,6 +1,7 @@
 //! `/livez`, `/readyz`, `/healthz`, `/metrics`: never shed, and none waits for anything.
 
 use crate::answer::{Answer, Answered};
+use crate::app::App;
 use crate::failure::Fault;
 use crate::request::Request;
 use actix_web::http::header::HeaderValue;
@@ -9,17 +10,17 @@ use leasehold_wire::health::HealthStatus;
 use prometheus::{Encoder as _, Registry, TextEncoder};
 
 /// Whether the process can serve. It cannot while one of its threads is stuck.
-pub(crate) async fn live(request: Request) -> Answered {
-    request.app.watchdog.stuck().map_or_else(|| Ok(healthy()), |name| Err(Fault::stuck(name)))
+pub(crate) async fn live(app: &App, _: &Request<'_>) -> Answered {
+    app.watchdog.stuck().map_or_else(|| Ok(healthy()), |name| Err(Fault::stuck(name)))
 }
 
 /// Whether a load balancer should send requests here.
-pub(crate) async fn ready_to_serve(request: Request) -> Answered {
-    request.app.check_ready().map(|()| healthy())
+pub(crate) async fn ready_to_serve(app: &App, _: &Request<'_>) -> Answered {
+    app.check_ready().map(|()| healthy())
 }
 
-pub(crate) async fn metrics(request: Request) -> Answered {
-    render(&request.app.registry)
+pub(crate) async fn metrics(app: &App, _: &Request<'_>) -> Answered {
+    render(&app.registry)
 }
 
 /// Renders a registry in the Prometheus text format.

@@ -1,10 +1,12 @@
 //! `/v1/leases`: leases that can hold many grants.
 
-use crate::admission::{self, Verdict};
+use super::locks::Reading;
 use crate::answer::{Answer, Answered};
+use crate::app::App;
+use crate::caller::Permission;
 use crate::failure::Fault;
+use crate::judge::Verdict;
 use crate::request::Request;
-use crate::request::caller::Permission;
 use crate::request::query::bad_cursor;
 use crate::telemetry::{Measure, Subject};
 use crate::{from_wire, to_wire};
@@ -13,12 +15,12 @@ use leasehold_node::{LeasesFilter, Opened, Renewed};
 use leasehold_wire::{self as wire, KeptAlive};
 
 /// `POST /v1/leases`
-pub(crate) async fn open(request: Request) -> Answered {
+pub(crate) async fn open(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::OpenLease<'_> = wire::parse(&request.body)?;
-    let command = from_wire::open_lease(shape, &request.rules())?;
+    let command = from_wire::open_lease(shape, &request.rules(&app.node))?;
     let (lease, client) = (command.lease, command.owner.client.clone());
-    let opened = request.node().open_lease(request.call, command).await?;
-    request.app.telemetry.recorder.served(None, &[]);
+    let opened = app.node.open_lease(request.call, command).await?;
+    app.telemetry.recorder.served(None, &[]);
     let Opened { validity, ttl_ms } = opened.value;
     let shape = wire::LeaseOpened {
         lease_id: to_wire::hex(lease),
@@ -32,33 +34,29 @@ pub(crate) async fn open(request: Request) -> Answered {
 }
 
 /// `POST /v1/leases/{id}/keep-alive`
-pub(crate) async fn keep_alive(request: Request) -> Answered {
-    let shape: wire::KeepAlive<'_> = if request.body.is_empty() {
-        wire::KeepAlive::default()
-    } else {
-        wire::parse(&request.body)?
-    };
-    let lease = from_wire::lease_id(request.id())?;
+pub(crate) async fn keep_alive(app: &App, request: &Request<'_>) -> Answered {
+    let shape: wire::KeepAlive<'_> = request.body_or_default()?;
+    let lease = from_wire::lease_id(request.segment(0))?;
     let caller = from_wire::acting_for(shape.client_id.as_deref(), &request.caller)?;
-    let mut results = admission::keep_alive(&request, caller, vec![lease]).await?;
+    let mut results = app.judge.keep_alive(request.call, caller, vec![lease]).await?;
     let renewed =
         results.pop().ok_or_else(|| Fault::internal("no result for the lease".to_owned()))??;
     let timing = (Measure::Renew, request.call.received.elapsed());
-    request.app.telemetry.recorder.served(None, &[timing]);
+    app.telemetry.recorder.served(None, &[timing]);
     let revision = renewed.revision;
     Ok(Answer::json(&kept_alive(lease, &Ok(renewed))).at(revision))
 }
 
 /// `POST /v1/leases/keep-alive`
-pub(crate) async fn keep_alive_many(request: Request) -> Answered {
+pub(crate) async fn keep_alive_many(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::KeepAliveMany<'_> = wire::parse(&request.body)?;
     let (caller, leases) = from_wire::keep_alive_many(&shape, &request.caller)?;
-    let before = request.node().revision();
+    let before = app.node.revision();
     let subject = Subject { resource: None, client: caller.client.clone() };
-    let renewed = admission::keep_alive(&request, caller, leases.clone()).await?;
+    let renewed = app.judge.keep_alive(request.call, caller, leases.clone()).await?;
     let took = request.call.received.elapsed();
     for result in &renewed {
-        request.app.telemetry.operated(&subject, result, |_| Measure::Renew, took);
+        app.telemetry.operated(&subject, result, |_| Measure::Renew, took);
     }
     // Report the lowest revision: every result reflects at least that one.
     let seen = renewed.iter().flatten().map(|renewed| renewed.revision).min();
@@ -92,15 +90,15 @@ fn kept_alive(lease: LeaseId, renewed: &Verdict<Renewed>) -> KeptAlive<'static> 
 }
 
 /// `GET /v1/leases/{id}`
-pub(crate) async fn get(request: Request) -> Answered {
+pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
-    let lease = from_wire::lease_id(request.id())?;
-    let status = request.node().lease(lease).await?;
+    let lease = from_wire::lease_id(request.segment(0))?;
+    let status = app.node.lease(lease).await?;
     Ok(Answer::json(&to_wire::lease(&status.value)).at(status.revision).no_store())
 }
 
 /// `GET /v1/leases`
-pub(crate) async fn list(request: Request) -> Answered {
+pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let stale = query.stale()?;
     let mut filter =
@@ -108,29 +106,29 @@ pub(crate) async fn list(request: Request) -> Answered {
     if let Some(cursor) = query.text("cursor") {
         filter = filter.go_on(cursor).ok_or_else(bad_cursor)?;
     }
-    let reading = request.reading(stale);
-    let page = request.node().leases(filter, stale).await?;
+    let reading = Reading::begin(&*app.forwarder, stale);
+    let page = app.node.leases(filter, stale).await?;
     let shape = to_wire::page(&page.value, to_wire::lease_summary);
     Ok(reading.stamp(Answer::json(&shape), page.revision))
 }
 
 /// `DELETE /v1/leases/{id}`: by its owner, or with a reason by an operator.
-pub(crate) async fn end(request: Request) -> Answered {
+pub(crate) async fn end(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
-    let lease = from_wire::lease_id(request.id())?;
+    let lease = from_wire::lease_id(request.segment(0))?;
     if let Some(reason) = query.text("reason") {
-        return revoke(&request, lease, reason).await;
+        return revoke(app, request, lease, reason).await;
     }
     let caller = from_wire::acting_for(query.text("client_id"), &request.caller)?;
-    let ended = request.node().end_lease(request.call, caller, lease).await?;
+    let ended = app.node.end_lease(request.call, caller, lease).await?;
     Ok(Answer::json(&wire::LeaseEnded { ended: true }).at(ended.revision))
 }
 
-async fn revoke(request: &Request, lease: LeaseId, reason: &str) -> Answered {
+async fn revoke(app: &App, request: &Request<'_>, lease: LeaseId, reason: &str) -> Answered {
     if !request.caller.role.may(Permission::Operate) {
         return Err(Fault::forbidden());
     }
     let operator = request.caller.operator(from_wire::reason(reason)?);
-    let revoked = request.node().revoke_lease(request.call, operator, lease).await?;
+    let revoked = app.node.revoke_lease(request.call, operator, lease).await?;
     Ok(Answer::json(&wire::LeaseEnded { ended: true }).at(revoked.revision))
 }

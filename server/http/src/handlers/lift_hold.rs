@@ -1,13 +1,14 @@
 //! `POST /v1/cluster/lift-hold`
 
 use crate::answer::{Answer, Answered};
+use crate::app::App;
 use crate::from_wire;
 use crate::request::Request;
 use leasehold_wire as wire;
 
-pub(crate) async fn post(request: Request) -> Answered {
+pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::LiftHold<'_> = wire::parse(&request.body)?;
     let operator = request.caller.operator(from_wire::reason_or_none(Some(&shape.reason))?);
-    let lifted = request.node().lift_hold(request.call, operator).await?;
+    let lifted = app.node.lift_hold(request.call, operator).await?;
     Ok(Answer::json(&wire::HoldLifted { lifted }).no_store())
 }

@@ -1,6 +1,8 @@
 //! `GET /v1/lock` and `GET /v1/locks`
 
 use crate::answer::{Answer, Answered};
+use crate::app::App;
+use crate::forward::Forwarder;
 use crate::request::Request;
 use crate::request::query::bad_cursor;
 use crate::{from_wire, to_wire};
@@ -20,23 +22,23 @@ const ORDERS: [(&str, LockOrder); 4] = [
 ];
 
 /// `GET /v1/lock?resource=`
-pub(crate) async fn one(request: Request) -> Answered {
+pub(crate) async fn one(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let resource = from_wire::resource(query.required("resource")?)?;
-    let reading = request.reading(query.stale()?);
-    let status = request.node().lock(resource, QUEUE_SHOWN, reading.stale).await?;
+    let reading = Reading::begin(&*app.forwarder, query.stale()?);
+    let status = app.node.lock(resource, QUEUE_SHOWN, reading.stale).await?;
     Ok(reading.stamp(Answer::json(&to_wire::lock(&status.value)), status.revision))
 }
 
 /// `GET /v1/locks`
-pub(crate) async fn list(request: Request) -> Answered {
-    let filter = filter(&request)?;
-    let reading = request.reading(request.query()?.stale()?);
-    let page = request.node().locks(filter, reading.stale).await?;
+pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
+    let filter = filter(request)?;
+    let reading = Reading::begin(&*app.forwarder, request.query()?.stale()?);
+    let page = app.node.locks(filter, reading.stale).await?;
     Ok(reading.stamp(Answer::json(&to_wire::locks(&page.value)), page.revision))
 }
 
-fn filter(request: &Request) -> Result<LocksFilter, Invalid> {
+fn filter(request: &Request<'_>) -> Result<LocksFilter, Invalid> {
     let query = request.query()?;
     let states = [("held", LockState::Held), ("contended", LockState::Contended)];
     let filter = LocksFilter {
@@ -62,16 +64,14 @@ pub(crate) struct Reading {
     seen: Option<(Duration, Instant)>,
 }
 
-impl Request {
-    /// Samples the staleness before the read: afterwards the node may be fresher than the data.
-    pub(crate) fn reading(&self, stale: bool) -> Reading {
-        let begun = Instant::now();
-        let age = stale.then(|| self.app.forwarder.age()).flatten();
-        Reading { stale, seen: age.map(|age| (age, begun)) }
-    }
-}
-
 impl Reading {
+    /// Samples the staleness before the read: afterwards the node may be fresher than the data.
+    pub(crate) fn begin(forwarder: &dyn Forwarder, stale: bool) -> Self {
+        let begun = Instant::now();
+        let age = stale.then(|| forwarder.age()).flatten();
+        Self { stale, seen: age.map(|age| (age, begun)) }
+    }
+
     /// Sets the revision, or for a stale read the upper bound on its staleness.
     pub(crate) fn stamp(self, answer: Answer, revision: u64) -> Answer {
         let age_ms = self.seen.map(|(age, begun)| {

@@ -23,5 +23,6 @@ pub(crate) mod release;
 pub(crate) mod renew;
 pub(crate) mod resource_metrics;
 pub(crate) mod telemetry;
+pub(crate) mod ticks;
 pub(crate) mod watch;
 pub(crate) mod why;

@@ -1,10 +1,11 @@
 //! `/v1/policies`: upload, list, try and delete versions of policies.
 
 use crate::answer::{Answer, Answered};
+use crate::app::App;
 use crate::failure::Fault;
+use crate::from_wire;
 use crate::request::Request;
 use crate::request::query::{bad_cursor, digits};
-use crate::{from_wire, policies};
 use leasehold_node::Operator;
 use leasehold_node::Topic;
 use leasehold_policy_host::sandbox::{Policy, Rejection, Step};
@@ -14,38 +15,40 @@ use leasehold_wire::policy_version::{NAME_ALLOWED, is_name};
 use leasehold_wire::{self as wire, Code, Invalid, Problem};
 
 /// `GET /v1/policies`
-pub(crate) async fn list(request: Request) -> Answered {
-    let catalog = policies::read(&request).await?;
-    let page = page(&request, catalog.value.policies(), |policy| &policy.name)?;
+pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
+    let catalog = app.policies.read().await?;
+    let page = page(request, catalog.value.policies(), |policy| &policy.name)?;
     Ok(Answer::json(&page).at(catalog.revision).no_store())
 }
 
 /// `GET /v1/policies/{name}`
-pub(crate) async fn get(request: Request) -> Answered {
+pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
-    let name = checked_name("name", request.id())?;
-    let catalog = policies::read(&request).await?;
+    let name = checked_name("name", request.segment(0))?;
+    let catalog = app.policies.read().await?;
     let mut policy = catalog.value.policy(&name)?;
-    add_states(&mut policy, &request.node().reports(Topic::Catalog, Vec::new()).await);
+    add_states(&mut policy, &app.node.reports(Topic::Policies, Vec::new()).await);
     Ok(Answer::json(&policy).at(catalog.revision).no_store())
 }
 
 /// `POST /v1/policies/{name}/versions`
-pub(crate) async fn upload(request: Request) -> Answered {
-    let (name, operator) = (checked_name("name", request.id())?, operator(&request)?);
+pub(crate) async fn upload(app: &App, request: &Request<'_>) -> Answered {
+    let (name, operator) = (checked_name("name", request.segment(0))?, operator(request)?);
     let file = request.body.clone();
-    let policy = policies::compile(&request).await?.map_err(|why| rejected(&why, &file))?;
-    let done = policies::change(&request, operator, "upload_policy", move |catalog, _, author| {
-        let Change { value, prepare, commit } =
-            catalog.upload(&name, &file, policy.about(), author)?;
-        let wire::PolicyVersion { version, sha256, bytes, tier, about, .. } = value;
-        let (target, created) = (format!("{name}@{version}"), !commit.is_empty());
-        let checks = Step::ALL.map(|step| passed(step, &policy, bytes)).into();
-        let value =
-            wire::PolicyUploaded { name, version, created, sha256, bytes, tier, about, checks };
-        Ok((Change { value, prepare, commit }, target))
-    })
-    .await?;
+    let policy = app.policies.compile(file.clone()).await?.map_err(|why| rejected(&why, &file))?;
+    let done = app
+        .policies
+        .change(operator, "upload_policy", move |catalog, _, author| {
+            let Change { value, prepare, commit } =
+                catalog.upload(&name, &file, policy.about(), author)?;
+            let wire::PolicyVersion { version, sha256, bytes, tier, about, .. } = value;
+            let (target, created) = (format!("{name}@{version}"), !commit.is_empty());
+            let checks = Step::ALL.map(|step| passed(step, &policy, bytes)).into();
+            let value =
+                wire::PolicyUploaded { name, version, created, sha256, bytes, tier, about, checks };
+            Ok((Change { value, prepare, commit }, target))
+        })
+        .await?;
     Ok(Answer::json(&done.value).at(done.revision).no_store())
 }
 
@@ -79,19 +82,21 @@ fn rejected(why: &Rejection, file: &[u8]) -> Fault {
 }
 
 /// `DELETE /v1/policies/{name}/versions/{version}`
-pub(crate) async fn delete(request: Request) -> Answered {
-    let ((name, version), operator) = (name_and_version(&request)?, operator(&request)?);
+pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
+    let ((name, version), operator) = (name_and_version(request)?, operator(request)?);
     let shape = wire::PolicyDeleted { name: name.clone(), version, deleted: true };
-    let done = policies::change(&request, operator, "delete_policy", move |catalog, _, _| {
-        Ok((catalog.delete_version(&name, version)?, format!("{name}@{version}")))
-    })
-    .await?;
+    let done = app
+        .policies
+        .change(operator, "delete_policy", move |catalog, _, _| {
+            Ok((catalog.delete_version(&name, version)?, format!("{name}@{version}")))
+        })
+        .await?;
     Ok(Answer::json(&shape).at(done.revision).no_store())
 }
 
 /// `POST /v1/policies/{name}/versions/{version}/test`
-pub(crate) async fn test(request: Request) -> Answered {
-    let (name, version) = name_and_version(&request)?;
+pub(crate) async fn test(app: &App, request: &Request<'_>) -> Answered {
+    let (name, version) = name_and_version(request)?;
     let asked: wire::TestPolicy = wire::parse(&request.body)?;
     from_wire::resource(&asked.request.resource)
         .map_err(|invalid| Invalid { field: Some("request.resource".into()), ..invalid })?;
@@ -104,25 +109,19 @@ pub(crate) async fn test(request: Request) -> Answered {
         )
         .into());
     }
-    let revision = policies::read(&request).await?.revision;
-    let tested = policies::off_thread(&request, move |all| Ok(all.test(&name, version, asked)?));
-    Ok(Answer::json(&tested.await?).at(revision).no_store())
+    let tested = app.policies.rehearse(move |all| all.test(&name, version, asked)).await?;
+    Ok(Answer::json(&tested.value).at(tested.revision).no_store())
 }
 
 /// `POST /v1/policies/{name}/versions/{version}/backtest`
-pub(crate) async fn backtest(request: Request) -> Answered {
-    let (name, version) = name_and_version(&request)?;
-    let asked = match request.body.is_empty() {
-        true => wire::Backtest::default(),
-        false => wire::parse(&request.body)?,
-    };
+pub(crate) async fn backtest(app: &App, request: &Request<'_>) -> Answered {
+    let (name, version) = name_and_version(request)?;
+    let asked: wire::Backtest = request.body_or_default()?;
     if let Some(binding) = &asked.binding {
         checked_name("binding", binding)?;
     }
-    let revision = policies::read(&request).await?.revision;
-    let tested =
-        policies::off_thread(&request, move |all| Ok(all.backtest(&name, version, asked)?));
-    Ok(Answer::json(&tested.await?).at(revision).no_store())
+    let tested = app.policies.rehearse(move |all| all.backtest(&name, version, asked)).await?;
+    Ok(Answer::json(&tested.value).at(tested.revision).no_store())
 }
 
 /// The name of a policy or a binding.
@@ -137,8 +136,8 @@ pub(super) fn checked_name(field: &'static str, text: &str) -> Result<String, In
     })
 }
 
-fn name_and_version(request: &Request) -> Result<(String, u64), Invalid> {
-    let text = request.head.segments.get(1).map_or("", String::as_str);
+fn name_and_version(request: &Request<'_>) -> Result<(String, u64), Invalid> {
+    let text = request.segment(1);
     let version = digits(text).ok_or_else(|| {
         let shown = text.escape_debug().to_string();
         Invalid::field(
@@ -147,17 +146,17 @@ fn name_and_version(request: &Request) -> Result<(String, u64), Invalid> {
             "1, 2 and so on",
         )
     })?;
-    Ok((checked_name("name", request.id())?, version))
+    Ok((checked_name("name", request.segment(0))?, version))
 }
 
 /// Who makes a change and why, for the audit.
-pub(super) fn operator(request: &Request) -> Result<Operator, Invalid> {
+pub(super) fn operator(request: &Request<'_>) -> Result<Operator, Invalid> {
     Ok(request.caller.operator(from_wire::reason_or_none(request.query()?.text("reason"))?))
 }
 
 /// The page that the query asks for, of items that are in the order of their names.
 pub(super) fn page<T>(
-    request: &Request,
+    request: &Request<'_>,
     all: impl ExactSizeIterator<Item = T>,
     name: fn(&T) -> &str,
 ) -> Result<wire::Page<'static, T>, Invalid> {

@@ -1,6 +1,7 @@
 //! `GET /v1/metrics/resources`: the longest queues and the oldest grants, for Prometheus.
 
 use crate::answer::Answered;
+use crate::app::App;
 use crate::failure::Fault;
 use crate::handlers::health;
 use crate::request::Request;
@@ -12,7 +13,7 @@ use prometheus::{GaugeVec, Registry};
 pub(crate) const LIMIT_DEFAULT: u64 = 20;
 pub(crate) const LIMIT_MAX: u64 = 100;
 
-pub(crate) async fn get(request: Request) -> Answered {
+pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let limit = request.query()?.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT) as usize;
     let mut locks = Vec::new();
     for (state, sort) in
@@ -20,9 +21,9 @@ pub(crate) async fn get(request: Request) -> Answered {
     {
         let filter =
             LocksFilter { state: Some(state), sort: Some(sort), limit, ..LocksFilter::default() };
-        locks.extend(request.node().locks(filter, false).await?.value.items);
+        locks.extend(app.node.locks(filter, false).await?.value.items);
     }
-    let registry = measure(request.node(), &locks);
+    let registry = measure(&app.node, &locks);
     health::render(&registry.map_err(|cause| Fault::internal(cause.to_string()))?)
 }
 

@@ -1,17 +1,18 @@
 //! `GET /v1/performance` and `GET /v1/refusals`
 
 use crate::answer::{Answer, Answered};
+use crate::app::App;
 use crate::from_wire;
 use crate::request::Request;
 use crate::request::query::Query;
 use leasehold_wire::{Invalid, Performance, Refusal, RefusalKind, Refusals, Stage, Window};
 use std::sync::Arc;
 
-pub(crate) async fn performance(request: Request) -> Answered {
+pub(crate) async fn performance(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let (window_ms, domain) = scope(&query)?;
     let stage = word(&query, "stage", &stage_words())?;
-    let shared = request.app.telemetry.performance(window_ms, domain.as_deref()).await;
+    let shared = app.telemetry.performance(window_ms, domain.as_deref()).await;
     let mut shape = Performance::clone(&shared);
     for row in &mut shape.stages {
         if stage != Some("all") && stage != Some(row.stage.as_str()) {
@@ -21,13 +22,13 @@ pub(crate) async fn performance(request: Request) -> Answered {
     Ok(Answer::json(&shape).no_store())
 }
 
-pub(crate) async fn refusals(request: Request) -> Answered {
+pub(crate) async fn refusals(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let (window_ms, domain) = scope(&query)?;
     let (kind, limit) = (word(&query, "kind", RefusalKind::WORDS)?, query.limit()?);
     query.text("resource").map(from_wire::resource).transpose()?;
     query.client()?;
-    let shared = request.app.telemetry.refusals(window_ms, domain.as_deref()).await;
+    let shared = app.telemetry.refusals(window_ms, domain.as_deref()).await;
     let matches = |refusal: &&Refusal| {
         let Refusal { resource, client_id, policy, .. } = refusal;
         let fields = [("resource", resource), ("client_id", client_id), ("policy", policy)];

@@ -11,36 +11,36 @@ use crate::request::query::digits;
 use crate::{from_wire, to_wire};
 use actix_web::http::Method;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream};
 use leasehold_node::{Change, Failure, Watch, WatchFilter, Watched};
 use leasehold_util::metrics::GaugeGuard;
 use leasehold_wire::{Code, Gap, Invalid, Problem};
+use prometheus::IntCounter;
 use std::fmt::Write as _;
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch as flag;
 use tokio::time::timeout;
 
 /// An idle stream sends a comment this often. The API promises 15 s.
 const HEARTBEAT: Duration = Duration::from_secs(10);
 
-pub(crate) async fn get(request: Request) -> Answered {
-    let filter = filter(&request)?;
-    let from = from(&request)?;
+pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
+    let filter = filter(request)?;
+    let from = from(request)?;
     if request.head.method == Method::HEAD {
         return Ok(Answer::events(stream::empty()));
     }
-    let counted = GaugeGuard::new(&request.app.metrics.streams);
-    let max = request.app.settings.watch_streams_max;
-    if request.app.metrics.streams.get() as usize > max {
+    let counted = GaugeGuard::new(&app.metrics.streams);
+    let max = app.settings.watch_streams_max;
+    if app.metrics.streams.get() as usize > max {
         return Err(too_many(max).into());
     }
-    let watch = request.node().watch(filter, from).await?;
+    let watch = app.node.watch(filter, from).await?;
     let at = watch.at();
-    let stopping = request.app.stop_signal();
-    let streaming =
-        Streaming { app: request.app, watch, stopping, begun: false, _counted: counted };
+    let (events, gaps) = (app.metrics.events.clone(), app.metrics.gaps.clone());
+    let stopping = Box::pin(app.gate.draining());
+    let streaming = Streaming { events, gaps, watch, stopping, begun: false, _counted: counted };
     Ok(Answer::events(streaming.chunks()).at(at))
 }
 
@@ -54,7 +54,7 @@ fn too_many(max: usize) -> Problem<'static> {
     }
 }
 
-fn filter(request: &Request) -> Result<WatchFilter, Invalid> {
+fn filter(request: &Request<'_>) -> Result<WatchFilter, Invalid> {
     let query = request.query()?;
     match (query.text("resource"), query.text("prefix"), query.text("domain")) {
         (None, None, None) => Ok(WatchFilter::All),
@@ -74,9 +74,9 @@ fn one_of(field: &'static str) -> Invalid {
 }
 
 /// The header wins over `from`: a browser reconnects with its first URL and the last event id.
-fn from(request: &Request) -> Result<Option<u64>, Invalid> {
+fn from(request: &Request<'_>) -> Result<Option<u64>, Invalid> {
     let query = request.query()?;
-    let header = request.head.header(LAST_EVENT_ID);
+    let header = request.head.headers.get(LAST_EVENT_ID);
     match (header, query.text("from")) {
         (Some(value), _) if !value.is_empty() => {
             revision("Last-Event-ID", value.to_str().unwrap_or_default()).map(Some)
@@ -92,9 +92,10 @@ fn revision(field: &'static str, text: &str) -> Result<u64, Invalid> {
 }
 
 struct Streaming {
-    app: Arc<App>,
+    events: IntCounter,
+    gaps: IntCounter,
     watch: Watch,
-    stopping: flag::Receiver<bool>,
+    stopping: BoxFuture<'static, ()>,
     begun: bool,
     _counted: GaugeGuard,
 }
@@ -117,7 +118,7 @@ impl Streaming {
         let Self { watch, stopping, .. } = self;
         let next = tokio::select! {
             biased;
-            _ = stopping.wait_for(|stopping| *stopping) => None,
+            () = stopping => None,
             next = timeout(HEARTBEAT, watch.next()) => Some(next),
         };
         match next {
@@ -141,11 +142,11 @@ impl Streaming {
         let mut text = String::new();
         match next {
             Watched::Changes(changes) => {
-                self.app.metrics.events.inc_by(changes.len() as u64);
+                self.events.inc_by(changes.len() as u64);
                 changes.iter().for_each(|change| write_event(change, &mut text));
             }
             Watched::Gap { from, to } => {
-                self.app.metrics.gaps.inc();
+                self.gaps.inc();
                 let gap = Gap { from: from.to_string().into(), to: to.to_string().into() };
                 write(*to, Gap::EVENT, &gap, &mut text);
             }

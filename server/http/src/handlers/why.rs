@@ -2,6 +2,7 @@
 //! people.
 
 use crate::answer::{Answer, Answered};
+use crate::app::App;
 use crate::request::Request;
 use crate::{from_wire, to_wire};
 use leasehold_core::client_position::{Subject, Usage};
@@ -9,7 +10,7 @@ use leasehold_core::outcome::{Bound, Refusal};
 use leasehold_node::WhyStatus;
 use leasehold_wire::{self as wire, Code, Invalid, WhyState};
 
-pub(crate) async fn get(request: Request) -> Answered {
+pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let resource = from_wire::resource(query.required("resource")?)?;
     let request_id = query.text("request_id");
@@ -21,7 +22,7 @@ pub(crate) async fn get(request: Request) -> Answered {
         let allowed = "`client_id`, `request_id` or both";
         return Err(Invalid::field("client_id", "is missing, and so is request_id", allowed).into());
     }
-    let status = request.node().why(resource, subject).await?;
+    let status = app.node.why(resource, subject).await?;
     Ok(Answer::json(&shape(&status.value)).at(status.revision).no_store())
 }
 

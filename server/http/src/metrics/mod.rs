@@ -6,7 +6,6 @@ mod operations;
 pub(crate) use attention::AttentionGauges;
 pub(crate) use operations::{Counted, Operations, SHED_REASONS};
 
-use crate::overload::Refusals;
 use leasehold_util::metrics::Maker;
 use leasehold_wire::{Code, Latency};
 use prometheus::core::Collector as _;
@@ -38,8 +37,7 @@ pub(crate) struct Metrics {
     pub(crate) attention: AttentionGauges,
     pub(crate) waiting: IntGauge,
     pub(crate) connections: IntGauge,
-    pub(crate) connections_refused: Refusals,
-    pub(crate) answers_refused: Refusals,
+    pub(crate) over_bound: IntCounterVec,
     pub(crate) unread: IntGauge,
     pub(crate) panics: IntCounter,
     forwarded: IntCounterVec,
@@ -54,15 +52,14 @@ impl Metrics {
     /// Registers all metrics. Series start at zero, except those of [`RouteMetrics`].
     pub(crate) fn new(registry: &Registry) -> prometheus::Result<Self> {
         let make = Maker(registry);
-        let refused = make.counters(
-            "leasehold_http_over_bound_total",
-            "Connections beyond connections_max, and reads refused at answers_max_bytes, by bound.",
-            &["bound"],
-        )?;
         Ok(Self {
             attention: AttentionGauges::new(make)?,
-            connections_refused: Refusals::new(refused.with_label_values(&["connections_max"])),
-            answers_refused: Refusals::new(refused.with_label_values(&["answers_max_bytes"])),
+            over_bound: make.counters(
+                "leasehold_http_over_bound_total",
+                "Connections beyond connections_max, and reads refused at answers_max_bytes, by \
+                 bound.",
+                &["bound"],
+            )?,
             requests: make.counters(
                 "leasehold_http_requests_total",
                 "Requests by route and outcome: ok, the code of the problem, or hung_up if the \

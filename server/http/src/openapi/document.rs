@@ -1,9 +1,8 @@
-//! Puts routes, entries and the types' own schemas together.
+//! Puts the routes and the types' own schemas together.
 
-use super::entry::{Entry, Parameter, Revision, Tag, Where};
-use super::{parameters, problems};
-use crate::request::upload::WASM;
-use crate::routes::{Answers, Body, Route};
+use super::problems;
+use crate::request::{TIMEOUT, TIMEOUT_MS_MAX, upload::WASM};
+use crate::route::{Answers, Body, Gives, Parameter, Route, Where};
 use leasehold_wire::schema::Schemas;
 use leasehold_wire::{Code, Problem};
 use serde_json::{Map, Value, json};
@@ -19,18 +18,19 @@ const DESCRIPTION: &str = "A lock service with fencing tokens. A grant carries a
     A field of the body in the query of a POST is refused. Other input that has no effect, such \
     as a credential that the node does not check, is named in a `Leasehold-Warning` header.";
 
-/// Builds the document from the routes that have an entry.
-pub(super) fn build(table: &[Route], entries: &[Entry]) -> Value {
+pub(super) fn build<'r>(routes: impl Iterator<Item = &'r Route>) -> Value {
     let mut schemas = Schemas::default();
     let problem = schemas.answer::<Problem<'static>>();
-    let mut paths = Map::new();
-    for route in table {
-        let Some(entry) = entries.iter().find(|entry| entry.name == route.name) else { continue };
-        let described = operation(route, entry, &problem, &mut schemas);
+    let (mut paths, mut tags) = (Map::new(), Vec::new());
+    for route in routes {
+        let Some((tag, description)) = route.about.tag else { continue };
+        tags.push(json!({ "name": tag, "description": description }));
+        let described = operation(route, tag, &problem, &mut schemas);
         let method = route.method.as_str().to_ascii_lowercase();
         let path = paths.entry(route.path).or_insert_with(|| json!({}));
         path[method] = described;
     }
+    tags.dedup();
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -41,10 +41,7 @@ pub(super) fn build(table: &[Route], entries: &[Entry]) -> Value {
         },
         // The node that served the document, under whichever name it was reached.
         "servers": [{ "url": "/" }],
-        "tags": Tag::ALL
-            .iter()
-            .map(|(tag, description)| json!({ "name": tag.name(), "description": description }))
-            .collect::<Vec<_>>(),
+        "tags": tags,
         // The empty entry allows a node without authentication.
         "security": [{}, { "bearer": [] }],
         "paths": paths,
@@ -55,31 +52,29 @@ pub(super) fn build(table: &[Route], entries: &[Entry]) -> Value {
     })
 }
 
-fn operation(route: &Route, entry: &Entry, problem: &Value, schemas: &mut Schemas) -> Value {
+fn operation(route: &Route, tag: &str, problem: &Value, schemas: &mut Schemas) -> Value {
+    let about = &route.about;
     let mut operation = json!({
         "operationId": operation_id(route),
-        "tags": [entry.tag.name()],
-        "summary": entry.summary,
-        "description": entry.description,
-        "responses": responses(route, entry, problem, schemas),
+        "tags": [tag],
+        "summary": about.summary,
+        "description": about.description,
+        "responses": responses(route, problem, schemas),
     });
-    let shared = (!route.is_ops()).then(parameters::timeout);
-    let parameters: Vec<Value> = entry.parameters.iter().chain(&shared).map(parameter).collect();
+    let shared = (!route.is_ops()).then(timeout);
+    let parameters: Vec<Value> = about.parameters.iter().chain(&shared).map(parameter).collect();
     if !parameters.is_empty() {
         operation["parameters"] = parameters.into();
     }
-    if let Some(shape) = entry.request {
+    if let Some(shape) = about.request {
         let kind = if matches!(route.body, Body::Wasm) { WASM } else { "application/json" };
         operation["requestBody"] = json!({
-            "required": !entry.request_optional,
+            "required": !about.request_optional,
             "content": { kind: { "schema": shape(schemas) } },
         });
     }
     if route.is_ops() {
         operation["security"] = json!([]);
-    }
-    for shape in &entry.beside {
-        shape(schemas);
     }
     operation
 }
@@ -99,6 +94,13 @@ pub(super) fn operation_id(route: &Route) -> String {
     id
 }
 
+fn timeout() -> Parameter {
+    let description =
+        "For how long the caller is still prepared to wait; work whose time is over is not begun.";
+    let schema = json!({ "type": "integer", "minimum": 1, "maximum": TIMEOUT_MS_MAX });
+    Parameter::new(Where::Header, TIMEOUT, description, schema)
+}
+
 fn parameter(parameter: &Parameter) -> Value {
     let place = match parameter.place {
         Where::Query => "query",
@@ -114,10 +116,10 @@ fn parameter(parameter: &Parameter) -> Value {
     })
 }
 
-fn responses(route: &Route, entry: &Entry, problem: &Value, schemas: &mut Schemas) -> Value {
+fn responses(route: &Route, problem: &Value, schemas: &mut Schemas) -> Value {
     let mut responses = Map::new();
-    responses.insert("200".to_owned(), good(route, entry, schemas));
-    let pairs = problems::of(route, entry);
+    responses.insert("200".to_owned(), good(route, schemas));
+    let pairs = problems::of(route);
     for pairs in pairs.chunk_by(|one, other| one.0 == other.0) {
         let codes: Vec<Code> = pairs.iter().map(|(_, code)| *code).collect();
         responses.insert(pairs[0].0.to_string(), bad(route, pairs[0].0, &codes, problem));
@@ -125,19 +127,19 @@ fn responses(route: &Route, entry: &Entry, problem: &Value, schemas: &mut Schema
     responses.into()
 }
 
-fn good(route: &Route, entry: &Entry, schemas: &mut Schemas) -> Value {
-    let mut headers = Map::new();
+fn good(route: &Route, schemas: &mut Schemas) -> Value {
+    let (about, mut headers) = (&route.about, Map::new());
     headers.insert("Leasehold-Warning".to_owned(), warning());
-    if entry.revision != Revision::None {
-        let always = entry.revision == Revision::Always;
+    if about.revised {
+        let always = route.answers != Answers::Either;
         let description = "The number, in the order of all changes, that the answer reflects.";
         headers.insert("Leasehold-Revision".to_owned(), header(always, "string", description));
     }
-    if entry.revision == Revision::UnlessStale {
+    if route.answers == Answers::Either {
         let description = "How old a stale answer may be, where that is known.";
         headers.insert("Leasehold-Age-Ms".to_owned(), header(false, "integer", description));
     }
-    for (name, always, description) in &entry.headers {
+    for (name, always, description) in &about.headers {
         let kind = if *name == "Fencing-Token" { "integer" } else { "string" };
         headers.insert((*name).to_owned(), header(*always, kind, description));
     }
@@ -145,8 +147,14 @@ fn good(route: &Route, entry: &Entry, schemas: &mut Schemas) -> Value {
         headers.insert("Leasehold-Leader".to_owned(), leader());
     }
     let mut good = json!({ "description": "It is done, or it is so.", "headers": headers });
-    if let Some(shape) = entry.answer {
-        good["content"] = json!({ entry.answer_type: { "schema": shape(schemas) } });
+    if let Some(shape) = about.answer {
+        let kind = match route.gives {
+            Gives::Events => "text/event-stream",
+            Gives::File => "application/octet-stream",
+            Gives::Text => "text/plain",
+            _ => "application/json",
+        };
+        good["content"] = json!({ kind: { "schema": shape(schemas) } });
     }
     good
 }

@@ -1,49 +1,20 @@
-//! `GET /v1/openapi.json`: the API as an OpenAPI 3.1 document.
-//!
-//! Methods and paths come from the route table, and schemas from the wire types. An entry for each
-//! route adds the rest. Tests check that all three agree.
+//! `GET /v1/openapi.json`: the API as an OpenAPI 3.1 document, made from the routes and the
+//! schemas of the wire types.
 
-mod cluster;
 mod document;
-mod entry;
-mod history;
-mod leases;
-mod locks;
-mod operators;
-mod parameters;
-mod policies;
 mod problems;
-mod service;
 #[cfg(test)]
 mod tests;
 
-use crate::answer::{Answer, Answered};
+use crate::answer::{Answer, Answered, JSON};
+use crate::app::App;
 use crate::request::Request;
-use actix_web::http::header::HeaderValue;
-use entry::Entry;
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 
-/// Built on first use, because most nodes never serve it.
-static DOCUMENT: LazyLock<Vec<u8>> = LazyLock::new(|| {
-    serde_json::to_vec(&document::build(crate::routes::TABLE, &entries()))
-        .expect("a JSON value can be written")
-});
-
-pub(crate) async fn get(request: Request) -> Answered {
+pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
+    /// Built on first use, because most nodes never serve it.
+    static DOCUMENT: OnceLock<String> = OnceLock::new();
     request.query()?;
-    Ok(Answer::bytes(DOCUMENT.clone(), HeaderValue::from_static("application/json")))
-}
-
-fn entries() -> Vec<Entry> {
-    [
-        locks::entries(),
-        leases::entries(),
-        history::entries(),
-        operators::entries(),
-        policies::entries(),
-        policies::binding_entries(),
-        cluster::entries(),
-        service::entries(),
-    ]
-    .concat()
+    let build = || document::build(app.table.iter().map(|row| &row.route)).to_string();
+    Ok(Answer::bytes(DOCUMENT.get_or_init(build).clone().into(), JSON))
 }

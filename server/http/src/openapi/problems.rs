@@ -1,7 +1,6 @@
 //! Which problems a route can answer with.
 
-use super::entry::Entry;
-use crate::routes::{Effect, Route};
+use crate::route::Route;
 use leasehold_wire::Code;
 
 pub(super) type Pair = (u16, Code);
@@ -11,7 +10,7 @@ const HEAD: &[Pair] =
     &[(400, Code::InvalidRequest), (431, Code::HeadersTooLarge), (500, Code::Internal)];
 
 /// From the head of an API request.
-const GATE: &[Pair] = &[(403, Code::Forbidden), (406, Code::NotAcceptable)];
+const API: &[Pair] = &[(403, Code::Forbidden), (406, Code::NotAcceptable)];
 
 const BODY: &[Pair] =
     &[(408, Code::RequestTimeout), (413, Code::TooLarge), (415, Code::UnsupportedMediaType)];
@@ -29,18 +28,18 @@ const NODE: &[Pair] = &[
 const CHANGE: &[Pair] = &[(503, Code::StorageFull), (503, Code::OutcomeUnknown)];
 
 /// All problems of a route, in the order of status and code, each once.
-pub(super) fn of(route: &Route, entry: &Entry) -> Vec<Pair> {
+pub(super) fn of(route: &Route) -> Vec<Pair> {
     let mut all = HEAD.to_vec();
     if !route.is_ops() {
-        all.extend(GATE.iter().chain(NODE));
+        all.extend(API.iter().chain(NODE));
     }
-    if route.effect != Effect::Read {
+    if !route.is_read() {
         all.extend(CHANGE);
     }
     if route.has_body() {
         all.extend(BODY);
     }
-    all.extend(&entry.problems);
+    all.extend(&route.about.problems);
     all.sort_unstable();
     all.dedup();
     all

@@ -1,10 +1,10 @@
 //! Checks the document against the route table and the node's failures.
 
 use super::document::operation_id;
-use super::entry::{Entry, Where};
-use super::{entries, problems};
+use super::{document, problems};
 use crate::failure;
-use crate::routes::{Answers, Effect, Route, TABLE};
+use crate::route::{Route, Where};
+use crate::testing::api;
 use leasehold_core::command::EndedHow;
 use leasehold_core::command::Holding;
 use leasehold_core::outcome::{Blockers, Bound, Refusal};
@@ -15,7 +15,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 fn served() -> Value {
-    serde_json::from_slice(&super::DOCUMENT).expect("it is JSON")
+    document::build(crate::table::TABLE.iter().map(|row| &row.route))
 }
 
 /// Every operation, by method and path.
@@ -32,68 +32,39 @@ fn operations(document: &Value) -> BTreeMap<(String, String), Value> {
         .collect()
 }
 
-fn entry_of<'e>(route: &Route, entries: &'e [Entry]) -> &'e Entry {
-    let mut found = entries.iter().filter(|entry| entry.name == route.name);
-    let entry = found.next().unwrap_or_else(|| panic!("{} has no entry", route.name));
-    assert!(found.next().is_none(), "{} has two entries", route.name);
-    entry
-}
-
 #[test]
 fn every_route_is_described_and_nothing_else() {
-    let routes: BTreeSet<(String, String)> = TABLE
-        .iter()
-        .map(|route| (route.method.as_str().to_owned(), route.path.to_owned()))
-        .collect();
+    let routes: BTreeSet<(String, String)> =
+        api().map(|route| (route.method.as_str().to_owned(), route.path.to_owned())).collect();
     let described: BTreeSet<_> = operations(&served()).into_keys().collect();
     assert_eq!(described, routes);
-    let names: BTreeSet<&str> = TABLE.iter().map(|route| route.name).collect();
-    let entries: BTreeSet<&str> = entries().iter().map(|entry| entry.name).collect();
-    assert_eq!(entries, names);
 }
 
 #[test]
 fn operations_have_names_of_their_own() {
     let mut ids = BTreeSet::new();
     let mut at_root = Vec::new();
-    for route in TABLE {
+    for route in api() {
         let id = operation_id(route);
         if id.ends_with("AtRoot") {
             at_root.push(route.path);
         }
         assert!(ids.insert(id.clone()), "{id} stands there twice");
     }
-    assert_eq!(at_root, ["/acquire-lock", "/release-lock", "/renew-lock"]);
+    assert_eq!(at_root, ["/acquire-lock", "/renew-lock", "/release-lock"]);
 }
 
 fn segments(path: &str) -> BTreeSet<&str> {
     path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}')).collect()
 }
 
-fn names(entry: &Entry, place: Where) -> BTreeSet<&str> {
-    let there = entry.parameters.iter().filter(|parameter| parameter.place == place);
-    there.map(|parameter| parameter.name).collect()
-}
-
-/// Asserts that an entry describes exactly the input of its route.
-fn fits(route: &Route, entry: &Entry) {
-    let name = route.name;
-    let read: BTreeSet<&str> = route.query.iter().copied().collect();
-    assert_eq!(names(entry, Where::Query), read, "{name}: the query");
-    assert_eq!(names(entry, Where::Path), segments(route.path), "{name}: the path");
-    let stale = route.answers == Answers::Either;
-    assert_eq!(read.contains("consistency"), stale, "{name}: who answers");
-    let body = route.has_body();
-    assert_eq!(entry.request.is_some(), body, "{name}: the body");
-    assert!(entry.answer.is_some(), "{name}: the answer");
-    assert!(!entry.summary.ends_with('.') && entry.description.ends_with('.'), "{name}");
-}
-
 #[test]
-fn entries_fit_their_routes() {
-    let entries = entries();
-    for route in TABLE {
-        fits(route, entry_of(route, &entries));
+fn each_route_describes_its_path_and_its_answer() {
+    for Route { path, about, .. } in api() {
+        let in_path = about.parameters.iter().filter(|it| it.place == Where::Path);
+        assert_eq!(in_path.map(|it| it.name).collect::<BTreeSet<_>>(), segments(path));
+        assert!(about.answer.is_some(), "{path}");
+        assert!(!about.summary.ends_with('.') && about.description.ends_with('.'), "{path}");
     }
 }
 
@@ -137,9 +108,8 @@ fn the_document_holds_together() {
 #[test]
 fn a_code_has_one_status() {
     let mut statuses: BTreeMap<Code, u16> = BTreeMap::new();
-    let entries = entries();
-    for route in TABLE {
-        for (status, code) in problems::of(route, entry_of(route, &entries)) {
+    for route in api() {
+        for (status, code) in problems::of(route) {
             let known = *statuses.entry(code).or_insert(status);
             assert_eq!(known, status, "{code} of {}", route.name);
         }
@@ -178,9 +148,9 @@ fn what_any_node_may_answer_is_listed_everywhere() {
     let request_id = RequestId::parse("r-1").ok();
     let writes =
         || vec![Failure::StorageFull, Failure::OutcomeUnknown { request_id: request_id.clone() }];
-    for route in TABLE.iter().filter(|route| !route.is_ops()) {
+    for route in api().filter(|route| !route.is_ops()) {
         let mut failures = reads();
-        if route.effect != Effect::Read {
+        if !route.is_read() {
             failures.extend(writes());
         }
         lists(route, &document, failures);
@@ -243,7 +213,7 @@ fn what_the_rules_may_refuse_is_listed_where_they_do() {
     let never = Failure::Gone(Gone::Never { asked, holders: vec![] });
     let grants: &[&str] = &["renew-lock", "release-lock", "force-release"];
     for (failure, names) in refusals().into_iter().chain([(gone, grants), (never, grants)]) {
-        for route in TABLE.iter().filter(|route| names.contains(&route.name)) {
+        for route in api().filter(|route| names.contains(&route.name)) {
             lists(route, &document, vec![failure.clone()]);
         }
     }

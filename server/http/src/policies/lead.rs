@@ -3,12 +3,11 @@
 //! A leader hands over only to a voter that lacks strictly less. A process never loses code that it
 //! has compiled, so the leadership does not come back for the same reason.
 
-use crate::app::App;
+use super::Host;
 use crate::failure::{self, Fault};
 use leasehold_node::{NodeView, Topic};
 use leasehold_policy_host::Lacks;
 use std::cmp::Reverse;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Asks for a node's offer. A release that does not know the question sends its plain report.
@@ -18,80 +17,81 @@ const LOOK_AGAIN: Duration = Duration::from_millis(500);
 /// The pause after an attempt. Each one interrupts all clients.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// Lets the other members read the state of this node's policies.
-pub(crate) fn report(app: &Arc<App>) {
-    let weak = Arc::downgrade(app);
-    app.node.report_with(Topic::Catalog, move |question| {
-        let app = weak.upgrade()?;
-        Some(match question {
-            OFFER => app.policies.engine.offer(app.check_ready().is_ok()),
-            _ => app.policies.engine.report(Instant::now()),
-        })
-    });
-}
-
-/// Hands over whenever this node leads and another can do better. It never returns.
-pub(crate) async fn keep_fit(app: &App) {
-    let mut seen_before = false;
-    loop {
-        tokio::time::sleep(LOOK_AGAIN).await;
-        let better = better(app).await;
-        let steady = std::mem::replace(&mut seen_before, better.is_some());
-        let Some((to, why)) = better.filter(|_| steady) else { continue };
-        match app.node.transfer(Some(to)).await {
-            Ok(_) => tracing::warn!(to, why, "leadership was handed over for a policy"),
-            Err(why) => tracing::warn!(%why, "leadership was not handed over"),
+impl Host {
+    /// Answers another member's question about this node's policies.
+    pub(crate) fn report(&self, question: &[u8], is_ready: impl Fn() -> bool) -> Vec<u8> {
+        match question {
+            OFFER => self.engine.offer(is_ready()),
+            _ => self.engine.report(Instant::now()),
         }
-        tokio::time::sleep(PAUSE).await;
-        seen_before = false;
     }
-}
 
-/// A voter that can do better than this leader, and what the leader lacks.
-async fn better(app: &App) -> Option<(u64, String)> {
-    if !app.node.is_leading() || own_lacks(app).is_empty() {
-        return None;
+    /// Hands over whenever this node leads and another can do better. It never returns.
+    pub(crate) async fn keep_fit(&self) {
+        let mut seen_before = false;
+        loop {
+            tokio::time::sleep(LOOK_AGAIN).await;
+            let better = self.better().await;
+            let steady = std::mem::replace(&mut seen_before, better.is_some());
+            let Some((to, why)) = better.filter(|_| steady) else { continue };
+            match self.node.transfer(Some(to)).await {
+                Ok(_) => tracing::warn!(to, why, "leadership was handed over for a policy"),
+                Err(why) => tracing::warn!(%why, "leadership was not handed over"),
+            }
+            tokio::time::sleep(PAUSE).await;
+            seen_before = false;
+        }
     }
-    let (voters, own) = (voters(app).await, own_lacks(app));
-    strictly_best(&voters, &own).map(|(id, why)| (id, why.to_owned()))
+
+    /// A voter that can do better than this leader, and what the leader lacks.
+    async fn better(&self) -> Option<(u64, String)> {
+        if !self.node.is_leading() || self.own_lacks().is_empty() {
+            return None;
+        }
+        let (voters, own) = (self.voters().await, self.own_lacks());
+        strictly_best(&voters, &own).map(|(id, why)| (id, why.to_owned()))
+    }
+
+    /// Refuses a successor that can run less than this node. If none is named, chooses one where the
+    /// node's own choice could be such a voter.
+    pub(crate) async fn successor(&self, to: Option<u64>) -> Result<Option<u64>, Fault> {
+        if !self.node.is_leading() || !self.engine.is_active() {
+            return Ok(to);
+        }
+        let (voters, own) = (self.voters().await, self.own_lacks());
+        let mut meant = voters.iter().filter(|(voter, _)| to.is_none_or(|to| to == voter.id));
+        let Some((id, why)) =
+            meant.find_map(|(voter, lacks)| Some((voter.id, beyond(lacks, &own)?)))
+        else {
+            return Ok(to);
+        };
+        let other = best(&voters, &own).filter(|_| to.is_none());
+        other
+            .map(|(voter, _)| Some(voter.id))
+            .ok_or_else(|| failure::cluster::unfit(id, why).into())
+    }
+
+    fn own_lacks(&self) -> Lacks {
+        let engine = &self.engine;
+        engine.lacks(&engine.offer(true)).unwrap_or_default()
+    }
+
+    /// The other voters that answer.
+    async fn voters(&self) -> Vec<(NodeView, Lacks)> {
+        let node = &self.node;
+        let (view, offers) =
+            tokio::join!(node.cluster_view(), node.reports(Topic::Policies, OFFER.into()));
+        let others = view.nodes.into_iter().filter(|one| one.voter && one.id != node.id());
+        let offer = |id| offers.iter().find(|(from, _)| *from == id)?.1.as_deref();
+        others
+            .filter_map(|one| self.engine.lacks(offer(one.id)?).map(|lacks| (one, lacks)))
+            .collect()
+    }
 }
 
 fn strictly_best<'a>(voters: &[(NodeView, Lacks)], own: &'a Lacks) -> Option<(u64, &'a str)> {
     let (voter, lacks) = best(voters, own)?;
     Some((voter.id, beyond(own, lacks)?))
-}
-
-/// Refuses a successor that can run less than this node. If none is named, chooses one where the
-/// node's own choice could be such a voter.
-pub(crate) async fn successor(app: &App, to: Option<u64>) -> Result<Option<u64>, Fault> {
-    if !app.node.is_leading() || !app.policies.engine.is_active() {
-        return Ok(to);
-    }
-    let (voters, own) = (voters(app).await, own_lacks(app));
-    let mut meant = voters.iter().filter(|(voter, _)| to.is_none_or(|to| to == voter.id));
-    let Some((id, why)) = meant.find_map(|(voter, lacks)| Some((voter.id, beyond(lacks, &own)?)))
-    else {
-        return Ok(to);
-    };
-    let other = best(&voters, &own).filter(|_| to.is_none());
-    other.map(|(voter, _)| Some(voter.id)).ok_or_else(|| failure::cluster::unfit(id, why).into())
-}
-
-fn own_lacks(app: &App) -> Lacks {
-    let engine = &app.policies.engine;
-    engine.lacks(&engine.offer(true)).unwrap_or_default()
-}
-
-/// The other voters that answer.
-async fn voters(app: &App) -> Vec<(NodeView, Lacks)> {
-    let node = &app.node;
-    let (view, offers) =
-        tokio::join!(node.cluster_view(), node.reports(Topic::Catalog, OFFER.into()));
-    let others = view.nodes.into_iter().filter(|one| one.voter && one.id != node.id());
-    let offer = |id| offers.iter().find(|(from, _)| *from == id)?.1.as_deref();
-    others
-        .filter_map(|one| app.policies.engine.lacks(offer(one.id)?).map(|lacks| (one, lacks)))
-        .collect()
 }
 
 /// The first lack of one node that the other does not have.

@@ -5,17 +5,15 @@
 
 mod change;
 mod lane;
-pub(crate) mod lead;
-
-pub(crate) use change::change;
+mod lead;
 
 use crate::failure::Fault;
-use crate::request::Request;
 use crate::settings::Settings;
+use bytes::Bytes;
 use lane::Lane;
 use leasehold_node::{AtRevision, Failure, Node};
 use leasehold_policy_host::sandbox::{Policy, Rejection, Sandbox};
-use leasehold_policy_host::{Admitted, Catalog, Chain, Options, Policies, Refusal};
+use leasehold_policy_host::{Catalog, Chain, Options, Policies, Refusal, Terms};
 use leasehold_wire::PolicyInput;
 use prometheus::Registry;
 use std::sync::Arc;
@@ -27,6 +25,7 @@ use tokio::task::{JoinError, spawn_blocking};
 /// The engine of this node, and the lanes that lead to it.
 pub(crate) struct Host {
     pub(crate) engine: Policies,
+    node: Node,
     /// Held while the catalog is parsed, so that concurrent requests share that work.
     syncing: Mutex<()>,
     /// Never reset: a later change of the catalog would make all nodes unready at once.
@@ -40,11 +39,16 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    pub(crate) fn new(settings: &Settings, registry: &Registry) -> prometheus::Result<Self> {
+    pub(crate) fn new(
+        node: Node,
+        settings: &Settings,
+        registry: &Registry,
+    ) -> prometheus::Result<Self> {
         let (record, redact) = (settings.policy_recording_max, settings.policy_redact.clone());
         let sandbox = Sandbox::new(settings.large_policies);
         Ok(Self {
             engine: Policies::new(sandbox, Options { record, redact }, registry)?,
+            node,
             syncing: Mutex::new(()),
             started: AtomicBool::new(false),
             // Eight run at once: that is the large tier's pool.
@@ -57,46 +61,50 @@ impl Host {
     }
 
     /// Follows the catalog until the node stops.
-    pub(crate) async fn follow(self: &Arc<Self>, node: &Node) {
+    pub(crate) async fn follow(self: &Arc<Self>) {
         let mut seen = 0;
-        while let Some(catalog) = node.catalog_changed(seen).await {
+        while let Some(catalog) = self.node.catalog_changed(seen).await {
             seen = catalog.version();
-            if let Err(Failure::Internal(cause)) = self.sync(node).await {
+            if let Err(Failure::Internal(cause)) = self.sync().await {
                 tracing::error!(cause, "the catalog of policies cannot be read");
             }
         }
     }
 
     /// What the start still waits for. Call it only once the node has applied its log.
-    pub(crate) fn waits_for(&self, node: &Node) -> Option<String> {
+    pub(crate) fn waits_for(&self) -> Option<String> {
         if self.started.load(Ordering::Relaxed) {
             return None;
         }
-        let unread = self.engine.version() < node.catalog_version();
-        let what = unread.then(|| "its policies to be read".to_owned());
+        let what = self.is_behind().then(|| "its policies to be read".to_owned());
         let what = what.or_else(|| self.engine.compiling());
         self.started.fetch_or(what.is_none(), Ordering::Relaxed);
         what
     }
 
     /// Returns when [`Self::waits_for`] names nothing.
-    pub(crate) async fn start(self: &Arc<Self>, node: &Node) {
+    pub(crate) async fn start(self: &Arc<Self>) {
         loop {
-            let seen = node.catalog_version();
+            let seen = self.node.catalog_version();
             // Like a failed compile, that would fail on every node, and renewals do not need it.
-            self.started.fetch_or(self.sync(node).await.is_err(), Ordering::Relaxed);
-            let Some(what) = self.waits_for(node) else { return };
+            self.started.fetch_or(self.sync().await.is_err(), Ordering::Relaxed);
+            let Some(what) = self.waits_for() else { return };
             tracing::info!("waiting for {what}");
             tokio::select! {
                 () = self.engine.compiled() => {}
-                Some(_) = node.catalog_changed(seen) => {}
+                Some(_) = self.node.catalog_changed(seen) => {}
             }
         }
     }
 
+    /// Whether the node has applied a change that the engine lacks.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.engine.version() < self.node.catalog_version()
+    }
+
     /// Returns once the engine has every change that the node had applied at the call.
-    pub(crate) async fn sync(self: &Arc<Self>, node: &Node) -> Result<(), Failure> {
-        let applied = node.catalog_version();
+    pub(crate) async fn sync(self: &Arc<Self>) -> Result<(), Failure> {
+        let applied = self.node.catalog_version();
         if self.engine.version() >= applied {
             return Ok(());
         }
@@ -104,7 +112,7 @@ impl Host {
         if self.engine.version() >= applied {
             return Ok(());
         }
-        let (host, catalog) = (Arc::clone(self), node.catalog());
+        let (host, catalog) = (Arc::clone(self), self.node.catalog());
         let parse = move || {
             host.engine.sync(host.engine.catalog().reread(catalog.version(), catalog.iter()));
         };
@@ -112,11 +120,7 @@ impl Host {
     }
 
     /// Runs a chain: a standard one here, a large one on another thread.
-    pub(crate) async fn judge(
-        &self,
-        chain: Chain,
-        input: PolicyInput,
-    ) -> Result<Admitted, Refusal> {
+    pub(crate) async fn judge(&self, chain: Chain, input: PolicyInput) -> Result<Terms, Refusal> {
         if !chain.is_large() {
             return chain.judge(input, Instant::now());
         }
@@ -131,40 +135,35 @@ impl Host {
         });
         judged.await.map_err(|error| Box::new(crate::failure::problem(lost(error))))?
     }
-}
 
-/// The catalog with every acknowledged change.
-pub(crate) async fn read(request: &Request) -> Result<AtRevision<Arc<Catalog>>, Fault> {
-    let (host, node) = (&request.app.policies, request.node());
-    let revision = node.read_catalog().await?.revision;
-    host.sync(node).await?;
-    Ok(AtRevision { value: host.engine.catalog(), revision })
-}
+    /// The policies and bindings with every acknowledged change.
+    pub(crate) async fn read(self: &Arc<Self>) -> Result<AtRevision<Arc<Catalog>>, Fault> {
+        let revision = self.node.read_catalog().await?.revision;
+        self.sync().await?;
+        Ok(AtRevision { value: self.engine.catalog(), revision })
+    }
 
-/// Checks and compiles the request's body, if the cluster could store it.
-pub(crate) async fn compile(request: &Request) -> Result<Result<Arc<Policy>, Rejection>, Fault> {
-    request.node().check_catalog_level()?;
-    let (host, bytes) = (Arc::clone(&request.app.policies), request.body.clone());
-    let pass = host.uploads.enter().await?;
-    Ok(pass.run(move || host.engine.load(&bytes)).await?.0)
-}
+    /// Checks and compiles an upload, if the cluster could store it.
+    pub(crate) async fn compile(
+        self: &Arc<Self>,
+        bytes: Bytes,
+    ) -> Result<Result<Arc<Policy>, Rejection>, Fault> {
+        self.node.check_catalog_level()?;
+        let (host, pass) = (Arc::clone(self), self.uploads.enter().await?);
+        Ok(pass.run(move || host.engine.load(&bytes)).await?.0)
+    }
 
-/// Runs a test or back-test on its own thread. Call [`read`] first.
-pub(crate) async fn off_thread<T: Send + 'static>(
-    request: &Request,
-    work: impl FnOnce(&Policies) -> Result<T, Fault> + Send + 'static,
-) -> Result<T, Fault> {
-    let host = Arc::clone(&request.app.policies);
-    let pass = host.rehearsals.enter().await?;
-    pass.run(move || work(&host.engine)).await?.0
+    /// Runs a test or back-test on its own thread, with every acknowledged change.
+    pub(crate) async fn rehearse<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Policies) -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<AtRevision<T>, Fault> {
+        let revision = self.read().await?.revision;
+        let (host, pass) = (Arc::clone(self), self.rehearsals.enter().await?);
+        Ok(AtRevision { value: pass.run(move || work(&host.engine)).await?.0?, revision })
+    }
 }
 
 fn lost(error: JoinError) -> Failure {
     if error.is_panic() { Failure::Internal(error.to_string()) } else { Failure::ShuttingDown }
-}
-
-impl From<Refusal> for Fault {
-    fn from(problem: Refusal) -> Self {
-        (*problem).into()
-    }
 }

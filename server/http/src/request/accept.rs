@@ -1,22 +1,9 @@
 //! Checks the `Accept` header.
 
 use crate::failure::Fault;
+use crate::route::Gives;
 use actix_web::http::header::{self, HeaderMap};
 use leasehold_wire::{Code, Problem};
-
-/// The media type of a route's answer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Gives {
-    Json,
-    /// Server-sent events.
-    Events,
-    File,
-    Text,
-    /// The way to the dashboard, which only browsers see.
-    Html,
-    /// A page, an asset or an export, whatever the caller accepts.
-    Dashboard,
-}
 
 impl Gives {
     fn ranges(self) -> &'static [&'static str] {

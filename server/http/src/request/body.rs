@@ -1,14 +1,18 @@
 //! Reads a body within limits of size and time, and refuses what is not JSON.
 
 use crate::failure::Fault;
-use actix_web::dev::Payload;
 use actix_web::error::PayloadError;
 use actix_web::http::header::{self, HeaderMap};
 use bytes::Bytes;
-use futures_util::StreamExt as _;
+use futures_util::{Stream, StreamExt as _};
 use leasehold_wire::{Code, Problem};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
+
+/// The body of a request as it arrives.
+pub(crate) trait Chunks: Stream<Item = Result<Bytes, PayloadError>> + Unpin {}
+
+impl<S: Stream<Item = Result<Bytes, PayloadError>> + Unpin> Chunks for S {}
 
 const READ_TYPES: &str = "application/json; charset=utf-8";
 
@@ -53,7 +57,7 @@ pub(crate) fn announced(headers: &HeaderMap) -> Option<usize> {
 /// The whole body, if it has at most `size_max` bytes and arrives within `timeout`.
 pub(crate) async fn read(
     headers: &HeaderMap,
-    payload: &mut Payload,
+    payload: &mut impl Chunks,
     size_max: usize,
     timeout: Duration,
 ) -> Result<Bytes, Fault> {
@@ -115,7 +119,7 @@ fn broken(cause: &PayloadError) -> Fault {
 /// Reads a refused request's small body and drops it.
 ///
 /// An unread body closes the connection, and under overload the reconnects would add load.
-pub(crate) async fn discard(payload: &mut Payload, headers: &HeaderMap, size_max: usize) {
+pub(crate) async fn discard(payload: &mut impl Chunks, headers: &HeaderMap, size_max: usize) {
     if announced(headers).is_none_or(|size| size > size_max) {
         return;
     }
@@ -141,6 +145,7 @@ pub(crate) async fn discard(payload: &mut Payload, headers: &HeaderMap, size_max
 #[cfg(test)]
 mod tests {
     use super::*;
+    use actix_web::dev::Payload;
     use actix_web::http::header::HeaderValue;
     use actix_web::test::TestRequest;
     use futures_util::{FutureExt as _, stream};

@@ -9,6 +9,7 @@ use actix_web::http::Method;
 use actix_web::http::header::{self, HeaderMap};
 use leasehold_wire::{Code, Problem};
 use std::net::IpAddr;
+use std::sync::Once;
 
 const FETCH_SITE: header::HeaderName = header::HeaderName::from_static("sec-fetch-site");
 
@@ -49,7 +50,10 @@ pub(crate) fn check_host(
     own: &[String],
 ) -> Result<(), Fault> {
     let unknown = may_be_browser(method, headers).then(|| unknown_host(headers, own)).flatten();
-    unknown.map_or(Ok(()), |detail| Err(Problem::new(403, Code::Forbidden, detail).into()))
+    let Some(detail) = unknown else { return Ok(()) };
+    static LOGGED: Once = Once::new();
+    LOGGED.call_once(|| tracing::warn!("request refused: {detail} (logged once)"));
+    Err(Problem::new(403, Code::Forbidden, detail).into())
 }
 
 /// The rule rests on headers that a browser sends and a page can neither set nor remove. On a

@@ -1,9 +1,7 @@
 //! Enforces `Leasehold-Timeout-Ms` on every route. For a stream it covers the time until the head.
 
 use crate::failure::Fault;
-use crate::forward;
 use crate::request::{Request, TIMEOUT};
-use crate::routes::Effect;
 use leasehold_node::Failure;
 use leasehold_wire::{Code, Problem};
 use std::time::{Duration, Instant};
@@ -21,7 +19,7 @@ pub(crate) async fn overdue(deadline: Option<Instant>) {
 
 /// Drops `work` when it is overdue, exactly as a hang-up of the client does.
 pub(crate) async fn keep<T>(
-    request: &Request,
+    request: &Request<'_>,
     work: impl Future<Output = Result<T, Fault>>,
 ) -> Result<T, Fault> {
     tokio::select! {
@@ -32,9 +30,9 @@ pub(crate) async fn keep<T>(
 }
 
 /// A 503, because clients repeat those and give up on a 408.
-fn missed(request: &Request) -> Fault {
-    if request.route.effect != Effect::Read {
-        return Failure::OutcomeUnknown { request_id: forward::request_id_of(request) }.into();
+fn missed(request: &Request<'_>) -> Fault {
+    if !request.route.is_read() {
+        return Failure::OutcomeUnknown { request_id: request.request_id() }.into();
     }
     let detail = format!("the node had no answer within {TIMEOUT}; nothing was changed");
     Fault::from(Problem {

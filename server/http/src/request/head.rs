@@ -1,115 +1,97 @@
-//! The part of a request's head that handlers read.
-//!
-//! It is independent of the connection and its thread, so handlers treat direct and forwarded
-//! requests alike.
+//! Reads the head of a request, and makes one for a call that has no connection.
 
-use actix_web::HttpRequest;
-use actix_web::http::header::{self, HeaderMap, HeaderName, HeaderValue};
-use actix_web::http::{Method, Uri, Version};
+use crate::failure::Fault;
+use crate::trace::TraceContext;
+use actix_http::RequestHead;
+use actix_web::http::Version;
+use actix_web::http::header::{HeaderName, HeaderValue};
+use leasehold_wire::Invalid;
+use std::borrow::Cow;
 
-#[derive(Debug, Clone)]
-pub(crate) struct Head {
-    pub(crate) method: Method,
-    pub(crate) uri: Uri,
-    /// The variable segments of the path, such as `{id}`, in order.
-    pub(crate) segments: Vec<String>,
-    /// Those of [`KEPT`] that the client sent, and `Via` if the request came through a proxy.
-    pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
-    pub(crate) has_user_agent: bool,
-}
-
-pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 pub(crate) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 pub(crate) const TIMEOUT_MS: HeaderName = HeaderName::from_static("leasehold-timeout-ms");
 pub(crate) const TRACE_PARENT: HeaderName = HeaderName::from_static("traceparent");
 pub(crate) const TRACE_STATE: HeaderName = HeaderName::from_static("tracestate");
 
-/// The headers that are kept for handlers and forwarded to the leader.
-const KEPT: [&str; 6] =
-    ["idempotency-key", "last-event-id", "traceparent", "tracestate", "if-match", "if-none-match"];
-
-impl Head {
-    pub(crate) fn of(http: &HttpRequest, segments: Vec<String>) -> Self {
-        let (all, mut headers) = (http.headers(), Vec::new());
-        let (mut proxied, mut has_user_agent) = (false, false);
-        for name in all.keys() {
-            match name.as_str() {
-                "user-agent" => has_user_agent = true,
-                "via" | "forwarded" | "x-forwarded-for" | "x-real-ip" => proxied = true,
-                // A bare `proxy_pass` of nginx adds none of those. It sends HTTP/1.0 with
-                // `Connection: close`, which a client of that version has no reason to say.
-                "connection" if http.version() == Version::HTTP_10 => {
-                    proxied |= all.get_all(name).any(|value| value == "close");
-                }
-                kept if KEPT.contains(&kept) => {
-                    headers.extend(all.get_all(name).map(|value| (name.clone(), value.clone())));
-                }
-                _ => {}
-            }
-        }
-        if proxied {
-            // A header, so that it reaches the leader with a forwarded request.
-            headers.push((header::VIA, HeaderValue::from_static("1.1 proxy")));
-        }
-        Self {
-            method: http.method().clone(),
-            uri: http.uri().clone(),
-            segments,
-            headers,
-            has_user_agent,
-        }
+/// It never drops a header: a change without its `If-Match` would be unconditional.
+pub(crate) fn of_call(
+    method: &str,
+    target: &str,
+    headers: &[(String, impl AsRef<[u8]>)],
+) -> Result<RequestHead, Fault> {
+    let mut head = RequestHead::default();
+    for (name, value) in headers {
+        let pair = name.parse().ok().zip(HeaderValue::from_bytes(value.as_ref()).ok());
+        let invalid = || Invalid::field(name.clone(), "has a control character", "text");
+        let (name, value) = pair.ok_or_else(invalid)?;
+        head.headers.append(name, value);
     }
-
-    /// The head of a call that the dashboard makes.
-    pub(crate) fn in_process(
-        method: Method,
-        uri: Uri,
-        segments: Vec<String>,
-        all: HeaderMap,
-    ) -> Self {
-        let headers = all.into_iter().filter(|(name, _)| KEPT.contains(&name.as_str())).collect();
-        Self { method, uri, segments, headers, has_user_agent: true }
-    }
-
-    pub(crate) fn is_proxied(&self) -> bool {
-        self.headers.iter().any(|(name, _)| name == header::VIA)
-    }
-
-    pub(crate) fn query_string(&self) -> &str {
-        self.uri.query().unwrap_or_default()
-    }
-
-    /// The first value of a header, which has to be one of [`KEPT`].
-    pub(crate) fn header(&self, name: HeaderName) -> Option<&HeaderValue> {
-        self.all(name).next()
-    }
-
-    /// All values of a header, which has to be one of [`KEPT`].
-    pub(crate) fn all(&self, name: HeaderName) -> impl Iterator<Item = &HeaderValue> {
-        debug_assert!(KEPT.contains(&name.as_str()), "{name} is not kept");
-        self.headers.iter().filter(move |(kept, _)| *kept == name).map(|(_, value)| value)
-    }
+    head.method = method.parse().map_err(|_| Fault::not_found())?;
+    head.uri = target.parse().map_err(|_| match target.len() > TARGET_MAX {
+        true => Fault::headers_too_large(TARGET_MAX),
+        false => Fault::not_found(),
+    })?;
+    Ok(head)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use actix_web::test::TestRequest;
+/// The longest URI that the HTTP library holds.
+const TARGET_MAX: usize = 65_534;
 
-    #[test]
-    fn what_handlers_read_is_kept_in_the_order_of_its_coming() {
-        let http = TestRequest::with_uri("/v1/locks?limit=1&cursor=n%2F")
-            .append_header(("Idempotency-Key", "a"))
-            .append_header(("Accept", "*/*"))
-            .append_header(("idempotency-key", "b"))
-            .append_header((header::IF_MATCH, "*"))
-            .to_http_request();
-        let head = Head::of(&http, Vec::new());
-        let keys: Vec<_> = head.all(IDEMPOTENCY_KEY).collect();
-        assert_eq!(keys, ["a", "b"]);
-        assert_eq!(head.header(header::IF_MATCH).expect("it is there"), "*");
-        assert_eq!(head.header(LAST_EVENT_ID), None);
-        assert_eq!(head.headers.len(), 3);
-        assert_eq!((head.query_string(), head.segments.len()), ("limit=1&cursor=n%2F", 0));
+pub(crate) fn query(head: &RequestHead) -> &str {
+    head.uri.query().unwrap_or_default()
+}
+
+pub(crate) fn trace_parent(head: &RequestHead) -> Option<TraceContext> {
+    TraceContext::parse(head.headers.get(TRACE_PARENT)?.as_bytes())
+}
+
+pub(crate) fn check_size(head: &RequestHead, max: usize) -> Result<(), Fault> {
+    let fields = head.headers.iter().map(|(name, value)| name.as_str().len() + value.len());
+    if head.uri.path().len() + query(head).len() + fields.sum::<usize>() > max {
+        return Err(Fault::headers_too_large(max));
     }
+    Ok(())
+}
+
+pub(crate) fn is_proxied(head: &RequestHead) -> bool {
+    head.headers.iter().any(|(name, value)| match name.as_str() {
+        "via" | "forwarded" | "x-forwarded-for" | "x-real-ip" => true,
+        // A bare `proxy_pass` of nginx adds none of those. It sends HTTP/1.0 with
+        // `Connection: close`, which a client of that version has no reason to say.
+        "connection" => head.version == Version::HTTP_10 && value == "close",
+        _ => false,
+    })
+}
+
+/// The header that is the same thing as `request_id`. Quotes around it are not part of the id,
+/// unless the id in the body has them too.
+pub(crate) fn idempotency_key<'h>(
+    head: &'h RequestHead,
+    in_body: Option<&str>,
+) -> Result<Option<Cow<'h, str>>, Invalid> {
+    const NAME: &str = "Idempotency-Key";
+    let mut values = head.headers.get_all(IDEMPOTENCY_KEY);
+    let Some(value) = values.next() else { return Ok(None) };
+    if values.next().is_some() {
+        return Err(Invalid::field(NAME, "stands there more than once", "one value"));
+    }
+    let text = std::str::from_utf8(value.as_bytes());
+    let text = text.map_err(|_| Invalid::field(NAME, "is not UTF-8", "UTF-8"))?;
+    let unquoted = unquote(text).filter(|_| in_body != Some(text));
+    Ok(Some(unquoted.map_or(Cow::Borrowed(text), Cow::Owned)))
+}
+
+/// The content of a quoted string. `\"` and `\\` are the only escapes.
+fn unquote(text: &str) -> Option<String> {
+    let mut rest = text.strip_prefix('"')?.strip_suffix('"')?.chars();
+    let mut content = String::new();
+    while let Some(next) = rest.next() {
+        content.push(match next {
+            '\\' => rest.next().filter(|escaped| matches!(escaped, '"' | '\\'))?,
+            '"' => return None,
+            plain => plain,
+        });
+    }
+    Some(content)
 }

@@ -1,16 +1,16 @@
 //! Input that has no effect. It is refused where the result would be wrong without it; otherwise
 //! the request is served and its answer carries a `Leasehold-Warning`.
 
-use crate::app::App;
-use crate::request::{browser, query};
-use crate::routes::{Body, Effect, Route};
-use actix_web::HttpRequest;
+use crate::request::{browser, head, query};
+use crate::route::{Body, Mark, Route};
+use crate::settings::Settings;
+use actix_http::RequestHead;
 use actix_web::http::Method;
 use actix_web::http::header::{HeaderMap, HeaderName};
 use leasehold_core::ResourceName;
 use leasehold_core::command::{Acquire, Basis};
 use leasehold_wire::Invalid;
-use std::sync::atomic::Ordering;
+use std::sync::Once;
 
 const NO_CREDENTIALS: &str = "this node checks no credentials: the Authorization header is \
     ignored, and every client that reaches the node may do everything";
@@ -29,16 +29,15 @@ pub(crate) fn check_query(route: &Route, text: &str) -> Result<(), Invalid> {
 }
 
 /// Warnings about the headers and the query of a request.
-pub(crate) fn in_head(app: &App, route: &Route, http: &HttpRequest) -> Vec<String> {
+pub(crate) fn in_head(route: &Route, head: &RequestHead, settings: &Settings) -> Vec<String> {
     let mut warnings = Vec::new();
-    for name in http.headers().keys() {
-        let repeated = || http.headers().get_all(name).count() > 1;
+    for name in head.headers.keys() {
+        let repeated = || head.headers.get_all(name).count() > 1;
         match name.as_str() {
             "authorization" => {
-                if !app.logged_credential.swap(true, Ordering::Relaxed) {
-                    let client = http.peer_addr().map(tracing::field::display);
-                    tracing::warn!(client, "{NO_CREDENTIALS} (logged once)");
-                }
+                static LOGGED: Once = Once::new();
+                let client = head.peer_addr.map(tracing::field::display);
+                LOGGED.call_once(|| tracing::warn!(client, "{NO_CREDENTIALS} (logged once)"));
                 // First, so that the bound on warnings never drops it.
                 warnings.insert(0, NO_CREDENTIALS.to_owned());
             }
@@ -46,15 +45,15 @@ pub(crate) fn in_head(app: &App, route: &Route, http: &HttpRequest) -> Vec<Strin
                 warnings.push(format!("the header {name} is repeated: only the first counts"));
             }
             _ => {
-                if let Some(warning) = in_header(route, name, http.headers()) {
+                if let Some(warning) = in_header(route, name, &head.headers) {
                     warnings.push(warning);
                 }
             }
         }
     }
     warnings.dedup();
-    warnings.extend(in_query(route, http.query_string()));
-    warnings.extend((route.warning)(app, http));
+    warnings.extend(in_query(route, head::query(head)));
+    warnings.extend(route.warning.and_then(|warning| warning(head, settings)));
     warnings
 }
 
@@ -66,8 +65,10 @@ fn in_header(route: &Route, header: &HeaderName, headers: &HeaderMap) -> Option<
             return headers.get_all(header).any(|value| value != "0").then(|| warning.to_owned());
         }
         "leasehold-timeout-ms" => return None,
-        "idempotency-key" if route.effect == Effect::Grant => "give each acquire a `request_id`",
+        "idempotency-key" if route.is(Mark::Grants) => "give each acquire a `request_id`",
         "idempotency-key" => "only acquire-lock reads it",
+        // A precondition is read whole, to refuse the form that does not fit.
+        "if-none-match" if route.reads("if-match") => return None,
         "if-match" | "if-none-match" => "only changes of domains and bindings read it",
         "if-unmodified-since" => "no request is conditional on a date",
         "last-event-id" => "only /v1/watch reads it",
@@ -76,7 +77,7 @@ fn in_header(route: &Route, header: &HeaderName, headers: &HeaderMap) -> Option<
         _ if name.starts_with("leasehold-") => "a node reads only Leasehold-Timeout-Ms",
         _ => return None,
     };
-    (!route.headers.contains(&name)).then(|| format!("the header {name:.64} is ignored: {why}"))
+    (!route.reads(name)).then(|| format!("the header {name:.64} is ignored: {why}"))
 }
 
 fn in_query(route: &Route, text: &str) -> Option<String> {
@@ -92,16 +93,12 @@ fn in_query(route: &Route, text: &str) -> Option<String> {
     Some(format!("the query is ignored: this request has no parameter `{name:.64}`"))
 }
 
-fn parameter(http: &HttpRequest, name: &str) -> Option<String> {
-    query::pairs(http.query_string()).find(|pair| pair.0 == name).map(|pair| pair.1)
+fn parameter(head: &RequestHead, name: &str) -> Option<String> {
+    query::pairs(head::query(head)).find(|pair| pair.0 == name).map(|pair| pair.1)
 }
 
-pub(crate) fn nothing(_: &App, _: &HttpRequest) -> Option<String> {
-    None
-}
-
-pub(crate) fn prefix_outside_domain(_: &App, http: &HttpRequest) -> Option<String> {
-    let (prefix, domain) = (parameter(http, "prefix")?, parameter(http, "domain")?);
+pub(crate) fn prefix_outside_domain(head: &RequestHead, _: &Settings) -> Option<String> {
+    let (prefix, domain) = (parameter(head, "prefix")?, parameter(head, "domain")?);
     let start = ResourceName::parse(&prefix).ok()?;
     (start.domain() != domain && !domain.starts_with(&prefix)).then(|| {
         format!(
@@ -111,13 +108,13 @@ pub(crate) fn prefix_outside_domain(_: &App, http: &HttpRequest) -> Option<Strin
     })
 }
 
-pub(crate) fn client_beside_reason(_: &App, http: &HttpRequest) -> Option<String> {
-    parameter(http, "client_id").and(parameter(http, "reason"))?;
+pub(crate) fn client_beside_reason(head: &RequestHead, _: &Settings) -> Option<String> {
+    parameter(head, "client_id").and(parameter(head, "reason"))?;
     Some("`client_id` is ignored: with `reason` the lease of any client is ended".into())
 }
 
-pub(crate) fn unknown_host(app: &App, http: &HttpRequest) -> Option<String> {
-    browser::unknown_host(http.headers(), &app.settings.hosts)
+pub(crate) fn unknown_host(head: &RequestHead, settings: &Settings) -> Option<String> {
+    browser::unknown_host(&head.headers, &settings.hosts)
 }
 
 /// Warnings about fields of an acquire that have no effect in this combination.

@@ -3,58 +3,93 @@
 pub(crate) mod accept;
 pub(crate) mod body;
 pub(crate) mod browser;
-pub(crate) mod caller;
 pub(crate) mod deadline;
 pub(crate) mod head;
 pub(crate) mod ignored;
 pub(crate) mod precondition;
 pub(crate) mod query;
 pub(crate) mod source;
-pub(crate) mod trace;
 pub(crate) mod upload;
 
-use crate::app::App;
+use crate::caller::Caller;
 use crate::from_wire::Rules;
-use crate::request::caller::Caller;
-use crate::request::head::Head;
 use crate::request::query::Query;
-use crate::routes::Route;
+use crate::route::{Answers, Route};
+use crate::trace::TraceContext;
+use actix_http::RequestHead;
 use actix_web::http::header::HeaderMap;
 use bytes::Bytes;
+use leasehold_core::RequestId;
 use leasehold_node::{Call, Node};
-use leasehold_wire::Invalid;
-use std::sync::Arc;
+use leasehold_wire::parse::without_bom;
+use leasehold_wire::{Invalid, Shape};
+use serde::Deserialize;
+use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
-#[derive(Clone)]
-pub(crate) struct Request {
-    pub(crate) app: Arc<App>,
+/// A request that has passed the door. Nothing else can make one.
+pub(crate) struct Request<'a> {
     pub(crate) route: &'static Route,
-    pub(crate) head: Head,
+    pub(crate) head: &'a RequestHead,
+    segments: &'a [String],
     /// The whole body; empty where the route reads none.
     pub(crate) body: Bytes,
     pub(crate) caller: Caller,
     pub(crate) call: Call,
+    pub(crate) trace: TraceContext,
 }
 
-impl Request {
-    pub(crate) fn node(&self) -> &Node {
-        &self.app.node
+impl<'a> Request<'a> {
+    pub(crate) fn new(
+        route: &'static Route,
+        head: &'a RequestHead,
+        segments: &'a [String],
+        body: Bytes,
+        caller: Caller,
+        call: Call,
+        trace: TraceContext,
+    ) -> Self {
+        Self { route, head, segments, body, caller, call, trace }
     }
 
     /// The context for validating this request.
-    pub(crate) fn rules(&self) -> Rules<'_> {
-        Rules { caller: &self.caller, limits: self.node().limits(), ids: self.node() }
+    pub(crate) fn rules(&'a self, node: &'a Node) -> Rules<'a> {
+        Rules { caller: &self.caller, limits: node.limits(), ids: node }
     }
 
     /// Parses the query against the route's parameters.
     pub(crate) fn query(&self) -> Result<Query, Invalid> {
-        Query::parse(self.head.query_string(), self.route.query)
+        Query::parse(head::query(self.head), &self.route.query)
     }
 
-    /// The `{id}` or `{name}` segment of the path.
-    pub(crate) fn id(&self) -> &str {
-        self.head.segments.first().map_or("", String::as_str)
+    /// Parses a body that may be left out.
+    pub(crate) fn body_or_default<T: Shape<'a> + Default>(&'a self) -> Result<T, Invalid> {
+        if self.body.is_empty() { Ok(T::default()) } else { leasehold_wire::parse(&self.body) }
+    }
+
+    /// A variable segment of the path, such as `{id}`.
+    pub(crate) fn segment(&self, index: usize) -> &str {
+        self.segments.get(index).map_or("", String::as_str)
+    }
+
+    /// The request id from the body or the header. The rest of the body may be invalid.
+    pub(crate) fn request_id(&self) -> Option<RequestId> {
+        #[derive(Deserialize)]
+        struct Named<'a> {
+            #[serde(borrow)]
+            request_id: Cow<'a, str>,
+        }
+        let named = serde_json::from_slice::<Named<'_>>(without_bom(&self.body)).ok();
+        let key = head::idempotency_key(self.head, None).ok().flatten();
+        RequestId::parse(&named.map(|named| named.request_id).or(key)?).ok()
+    }
+}
+
+pub(crate) fn needs_leader(route: &Route, head: &RequestHead) -> bool {
+    match route.answers {
+        Answers::Here => false,
+        Answers::Leader => true,
+        Answers::Either => !query::says_stale(head::query(head)),
     }
 }
 

@@ -2,20 +2,19 @@
 //! is lost.
 
 use crate::failure::Fault;
-use crate::request::head::Head;
 use crate::request::query::digits;
-use actix_web::http::header;
+use actix_web::http::header::{self, HeaderMap};
 use leasehold_core::Revision;
 use leasehold_core::command::Expected;
 use leasehold_wire::{Code, Invalid, Problem};
 
 /// Reads the precondition. `absent` says, for people, that there is no current version.
 pub(crate) fn expected(
-    head: &Head,
+    headers: &HeaderMap,
     current: Option<Revision>,
     absent: &'static str,
 ) -> Result<Expected, Fault> {
-    let text = |name| head.header(name).map(|value| value.to_str().unwrap_or_default().trim());
+    let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default().trim());
     let shown = current.map_or_else(|| "none".to_owned(), |version| version.0.to_string());
     match (text(header::IF_MATCH), text(header::IF_NONE_MATCH)) {
         (Some("*"), None) => match current {
@@ -26,7 +25,7 @@ pub(crate) fn expected(
             }
             .into()),
         },
-        (Some(_), None) => listed(head, current).map(Expected::Version).ok_or_else(|| {
+        (Some(_), None) => listed(headers, current).map(Expected::Version).ok_or_else(|| {
             let problem = "is not a version that was given out: send the ETag with its quotes";
             Invalid::field("If-Match", problem, "an ETag, a list of them, or *").into()
         }),
@@ -47,8 +46,8 @@ pub(crate) fn expected(
 }
 
 /// The current version if `If-Match` lists it, or else the first version that it lists.
-fn listed(head: &Head, current: Option<Revision>) -> Option<Revision> {
-    let lines = head.all(header::IF_MATCH).filter_map(|value| value.to_str().ok());
+fn listed(headers: &HeaderMap, current: Option<Revision>) -> Option<Revision> {
+    let lines = headers.get_all(header::IF_MATCH).filter_map(|value| value.to_str().ok());
     let versions = lines.flat_map(|line| line.split(',')).filter_map(|tag| version(tag.trim()));
     versions.min_by_key(|version| Some(*version) != current)
 }

@@ -2,30 +2,30 @@
 
 #[cfg(test)]
 mod tests;
-pub(crate) mod watchdog;
 
 use crate::app::{App, Parts};
 use crate::connection::listen::{self, Bound};
 use crate::connection::starting::Starting;
 use crate::connection::{Connection, Timeouts};
-use crate::forward::inbound;
+use crate::gate::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS, Slot, Slots};
 use crate::handlers::about;
 use crate::metrics::{RouteMetrics, UNREADABLE};
-use crate::overload::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS, Slot, Slots};
-use crate::policies::lead;
-use crate::routes::{self, Paths, Serves};
+use crate::origins::peer::Peers;
+use crate::origins::socket::Listener;
+use crate::route::Serves;
 use crate::settings::Settings;
+use crate::table::TABLE;
 use actix_http::HttpService;
 use actix_http::error::DispatchError;
-use actix_service::{
-    IntoServiceFactory as _, ServiceFactory, ServiceFactoryExt as _, fn_service, map_config,
-};
-use actix_web::dev::{AppConfig, Server as HttpServer, ServerHandle};
+use actix_service::{ServiceFactory, ServiceFactoryExt as _, fn_service};
+use actix_web::dev::{Server as HttpServer, ServerHandle};
 use actix_web::rt::{System, net::TcpStream};
 use futures_util::future::try_join_all;
+use leasehold_node::Topic;
 use leasehold_util::metrics::GaugeGuard;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -86,7 +86,7 @@ impl Server {
 
     /// Waits for the first compile of each enforced policy. Call it once the node is a member.
     pub async fn ready(&self) {
-        self.app.policies.start(&self.app.node).await;
+        self.app.policies.start().await;
     }
 
     /// Waits until a thread or task that serving needs has ended, and names it. Before a stop, that
@@ -97,7 +97,7 @@ impl Server {
 
     /// Transfers leadership before a shutdown, if possible to a voter that can run the policies.
     pub async fn hand_over(&self) {
-        if let Ok(to @ Some(_)) = lead::successor(&self.app, None).await {
+        if let Ok(to @ Some(_)) = self.app.policies.successor(None).await {
             // If that fails, any voter is better than an election.
             let _ = self.app.node.transfer(to).await;
         }
@@ -106,7 +106,7 @@ impl Server {
 
     /// Fails readiness and refuses new acquires. This is the first step of [`Server::stop`].
     pub fn drain(&self) {
-        self.app.begin_stopping();
+        self.app.gate.drain();
     }
 
     /// Drains, then ends the workers. Requests that take longer than `drain` are cut.
@@ -178,25 +178,28 @@ fn listen(bound: &Bound) -> Result<TcpListener, StartError> {
 ///
 /// Call it on the node's runtime, which `/livez` then watches. The workers have their own runtimes.
 pub fn start(sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
-    let app = Arc::new(App::new(parts).map_err(StartError::Metrics)?);
+    let app = Arc::new(App::new(parts, &TABLE).map_err(StartError::Metrics)?);
     app.watchdog.watch_current("a thread of the node's runtime");
     let server = serve(Arc::clone(&app), sockets)?;
-    lead::report(&app);
+    let weak = Arc::downgrade(&app);
+    app.node.report_with(Topic::Policies, move |question| {
+        let app = weak.upgrade()?;
+        Some(app.policies.report(question, || app.check_ready().is_ok()))
+    });
     about::report_attention(&app);
-    app.node.answer_forwarded_with(inbound::answer_forwarded(&app));
+    app.node.answer_forwarded_with(Arc::new(Peers(Arc::downgrade(&app))));
     let shared = Arc::clone(&app);
     app.watchdog.spawn_needed("the task that follows the policies", async move {
         tokio::select! {
-            () = shared.policies.follow(&shared.node) => {}
-            () = lead::keep_fit(&shared) => {}
+            () = shared.policies.follow() => {}
+            () = shared.policies.keep_fit() => {}
         }
     });
     tokio::spawn(async move {
-        let mut stopping = app.stop_signal();
         tokio::select! {
             () = app.telemetry.run() => {}
             () = about::export(&app) => {}
-            _ = stopping.wait_for(|stopping| *stopping) => {}
+            () = app.gate.draining() => {}
         }
     });
     Ok(server)
@@ -286,12 +289,11 @@ fn pool(
         .shutdown_timeout(u64::from(u32::MAX))
         .disable_signals();
     let unreadable = Arc::new(app.metrics.route(UNREADABLE));
-    let slots = Slots::new(connections_max);
+    let slots = Arc::new(Slots::new(connections_max));
     for (listener, serves) in listeners {
         app.watchdog.spawn_needed("the thread that accepts connections", listen::closed(&listener));
-        let slots = slots.clone();
+        let slots = Arc::clone(&slots);
         let app = Arc::clone(app);
-        let paths = Arc::new(Paths::new(serves, &app.metrics));
         let unreadable = Arc::clone(&unreadable);
         let stopping = builder.graceful_shutdown_signal();
         builder = builder.listen("http", listener, move || {
@@ -299,17 +301,17 @@ fn pool(
             app.watchdog.watch_current("an HTTP worker thread");
             let (counted, unreadable) = (Arc::clone(&app), Arc::clone(&unreadable));
             let stopping = stopping.clone();
-            let slots = slots.clone();
+            let slots = Arc::clone(&slots);
             fn_service(move |socket: TcpStream| {
                 let slot = slots.take();
                 if serves != Serves::OnlyOps && slot.as_ref().is_none_or(|slot| slot.surplus) {
-                    counted.metrics.connections_refused.count();
+                    counted.gate.connections_refused.count();
                 }
                 let connection = slot.map(|slot| connect(socket, slot, &counted, &unreadable));
                 let refused = || DispatchError::Io(io::ErrorKind::ConnectionRefused.into());
                 std::future::ready(connection.ok_or_else(refused))
             })
-            .and_then(http(&app, &paths, move || {
+            .and_then(http(&app, serves, move || {
                 let stopping = stopping.clone();
                 async move { stopping.notified().await }
             }))
@@ -338,7 +340,7 @@ const CLOSE_MAX: Duration = Duration::from_secs(1);
 /// The HTTP/1.1 service for one connection.
 fn http<F, Fut>(
     app: &Arc<App>,
-    paths: &Arc<Paths>,
+    serves: Serves,
     stopping: F,
 ) -> impl ServiceFactory<Accepted, Config = (), Response = (), Error = DispatchError, InitError = ()>
 + use<F, Fut>
@@ -346,13 +348,9 @@ where
     F: Fn() -> Fut + 'static,
     Fut: Future<Output = ()> + 'static,
 {
-    let settings = &app.settings;
-    let service = actix_web::App::new()
-        .configure(|config| routes::configure(app, paths, config))
-        .into_factory()
-        .map_err(|fault: actix_web::Error| fault.error_response());
+    let listener = Listener::new(app, serves);
     HttpService::build()
-        .keep_alive(settings.idle_timeout)
+        .keep_alive(app.settings.idle_timeout)
         // `Connection` times the heads: this timer would cover only the first.
         .client_request_timeout(Duration::ZERO)
         .client_disconnect_timeout(CLOSE_MAX)
@@ -363,7 +361,7 @@ where
             drop(shared.insert(connection.progress()))
         })
         .graceful_shutdown_signal(stopping)
-        .h1(map_config(service, |()| AppConfig::default()))
+        .h1(fn_service(move |request| Rc::clone(&listener).serve(request)))
 }
 
 /// A connection with its peer address.

@@ -16,6 +16,7 @@ mod strain;
 
 pub(crate) use figures::Measure;
 pub(crate) use histogram::Histogram;
+pub(crate) use recorder::Recorder;
 pub(crate) use refusal::{Cause, Subject};
 pub(crate) use ring::Ring;
 
@@ -23,7 +24,6 @@ use crate::metrics::Operations;
 use leasehold_node::{Granted, LogStage, Node, Topic};
 use leasehold_wire::{Performance, Problem, Refusals, Stage, Time};
 use merge::Merged;
-use recorder::Recorder;
 use report::{Question, decode, encode};
 use std::collections::VecDeque;
 use std::sync::Arc;

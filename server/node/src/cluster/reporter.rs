@@ -78,8 +78,8 @@ pub const REPORT_BYTES_MAX: usize = 312 << 10;
 /// What the layers above ask each other about. Peers exchange the numbers.
 #[derive(Debug, Clone, Copy)]
 pub enum Topic {
-    /// What a node has made of the entries of the catalog.
-    Catalog = 0,
+    /// Which policies a node can run.
+    Policies = 0,
     /// Latency and refusals.
     Telemetry = 1,
     /// What needs attention.

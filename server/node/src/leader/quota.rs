@@ -88,7 +88,8 @@ impl<'a> Demand<'a> {
     /// The grants and tickets that it is expected to add.
     fn adds(self, table: &LockTable) -> (u32, u32) {
         match self {
-            Self::Lease(_) | Self::Grant(Acquire { ttl_cap_ms: Some(0), .. }) => (0, 0),
+            Self::Lease(_)
+            | Self::Grant(Acquire { ttl_cap_ms: Some(Acquire::REPEAT_ONLY), .. }) => (0, 0),
             Self::Grant(request) if request.wait && table.is_held(&request.resource) => (0, 1),
             Self::Grant(_) => (1, 0),
         }

@@ -72,7 +72,7 @@ fn shadow_is_counted_and_changes_no_answer() -> Test {
     node.add("b", &guest::deny("no", "never"), shadow.clone());
     node.add("c", &guest::adjust(Some(1), Some(1), Some(1)), shadow.clone());
     node.add("d", &guest::spin(), shadow);
-    assert_eq!(node.ask(json!({}))?, Admitted::default());
+    assert_eq!(node.ask(json!({}))?, Terms::default());
     node.add("a", &guest::shed(1, "enforced"), json!({}));
     refused(node.ask(json!({})), 429, "enforced");
     node.has_metric(r#"evaluations_total{mode="shadow",policy="b",verdict="deny",version="1"} 2"#);

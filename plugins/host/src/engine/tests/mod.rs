@@ -29,7 +29,7 @@ fn input(fields: Value) -> PolicyInput {
     PolicyInput::new(serde_json::from_value(request).expect("a request"), PolicyLoad::default())
 }
 
-fn verdicts(admitted: &Admitted) -> Vec<String> {
+fn verdicts(admitted: &Terms) -> Vec<String> {
     admitted.verdicts.iter().map(|r| format!("{}@{} {}", r.policy, r.version, r.verdict)).collect()
 }
 
@@ -75,10 +75,10 @@ impl Node {
         self.policies.chain(resource, PolicyOperation::Acquire)
     }
 
-    fn ask(&self, fields: Value) -> Result<Admitted, Refusal> {
+    fn ask(&self, fields: Value) -> Result<Terms, Refusal> {
         let input = input(fields);
         let chain = self.policies.chain(&input.request.resource, input.request.operation);
-        chain.map_or(Ok(Admitted::default()), |chain| chain.judge(input, self.now))
+        chain.map_or(Ok(Terms::default()), |chain| chain.judge(input, self.now))
     }
 
     fn state(&self, name: &str) -> PolicyState {

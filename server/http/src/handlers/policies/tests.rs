@@ -1,7 +1,5 @@
 //! What is refused before any policy is compiled.
 
-use crate::forward::inbound::answer_forwarded;
-use crate::request::upload::AT_ONCE;
 use crate::testing::{Leader, PeerEvent, alone, exchange, from_peer};
 use actix_web::test::TestRequest;
 use bytes::Bytes;
@@ -44,7 +42,7 @@ async fn a_follower_checks_the_size_and_the_type_of_an_upload() {
 async fn an_upload_takes_room_for_as_long_as_its_bytes_live() {
     // The fake leader keeps what it gets.
     let mut alone = alone(willing()).await;
-    for _ in 0..AT_ONCE {
+    for _ in 0..alone.app.gate.uploads.max {
         assert_eq!(exchange(&alone, upload(8)).await.status, 200);
     }
     assert_eq!(exchange(&alone, upload(8)).await.problem().reason.as_deref(), Some("uploads"));
@@ -56,9 +54,9 @@ async fn an_upload_takes_room_for_as_long_as_its_bytes_live() {
 #[actix_web::test]
 async fn a_forwarded_upload_needs_room_on_the_leader() {
     let alone = alone(Leader::Here).await;
-    let _full = [(); AT_ONCE].map(|()| alone.app.uploads.take().expect("room"));
+    let _full: Vec<_> = std::iter::from_fn(|| alone.app.gate.uploads.try_take()).collect();
     let sent = Forwarded { role: "admin".into(), ..from_peer("POST", UPLOAD, "x") };
-    let answer = answer_forwarded(&alone.app).answer(sent).await;
+    let answer = alone.answer_peer(sent).await;
     let problem: Problem<'_> = serde_json::from_slice(&answer.body).expect("a problem");
     assert_eq!((problem.status, problem.reason.as_deref()), (503, Some("uploads")));
     alone.app.node.shutdown().await;

@@ -142,7 +142,7 @@ async fn a_stale_or_oversized_write_is_refused_and_on_a_full_disk_a_growing_one(
 
 fn report_ids(cluster: &Cluster) {
     for (&id, node) in &cluster.nodes {
-        node.report_with(crate::Topic::Catalog, move |_| {
+        node.report_with(crate::Topic::Policies, move |_| {
             Some(vec![id as u8; crate::REPORT_BYTES_MAX])
         });
     }
@@ -150,7 +150,7 @@ fn report_ids(cluster: &Cluster) {
 
 /// The first byte of each report that node 1 collects.
 async fn reported(cluster: &Cluster) -> Vec<Option<u8>> {
-    let reports = cluster.nodes[&1].reports(crate::Topic::Catalog, Vec::new()).await;
+    let reports = cluster.nodes[&1].reports(crate::Topic::Policies, Vec::new()).await;
     reports.into_iter().map(|(_, report)| report.map(|report| report[0])).collect()
 }
 

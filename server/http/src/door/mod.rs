@@ -1,0 +1,197 @@
+//! The front door: the only way to a handler, for a socket, another node and the dashboard alike.
+
+use crate::answer::{Answer, Answered};
+use crate::app::{App, Handle, Handler, Row};
+use crate::caller::Caller;
+use crate::failure::Fault;
+use crate::forward::{self, Relayed};
+use crate::request::body::Chunks;
+use crate::request::{self, Request, accept, body, browser, deadline, head, ignored, upload};
+use crate::route::{Body, Route};
+use crate::trace::{TraceContext, TraceId};
+use actix_http::RequestHead;
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use leasehold_node::{Call, Failure};
+use leasehold_wire::Code;
+use std::panic::AssertUnwindSafe;
+use std::time::Instant;
+
+/// A request whose route is known, before any check.
+pub(crate) struct Arrival<'a> {
+    pub(crate) origin: Origin<'a>,
+    pub(crate) row: &'static Row,
+    pub(crate) head: &'a RequestHead,
+    pub(crate) segments: &'a [String],
+    pub(crate) trace: TraceContext,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Origin<'a> {
+    /// A client's connection. A surplus one is beyond `connections_max`.
+    Socket { received: Instant, surplus: bool },
+    /// A call that a page makes for this caller.
+    Dashboard(&'a Caller),
+    /// Another node, which has checked head and body by its own limits, and vouches for the caller.
+    Peer { caller: &'a Caller, call: Call, body: &'a Bytes },
+}
+
+/// Takes a request to its handler, here or on the leader. `complete` sees it once its body is there.
+#[expect(clippy::disallowed_methods, reason = "this is the door")]
+pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
+    app: &App,
+    Arrival { origin, row, head, segments, trace }: Arrival<'a>,
+    chunks: &mut impl Chunks,
+    complete: impl FnOnce(&Request<'a>),
+    render: impl FnOnce(&Request<'a>) -> Page,
+) -> Answered {
+    let (route, forwarded) = (&row.route, matches!(origin, Origin::Peer { .. }));
+    let needs_leader = request::needs_leader(route, head);
+
+    let call = check_head(app, origin, route, head)?;
+    app.gate.on_head(route, matches!(origin, Origin::Socket { surplus: true, .. }), forwarded)?;
+    let caller = authenticate(app, origin, route, head)?;
+    if forwarded && needs_leader && !app.forwarder.leads() {
+        // A request takes one hop at most.
+        return Err(Failure::NoLeader.into());
+    }
+    let body = read_body(app, origin, route, head, chunks).await?;
+    let request = &Request::new(route, head, segments, body, caller, call, trace);
+    complete(request);
+    let seat = app.gate.on_body(route, head.uri.path(), needs_leader, forwarded);
+    let _seat = deadline::keep(request, seat).await?;
+    let handled = async {
+        match row.handler {
+            Handler::Api(handler) => {
+                handle(app, handler, request, needs_leader && !forwarded).await
+            }
+            Handler::Page => render(request).await,
+        }
+    };
+    // A handler owns its state, so a panic leaves nothing shared half changed.
+    AssertUnwindSafe(handled).catch_unwind().await.unwrap_or_else(|panic| {
+        app.metrics.panics.inc();
+        Err(Fault::panicked(&*panic))
+    })
+}
+
+/// Runs the handler within the client's deadline, or leaves the request to the leader.
+async fn handle(
+    app: &App,
+    handler: &(dyn for<'a> Handle<'a> + Sync),
+    request: &Request<'_>,
+    may_forward: bool,
+) -> Answered {
+    let mut doubt = false;
+    if may_forward && !app.forwarder.leads() {
+        // Boxed, because its size would be copied with every request.
+        match Box::pin(forward::to_leader(&*app.forwarder, &app.metrics, &app.gate, request))
+            .await?
+        {
+            Relayed::Answered(answer) => return Ok(answer),
+            Relayed::Here { doubt: earlier } => doubt = earlier,
+        }
+    }
+    let answered = deadline::keep(request, handler.handle(app, request)).await;
+    answered.map_err(|fault| if doubt { forward::keep_doubt(request, fault) } else { fault })
+}
+
+/// The `render` of an origin that is not a browser.
+pub(crate) fn no_pages(_: &Request<'_>) -> std::future::Ready<Answered> {
+    std::future::ready(Err(Fault::not_found()))
+}
+
+/// Checks all that needs only the head, and reads the client's deadline.
+fn check_head(
+    app: &App,
+    origin: Origin<'_>,
+    route: &Route,
+    head: &RequestHead,
+) -> Result<Call, Fault> {
+    let received = match origin {
+        Origin::Socket { received, .. } => received,
+        Origin::Dashboard(_) => Instant::now(),
+        Origin::Peer { call, .. } => return Ok(call),
+    };
+    head::check_size(head, app.settings.head_max)?;
+    // Probes and scrapers reach a node by any name, and learn nothing about locks.
+    if !route.is_ops() {
+        browser::check_host(&head.method, &head.headers, &app.settings.hosts)?;
+        ignored::check_query(route, head::query(head))?;
+        browser::check_origin(&head.method, &head.headers)?;
+        accept::check(&head.headers, route.gives)?;
+    }
+    Ok(request::call(&head.headers, received)?)
+}
+
+/// The caller, if its role permits the route. The leader checks that again for a forwarded
+/// request, because the two nodes may run different versions.
+fn authenticate(
+    app: &App,
+    origin: Origin<'_>,
+    route: &Route,
+    head: &RequestHead,
+) -> Result<Caller, Fault> {
+    let caller = match origin {
+        Origin::Socket { .. } => {
+            let proxies = &app.settings.trusted_proxies;
+            let source = head.peer_addr.map(|at| request::source::of(at, &head.headers, proxies));
+            Caller { source, ..app.anonymous.clone() }
+        }
+        Origin::Dashboard(caller) | Origin::Peer { caller, .. } => caller.clone(),
+    };
+    if caller.role.may(route.permission) { Ok(caller) } else { Err(Fault::forbidden()) }
+}
+
+/// The whole body, within the route's limits of size and time.
+async fn read_body(
+    App { settings, gate, .. }: &App,
+    origin: Origin<'_>,
+    route: &Route,
+    RequestHead { headers, .. }: &RequestHead,
+    chunks: &mut impl Chunks,
+) -> Result<Bytes, Fault> {
+    let size_max = match (origin, route.body) {
+        (_, Body::None) => return Ok(Bytes::new()),
+        (Origin::Peer { body, .. }, Body::Wasm) => {
+            return Ok(gate.uploads.take()?.hold(body.clone()));
+        }
+        (Origin::Peer { body, .. }, _) => return Ok(body.clone()),
+        (_, Body::Wasm | Body::Form | Body::FormWithWasm) => {
+            return Box::pin(upload::read(settings, gate, route.body, headers, chunks)).await;
+        }
+        (_, Body::Single(_)) => settings.body_max,
+        (_, Body::Bulk(_)) => settings.bulk_body_max,
+    };
+    if let Err(fault) = body::check_type(headers) {
+        body::discard(chunks, headers, size_max).await;
+        return Err(fault);
+    }
+    body::read(headers, chunks, size_max, settings.body_timeout).await
+}
+
+/// Logs a fault and renders it.
+pub(crate) fn refusal(
+    app: &App,
+    mut fault: Fault,
+    trace: TraceId,
+    method: &str,
+    path: &str,
+) -> Answer {
+    if let Some(cause) = fault.internal.take() {
+        tracing::error!(%trace, method, path, cause, "request failed");
+    }
+    let (status, code) = (fault.problem.status, fault.problem.code);
+    // Refusals are routine, so they have their own target, which is off by default.
+    tracing::info!(
+        target: "leasehold_http::refused",
+        %trace, method, path, status, ?code, "request refused"
+    );
+    // Never name this node: it has just failed to act as the leader.
+    let leader =
+        matches!(code, Code::NoLeader | Code::OutcomeUnknown).then(|| app.forwarder.other_leader());
+    fault.answer(trace).led_by(leader.flatten())
+}
+
+#[cfg(test)]
+mod tests;

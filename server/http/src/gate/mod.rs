@@ -1,0 +1,261 @@
+//! Decides whether the node takes a request now: once on its head, and once on its body. It also
+//! bounds connections and unread answers.
+
+mod seats;
+
+pub(crate) use seats::{Seat, Seats};
+
+use crate::failure::Fault;
+use crate::metrics::Metrics;
+use crate::route::{Class, Gives, Mark, Route};
+use crate::settings::Settings;
+use leasehold_node::{Failure, Node};
+use leasehold_wire::{Code, Concern, Severity};
+use parking_lot::Mutex;
+use prometheus::{IntCounter, IntGauge};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+
+/// Connections beyond `connections_max` that get one answer. Further ones are closed at once.
+pub const SURPLUS_CONNECTIONS: usize = 128;
+/// The time-outs of a client that uses room beyond a bound.
+pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
+/// An answer of this size fits the buffer that every connection has, and is not counted as unread.
+pub(crate) const PIECE: usize = 32 << 10;
+/// Pages of lists that are built at once. A page takes memory before its size is known.
+const LISTS_MAX: usize = 16;
+/// Uploads that a node has in memory, whether it compiles or forwards them.
+const UPLOADS_MAX: usize = 4;
+/// How long a refusal needs attention.
+const RECENT: Duration = Duration::from_secs(300);
+
+pub(crate) struct Gate {
+    node: Node,
+    draining: watch::Sender<bool>,
+    connections_max: usize,
+    answers_max: usize,
+    pub(crate) lists: Seats,
+    /// Apart, or two nodes that take each other for the leader could wait for each other's seats.
+    pub(crate) forwarded_lists: Seats,
+    pub(crate) uploads: Seats,
+    /// Forms with a file. The call of the API takes its own seat.
+    pub(crate) forms: Seats,
+    pub(crate) pages: Seats,
+    /// Apart from the pages, so that open tabs never keep an operator from acting.
+    pub(crate) actions: Seats,
+    exports: Seats,
+    pub(crate) ticks: Seats,
+    /// Bytes of large answers that are being sent.
+    unread: Arc<(AtomicUsize, IntGauge)>,
+    pub(crate) connections_refused: Refusals,
+    answers_refused: Refusals,
+}
+
+impl Gate {
+    pub(crate) fn new(node: Node, settings: &Settings, metrics: &Metrics) -> Self {
+        let Settings { connections_max, answers_max, .. } = *settings;
+        let refusals = |bound| Refusals {
+            total: metrics.over_bound.with_label_values(&[bound]),
+            last: Mutex::new(None),
+        };
+        Self {
+            node,
+            draining: watch::Sender::new(false),
+            connections_max,
+            answers_max,
+            lists: Seats::new("lists", "lists", LISTS_MAX),
+            forwarded_lists: Seats::new("lists", "lists", LISTS_MAX),
+            uploads: Seats::new("uploads", "uploads", UPLOADS_MAX),
+            forms: Seats::new("uploads", "uploads", UPLOADS_MAX),
+            pages: Seats::new("dashboard", "pages", 32),
+            actions: Seats::new("dashboard", "actions", 16),
+            exports: Seats::new("dashboard", "exports", 2),
+            // A stream keeps its connection, which a client of locks may need.
+            ticks: Seats::new("dashboard", "streams", (connections_max / 8).min(256)),
+            unread: Arc::new((AtomicUsize::new(0), metrics.unread.clone())),
+            connections_refused: refusals("connections_max"),
+            answers_refused: refusals("answers_max_bytes"),
+        }
+    }
+
+    /// Judges by the connection, the route and the state of the node.
+    pub(crate) fn on_head(
+        &self,
+        route: &Route,
+        surplus: bool,
+        forwarded: bool,
+    ) -> Result<(), Fault> {
+        // A surplus connection serves only what keeps the node alive and explains the refusals.
+        if surplus && !route.is(Mark::OnSurplus) {
+            let max = self.connections_max;
+            let detail = format!(
+                "this node has reached connections_max ({max}): use an open connection or another \
+                 node"
+            );
+            // Clients move to another node on `not_ready`; on `overloaded` they stay.
+            return Err(Fault::at_bound(Code::NotReady, "connections", max, detail));
+        }
+        // Never answer from a state that has not caught up with the log. A page reads none itself.
+        if !route.is_ops()
+            && !route.is_dashboard()
+            && (!route.is(Mark::Diagnosis) || self.node.is_empty())
+            && let Some(what) = self.node.waits_for()
+        {
+            // The node of a forwarded request's client is ready, so `no_leader` fits better.
+            return Err(if forwarded { Failure::NoLeader.into() } else { Fault::not_ready(&what) });
+        }
+        if (route.class == Class::Acquire || route.is(Mark::NotWhileDraining)) && self.is_draining()
+        {
+            return Err(Failure::ShuttingDown.into());
+        }
+        Ok(())
+    }
+
+    /// Gives a complete request its seat, if it needs one.
+    pub(crate) async fn on_body(
+        &self,
+        route: &Route,
+        path: &str,
+        needs_leader: bool,
+        forwarded: bool,
+    ) -> Result<Option<Seat>, Fault> {
+        // A stale read takes none: it must not queue behind reads that wait for a quorum.
+        if route.is(Mark::Paged) && needs_leader {
+            return Ok(Some(
+                if forwarded { &self.forwarded_lists } else { &self.lists }.wait().await,
+            ));
+        }
+        if route.gives != Gives::Dashboard {
+            return Ok(None);
+        }
+        match path.rsplit('.').next() {
+            _ if !route.is_read() => self.actions.take().map(Some),
+            Some("csv") => self.exports.take().map(Some),
+            // Assets are constant, and the page of a refusal needs them.
+            Some("css" | "js" | "svg" | "woff2") => Ok(None),
+            _ => self.pages.take().map(Some),
+        }
+    }
+
+    /// From now on the node is not ready, and refuses new acquires.
+    pub(crate) fn drain(&self) {
+        self.draining.send_replace(true);
+    }
+
+    pub(crate) fn is_draining(&self) -> bool {
+        *self.draining.borrow()
+    }
+
+    /// Ends when the node drains or the gate is gone.
+    pub(crate) fn draining(&self) -> impl Future<Output = ()> + use<> {
+        let mut draining = self.draining.subscribe();
+        async move { drop(draining.wait_for(|draining| *draining).await) }
+    }
+
+    /// Counts a large answer as unread.
+    pub(crate) fn charge(&self, bytes: usize) -> Option<Charge> {
+        (bytes > PIECE).then(|| {
+            let before = self.unread.0.fetch_add(bytes, Relaxed);
+            self.unread.1.add(bytes as i64);
+            let fits = before == 0 || before + bytes <= self.answers_max;
+            Charge { unread: Arc::clone(&self.unread), bytes, fits }
+        })
+    }
+
+    /// Refuses a read whose answer does not fit.
+    pub(crate) fn refuse_answer(&self) -> Fault {
+        self.answers_refused.count();
+        let max = self.answers_max;
+        let detail = format!(
+            "unread answers have filled answers_max_bytes ({max}): try again, or ask with a \
+             smaller `limit`"
+        );
+        Fault::at_bound(Code::Overloaded, "answers", max, detail)
+    }
+
+    /// The bounds at which this node has recently refused clients.
+    pub(crate) fn concerns(&self) -> Vec<Concern<'static>> {
+        let connections = self.connections_refused.concern(
+            "connections_refused",
+            "connections",
+            "Look for a client that leaks connections, or raise `--connections-max` and the limit \
+             of open files.",
+        );
+        let answers = self.answers_refused.concern(
+            "answers_refused",
+            "large reads",
+            "Look for clients that do not read their answers, or raise `--answers-max-bytes`.",
+        );
+        connections.into_iter().chain(answers).collect()
+    }
+}
+
+/// Bytes that count as unread until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Charge {
+    unread: Arc<(AtomicUsize, IntGauge)>,
+    bytes: usize,
+    /// The only large answer always fits, or it could never be read.
+    pub(crate) fits: bool,
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.unread.0.fetch_sub(self.bytes, Relaxed);
+        self.unread.1.sub(self.bytes as i64);
+    }
+}
+
+/// The connections that the listeners of one pool of workers may have.
+#[derive(Debug)]
+pub(crate) struct Slots {
+    regular: Seats,
+    surplus: Seats,
+}
+
+/// Held while a connection is open.
+#[derive(Debug)]
+pub(crate) struct Slot {
+    pub(crate) surplus: bool,
+    _seat: Seat,
+}
+
+impl Slots {
+    pub(crate) fn new(max: usize) -> Self {
+        let seats = |max| Seats::new("connections", "connections", max);
+        Self { regular: seats(max), surplus: seats(SURPLUS_CONNECTIONS) }
+    }
+
+    pub(crate) fn take(&self) -> Option<Slot> {
+        let take = |from: &Seats, surplus| Some(Slot { surplus, _seat: from.try_take()? });
+        take(&self.regular, false).or_else(|| take(&self.surplus, true))
+    }
+}
+
+/// The refusals at one bound.
+#[derive(Debug)]
+pub(crate) struct Refusals {
+    total: IntCounter,
+    last: Mutex<Option<Instant>>,
+}
+
+impl Refusals {
+    pub(crate) fn count(&self) {
+        self.total.inc();
+        *self.last.lock() = Some(Instant::now());
+    }
+
+    fn concern(&self, code: &'static str, what: &str, advice: &str) -> Option<Concern<'static>> {
+        let ago = (*self.last.lock())?.elapsed();
+        (ago < RECENT).then(|| Concern {
+            severity: Severity::Warning,
+            code: code.into(),
+            message: format!("This node refused {what}, last {} s ago. {advice}", ago.as_secs())
+                .into(),
+            value: self.total.get(),
+            threshold: 0,
+        })
+    }
+}

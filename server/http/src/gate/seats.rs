@@ -1,0 +1,65 @@
+//! Bounds on what is open or in memory at once.
+
+use crate::failure::Fault;
+use bytes::Bytes;
+use leasehold_wire::Code;
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// How many requests of one kind are served at once.
+#[derive(Debug)]
+pub(crate) struct Seats {
+    /// The `reason` of a refusal: `dashboard` for its bounds, else the same as `what`.
+    reason: &'static str,
+    what: &'static str,
+    pub(crate) max: usize,
+    free: Arc<Semaphore>,
+}
+
+/// Held while a request is served.
+#[derive(Debug)]
+pub(crate) struct Seat {
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Seats {
+    pub(super) fn new(reason: &'static str, what: &'static str, max: usize) -> Self {
+        Self { reason, what, max, free: Arc::new(Semaphore::new(max.min(Semaphore::MAX_PERMITS))) }
+    }
+
+    pub(crate) fn try_take(&self) -> Option<Seat> {
+        Some(Seat { _permit: Arc::clone(&self.free).try_acquire_owned().ok()? })
+    }
+
+    pub(crate) fn take(&self) -> Result<Seat, Fault> {
+        let Self { reason, what, max, .. } = *self;
+        self.try_take().ok_or_else(|| {
+            let who = if reason == what { "node" } else { reason };
+            let detail = format!("the {who} is busy with {max} other {what}: try again");
+            Fault::at_bound(Code::Overloaded, reason, max, detail)
+        })
+    }
+
+    pub(super) async fn wait(&self) -> Seat {
+        let permit = Arc::clone(&self.free).acquire_owned().await;
+        Seat { _permit: permit.expect("the semaphore is never closed") }
+    }
+}
+
+impl Seat {
+    /// Ties the seat to an upload, because a compilation outlives a client that hangs up.
+    pub(crate) fn hold(self, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(Held { bytes, _seat: self })
+    }
+}
+
+struct Held {
+    bytes: Bytes,
+    _seat: Seat,
+}
+
+impl AsRef<[u8]> for Held {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}

@@ -1,0 +1,137 @@
+//! Judges renewals where a binding asks for it, and runs them.
+//!
+//! A lease is renewed if no policy refuses any of its grants. A refusal ends nothing: the lease
+//! runs to its deadline. A policy that fails or is slow never blocks a renewal.
+
+use super::terms;
+use super::{Judge, Verdict, merge, retain_allowed};
+use crate::failure::{self, Fault};
+use leasehold_core::LeaseId;
+use leasehold_core::command::{Acquire, Caller, GrantRef};
+use leasehold_core::outcome::{Grant, Refusal};
+use leasehold_node::{Call, Failure, Renewed};
+use leasehold_wire::PolicyOperation;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+/// How long the renewals of one request are judged. The rest pass: their leases are running out.
+const BUDGET: Duration = Duration::from_millis(100);
+
+impl Judge {
+    pub(crate) async fn renew(
+        &self,
+        call: Call,
+        grant: GrantRef,
+        ttl_ms: Option<u64>,
+    ) -> Result<Renewed, Fault> {
+        if let Some(mut renewals) = self.renewals(call).await? {
+            Box::pin(renewals.grant(&grant, ttl_ms)).await?;
+        }
+        Ok(self.node.renew(call, grant, ttl_ms).await?)
+    }
+
+    pub(crate) async fn keep_alive(
+        &self,
+        call: Call,
+        caller: Caller,
+        mut leases: Vec<LeaseId>,
+    ) -> Result<Vec<Verdict<Renewed>>, Fault> {
+        let mut verdicts = vec![Ok(()); leases.len()];
+        if let Some(mut renewals) = self.renewals(call).await? {
+            for (lease, verdict) in leases.iter().zip(&mut verdicts) {
+                *verdict = Box::pin(renewals.lease(&caller, *lease, None)).await;
+            }
+        }
+        retain_allowed(&mut leases, &verdicts);
+        Ok(merge(verdicts, self.node.keep_alive(call, caller, leases).await?, |_, ()| {}))
+    }
+
+    /// `None` if no binding asks for renewals.
+    pub(super) async fn renewals(&self, call: Call) -> Result<Option<Renewals<'_>>, Failure> {
+        let asked = self.may_have_policies()?
+            && self.policies.sync().await.is_ok()
+            && self.policies.engine.judges_renewals();
+        let until = || Instant::now() + BUDGET;
+        Ok(asked.then(|| Renewals { judge: self, call, until: until(), overdue: false }))
+    }
+}
+
+/// Judges the renewals of one request. What the node will refuse anyway passes.
+pub(super) struct Renewals<'a> {
+    judge: &'a Judge,
+    call: Call,
+    until: Instant,
+    /// Set after a step, so that the first is always taken.
+    overdue: bool,
+}
+
+impl Renewals<'_> {
+    pub(super) async fn grant(&mut self, named: &GrantRef, new_ttl_ms: Option<u64>) -> Verdict {
+        match self.judge.node.live_grant(named.token) {
+            Some(grant) if grant.resource == named.resource && !grant.draining => {
+                // Renewing one grant renews its whole lease.
+                self.lease(&named.caller, grant.lease, new_ttl_ms.filter(|_| grant.single)).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// A repeat of a granted acquire restarts the TTL, so it is a renewal too.
+    pub(super) async fn repeat(&mut self, acquire: &Acquire) -> Verdict {
+        let Some(token) = self.judge.node.token_of(acquire) else { return Ok(()) };
+        let caller = Caller { principal: acquire.owner.principal.clone(), client: None };
+        self.grant(&GrantRef { resource: acquire.resource.clone(), token, caller }, None).await
+    }
+
+    async fn lease(&mut self, caller: &Caller, lease: LeaseId, new_ttl_ms: Option<u64>) -> Verdict {
+        let node = &self.judge.node;
+        let live = node.live_lease(lease).filter(|(owner, _)| caller.is(owner));
+        let Some((_, ttl_ms)) = live else { return Ok(()) };
+        if self.overdue {
+            return self.pass_unjudged();
+        }
+        for grant in node.lease_grants(lease, usize::MAX).iter().filter(|grant| !grant.draining) {
+            if self.overdue {
+                return self.pass_unjudged();
+            }
+            let verdict = self.one(grant, ttl_ms, new_ttl_ms).await;
+            self.overdue = Instant::now() >= self.until;
+            verdict.map_err(|mut problem| {
+                problem.detail =
+                    format!("{} is not renewed: {}", grant.resource, problem.detail).into();
+                problem.token = Some(grant.token.0);
+                problem
+            })?;
+        }
+        Ok(())
+    }
+
+    async fn one(&self, grant: &Grant, ttl_ms: u64, new_ttl_ms: Option<u64>) -> Verdict {
+        let (judge, host) = (self.judge, &self.judge.policies);
+        let Some(chain) = host.engine.chain(grant.resource.as_str(), PolicyOperation::Renew) else {
+            tokio::task::coop::consume_budget().await;
+            return Ok(());
+        };
+        // Other requests of this thread wait for one chain at most.
+        tokio::task::yield_now().await;
+        let input = judge.input_of_renewal(self.call, grant, new_ttl_ms.unwrap_or(ttl_ms));
+        let Ok(judged) = timeout_at(self.until, judge.run(chain, input)).await else {
+            return self.pass_unjudged();
+        };
+        let terms = judged?;
+        match judge.ttl_cap_ms(&terms) {
+            Some(cap_ms) if new_ttl_ms.is_some_and(|new| new > cap_ms) => {
+                let mut problem =
+                    failure::problem(Failure::Refused(Refusal::TtlAboveCap { cap_ms }));
+                terms::name_cause(&mut problem, &terms);
+                Err(Box::new(problem))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn pass_unjudged(&self) -> Verdict {
+        self.judge.renewals_unjudged.inc();
+        Ok(())
+    }
+}

@@ -1,0 +1,79 @@
+//! Requests that other nodes have forwarded.
+
+use crate::app::App;
+use crate::caller::{Caller, Role};
+use crate::door::{self, Arrival, Origin};
+use crate::failure::Fault;
+use crate::request::head;
+use crate::route::Serves;
+use crate::trace::TraceId;
+use actix_http::RequestHead;
+use futures_util::future::BoxFuture;
+use futures_util::stream;
+use leasehold_core::Principal;
+use leasehold_node::{AnswerForwarded, Call, Failure, Forwarded, ForwardedAnswer};
+use std::sync::{Arc, Weak};
+use std::time::Instant;
+
+/// The node's callback. It is weak, because the application owns the node, which owns this.
+pub(crate) struct Peers(pub(crate) Weak<App>);
+
+impl AnswerForwarded for Peers {
+    fn answer(&self, forwarded: Forwarded) -> BoxFuture<'static, ForwardedAnswer> {
+        match self.0.upgrade() {
+            Some(app) => Box::pin(answer(app, forwarded)),
+            None => Box::pin(std::future::ready(self.failed(Failure::ShuttingDown))),
+        }
+    }
+
+    fn failed(&self, failure: Failure) -> ForwardedAnswer {
+        Fault::from(failure).answer(TraceId::random()).into()
+    }
+}
+
+async fn answer(app: Arc<App>, forwarded: Forwarded) -> ForwardedAnswer {
+    app.metrics.forwarded_in.inc();
+    let Forwarded { method, target, body, elapsed, remaining, .. } = &forwarded;
+    let refuse = |fault, trace| {
+        door::refusal(&app, fault, trace, method, target.split('?').next().unwrap_or_default())
+    };
+    let Some((head, caller)) = read(&forwarded) else {
+        // A peer forwards only what it has parsed, so this is a bug in one of the two nodes.
+        let fault = Fault::internal("a request from another node cannot be read".to_owned());
+        return refuse(fault, TraceId::random()).into();
+    };
+    // This ignores the transit time between the nodes. That is safe: the client's validity ends
+    // slightly earlier, and its deadline slightly later.
+    let now = Instant::now();
+    let call = Call {
+        received: now.checked_sub(*elapsed).unwrap_or(now),
+        deadline: remaining.and_then(|remaining| now.checked_add(remaining)),
+    };
+    let found = app.find(Serves::Calls, &head);
+    let row = found.index.map(|index| &app.table[index]);
+    let mut span = app.spans.begin(now, &head, row.as_ref().ok().map(|row| &row.route), true);
+    let (origin, trace) = (Origin::Peer { caller: &caller, call, body }, span.context);
+    let answered = match row {
+        Ok(row) => {
+            let arrival = Arrival { origin, row, head: &head, segments: &found.segments, trace };
+            let chunks = &mut stream::empty();
+            door::enter(&app, arrival, chunks, |it| span.describe(it), door::no_pages).await
+        }
+        Err(fault) => Err(fault),
+    };
+    let problem = answered.as_ref().err().map(|fault| fault.problem.code);
+    let answer = answered.unwrap_or_else(|fault| refuse(fault, trace.trace));
+    span.end(&answer, problem);
+    answer.into()
+}
+
+fn read(forwarded: &Forwarded) -> Option<(RequestHead, Caller)> {
+    let Forwarded { method, target, headers, principal, role, source, .. } = forwarded;
+    let mut head = head::of_call(method, target, headers).ok()?;
+    head.peer_addr = *source;
+    let (principal, role) = (Principal::parse(principal).ok()?, Role::parse(role)?);
+    Some((head, Caller { principal, role, source: *source }))
+}
+
+#[cfg(test)]
+mod tests;

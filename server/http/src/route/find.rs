@@ -1,0 +1,90 @@
+//! Finds the route of a request.
+//!
+//! Actix's router runs a regular expression for each path with a variable. That would be a large
+//! part of the cost of a keep-alive.
+
+use super::{Gives, Route};
+use crate::failure::Fault;
+use actix_http::RequestHead;
+use actix_web::dev::Url;
+use actix_web::http::Method;
+
+/// Which routes an origin may ask for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Serves {
+    Everything,
+    OnlyApi,
+    OnlyOps,
+    /// What the dashboard and other nodes call. They cannot take an endless stream.
+    Calls,
+}
+
+impl Serves {
+    fn takes(self, route: &Route) -> bool {
+        match self {
+            Self::Everything => true,
+            Self::OnlyApi => !route.is_ops(),
+            Self::OnlyOps => route.is_ops(),
+            Self::Calls => !route.is_ops() && !route.is_dashboard() && route.gives != Gives::Events,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Found {
+    /// The position of the route, or a 404 or 405.
+    pub(crate) index: Result<usize, Fault>,
+    /// The variable segments of the path, such as `{id}`, in order.
+    pub(crate) segments: Vec<String>,
+    /// Whether the path is the dashboard's, whatever the method.
+    pub(crate) is_dashboard: bool,
+}
+
+/// A path without variables wins over one with. `HEAD` is answered like `GET`.
+pub(crate) fn find<'r>(
+    routes: impl Iterator<Item = &'r Route> + Clone,
+    serves: Serves,
+    head: &RequestHead,
+    wants_html: impl Fn() -> bool,
+) -> Found {
+    let decoded = head.uri.path().contains('%').then(|| Url::new(head.uri.clone()));
+    let path = decoded.as_ref().map_or(head.uri.path(), Url::path);
+    // For a client that does not ask for HTML, such a path does not exist.
+    let exists =
+        |route: &&Route| serves.takes(route) && (route.gives != Gives::Html || wants_html());
+    let literal = routes.clone().filter(|route| route.path == path).find(exists);
+    let matched = literal.filter(|_| !path.contains('{')).map(|route| (route, Vec::new()));
+    let matched = matched.or_else(|| {
+        routes.clone().filter(exists).find_map(|route| Some((route, capture(route.path, path)?)))
+    });
+    let Some((first, segments)) = matched else {
+        return Found { index: Err(Fault::not_found()), segments: Vec::new(), is_dashboard: false };
+    };
+    let wanted = if head.method == Method::HEAD { &Method::GET } else { &head.method };
+    let index = routes.clone().position(|it| it.path == first.path && it.method == *wanted);
+    let index = index.ok_or_else(|| {
+        let at_path = routes.filter(|route| route.path == first.path);
+        let mut allow: Vec<&str> = at_path.map(|route| route.method.as_str()).collect();
+        if allow.contains(&"GET") {
+            allow.push("HEAD");
+        }
+        Fault::method_not_allowed(allow.join(", "))
+    });
+    Found { index, segments, is_dashboard: first.is_dashboard() }
+}
+
+/// The variable segments, if the path matches. `{name}` is one segment, and `{name:.*}` the rest.
+fn capture(mut pattern: &str, mut path: &str) -> Option<Vec<String>> {
+    let mut segments = Vec::new();
+    while let Some((literal, variable)) = pattern.split_once('{') {
+        path = path.strip_prefix(literal)?;
+        let (name, after) = variable.split_once('}')?;
+        let end = match name.ends_with(":.*") {
+            true => path.len(),
+            false => Some(path.find('/').unwrap_or(path.len())).filter(|end| *end > 0)?,
+        };
+        segments.push(path[..end].to_owned());
+        (pattern, path) = (after, &path[end..]);
+    }
+    (pattern == path).then_some(segments)
+}

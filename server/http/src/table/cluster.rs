@@ -1,0 +1,98 @@
+//! The routes of the cluster.
+
+use crate::app::Row;
+use crate::caller::Permission;
+use crate::handlers::{cluster, lift_hold};
+use crate::route::{Class, Mark, Route};
+use leasehold_wire::{self as wire, Code};
+
+pub(super) fn rows() -> Vec<Row> {
+    vec![
+        Route::new("GET /v1/cluster", "cluster", Permission::Operate, Class::Read)
+            .here()
+            .mark(Mark::Diagnosis)
+            .about(
+                "Cluster status",
+                "The answering node asks all others at once; one that does not answer within a \
+                 second is `unreachable`. Needs no leader.",
+            )
+            .gives::<wire::ClusterStatus<'_>>()
+            .to(cluster::get),
+        Route::new("POST /v1/cluster/add", "add-node", Permission::Administer, Class::Release)
+            .revised(false)
+            .about(
+                "Add a node",
+                "It has to be running at this address, empty, under an id that no node of this \
+                 cluster had before. It becomes a learner: it gets everything and has no vote yet. \
+                 A node that is a member already stays what it is. Goes into the audit.",
+            )
+            .takes::<wire::AddNode<'_>>()
+            .gives::<wire::NodeChanged>()
+            .fails([(409, Code::Conflict)])
+            .to(cluster::add),
+        Route::new(
+            "POST /v1/cluster/promote",
+            "promote-node",
+            Permission::Administer,
+            Class::Release,
+        )
+        .revised(false)
+        .about(
+            "Promote a learner",
+            "Once it has caught up. A voter stays one. Goes into the audit.",
+        )
+        .takes::<wire::ChangeNode<'_>>()
+        .gives::<wire::NodeChanged>()
+        .fails([(404, Code::NotFound), (409, Code::Conflict)])
+        .to(cluster::promote),
+        Route::new(
+            "POST /v1/cluster/remove",
+            "remove-node",
+            Permission::Administer,
+            Class::Release,
+        )
+        .revised(false)
+        .about(
+            "Remove a node",
+            "Reachable or not, the leader as well. Refused where the voters that remain would \
+                 have no majority that answers. The node says so and stops. Goes into the audit.",
+        )
+        .takes::<wire::ChangeNode<'_>>()
+        .gives::<wire::NodeChanged>()
+        .fails([(404, Code::NotFound), (409, Code::Conflict)])
+        .to(cluster::remove),
+        Route::new(
+            "POST /v1/cluster/transfer",
+            "transfer-leadership",
+            Permission::Operate,
+            Class::Release,
+        )
+        .revised(false)
+        .about(
+            "Transfer leadership",
+            "What is on its way is answered first, so it costs clients less than an election. \
+                 The body may be left out: the voter that has caught up furthest takes over. Goes \
+                 into the audit.",
+        )
+        .may_take::<wire::TransferLeadership<'_>>()
+        .gives::<wire::LeadershipTransferred>()
+        .fails([(404, Code::NotFound), (409, Code::Conflict)])
+        .to(cluster::transfer),
+        Route::new(
+            "POST /v1/cluster/lift-hold",
+            "lift-hold",
+            Permission::Administer,
+            Class::Release,
+        )
+        .revised(false)
+        .about(
+            "End a hold early",
+            "After a restore, or when the end of the log may be lost, nothing is granted until \
+                 every lock that is not on record has expired. Lift that only if all holders have \
+                 stopped, or a fence guards all that they write. Goes into the audit.",
+        )
+        .takes::<wire::LiftHold<'_>>()
+        .gives::<wire::HoldLifted>()
+        .to(lift_hold::post),
+    ]
+}

@@ -1,0 +1,73 @@
+//! The routes of watches and the history of grants.
+
+use super::parameters::{client_filter, cursor, domain, limit, prefix, query, resource, text};
+use crate::app::Row;
+use crate::caller::Permission;
+use crate::handlers::{grants, watch};
+use crate::route::{Class, Gives, Mark, Parameter, Route, Where};
+use leasehold_wire::schema::{self, Schemas};
+use leasehold_wire::{self as wire, Code};
+use serde_json::{Value, json};
+
+pub(super) fn rows() -> Vec<Row> {
+    let last_event_id = Parameter::new(
+        Where::Header,
+        "Last-Event-ID",
+        "The same as `from`: what an event source sends when it connects again.",
+        json!({ "type": "string" }),
+    );
+    let exact = json!({ "type": "integer", "minimum": 1, "maximum": schema::EXACT_MAX });
+    vec![
+        Route::new("GET /v1/watch", "watch", Permission::Read, Class::Read)
+            .here()
+            .about(
+                "Watch changes",
+                "Server-sent events, in order and without holes, of at most one of `resource`, \
+                 `prefix` and `domain`. `id:` is the revision, `event:` the kind, `data:` an \
+                 `Event`. Where changes cannot be told any more, the kind is `gap` and the data a \
+                 `Gap`. A comment comes at least every 15 seconds. With HTTP/1.0 the stream ends \
+                 with its connection.",
+            )
+            .with([
+                resource("Only this one."),
+                prefix("Only resources whose name starts so."),
+                domain("Only resources of this domain."),
+                text("from", "The revision after which to begin; left out: with what comes next."),
+                last_event_id,
+            ])
+            .gives_as(Gives::Events, events)
+            .fails([(429, Code::Shed)])
+            .to(watch::get),
+        Route::new("GET /v1/grants", "grants", Permission::Read, Class::Read)
+            .mark(Mark::Paged)
+            .about(
+                "List grants",
+                "Those that are live, then those that have ended and are remembered, each newest \
+                 first. With a `token` it is that one, or a problem whose `reason` is \
+                 `never_issued`, `forgotten` or `other_resource`; with `at` beside it, the grant \
+                 says whether it was `valid` then.",
+            )
+            .with([
+                resource("Only those of this resource."),
+                query("token", "Only the one with this token.", exact),
+                client_filter(),
+                query(
+                    "at",
+                    "Only those that were valid at this time, which is past. It needs a time zone.",
+                    json!({ "type": "string", "format": "date-time" }),
+                ),
+                limit(),
+                cursor(),
+            ])
+            .gives::<wire::Page<'_, wire::GrantRecord<'_>>>()
+            .fails([(404, Code::NotFound)])
+            .to(grants::list),
+    ]
+}
+
+/// No schema can refer to the data of an event, but the document lists their shapes.
+fn events(schemas: &mut Schemas) -> Value {
+    schemas.answer::<wire::Event<'_>>();
+    schemas.answer::<wire::Gap<'_>>();
+    json!({ "type": "string" })
+}

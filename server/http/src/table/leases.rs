@@ -1,0 +1,66 @@
+//! The routes of leases.
+
+use super::parameters::{client_filter, client_id, consistency, cursor, lease_id, limit, reason};
+use crate::app::Row;
+use crate::caller::Permission;
+use crate::handlers::leases;
+use crate::request::ignored;
+use crate::route::{Class, Mark, Route};
+use leasehold_wire::{self as wire, Code};
+
+pub(super) fn rows() -> Vec<Row> {
+    vec![
+        Route::new("POST /v1/leases", "open-lease", Permission::Lock, Class::Acquire)
+            .about(
+                "Open a lease",
+                "Acquires can name it, and then one heartbeat keeps all their grants.",
+            )
+            .takes::<wire::OpenLease<'_>>()
+            .gives::<wire::LeaseOpened<'_>>()
+            .fails([(429, Code::Shed)])
+            .to(leases::open),
+        Route::new("POST /v1/leases/{id}/keep-alive", "keep-alive", Permission::Lock, Class::Renew)
+            .about("Renew a lease", "The body may be left out.")
+            .with([lease_id()])
+            .may_take::<wire::KeepAlive<'_>>()
+            .gives::<wire::KeptAlive<'_>>()
+            .fails([
+                (403, Code::PolicyDenied),
+                (404, Code::NotFound),
+                (410, Code::LeaseEnded),
+                (429, Code::Shed),
+            ])
+            .to(leases::keep_alive),
+        Route::new("POST /v1/leases/keep-alive", "keep-alive-many", Permission::Lock, Class::Renew)
+            .about(
+                "Renew many leases",
+                "Each has an outcome of its own, in the order of the request.",
+            )
+            .takes_bulk::<wire::KeepAliveMany<'_>>()
+            .gives::<wire::KeptAliveMany<'_>>()
+            .to(leases::keep_alive_many),
+        Route::new("GET /v1/leases/{id}", "lease", Permission::Lock, Class::Read)
+            .about("Get a lease", "With its grants and what it waits for.")
+            .with([lease_id()])
+            .gives::<wire::Lease<'_>>()
+            .fails([(404, Code::NotFound), (410, Code::LeaseEnded)])
+            .to(leases::get),
+        Route::new("GET /v1/leases", "leases", Permission::Operate, Class::Read)
+            .mark(Mark::Paged)
+            .about("List leases", "Everybody's; for operators.")
+            .with([client_filter(), limit(), cursor(), consistency()])
+            .gives::<wire::Page<'_, wire::Lease<'_>>>()
+            .to(leases::list),
+        Route::new("DELETE /v1/leases/{id}", "end-lease", Permission::Lock, Class::Release)
+            .warns(ignored::client_beside_reason)
+            .about("End a lease", "Gives back all its grants and all its places in lines.")
+            .with([
+                lease_id(),
+                client_id("The label of the client; compared if it is given."),
+                reason("Ends a lease of somebody else, for operators; goes into the audit."),
+            ])
+            .gives::<wire::LeaseEnded>()
+            .fails([(404, Code::NotFound), (410, Code::LeaseEnded)])
+            .to(leases::end),
+    ]
+}

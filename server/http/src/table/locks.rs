@@ -1,0 +1,154 @@
+//! The routes of locks.
+
+use super::parameters::{
+    client_filter, client_id, consistency, cursor, domain, idempotency_key, limit, name_part,
+    prefix, query, resource, words,
+};
+use crate::app::Row;
+use crate::caller::Permission;
+use crate::handlers::{acquire, batch, cancel_wait, fence, locks, release, renew, why};
+use crate::request::ignored;
+use crate::route::{Class, Mark, Route};
+use leasehold_wire::schema::{self, REQUEST_ID_MAX};
+use leasehold_wire::{self as wire, Code};
+
+pub(super) fn rows() -> Vec<Row> {
+    vec![
+        Route::new("POST /v1/acquire-lock", "acquire-lock", Permission::Lock, Class::Acquire)
+            .mark(Mark::Grants)
+            .about(
+                "Acquire a lock",
+                "Tries once, or stands in line for up to `wait_ms`. Either `ttl_ms` opens a lease \
+                 for this grant alone, or `lease_id` attaches it to one that is open. With a \
+                 `request_id` the request can be repeated: it gets the same grant, never a second \
+                 one.\n\n\
+                 Proxies cut a silent request, often after 50 or 60 seconds. Wait in parts: send a \
+                 `wait_ms` of at most 25000 with a `request_id` and `keep_place`, and repeat the \
+                 request at once after each `wait_timeout`. It keeps its place in line. A request \
+                 that visibly came through a proxy waits for at most 58 seconds.",
+            )
+            .with([idempotency_key()])
+            .takes::<wire::Acquire<'_>>()
+            .gives::<wire::Grant<'_>>()
+            .header(
+                "Fencing-Token",
+                false,
+                "The token, for storage, where the grant is exclusive. A shared grant fences \
+                 nothing.",
+            )
+            .fails([
+                (403, Code::PolicyDenied),
+                (404, Code::NotFound),
+                (409, Code::Held),
+                (409, Code::WaitTimeout),
+                (409, Code::WouldDeadlock),
+                (409, Code::Conflict),
+                (410, Code::GrantEnded),
+                (410, Code::LeaseEnded),
+                (422, Code::RequestIdReused),
+                (429, Code::Shed),
+                (503, Code::PolicyUnavailable),
+            ])
+            .to(acquire::post),
+        Route::new("POST /v1/renew-lock", "renew-lock", Permission::Lock, Class::Renew)
+            .about(
+                "Renew a lock",
+                "Moves the end of the grant's lease to a full time to live from now.",
+            )
+            .takes::<wire::Renew<'_>>()
+            .gives::<wire::Renewed<'_>>()
+            .fails([
+                (403, Code::PolicyDenied),
+                (409, Code::NotHolder),
+                (409, Code::Conflict),
+                (410, Code::GrantEnded),
+                (429, Code::Shed),
+            ])
+            .to(renew::post),
+        Route::new("POST /v1/release-lock", "release-lock", Permission::Lock, Class::Release)
+            .about("Release a lock", "May be repeated: whoever gave it back before is told so.")
+            .takes::<wire::Release<'_>>()
+            .gives::<wire::Released>()
+            .fails([(409, Code::NotHolder), (410, Code::GrantEnded)])
+            .to(release::post),
+        Route::new("POST /v1/cancel-wait", "cancel-wait", Permission::Lock, Class::Release)
+            .about(
+                "Cancel a wait",
+                "Ends the wait of a request that was sent with a `request_id`, and gives up its \
+                 place.",
+            )
+            .takes::<wire::CancelWait<'_>>()
+            .gives::<wire::WaitCancelled>()
+            .fails([(404, Code::NotFound), (409, Code::Conflict), (410, Code::GrantEnded)])
+            .to(cancel_wait::post),
+        Route::new("POST /v1/batch", "batch", Permission::Lock, Class::Acquire)
+            .mark(Mark::Grants)
+            .about(
+                "Run a batch",
+                "Operations in order, without waits, each with an outcome of its own. A batch with \
+                 a mistake in it is not begun.",
+            )
+            .takes_bulk::<wire::Batch<'_>>()
+            .gives::<wire::BatchResults<'_>>()
+            .to(batch::post),
+        Route::new("GET /v1/lock", "lock", Permission::Read, Class::Read)
+            .about("Get a lock", "Who holds it and who stands in line.")
+            .with([resource("Which lock.").required(), consistency()])
+            .gives::<wire::Lock<'_>>()
+            .to(locks::one),
+        Route::new("GET /v1/lock/why", "why", Permission::Read, Class::Read)
+            .about(
+                "Explain a wait",
+                "Where a client stands with a lock, and what is in its way. Names the client, the \
+                 request, or both.",
+            )
+            .with([
+                resource("Which lock.").required(),
+                client_id("Which client."),
+                query("request_id", "Which request.", schema::name(REQUEST_ID_MAX).to_value()),
+            ])
+            .gives::<wire::Why<'_>>()
+            .to(why::get),
+        Route::new("GET /v1/locks", "locks", Permission::Read, Class::Read)
+            .mark(Mark::Paged)
+            .warns(ignored::prefix_outside_domain)
+            .about("List locks", "Those that are held or waited for, by name.")
+            .with([
+                prefix("Only those whose name starts so."),
+                domain("Only those of this domain: what stands before the first `/`."),
+                client_filter(),
+                words(
+                    "state",
+                    "`held`: somebody holds it; `contended`: somebody waits for it.",
+                    &["held", "contended"],
+                ),
+                name_part(
+                    "search",
+                    "Only those whose name contains this, in any case. Unlike `prefix`, it may \
+                     have to read every name.",
+                ),
+                words(
+                    "sort",
+                    "`waiters`: the longest queue first; `oldest`: the longest held first; \
+                     `newest`: the latest grant first. A lock that changes its place meanwhile may \
+                     be missed or repeated.",
+                    &["name", "waiters", "oldest", "newest"],
+                ),
+                limit(),
+                cursor(),
+                consistency(),
+            ])
+            .gives::<wire::Page<'_, wire::LockSummary<'_>>>()
+            .to(locks::list),
+        Route::new("POST /v1/fence/check", "fence-check", Permission::Read, Class::Read)
+            .about(
+                "Check a token",
+                "For storage that cannot remember the largest token that it saw. Weaker than a \
+                 check inside the write itself: between the answer and the write the grant may \
+                 end.",
+            )
+            .takes::<wire::FenceCheck<'_>>()
+            .gives::<wire::FenceChecked>()
+            .to(fence::check),
+    ]
+}

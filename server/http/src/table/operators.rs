@@ -1,0 +1,111 @@
+//! The routes for operators.
+
+use super::parameters::{
+    binary, client_filter, consistency, cursor, domain, if_match, if_none_match, limit, reason,
+};
+use crate::app::Row;
+use crate::caller::Permission;
+use crate::handlers::{audit, backup, clients, domains, force_release};
+use crate::route::{Class, Gives, Mark, Parameter, Route};
+use leasehold_wire::schema::Schemas;
+use leasehold_wire::{self as wire, Code};
+use serde_json::{Value, json};
+
+pub(super) fn rows() -> Vec<Row> {
+    vec![
+        Route::new("GET /v1/clients", "clients", Permission::Operate, Class::Read)
+            .mark(Mark::Paged)
+            .about("List clients", "Those that hold or want anything.")
+            .with([client_filter(), limit(), cursor(), consistency()])
+            .gives::<wire::Page<'_, wire::ClientSummary<'_>>>()
+            .to(clients::list),
+        Route::new("GET /v1/domains", "domains", Permission::Read, Class::Read)
+            .about(
+                "Get domain settings",
+                "Of one domain if it is named; otherwise a page of all that have any.",
+            )
+            .with([domain_name(), limit(), cursor()])
+            .gives_as(Gives::Json, one_or_all)
+            .header("ETag", false, "The version of the one domain.")
+            .fails([(404, Code::NotFound)])
+            .to(domains::get),
+        Route::new("PUT /v1/domains", "set-domain", Permission::Administer, Class::Acquire)
+            .about(
+                "Set domain settings",
+                "What is left out is as the service has it. Goes into the audit.",
+            )
+            .with([
+                domain_name().required(),
+                reason("Why, for the audit."),
+                if_match(),
+                if_none_match(),
+            ])
+            .takes::<wire::SetDomain>()
+            .gives::<wire::Domain<'_>>()
+            .header("ETag", true, "The new version.")
+            .fails([
+                (404, Code::NotFound),
+                (412, Code::PreconditionFailed),
+                (428, Code::PreconditionRequired),
+                (429, Code::Shed),
+            ])
+            .to(domains::put),
+        Route::new("DELETE /v1/domains", "reset-domain", Permission::Administer, Class::Acquire)
+            .about(
+                "Reset domain settings",
+                "From then on it is as the service has it. Goes into the audit.",
+            )
+            .with([domain_name().required(), reason("Why, for the audit."), if_match()])
+            .gives::<wire::DomainReset<'_>>()
+            .fails([
+                (404, Code::NotFound),
+                (412, Code::PreconditionFailed),
+                (428, Code::PreconditionRequired),
+            ])
+            .to(domains::delete),
+        Route::new(
+            "POST /v1/lock/force-release",
+            "force-release",
+            Permission::Operate,
+            Class::Release,
+        )
+        .about(
+            "Force release a lock",
+            "`drain` lets it run to its deadline, so that nobody overlaps; `now` lets the next \
+                 client in at once, and then only fencing stops the old holder. Goes into the \
+                 audit.",
+        )
+        .takes::<wire::ForceRelease<'_>>()
+        .gives::<wire::ForceReleased>()
+        .fails([(409, Code::NotHolder), (409, Code::Conflict), (410, Code::GrantEnded)])
+        .to(force_release::post),
+        Route::new("GET /v1/backup", "backup", Permission::Operate, Class::Read)
+            .here()
+            .revised(true)
+            .about(
+                "Download a backup",
+                "All that was answered before this was asked for, by any node. The file has \
+                 checksums and an end of its own, so one that was cut off is seen as such; \
+                 `leasehold restore` takes it.",
+            )
+            .gives_as(Gives::File, binary)
+            .fails([(503, Code::Overloaded)])
+            .to(backup::get),
+        Route::new("GET /v1/audit", "audit", Permission::Operate, Class::Read)
+            .mark(Mark::Paged)
+            .about("List audit records", "Newest first.")
+            .with([limit(), cursor()])
+            .gives::<wire::Page<'_, wire::AuditRecord<'_>>>()
+            .to(audit::list),
+    ]
+}
+
+fn domain_name() -> Parameter {
+    domain("Which domain.")
+}
+
+fn one_or_all(schemas: &mut Schemas) -> Value {
+    let one = schemas.answer::<wire::Domain<'static>>();
+    let all = schemas.answer::<wire::Page<'static, wire::Domain<'static>>>();
+    json!({ "anyOf": [one, all] })
+}

@@ -1,0 +1,122 @@
+//! The routes of policies and their bindings.
+
+use super::parameters::{binary, cursor, if_match, if_none_match, limit, reason};
+use crate::app::Row;
+use crate::caller::Permission;
+use crate::handlers::{bindings, policies};
+use crate::route::{Body, Class, Mark, Parameter, Route, Where};
+use leasehold_wire::{self as wire, Code, schema};
+use schemars::SchemaGenerator;
+
+/// From a route that calls a policy.
+const CALL: [(u16, Code); 2] = [(422, Code::InvalidPolicy), (503, Code::PolicyUnavailable)];
+
+pub(super) fn rows() -> Vec<Row> {
+    let rehearse = |line, name| {
+        one(line, name, Permission::Operate, Class::Read)
+            .mark(Mark::NotWhileDraining)
+            .with([version()])
+            .fails(CALL)
+    };
+    let rebind = |line, name| {
+        change(line, name, Class::Release)
+            .mark(Mark::NotWhileDraining)
+            .with([if_match()])
+            .fails([(412, Code::PreconditionFailed), (428, Code::PreconditionRequired)])
+    };
+    let tagged = |route: Route| {
+        route.gives::<wire::Binding>().header("ETag", true, "The revision of the binding.")
+    };
+    vec![
+        list("GET /v1/policies", "policies", "List policies")
+            .gives::<wire::Page<'_, wire::Policy>>()
+            .to(policies::list),
+        one("GET /v1/policies/{name}", "policy", Permission::Read, Class::Read)
+            .about("Get a policy", "Its versions, and their state on each node.")
+            .gives::<wire::Policy>()
+            .to(policies::get),
+        change("POST /v1/policies/{name}/versions", "upload-policy", Class::Acquire)
+            .about(
+                "Upload a version of a policy",
+                "The body is a component, or a core module that carries its component type: at \
+                 most 1 MiB, or 32 MiB with `--large-policies`. The same bytes again give the same \
+                 version. It judges nothing until it is bound. A refusal names the failed check in \
+                 `reason`.",
+            )
+            .takes_as(Body::Wasm, binary)
+            .gives::<wire::PolicyUploaded>()
+            .fails(CALL)
+            .to(policies::upload),
+        change("DELETE /v1/policies/{name}/versions/{version}", "delete-policy", Class::Acquire)
+            .about("Delete a version of a policy", "Not while a binding uses it.")
+            .with([version()])
+            .gives::<wire::PolicyDeleted>()
+            .to(policies::delete),
+        rehearse("POST /v1/policies/{name}/versions/{version}/test", "test-policy")
+            .about("Test a policy", "Nothing is locked or recorded.")
+            .takes::<wire::TestPolicy>()
+            .gives::<wire::PolicyTested>()
+            .to(policies::test),
+        rehearse("POST /v1/policies/{name}/versions/{version}/backtest", "backtest-policy")
+            .about(
+                "Back-test a policy",
+                "Shows which of the leader's recent verdicts it would have changed.",
+            )
+            .may_take::<wire::Backtest>()
+            .gives::<wire::Backtested>()
+            .fails([(409, Code::Conflict)])
+            .to(policies::backtest),
+        list("GET /v1/bindings", "bindings", "List bindings")
+            .gives::<wire::Page<'_, wire::Binding>>()
+            .to(bindings::list),
+        tagged(one("GET /v1/bindings/{name}", "binding", Permission::Read, Class::Read))
+            .about("Get a binding", "With its earlier revisions.")
+            .to(bindings::get),
+        tagged(rebind("PUT /v1/bindings/{name}", "set-binding"))
+            .about(
+                "Bind a policy to resources",
+                "The policy checks the settings first. The change applies to the next request.",
+            )
+            .with([if_none_match()])
+            .takes::<wire::SetBinding>()
+            .fails(CALL)
+            .to(bindings::put),
+        rebind("DELETE /v1/bindings/{name}", "delete-binding")
+            .about("Delete a binding", "Its earlier revisions go with it.")
+            .gives::<wire::BindingDeleted>()
+            .to(bindings::delete),
+        tagged(rebind("POST /v1/bindings/{name}/rollback", "rollback-binding"))
+            .about(
+                "Roll back a binding",
+                "One write that runs no policy, so it also works while the current one fails.",
+            )
+            .may_take::<wire::Rollback>()
+            .to(bindings::rollback),
+    ]
+}
+
+fn list(line: &'static str, name: &'static str, summary: &'static str) -> Route {
+    Route::new(line, name, Permission::Read, Class::Read)
+        .mark(Mark::Paged)
+        .about(summary, "In the order of their names.")
+        .with([limit(), cursor()])
+}
+
+/// A route with a `{name}`.
+fn one(line: &'static str, name: &'static str, permission: Permission, class: Class) -> Route {
+    let schema = schema::policy_name(&mut SchemaGenerator::default()).to_value();
+    Route::new(line, name, permission, class)
+        .with([Parameter::new(Where::Path, "name", "Its name.", schema)])
+        .fails([(404, Code::NotFound)])
+}
+
+fn change(line: &'static str, name: &'static str, class: Class) -> Route {
+    one(line, name, Permission::Administer, class)
+        .with([reason("Why, for the audit.")])
+        .fails([(409, Code::Conflict), (429, Code::Shed)])
+}
+
+fn version() -> Parameter {
+    let schema = schema::serial(&mut SchemaGenerator::default()).to_value();
+    Parameter::new(Where::Path, "version", "Which version.", schema)
+}

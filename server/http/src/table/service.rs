@@ -1,0 +1,128 @@
+//! The routes of health, metrics, statistics and the OpenAPI document.
+
+use super::parameters::{client_id, domain, limit, query, resource, text, words};
+use crate::app::Row;
+use crate::caller::Permission;
+use crate::handlers::resource_metrics::{LIMIT_DEFAULT, LIMIT_MAX};
+use crate::handlers::telemetry::stage_words;
+use crate::handlers::{about, health, resource_metrics, telemetry};
+use crate::openapi;
+use crate::request::ignored;
+use crate::route::{Class, Gives, Mark, Parameter, Route};
+use leasehold_wire::{self as wire, Code};
+use serde_json::json;
+
+pub(super) fn rows() -> Vec<Row> {
+    let resources =
+        json!({ "type": "integer", "minimum": 1, "maximum": LIMIT_MAX, "default": LIMIT_DEFAULT });
+    vec![
+        Route::new("GET /v1/metrics/resources", "resource-metrics", Permission::Read, Class::Read)
+            .revised(false)
+            .mark(Mark::Paged)
+            .about(
+                "Metrics of single resources",
+                "The longest queues and the oldest grants, in the text format of Prometheus.",
+            )
+            .with([query("limit", "The most resources of each of the two kinds.", resources)])
+            .gives_as(Gives::Text, |_| json!({ "type": "string" }))
+            .to(resource_metrics::get),
+        Route::new("GET /v1/openapi.json", "openapi", Permission::None, Class::Read)
+            .here()
+            .about("OpenAPI document", "OpenAPI 3.1, for anybody.")
+            .gives_as(Gives::Json, |_| json!({ "type": "object" }))
+            .to(openapi::get),
+        Route::new("GET /v1/stats", "stats", Permission::Read, Class::Read)
+            .here()
+            .about("Statistics", "What there is, and how long requests take.")
+            .gives::<wire::Stats<'_>>()
+            .to(about::stats),
+        Route::new("GET /v1/performance", "performance", Permission::Read, Class::Read)
+            .here()
+            .about(
+                "Latency over time",
+                "Percentiles by operation, stage and domain, from the merged histograms of all \
+                 nodes. They may be two seconds old.",
+            )
+            .with([
+                window(),
+                domain("Restricts `acquire`, `release`, `renew` and `wait` to this domain."),
+                query(
+                    "stage",
+                    "The stage that comes with its `points`.",
+                    json!({ "type": "string", "enum": stage_words() }),
+                ),
+            ])
+            .gives::<wire::Performance>()
+            .to(telemetry::performance),
+        Route::new("GET /v1/refusals", "refusals", Permission::Read, Class::Read)
+            .here()
+            .about(
+                "Refusals over time",
+                "Counts by reason and domain, and recent examples, from all nodes. They may be two \
+                 seconds old.",
+            )
+            .with([
+                window(),
+                domain("Restricts all but `domains` to this domain."),
+                resource("Only examples of this resource."),
+                client_id("Only examples of this client."),
+                text("policy", "Only examples that this policy caused."),
+                words("kind", "Only examples of this kind.", wire::RefusalKind::WORDS),
+                Parameter { description: "The most examples.", ..limit() },
+            ])
+            .gives::<wire::Refusals>()
+            .to(telemetry::refusals),
+        Route::new("GET /v1/attention", "attention", Permission::Read, Class::Read)
+            .here()
+            .mark(Mark::OnSurplus)
+            .mark(Mark::Diagnosis)
+            .about(
+                "What needs attention",
+                "The worst first, from all members that answer within a second.",
+            )
+            .gives::<wire::Attention<'_>>()
+            .to(about::attention),
+        Route::new("GET /v1/config", "config", Permission::Operate, Class::Read)
+            .here()
+            .about("Settings in force", "Secrets are left out.")
+            .gives::<wire::Config<'_>>()
+            .to(about::config),
+    ]
+}
+
+pub(super) fn health() -> Vec<Row> {
+    let ops = |line, name| Route::new(line, name, Permission::None, Class::Ops).here();
+    let probe = |line, name| ops(line, name).gives::<wire::Health>().fails([(503, Code::NotReady)]);
+    let live = |line, name| {
+        let description = "It fails, with the `reason` `stuck`, while an HTTP worker or a thread \
+                           of the node's runtime has made no progress for 10 seconds.";
+        probe(line, name).mark(Mark::OnSurplus).about("Liveness", description).to(health::live)
+    };
+    vec![
+        live("GET /livez", "livez"),
+        live("GET /healthz", "healthz"),
+        probe("GET /readyz", "readyz")
+            .warns(ignored::unknown_host)
+            .about(
+                "Readiness",
+                "It has applied its log, has no stuck thread, and has not been without a leader \
+                 for long.",
+            )
+            .to(health::ready_to_serve),
+        ops("GET /metrics", "metrics")
+            .mark(Mark::OnSurplus)
+            .about("Metrics", "In the text format of Prometheus.")
+            .gives_as(Gives::Text, |_| json!({ "type": "string" }))
+            .to(health::metrics),
+    ]
+}
+
+fn window() -> Parameter {
+    let schema = json!({
+        "type": "integer",
+        "minimum": wire::Window::MIN_MS,
+        "maximum": wire::Window::MAX_MS,
+        "default": wire::Window::DEFAULT_MS,
+    });
+    query("window_ms", "How far to look back. It is rounded up to whole steps.", schema)
+}
