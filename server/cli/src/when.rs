@@ -23,3 +23,17 @@ pub(crate) fn ago(time: Time) -> String {
 pub(crate) fn both(time: Time) -> String {
     format!("{} ({time})", ago(time))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_shown_relative_to_now() {
+        let now = now();
+        assert!(ago(Time(now.0 - 3_600_000)).starts_with("1h"));
+        assert!(ago(Time(now.0 + 3_700_000)).starts_with("in 1h"));
+        assert_eq!(ago(Time(now.0 + 3_000)), "now");
+        assert!(both(Time(0)).ends_with("(1970-01-01T00:00:00.000Z)"));
+    }
+}
