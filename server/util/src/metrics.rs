@@ -88,7 +88,7 @@ impl Maker<'_> {
         self.register(HistogramVec::new(opts, labels)?)
     }
 
-    /// A field of [`declare_metrics`](crate::declare_metrics) that is not one metric.
+    /// A field of [`declare_metrics`] that is not one metric.
     pub fn part<T>(self, make: impl FnOnce(Self) -> Result<T>) -> Result<T> {
         make(self)
     }
