@@ -357,6 +357,20 @@ tests:
           - { labels: '{alertname="LeaseholdOperationsFailing", job="leasehold"}', value: 1 }
       - { eval_time: 7m, expr: *firing }
 
+  - name: the gate sheds briefly, then for long under two leaders
+    interval: 1m
+    input_series:
+      - *up
+      - { series: 'leasehold_gate_state{job="leasehold", instance="a", state="shedding"}', values: 1x3 0 1x2 stale }
+      - { series: 'leasehold_gate_state{job="leasehold", instance="b", state="shedding"}', values: _x8 1x3 0x4 }
+    promql_expr_test:
+      - { eval_time: 9m, expr: *firing }
+      - eval_time: 10m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="LeaseholdOverloaded", job="leasehold"}', value: 1 }
+      - { eval_time: 13m, expr: *firing }
+
   - name: one full queue does not page
     interval: 1m
     input_series:

@@ -216,6 +216,15 @@ groups:
           description: One node shed {{ $value | printf "%.0f" }} in 5 minutes.
           runbook_url: docs/runbooks.md#leaseholdshedding
 
+      - alert: LeaseholdOverloaded
+        expr: max by (job) (leasehold_gate_state{state="shedding"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Cluster {{ $labels.job }} is asked for more than its log can do.
+          description: Its leader has refused acquires for 5 minutes.
+          runbook_url: docs/runbooks.md#leaseholdoverloaded
+
       - alert: LeaseholdAcquireSlow
         expr: |
           (job:leasehold_acquires_slow:increase5m >= 10)

@@ -11,7 +11,7 @@ groups:
       - record: job:leasehold_operations_failed:rate2m
         expr: |
           sum by (job) (rate(leasehold_operations_total{outcome="unavailable"}[2m]))
-          + sum by (job) (rate(leasehold_shed_total{reason=~"capacity|connections|overloaded"}[2m]))
+          + sum by (job) (rate(leasehold_shed_total{reason=~"capacity|connections|overloaded|timeout"}[2m]))
 
       - record: job:leasehold_operations_failed:ratio_rate2m
         expr: job:leasehold_operations_failed:rate2m / (job:leasehold_operations:rate2m > 0)

@@ -1,4 +1,4 @@
-// The performance and shedding pages.
+// The performance, shedding and domains pages.
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
@@ -42,6 +42,28 @@ for (const js of [true, false]) {
     assert.equal(await page.innerText(".segments [aria-current]"), "15 min");
   });
 
+  test(`a domain's settings are saved, survive a conflict and are reset ${mode}`, async (t) => {
+    const settings = async () => await node.get("/v1/domains", { domain: odd });
+    const page = await open(t, node.ui("domains"), { js });
+    await type(page.getByLabel("Domain", { exact: true }), odd);
+    await enter(page.getByRole("button", { name: "Edit" }));
+    await type(page.getByLabel("Share"), "4");
+    await page.getByLabel("Latency beside a flood").selectOption("strict");
+    await type(page.getByLabel("Reason"), "month end");
+    await node.command("domains", "set", odd, "--share=2");
+    await enter(page.getByRole("button", { name: "Save" }));
+    await shows(page, "Share now");
+    assert.equal((await settings()).share, 2);
+    await enter(page.getByRole("button", { name: "Save" }));
+    await shows(page, "Settings saved");
+    const { share, strict_latency } = await settings();
+    assert.deepEqual([share, strict_latency], [4, true]);
+    await enter(page.getByRole("link", { name: "Reset" }));
+    await type(page.getByLabel("Reason"), "it is over");
+    await enter(page.getByRole("button", { name: "Reset" }));
+    await shows(page, "No domain has settings");
+  });
+
   test(`a client's denial leads to its policy ${mode}`, async (t) => {
     const policy = `tickets-${js}`;
     await node.command("policy", "push", policy, guest("required-metadata"));
@@ -54,7 +76,7 @@ for (const js of [true, false]) {
 
     const page = await open(t, node.ui("shedding"), { js });
     await shows(page, "latecomer");
-    assert.equal(await page.innerText(".chart-legend"), "Denied by policy");
+    assert.equal(await page.innerText("#refusals .chart-legend"), "Denied by policy");
     await type(page.getByLabel("Client", { exact: true }), odd);
     await enter(page.getByRole("button", { name: "Filter" }));
     const row = page.locator("#recent tbody tr");

@@ -36,6 +36,7 @@ const lists = [
   "history",
   "performance",
   "shedding",
+  "domains",
   "policies",
   "cluster",
   "audit",

@@ -175,6 +175,18 @@ fn a_second_restore_starts_higher_on_a_clock_that_is_behind() {
 }
 
 #[test]
+fn a_backup_keeps_the_share_of_a_domain() {
+    let (home, server) = (tempfile::tempdir().expect("a directory"), server());
+    let (path, file) = ("/v1/domains?domain=pay", home.path().join("backup"));
+    server.client().call("PUT", path, &[("If-None-Match", "*")], br#"{"share":4}"#).ok();
+    back_up(&server, &file);
+    let (mut server, dir) = wipe(server);
+    document(&restore(&file, &dir, &["--token-floor", "7000", "--no-wait"]));
+    server.restart();
+    assert_eq!(server.client().get(path).ok()["share"], 4);
+}
+
+#[test]
 fn a_service_restored_without_a_wait_grants_at_once() {
     let home = tempfile::tempdir().expect("a directory");
     let (server, file) = small(home.path());

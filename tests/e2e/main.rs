@@ -16,6 +16,7 @@ mod exec_terminal;
 mod exits;
 mod fairness;
 mod freeze;
+mod gate;
 mod golden;
 mod grants;
 mod holders;
@@ -64,7 +65,7 @@ fn server() -> Server {
     configured().start()
 }
 
-/// A server to configure before it starts.
+/// A server to configure before it starts. Its gate takes a busy machine for no brownout.
 fn configured() -> Builder {
-    Server::builder(LEASEHOLD)
+    Server::builder(LEASEHOLD).flag("--propose-delay-max-ms", HOUR_MS)
 }

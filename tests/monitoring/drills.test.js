@@ -125,6 +125,19 @@ drill("the leader's disk fills up, then all do", async (t) => {
   await clears("DiskLow");
 });
 
+drill("the disks are too slow for the clients' deadlines", async (t) => {
+  t.after(() => disks.forEach((disk) => disk.delaySyncs(0)));
+  for (const disk of disks) disk.delaySyncs(260);
+  let sent = 0;
+  const acquire = async () => {
+    const body = JSON.stringify({ resource: `orders/${sent++}`, client_id: "hasty", ttl_ms: 2000 });
+    const request = { method: "POST", headers: { "Leasehold-Timeout-Ms": "100" }, body };
+    await (await fetch(`${first.url}/v1/acquire-lock`, request)).text();
+  };
+  t.after(repeat(acquire, 20));
+  await fires("Overloaded");
+});
+
 drill("a client leaks connections", async (t) => {
   const leak = async () => {
     const socket = connect(port(first), "127.0.0.1").on("error", () => {});

@@ -4,6 +4,7 @@
 export const EMPTY_WHEN_HEALTHY = [
   "admission: Refusals by bound",
   "admission: Shed by domain",
+  "admission: Time to refuse",
   "annotation: New leader",
   "annotation: Restart",
   "overview: Firing alerts",

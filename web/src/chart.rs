@@ -21,6 +21,7 @@ pub(crate) enum Kind {
 pub(crate) enum Unit {
     Micros,
     PerSecond,
+    Plain,
 }
 
 impl Unit {
@@ -30,6 +31,7 @@ impl Unit {
             Self::Micros => (value / 1e3, " ms"),
             Self::PerSecond if value >= 999.5 => (value / 1e3, "k/s"),
             Self::PerSecond => (value, "/s"),
+            Self::Plain => (value, ""),
         }
     }
 
@@ -38,6 +40,7 @@ impl Unit {
         let (value, unit) = self.scale(value);
         match value {
             ..=0.0 => format!("0{unit}"),
+            _ if self == Self::Plain && value.fract() == 0.0 => crate::format::number(value as u64),
             ..0.005 => format!("<0.01{unit}"),
             ..9.995 => format!("{value:.2}{unit}"),
             ..99.95 => format!("{value:.1}{unit}"),
@@ -93,7 +96,7 @@ impl Chart<'_> {
         let low = values.iter().copied().reduce(f64::min)?;
         let high = values.iter().copied().reduce(f64::max)?;
         // On a linear axis one election would flatten an hour of latencies.
-        let spread = self.kind == Kind::Lines && self.unit == Unit::Micros && high > low * 50.0;
+        let spread = self.kind == Kind::Lines && self.unit != Unit::PerSecond && high > low * 50.0;
         Some(if spread { Axis::decades(low, high) } else { Axis::linear(high) })
     }
 

@@ -22,6 +22,8 @@ notices! {
     Bound "bound" "Binding saved.";
     RolledBack "rolled-back" "Binding rolled back.";
     Unbound "unbound" "Binding removed.";
+    DomainSet "domain-set" "Settings saved.";
+    DomainReset "domain-reset" "The domain has the defaults again.";
     NodeAdded "added" "The node is a member.";
     NodePromoted "promoted" "Node promoted to voter.";
     NodeRemoved "removed" "Node removed.";

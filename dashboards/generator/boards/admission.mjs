@@ -22,9 +22,40 @@ export default dashboard({
         empty: "No operations",
       }),
       graph("Shed by reason", {
-        help: "queue_full is one busy lock, client is one busy client, capacity is a bound of the service.",
+        help: "queue_full is one busy lock, client is one busy client, domain is one flood, overloaded and timeout are a slow log.",
         show: { "{{reason}}": rate("leasehold_shed_total", "reason") },
         unit: "ops",
+      }),
+    ],
+    "How much does the gate take?",
+    [
+      graph("Limit and in flight", {
+        help: "Acquires on the leader. The limit falls to what the log can do once they queue up.",
+        show: { limit: "max(leasehold_gate_limit)", "in flight": "max(leasehold_gate_in_flight)" },
+      }),
+      graph("Gradient", {
+        help: "1 while acquires wait no longer than their log entry takes.",
+        show: { gradient: "min(leasehold_gate_gradient)" },
+      }),
+      graph("State", {
+        help: "Shedding: it refuses the excess. Stalled: the disk or the quorum does not answer.",
+        show: {
+          "{{state}}": 'max by (state) (leasehold_gate_state{state!="normal"})',
+          "domains held back": "max(leasehold_gate_domains_held_back)",
+        },
+      }),
+    ],
+    [
+      graph("Measured cost", {
+        help: "A batch costs a sync and a round trip. If it has risen, look at the disks and the network.",
+        show: { "{{of}}": "max by (of) (leasehold_gate_cost_seconds)" },
+        unit: "s",
+      }),
+      graph("Time to refuse", {
+        help: "Inside the node. Above 0.1 ms the node lacks CPU.",
+        show: { "P99.9": quantile(0.999, "leasehold_gate_refusal_seconds") },
+        unit: "s",
+        empty: "Nothing shed",
       }),
     ],
     "Who is affected?",

@@ -3,7 +3,7 @@
 use crate::duration::human;
 use crate::{args, holder, notice};
 use leasehold_client::{Client, Error};
-use leasehold_wire::Lock;
+use leasehold_wire::{Lock, WhyWithWait};
 use std::future::pending;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -42,10 +42,19 @@ pub(crate) fn for_service(client: &Client) -> String {
 /// The line of a command that asks for a lock.
 pub(crate) async fn for_lock(client: &Client, resource: &str, wait: Duration) -> String {
     let waiting = format!("waiting up to {} for {resource}", human(args::ms(wait)));
-    match client.with_budget(LOOKUP).failing_fast(Duration::ZERO).lock(resource).await {
+    let client = &client.with_budget(LOOKUP).failing_fast(Duration::ZERO);
+    let query = [("resource", resource), ("client_id", client.client_id())];
+    let why = client.get::<WhyWithWait<'static>>("/v1/lock/why", &query);
+    let (lock, why) = tokio::join!(client.lock(resource), why);
+    let left = why.ok().and_then(|why| why.predicted_wait_ms);
+    // Whole seconds: it is an estimate.
+    let left = left.map(|ms| format!("; about {} to go", human(ms.div_ceil(1_000).max(1) * 1_000)));
+    match lock {
         Err(Error::Unavailable { detail, .. }) => format!("{}: {detail}", for_service(client)),
         _ if wait.is_zero() => for_service(client),
-        Ok(lock) if !lock.holders.is_empty() => format!("{waiting}: {}", blockers(&lock)),
+        Ok(lock) if !lock.holders.is_empty() => {
+            format!("{waiting}: {}{}", blockers(&lock), left.unwrap_or_default())
+        }
         _ => waiting,
     }
 }

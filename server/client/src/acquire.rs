@@ -48,6 +48,7 @@ pub struct Acquire {
     claim: Option<Duration>,
     request_id: Option<String>,
     keep_place: bool,
+    shed_early: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -72,6 +73,7 @@ impl Client {
             claim: None,
             request_id: None,
             keep_place: false,
+            shed_early: false,
         }
     }
 
@@ -164,6 +166,14 @@ impl Acquire {
         self
     }
 
+    /// Fails at once with [`Error::Shed`] if the lock's queue is full, or if its recent holds say
+    /// that the wait is too short. The prediction applies to a wait of at most 25 s without
+    /// [`Acquire::keep_place`]. A service of release 0.2.0 refuses it as [`Error::Invalid`].
+    pub fn shed_early(mut self) -> Self {
+        self.shed_early = true;
+        self
+    }
+
     /// Acquires the lock and returns a guard that renews it.
     ///
     /// # Errors
@@ -211,7 +221,9 @@ impl Acquire {
                 // If a policy has shortened the wait, it is over.
                 Err(Error::WaitTimeout(problem)) if !last && problem.policy.is_none() => {}
                 // A refusal without `retry_after_ms` is permanent.
-                Err(full @ Error::Shed(_)) if !left.is_zero() && full.retry_after().is_some() => {
+                Err(full @ Error::Shed(_))
+                    if !left.is_zero() && !self.shed_early && full.retry_after().is_some() =>
+                {
                     let left = wait_ends.saturating_duration_since(Instant::now());
                     sleep(backoff::pause(SPREAD, full.retry_after()).min(left)).await;
                     continue;
@@ -256,7 +268,7 @@ impl Acquire {
             Basis::LeaseId(id) => (None, Some(id.as_str().into())),
         };
         let pair = |(name, value): &(String, String)| (name.clone().into(), value.clone().into());
-        let body = wire::Acquire {
+        let body = wire::AcquireLock {
             resource: self.resource.as_str().into(),
             client_id: self.client.client_id().into(),
             ttl_ms,
@@ -266,6 +278,7 @@ impl Acquire {
             request_id: Some(request_id.into()),
             claim_ms: self.claim.map(ms),
             keep_place,
+            shed_early: self.shed_early && !keep_place && !wait.is_zero(),
             holding: self.holding.iter().map(held).collect(),
             metadata: (!self.metadata.is_empty())
                 .then(|| Metadata(self.metadata.iter().map(pair).collect())),

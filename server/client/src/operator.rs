@@ -10,8 +10,9 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::pages::Pages;
 use crate::wire::{
-    AddNode, ChangeNode, Cluster, Domain, DomainReset, ForceRelease, ForceReleased, HoldLifted,
-    LeadershipTransferred, LiftHold, NodeChanged, SetDomain, TransferLeadership,
+    AddNode, ChangeNode, Cluster, Domain, DomainReset, DomainSettings, ForceRelease, ForceReleased,
+    HoldLifted, LeadershipTransferred, LiftHold, NodeChanged, SetDomain, SetDomainSettings,
+    TransferLeadership,
 };
 use hyper::Method;
 
@@ -122,6 +123,18 @@ impl Client {
         reason: Option<&str>,
     ) -> Result<Answer<Domain<'static>>, Error> {
         self.run(change(Method::PUT, domain, None, reason)?.json(settings)?).await
+    }
+
+    /// As [`Client::set_domain`], or without a `version` as [`Client::create_domain`], with the
+    /// domain's share too.
+    pub async fn set_domain_settings(
+        &self,
+        domain: &str,
+        settings: &SetDomainSettings,
+        version: Option<&str>,
+        reason: Option<&str>,
+    ) -> Result<Answer<DomainSettings<'static>>, Error> {
+        self.run(change(Method::PUT, domain, version, reason)?.json(settings)?).await
     }
 
     /// Removes a domain's settings if its version is `version`. `reason` goes into the audit

@@ -480,7 +480,7 @@ impl Command {
     pub const SECOND: u16 = 2;
     /// Adds the catalog, and shortens a single lease to its cap.
     pub const THIRD: u16 = 3;
-    /// Adds [`Action::Hold`] and [`Action::LiftHold`].
+    /// Adds [`Action::Hold`], [`Action::LiftHold`] and the shares of domains.
     pub const FOURTH: u16 = 4;
     /// The highest version that this build applies.
     pub const NEWEST: u16 = Self::FOURTH;
@@ -506,6 +506,9 @@ impl Command {
             Self::WriteCatalog(_) => Self::THIRD,
             Self::Administer(order) => match order.action {
                 Action::Hold { .. } | Action::LiftHold => Self::FOURTH,
+                Action::SetDomain { limits: Some(limits), .. } if limits.share.is_set() => {
+                    Self::FOURTH
+                }
                 Action::ChangeCatalog { .. } => Self::THIRD,
                 Action::ChangeCluster { stage: Stage::Done, .. } => Self::SECOND,
                 Action::ChangeCluster { .. }

@@ -68,6 +68,10 @@ impl Digest {
             Row::Domain { domain, settings } => {
                 let queue_max = settings.limits.queue_max.map(u64::from);
                 self.word(3).text(domain).word(settings.version.0).maybe(queue_max);
+                let share = settings.limits.share;
+                if share.is_set() {
+                    self.maybe(share.weight.map(u64::from)).word(u64::from(share.strict));
+                }
             }
             Row::Lease(lease) => self.lease(lease),
             Row::Grant(grant) => self.grant(grant),

@@ -92,4 +92,24 @@ pub struct DomainSettings {
 pub struct DomainLimits {
     /// Tickets per resource.
     pub queue_max: Option<u32>,
+    /// From command version 4 on. No rule reads it.
+    #[serde(skip)]
+    pub share: Share,
+}
+
+/// What the leader's gate gives a domain while more is asked than the log can do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Share {
+    /// Its weight among the domains.
+    pub weight: Option<u32>,
+    /// A flatter latency beside a flood, at the flood's cost.
+    pub strict: bool,
+}
+
+impl Share {
+    /// Whether it differs from that of a domain without settings.
+    #[must_use]
+    pub fn is_set(self) -> bool {
+        self != Self::default()
+    }
 }

@@ -157,7 +157,13 @@ impl ResourceName {
     /// The unit of isolation: the part before the first slash.
     #[must_use]
     pub fn domain(&self) -> &str {
-        match self.0.split_once('/') {
+        Self::domain_of(&self.0)
+    }
+
+    /// The same for a text that may not be a valid name.
+    #[must_use]
+    pub fn domain_of(text: &str) -> &str {
+        match text.split_once('/') {
             Some((domain, _)) if !domain.is_empty() => domain,
             _ => DEFAULT_DOMAIN,
         }

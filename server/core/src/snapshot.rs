@@ -66,6 +66,12 @@ impl Frozen {
         self.0.head.level
     }
 
+    /// Whether a domain has a share.
+    #[must_use]
+    pub fn has_shares(&self) -> bool {
+        self.0.domains.values().any(|settings| settings.limits.share.is_set())
+    }
+
     /// The catalog in it.
     #[must_use]
     pub fn catalog(&self) -> &Catalog {

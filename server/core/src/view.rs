@@ -10,6 +10,7 @@ use crate::name::{Owner, RequestId, ResourceName};
 use crate::outcome::{Bound as BoundOf, Grant, Refusal};
 use crate::row::{Got, LostGrant, Ticket};
 use crate::state::{Content, Item, Lease, Lock, Request, RequestKey};
+use std::cmp::Reverse;
 use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -150,6 +151,37 @@ impl LockTable {
     #[must_use]
     pub fn queue_len(&self, resource: &ResourceName) -> usize {
         self.state.queue_len(resource)
+    }
+
+    /// The most waiters for a resource.
+    #[must_use]
+    pub fn queue_max(&self, resource: &ResourceName) -> u32 {
+        self.state.queue_max(resource)
+    }
+
+    /// The holds that must end before a waiter is granted, the present one included. Readers in a
+    /// row count as one. Without a `ticket` the waiter is new.
+    #[must_use]
+    pub fn holds_ahead(
+        &self,
+        resource: &ResourceName,
+        mode: Mode,
+        priority: u8,
+        ticket: Option<TicketId>,
+    ) -> usize {
+        /// Bounds the time of the read. A longer wait is underestimated.
+        const WAITERS_MAX: usize = 4_096;
+        let Some(lock) = self.state.locks.get(resource) else { return 0 };
+        let own = (Reverse(priority), ticket.unwrap_or(TicketId(u64::MAX)));
+        let ahead = lock.queue.iter().flat_map(|queue| queue.attached.range(..own));
+        let modes = ahead.take(WAITERS_MAX).map(|(_, mode)| *mode).chain([mode]);
+        let held = if lock.shared { Mode::Shared } else { Mode::Exclusive };
+        let (mut holds, mut before) = (0, (!lock.holders.is_empty()).then_some(held));
+        for mode in modes {
+            let follows = |before| (before, mode) != (Mode::Shared, Mode::Shared);
+            holds += usize::from(before.replace(mode).is_some_and(follows));
+        }
+        holds
     }
 
     /// The catalog.

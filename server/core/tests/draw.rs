@@ -6,7 +6,7 @@ use leasehold_core::command::{
     Acquire, Action, Basis, Caller, ClusterChange, Command, Expected, ForceWhen, GrantRef, Holding,
     LeftHow, Metadata, Mode, OpenLease, Stage,
 };
-use leasehold_core::limits::{DomainLimits, Limits};
+use leasehold_core::limits::{DomainLimits, Limits, Share};
 use leasehold_core::name::{ClientId, Owner, Principal, RequestId, ResourceName};
 use leasehold_core::outcome::Grant;
 use leasehold_core::row::Ticket;
@@ -368,8 +368,10 @@ fn set_domain(seed: Seed, table: &LockTable) -> Command {
     };
     order(Action::SetDomain {
         domain: Arc::from(domain),
-        limits: (!seed.pick.is_multiple_of(3))
-            .then(|| DomainLimits { queue_max: (seed.pick % 3 == 1).then_some(2) }),
+        limits: (!seed.pick.is_multiple_of(3)).then(|| DomainLimits {
+            queue_max: (seed.pick % 3 == 1).then_some(2),
+            share: Share { weight: (seed.pick % 5 == 1).then_some(3), strict: seed.pick % 7 == 1 },
+        }),
         expected,
     })
 }

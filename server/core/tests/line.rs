@@ -7,7 +7,7 @@
 //! open ID by=A ttl=N [meta=..] end ID [by=A]               continue ID
 //! cancel REQ by=A              detach TICKET N             leave TICKET N HOW
 //! expire ID ID ..              drained T                   passon T N
-//! trim ended=N history=N       limits k=N ..               domain D queue_max=N|none [if=N|absent]
+//! trim ended=N history=N       limits k=N ..               domain D queue_max=N|none [share=N] [strict] [if=N|absent]
 //! confirm ID T,T               level N                     unhold
 //! hold FLOOR TTL               lift
 //! floor N                      renewed ID:MS ID:MS ..
@@ -22,7 +22,7 @@ use leasehold_core::command::{
     Acquire, Action, Administer, Basis, Caller, CatalogAudit, ClusterChange, Command, Expected,
     ForceWhen, GrantRef, Holding, LeftHow, Metadata, Mode, OpenLease, Stage, WriteCatalog,
 };
-use leasehold_core::limits::{DomainLimits, Limits};
+use leasehold_core::limits::{DomainLimits, Limits, Share};
 use leasehold_core::name::{ClientId, Owner, Principal, RequestId, ResourceName};
 use leasehold_core::{ClusterId, LeaseId, Restore, Revision, TicketId, Token};
 use std::sync::Arc;
@@ -246,7 +246,8 @@ fn domain_limits(words: &Words<'_>) -> Option<DomainLimits> {
     if words.has("none") {
         return None;
     }
-    Some(DomainLimits { queue_max: words.number("queue_max") })
+    let share = Share { weight: words.number("share"), strict: words.has("strict") };
+    Some(DomainLimits { queue_max: words.number("queue_max"), share })
 }
 
 /// The limits with some of them changed.

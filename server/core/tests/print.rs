@@ -129,11 +129,12 @@ pub(crate) fn action(action: &Action) -> String {
         Action::LiftHold => "lift".to_owned(),
         Action::RevokeLease { lease } => format!("revoke {:x}", lease.0),
         Action::SetDomain { domain, limits, expected } => {
-            let limits = match limits.map(|limits| limits.queue_max) {
-                Some(Some(max)) => format!(" queue_max={max}"),
-                Some(None) => String::new(),
-                None => " none".to_owned(),
-            };
+            let limits = limits.map_or(" none".to_owned(), |limits| {
+                let queue_max = limits.queue_max.map(|max| format!(" queue_max={max}"));
+                let share = limits.share.weight.map(|weight| format!(" share={weight}"));
+                let strict = limits.share.strict.then(|| " strict".to_owned());
+                [queue_max, share, strict].into_iter().flatten().collect()
+            });
             let expected = match expected {
                 Expected::Any => String::new(),
                 Expected::Absent => " if=absent".to_owned(),

@@ -92,7 +92,11 @@ impl Forwarder for FakePeers {
         }
     }
 
-    fn forward(&self, request: Forwarded) -> BoxFuture<'static, Result<ForwardedAnswer, Failure>> {
+    fn forward(
+        &self,
+        request: Forwarded,
+        _: leasehold_node::Priority,
+    ) -> BoxFuture<'static, Result<ForwardedAnswer, Failure>> {
         self.seen.send(PeerEvent::Received(Box::new(request))).expect("the test listens");
         let (leader, seen) = (self.leader_now(), self.seen.clone());
         if let Leader::Replaced(..) = leader {

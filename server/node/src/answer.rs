@@ -27,6 +27,32 @@ impl Call {
     pub fn now() -> Self {
         Self { received: runtime::now(), deadline: None }
     }
+
+    pub(crate) fn give_up_at(self) -> Instant {
+        self.deadline.unwrap_or(self.received + ANSWER_WITHIN)
+    }
+}
+
+/// How an acquire waits for its lock.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Wait {
+    /// For how long; 0 tries once.
+    pub ms: u64,
+    /// It is refused at once if the lock will not be its own by then.
+    pub shed_early: bool,
+}
+
+/// A waiter that was not queued, and when it would fit.
+#[derive(Debug, Clone)]
+pub struct WaitRefused {
+    /// The bound of the queue if that is full; otherwise the wait would be too long.
+    pub queue_max: Option<u64>,
+    /// The waiters, with those that are not applied yet.
+    pub queue_length: usize,
+    /// How long it would wait.
+    pub predicted_ms: u64,
+    /// When the wait would fit into its time.
+    pub retry_after_ms: u64,
 }
 
 /// How long a grant or lease is valid. The client's figures already exclude a margin for clock
@@ -86,6 +112,8 @@ pub struct WaitTimeout {
     pub holders_total: usize,
     /// The number of waiters.
     pub queue_length: usize,
+    /// When the same wait would fit, if that can be predicted.
+    pub retry_after_ms: Option<u64>,
 }
 
 /// A holder as other clients see it.
@@ -181,6 +209,8 @@ pub enum Failure {
     },
     /// The wait is over without a grant.
     WaitTimeout(Box<WaitTimeout>),
+    /// The wait was not begun.
+    WaitRefused(Box<WaitRefused>),
     /// The grant asked about is not live.
     Gone(Gone),
     /// `holding` names a grant that is not the caller's.
@@ -201,7 +231,9 @@ pub enum Failure {
         /// The version that is in force.
         level: u16,
     },
-    /// The queue of proposals is full.
+    /// The gate did not take the command.
+    Gate(Box<leasehold_gate::Refusal>),
+    /// Another bound of the node is reached.
     Overloaded,
     /// The client has as many grants and waiting requests, or leases, as one client may have.
     ClientFull {
@@ -217,7 +249,7 @@ pub enum Failure {
     StorageFull,
     /// The node is stopping.
     ShuttingDown,
-    /// The client's deadline has passed.
+    /// The client's time ended before its request was proposed.
     DeadlinePassed,
     /// The response is too large to forward.
     AnswerTooLarge,
@@ -238,6 +270,8 @@ pub struct LockStatus {
     pub queue_length: usize,
     /// The newest token of this resource that is still known.
     pub last_token: Option<Token>,
+    /// The wait of a new exclusive request.
+    pub prediction: Option<leasehold_gate::Prediction>,
 }
 
 /// A ticket as a reader sees it.

@@ -2,6 +2,7 @@
 
 use crate::token_floor::TokenFloor;
 use leasehold_core::{Command, Limits};
+use leasehold_gate::Settings as QueueSettings;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -173,24 +174,6 @@ impl NodeConfig {
             api_batch_linger_ms: 0,
             ..openraft::Config::default()
         }
-    }
-}
-
-/// How much is queued and batched. Counts are commands.
-#[derive(Debug, Clone, Copy)]
-pub struct QueueSettings {
-    /// Commands that may wait for a batch; acquires are refused from here on.
-    pub queue_max: usize,
-    /// Commands in one batch.
-    pub batch_max: usize,
-    /// Batches in Raft that are not yet applied. More than one helps if a round trip takes longer
-    /// than a sync.
-    pub in_flight_max: usize,
-}
-
-impl Default for QueueSettings {
-    fn default() -> Self {
-        Self { queue_max: 8_192, batch_max: 512, in_flight_max: 1 }
     }
 }
 

@@ -33,6 +33,15 @@ pub struct Forwarded {
     pub remaining: Option<Duration>,
 }
 
+/// How a request travels to the leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Priority {
+    /// It keeps or ends something.
+    First,
+    /// It asks for something new, or reads.
+    Ordinary,
+}
+
 /// The response to a forwarded request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ForwardedAnswer {

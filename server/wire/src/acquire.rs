@@ -10,52 +10,110 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// What is asked for.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(transform = schema::basis)]
-pub struct Acquire<'a> {
-    /// What to lock: 1 to 512 bytes.
-    #[serde(borrow)]
-    #[schemars(schema_with = "schema::resource")]
-    pub resource: Cow<'a, str>,
-    /// The label of the client: 1 to 256 bytes.
-    #[serde(borrow)]
-    #[schemars(schema_with = "schema::client_id")]
-    pub client_id: Cow<'a, str>,
-    /// Opens a lease for this grant alone, with this time to live. Either this or `lease_id`.
-    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "schema::duration_ms")]
-    pub ttl_ms: Option<u64>,
-    /// Attaches the grant to a lease that was opened before.
-    #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "schema::hex_id")]
-    pub lease_id: Option<Cow<'a, str>>,
-    /// Exclusive unless it says otherwise.
-    #[serde(default, skip_serializing_if = "Mode::is_exclusive")]
-    pub mode: Mode,
-    /// How long to stand in line, in milliseconds; 0 tries once.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    #[schemars(range(max = 60_000))]
-    pub wait_ms: u64,
-    /// Makes the request safe to repeat: 1 to 128 bytes.
-    #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "schema::request_id")]
-    pub request_id: Option<Cow<'a, str>>,
-    /// The grant passes on unless a renewal or release arrives within this many milliseconds.
-    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "schema::duration_ms")]
-    pub claim_ms: Option<u64>,
-    /// Keep the place in line for a while when the wait ends without a grant.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub keep_place: bool,
-    /// What the client holds already, so that waits for each other can be seen.
-    #[serde(borrow, default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 256))]
-    pub holding: Vec<Holding<'a>>,
-    /// String pairs to attach.
-    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
-    pub metadata: Option<Metadata<'a>>,
+/// Programs of released clients build an [`Acquire`] field by field, so it can gain none.
+macro_rules! acquire {
+    ($(#[$about:meta])* $name:ident { $($more:tt)* } $($field:expr),*) => {
+        #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+        #[serde(deny_unknown_fields)]
+        #[schemars(transform = schema::basis)]
+        $(#[$about])*
+        pub struct $name<'a> {
+            /// What to lock: 1 to 512 bytes.
+            #[serde(borrow)]
+            #[schemars(schema_with = "schema::resource")]
+            pub resource: Cow<'a, str>,
+            /// The label of the client: 1 to 256 bytes.
+            #[serde(borrow)]
+            #[schemars(schema_with = "schema::client_id")]
+            pub client_id: Cow<'a, str>,
+            /// Opens a lease for this grant alone, with this time to live. Either this or `lease_id`.
+            #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+            #[schemars(schema_with = "schema::duration_ms")]
+            pub ttl_ms: Option<u64>,
+            /// Attaches the grant to a lease that was opened before.
+            #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
+            #[schemars(schema_with = "schema::hex_id")]
+            pub lease_id: Option<Cow<'a, str>>,
+            /// Exclusive unless it says otherwise.
+            #[serde(default, skip_serializing_if = "Mode::is_exclusive")]
+            pub mode: Mode,
+            /// How long to stand in line, in milliseconds; 0 tries once.
+            #[serde(default, skip_serializing_if = "is_zero")]
+            #[schemars(range(max = 60_000))]
+            pub wait_ms: u64,
+            /// Makes the request safe to repeat: 1 to 128 bytes.
+            #[serde(borrow, default, deserialize_with = "text", skip_serializing_if = "Option::is_none")]
+            #[schemars(schema_with = "schema::request_id")]
+            pub request_id: Option<Cow<'a, str>>,
+            /// The grant passes on unless a renewal or release arrives within this many milliseconds.
+            #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+            #[schemars(schema_with = "schema::duration_ms")]
+            pub claim_ms: Option<u64>,
+            /// Keep the place in line for a while when the wait ends without a grant.
+            #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+            pub keep_place: bool,
+            /// What the client holds already, so that waits for each other can be seen.
+            #[serde(borrow, default, skip_serializing_if = "Vec::is_empty")]
+            #[schemars(length(max = 256))]
+            pub holding: Vec<Holding<'a>>,
+            /// String pairs to attach.
+            #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+            pub metadata: Option<Metadata<'a>>,
+            $($more)*
+        }
+
+        impl<'a> Shape<'a> for $name<'a> {
+            const FIELDS: &'static [Field] = &[
+                Field::required("resource", Kind::Text),
+                Field::required("client_id", Kind::Text),
+                Field::optional("ttl_ms", Kind::Count),
+                Field::optional("lease_id", Kind::Text),
+                Field::optional("mode", Kind::Choice(Mode::WORDS)),
+                Field::optional("wait_ms", Kind::Count),
+                Field::optional("request_id", Kind::Text),
+                Field::optional("claim_ms", Kind::Count),
+                Field::optional("keep_place", Kind::Flag),
+                Field::optional("holding", Kind::Objects(HOLDING_FIELDS)),
+                Field::optional("metadata", Kind::TextMap),
+                $($field,)*
+            ];
+        }
+    };
+}
+
+acquire! {
+    /// What is asked for, in a batch or alone.
+    Acquire {}
+}
+
+acquire! {
+    /// What is asked for.
+    #[schemars(rename = "Acquire")]
+    AcquireLock {
+        /// Refuse at once, with `shed`, if the recent holds of the lock say that `wait_ms` is too
+        /// short. It has no effect with `keep_place`.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub shed_early: bool,
+    }
+    Field::optional("shed_early", Kind::Flag)
+}
+
+impl<'a> From<AcquireLock<'a>> for Acquire<'a> {
+    fn from(asked: AcquireLock<'a>) -> Self {
+        Self {
+            resource: asked.resource,
+            client_id: asked.client_id,
+            ttl_ms: asked.ttl_ms,
+            lease_id: asked.lease_id,
+            mode: asked.mode,
+            wait_ms: asked.wait_ms,
+            request_id: asked.request_id,
+            claim_ms: asked.claim_ms,
+            keep_place: asked.keep_place,
+            holding: asked.holding,
+            metadata: asked.metadata,
+        }
+    }
 }
 
 impl Acquire<'_> {
@@ -67,22 +125,6 @@ impl Acquire<'_> {
 
 pub(crate) const HOLDING_FIELDS: &[Field] =
     &[Field::required("resource", Kind::Text), Field::required("token", Kind::Count)];
-
-impl<'a> Shape<'a> for Acquire<'a> {
-    const FIELDS: &'static [Field] = &[
-        Field::required("resource", Kind::Text),
-        Field::required("client_id", Kind::Text),
-        Field::optional("ttl_ms", Kind::Count),
-        Field::optional("lease_id", Kind::Text),
-        Field::optional("mode", Kind::Choice(Mode::WORDS)),
-        Field::optional("wait_ms", Kind::Count),
-        Field::optional("request_id", Kind::Text),
-        Field::optional("claim_ms", Kind::Count),
-        Field::optional("keep_place", Kind::Flag),
-        Field::optional("holding", Kind::Objects(HOLDING_FIELDS)),
-        Field::optional("metadata", Kind::TextMap),
-    ];
-}
 
 /// A grant that the client says it holds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// `GET /v1/domains`, or one item of it.
+/// The part of [`DomainSettings`] that release 0.2.0 knows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Domain<'a> {
     /// Its name: what stands before the first `/` of a resource, or `default`.
@@ -17,6 +17,21 @@ pub struct Domain<'a> {
     pub version: Cow<'a, str>,
 }
 
+/// `GET /v1/domains`, or one item of it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Domain")]
+pub struct DomainSettings<'a> {
+    /// Its name, version and queue.
+    #[serde(flatten)]
+    pub domain: Domain<'a>,
+    /// Its weight among the domains under overload; absent where that is 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub share: Option<u64>,
+    /// It has a flatter latency beside a flood, at the flood's cost.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub strict_latency: bool,
+}
+
 /// `DELETE /v1/domains?domain=`
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DomainReset<'a> {
@@ -26,7 +41,7 @@ pub struct DomainReset<'a> {
     pub reset: bool,
 }
 
-/// `PUT /v1/domains?domain=`: replaces all settings of the domain.
+/// The part of [`SetDomainSettings`] that release 0.2.0 knows.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetDomain {
@@ -38,4 +53,36 @@ pub struct SetDomain {
 
 impl<'a> Shape<'a> for SetDomain {
     const FIELDS: &'static [Field] = &[Field::optional("queue_max", Kind::Count)];
+}
+
+/// `PUT /v1/domains?domain=`: replaces all settings of the domain.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "SetDomain")]
+pub struct SetDomainSettings {
+    /// Waiters for one of its resources, from 1 on; left out: as the service has it.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 4_294_967_295_u64))]
+    pub queue_max: Option<u64>,
+    /// Its weight among the domains while more is asked than the log can do; left out: 1.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1_000))]
+    pub share: Option<u64>,
+    /// Keeps its latency beside a flood within 1.2 times its own instead of twice. The flood then
+    /// gets about an eighth of the log instead of a third.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub strict_latency: bool,
+}
+
+impl SetDomainSettings {
+    /// The largest `share`.
+    pub const SHARE_MAX: u64 = 1_000;
+}
+
+impl<'a> Shape<'a> for SetDomainSettings {
+    const FIELDS: &'static [Field] = &[
+        Field::optional("queue_max", Kind::Count),
+        Field::optional("share", Kind::Count),
+        Field::optional("strict_latency", Kind::Flag),
+    ];
 }

@@ -6,7 +6,7 @@
 //! | [`force_release`], [`domain`], [`cluster`] | what operators ask for |
 //! | [`policy`], [`policy_version`], [`binding`], [`rehearsal`] | what policies see and say, and how they are uploaded, bound and tried |
 //! | [`lock`], [`why`], [`client`], [`page`], [`health`] | what readers get |
-//! | [`event`], [`history`], [`audit`], [`stats`], [`performance`], [`refusals`] | what happened, and how things are |
+//! | [`event`], [`history`], [`audit`], [`stats`], [`performance`], [`refusals`], [`gate`] | what happened, and how things are |
 //! | [`code`], [`problem`] | the one error shape |
 //! | [`parse()`], `diagnose` | strict reading: first fast, then, only after a failure, precise |
 //! | [`mode`], [`metadata`], [`id`], [`time`], `words` | the pieces that several shapes share |
@@ -18,6 +18,8 @@
 //! - A request with an unknown or repeated field, a `null`, or a value of the wrong kind is never
 //!   read as something else. The error names the field and says what is allowed.
 //! - Answers may gain fields, so readers ignore unknown ones.
+//! - A released type gains no field: programs build and match it field by field. A new type holds
+//!   the new fields, and takes over the old one's name in the OpenAPI document.
 //! - Tokens, versions of policies and revisions of bindings are numbers below 2^53; every other
 //!   identifier is an opaque string.
 
@@ -37,6 +39,7 @@ pub mod domain;
 pub mod event;
 pub mod fence;
 pub mod force_release;
+pub mod gate;
 pub mod health;
 pub mod history;
 pub mod id;
@@ -59,7 +62,7 @@ pub mod stats;
 pub mod time;
 pub mod why;
 
-pub use acquire::{Acquire, Grant, Holding, PolicyVerdict};
+pub use acquire::{Acquire, AcquireLock, Grant, Holding, PolicyVerdict};
 pub use audit::AuditRecord;
 pub use batch::{Batch, BatchResult, BatchResults, Operation};
 pub use binding::{
@@ -73,10 +76,11 @@ pub use cluster::{
     LiftHold, NodeChanged, NodeRole, NodeStanding, NodeStatus, TransferLeadership,
 };
 pub use code::Code;
-pub use domain::{Domain, DomainReset, SetDomain};
+pub use domain::{Domain, DomainReset, DomainSettings, SetDomain, SetDomainSettings};
 pub use event::{Event, EventKind, Gap};
 pub use fence::{FenceCheck, FenceChecked};
 pub use force_release::{ForceRelease, ForceReleased, ForceWhen};
+pub use gate::{Gate, GateDomain, GatePoint, GateState};
 pub use health::Health;
 pub use history::{EndedBy, EndedHow, GrantRecord, GrantState};
 pub use id::HexId;
@@ -84,7 +88,7 @@ pub use lease::{
     KeepAlive, KeepAliveMany, KeptAlive, KeptAliveMany, Lease, LeaseEnded, LeaseGrant, LeaseOpened,
     OpenLease,
 };
-pub use lock::{Holder, Lock, LockState, LockSummary, Waiter};
+pub use lock::{Holder, Lock, LockState, LockSummary, LockWithWait, Waiter};
 pub use metadata::Metadata;
 pub use mode::Mode;
 pub use page::Page;
@@ -107,4 +111,4 @@ pub use release::{NotReleased, Release, Released};
 pub use renew::{DrainingGrant, EndedGrant, Renew, Renewed};
 pub use stats::{Attention, Concern, Config, Latency, Setting, Severity, Stats};
 pub use time::Time;
-pub use why::{Usage, Why, WhyState};
+pub use why::{Usage, Why, WhyState, WhyWithWait};

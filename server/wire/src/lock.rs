@@ -35,6 +35,22 @@ pub struct Lock<'a> {
     pub last_token: Option<u64>,
 }
 
+/// One lock with its line.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Lock")]
+pub struct LockWithWait<'a> {
+    /// All but the prediction.
+    #[serde(flatten)]
+    pub lock: Lock<'a>,
+    /// How long a new exclusive request would wait. Only the leader knows this, and only after the
+    /// lock has had waiters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub predicted_wait_ms: Option<u64>,
+    /// The recent hold time that the prediction rests on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub typical_hold_ms: Option<u64>,
+}
+
 /// One lock in a page.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LockSummary<'a> {

@@ -46,7 +46,7 @@ pub struct RefusalReason {
     /// Its kind.
     pub kind: RefusalKind,
     /// The problem's code. For shedding it is `queue_full`, `client`, `capacity`, `connections`,
-    /// `policy` or `overloaded`.
+    /// `policy`, `overloaded`, `domain`, `timeout` or `wait`.
     pub reason: String,
     /// The refusals in the whole window.
     pub count: u64,

@@ -52,6 +52,19 @@ pub struct Why<'a> {
     pub policies: Vec<PolicyVerdict<'a>>,
 }
 
+/// Where a client stands with a resource, and what is in its way.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Why")]
+pub struct WhyWithWait<'a> {
+    /// All but the prediction.
+    #[serde(flatten)]
+    pub why: Why<'a>,
+    /// How much longer it will wait, or how long an exclusive request would, by the recent holds of
+    /// the lock. Absent if there is no wait, or no such history.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub predicted_wait_ms: Option<u64>,
+}
+
 /// Where a client stands with a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

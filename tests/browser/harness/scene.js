@@ -58,6 +58,7 @@ async function writeHistory(node, ms) {
 async function holdLocks(node) {
   /** @param {number} first */
   const shards = (first) => [0, 1, 2].map((n) => `inventory/shard-0${first + n}`);
+  await node.command("domains", "set", "payments", "--share=4", "--reason=Month end");
   const leases = [];
   for (const [client_id, resources] of Object.entries({
     "billing-1": [BUSY, "payments/payouts/sepa"],

@@ -185,6 +185,28 @@ fn a_majority_is_full(trial: &mut Trial<'_>, disks: &[Disk]) {
 }
 
 #[test]
+fn renewals_do_not_wait_for_a_sync() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (library, delay) = (slow_sync(dir.path()), dir.path().join("delay"));
+    let slowed = |nodes: Nodes, id| {
+        nodes.with(id, "LD_PRELOAD", &library).with(id, "SLOW_SYNC_FILE", &delay)
+    };
+    let cluster = (1..=3).fold(nodes(), slowed).start(3);
+    let (mut leader, mut follower) =
+        (cluster.client(cluster.leader()), cluster.client(cluster.follower()));
+    let token = leader.acquire(&ask("held", "a", 60_000)).token();
+    std::fs::write(&delay, "3600000").expect("the file can be written");
+    leader.begin_acquire(&ask("stuck", "b", 60_000));
+    within(PATIENCE, "it is proposed", || {
+        (follower.get("/v1/gate").ok()["now"]["in_flight"] == 1).then_some(())
+    });
+    for _ in 0..20 {
+        follower.renew("held", token).ok();
+    }
+    assert!(!leader.has_answer());
+}
+
+#[test]
 fn the_disk_of_the_leader_is_slow() {
     let dir = tempfile::tempdir().expect("a directory");
     let library = slow_sync(dir.path());

@@ -32,6 +32,7 @@ pub struct Nodes {
     roots: BTreeMap<u64, PathBuf>,
     namespaces: BTreeMap<u64, Namespace>,
     root: Option<PathBuf>,
+    relays: Vec<(SocketAddr, SocketAddr)>,
 }
 
 /// A node's addresses in a network namespace, and the command that enters it.
@@ -77,6 +78,15 @@ impl Nodes {
         self
     }
 
+    /// The peers dial each node at the first of its addresses, and it listens at the second.
+    #[must_use]
+    pub fn behind(mut self, relays: Vec<(SocketAddr, SocketAddr)>) -> Self {
+        for (id, (_, own)) in (1..).zip(&relays) {
+            self = self.with(id, "LEASEHOLD_PEER_LISTEN", Path::new(&own.to_string()));
+        }
+        Self { relays, ..self }
+    }
+
     /// Runs the nodes in the namespaces of `network`.
     #[must_use]
     pub fn on(mut self, network: &Network) -> Self {
@@ -92,7 +102,7 @@ impl Nodes {
     pub fn start(self, size: u64) -> Cluster {
         let peer = |(id, free): (u64, SocketAddr)| match self.namespaces.get(&id) {
             Some(namespace) => format!("{id}={}", namespace.peer),
-            None => format!("{id}={free}"),
+            None => format!("{id}={}", self.relays.get(id as usize - 1).map_or(free, |it| it.0)),
         };
         let peers: Vec<String> = (1..=size).zip(free_ports(size)).map(peer).collect();
         let peers = peers.join(",");
@@ -309,7 +319,7 @@ impl Cluster {
     }
 }
 
-/// Builds an `LD_PRELOAD` library that delays every sync by the milliseconds in `$SLOW_SYNC_FILE`.
+/// Builds an `LD_PRELOAD` library that delays every sync as `$SLOW_SYNC_FILE` says.
 pub fn slow_sync(dir: &Path) -> PathBuf {
     const SOURCE: &str = include_str!("slow_sync.c");
     let (source, library) = (dir.join("slow_sync.c"), dir.join("slow_sync.so"));

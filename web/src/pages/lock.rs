@@ -16,6 +16,10 @@ struct Lock<'a> {
     lock: Block<wire::Lock<'a>>,
     /// For the client that was asked about, or else the first in the queue.
     why: Option<Block<wire::Why<'a>>>,
+    /// What is left of that client's wait.
+    wait_left_ms: Option<u64>,
+    /// The wait of a new request, and a typical hold.
+    prediction_ms: Option<(u64, u64)>,
     timeline: Block<wire::Page<'a, wire::GrantRecord<'a>>>,
     refusals: Block<Vec<wire::Refusal>>,
 }
@@ -24,10 +28,13 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let resource = cx.required("resource")?;
     let get = |path| cx.get(path).query("resource", resource);
     let (lock, timeline, refusals) = join!(
-        get("/v1/lock").send::<wire::Lock<'_>>(),
+        get("/v1/lock").send::<wire::LockWithWait<'_>>(),
         get("/v1/grants").query("limit", TIMELINE_ROWS).send(),
         shedding::recent(cx, None),
     );
+    let prediction_ms =
+        lock.as_ref().ok().and_then(|it| it.predicted_wait_ms.zip(it.typical_hold_ms));
+    let lock = lock.map(|it| it.lock);
     let client = match (&lock, cx.value("client_id")) {
         (Err(failure), _) if failure.status == 400 => return Err(failure.clone()),
         (Ok(lock), "") => lock.queue.first().map_or("", |waiter| &waiter.client_id),
@@ -35,9 +42,13 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     };
     let why = match client {
         "" => None,
-        _ => Some(get("/v1/lock/why").query("client_id", client).send().await),
+        _ => Some(
+            get("/v1/lock/why").query("client_id", client).send::<wire::WhyWithWait<'_>>().await,
+        ),
     };
-    cx.page(Lock { cx, resource, lock, why, timeline, refusals })
+    let wait_left_ms = why.as_ref().and_then(|why| why.as_ref().ok()?.predicted_wait_ms);
+    let why = why.map(|why| why.map(|it| it.why));
+    cx.page(Lock { cx, resource, lock, why, wait_left_ms, prediction_ms, timeline, refusals })
 }
 
 /// The earlier tickets of the same client. Tickets have no public id, and a position changes.

@@ -4,6 +4,8 @@ mod api;
 mod audit;
 mod clients;
 mod cluster;
+mod domains;
+mod gate;
 mod grants;
 mod history;
 mod instant;
@@ -80,6 +82,9 @@ pub(crate) static ROUTES: &[Route] = routes! {
     "history.csv"   Export history     history::export;
     "performance"   View   performance performance::page;
     "shedding"      View   shedding    shedding::page;
+    "domains"       View   domains     domains::list;
+    "set-domain"    Form   domains     domains::set;
+    "reset-domain"  Form   domains     domains::reset;
     "policies"      View   policies    policies::list;
     "policy"        View   policies    policies::page;
     "upload"        Form   policies    policies::upload;

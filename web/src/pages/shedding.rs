@@ -1,5 +1,6 @@
 //! What is refused and why: by reason, by domain, and single requests with their policy.
 
+use super::gate;
 use super::prelude::*;
 use crate::chart::{Chart, Kind, Series, Unit};
 use wire::{Code, RefusalKind, Refusals, Window};
@@ -13,6 +14,7 @@ const CHARTED_MAX: usize = 5;
 struct Page<'a> {
     cx: &'a Context<'a>,
     refusals: Refusals,
+    leader: Block<wire::Gate>,
     window_ms: u64,
     limit: u64,
     filtered: bool,
@@ -25,8 +27,11 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let window_ms = cx.number("window_ms")?.unwrap_or(default_ms);
     let limit = cx.number("limit")?.unwrap_or(10);
     let call = cx.get("/v1/refusals").pass(&FILTERS).pass(&["domain"]);
-    let refusals = call.query("window_ms", window_ms).query("limit", limit).send().await?;
-    cx.page(Page { cx, refusals, window_ms, limit, filtered })
+    let (refusals, leader) = join!(
+        call.query("window_ms", window_ms).query("limit", limit).send(),
+        cx.get("/v1/gate").query("window_ms", window_ms).send(),
+    );
+    cx.page(Page { cx, refusals: refusals?, leader, window_ms, limit, filtered })
 }
 
 /// A reason's name and meaning.
@@ -36,7 +41,10 @@ pub(super) fn explain(reason: &str) -> (&str, &'static str) {
         "client" => ("Client limit", "Too many waiters from one client"),
         "capacity" => ("At capacity", "Too many grants, leases or waiters"),
         "connections" => ("Connection limit", "Too many connections to a node"),
-        "overloaded" => ("Overloaded", "A node had too much work"),
+        "overloaded" => ("Overloaded", "More was asked than the log or a node could do"),
+        "domain" => ("Domain's share", "The domain flooded the log"),
+        "timeout" => ("Too slow", "The log could not meet the client's deadline"),
+        "wait" => ("Wait too long", "The lock would not have come in time"),
         "policy" => ("Shed by policy", "A policy told the client to retry later"),
         "policy_denied" => ("Denied by policy", "The request broke a rule"),
         "policy_unavailable" => ("Policy failed", "A policy gave no verdict"),

@@ -30,11 +30,14 @@ static SCHEMAS: LazyLock<Map<String, Value>> = LazyLock::new(|| {
         ("bindings/*", of.answer::<wire::Binding>()),
         ("clients", of.answer::<Page<'_, wire::ClientSummary<'_>>>()),
         ("cluster", of.answer::<wire::ClusterStatus<'_>>()),
+        ("domains", of.answer::<Page<'_, wire::DomainSettings<'_>>>()),
+        ("domains/*", of.answer::<wire::DomainSettings<'_>>()),
+        ("gate", of.answer::<wire::Gate>()),
         ("grants", of.answer::<Page<'_, wire::GrantRecord<'_>>>()),
         ("leases", of.answer::<Page<'_, wire::Lease<'_>>>()),
         ("leases/*", of.answer::<wire::Lease<'_>>()),
-        ("lock", of.answer::<wire::Lock<'_>>()),
-        ("lock/*", of.answer::<wire::Why<'_>>()),
+        ("lock", of.answer::<wire::LockWithWait<'_>>()),
+        ("lock/*", of.answer::<wire::WhyWithWait<'_>>()),
         ("locks", of.answer::<Page<'_, wire::LockSummary<'_>>>()),
         ("performance", of.answer::<wire::Performance>()),
         ("policies", of.answer::<Page<'_, wire::Policy>>()),
@@ -48,7 +51,10 @@ static SCHEMAS: LazyLock<Map<String, Value>> = LazyLock::new(|| {
 /// An answer to a read in which every text is `text`. With seed 0 every field is there, every
 /// number is 1 and every list has one item; other seeds vary all that.
 pub(super) fn sample(request: &Request, text: &str, seed: u64) -> Response {
-    let path = request.path.trim_start_matches("/v1/");
+    let path = match request.path.trim_start_matches("/v1/") {
+        "domains" if request.query.contains("domain=") => "domains/one",
+        path => path,
+    };
     let key = path.split_once('/').map_or(path.to_owned(), |(first, _)| format!("{first}/*"));
     let mut rng = Rng::with_seed(seed);
     let mut pick = |count: usize| if seed == 0 { 1 % count } else { rng.usize(..count) };

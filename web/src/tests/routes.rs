@@ -15,7 +15,8 @@ const REASON: &str = "the \"job\" is <odd>";
 
 /// Fields that satisfy every page.
 fn fields(name: &str) -> Vec<(&str, &str)> {
-    let names = "resource client_id lease_id name policy binding pattern peer_addr role on_failure";
+    let names =
+        "resource client_id lease_id name policy binding pattern peer_addr role on_failure domain";
     let numbers = "token id version revision seen".split(' ').map(|key| (key, "1"));
     names.split(' ').map(|key| (key, name)).chain(numbers).chain([("mode", "shadow")]).collect()
 }

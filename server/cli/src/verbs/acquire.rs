@@ -56,6 +56,13 @@ pub(crate) fn command() -> Command {
             .requires("request-id"),
         )
         .arg(
+            args::switch(
+                "shed-early",
+                "Fail at once if recent holds say that a wait of up to 25s is too short",
+            )
+            .conflicts_with("keep-place"),
+        )
+        .arg(
             args::option(
                 "holding",
                 "RESOURCE=TOKEN",
@@ -87,6 +94,12 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
             notice::warning("--keep-place has no effect without a wait: add --wait TIME");
         }
         request = request.keep_place();
+    }
+    if given.get_flag("shed-early") {
+        if wait.is_zero() || wait > Duration::from_secs(25) {
+            notice::warning("--shed-early has an effect only with a --wait of up to 25s");
+        }
+        request = request.shed_early();
     }
     if let Some(id) = args::text(given, "request-id") {
         request = request.request_id(id);

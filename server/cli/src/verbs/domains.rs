@@ -6,13 +6,13 @@ use crate::service::Service;
 use crate::table::Table;
 use crate::{args, pages};
 use clap::{Arg, ArgMatches, Command, value_parser};
-use leasehold_wire::{Code, Domain, SetDomain};
+use leasehold_wire::{Code, DomainSettings, SetDomainSettings};
 
 const AFTER: &str = "\
 The domain of a lock is the part before the first slash of its name, or `default`.
 
 Example:
-  leasehold domains set payments --queue-max 500";
+  leasehold domains set payments --queue-max 500 --share 4";
 
 pub(crate) fn command() -> Command {
     let name = || args::positional("domain", "DOMAIN", "The name of the domain");
@@ -30,6 +30,18 @@ pub(crate) fn command() -> Command {
                     args::option("queue-max", "N", "Waiters for one of its locks")
                         .value_parser(value_parser!(u64).range(1..)),
                 )
+                .arg(
+                    args::option(
+                        "share",
+                        "N",
+                        "Its weight among the domains under overload [default: 1]",
+                    )
+                    .value_parser(value_parser!(u64).range(1..=SetDomainSettings::SHARE_MAX)),
+                )
+                .arg(args::switch(
+                    "strict-latency",
+                    "A flatter latency beside a flood, at the flood's cost",
+                ))
                 .arg(condition())
                 .arg(args::reason()),
         )
@@ -54,13 +66,15 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
     match given.subcommand() {
         Some(("list", given)) => {
             let empty = "No domain has settings of its own.";
-            pages::show::<Domain<'static>>(service, given, "/v1/domains", &[], empty, table).await
+            pages::show::<DomainSettings<'static>>(service, given, "/v1/domains", &[], empty, table)
+                .await
         }
         Some(("set", given)) => set(given, service).await,
         Some(("reset", given)) => reset(given, service).await,
         Some((_, given)) => {
             let query = [("domain", args::text(given, "domain"))];
-            service.show(&service.get::<Domain<'static>>("/v1/domains", &query).await?, render)
+            service
+                .show(&service.get::<DomainSettings<'static>>("/v1/domains", &query).await?, render)
         }
         None => Err(Failure::Usage("list, get, set or reset?".to_owned())),
     }
@@ -68,18 +82,14 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
 
 async fn set(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let domain = args::text(given, "domain").unwrap_or_default();
-    let settings = SetDomain { queue_max: given.get_one("queue-max").copied() };
-    let now = match version(given, service, domain).await? {
-        Some(version) => {
-            service
-                .client
-                .set_domain(domain, &settings, &version, args::text(given, "reason"))
-                .await?
-        }
-        None => {
-            service.client.create_domain(domain, &settings, args::text(given, "reason")).await?
-        }
+    let settings = SetDomainSettings {
+        queue_max: given.get_one("queue-max").copied(),
+        share: given.get_one("share").copied(),
+        strict_latency: given.get_flag("strict-latency"),
     };
+    let (version, reason) = (version(given, service, domain).await?, args::text(given, "reason"));
+    let now =
+        service.client.set_domain_settings(domain, &settings, version.as_deref(), reason).await?;
     service.output.show(&now.value, render)
 }
 
@@ -109,18 +119,23 @@ async fn version(
     }
 }
 
-fn render(domain: &Domain<'_>) -> String {
+fn render(DomainSettings { domain, share, strict_latency }: &DomainSettings<'_>) -> String {
     let queue_max = match domain.queue_max {
         Some(max) => format!("at most {max} waiters for one lock"),
         None => "as many waiters for one lock as the service allows".to_owned(),
     };
-    format!("{}: {queue_max} (version {})", escape(&domain.domain), escape(&domain.version))
+    let share = share.map(|share| format!(", a share of {share}")).unwrap_or_default();
+    let strict = if *strict_latency { ", strict latency" } else { "" };
+    let (name, version) = (escape(&domain.domain), escape(&domain.version));
+    format!("{name}: {queue_max}{share}{strict} (version {version})")
 }
 
-fn table(domains: &[Domain<'static>]) -> Table {
+fn table(domains: &[DomainSettings<'static>]) -> Table {
     Table::of(domains)
-        .column("DOMAIN", |one| &one.domain)
-        .optional("QUEUE MAX", |one| one.queue_max)
-        .column("VERSION", |one| &one.version)
+        .column("DOMAIN", |one| &one.domain.domain)
+        .optional("QUEUE MAX", |one| one.domain.queue_max)
+        .column("VERSION", |one| &one.domain.version)
+        .optional("SHARE", |one| one.share)
+        .optional("LATENCY", |one| one.strict_latency.then_some("strict"))
         .table()
 }

@@ -7,7 +7,7 @@ use crate::service::Service;
 use crate::table::Table;
 use crate::{args, holder, when};
 use clap::{ArgMatches, Command};
-use leasehold_wire::{Holder, Lock, Waiter};
+use leasehold_wire::{Holder, LockWithWait, Waiter};
 
 const AFTER: &str = "\
 Example:
@@ -22,10 +22,10 @@ pub(crate) fn command() -> Command {
 
 pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let query = [("resource", args::text(given, "resource"))];
-    service.show(&service.get::<Lock<'static>>("/v1/lock", &query).await?, render)
+    service.show(&service.get::<LockWithWait<'static>>("/v1/lock", &query).await?, render)
 }
 
-fn render(lock: &Lock<'_>) -> String {
+fn render(LockWithWait { lock, predicted_wait_ms, typical_hold_ms }: &LockWithWait<'_>) -> String {
     let token = lock.last_token.map(|token| format!(" The last token was {token}."));
     let token = token.unwrap_or_default();
     let name = escape(&lock.resource);
@@ -45,6 +45,12 @@ fn render(lock: &Lock<'_>) -> String {
                 text.push_str(&format!("\n... {all} in all"));
             }
         }
+    }
+    if let Some((wait, hold)) = predicted_wait_ms.zip(*typical_hold_ms) {
+        let (wait, hold) = (human(wait), human(hold));
+        text.push_str(&format!(
+            "\n\nRecent holds took about {hold}, so a new waiter would wait about {wait}."
+        ));
     }
     text
 }

@@ -7,7 +7,7 @@ use crate::output::escape;
 use crate::service::Service;
 use crate::{args, holder};
 use clap::{ArgGroup, ArgMatches, Command};
-use leasehold_wire::Why;
+use leasehold_wire::{Why, WhyWithWait};
 
 const AFTER: &str = "\
 Example:
@@ -29,7 +29,9 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         ("client_id", args::text(given, "client-id")),
         ("request_id", args::text(given, "request-id")),
     ];
-    service.show(&service.get::<Why<'static>>("/v1/lock/why", &query).await?, render)
+    service.show(&service.get::<WhyWithWait<'static>>("/v1/lock/why", &query).await?, |it| {
+        render(&it.why)
+    })
 }
 
 fn render(why: &Why<'_>) -> String {

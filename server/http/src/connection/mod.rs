@@ -173,6 +173,7 @@ impl Connection {
         const NO_BODY: &[u8] = b"Content-Length: 0\r\n\r\n";
         let bytes = &into.filled()[start..];
         if bytes.is_empty() {
+            self.progress.hung_up.set(into.remaining() > 0);
             return Ok(());
         }
         if self.progress.head_since().is_none() {
@@ -297,7 +298,11 @@ impl AsyncRead for Connection {
                 Some(_) => Poll::Ready(Ok(())),
                 None => self.cut_late_head(cx),
             },
-            other => other,
+            Poll::Pending => Poll::Pending,
+            Poll::Ready(Err(error)) => {
+                self.progress.hung_up.set(true);
+                Poll::Ready(Err(error))
+            }
         }
     }
 }

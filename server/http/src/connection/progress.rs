@@ -12,6 +12,8 @@ pub(crate) struct Progress {
     stage: Cell<Stage>,
     /// The connection is beyond `connections_max`: it gets one answer.
     pub(crate) surplus: bool,
+    /// The client has closed the connection. Requests that it sent before may still be parsed.
+    pub(crate) hung_up: Cell<bool>,
     /// The body of an answer is being sent.
     pub(crate) sending: Cell<bool>,
     /// The last answer is beyond `answers_max`, and could not be refused.
@@ -40,6 +42,7 @@ impl Progress {
         Self {
             stage: Cell::new(Stage::Head { since: Instant::now() }),
             surplus,
+            hung_up: Cell::new(false),
             sending: Cell::new(false),
             over_bound: Cell::new(false),
             ends_by_close: Cell::new(false),

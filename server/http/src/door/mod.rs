@@ -5,9 +5,10 @@ use crate::app::{App, Handle, Handler, Row};
 use crate::caller::Caller;
 use crate::failure::Fault;
 use crate::forward::{self, Relayed};
+use crate::gate::SHORT_TIMEOUT;
 use crate::request::body::Chunks;
 use crate::request::{self, Request, accept, body, browser, deadline, head, ignored, upload};
-use crate::route::{Body, Route};
+use crate::route::{Body, Class, Route};
 use crate::trace::{TraceContext, TraceId};
 use actix_http::RequestHead;
 use bytes::Bytes;
@@ -36,20 +37,23 @@ pub(crate) enum Origin<'a> {
     Peer { caller: &'a Caller, call: Call, body: &'a Bytes },
 }
 
-/// Takes a request to its handler, here or on the leader. `complete` sees it once its body is there.
+/// Takes a request to its handler, here or on the leader. `complete` sees it once its body is there,
+/// and says whether its client still is.
 #[expect(clippy::disallowed_methods, reason = "this is the door")]
 pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
     app: &App,
     Arrival { origin, row, head, segments, trace }: Arrival<'a>,
     chunks: &mut impl Chunks,
-    complete: impl FnOnce(&Request<'a>),
+    complete: impl FnOnce(&Request<'a>) -> bool,
     render: impl FnOnce(&Request<'a>) -> Page,
 ) -> Answered {
     let (route, forwarded) = (&row.route, matches!(origin, Origin::Peer { .. }));
     let needs_leader = request::needs_leader(route, head);
 
     let call = check_head(app, origin, route, head)?;
-    app.gate.on_head(route, matches!(origin, Origin::Socket { surplus: true, .. }), forwarded)?;
+    let surplus = matches!(origin, Origin::Socket { surplus: true, .. });
+    let _surplus_seat = if surplus { app.gate.on_surplus(route)? } else { None };
+    app.gate.on_head(route, forwarded)?;
     let caller = authenticate(app, origin, route, head)?;
     if forwarded && needs_leader && !app.forwarder.leads() {
         // A request takes one hop at most.
@@ -57,7 +61,13 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
     }
     let body = read_body(app, origin, route, head, chunks).await?;
     let request = &Request::new(route, head, segments, body, caller, call, trace);
-    complete(request);
+    if !complete(request) && request.class() == Class::Acquire {
+        // The connection drops this future. A grant would reach nobody.
+        return std::future::pending().await;
+    }
+    if surplus && request.class() == Class::Acquire {
+        return Err(app.gate.refuse_surplus());
+    }
     let seat = app.gate.on_body(route, head.uri.path(), needs_leader, forwarded);
     let _seat = deadline::keep(request, seat).await?;
     let handled = async {
@@ -167,16 +177,21 @@ async fn read_body(
         body::discard(chunks, headers, size_max).await;
         return Err(fault);
     }
-    body::read(headers, chunks, size_max, settings.body_timeout).await
+    let timeout = match origin {
+        Origin::Socket { surplus: true, .. } => settings.body_timeout.min(SHORT_TIMEOUT),
+        _ => settings.body_timeout,
+    };
+    body::read(headers, chunks, size_max, timeout).await
 }
 
-/// Logs a fault and renders it.
+/// Logs a fault and renders it. The request was complete at `since`.
 pub(crate) fn refusal(
     app: &App,
     mut fault: Fault,
     trace: TraceId,
     method: &str,
     path: &str,
+    since: Instant,
 ) -> Answer {
     if let Some(cause) = fault.internal.take() {
         tracing::error!(%trace, method, path, cause, "request failed");
@@ -190,7 +205,12 @@ pub(crate) fn refusal(
     // Never name this node: it has just failed to act as the leader.
     let leader =
         matches!(code, Code::NoLeader | Code::OutcomeUnknown).then(|| app.forwarder.other_leader());
-    fault.answer(trace).led_by(leader.flatten())
+    let is_at_once = matches!(code, Code::Shed | Code::Overloaded) && !fault.was_queued;
+    let answer = fault.answer(trace).led_by(leader.flatten());
+    if is_at_once {
+        app.metrics.refusal_seconds.observe(since.elapsed().as_secs_f64());
+    }
+    answer
 }
 
 #[cfg(test)]

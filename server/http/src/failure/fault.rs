@@ -13,11 +13,13 @@ pub(crate) struct Fault {
     pub(crate) internal: Option<String>,
     /// Sent as `Leasehold-Warning`.
     pub(crate) warnings: Vec<String>,
+    /// The request had waited for the log before it was refused.
+    pub(crate) was_queued: bool,
 }
 
 impl From<Box<Problem<'static>>> for Fault {
     fn from(problem: Box<Problem<'static>>) -> Self {
-        Self { problem, allow: None, internal: None, warnings: Vec::new() }
+        Self { problem, allow: None, internal: None, warnings: Vec::new(), was_queued: false }
     }
 }
 

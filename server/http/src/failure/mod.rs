@@ -2,8 +2,10 @@
 
 pub(crate) mod cluster;
 mod fault;
+mod overload;
 
 pub(crate) use fault::Fault;
+pub(crate) use overload::out_of_time;
 
 use crate::to_wire;
 use leasehold_core::command::Holding;
@@ -22,9 +24,13 @@ const LATER_MS: u64 = 5_000;
 
 impl From<Failure> for Fault {
     fn from(failure: Failure) -> Self {
+        let was_queued = match &failure {
+            Failure::Gate(refusal) => refusal.was_queued,
+            other => matches!(other, Failure::DeadlinePassed),
+        };
         match failure {
             Failure::Internal(cause) => Self::internal(cause),
-            other => unspread(other).into(),
+            other => Self { was_queued, ..unspread(other).into() },
         }
     }
 }
@@ -37,12 +43,14 @@ pub(crate) fn problem(failure: Failure) -> Problem<'static> {
 }
 
 /// Jitters the retry delay of a capacity refusal to 25-100 %, so that clients do not retry
-/// together.
+/// together. A delay that is predicted for a position in a queue is the earliest, so it gets 100-125 %.
 pub(crate) fn spread(problem: &mut Problem<'_>) {
     let full = problem.max.is_some()
         || matches!(problem.code, Code::Shed | Code::Overloaded | Code::StorageFull);
-    if let Some(ms) = problem.retry_after_ms.as_mut().filter(|_| full) {
-        *ms -= getrandom::u64().unwrap_or(0) % (*ms - *ms / 4 + 1);
+    match &mut problem.retry_after_ms {
+        Some(ms) if problem.position.is_some() => *ms += fastrand::u64(..=*ms / 4),
+        Some(ms) if full => *ms = fastrand::u64(*ms / 4..=*ms),
+        _ => {}
     }
 }
 
@@ -53,6 +61,8 @@ fn unspread(failure: Failure) -> Problem<'static> {
             held(to_wire::holders(&holders), holders_total, queue_length)
         }
         Failure::WaitTimeout(timeout) => wait_timeout(&timeout),
+        Failure::WaitRefused(refused) => overload::wait_refused(&refused),
+        Failure::Gate(refusal) => overload::at_gate(&refusal),
         Failure::Gone(gone) => self::gone(gone),
         Failure::NotHolding { named, grant } => not_holding(&named, grant.as_deref()),
         Failure::ClientFull { max } => client_full(max),
@@ -76,10 +86,8 @@ fn unspread(failure: Failure) -> Problem<'static> {
             Problem::new(503, Code::StorageFull, "the disk has only its reserve left"),
         ),
         Failure::ShuttingDown => soon(Code::ShuttingDown, "the node is stopping"),
-        Failure::DeadlinePassed => Problem::new(
-            408,
-            Code::RequestTimeout,
-            "the time that the request had is over; nothing was done",
+        Failure::DeadlinePassed => out_of_time(
+            "the time of the request ended while it waited for the log; nothing was done",
         ),
         Failure::AnswerTooLarge => with_field(
             "limit",
@@ -227,6 +235,7 @@ fn wait_timeout(timeout: &WaitTimeout) -> Problem<'static> {
     Problem {
         waited_ms: Some(timeout.waited_ms),
         position: Some(timeout.position),
+        retry_after_ms: timeout.retry_after_ms,
         holders: Some(holders),
         holders_total: Some(timeout.holders_total),
         queue_length: Some(timeout.queue_length),

@@ -74,7 +74,7 @@ fn what_the_node_cannot_decide() {
     let later = "{retry_after_ms:5000}";
     check(Failure::StorageFull, 503, Code::StorageFull, later);
     check(Failure::AboveLevel { needs: 2, level: 1 }, 503, Code::NotReady, later);
-    check(Failure::DeadlinePassed, 408, Code::RequestTimeout, "{}");
+    check(Failure::DeadlinePassed, 503, Code::Overloaded, "{reason:timeout,retry_after_ms:250}");
     check(Failure::AnswerTooLarge, 400, Code::InvalidRequest, "{field:limit}");
     check(Failure::Internal("disk".into()), 500, Code::Internal, "{}");
     check(Failure::OutcomeUnknown { request_id: None }, 503, Code::OutcomeUnknown, soon);
@@ -100,6 +100,7 @@ fn a_lock_that_is_not_to_be_had() {
         holders: vec![holder()],
         holders_total: 1,
         queue_length: 3,
+        retry_after_ms: None,
     };
     check(
         Failure::WaitTimeout(Box::new(timeout)),

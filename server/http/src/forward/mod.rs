@@ -13,7 +13,7 @@ use crate::request::deadline::overdue;
 use crate::request::head::{self, TRACE_PARENT};
 use actix_web::http::header::{HeaderName, HeaderValue, VIA};
 use futures_util::future::BoxFuture;
-use leasehold_node::{Failure, Forwarded, ForwardedAnswer, Node};
+use leasehold_node::{Failure, Forwarded, ForwardedAnswer, Node, Priority};
 use std::time::{Duration, Instant};
 
 /// The node's view of the leader. Tests replace it.
@@ -26,7 +26,11 @@ pub(crate) trait Forwarder: Send + Sync {
     /// The upper bound on this node's staleness, if known.
     fn age(&self) -> Option<Duration>;
     /// Sends a request to the leader. Dropping the future cancels it there.
-    fn forward(&self, request: Forwarded) -> BoxFuture<'static, Result<ForwardedAnswer, Failure>>;
+    fn forward(
+        &self,
+        request: Forwarded,
+        priority: Priority,
+    ) -> BoxFuture<'static, Result<ForwardedAnswer, Failure>>;
     /// Waits until a leader, new or `before` again, can be tried. False on time-out.
     fn led_again(&self, before: u64, within: Duration) -> BoxFuture<'static, bool>;
 }
@@ -48,9 +52,13 @@ impl Forwarder for Node {
         Self::age(self)
     }
 
-    fn forward(&self, request: Forwarded) -> BoxFuture<'static, Result<ForwardedAnswer, Failure>> {
+    fn forward(
+        &self,
+        request: Forwarded,
+        priority: Priority,
+    ) -> BoxFuture<'static, Result<ForwardedAnswer, Failure>> {
         let node = self.clone();
-        Box::pin(async move { Self::forward(&node, request).await })
+        Box::pin(async move { Self::forward(&node, request, priority).await })
     }
 
     fn led_again(&self, before: u64, within: Duration) -> BoxFuture<'static, bool> {
@@ -108,13 +116,14 @@ async fn send(
     mut leader: u64,
 ) -> Result<Relayed, Failure> {
     let unknown = || Failure::OutcomeUnknown { request_id: None };
+    let priority = if request.class().goes_first() { Priority::First } else { Priority::Ordinary };
     // Set once an attempt may have taken effect.
     let mut doubt_ends: Option<Instant> = None;
     loop {
-        let result = forwarder.forward(forwarded(request)).await;
+        let result = forwarder.forward(forwarded(request), priority).await;
         match result {
-            // A 503 says nothing about the earlier attempt.
-            Ok(answer) if doubt_ends.is_some() && answer.status == 503 => {}
+            // These say nothing about the earlier attempt.
+            Ok(answer) if doubt_ends.is_some() && matches!(answer.status, 429 | 503) => {}
             Ok(ForwardedAnswer { status, headers, body }) => {
                 let answer = Answer::of_parts(status, &headers, body);
                 return Ok(Relayed::Answered(answer.led_by(Some(leader))));
@@ -159,9 +168,9 @@ fn is_safe_to_repeat(request: &Request<'_>) -> bool {
     route.is_read() || route.reads("idempotency-key") && request.request_id().is_some()
 }
 
-/// Turns a 503 into an unknown outcome, because an earlier attempt may have taken effect.
+/// Turns a 429 or a 503 into an unknown outcome, because an earlier attempt may have taken effect.
 pub(crate) fn keep_doubt(request: &Request<'_>, fault: Fault) -> Fault {
-    if fault.problem.status == 503 {
+    if matches!(fault.problem.status, 429 | 503) {
         return unanswered(request, Failure::OutcomeUnknown { request_id: None });
     }
     fault

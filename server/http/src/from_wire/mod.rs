@@ -2,7 +2,7 @@
 
 use crate::caller::Caller;
 use leasehold_core::command::{self, Basis, ForceWhen, GrantRef, Holding};
-use leasehold_core::limits::DomainLimits;
+use leasehold_core::limits::{DomainLimits, Share};
 use leasehold_core::name::NameError;
 use leasehold_core::{ClientId, LeaseId, Limits, Owner, RequestId, ResourceName, Token};
 use leasehold_node::{Node, Operation, Timing};
@@ -246,10 +246,14 @@ pub(crate) fn name_part(field: &'static str, text: &str) -> Result<String, Inval
     }
 }
 
-pub(crate) fn domain_limits(shape: &wire::SetDomain) -> Result<DomainLimits, Invalid> {
-    let queue_max = shape.queue_max.map(|max| number_within("queue_max", max, 1, QUEUE_MAX));
-    let queue_max = queue_max.transpose()?.and_then(|max| u32::try_from(max).ok());
-    Ok(DomainLimits { queue_max })
+pub(crate) fn domain_limits(shape: &wire::SetDomainSettings) -> Result<DomainLimits, Invalid> {
+    let read = |field, number: Option<u64>, max| {
+        let number = number.map(|number| number_within(field, number, 1, max)).transpose()?;
+        Ok::<_, Invalid>(number.and_then(|number| u32::try_from(number).ok()))
+    };
+    let queue_max = read("queue_max", shape.queue_max, QUEUE_MAX)?;
+    let weight = read("share", shape.share, wire::SetDomainSettings::SHARE_MAX)?;
+    Ok(DomainLimits { queue_max, share: Share { weight, strict: shape.strict_latency } })
 }
 
 /// The limit is stored as a `u32`.

@@ -1,5 +1,5 @@
 //! Decides whether the node takes a request now: once on its head, and once on its body. It also
-//! bounds connections and unread answers.
+//! bounds connections and unread answers. The leader's log has a gate of its own, `leasehold_gate`.
 
 mod seats;
 
@@ -47,6 +47,9 @@ pub(crate) struct Gate {
     pub(crate) actions: Seats,
     exports: Seats,
     pub(crate) ticks: Seats,
+    pub(crate) watches: Seats,
+    /// Fewer than the surplus connections, so that probes always find one.
+    surplus_holders: Seats,
     /// Bytes of large answers that are being sent.
     unread: Arc<(AtomicUsize, IntGauge)>,
     pub(crate) connections_refused: Refusals,
@@ -74,29 +77,26 @@ impl Gate {
             exports: Seats::new("dashboard", "exports", 2),
             // A stream keeps its connection, which a client of locks may need.
             ticks: Seats::new("dashboard", "streams", (connections_max / 8).min(256)),
+            watches: Seats::new("capacity", "streams", settings.watch_streams_max),
+            surplus_holders: Seats::new("connections", "holders", SURPLUS_CONNECTIONS * 3 / 4),
             unread: Arc::new((AtomicUsize::new(0), metrics.unread.clone())),
             connections_refused: refusals("connections_max"),
             answers_refused: refusals("answers_max_bytes"),
         }
     }
 
-    /// Judges by the connection, the route and the state of the node.
-    pub(crate) fn on_head(
-        &self,
-        route: &Route,
-        surplus: bool,
-        forwarded: bool,
-    ) -> Result<(), Fault> {
-        // A surplus connection serves only what keeps the node alive and explains the refusals.
-        if surplus && !route.is(Mark::OnSurplus) {
-            let max = self.connections_max;
-            let detail = format!(
-                "this node has reached connections_max ({max}): use an open connection or another \
-                 node"
-            );
-            // Clients move to another node on `not_ready`; on `overloaded` they stay.
-            return Err(Fault::at_bound(Code::NotReady, "connections", max, detail));
+    /// A connection beyond `connections_max` serves only what keeps the node alive and explains the
+    /// refusals, and holders. Those may wait for the disk, so they need a seat.
+    pub(crate) fn on_surplus(&self, route: &Route) -> Result<Option<Seat>, Fault> {
+        if route.is(Mark::OnSurplus) {
+            return Ok(None);
         }
+        let seat = route.may_be_of_holder().then(|| self.surplus_holders.try_take());
+        seat.flatten().map(Some).ok_or_else(|| self.refuse_surplus())
+    }
+
+    /// Judges by the route and the state of the node.
+    pub(crate) fn on_head(&self, route: &Route, forwarded: bool) -> Result<(), Fault> {
         // Never answer from a state that has not caught up with the log. A page reads none itself.
         if !route.is_ops()
             && !route.is_dashboard()
@@ -111,6 +111,15 @@ impl Gate {
             return Err(Failure::ShuttingDown.into());
         }
         Ok(())
+    }
+
+    pub(crate) fn refuse_surplus(&self) -> Fault {
+        let max = self.connections_max;
+        let detail = format!(
+            "this node has reached connections_max ({max}): use an open connection or another node"
+        );
+        // Clients move to another node on `not_ready`; on `overloaded` they stay.
+        Fault::at_bound(Code::NotReady, "connections", max, detail)
     }
 
     /// Gives a complete request its seat, if it needs one.

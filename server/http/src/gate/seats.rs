@@ -9,7 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// How many requests of one kind are served at once.
 #[derive(Debug)]
 pub(crate) struct Seats {
-    /// The `reason` of a refusal: `dashboard` for its bounds, else the same as `what`.
+    /// The `reason` of a refusal.
     reason: &'static str,
     what: &'static str,
     pub(crate) max: usize,
@@ -23,7 +23,7 @@ pub(crate) struct Seat {
 }
 
 impl Seats {
-    pub(super) fn new(reason: &'static str, what: &'static str, max: usize) -> Self {
+    pub(crate) fn new(reason: &'static str, what: &'static str, max: usize) -> Self {
         Self { reason, what, max, free: Arc::new(Semaphore::new(max.min(Semaphore::MAX_PERMITS))) }
     }
 
@@ -34,13 +34,13 @@ impl Seats {
     pub(crate) fn take(&self) -> Result<Seat, Fault> {
         let Self { reason, what, max, .. } = *self;
         self.try_take().ok_or_else(|| {
-            let who = if reason == what { "node" } else { reason };
+            let who = if reason == "dashboard" { reason } else { "node" };
             let detail = format!("the {who} is busy with {max} other {what}: try again");
             Fault::at_bound(Code::Overloaded, reason, max, detail)
         })
     }
 
-    pub(super) async fn wait(&self) -> Seat {
+    pub(crate) async fn wait(&self) -> Seat {
         let permit = Arc::clone(&self.free).acquire_owned().await;
         Seat { _permit: permit.expect("the semaphore is never closed") }
     }

@@ -4,14 +4,25 @@ use crate::answer::{self, Answer, Answered};
 use crate::app::App;
 use crate::request::{Request, head, ignored};
 use crate::{from_wire, to_wire};
+use leasehold_core::ResourceName;
+use leasehold_node::Wait;
 use leasehold_wire::{self as wire};
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
-    let shape: wire::Acquire<'_> = wire::parse(&request.body)?;
+    let shape: wire::AcquireLock<'_> = wire::parse(&request.body)?;
     let key = head::idempotency_key(request.head, shape.request_id.as_deref())?;
+    if shape.request_id.is_none() && key.is_none() {
+        app.node.check_gate_early(request.call, ResourceName::domain_of(&shape.resource))?;
+    }
+    let mut shed_early = shape.shed_early;
     let (command, mut wait_ms) =
-        from_wire::acquire(shape, key.as_deref(), &request.rules(&app.node))?;
+        from_wire::acquire(shape.into(), key.as_deref(), &request.rules(&app.node))?;
     let mut warnings = ignored::in_acquire(&command);
+    if shed_early && (command.keep_place || wait_ms == 0) {
+        warnings
+            .push("`shed_early` has no effect with `keep_place`, or without `wait_ms`".to_owned());
+        shed_early = false;
+    }
     let max = app.settings.proxied_wait_ms_max;
     if wait_ms > max && head::is_proxied(request.head) {
         warnings.push(format!(
@@ -20,7 +31,8 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
         ));
         wait_ms = max;
     }
-    let answered = app.judge.acquire(request.call, command, wait_ms).await.map(|granted| {
+    let wait = Wait { ms: wait_ms, shed_early };
+    let answered = app.judge.acquire(request.call, command, wait).await.map(|granted| {
         app.telemetry.granted(&granted, request.call.received.elapsed());
         let answer = Answer::json(&to_wire::granted(&granted));
         answer.with_token(to_wire::fencing_token(&granted.grant)).at(granted.revision)

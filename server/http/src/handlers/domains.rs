@@ -42,7 +42,7 @@ async fn list(app: &App, query: &Query, limit: usize) -> Answered {
 
 /// `PUT /v1/domains?domain=`
 pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
-    let wanted: wire::SetDomain = wire::parse(&request.body)?;
+    let wanted: wire::SetDomainSettings = wire::parse(&request.body)?;
     let limits = from_wire::domain_limits(&wanted)?;
     let (domain, version, revision) = change(app, request, Some(limits)).await?;
     let version =
@@ -81,12 +81,17 @@ async fn change(
     Ok((domain, done.value, done.revision))
 }
 
-fn shape(name: &str, settings: DomainSettings) -> wire::Domain<'static> {
-    wire::Domain {
+fn shape(
+    name: &str,
+    DomainSettings { limits, version }: DomainSettings,
+) -> wire::DomainSettings<'static> {
+    let domain = wire::Domain {
         domain: name.to_owned().into(),
-        queue_max: settings.limits.queue_max.map(u64::from),
-        version: settings.version.0.to_string().into(),
-    }
+        queue_max: limits.queue_max.map(u64::from),
+        version: version.0.to_string().into(),
+    };
+    let (share, strict_latency) = (limits.share.weight.map(u64::from), limits.share.strict);
+    wire::DomainSettings { domain, share, strict_latency }
 }
 
 fn none_set(domain: &str) -> Problem<'static> {

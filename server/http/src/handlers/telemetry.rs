@@ -1,10 +1,11 @@
-//! `GET /v1/performance` and `GET /v1/refusals`
+//! `GET /v1/performance`, `GET /v1/refusals` and `GET /v1/gate`
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::from_wire;
 use crate::request::Request;
 use crate::request::query::Query;
+use leasehold_node::Failure;
 use leasehold_wire::{Invalid, Performance, Refusal, RefusalKind, Refusals, Stage, Window};
 use std::sync::Arc;
 
@@ -46,6 +47,11 @@ pub(crate) async fn refusals(app: &App, request: &Request<'_>) -> Answered {
         recent: shared.recent.iter().filter(matches).take(limit).cloned().collect(),
     };
     Ok(Answer::json(&shape).no_store())
+}
+
+pub(crate) async fn gate(app: &App, request: &Request<'_>) -> Answered {
+    let (window_ms, _) = scope(&request.query()?)?;
+    Ok(Answer::json(&app.telemetry.gate(window_ms).ok_or(Failure::NoLeader)?).no_store())
 }
 
 pub(crate) fn stage_words() -> Vec<&'static str> {

@@ -5,6 +5,7 @@
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
+use crate::gate::Seat;
 use crate::request::Request;
 use crate::request::head::LAST_EVENT_ID;
 use crate::request::query::digits;
@@ -31,11 +32,8 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     if request.head.method == Method::HEAD {
         return Ok(Answer::events(stream::empty()));
     }
-    let counted = GaugeGuard::new(&app.metrics.streams);
-    let max = app.settings.watch_streams_max;
-    if app.metrics.streams.get() as usize > max {
-        return Err(too_many(max).into());
-    }
+    let seat = app.gate.watches.try_take().ok_or_else(|| too_many(app.gate.watches.max))?;
+    let counted = (seat, GaugeGuard::new(&app.metrics.streams));
     let watch = app.node.watch(filter, from).await?;
     let at = watch.at();
     let (events, gaps) = (app.metrics.events.clone(), app.metrics.gaps.clone());
@@ -97,7 +95,7 @@ struct Streaming {
     watch: Watch,
     stopping: BoxFuture<'static, ()>,
     begun: bool,
-    _counted: GaugeGuard,
+    _counted: (Seat, GaugeGuard),
 }
 
 impl Streaming {

@@ -23,7 +23,9 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
         return Err(Invalid::field("client_id", "is missing, and so is request_id", allowed).into());
     }
     let status = app.node.why(resource, subject).await?;
-    Ok(Answer::json(&shape(&status.value)).at(status.revision).no_store())
+    let predicted_wait_ms = status.value.prediction.map(|it| it.wait.as_millis() as u64);
+    let shape = wire::WhyWithWait { why: shape(&status.value), predicted_wait_ms };
+    Ok(Answer::json(&shape).at(status.revision).no_store())
 }
 
 fn shape(status: &WhyStatus) -> wire::Why<'_> {
@@ -133,6 +135,17 @@ fn explanation(status: &WhyStatus) -> String {
             format!("{}; {}", describe_absence(status), describe_bound(status))
         }
     };
+    if let Some(prediction) = status.prediction {
+        let (hold, wait) = (prediction.hold.as_secs_f64(), prediction.wait.as_secs_f64());
+        let what = if client_position.ticket.is_some() {
+            "the rest of the wait is"
+        } else {
+            "a wait would be"
+        };
+        text.push_str(&format!(
+            ". Recent holds took about {hold:.3} s, so {what} about {wait:.1} s"
+        ));
+    }
     if client_position.cycle.is_some() {
         text.push_str(
             ". With what it holds, this wait is part of a cycle of clients that wait for each \

@@ -5,7 +5,7 @@ use super::turns::Turn;
 use super::{Judge, Verdict, merge, retain_allowed, send_again, was_new};
 use crate::failure::Fault;
 use leasehold_core::command::Acquire;
-use leasehold_node::{AtRevision, Call, Failure, Granted, Operated, Operation};
+use leasehold_node::{AtRevision, Call, Failure, Granted, Operated, Operation, Wait};
 use leasehold_policy_host::{Chain, Terms};
 use leasehold_util::metrics::GaugeGuard;
 use leasehold_wire::{Code, PolicyOperation};
@@ -20,14 +20,15 @@ impl Judge {
         &self,
         call: Call,
         acquire: Acquire,
-        wait_ms: u64,
+        wait: Wait,
     ) -> Result<Granted, Fault> {
         if self.may_have_policies()? {
+            self.node.check_gate(call, &acquire)?;
             // Boxed, so that the future of an acquire without policies stays small.
-            return Box::pin(self.judged(call, acquire, wait_ms)).await;
+            return Box::pin(self.judged(call, acquire, wait)).await;
         }
-        let _waiting = (wait_ms > 0).then(|| GaugeGuard::new(&self.waiting));
-        Ok(self.node.acquire(call, acquire, wait_ms).await?)
+        let _waiting = (wait.ms > 0).then(|| GaugeGuard::new(&self.waiting));
+        Ok(self.node.acquire_in_turn(call, acquire, wait, ()).await?)
     }
 
     /// A repeat whose id is forgotten before it is applied is judged again, as a new request.
@@ -35,11 +36,11 @@ impl Judge {
         &self,
         call: Call,
         asked: Acquire,
-        wait_ms: u64,
+        wait: Wait,
     ) -> Result<Granted, Fault> {
         for _ in 0..2 {
             let mut operation = [Operation::Acquire(asked.clone())];
-            let (mut verdicts, mut turn) = self.judge(call, &mut operation, wait_ms).await?;
+            let (mut verdicts, mut turn) = self.judge(call, &mut operation, wait.ms).await?;
             let ([Operation::Acquire(mut acquire)], Some(verdict)) = (operation, verdicts.pop())
             else {
                 break;
@@ -58,7 +59,8 @@ impl Judge {
                     Terms::default()
                 }
             };
-            match self.propose(call, acquire, terms.wait_ms.unwrap_or(wait_ms), turn).await {
+            let wait = Wait { ms: terms.wait_ms.unwrap_or(wait.ms), ..wait };
+            match self.propose(call, acquire, wait, turn).await {
                 Err(failure) if was_new(&failure) => {}
                 Err(failure) => {
                     let mut fault = Fault::from(failure);
@@ -76,13 +78,13 @@ impl Judge {
         &self,
         call: Call,
         acquire: Acquire,
-        wait_ms: u64,
+        wait: Wait,
         turn: Vec<Turn>,
     ) -> Result<Granted, Failure> {
-        let _waiting = (wait_ms > 0).then(|| GaugeGuard::new(&self.waiting));
+        let _waiting = (wait.ms > 0).then(|| GaugeGuard::new(&self.waiting));
         let (mut since, is_new) =
             (Instant::now(), acquire.ttl_cap_ms != Some(Acquire::REPEAT_ONLY));
-        let granted = self.node.acquire_in_turn(call, acquire, wait_ms, turn).await?;
+        let granted = self.node.acquire_in_turn(call, acquire, wait, turn).await?;
         if granted.grant.ticket.is_some() {
             since = since.max(call.received + granted.waited);
         }

@@ -46,6 +46,7 @@ pub(crate) struct Metrics {
     pub(crate) events: IntCounter,
     pub(crate) gaps: IntCounter,
     pub(crate) renewals_unjudged: IntCounter,
+    pub(crate) refusal_seconds: Histogram,
 }
 
 impl Metrics {
@@ -106,6 +107,11 @@ impl Metrics {
             renewals_unjudged: make.counter(
                 "leasehold_policy_renewals_unjudged_total",
                 "Renewals that passed because the policies took too long over their request.",
+            )?,
+            refusal_seconds: make.histogram(
+                "leasehold_gate_refusal_seconds",
+                "Time from a request's last byte to the answer that sheds it, unless it was queued first.",
+                &[0.000_01, 0.000_025, 0.000_05, 0.000_1, 0.000_25, 0.001, 0.01],
             )?,
             gaps: make.counter(
                 "leasehold_watch_gaps_total",

@@ -10,8 +10,18 @@ use std::time::Duration;
 const SECONDS: &[f64] =
     &[0.000_1, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 2.5];
 /// The values of a problem's `reason` that mean shedding, then the codes that mean it without one.
-pub(crate) const SHED_REASONS: [&str; 7] =
-    ["queue_full", "client", "capacity", "connections", "policy", "shed", "overloaded"];
+pub(crate) const SHED_REASONS: [&str; 10] = [
+    "queue_full",
+    "client",
+    "capacity",
+    "connections",
+    "policy",
+    "domain",
+    "timeout",
+    "wait",
+    "shed",
+    "overloaded",
+];
 const DOMAINS_MAX: usize = 16;
 const OTHER: &str = "other";
 /// A domain without operations for this long gives up its label.

@@ -48,7 +48,7 @@ impl Listener {
         let route = app.table.get(at).map(|row| &row.route);
         let timer = self.metrics[at].timer(received);
         let mut span = app.spans.begin(received, head, route, false);
-        let (trace, mut whole_body) = (span.context, None);
+        let (trace, mut whole_body, mut since) = (span.context, None, received);
 
         let mut answered = match index {
             Ok(index) => {
@@ -58,7 +58,8 @@ impl Listener {
                 let complete = |request: &Request<'_>| {
                     progress.serving();
                     span.describe(request);
-                    whole_body = Some(request.body.clone());
+                    (whole_body, since) = (Some(request.body.clone()), Instant::now());
+                    !progress.hung_up.get()
                 };
                 let render = |request: &Request<'_>| dashboard::page(app, request);
                 door::enter(app, arrival, &mut payload, complete, render).await
@@ -87,18 +88,28 @@ impl Listener {
         };
         let problem = cause.as_ref().map(|cause| cause.code);
         timer.end(problem);
-        if let Some(cause) = cause.filter(|_| route.is_some_and(|route| route.is_counted())) {
-            app.telemetry.refused(&whole_body.unwrap_or_else(Bytes::new), &cause);
+        let (body, mut count_later) = (whole_body.unwrap_or_else(Bytes::new), false);
+        match cause.filter(|_| route.is_some_and(|route| route.is_counted())) {
+            Some(cause) if cause.is_of_gate() => count_later = true,
+            Some(cause) => app.telemetry.refused(&body, &cause),
+            None => {}
         }
         let mut answer = answered.unwrap_or_else(|fault| {
             let (method, path) = (head.method.as_str(), head.uri.path());
-            let answer = door::refusal(app, fault, trace.trace, method, path);
+            let answer = door::refusal(app, fault, trace.trace, method, path, since);
             if is_dashboard { dashboard::show_problem(&app.node, path, answer) } else { answer }
         });
         if let Some(route) = route.filter(|_| !is_dashboard) {
             answer.warn(&ignored::in_head(route, head, &app.settings));
         }
         span.end(&answer, problem);
+        if let (true, Content::Whole(problem)) = (count_later, &answer.body) {
+            // Counting takes as long as refusing, so the answer is written first.
+            let (app, problem) = (Arc::clone(app), problem.clone());
+            actix_web::rt::spawn(
+                async move { app.telemetry.refused(&body, &Cause::parse(&problem)) },
+            );
+        }
         Ok(respond(answer, head.version, progress, charge))
     }
 }

@@ -1,37 +1,29 @@
 //! Bounds one kind of slow work: a few run, some wait, the rest are refused at once.
 
 use crate::failure::Fault;
+use crate::gate::{Seat, Seats};
 use leasehold_node::Failure;
-use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::oneshot;
 
 pub(super) struct Lane {
-    what: &'static str,
-    running: Arc<Semaphore>,
-    waiting: Semaphore,
+    running: Seats,
+    waiting: Seats,
 }
 
 /// The right to run. It stays with the work, also if the client leaves.
 pub(super) struct Pass {
-    _running: OwnedSemaphorePermit,
+    _running: Seat,
 }
 
 impl Lane {
     pub(super) fn new(what: &'static str, running: usize, waiting: usize) -> Self {
-        Self { what, running: Arc::new(Semaphore::new(running)), waiting: Semaphore::new(waiting) }
+        let seats = |max| Seats::new("policies", what, max);
+        Self { running: seats(running), waiting: seats(waiting) }
     }
 
     pub(super) async fn enter(&self) -> Result<Pass, Fault> {
-        let _waiting = self.waiting.try_acquire().map_err(|_| self.full())?;
-        let _running = Arc::clone(&self.running).acquire_owned().await.map_err(|_| self.full())?;
-        Ok(Pass { _running })
-    }
-
-    fn full(&self) -> Fault {
-        let mut fault = Fault::from(Failure::Overloaded);
-        fault.problem.detail =
-            format!("too many {} are waiting; nothing was done", self.what).into();
-        fault
+        let _waiting = self.waiting.take()?;
+        Ok(Pass { _running: self.running.wait().await })
     }
 }
 

@@ -1,9 +1,8 @@
 //! Enforces `Leasehold-Timeout-Ms` on every route. For a stream it covers the time until the head.
 
-use crate::failure::Fault;
+use crate::failure::{self, Fault};
 use crate::request::{Request, TIMEOUT};
 use leasehold_node::Failure;
-use leasehold_wire::{Code, Problem};
 use std::time::{Duration, Instant};
 
 /// Time for a more exact answer that is begun at the deadline, such as `wait_timeout`.
@@ -29,15 +28,10 @@ pub(crate) async fn keep<T>(
     }
 }
 
-/// A 503, because clients repeat those and give up on a 408.
 fn missed(request: &Request<'_>) -> Fault {
     if !request.route.is_read() {
         return Failure::OutcomeUnknown { request_id: request.request_id() }.into();
     }
     let detail = format!("the node had no answer within {TIMEOUT}; nothing was changed");
-    Fault::from(Problem {
-        reason: Some("timeout".into()),
-        retry_after_ms: Some(250),
-        ..Problem::new(503, Code::Overloaded, detail)
-    })
+    Fault { was_queued: true, ..failure::out_of_time(detail).into() }
 }

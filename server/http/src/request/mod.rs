@@ -14,15 +14,16 @@ pub(crate) mod upload;
 use crate::caller::Caller;
 use crate::from_wire::Rules;
 use crate::request::query::Query;
-use crate::route::{Answers, Route};
+use crate::route::{Answers, Class, Mark, Route};
 use crate::trace::TraceContext;
 use actix_http::RequestHead;
 use actix_web::http::header::HeaderMap;
 use bytes::Bytes;
 use leasehold_core::RequestId;
 use leasehold_node::{Call, Node};
+use leasehold_wire::batch::Verb;
 use leasehold_wire::parse::without_bom;
-use leasehold_wire::{Invalid, Shape};
+use leasehold_wire::{Batch, Invalid, Shape};
 use serde::Deserialize;
 use std::borrow::Cow;
 use std::time::{Duration, Instant};
@@ -70,6 +71,18 @@ impl<'a> Request<'a> {
     /// A variable segment of the path, such as `{id}`.
     pub(crate) fn segment(&self, index: usize) -> &str {
         self.segments.get(index).map_or("", String::as_str)
+    }
+
+    /// Its class. This may read the body, so ask only where requests compete.
+    pub(crate) fn class(&self) -> Class {
+        let is_of_holder =
+            |batch: Batch<'_>| batch.operations.iter().all(|it| it.op != Verb::Acquire);
+        if self.route.is(Mark::ClassByContent)
+            && leasehold_wire::parse(&self.body).is_ok_and(is_of_holder)
+        {
+            return Class::Release;
+        }
+        self.route.class
     }
 
     /// The request id from the body or the header. The rest of the body may be invalid.

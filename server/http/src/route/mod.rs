@@ -35,7 +35,7 @@ pub(crate) struct Route {
 type Warning = fn(&RequestHead, &Settings) -> Option<String>;
 
 /// What a request does. `Ops` and `Read` change nothing, so their answers may be dropped, and their
-/// outcome is never unknown.
+/// outcome is never unknown. `Release` and `Renew` go first wherever requests compete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Class {
     /// Health and metrics, which may have a listener of their own.
@@ -44,6 +44,12 @@ pub(crate) enum Class {
     Renew,
     Acquire,
     Read,
+}
+
+impl Class {
+    pub(crate) fn goes_first(self) -> bool {
+        matches!(self, Self::Release | Self::Renew)
+    }
 }
 
 /// A property that few routes have.
@@ -55,6 +61,8 @@ pub(crate) enum Mark {
     Paged,
     /// A draining node refuses it, as it does all of the class `Acquire`.
     NotWhileDraining,
+    /// Without an acquire in its body, it is of the class `Release`.
+    ClassByContent,
     /// It is served on a connection beyond `connections_max`.
     OnSurplus,
     /// It explains why a member that has restarted finds no leader, so it needs none.
@@ -139,6 +147,12 @@ impl Route {
 
     pub(crate) fn is(&self, mark: Mark) -> bool {
         self.marks.contains(&mark)
+    }
+
+    /// Whether it is a client's renewal or release, unless its body says otherwise.
+    pub(crate) fn may_be_of_holder(&self) -> bool {
+        self.permission == Permission::Lock && self.class.goes_first()
+            || self.is(Mark::ClassByContent)
     }
 
     pub(crate) fn is_ops(&self) -> bool {

@@ -25,10 +25,12 @@ pub(super) fn rows() -> Vec<Row> {
                  Proxies cut a silent request, often after 50 or 60 seconds. Wait in parts: send a \
                  `wait_ms` of at most 25000 with a `request_id` and `keep_place`, and repeat the \
                  request at once after each `wait_timeout`. It keeps its place in line. A request \
-                 that visibly came through a proxy waits for at most 58 seconds.",
+                 that visibly came through a proxy waits for at most 58 seconds.\n\n\
+                 Under overload it is refused at once, with `overloaded` or `shed` and a \
+                 `Retry-After`; nothing was done then.",
             )
             .with([idempotency_key()])
-            .takes::<wire::Acquire<'_>>()
+            .takes::<wire::AcquireLock<'_>>()
             .gives::<wire::Grant<'_>>()
             .header(
                 "Fencing-Token",
@@ -82,6 +84,7 @@ pub(super) fn rows() -> Vec<Row> {
             .fails([(404, Code::NotFound), (409, Code::Conflict), (410, Code::GrantEnded)])
             .to(cancel_wait::post),
         Route::new("POST /v1/batch", "batch", Permission::Lock, Class::Acquire)
+            .mark(Mark::ClassByContent)
             .mark(Mark::Grants)
             .about(
                 "Run a batch",
@@ -94,7 +97,7 @@ pub(super) fn rows() -> Vec<Row> {
         Route::new("GET /v1/lock", "lock", Permission::Read, Class::Read)
             .about("Get a lock", "Who holds it and who stands in line.")
             .with([resource("Which lock.").required(), consistency()])
-            .gives::<wire::Lock<'_>>()
+            .gives::<wire::LockWithWait<'_>>()
             .to(locks::one),
         Route::new("GET /v1/lock/why", "why", Permission::Read, Class::Read)
             .about(
@@ -107,7 +110,7 @@ pub(super) fn rows() -> Vec<Row> {
                 client_id("Which client."),
                 query("request_id", "Which request.", schema::name(REQUEST_ID_MAX).to_value()),
             ])
-            .gives::<wire::Why<'_>>()
+            .gives::<wire::WhyWithWait<'_>>()
             .to(why::get),
         Route::new("GET /v1/locks", "locks", Permission::Read, Class::Read)
             .mark(Mark::Paged)

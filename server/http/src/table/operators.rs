@@ -40,8 +40,8 @@ pub(super) fn rows() -> Vec<Row> {
                 if_match(),
                 if_none_match(),
             ])
-            .takes::<wire::SetDomain>()
-            .gives::<wire::Domain<'_>>()
+            .takes::<wire::SetDomainSettings>()
+            .gives::<wire::DomainSettings<'_>>()
             .header("ETag", true, "The new version.")
             .fails([
                 (404, Code::NotFound),
@@ -105,7 +105,7 @@ fn domain_name() -> Parameter {
 }
 
 fn one_or_all(schemas: &mut Schemas) -> Value {
-    let one = schemas.answer::<wire::Domain<'static>>();
-    let all = schemas.answer::<wire::Page<'static, wire::Domain<'static>>>();
+    let one = schemas.answer::<wire::DomainSettings<'static>>();
+    let all = schemas.answer::<wire::Page<'static, wire::DomainSettings<'static>>>();
     json!({ "anyOf": [one, all] })
 }

@@ -72,6 +72,15 @@ pub(super) fn rows() -> Vec<Row> {
             ])
             .gives::<wire::Refusals>()
             .to(telemetry::refusals),
+        Route::new("GET /v1/gate", "gate", Permission::Read, Class::Read)
+            .revised(false)
+            .about(
+                "The gate over time",
+                "How many acquires the leader takes at once, and which domains it holds back.",
+            )
+            .with([window()])
+            .gives::<wire::Gate>()
+            .to(telemetry::gate),
         Route::new("GET /v1/attention", "attention", Permission::Read, Class::Read)
             .here()
             .mark(Mark::OnSurplus)

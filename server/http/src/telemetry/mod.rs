@@ -5,6 +5,7 @@
 //! of several attempts was the last. A request whose client hangs up is not counted.
 
 mod figures;
+mod gate;
 mod histogram;
 mod merge;
 mod recent;
@@ -22,7 +23,7 @@ pub(crate) use ring::Ring;
 
 use crate::metrics::Operations;
 use leasehold_node::{Granted, LogStage, Node, Topic};
-use leasehold_wire::{Performance, Problem, Refusals, Stage, Time};
+use leasehold_wire::{Gate, Performance, Problem, Refusals, Stage, Time};
 use merge::Merged;
 use report::{Question, decode, encode};
 use std::collections::VecDeque;
@@ -42,6 +43,7 @@ type Results<T> = Mutex<VecDeque<(Question, Instant, Arc<T>)>>;
 pub(crate) struct Telemetry {
     pub(crate) recorder: Arc<Recorder>,
     node: Node,
+    gate: parking_lot::Mutex<gate::Samples>,
     performance: Results<Performance>,
     refusals: Results<Refusals>,
 }
@@ -63,7 +65,8 @@ impl Telemetry {
         node.report_with(Topic::Telemetry, move |question| {
             Some(encode(&source.report(&decode(question)?, source.now_ms())?))
         });
-        Self { recorder, node, performance: Mutex::default(), refusals: Mutex::default() }
+        let (gate, performance, refusals) = Default::default();
+        Self { recorder, node, gate, performance, refusals }
     }
 
     /// Ticks at the start of every second. It never returns.
@@ -73,6 +76,9 @@ impl Telemetry {
             let current = node.age().is_some_and(|age| age < STALENESS_MAX);
             let sizes = current.then(|| node.locks_and_waiters());
             recorder.tick(recorder.now_ms(), sizes);
+            if let Some(status) = node.gate() {
+                self.gate.lock().push(recorder.now_ms(), &status);
+            }
             tokio::time::sleep(Duration::from_millis(1_000 - recorder.now_ms() % 1_000)).await;
         }
     }
@@ -105,6 +111,17 @@ impl Telemetry {
     /// Counts every operation of a request that was refused as a whole.
     pub(crate) fn refused(&self, body: &[u8], cause: &Cause<'_>) {
         Subject::all_in(body).iter().for_each(|subject| self.recorder.refused(subject, cause));
+    }
+
+    /// `None` unless this node leads.
+    pub(crate) fn gate(&self, window_ms: u64) -> Option<Gate> {
+        let (status, now) = (self.node.gate()?, Time(self.node.wall_clock_ms()));
+        Some(self.gate.lock().shape(
+            &status,
+            window_ms,
+            (self.recorder.now_ms(), now),
+            self.node.id(),
+        ))
     }
 
     pub(crate) async fn performance(

@@ -98,6 +98,11 @@ impl<'a> Cause<'a> {
         })
     }
 
+    pub(crate) fn is_of_gate(&self) -> bool {
+        matches!(self.code, Code::Shed | Code::Overloaded)
+            && matches!(self.reason.as_deref(), Some("limit" | "domain" | "timeout"))
+    }
+
     pub(super) fn classify(&self) -> Reason {
         let shed = SHED_REASONS.into_iter().find(|word| self.reason.as_deref() == Some(word));
         let kind = match (self.code, shed) {

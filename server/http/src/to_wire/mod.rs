@@ -86,14 +86,19 @@ pub(crate) fn released(released: &Released) -> wire::Released {
     }
 }
 
-pub(crate) fn lock(status: &LockStatus) -> wire::Lock<'_> {
-    wire::Lock {
+pub(crate) fn lock(status: &LockStatus) -> wire::LockWithWait<'_> {
+    let lock = wire::Lock {
         resource: status.resource.as_str().into(),
         state: state(&status.holders),
         holders: holders(&status.holders),
         queue: status.queue.iter().map(waiter).collect(),
         queue_length: status.queue_length,
         last_token: status.last_token.map(|token| token.0),
+    };
+    wire::LockWithWait {
+        lock,
+        predicted_wait_ms: status.prediction.map(|it| it.wait.as_millis() as u64),
+        typical_hold_ms: status.prediction.map(|it| it.hold.as_millis() as u64),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Backups that earlier releases can read.
 //!
-//! Version 4 of the commands stores only audit records, which version 3 can hold by their names. So
-//! every backup is of version 3 at most. What version 2 stores is only for display, so a backup for
+//! Version 4 of the commands stores audit records, which version 3 can hold by their names. So a
+//! backup is of version 3 at most, unless a domain has a share. What version 2 stores is only for display, so a backup for
 //! release 0.1.0 restores the same locks and tokens without it. Version 3 stores nothing before the
 //! first write of the catalog. After that there is no such backup: it would lack the catalog.
 
@@ -16,6 +16,7 @@ use std::sync::Arc;
 /// The level of a backup of `state`, if possible one that the `first_release` can read.
 pub(super) fn level(state: &Frozen, first_release: bool) -> u16 {
     match state.level() {
+        level if state.has_shares() => level,
         ..=Command::FOURTH if first_release && state.catalog().version() == 0 => Command::FIRST,
         Command::FOURTH => Command::THIRD,
         level => level,

@@ -5,7 +5,7 @@
 
 use super::{DecodeError, Grow, Reader};
 use leasehold_core::Command;
-use leasehold_core::command::{Acquire, OpenLease};
+use leasehold_core::command::{Acquire, Action, Administer, OpenLease};
 use postcard::ser_flavors::{Flavor, Size};
 use postcard::serialize_with_flavor as write;
 
@@ -14,6 +14,7 @@ const OPEN_LEASE_FROM: u32 = 20;
 const RAISE_TOKEN_FLOOR: u32 = 21;
 const NOTE_RENEWALS: u32 = 22;
 const WRITE_CATALOG: u32 = 23;
+const SET_DOMAIN_SHARE: u32 = 24;
 
 pub(super) fn write_command(command: &Command, out: &mut Vec<u8>) {
     encode(command, Grow(out));
@@ -37,6 +38,12 @@ fn encode<F: Flavor>(command: &Command, out: F) -> F::Output {
         Command::RaiseTokenFloor { floor } => write(&(RAISE_TOKEN_FLOOR, floor), out),
         Command::NoteRenewals(renewals) => write(&(NOTE_RENEWALS, renewals), out),
         Command::WriteCatalog(change) => write(&(WRITE_CATALOG, change), out),
+        Command::Administer(order)
+            if let Action::SetDomain { limits: Some(limits), .. } = &order.action
+                && limits.share.is_set() =>
+        {
+            write(&(SET_DOMAIN_SHARE, order, limits.share), out)
+        }
         // Version 1. There is no wildcard, so a new variant does not compile without a tag.
         Command::Release(_)
         | Command::Renew { .. }
@@ -73,6 +80,13 @@ pub(super) fn read_command(reader: &mut Reader<'_>) -> Result<Command, DecodeErr
         RAISE_TOKEN_FLOOR => Command::RaiseTokenFloor { floor: reader.read()? },
         NOTE_RENEWALS => Command::NoteRenewals(reader.read()?),
         WRITE_CATALOG => Command::WriteCatalog(reader.read()?),
+        SET_DOMAIN_SHARE => {
+            let (mut order, share): (Box<Administer>, _) = reader.read()?;
+            if let Action::SetDomain { limits: Some(limits), .. } = &mut order.action {
+                limits.share = share;
+            }
+            Command::Administer(order)
+        }
         _ => {
             *reader = at_tag;
             reader.read()?

@@ -1,4 +1,5 @@
-//! Snapshot rows. The chunk carries the version byte; a client's address is the row's tail.
+//! Snapshot rows. The chunk carries the version byte; a client's address or a domain's share is the
+//! row's tail.
 
 use super::{DecodeError, Format, Reader, write_bare, write_tail};
 use leasehold_core::row::Row;
@@ -8,12 +9,19 @@ pub(crate) const ROW: Format = Format { what: "snapshot row", version: 1 };
 
 pub(crate) fn encode_row(row: &Row, out: &mut Vec<u8>) {
     write_bare(row, out);
-    write_tail(&row.address(), out);
+    match row {
+        Row::Domain { settings, .. } => write_tail(&settings.limits.share, out),
+        _ => write_tail(&row.address(), out),
+    }
 }
 
 pub(crate) fn decode_row(bytes: &[u8]) -> Result<Row, DecodeError> {
     let mut reader = Reader::new(ROW, bytes);
     let mut row: Row = reader.read()?;
+    if let Row::Domain { settings, .. } = &mut row {
+        settings.limits.share = reader.tail()?;
+        return Ok(row);
+    }
     let address = reader.tail()?;
     match &mut row {
         Row::Lease(lease) => lease.address = address,

@@ -2,13 +2,15 @@
 //!
 //! No task stands between a request and Raft. On an idle node this saves one thread wake-up per
 //! request, a large part of the cost beside the sync.
+//!
+//! The next batch gathers in the gate while one is synced, so the disk sets the pace without a timer.
+//! Nothing queues inside Raft, whose large channel would hide seconds of latency from the gate.
 
 use crate::answer::{ANSWER_WITHIN, Failure};
 use crate::cluster::replica::Replica;
-use crate::config::QueueSettings;
 use crate::leader::hub::cell::{Committed, ReplyTo, Resolution};
 use crate::leader::hub::{Hub, InFlight, SILENT};
-use crate::leader::propose::{Class, Proposal, Proposals};
+use crate::leader::propose::{Class, Proposal};
 use crate::metrics::{LogStage, Metrics};
 use crate::runtime;
 use crate::storage::state::Shared;
@@ -16,11 +18,13 @@ use crate::types::{Batch, CallBack, CommittedLeader, TypeConfig};
 use futures_util::FutureExt as _;
 use leasehold_core::command::{Action, GrantRef};
 use leasehold_core::{Command, LeaseId};
+use leasehold_gate::{Budget, Cut, Gate, Place, Refusal, Request, Settings, State, Status};
 use openraft::errors::{ClientWriteError, ForwardReason};
 use parking_lot::Mutex;
+use prometheus::IntCounter;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -31,7 +35,12 @@ const RETRY_AFTER: Duration = Duration::from_millis(10);
 type Written = openraft::raft::ClientWriteResult<TypeConfig>;
 
 pub(crate) struct Batcher {
-    proposals: Proposals,
+    /// Taken after `flight`.
+    gate: Mutex<Gate<Proposal>>,
+    pub(crate) queue_max: usize,
+    /// Set by a refusal, and cleared when the gauges are.
+    is_shedding: AtomicBool,
+    refusals: IntCounter,
     hub: Arc<Hub>,
     raft: crate::Raft,
     metrics: Metrics,
@@ -51,13 +60,11 @@ pub(crate) struct Batcher {
 
 #[derive(Debug, Default)]
 struct Flight {
-    in_flight: usize,
-    seq: u64,
     /// Raft did not take the last batch at once; nothing may overtake it.
     blocked: bool,
     /// Nothing is handed over while leadership changes hands.
     held: bool,
-    /// When the task looks for commands whose patience has ended.
+    /// When the task looks for commands that had to wait.
     alarm: Option<Instant>,
 }
 
@@ -67,7 +74,7 @@ pub(crate) struct Held(Arc<Batcher>);
 impl Held {
     /// Returns when no batch is in flight.
     pub(crate) async fn idle(&self) {
-        while self.0.flight.lock().in_flight > 0 {
+        while self.0.gate.lock().batches_in_flight() > 0 {
             self.0.settled.notified().await;
         }
     }
@@ -77,6 +84,35 @@ impl Drop for Held {
     fn drop(&mut self) {
         self.0.flight.lock().held = false;
         self.0.kick();
+    }
+}
+
+/// A request's place in the gate. Dropping it withdraws the request, if that is still possible.
+pub(crate) struct Seat<'a> {
+    batcher: &'a Batcher,
+    place: Option<Place>,
+}
+
+impl Seat<'_> {
+    /// Returns true if the request was still queued, and so will never be proposed.
+    pub(crate) fn withdraw(&mut self) -> bool {
+        self.place.take().and_then(|place| self.batcher.gate.lock().withdraw(&place)).is_some()
+    }
+
+    /// The request goes its way from here on, whatever its client does.
+    pub(crate) fn leave(&mut self) {
+        self.place = None;
+    }
+
+    /// The failure of a request whose time is over.
+    pub(crate) fn give_up(&mut self) -> Failure {
+        if self.withdraw() { Failure::DeadlinePassed } else { Failure::UNKNOWN }
+    }
+}
+
+impl Drop for Seat<'_> {
+    fn drop(&mut self) {
+        self.withdraw();
     }
 }
 
@@ -92,13 +128,16 @@ struct Handed {
 impl Batcher {
     /// Must be called on the node's own runtime.
     pub(crate) fn new(
-        settings: QueueSettings,
+        settings: Settings,
         hub: Arc<Hub>,
         replica: &Replica,
         metrics: Metrics,
     ) -> Arc<Self> {
         Arc::new(Self {
-            proposals: Proposals::new(settings),
+            gate: Mutex::new(Gate::new(settings, runtime::now())),
+            queue_max: settings.queue_max,
+            is_shedding: AtomicBool::new(false),
+            refusals: metrics.refusals.with_label_values(&["proposals"]),
             hub,
             raft: replica.raft.clone(),
             metrics,
@@ -115,8 +154,47 @@ impl Batcher {
     /// Queues a client's command. Nothing moves before [`Batcher::kick`], so related commands can
     /// share an entry. The caller must not hold the table lock.
     pub(crate) fn push(&self, class: Class, proposal: Proposal) -> Result<(), Failure> {
-        let queued = self.proposals.push(class, self.prepare(proposal)?);
-        queued.inspect_err(|_| self.metrics.count_refusal("proposals"))
+        let (now, proposal) = (proposal.queued, self.prepare(proposal)?);
+        let queued = self.gate.lock().push(class, proposal, now);
+        queued.map_err(|refusal| self.refused(refusal))
+    }
+
+    /// As [`Batcher::push`], for a request that needs a seat.
+    pub(crate) fn offer(
+        &self,
+        request: &Request<'_>,
+        proposal: Proposal,
+    ) -> Result<Seat<'_>, Failure> {
+        let (now, proposal) = (proposal.queued, self.prepare(proposal)?);
+        let queued = self.gate.lock().offer(request, proposal, now);
+        Ok(Seat { batcher: self, place: Some(queued.map_err(|refusal| self.refused(refusal))?) })
+    }
+
+    /// Refuses what [`Batcher::offer`] would refuse now.
+    pub(crate) fn check(&self, request: &Request<'_>) -> Result<(), Failure> {
+        let checked = self.gate.lock().check(request, runtime::now());
+        checked.map_err(|refusal| self.refused(refusal))
+    }
+
+    /// The same without the table, and free of cost while the gate sheds nothing.
+    pub(crate) fn check_known(
+        &self,
+        domain: &str,
+        deadline: Option<Instant>,
+    ) -> Result<(), Failure> {
+        if !self.is_shedding.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let checked = self.gate.lock().check_known(domain, deadline, runtime::now());
+        checked.map_err(|refusal| self.refused(refusal))
+    }
+
+    fn refused(&self, refusal: Refusal) -> Failure {
+        self.is_shedding.store(true, Ordering::Relaxed);
+        if refusal.budget != Budget::Deadline {
+            self.refusals.inc();
+        }
+        Failure::Gate(Box::new(refusal))
     }
 
     /// Proposes a client's command and waits for its outcome.
@@ -127,7 +205,7 @@ impl Batcher {
         deadline: Option<Instant>,
     ) -> Result<Committed, Failure> {
         let (reply, resolution) = oneshot::channel();
-        self.push(class, Proposal::new(command, ReplyTo::Once(reply), deadline))?;
+        self.push(class, Proposal::new(command, ReplyTo::Once(reply)))?;
         self.kick();
         await_commit(resolution, deadline).await
     }
@@ -139,8 +217,8 @@ impl Batcher {
         command: Command,
     ) -> Option<oneshot::Receiver<Resolution>> {
         let (reply, resolution) = oneshot::channel();
-        let proposal = self.prepare(Proposal::new(command, ReplyTo::Once(reply), None)).ok()?;
-        self.proposals.push(class, proposal).ok()?;
+        let proposal = self.prepare(Proposal::new(command, ReplyTo::Once(reply))).ok()?;
+        self.gate.lock().push(class, proposal, runtime::now()).ok()?;
         self.kick();
         Some(resolution)
     }
@@ -175,22 +253,29 @@ impl Batcher {
 
     /// Queues the only command that may exceed the level. Every member must know version `to`.
     pub(crate) fn push_raise(&self, to: u16, reply: ReplyTo) -> Result<(), Failure> {
-        let raise = Proposal::new(Command::RaiseLevel { to }, reply, None);
-        self.proposals.push(Class::End, raise)
+        let raise = Proposal::new(Command::RaiseLevel { to }, reply);
+        self.gate.lock().push(Class::End, raise, runtime::now()).map_err(|_| Failure::Overloaded)
     }
 
     pub(crate) fn queued(&self) -> usize {
-        self.proposals.len()
+        self.gate.lock().queued()
     }
 
-    /// How many commands wait, and how many may.
-    pub(crate) fn load(&self) -> (u64, u64) {
-        (self.proposals.len() as u64, self.proposals.max() as u64)
+    /// The seats that are taken, and the limit.
+    pub(crate) fn seats(&self) -> (usize, usize) {
+        self.gate.lock().seats(runtime::now())
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        let status = self.gate.lock().status(runtime::now());
+        self.is_shedding.store(status.state != State::Normal, Ordering::Relaxed);
+        status
     }
 
     /// Fails every queued proposal.
     pub(crate) fn fail_queued(&self, failure: &Failure) {
-        for proposal in self.proposals.drain() {
+        let queued = self.gate.lock().drain();
+        for proposal in queued {
             proposal.reply.fail(failure.clone());
         }
     }
@@ -215,28 +300,28 @@ impl Batcher {
             let Some(leader) = *self.leading.borrow() else {
                 return self.fail_queued(&Failure::NoLeader);
             };
-            if flight.in_flight >= self.proposals.in_flight_max() || flight.blocked || flight.held {
-                // The thread that makes room kicks again.
+            if flight.blocked || flight.held {
                 return;
             }
-            let now = runtime::now();
-            match self.proposals.ready_at(now) {
-                None => return,
-                // Only patient commands are queued. An alarm that is set already is for older ones.
-                Some(at) if at > now => {
-                    if flight.alarm.is_none() {
-                        flight.alarm = Some(at);
-                        self.alarm_set.notify_one();
-                    }
-                    return;
+            let (now, mut gate) = (runtime::now(), self.gate.lock());
+            // Without room in flight, the thread that makes room kicks again.
+            let Some(at) = gate.ready_at() else { return };
+            if at > now {
+                drop(gate);
+                if flight.alarm.is_none_or(|set| at < set) {
+                    flight.alarm = Some(at);
+                    self.alarm_set.notify_one();
                 }
-                Some(_) => {}
+                return;
             }
-            let proposals = self.proposals.cut(now);
-            if proposals.is_empty() {
-                continue;
+            let Cut { number, commands, refused } = gate.cut(now);
+            drop(gate);
+            for (proposal, refusal) in refused {
+                proposal.reply.fail(self.refused(refusal));
             }
-            self.hand_over(&mut flight, leader, proposals, now);
+            if !commands.is_empty() {
+                self.hand_over(&mut flight, leader, (number, commands), now);
+            }
         }
     }
 
@@ -244,12 +329,9 @@ impl Batcher {
         self: &Arc<Self>,
         flight: &mut Flight,
         leader: CommittedLeader,
-        proposals: Vec<Proposal>,
+        (seq, proposals): (u64, Vec<Proposal>),
         cut: Instant,
     ) {
-        flight.seq += 1;
-        flight.in_flight += 1;
-        let seq = flight.seq;
         let mut commands = Vec::with_capacity(proposals.len());
         let mut replies = Vec::with_capacity(proposals.len());
         let at_ms = runtime::wall_clock_ms();
@@ -300,7 +382,7 @@ impl Batcher {
 
     /// Handles Raft's result. The hub already resolved an applied batch; this fails the others.
     fn settle(self: &Arc<Self>, handed: Handed, written: Written) {
-        let now = runtime::now();
+        let (now, seq, applied) = (runtime::now(), handed.batch.seq, written.is_ok());
         match written {
             Ok(_) => {
                 let took = now - handed.cut;
@@ -323,7 +405,7 @@ impl Batcher {
                 self.give_up(handed.batch.seq, &Failure::UNKNOWN);
             }
         }
-        self.flight.lock().in_flight -= 1;
+        self.gate.lock().settle(seq, applied, now);
         self.settled.notify_one();
         self.kick();
     }
@@ -348,7 +430,7 @@ impl Batcher {
         }
     }
 
-    /// Hands over patient commands and those queued around a leader change, until the node stops.
+    /// Hands over commands that had to wait, and those queued around a leader change, until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut leading = self.leading.clone();
         loop {

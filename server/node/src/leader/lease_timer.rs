@@ -273,6 +273,7 @@ impl LeaseTimer {
         self.metrics.term.set(raft.current_term as i64);
         let oldest = self.hub.oldest(&self.replica.shared.table.read());
         let Some(oldest) = oldest else { return self.metrics.leader.clear() };
+        self.metrics.leader.set_gate(&self.batcher.status());
         let newest = raft.last_log_index.unwrap_or(0);
         let others = raft.replication.iter().flatten().filter(|(id, _)| **id != raft.id);
         let lags = others.map(|(id, matched)| {

@@ -1,13 +1,16 @@
-//! The bound on the grants and leases of one client.
+//! The bounds of a client and of a resource, with the requests that are not applied yet.
 //!
-//! It is a setting of the leader, so it is checked before the log and never by `apply`. Requests
-//! in flight count too, or one batch could exceed it. A request that depends on their outcome waits
-//! for it: they may be refused, or it may be a repeat of one of them.
+//! The bound on a client's grants and leases is a setting of the leader, so `apply` never checks it.
+//! The bounds on waiters are checked here too, or a herd would be written and synced before it is
+//! refused. A request that depends on the outcome of others waits for it: they may be refused, or it
+//! may be a repeat of one of them.
 
-use leasehold_core::command::{Acquire, Basis};
+use leasehold_core::command::{Acquire, Basis, Mode};
+use leasehold_core::outcome::{Bound, Refusal};
 use leasehold_core::{LockTable, Owner};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -15,14 +18,14 @@ use tokio::sync::watch;
 /// The default bound is half of the service's, and at least this.
 const DEFAULT_MIN: u64 = 100;
 
-/// Clients by a keyed hash of their names, so that a request copies no name. A collision could only
-/// make a request wait.
-type Clients = Arc<Mutex<BTreeMap<u64, Unapplied>>>;
+/// Clients and resources by a keyed hash of their names, so that a request copies no name. A collision
+/// could only make a request wait, or try again.
+type Counts = Arc<Mutex<BTreeMap<u64, Unapplied>>>;
 
 pub(crate) struct Quota {
     max: Option<u64>,
     hasher: RandomState,
-    in_flight: Clients,
+    in_flight: Counts,
 }
 
 /// The result of an attempt to count a request against its client's bound.
@@ -31,15 +34,17 @@ pub(crate) enum QuotaCheck {
     Full {
         max: u64,
     },
+    /// There would be too many waiters.
+    Crowded(Refusal),
     /// Requests in flight use up the room. The receiver wakes when one of them settles.
     Wait(watch::Receiver<()>),
 }
 
-/// A client's requests that were counted and are not applied yet.
+/// The requests of a client, or for a resource, that were counted and are not applied yet.
 #[derive(Debug, Default)]
 struct Unapplied {
     count: u64,
-    /// The grants and tickets that they are expected to add.
+    /// The grants and tickets that they are expected to add. For a resource, the exclusive grants.
     grants: u32,
     tickets: u32,
     /// Dropped when one of them is settled, which wakes its receivers.
@@ -52,21 +57,36 @@ pub(crate) struct Counted {
     client: u64,
     grants: u32,
     tickets: u32,
-    in_flight: Clients,
+    /// The resource that it contends for, and 1 if it does so as a writer.
+    resource: Option<(u64, u32)>,
+    /// The contenders that were in flight before it.
+    pub(crate) ahead: usize,
+    in_flight: Counts,
 }
 
 impl Drop for Counted {
     fn drop(&mut self) {
         let mut in_flight = self.in_flight.lock();
-        if let Some(client) = in_flight.get_mut(&self.client) {
-            client.count -= 1;
-            client.grants -= self.grants;
-            client.tickets -= self.tickets;
-            client.settled = None;
-            if client.count == 0 {
-                in_flight.remove(&self.client);
+        let resource = self.resource.map(|(resource, writers)| (resource, writers, 0));
+        for (key, grants, tickets) in
+            [(self.client, self.grants, self.tickets)].into_iter().chain(resource)
+        {
+            let Entry::Occupied(mut entry) = in_flight.entry(key) else { continue };
+            let unapplied = entry.get_mut();
+            unapplied.count -= 1;
+            unapplied.grants -= grants;
+            unapplied.tickets -= tickets;
+            unapplied.settled = None;
+            if unapplied.count == 0 {
+                entry.remove();
             }
         }
+    }
+}
+
+impl Unapplied {
+    fn settled(&mut self) -> watch::Receiver<()> {
+        self.settled.get_or_insert_default().subscribe()
     }
 }
 
@@ -101,24 +121,53 @@ impl Quota {
         Self { max, hasher: RandomState::new(), in_flight: Arc::default() }
     }
 
-    /// Counts a request within its client's bound. A repeat always passes. The caller holds the
-    /// table lock, so no request moves from one count to the other.
-    pub(crate) fn try_count(&self, table: &LockTable, demand: Demand<'_>) -> QuotaCheck {
+    /// Counts a request within its client's bound, and within that of its resource if it is a new
+    /// `contender`. A repeat always passes. The caller holds the table lock, so no request moves from
+    /// one count to the other.
+    pub(crate) fn try_count(
+        &self,
+        table: &LockTable,
+        demand: Demand<'_>,
+        contender: Option<&Acquire>,
+    ) -> QuotaCheck {
         let (room, max) = self.room(table, demand);
         if room == 0 {
             return QuotaCheck::Full { max };
         }
         let (grants, tickets) = demand.adds(table);
         let client = self.hasher.hash_one(demand.owner());
+        let contender = contender.map(|it| (it, self.hasher.hash_one(&it.resource)));
         let mut in_flight = self.in_flight.lock();
-        let unapplied = in_flight.entry(client).or_default();
-        if unapplied.count >= room {
-            return QuotaCheck::Wait(unapplied.settled.get_or_insert_default().subscribe());
+        let own = in_flight.get_mut(&client);
+        let own_tickets = own.as_ref().map_or(0, |own| own.tickets);
+        if let Some(own) = own.filter(|own| own.count >= room) {
+            return QuotaCheck::Wait(own.settled());
         }
-        unapplied.count += 1;
-        unapplied.grants += grants;
-        unapplied.tickets += tickets;
-        QuotaCheck::Room(Counted { client, grants, tickets, in_flight: self.in_flight.clone() })
+        let (mut resource, mut ahead) = (None, 0);
+        if let Some((request, key)) = contender {
+            let (others, writes) = (in_flight.get_mut(&key), request.mode == Mode::Exclusive);
+            // Readers of a lock that admits them contend only behind a writer.
+            if writes || others.as_ref().is_some_and(|it| it.grants > 0) || waits(table, request) {
+                match others {
+                    // It will most likely find the lock held, and then it needs no entry.
+                    Some(others) if !request.wait => return QuotaCheck::Wait(others.settled()),
+                    others => ahead = others.map_or(0, |others| others.count as usize),
+                }
+                if let Some(refusal) = crowded(table, request, ahead, own_tickets) {
+                    return QuotaCheck::Crowded(refusal);
+                }
+                let contenders = in_flight.entry(key).or_default();
+                contenders.count += 1;
+                contenders.grants += u32::from(writes);
+                resource = Some((key, u32::from(writes)));
+            }
+        }
+        let own = in_flight.entry(client).or_default();
+        own.count += 1;
+        own.grants += grants;
+        own.tickets += tickets;
+        let in_flight = self.in_flight.clone();
+        QuotaCheck::Room(Counted { client, grants, tickets, resource, ahead, in_flight })
     }
 
     /// A client's grants and tickets, counting its requests in flight.
@@ -135,8 +184,8 @@ impl Quota {
         let client = self.hasher.hash_one(owner);
         let count = self.in_flight.lock().get(&client).map_or(0, |client| client.count);
         for _ in 0..count {
-            let subscribe = |it: &mut Unapplied| it.settled.get_or_insert_default().subscribe();
-            let Some(mut next) = self.in_flight.lock().get_mut(&client).map(subscribe) else {
+            let Some(mut next) = self.in_flight.lock().get_mut(&client).map(Unapplied::settled)
+            else {
                 return;
             };
             let _ = next.changed().await;
@@ -166,4 +215,24 @@ impl Quota {
             Demand::Grant(_) => grants.min(leases),
         }
     }
+}
+
+fn waits(table: &LockTable, request: &Acquire) -> bool {
+    request.wait && table.holds_ahead(&request.resource, request.mode, request.priority, None) > 0
+}
+
+/// The refusal of a waiter behind `ahead` contenders in flight, whose client has `own` waiters in flight.
+fn crowded(table: &LockTable, request: &Acquire, ahead: usize, own: u32) -> Option<Refusal> {
+    if ahead == 0 && (own == 0 || !waits(table, request)) {
+        return None;
+    }
+    // The first contender for a free lock takes no place in its queue.
+    let first = usize::from(!table.is_held(&request.resource));
+    let queue_length = (table.queue_len(&request.resource) + ahead).saturating_sub(first);
+    let full = |bound, used: u64, max: u32| {
+        (used >= max.into()).then_some(Refusal::Full { bound, max: max.into(), queue_length })
+    };
+    let tickets = table.held_and_queued(&request.owner).1 + own;
+    full(Bound::Queue, queue_length as u64, table.queue_max(&request.resource))
+        .or_else(|| full(Bound::ClientTickets, tickets.into(), table.limits().client_tickets_max))
 }

@@ -1,5 +1,6 @@
 //! The gauges that only a leader exports. On a follower, zero would be a false answer.
 
+use leasehold_gate::{State, Status};
 use leasehold_util::declare_metrics;
 use prometheus::core::Collector as _;
 use prometheus::{GaugeVec, IntGaugeVec};
@@ -16,6 +17,18 @@ declare_metrics! {
             "Age of the oldest live grant, or 0; leader only", &[]),
         lag: IntGaugeVec = gauges("leasehold_member_lag_entries",
             "Log entries that a member lacks; leader only", &["node"]),
+        limit: GaugeVec = gauges("leasehold_gate_limit",
+            "Requests that may be queued or in flight; leader only", &[]),
+        in_flight: GaugeVec = gauges("leasehold_gate_in_flight",
+            "Requests that are queued or in flight; leader only", &[]),
+        gradient: GaugeVec = gauges("leasehold_gate_gradient",
+            "1 while requests wait no longer than their batch takes, then less; leader only", &[]),
+        floods: GaugeVec = gauges("leasehold_gate_domains_held_back",
+            "Domains that ask for more than their share of an overloaded log; leader only", &[]),
+        cost: GaugeVec = gauges("leasehold_gate_cost_seconds",
+            "Measured time of a batch, and of each command in it; leader only", &["of"]),
+        state: IntGaugeVec = gauges("leasehold_gate_state",
+            "1 for the state of the gate; leader only", &["state"]),
     }
 }
 
@@ -36,9 +49,29 @@ impl LeaderGauges {
         }
     }
 
+    pub(crate) fn set_gate(&self, gate: &Status) {
+        let set = |gauge: &GaugeVec, value| gauge.with_label_values::<&str>(&[]).set(value);
+        set(&self.limit, gate.limit as f64);
+        set(&self.in_flight, gate.in_flight as f64);
+        set(&self.gradient, gate.gradient);
+        set(&self.floods, gate.domains.iter().filter(|domain| domain.floods).count() as f64);
+        for (of, cost) in [("batch", gate.batch_cost), ("command", gate.command_cost)] {
+            self.cost.with_label_values(&[of]).set(cost.as_secs_f64());
+        }
+        let states =
+            [(State::Normal, "normal"), (State::Shedding, "shedding"), (State::Stalled, "stalled")];
+        for (state, word) in states {
+            self.state.with_label_values(&[word]).set(i64::from(state == gate.state));
+        }
+    }
+
     pub(crate) fn clear(&self) {
-        self.oldest_waiter.reset();
-        self.oldest_grant.reset();
+        let Self { oldest_waiter, oldest_grant, limit, in_flight, gradient, floods, cost, .. } =
+            self;
+        for gauge in [oldest_waiter, oldest_grant, limit, in_flight, gradient, floods, cost] {
+            gauge.reset();
+        }
         self.lag.reset();
+        self.state.reset();
     }
 }

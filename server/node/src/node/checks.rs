@@ -1,8 +1,8 @@
 //! What a verb checks before it proposes or reads: leadership, disk space, quota.
 
 use super::Node;
-use crate::answer::{ANSWER_WITHIN, Call, Failure};
-use crate::leader::quota::{Counted, Demand, QuotaCheck};
+use crate::answer::{Call, Failure};
+use crate::leader::quota::{Counted, QuotaCheck};
 use crate::runtime;
 
 impl Node {
@@ -37,25 +37,23 @@ impl Node {
     pub(crate) async fn count_in(
         &self,
         call: Call,
-        demand: Demand<'_>,
-        mut check: QuotaCheck,
+        mut check: impl FnMut() -> Result<QuotaCheck, Failure>,
     ) -> Result<Counted, Failure> {
         loop {
-            let mut settled = match check {
+            let mut settled = match check()? {
                 QuotaCheck::Room(counted) => return Ok(counted),
                 QuotaCheck::Full { max } => {
                     self.inner.metrics.count_refusal("client_grants");
                     return Err(Failure::ClientFull { max });
                 }
+                QuotaCheck::Crowded(refusal) => return Err(self.explain(refusal)),
                 QuotaCheck::Wait(settled) => settled,
             };
             self.batcher().kick();
-            let give_up_at = call.deadline.unwrap_or(call.received + ANSWER_WITHIN);
-            if runtime::timeout_at(give_up_at, settled.changed()).await.is_none() {
-                return Err(Failure::Overloaded);
+            if runtime::timeout_at(call.give_up_at(), settled.changed()).await.is_none() {
+                return Err(Failure::DeadlinePassed);
             }
             self.inner.replica.check_open()?;
-            check = self.inner.leader.quota.try_count(&self.table(), demand);
         }
     }
 }

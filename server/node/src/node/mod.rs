@@ -5,6 +5,7 @@
 
 mod checks;
 mod describe;
+pub(crate) mod predict;
 mod start;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -75,8 +76,10 @@ pub(crate) struct LeaderParts {
 pub(crate) struct ClusterParts {
     pub(crate) answers: Answers,
     pub(crate) forwarder: Forwarder,
-    /// A second session, so that a renewal neither queues behind an upload nor lacks room for it.
+    /// Sessions of their own, so that nothing queues behind an upload, and a renewal neither
+    /// queues behind acquires nor lacks room for them.
     pub(crate) upload_forwarder: Forwarder,
+    pub(crate) first_forwarder: Forwarder,
     pub(crate) reports: Collector,
     pub(crate) reporter: Reporter,
     pub(crate) survey: Arc<Survey>,

@@ -339,6 +339,7 @@ impl ClusterParts {
             answers: Answers::default(),
             forwarder: Forwarder::new(replica.identity.clone()),
             upload_forwarder: Forwarder::new(replica.identity.clone()),
+            first_forwarder: Forwarder::new(replica.identity.clone()),
             reports: Default::default(),
             reporter: Reporter {
                 raft: replica.raft.clone(),

@@ -1,15 +1,18 @@
 //! Acquires a lock: try once, or wait in the queue.
 
-use crate::answer::{ANSWER_WITHIN, Call, Failure, Granted, Validity, WaitTimeout};
+use crate::answer::{ANSWER_WITHIN, Call, Failure, Granted, Validity, Wait, WaitTimeout};
+use crate::leader::batcher::Seat;
 use crate::leader::hub::cell::{Acquirer, Cell, Phase, ReplyTo, Resolution};
 use crate::leader::hub::due::Due;
 use crate::leader::propose::{Class, Proposal};
-use crate::leader::quota::Demand;
+use crate::leader::quota::{Demand, QuotaCheck};
 use crate::node::Node;
+use crate::node::predict::fits_after;
 use crate::runtime;
 use leasehold_core::command::{Acquire, LeftHow};
 use leasehold_core::outcome::{Blockers, Outcome, Refusal};
 use leasehold_core::{Command, LockTable, TicketId};
+use leasehold_gate::Request;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
@@ -25,7 +28,7 @@ impl Node {
         request: Acquire,
         wait_ms: u64,
     ) -> Result<Granted, Failure> {
-        self.acquire_in_turn(call, request, wait_ms, ()).await
+        self.acquire_in_turn(call, request, Wait { ms: wait_ms, shed_early: false }, ()).await
     }
 
     /// As [`Node::acquire`]. It drops `turn` as soon as [`Node::load`] counts the request.
@@ -33,7 +36,7 @@ impl Node {
         &self,
         call: Call,
         mut request: Acquire,
-        wait_ms: u64,
+        wait: Wait,
         turn: impl Send,
     ) -> Result<Granted, Failure> {
         self.inner.replica.check_open()?;
@@ -42,11 +45,12 @@ impl Node {
         if !request.holding.is_empty() {
             Box::pin(self.check_holding(&request)).await?;
         }
-        request.wait = wait_ms > 0;
+        request.wait = wait.ms > 0;
         let (request_id, keep_place) = (request.request_id.clone(), request.keep_place);
-        let queued = self.queue_acquire(call, request, refuse_from_memory).await;
+        let resource = request.resource.clone();
+        let queued = self.queue_acquire(call, request, resource.domain(), Some(wait)).await;
         drop(turn);
-        let granted = match (queued, Duration::from_millis(wait_ms)) {
+        let granted = match (queued, Duration::from_millis(wait.ms)) {
             (Ok(pending), Duration::ZERO) => self.try_once(call, pending).await,
             (Ok(pending), wait) => self.wait_in_queue(call, pending, wait, keep_place).await,
             (Err(failure), _) => Err(failure),
@@ -61,8 +65,7 @@ impl Node {
         mut pending: PendingAcquire<'_>,
     ) -> Result<Granted, Failure> {
         self.batcher().kick();
-        let resolution =
-            pending.resolve_by(call.deadline.unwrap_or(call.received + ANSWER_WITHIN)).await?;
+        let resolution = pending.resolve_by(call.give_up_at()).await?;
         pending.mark_answered();
         self.finish_acquire(call, resolution)
     }
@@ -102,58 +105,100 @@ impl Node {
         let draining = self.inner.replica.refusing.is_set();
         let keep_place = pending.has_request_id && (keep_place || draining);
         let give_up_at = wait_ends.max(call.received + ANSWER_WITHIN);
+        let mut withdraw_at = Some(call.give_up_at());
         let (ticket, attachment) = loop {
             if let Phase::Queued { ticket, attachment } = pending.cell.phase() {
                 break (ticket, attachment);
             }
             // The command has no outcome yet, or the resolution is about to arrive.
             tokio::select! {
+                biased;
                 sent = &mut pending.resolution => return sent.map_err(|_| Failure::UNKNOWN),
                 () = pending.cell.changed() => {}
-                () = runtime::sleep_until(give_up_at) => return Err(Failure::UNKNOWN),
+                () = runtime::sleep_until(withdraw_at.unwrap_or(give_up_at)) => match withdraw_at.take() {
+                    Some(_) if pending.seat.withdraw() => return Err(Failure::DeadlinePassed),
+                    Some(_) => {}
+                    None => return Err(Failure::UNKNOWN),
+                },
             }
         };
-        let timeout = self.wait_timeout(call, ticket);
+        let timeout =
+            self.wait_timeout(call, ticket, (!keep_place).then(|| wait_ends - call.received));
         match self.leave(ticket, attachment, keep_place).await {
             Ok(Outcome::Refused(Refusal::NotWaiting)) => {
                 (&mut pending.resolution).await.map_err(|_| Failure::UNKNOWN)
             }
             Ok(_) if draining => Ok(Resolution::Failed(Failure::ShuttingDown)),
             Ok(_) => Ok(Resolution::Failed(Failure::WaitTimeout(Box::new(timeout)))),
-            // The ticket is still in the next leader's queue.
-            Err(Failure::NoLeader) => Err(Failure::UNKNOWN),
+            // The ticket is still in the queue.
+            Err(Failure::NoLeader | Failure::Gate(_)) => Err(Failure::UNKNOWN),
             Err(failure) => Err(failure),
         }
     }
 
-    /// Queues the command unless `screen`, the token floor or the quota refuses it. The three share
-    /// one read of the table.
+    /// While the gate sheds, refuses a request that cannot be a repeat, before any work is done for it.
+    pub fn check_gate_early(&self, call: Call, domain: &str) -> Result<(), Failure> {
+        self.batcher().check_known(domain, call.deadline)
+    }
+
+    /// Refuses what the gate would refuse now, so that no policy is asked about it.
+    pub fn check_gate(&self, call: Call, request: &Acquire) -> Result<(), Failure> {
+        let table = self.table();
+        let exempt = is_repeat(&table, request);
+        let asked = Request { exempt, ..gate_request(&table, request.resource.domain(), call) };
+        drop(table);
+        self.batcher().check(&asked)
+    }
+
+    /// Queues the command for `domain`, unless the table, the token floor, the quota or the gate
+    /// refuses it. `wait` is `None` in a batch, whose earlier operations may free the lock.
     pub(crate) async fn queue_acquire(
         &self,
         call: Call,
         request: Acquire,
-        screen: fn(&LockTable, &Acquire) -> Option<Refusal>,
+        domain: &str,
+        wait: Option<Wait>,
     ) -> Result<PendingAcquire<'_>, Failure> {
-        let (leader, demand) = (&self.inner.leader, Demand::Grant(&request));
-        let (will_wait, quota) = {
+        let (leader, mut asked) = (&self.inner.leader, Request::of(domain));
+        let check = || {
             let table = self.table();
-            if let Some(refusal) = screen(&table, &request) {
+            let exempt = is_repeat(&table, &request);
+            let patient = request.wait && table.is_held(&request.resource);
+            asked = Request {
+                exempt,
+                patient,
+                after_ends: wait.is_none(),
+                ..gate_request(&table, domain, call)
+            };
+            // A refusal promises nothing, so it needs no log entry, and contention costs the log
+            // nothing.
+            let wait = wait.filter(|_| !exempt);
+            if let Some(refusal) = wait.and_then(|_| table.sure_refusal(&request)) {
                 drop(table);
                 return Err(self.explain(refusal));
             }
             leader.token_floor.check(&table)?;
-            (
-                request.wait && table.is_held(&request.resource),
-                leader.quota.try_count(&table, demand),
-            )
+            let wait = wait.filter(|_| !table.remembers(&request));
+            let quota =
+                leader.quota.try_count(&table, Demand::Grant(&request), wait.map(|_| &request));
+            if let (QuotaCheck::Room(counted), Some(wait)) = (&quota, wait)
+                && wait.shed_early
+                && request.wait
+            {
+                self.shed_early(&table, (call, wait), &request, counted.ahead)?;
+            }
+            Ok(quota)
         };
-        let cell = Cell::new(Some(self.count_in(call, demand, quota).await?));
+        let counted = self.count_in(call, check).await;
+        let counted =
+            counted.map_err(|it| self.add_retry(it, &request, wait.unwrap_or_default()))?;
+        let cell = Cell::new(Some(counted));
         let (answer, resolution) = oneshot::channel();
         let has_request_id = request.request_id.is_some();
         let reply = ReplyTo::Acquire(Acquirer { cell: cell.clone(), answer, has_request_id });
-        let proposal = Proposal::new(Command::Acquire(Box::new(request)), reply, call.deadline);
-        leader.batcher.push(Class::Request, proposal.patient(will_wait))?;
-        Ok(PendingAcquire { node: self, cell, resolution, has_request_id })
+        let proposal = Proposal::new(Command::Acquire(Box::new(request)), reply);
+        let seat = leader.batcher.offer(&asked, proposal)?;
+        Ok(PendingAcquire { node: self, seat, cell, resolution, has_request_id })
     }
 
     /// Refuses a `holding` entry that deadlock detection would ignore. An ended grant of the caller
@@ -211,10 +256,13 @@ impl Node {
         Ok(self.batcher().commit(Class::End, command, None).await?.outcome)
     }
 
-    fn wait_timeout(&self, call: Call, id: TicketId) -> WaitTimeout {
+    /// `again` is the wait that the client may try later. One that keeps its place must repeat at once.
+    fn wait_timeout(&self, call: Call, id: TicketId, again: Option<Duration>) -> WaitTimeout {
         let table = self.table();
         let ticket = table.ticket(id).cloned();
         let position = ticket.as_ref().and_then(|ticket| table.position(ticket)).unwrap_or(1);
+        let prediction =
+            ticket.as_ref().and_then(|ticket| self.predict(&table, &ticket.resource, None));
         let view = ticket.and_then(|ticket| table.lock_view(&ticket.resource, Blockers::SHOWN));
         drop(table);
         let grants = view.as_ref().map(|view| view.holders.as_slice()).unwrap_or_default();
@@ -224,6 +272,9 @@ impl Node {
             holders: grants.iter().take(Blockers::SHOWN).map(|grant| self.holder(grant)).collect(),
             holders_total: view.as_ref().map_or(0, |view| view.holders_total),
             queue_length: view.as_ref().map_or(0, |view| view.queue_length),
+            retry_after_ms: prediction
+                .zip(again)
+                .map(|(it, wait)| runtime::ms(fits_after(it, wait))),
         }
     }
 
@@ -248,19 +299,23 @@ impl Node {
     }
 }
 
-/// A refusal promises nothing, so it needs no log entry, and contention costs the log nothing. A
-/// possible repeat goes through the log.
-fn refuse_from_memory(table: &LockTable, request: &Acquire) -> Option<Refusal> {
-    if request.request_id.as_ref().is_some_and(|id| table.request(&request.owner, id).is_some()) {
-        return None;
-    }
-    table.sure_refusal(request)
+/// Whether the request has a ticket or a grant already. It would lose that if it were refused.
+fn is_repeat(table: &LockTable, request: &Acquire) -> bool {
+    request.request_id.as_ref().is_some_and(|id| table.request(&request.owner, id).is_some())
+}
+
+/// A request of a domain, with the domain's settings.
+pub(crate) fn gate_request<'a>(table: &LockTable, domain: &'a str, call: Call) -> Request<'a> {
+    let share = table.domain(domain).map(|settings| settings.limits.share).unwrap_or_default();
+    let (strict, share) = (share.strict, share.weight.unwrap_or(1));
+    Request { share, strict, deadline: call.deadline, ..Request::of(domain) }
 }
 
 /// A proposed acquire. Dropping it before it is answered reports the client as gone.
 pub(crate) struct PendingAcquire<'a> {
     resolution: oneshot::Receiver<Resolution>,
     node: &'a Node,
+    seat: Seat<'a>,
     cell: Arc<Cell>,
     has_request_id: bool,
 }
@@ -268,12 +323,13 @@ pub(crate) struct PendingAcquire<'a> {
 impl PendingAcquire<'_> {
     pub(crate) async fn resolve_by(&mut self, deadline: Instant) -> Result<Resolution, Failure> {
         let resolution = runtime::timeout_at(deadline, &mut self.resolution).await;
-        resolution.and_then(Result::ok).ok_or(Failure::UNKNOWN)
+        resolution.ok_or_else(|| self.seat.give_up())?.map_err(|_| Failure::UNKNOWN)
     }
 
     /// From here on a grant counts as delivered.
     pub(crate) fn mark_answered(&mut self) {
         self.cell.advance(Phase::Over);
+        self.seat.leave();
     }
 }
 
@@ -282,7 +338,8 @@ impl Drop for PendingAcquire<'_> {
         let now = runtime::now();
         let abandoned = self.cell.abandon(now);
         if matches!(abandoned, Phase::Over | Phase::Proposed | Phase::Abandoned { .. }) {
-            // The request is over, or the apply step will see that the client is gone.
+            // The request is over, or its seat withdraws it, or the apply step will see that the client
+            // is gone.
             return;
         }
         let window_ms = self.node.limits().claim_window_ms;

@@ -7,9 +7,11 @@ use crate::leader::propose::{Class, Proposal};
 use crate::leader::quota::Demand;
 use crate::node::Node;
 use crate::runtime;
-use crate::verbs::acquire::PendingAcquire;
+use crate::verbs::acquire::{PendingAcquire, gate_request};
 use leasehold_core::Command;
 use leasehold_core::command::{Acquire, GrantRef};
+use leasehold_gate::Request;
+use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 
 /// One operation of a batch.
@@ -46,6 +48,8 @@ impl Node {
     /// Runs operations in order, in as few log entries as possible. Each has its own result; the
     /// outer error means that none was started. It drops `turn` as soon as [`Node::load`] counts
     /// every acquire.
+    ///
+    /// One queue keeps the order of the acquires: that of the domain which most of them are of.
     pub async fn batch(
         &self,
         call: Call,
@@ -57,6 +61,7 @@ impl Node {
         let mut pending = Vec::new();
         // There is one response: a client that leaves before it has received no grant.
         let mut undelivered = Vec::new();
+        let domain = main_domain(&operations);
         for operation in operations {
             let settle_first = match &operation {
                 // A renewal takes no entry, so the log does not keep its order.
@@ -70,7 +75,23 @@ impl Node {
             if settle_first {
                 self.settle_all(call, &mut pending, &mut results, &mut undelivered).await;
             }
-            pending.push(self.begin(call, operation).await.unwrap_or_else(Pending::Failed));
+            let follows = pending.iter().rev().any(|it| matches!(it, Pending::Acquire(_)));
+            let begun = match operation {
+                Operation::Release(grant) if follows => {
+                    match self.begin_release(call, &grant, Some(&domain)) {
+                        Err(Failure::Gate(_)) => {
+                            self.settle_all(call, &mut pending, &mut results, &mut undelivered)
+                                .await;
+                            self.begin_release(call, &grant, None)
+                        }
+                        begun => begun,
+                    }
+                }
+                Operation::Release(grant) => self.begin_release(call, &grant, None),
+                Operation::Acquire(request) => self.begin_acquire(call, request, &domain).await,
+                Operation::Renew(grant, ttl_ms) => Ok(Pending::Renew(grant, ttl_ms)),
+            };
+            pending.push(begun.unwrap_or_else(Pending::Failed));
             if matches!(pending.last(), Some(Pending::Renew(..))) {
                 self.settle_all(call, &mut pending, &mut results, &mut undelivered).await;
             }
@@ -82,25 +103,36 @@ impl Node {
         Ok(AtRevision { value: results, revision })
     }
 
-    async fn begin(&self, call: Call, operation: Operation) -> Result<Pending<'_>, Failure> {
-        Ok(match operation {
-            Operation::Acquire(mut request) => {
-                request.wait = false;
-                self.check_holding(&request).await?;
-                self.check_storage_for(&request)?;
-                // No refusal from memory: an earlier operation of this batch may free the lock.
-                Pending::Acquire(self.queue_acquire(call, request, |_, _| None).await?)
+    async fn begin_acquire(
+        &self,
+        call: Call,
+        mut request: Acquire,
+        domain: &str,
+    ) -> Result<Pending<'_>, Failure> {
+        request.wait = false;
+        self.check_holding(&request).await?;
+        self.check_storage_for(&request)?;
+        Ok(Pending::Acquire(self.queue_acquire(call, request, domain, None).await?))
+    }
+
+    /// A release goes first, unless it must stay `behind` the batch's acquires in that domain's queue.
+    fn begin_release(
+        &self,
+        call: Call,
+        grant: &GrantRef,
+        behind: Option<&str>,
+    ) -> Result<Pending<'_>, Failure> {
+        let (reply, answer) = oneshot::channel();
+        let proposal = Proposal::new(Command::Release(grant.clone()), ReplyTo::Once(reply));
+        match behind {
+            Some(domain) => {
+                let asked = gate_request(&self.table(), domain, call);
+                let asked = Request { exempt: true, after_ends: true, deadline: None, ..asked };
+                self.batcher().offer(&asked, proposal)?.leave();
             }
-            Operation::Release(grant) => {
-                let (reply, answer) = oneshot::channel();
-                let command = Command::Release(grant.clone());
-                let proposal = Proposal::new(command, ReplyTo::Once(reply), call.deadline);
-                // In the same queue as the acquires of this batch, to keep the order.
-                self.batcher().push(Class::Request, proposal)?;
-                Pending::Release(grant, answer)
-            }
-            Operation::Renew(grant, ttl_ms) => Pending::Renew(grant, ttl_ms),
-        })
+            None => self.batcher().push(Class::End, proposal)?,
+        }
+        Ok(Pending::Release(grant.clone(), answer))
     }
 
     async fn settle_all<'a>(
@@ -139,4 +171,15 @@ impl Node {
             Pending::Failed(failure) => Err(failure),
         }
     }
+}
+
+/// The domain of most acquires.
+fn main_domain(operations: &[Operation]) -> String {
+    let mut counts = BTreeMap::new();
+    for operation in operations {
+        if let Operation::Acquire(request) = operation {
+            *counts.entry(request.resource.domain()).or_insert(0) += 1;
+        }
+    }
+    counts.into_iter().max_by_key(|(_, count)| *count).unwrap_or_default().0.to_owned()
 }

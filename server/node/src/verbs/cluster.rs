@@ -4,7 +4,7 @@ use crate::answer::Failure;
 use crate::cluster::membership::MembershipError;
 use crate::cluster::membership_state::Removed;
 use crate::cluster::status::ClusterView;
-use crate::forwarded::{AnswerForwarded, Forwarded, ForwardedAnswer};
+use crate::forwarded::{AnswerForwarded, Forwarded, ForwardedAnswer, Priority};
 use crate::leader::propose::Class;
 use crate::leader::transfer::{Transfer, TransferError};
 use crate::node::Node;
@@ -94,11 +94,18 @@ impl Node {
     ///
     /// # Errors
     /// [`Failure::NoLeader`] if nothing was sent, [`Failure::OutcomeUnknown`] if no response came.
-    pub async fn forward(&self, request: Forwarded) -> Result<ForwardedAnswer, Failure> {
+    pub async fn forward(
+        &self,
+        request: Forwarded,
+        priority: Priority,
+    ) -> Result<ForwardedAnswer, Failure> {
         let (leader, member) = self.inner.replica.leader_elsewhere().ok_or(Failure::NoLeader)?;
         let cluster = &self.inner.cluster;
-        let is_upload = request.body.len() > UPLOAD_ABOVE_BYTES;
-        let forwarder = if is_upload { &cluster.upload_forwarder } else { &cluster.forwarder };
+        let forwarder = match priority {
+            _ if request.body.len() > UPLOAD_ABOVE_BYTES => &cluster.upload_forwarder,
+            Priority::First => &cluster.first_forwarder,
+            Priority::Ordinary => &cluster.forwarder,
+        };
         forwarder.forward(leader, &member, request).await
     }
 

@@ -1,13 +1,17 @@
 //! Leases that hold many grants: opened and ended.
 
 use crate::answer::{AtRevision, Call, Failure, Opened, Validity};
-use crate::leader::propose::Class;
+use crate::leader::batcher::await_commit;
+use crate::leader::hub::cell::ReplyTo;
+use crate::leader::propose::{Class, Proposal};
 use crate::leader::quota::Demand;
 use crate::node::Node;
 use leasehold_core::command::{Caller, OpenLease};
 use leasehold_core::outcome::Outcome;
 use leasehold_core::{Command, LeaseId};
+use leasehold_gate::Request;
 use std::time::Duration;
+use tokio::sync::oneshot;
 
 impl Node {
     /// Opens a lease.
@@ -19,13 +23,16 @@ impl Node {
         self.inner.replica.check_open()?;
         self.check_storage()?;
         let demand = Demand::Lease(&request.owner);
-        let check = self.inner.leader.quota.try_count(&self.table(), demand);
-        let _counted = self.count_in(call, demand, check).await?;
-        let lease = request.lease;
-        let entry = self
-            .batcher()
-            .commit(Class::Request, Command::OpenLease(request), call.deadline)
-            .await?;
+        let check = || Ok(self.inner.leader.quota.try_count(&self.table(), demand, None));
+        let _counted = self.count_in(call, check).await?;
+        let (lease, (reply, resolution)) = (request.lease, oneshot::channel());
+        let asked = Request { deadline: call.deadline, ..Request::of(Request::NO_DOMAIN) };
+        let proposal = Proposal::new(Command::OpenLease(request), ReplyTo::Once(reply));
+        let mut seat = self.batcher().offer(&asked, proposal)?;
+        self.batcher().kick();
+        let entry = await_commit(resolution, call.deadline).await;
+        let entry =
+            entry.map_err(|it| if seat.withdraw() { Failure::DeadlinePassed } else { it })?;
         match entry.outcome {
             Outcome::LeaseOpened { ttl_ms } => {
                 let full = entry.handed + Duration::from_millis(ttl_ms);

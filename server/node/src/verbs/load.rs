@@ -22,9 +22,9 @@ pub struct Load {
     pub client_held: u32,
     /// The client's tickets, and its proposed acquires that are expected to wait.
     pub client_queued: u32,
-    /// The commands that wait for a batch.
+    /// The requests that have a seat in the gate.
     pub proposals: usize,
-    /// How many may wait before acquires are refused.
+    /// The gate's limit.
     pub proposals_max: usize,
     /// The log entries that are not applied yet.
     pub raft_lag: u64,
@@ -41,7 +41,7 @@ impl Node {
         let queue_depth = table.queue_len(resource);
         let (client_held, client_queued) = self.inner.leader.quota.held_and_queued(&table, owner);
         drop(table);
-        let (proposals, proposals_max) = self.batcher().load();
+        let (proposals, proposals_max) = self.batcher().seats();
         let logged = self.inner.replica.raft.metrics().borrow_watched().last_log_index;
         let applied = self.inner.shared.applied().map_or(0, |id| id.index);
         Load {
@@ -49,11 +49,17 @@ impl Node {
             holders: grants.iter().map(|grant| self.holder(grant)).collect(),
             client_held,
             client_queued,
-            proposals: proposals as usize,
-            proposals_max: proposals_max as usize,
+            proposals,
+            proposals_max,
             raft_lag: logged.unwrap_or(0).saturating_sub(applied),
             now_ms: self.wall_clock_ms(),
         }
+    }
+
+    /// The gate at this moment; `None` unless this node leads.
+    #[must_use]
+    pub fn gate(&self) -> Option<leasehold_gate::Status> {
+        self.is_leading().then(|| self.batcher().status())
     }
 
     /// Whether the id of this request is known. It may be forgotten before the request is applied.

@@ -19,10 +19,11 @@ impl Node {
         stale: bool,
     ) -> Result<AtRevision<LockStatus>, Failure> {
         self.confirm_read(stale).await?;
-        let (view, highest, revision) = {
+        let (view, prediction, highest, revision) = {
             let table = self.table();
             let view = table.lock_view(&resource, queue_shown);
-            (view, table.highest_live_token(&resource), table.revision())
+            let prediction = self.predict(&table, &resource, None);
+            (view, prediction, table.highest_live_token(&resource), table.revision())
         };
         let last_token = match highest {
             Some(token) => Some(token),
@@ -40,6 +41,7 @@ impl Node {
             queue: queue.map(|(at, ticket)| waiter(at + 1, ticket, now_ms)).collect(),
             queue_length: view.as_ref().map_or(0, |view| view.queue_length),
             last_token,
+            prediction,
             resource,
         };
         Ok(AtRevision { value, revision })

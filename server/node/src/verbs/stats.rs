@@ -83,7 +83,7 @@ impl Node {
         drop(table);
         let mut usage = usage(&counts, &limits, last_token);
         usage.push(Usage { name: "history_max", used: records, max: limits.history_max });
-        let (queued, queue_max) = self.batcher().load();
+        let (queued, queue_max) = (self.batcher().queued() as u64, self.batcher().queue_max as u64);
         usage.push(Usage { name: "propose_queue_max", used: queued, max: queue_max });
         let storage_full = self.inner.leader.reserve.refuses();
         Stats {

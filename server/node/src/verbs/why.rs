@@ -21,6 +21,8 @@ pub struct WhyStatus {
     pub ahead: Vec<WaiterStatus>,
     /// The holders that the position names.
     pub holders: Vec<Holder>,
+    /// The rest of its wait, or the wait of a new exclusive request.
+    pub prediction: Option<leasehold_gate::Prediction>,
 }
 
 impl Node {
@@ -34,6 +36,8 @@ impl Node {
         let table = self.table();
         let client_position = table.client_position(&resource, &subject);
         let revision = table.revision();
+        let prediction = self.predict(&table, &resource, client_position.ticket.as_deref());
+        let prediction = prediction.filter(|_| client_position.grants.is_empty());
         drop(table);
         let now_ms = self.wall_clock_ms();
         let place = client_position.ahead_total + 1;
@@ -44,6 +48,7 @@ impl Node {
             holders: client_position.holders.iter().map(|grant| self.holder(grant)).collect(),
             resource,
             subject,
+            prediction,
             client_position,
         };
         Ok(AtRevision { value, revision })

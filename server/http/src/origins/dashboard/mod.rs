@@ -59,8 +59,16 @@ pub(super) fn show_problem(node: &Node, path: &str, answer: Answer) -> Answer {
 impl web::Api for Visitor<'_> {
     fn call(&self, request: web::Request) -> LocalBoxFuture<'_, web::Response> {
         Box::pin(async move {
+            let since = std::time::Instant::now();
             let answer = self.enter(&request).await.unwrap_or_else(|fault| {
-                door::refusal(self.app, fault, self.trace.trace, &request.method, &request.path)
+                door::refusal(
+                    self.app,
+                    fault,
+                    self.trace.trace,
+                    &request.method,
+                    &request.path,
+                    since,
+                )
             });
             web::Response {
                 status: answer.status.as_u16(),
@@ -88,7 +96,7 @@ impl Visitor<'_> {
             trace: self.trace,
         };
         let chunks = &mut stream::iter([Ok(body.clone())]);
-        door::enter(self.app, arrival, chunks, |_| {}, door::no_pages).await
+        door::enter(self.app, arrival, chunks, |_| true, door::no_pages).await
     }
 }
 

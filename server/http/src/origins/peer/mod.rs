@@ -4,7 +4,7 @@ use crate::app::App;
 use crate::caller::{Caller, Role};
 use crate::door::{self, Arrival, Origin};
 use crate::failure::Fault;
-use crate::request::head;
+use crate::request::{Request, head};
 use crate::route::Serves;
 use crate::trace::TraceId;
 use actix_http::RequestHead;
@@ -34,9 +34,8 @@ impl AnswerForwarded for Peers {
 async fn answer(app: Arc<App>, forwarded: Forwarded) -> ForwardedAnswer {
     app.metrics.forwarded_in.inc();
     let Forwarded { method, target, body, elapsed, remaining, .. } = &forwarded;
-    let refuse = |fault, trace| {
-        door::refusal(&app, fault, trace, method, target.split('?').next().unwrap_or_default())
-    };
+    let (now, path) = (Instant::now(), target.split('?').next().unwrap_or_default());
+    let refuse = |fault, trace| door::refusal(&app, fault, trace, method, path, now);
     let Some((head, caller)) = read(&forwarded) else {
         // A peer forwards only what it has parsed, so this is a bug in one of the two nodes.
         let fault = Fault::internal("a request from another node cannot be read".to_owned());
@@ -44,7 +43,6 @@ async fn answer(app: Arc<App>, forwarded: Forwarded) -> ForwardedAnswer {
     };
     // This ignores the transit time between the nodes. That is safe: the client's validity ends
     // slightly earlier, and its deadline slightly later.
-    let now = Instant::now();
     let call = Call {
         received: now.checked_sub(*elapsed).unwrap_or(now),
         deadline: remaining.and_then(|remaining| now.checked_add(remaining)),
@@ -57,7 +55,11 @@ async fn answer(app: Arc<App>, forwarded: Forwarded) -> ForwardedAnswer {
         Ok(row) => {
             let arrival = Arrival { origin, row, head: &head, segments: &found.segments, trace };
             let chunks = &mut stream::empty();
-            door::enter(&app, arrival, chunks, |it| span.describe(it), door::no_pages).await
+            let complete = |request: &Request<'_>| {
+                span.describe(request);
+                true
+            };
+            door::enter(&app, arrival, chunks, complete, door::no_pages).await
         }
         Err(fault) => Err(fault),
     };

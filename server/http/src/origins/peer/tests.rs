@@ -72,7 +72,7 @@ async fn what_is_promised_counts_from_the_first_receipt() {
         body: Bytes::from_static(br#"{"resource":"s","client_id":"c","ttl_ms":60000}"#),
         ..acquire()
     };
-    is_problem(&exchange(&alone, late).await, 408, "request_timeout");
+    is_problem(&exchange(&alone, late).await, 503, "overloaded");
     alone.app.node.shutdown().await;
 }
 

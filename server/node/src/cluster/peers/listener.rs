@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
-/// The limit for all peers together. Each has up to eight, and reconnects at times.
+/// The limit for all peers together. Each has up to nine, and reconnects at times.
 const CONNECTIONS_MAX: usize = 256;
 /// The pause after a failed accept, for example when descriptors run out.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);

@@ -12,19 +12,22 @@ use crate::storage::state::{Snapshot, StateMachine};
 use crate::types::{AppendRequest, AppendResponse, LogId, TypeConfig, Vote};
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::BoxStream;
-use futures_util::{SinkExt as _, StreamExt as _, stream};
+use futures_util::{FutureExt as _, SinkExt as _, StreamExt as _, stream};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::Fatal;
 use openraft::raft::{StreamAppendError, StreamAppendResult};
 use std::cmp::Ordering;
 use std::io;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
 /// Appends that may be queued for Raft.
 const WINDOW: usize = 64;
+
+/// A disk that is silent for longer has failed, and the leader must not count on its node.
+const SYNC_MAX: Duration = Duration::from_secs(10);
 
 type Appended = Result<StreamAppendResult<TypeConfig>, Fatal<TypeConfig>>;
 
@@ -43,6 +46,7 @@ struct Appends {
     /// An append that found the queue full. Reading pauses, but responses still go out, since only
     /// they free the queue.
     waiting: Option<AppendRequest>,
+    unanswered: usize,
 }
 
 /// Serves until the peer disconnects or violates the protocol.
@@ -108,10 +112,11 @@ impl Appends {
         let (asks, taken) = mpsc::channel(WINDOW);
         let taken =
             stream::unfold(taken, |mut taken| async move { Some((taken.recv().await?, taken)) });
-        Self { asks, results: raft.stream_append(taken).boxed(), waiting: None }
+        Self { asks, results: raft.stream_append(taken).boxed(), waiting: None, unanswered: 0 }
     }
 
     fn ask(&mut self, ask: AppendRequest) {
+        self.unanswered += 1;
         // A closed channel means that Raft has stopped, which the result stream reports.
         if let Err(TrySendError::Full(ask)) = self.asks.try_send(ask) {
             self.waiting = Some(ask);
@@ -122,7 +127,10 @@ impl Appends {
         loop {
             tokio::select! {
                 biased;
-                response = self.results.next() => return response,
+                response = self.results.next() => {
+                    self.unanswered = self.unanswered.saturating_sub(1);
+                    return response;
+                }
                 room = self.asks.reserve(), if self.waiting.is_some() => {
                     if let (Ok(room), Some(ask)) = (room, self.waiting.take()) {
                         room.send(ask);
@@ -179,8 +187,7 @@ impl Serving {
                 if let Err(why) = self.host.check_committed(&ask.vote, ids) {
                     return Some(Reply::Unable(why.to_owned()));
                 }
-                self.append(ask, timing);
-                None
+                self.append(ask, timing)
             }
             PeerRequest::Vote(ask) | PeerRequest::PreVote(ask)
                 if let Some(refusal) = self.host.guard.refuse(&ask) =>
@@ -216,10 +223,19 @@ impl Serving {
     }
 
     /// Opens a new stream after a rejection. The peer knows that its earlier appends are void.
-    fn append(&mut self, ask: AppendRequest, timing: AppendTiming) {
+    fn append(&mut self, ask: AppendRequest, timing: AppendTiming) -> Option<Reply> {
         let current_as_of = self.clock.current_as_of(timing);
         self.host.note_leader(&ask, current_as_of);
+        let is_next = self.appends.as_ref().is_none_or(|appends| appends.unanswered == 0);
+        if is_next && self.host.can_answer_at_once(&ask) {
+            let upto = ask.prev_log_id;
+            // Raft gets it too, for its election timer and the commit index. The first poll sends it.
+            let sent = tokio::task::coop::unconstrained(self.host.raft.append_entries(ask));
+            let is_running = !matches!(sent.now_or_never(), Some(Err(_)));
+            return self.finish_append(is_running.then_some(Ok(Ok(upto))));
+        }
         self.appends.get_or_insert_with(|| Appends::begin(&self.host.raft)).ask(ask);
+        None
     }
 
     fn finish_append(&mut self, response: Option<Appended>) -> Option<Reply> {
@@ -311,6 +327,18 @@ impl Host {
             let committed = own.zip(current_as_of).map(|(id, at)| (id.index, at));
             self.contact.note_heartbeat(runtime::now(), leader, committed, applied);
         }
+    }
+
+    /// Whether this is a heartbeat that the disk has agreed to already. openraft would answer it
+    /// only after the running sync, and every renewal would wait for that.
+    ///
+    /// It is safe because a vote counts for nobody before it is synced: while the file has this
+    /// leader's vote, this node has elected no other.
+    fn can_answer_at_once(&self, ask: &AppendRequest) -> bool {
+        let log = &self.reporter.log;
+        ask.entries.is_empty()
+            && ask.prev_log_id.is_some_and(|entry| log.has_synced(&ask.vote, entry))
+            && log.busy_for() < SYNC_MAX
     }
 
     async fn session(self, frames: Frames) -> io::Result<()> {

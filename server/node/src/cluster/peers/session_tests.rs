@@ -180,7 +180,9 @@ async fn the_largest_uploads_may_take_long_and_leave_room_for_other_requests() {
     cluster.nodes[&leader].answer_forwarded_with(Arc::new(Slow(arrivals)));
     let forward = |target, bytes| {
         let (follower, request) = (cluster.nodes[&(3 - leader)].clone(), request(target, bytes));
-        tokio::spawn(async move { follower.forward(request).await.map(|answer| answer.body) })
+        tokio::spawn(async move {
+            follower.forward(request, crate::Priority::Ordinary).await.map(|answer| answer.body)
+        })
     };
     let (largest, mut uploads) = (BODY_BYTES_MAX as usize, Vec::new());
     for bytes in [largest, largest - 4_096] {

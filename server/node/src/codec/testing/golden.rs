@@ -139,7 +139,8 @@ fn what_the_second_version_adds_keeps_its_bytes() {
 #[test]
 fn what_the_fourth_version_adds_keeps_its_bytes() {
     use crate::codec::{self, Reply, Unwelcome, Welcome};
-    use leasehold_core::command::Action;
+    use leasehold_core::command::{Action, Expected};
+    use leasehold_core::limits::{DomainLimits, DomainSettings, Share};
     let actions = [Action::Hold { floor: 4_000, ttl_ms: 30_000 }, Action::LiftHold];
     let commands = actions.map(|it| Command::Administer(Box::new(samples::administer(it))));
     assert_eq!(commands.each_ref().map(Command::version), [Command::FOURTH; 2]);
@@ -171,6 +172,22 @@ fn what_the_fourth_version_adds_keeps_its_bytes() {
     let bytes = codec::encode_marks(&samples::marks());
     assert_eq!(codec::decode_marks(&bytes).expect("it was just written"), samples::marks());
     encodings.push(("Marks", bytes));
+
+    let share = Share { weight: Some(4), strict: true };
+    let (domain, limits) = ("payments".into(), DomainLimits { queue_max: Some(9), share });
+    let settings = DomainSettings { limits, version: leasehold_core::Revision(880) };
+    let row = leasehold_core::row::Row::Domain { domain: "payments".into(), settings };
+    let set = Action::SetDomain { domain, limits: Some(limits), expected: Expected::Absent };
+    let set = Command::Administer(Box::new(samples::administer(set)));
+    assert_eq!(set.version(), Command::FOURTH);
+    let payload = crate::types::Payload::Normal(samples::batch(vec![set]));
+    let entry = crate::types::Entry { log_id: samples::log_id(9, 301), payload };
+    let bytes = encode_with(|out| encode_entry(&entry, out));
+    assert_eq!(decode_entry(&bytes).expect("it was just written"), entry);
+    encodings.push(("ShareEntry", bytes));
+    let bytes = encode_with(|out| encode_row(&row, out));
+    assert_eq!(decode_row(&bytes).expect("it was just written"), row);
+    encodings.push(("ShareRow", bytes));
     let named = encodings.into_iter().map(|(name, bytes)| (name.to_owned(), bytes));
     check("fourth.hex", &named.collect::<Vec<_>>());
 }

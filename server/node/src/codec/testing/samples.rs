@@ -137,7 +137,7 @@ pub(crate) fn commands() -> Vec<Command> {
         order(Action::RevokeLease { lease: LEASE }),
         order(Action::SetDomain {
             domain: Arc::from("payments"),
-            limits: Some(DomainLimits { queue_max: Some(9) }),
+            limits: Some(DomainLimits { queue_max: Some(9), ..DomainLimits::default() }),
             expected: Expected::Version(Revision(880)),
         }),
         cluster(ClusterChange::Add { node: 4 }, Stage::Begun),
@@ -270,7 +270,7 @@ pub(crate) fn rows() -> Vec<Row> {
         Row::Domain {
             domain: Arc::from("payments"),
             settings: DomainSettings {
-                limits: DomainLimits { queue_max: Some(9) },
+                limits: DomainLimits { queue_max: Some(9), ..DomainLimits::default() },
                 version: Revision(880),
             },
         },

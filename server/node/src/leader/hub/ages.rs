@@ -1,10 +1,12 @@
-//! Times tickets and grants on the monotonic clock, and counts their events. Only metrics read it.
+//! Times tickets and grants on the monotonic clock, and counts their events. Only metrics and the
+//! prediction of waits read it.
 
 use crate::metrics::LockEvents;
 use crate::runtime;
 use leasehold_core::outcome::{Event, EventKind, Grant};
-use leasehold_core::{LockTable, TicketId, Token};
-use std::collections::BTreeMap;
+use leasehold_core::{LockTable, ResourceName, TicketId, Token};
+use leasehold_gate::{Holds, Prediction};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// When tickets and grants began. Their numbers rise with time, so the first is the oldest.
@@ -16,6 +18,7 @@ pub(crate) struct Ages {
     tickets: BTreeMap<TicketId, Instant>,
     grants: BTreeMap<Token, Instant>,
     takeover: Option<Takeover>,
+    holds: Holds<ResourceName>,
 }
 
 /// One moment on both clocks.
@@ -36,13 +39,18 @@ impl Ages {
     pub(crate) fn inherit(table: &LockTable) -> Self {
         let takeover = Takeover { at: runtime::now(), at_ms: runtime::wall_clock_ms() };
         let tickets = table.tickets().map(|it| (it.id, takeover.instant_of(it.asked_at_ms)));
-        Self { tickets: tickets.collect(), grants: BTreeMap::new(), takeover: Some(takeover) }
+        Self { tickets: tickets.collect(), takeover: Some(takeover), ..Self::default() }
     }
 
     /// Records the events of an entry that was proposed at `handed`.
     pub(crate) fn record(&mut self, events: &[Event], handed: Instant, metrics: &LockEvents) {
         let now = runtime::now();
         let age = |began| now.saturating_duration_since(began);
+        let handed_over = events.iter().filter_map(|event| match &event.kind {
+            EventKind::Granted { grant, .. } => grant.ticket.map(|_| &grant.resource),
+            _ => None,
+        });
+        let handed_over: BTreeSet<_> = handed_over.collect();
         for event in events {
             match &event.kind {
                 EventKind::Queued { ticket, .. } => {
@@ -63,6 +71,10 @@ impl Ages {
                     let grant = &record.grant;
                     let began = self.grants.remove(&grant.token).or_else(|| self.inherited(grant));
                     metrics.end_grant(record.how, began.map(age));
+                    if let Some(held) = began.map(age) {
+                        let resource = &grant.resource;
+                        self.holds.record(resource, held, || handed_over.contains(resource));
+                    }
                 }
                 _ => {}
             }
@@ -72,6 +84,17 @@ impl Ages {
     /// The age of a live grant.
     pub(crate) fn of_grant(&self, grant: &Grant) -> Option<Duration> {
         self.grants.get(&grant.token).copied().or_else(|| self.inherited(grant)).map(runtime::since)
+    }
+
+    /// The wait for a lock behind so many holds.
+    pub(crate) fn predict(
+        &self,
+        table: &LockTable,
+        resource: &ResourceName,
+        ahead: usize,
+    ) -> Option<Prediction> {
+        let held = table.holders(resource).next().and_then(|grant| self.of_grant(grant));
+        self.holds.predict(resource, ahead, held.unwrap_or_default())
     }
 
     fn inherited(&self, grant: &Grant) -> Option<Instant> {

@@ -140,12 +140,4 @@ impl ReplyTo {
         // Fails only if the client is gone.
         let _ = answer.send(resolution);
     }
-
-    /// Whether the client is gone, so that the command can be dropped.
-    pub(crate) fn is_abandoned(&self) -> bool {
-        match self {
-            Self::Acquire(acquirer) => matches!(acquirer.cell.phase(), Phase::Abandoned { .. }),
-            Self::Once(_) => false,
-        }
-    }
 }

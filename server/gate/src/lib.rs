@@ -1,0 +1,208 @@
+//! The gate in front of the log: which commands a leader takes, and which go into its next batch.
+//!
+//! It has no clock, lock or I/O. The caller passes `now`.
+//!
+//! | file | decides |
+//! | --- | --- |
+//! | `cost` | how long a batch takes, and so how many requests fit into a time |
+//! | `domains` | whose turn it is, and which domains flood |
+//! | `admit` | whether a request gets a seat |
+//! | `batch` | what the next batch holds |
+//! | `holds` | how long a waiter will wait for a lock |
+//!
+//! A *request* is a command that asks for something new: an acquire, or a new lease. It has a *seat*
+//! from its admission until its batch is applied. The *limit* is the number of seats.
+
+mod admit;
+mod batch;
+mod cost;
+mod domains;
+mod holds;
+mod types;
+
+pub use holds::{Holds, Prediction};
+pub use types::*;
+
+use cost::{Cost, Pace};
+use domains::{Domains, Seats};
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+/// The limit applies once this many batches in a row have left requests behind. Until then the cost
+/// is known only from small batches, and a burst must not be refused on a guess.
+const BACKLOG_BATCHES: u32 = 2;
+/// The state is `Shedding` for this long after a refusal.
+const SHEDDING_FOR: Duration = Duration::from_secs(1);
+
+/// The queues in front of the log.
+#[derive(Debug)]
+pub struct Gate<T> {
+    settings: Settings,
+    cost: Cost,
+    ends: VecDeque<T>,
+    /// The ends that have left their queue.
+    ends_cut: u64,
+    background: VecDeque<T>,
+    domains: Domains<T>,
+    /// Oldest first.
+    flights: VecDeque<Flight>,
+    batches: u64,
+    ready_at: Option<Instant>,
+    /// The batches in a row that left requests behind.
+    backlog: u32,
+    /// The probes in a row.
+    probes: u32,
+    /// How many requests of floods may be cut, and when that was counted.
+    credit: (f64, Instant),
+    last: Settled,
+    refused_at: Option<Instant>,
+    /// The last refusal for lack of a seat.
+    limited_at: Option<Instant>,
+}
+
+/// A batch that is cut and not settled.
+#[derive(Debug)]
+struct Flight {
+    number: u64,
+    cut: Instant,
+    size: f64,
+    seats: Seats,
+    /// The mean wait of its requests, in seconds.
+    waited: f64,
+    left_behind: bool,
+    is_probe: bool,
+}
+
+/// The last batch that was applied.
+#[derive(Debug)]
+struct Settled {
+    cut: Instant,
+    at: Instant,
+    /// In seconds.
+    took: f64,
+    left_behind: bool,
+    gradient: f64,
+}
+
+impl<T> Gate<T> {
+    /// A gate that knows nothing of the disk, and so refuses only at `queue_max`.
+    #[must_use]
+    pub fn new(settings: Settings, now: Instant) -> Self {
+        // No memory holds that many, and no sum below can overflow.
+        let [queue_max, batch_max] =
+            [settings.queue_max, settings.batch_max].map(|max| max.min(1 << 30));
+        Self {
+            settings: Settings { queue_max, batch_max, ..settings },
+            cost: Cost::default(),
+            ends: VecDeque::new(),
+            ends_cut: 0,
+            background: VecDeque::new(),
+            domains: Domains::new(now),
+            flights: VecDeque::new(),
+            batches: 0,
+            ready_at: None,
+            backlog: 0,
+            probes: 0,
+            credit: (0.0, now),
+            last: Settled { cut: now, at: now, took: 0.0, left_behind: false, gradient: 1.0 },
+            refused_at: None,
+            limited_at: None,
+        }
+    }
+
+    /// The commands that wait for a batch.
+    #[must_use]
+    pub fn queued(&self) -> usize {
+        self.ends.len() + self.background.len() + self.domains.queued()
+    }
+
+    /// The batches that are cut and not settled.
+    #[must_use]
+    pub fn batches_in_flight(&self) -> usize {
+        self.flights.len()
+    }
+
+    /// The seats that are taken, and the limit.
+    #[must_use]
+    pub fn seats(&self, now: Instant) -> (usize, usize) {
+        (self.domains.seats(), self.limit(self.pace(false), now))
+    }
+
+    /// Empties the queues. Batches in flight keep their seats.
+    pub fn drain(&mut self) -> Vec<T> {
+        (self.ready_at, self.backlog) = (None, 0);
+        self.ends_cut += self.ends.len() as u64;
+        self.ends.drain(..).chain(self.background.drain(..)).chain(self.domains.drain()).collect()
+    }
+
+    /// What an operator sees.
+    pub fn status(&mut self, now: Instant) -> Status {
+        self.review(now);
+        let is_recent = |at: Instant| now.saturating_duration_since(at) < SHEDDING_FOR;
+        let state = match self.refused_at {
+            _ if self.is_stalled(now) => State::Stalled,
+            Some(at) if is_recent(at) => State::Shedding,
+            _ => State::Normal,
+        };
+        let (in_flight, limit) = self.seats(now);
+        let line = self.cost.trusted();
+        Status {
+            state,
+            limit,
+            in_flight,
+            gradient: if is_recent(self.last.at) || in_flight > 0 {
+                self.last.gradient
+            } else {
+                1.0
+            },
+            batch_cost: Duration::from_secs_f64(line.fixed),
+            command_cost: Duration::from_secs_f64(line.per_command),
+            capacity: self.is_limiting(now).then(|| self.pace(false).rate()),
+            domains: self.domains.status(),
+        }
+    }
+
+    /// How fast requests are served: those of a flood, or any others.
+    fn pace(&self, floods: bool) -> Pace {
+        Pace::new(self.cost.trusted(), &self.settings, self.domains.beside().filter(|_| floods))
+    }
+
+    fn limit(&self, pace: Pace, now: Instant) -> usize {
+        let ceiling = self.settings.queue_max + (self.domains.seats() - self.domains.queued());
+        let measured = pace.seats(self.settings.delay_max);
+        let limit = if self.is_limiting(now) {
+            measured
+        } else if self.is_stalled(now) {
+            // Small batches may have misjudged the cost, and two full ones are soon done.
+            measured.max(2 * self.settings.batch_max)
+        } else {
+            usize::MAX
+        };
+        limit.min(ceiling)
+    }
+
+    fn is_limiting(&self, now: Instant) -> bool {
+        self.backlog >= BACKLOG_BATCHES && self.is_measured(now)
+    }
+
+    /// Whether the cost is of now. If requests were refused on an old one, nothing would correct it.
+    fn is_measured(&self, now: Instant) -> bool {
+        self.domains.seats() > 0
+            || !self.flights.is_empty()
+            || now.saturating_duration_since(self.last.at) < cost::STALE_AFTER
+    }
+
+    fn is_stalled(&self, now: Instant) -> bool {
+        self.flights.front().is_some_and(|flight| {
+            let age = now.saturating_duration_since(flight.cut);
+            age > self.settings.delay_max
+                && age.as_secs_f64() > 2.0 * self.cost.trusted().of(flight.size)
+        })
+    }
+
+    fn review(&mut self, now: Instant) {
+        if self.domains.is_due(now) {
+            self.domains.review(self.pace(false).rate(), self.is_limiting(now), now);
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! The gate in virtual time.
+
+mod experiments;
+mod holds;
+mod model;
+mod order;
+mod seats;
+
+use std::time::Instant;
+
+/// An arbitrary instant: the gate only takes differences.
+#[expect(clippy::disallowed_methods, reason = "an instant can be made in no other way")]
+fn start() -> Instant {
+    Instant::now()
+}

@@ -1,0 +1,67 @@
+//! The problems of requests that were not begun, because the log or the lock is too slow for them.
+
+use leasehold_gate::{Budget, Refusal};
+use leasehold_node::WaitRefused;
+use leasehold_wire::{Code, Problem};
+use std::borrow::Cow;
+
+pub(super) fn at_gate(refusal: &Refusal) -> Problem<'static> {
+    let at_limit = |status, code, reason: &'static str, detail: &'static str| Problem {
+        reason: Some(reason.into()),
+        max: Some(refusal.max as u64),
+        ..Problem::new(status, code, detail)
+    };
+    let problem = match &refusal.budget {
+        Budget::Limit => {
+            let detail = "more is asked than the log can do now; nothing was done";
+            at_limit(503, Code::Overloaded, "limit", detail)
+        }
+        Budget::Share(domain) => {
+            let detail = "the domain asks for more than its share of the log; nothing was done";
+            let domain = Some(domain.to_string().into());
+            Problem { domain, ..at_limit(429, Code::Shed, "domain", detail) }
+        }
+        Budget::Deadline => out_of_time(
+            "the log is too slow for the request's Leasehold-Timeout-Ms; nothing was done",
+        ),
+    };
+    let retry_after_ms = Some(refusal.retry_after.as_millis() as u64);
+    Problem { queue_length: Some(refusal.queue_length), retry_after_ms, ..problem }
+}
+
+/// A 503, because clients repeat those and give up on a 408.
+pub(crate) fn out_of_time(detail: impl Into<Cow<'static, str>>) -> Problem<'static> {
+    Problem {
+        reason: Some("timeout".into()),
+        retry_after_ms: Some(250),
+        ..Problem::new(503, Code::Overloaded, detail)
+    }
+}
+
+pub(super) fn wait_refused(refused: &WaitRefused) -> Problem<'static> {
+    let WaitRefused { queue_max, queue_length, predicted_ms, retry_after_ms } = *refused;
+    let (reason, detail) = match queue_max {
+        Some(max) => (
+            "queue_full",
+            format!(
+                "the bound is reached: {max} tickets stand in line for the resource, for about \
+                 {predicted_ms} ms"
+            ),
+        ),
+        None => (
+            "wait",
+            format!(
+                "the wait would take about {predicted_ms} ms behind the holder and {queue_length} \
+                 waiters, which `wait_ms` does not safely cover; nothing was done"
+            ),
+        ),
+    };
+    Problem {
+        reason: Some(reason.into()),
+        max: queue_max,
+        position: Some(queue_length + 1),
+        queue_length: Some(queue_length),
+        retry_after_ms: Some(retry_after_ms),
+        ..Problem::new(429, Code::Shed, detail)
+    }
+}

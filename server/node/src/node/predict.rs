@@ -1,0 +1,100 @@
+//! Predicts waits from the leader's memory, and refuses those that would be in vain.
+
+use super::Node;
+use crate::answer::{Call, Failure, Wait, WaitRefused};
+use crate::runtime;
+use leasehold_core::command::{Acquire, Mode};
+use leasehold_core::outcome::{Bound, Refusal};
+use leasehold_core::row::Ticket;
+use leasehold_core::{LockTable, ResourceName};
+use leasehold_gate::Prediction;
+use std::time::Duration;
+
+/// A full queue has room again after one hold, but a herd must not come back that often.
+const RETRY_FULL_MIN: Duration = Duration::from_millis(250);
+const RETRY_MAX: Duration = Duration::from_secs(3_600);
+
+impl Node {
+    /// The wait of a ticket, or of a new exclusive request. `None` if there is none, or nothing is known.
+    pub(crate) fn predict(
+        &self,
+        table: &LockTable,
+        resource: &ResourceName,
+        ticket: Option<&Ticket>,
+    ) -> Option<Prediction> {
+        let ahead = match ticket {
+            Some(it) => table.holds_ahead(resource, it.mode, it.priority, Some(it.id)),
+            None => table.holds_ahead(resource, Mode::Exclusive, 0, None),
+        };
+        self.predict_behind(table, resource, ahead)
+    }
+
+    fn predict_behind(
+        &self,
+        table: &LockTable,
+        resource: &ResourceName,
+        ahead: usize,
+    ) -> Option<Prediction> {
+        self.hub().memory().ages.predict(table, resource, ahead).filter(|_| ahead > 0)
+    }
+
+    /// The wait of a new request behind the queue and `unapplied` contenders.
+    fn predict_new(
+        &self,
+        table: &LockTable,
+        request: &Acquire,
+        unapplied: usize,
+    ) -> Option<Prediction> {
+        let Acquire { resource, mode, priority, .. } = request;
+        // Those may be readers too, or have a lower priority.
+        let unapplied = if *mode == Mode::Exclusive && *priority == 0 { unapplied } else { 0 };
+        let ahead = table.holds_ahead(resource, *mode, *priority, None) + unapplied;
+        self.predict_behind(table, resource, ahead)
+    }
+
+    /// Refuses a new request that the lock will not reach in time.
+    pub(crate) fn shed_early(
+        &self,
+        table: &LockTable,
+        (call, wait): (Call, Wait),
+        request: &Acquire,
+        unapplied: usize,
+    ) -> Result<(), Failure> {
+        let ends = call.received + Duration::from_millis(wait.ms);
+        let left =
+            ends.min(call.deadline.unwrap_or(ends)).saturating_duration_since(runtime::now());
+        let prediction = self.predict_new(table, request, unapplied);
+        let Some(prediction) = prediction.filter(|it| it.at_most > left) else { return Ok(()) };
+        Err(Failure::WaitRefused(Box::new(WaitRefused {
+            queue_max: None,
+            queue_length: table.queue_len(&request.resource) + unapplied,
+            predicted_ms: runtime::ms(prediction.wait),
+            retry_after_ms: runtime::ms(fits_after(prediction, left)),
+        })))
+    }
+
+    /// Adds to the refusal of a full queue when the wait would fit.
+    pub(crate) fn add_retry(&self, failure: Failure, request: &Acquire, wait: Wait) -> Failure {
+        let Failure::Refused(Refusal::Full { bound: Bound::Queue, max: max @ 1.., queue_length }) =
+            failure
+        else {
+            return failure;
+        };
+        let table = self.table();
+        let unapplied = queue_length.saturating_sub(table.queue_len(&request.resource));
+        let Some(prediction) = self.predict_new(&table, request, unapplied) else { return failure };
+        let retry_after = fits_after(prediction, Duration::from_millis(wait.ms));
+        Failure::WaitRefused(Box::new(WaitRefused {
+            queue_max: Some(max),
+            queue_length,
+            predicted_ms: runtime::ms(prediction.wait),
+            retry_after_ms: runtime::ms(retry_after.max(RETRY_FULL_MIN)),
+        }))
+    }
+}
+
+/// When a wait of this length would reach the lock, if nobody else came.
+pub(crate) fn fits_after(prediction: Prediction, wait: Duration) -> Duration {
+    let least = prediction.hold.max(Duration::from_millis(1));
+    prediction.at_most.saturating_sub(wait).max(least).min(RETRY_MAX)
+}

@@ -1,0 +1,114 @@
+//! The domains with what they ask of the gate, and their settings.
+
+use super::prelude::*;
+use crate::call::Call;
+use serde::de::IgnoredAny;
+
+#[derive(Template)]
+#[template(path = "domains/list.html")]
+struct Domains<'a> {
+    cx: &'a Context<'a>,
+    settings: Block<List<wire::DomainSettings<'a>>>,
+    gate: Block<wire::Gate>,
+}
+
+pub(super) async fn list(cx: &Context<'_>) -> Reply {
+    let gate = cx.get("/v1/gate").query("window_ms", wire::Window::MIN_MS);
+    let (settings, gate) = join!(cx.get("/v1/domains").list(), gate.send());
+    cx.page(Domains { cx, settings, gate })
+}
+
+#[derive(Template)]
+#[template(path = "domains/change.html")]
+struct Change<'a> {
+    cx: &'a Context<'a>,
+    domain: &'a str,
+    /// `None` if it has no settings.
+    now: Block<Option<wire::DomainSettings<'a>>>,
+    resets: bool,
+}
+
+impl Change<'_> {
+    fn settings(&self) -> Option<&wire::DomainSettings<'_>> {
+        self.now.as_ref().ok()?.as_ref()
+    }
+
+    fn verb(&self) -> &'static str {
+        if self.resets { "Reset" } else { "Save" }
+    }
+
+    /// Whether the form can be sent. One that was sent keeps its button, so that it can be repeated.
+    fn is_ready(&self) -> bool {
+        self.now.as_ref().map_or(self.cx.is_post(), |now| now.is_some() || !self.resets)
+    }
+
+    /// The present value of a field of the form.
+    fn present(&self, field: &str) -> String {
+        let Some(now) = self.settings() else { return String::new() };
+        let number = |number: Option<u64>| number.map(|it| it.to_string()).unwrap_or_default();
+        match field {
+            "seen" => now.domain.version.to_string(),
+            "queue_max" => number(now.domain.queue_max),
+            "share" => number(now.share),
+            _ if now.strict_latency => "strict".to_owned(),
+            _ => String::new(),
+        }
+    }
+
+    /// The version that saving replaces. Once a change by somebody else is shown, it is that one.
+    fn seen(&self) -> String {
+        if self.now.is_ok() { self.present("seen") } else { self.cx.value("seen").to_owned() }
+    }
+}
+
+pub(super) async fn set(cx: &Context<'_>) -> Reply {
+    let save = async {
+        let strict_latency = match cx.value("latency") {
+            "" => false,
+            "strict" => true,
+            other => {
+                return Err(Failure::invalid(
+                    "latency",
+                    format!("There is no latency `{other:.64}`."),
+                ));
+            }
+        };
+        let (queue_max, share) = (cx.number("queue_max")?, cx.number("share")?);
+        let body =
+            json!({"queue_max": queue_max, "share": share, "strict_latency": strict_latency});
+        change(cx, cx.put("/v1/domains").json(body)).await
+    };
+    match cx.attempt(save).await {
+        Some(_) => cx.done(link("domains"), Notice::DomainSet),
+        None => form(cx, false).await,
+    }
+}
+
+pub(super) async fn reset(cx: &Context<'_>) -> Reply {
+    match cx.attempt(change(cx, cx.delete("/v1/domains"))).await {
+        Some(_) => cx.done(link("domains"), Notice::DomainReset),
+        None => form(cx, true).await,
+    }
+}
+
+/// A change is conditional on the version that its form showed.
+async fn change(cx: &Context<'_>, call: Call<'_>) -> Block<IgnoredAny> {
+    let call = match cx.number("seen")? {
+        Some(seen) => call.header("if-match", format!("\"{seen}\"")),
+        None => call.header("if-none-match", "*"),
+    };
+    call.query("domain", cx.required("domain")?)
+        .query("reason", cx.required("reason")?)
+        .send()
+        .await
+}
+
+async fn form(cx: &Context<'_>, resets: bool) -> Reply {
+    let domain = cx.required("domain")?;
+    let now = match cx.get("/v1/domains").query("domain", domain).send().await {
+        Err(Failure { status: 404, .. }) => Ok(None),
+        Err(failure) if failure.status == 400 => return Err(failure),
+        read => read.map(Some),
+    };
+    cx.page(Change { cx, domain, now, resets })
+}
