@@ -56,11 +56,29 @@ impl Connection {
         head: Builder,
         body: Bytes,
     ) -> anyhow::Result<Response<Bytes>> {
+        let answer = self.exchange(head, body).await?;
+        ensure!(
+            answer.status().is_success(),
+            "{}: {}",
+            answer.status(),
+            String::from_utf8_lossy(answer.body())
+        );
+        Ok(answer)
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.0.is_closed()
+    }
+
+    pub(crate) async fn exchange(
+        &mut self,
+        head: Builder,
+        body: Bytes,
+    ) -> anyhow::Result<Response<Bytes>> {
         let request = head.header(HOST, HeaderValue::from_static("localhost")).body(body.into())?;
         self.0.ready().await?;
         let (head, body) = self.0.send_request(request).await?.into_parts();
         let body = body.collect().await?.to_bytes();
-        ensure!(head.status.is_success(), "{}: {}", head.status, String::from_utf8_lossy(&body));
         Ok(Response::from_parts(head, body))
     }
 }

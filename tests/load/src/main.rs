@@ -18,6 +18,7 @@ mod guard;
 mod leasehold;
 mod metrics;
 mod million;
+mod overload;
 mod peers;
 mod plain_log;
 mod policies;
@@ -51,7 +52,7 @@ const WITHOUT_ETCD: &str =
     "this build lacks etcd's client: install protoc, and build with `--features etcd`";
 
 #[derive(Debug, Parser)]
-#[command(about = "Measures lock services in closed loops")]
+#[command(about = "Measures lock services")]
 struct Args {
     #[command(subcommand)]
     command: Command,
@@ -99,6 +100,8 @@ enum Command {
     Metrics(metrics::Args),
     /// Measure what policies cost, and what a hostile one costs other resources.
     Policies(policies::Args),
+    /// Overload nodes with a slowed disk or network in an open loop.
+    Overload(overload::Args),
     /// Compare two builds of the server in alternated pairs.
     Versus(versus::Args),
 }
@@ -210,6 +213,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Dashboard(args) => dashboard::run(&args).await?,
         Command::Metrics(args) => metrics::run(&args).await?,
         Command::Policies(args) => policies::run(&args).await?,
+        Command::Overload(args) => overload::run(&args).await?,
         Command::Versus(args) => versus::run(&args).await?,
         Command::Failover(args) => failover::run(&args).await?,
         Command::Constant { .. } | Command::Storm(_) => {

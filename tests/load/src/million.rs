@@ -90,7 +90,7 @@ pub(crate) fn fill_with(
     std::thread::scope(|scope| (0..FILLERS).for_each(|n| drop(scope.spawn(move || work(n)))));
 }
 
-fn resident_mib(pid: u32) -> anyhow::Result<u64> {
+pub(crate) fn resident_mib(pid: u32) -> anyhow::Result<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
     let kib: u64 = line.trim().trim_end_matches("kB").trim().parse()?;
