@@ -172,7 +172,7 @@ groups:
       - alert: LeaseholdNeedsAttention
         expr: |
           max by (job, instance, code) (leasehold_attention{
-            code=~"tokens_behind|on_hold|clock_jumped|stamps_ahead|handler_panicked|.+_refused|policy_not_compiled|policy_unreadable"
+            code=~"tokens_behind|on_hold|clock_jumped|stamps_ahead|handler_panicked|.+_refused|policy_not_compiled|policy_unreadable|node_open|reload_failed|issuer_unreachable|certificate_expires"
           }) == 1
         for: 10m
         labels: { severity: warning }

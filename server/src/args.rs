@@ -1,6 +1,6 @@
 //! The command line.
 
-use crate::{backup, restore, settings};
+use crate::{backup, generate, restore, settings};
 use clap::Command;
 use leasehold_cli::args::{group, switch};
 
@@ -44,7 +44,12 @@ fn long_version() -> String {
 /// The whole command line.
 #[must_use]
 pub fn command() -> Command {
-    let data = [backup::command(), restore::restore_command(), restore::recover_command()];
+    let data = [
+        backup::command(),
+        restore::restore_command(),
+        restore::recover_command(),
+        generate::command(),
+    ];
     group("leasehold", "A distributed lock service with fencing tokens")
         .version(version())
         .long_version(long_version())

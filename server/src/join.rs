@@ -1,11 +1,12 @@
-//! `--join`: an empty node calls `POST /v1/cluster/add` until a running cluster adds it.
+//! `--join`: an empty node calls `POST /v1/cluster/add` until a running cluster adds it. With a cluster
+//! key it does so through a member's peer port, where that key is its credential.
 //!
 //! A lost response does not matter. The node has joined once the leader has sent it the log.
 
 use crate::settings::Settings;
 use leasehold_client::{Client, Error};
 use leasehold_node::Node;
-use leasehold_wire::AddNode;
+use leasehold_wire::{AddNode, NodeChanged, Problem};
 use std::time::Duration;
 
 /// The first and the longest pause between attempts. Each pause doubles.
@@ -29,12 +30,15 @@ pub(crate) async fn ask(settings: &Settings, node: &Node) -> Error {
     let (mut pause, longest) = PAUSES;
     let mut last_logged = String::new();
     while node.is_empty() {
-        if let Err(cause) = ask_once(&settings.join, &add).await {
+        if let Err(cause) = ask_once(settings, &add).await {
             let reason = cause.problem().and_then(|problem| problem.reason.as_deref());
             if reason.is_some_and(|reason| PERMANENT.contains(&reason)) {
                 return cause;
             }
-            let why = cause.to_string();
+            let why = match reason {
+                Some("missing" | "tls") => "it needs a credential: give --join its peer address, and this node --cluster-key-file".to_owned(),
+                _ => cause.to_string(),
+            };
             if why != last_logged {
                 tracing::warn!(%why, "no cluster has taken this node in yet: asking again");
             }
@@ -46,7 +50,26 @@ pub(crate) async fn ask(settings: &Settings, node: &Node) -> Error {
     std::future::pending().await
 }
 
-async fn ask_once(servers: &[String], add: &AddNode<'_>) -> Result<(), Error> {
-    let client = Client::builder().servers(servers).budget(REQUEST_BUDGET).build()?;
-    client.add_node(add).await.map(drop)
+async fn ask_once(settings: &Settings, add: &AddNode<'_>) -> Result<(), Error> {
+    let (urls, peers): (Vec<_>, Vec<_>) =
+        settings.join.iter().partition(|item| item.contains("://"));
+    let mut asked = Ok(());
+    for address in peers {
+        let body = serde_json::to_vec(add).unwrap_or_default().into();
+        asked = match leasehold_node::ask_to_join(address, &settings.node.keys, body).await {
+            Ok(answer) if serde_json::from_slice::<NodeChanged>(&answer).is_ok() => return Ok(()),
+            Ok(answer) => Err(serde_json::from_slice::<Problem<'static>>(&answer).map_or_else(
+                |error| Error::Transport { detail: format!("{address}: {error}") },
+                Error::from,
+            )),
+            Err(error) => Err(Error::Transport { detail: format!("{address}: {error}") }),
+        };
+        if asked.as_ref().is_err_and(|error| error.problem().is_some_and(|it| it.status != 503)) {
+            return asked;
+        }
+    }
+    if urls.is_empty() {
+        return asked;
+    }
+    Client::builder().servers(urls).budget(REQUEST_BUDGET).build()?.add_node(add).await.map(drop)
 }

@@ -6,6 +6,7 @@
 //! | `settings` | the settings of `serve` |
 //! | [`serve`] | starts the parts in order and stops them in reverse |
 //! | `join` | asks a running cluster to add this node |
+//! | [`generate`] | makes keys, secrets and certificates |
 //! | `token_floor` | derives the token floor from the settings and the storage |
 //! | [`backup`], [`restore`] | the commands that work on a node's files |
 //! | [`policy`] | tries a policy without a node |
@@ -14,6 +15,7 @@
 
 pub mod args;
 pub mod backup;
+pub mod generate;
 mod join;
 mod otlp;
 pub mod policy;

@@ -2,7 +2,7 @@
 
 use leasehold_cli::{call, execute, fence_proxy};
 use leasehold_process::{exit, log};
-use leasehold_server::{args, backup, policy, restore, serve, telemetry, usage};
+use leasehold_server::{args, backup, generate, policy, restore, serve, telemetry, usage};
 use std::process::ExitCode;
 
 #[global_allocator]
@@ -32,6 +32,7 @@ fn run() -> ExitCode {
         Some((fence_proxy::NAME, given)) => fence_proxy::main(given, telemetry::start),
         Some((policy::NAME, given)) => policy::main(given),
         Some(("backup", given)) => execute(given, |given| call("backup", given, backup::run)),
+        Some(("generate", given)) => execute(given, generate::run),
         Some(("restore", given)) => execute(given, restore::restore),
         Some(("recover", given)) => execute(given, restore::recover),
         Some((name, given)) => leasehold_cli::main(name, given, args::command()),

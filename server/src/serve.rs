@@ -1,15 +1,18 @@
 //! `leasehold serve`: starts the parts in order, waits, and stops them in reverse.
 
 use crate::otlp::Exporter;
-use crate::settings::{Raw, Settings};
+use crate::settings::{Raw, Settings, is_local};
 use crate::{join, process_metrics, telemetry, token_floor};
 use clap::ArgMatches;
 use leasehold_core::{Command, Limits};
-use leasehold_http::{SURPLUS_CONNECTIONS, Server, Sockets, SpanSink};
+use leasehold_http::{
+    AccessSettings, AdminCredential, SURPLUS_CONNECTIONS, Server, Sockets, SpanSink,
+};
 use leasehold_node::{Metrics, Node, OpenError, Outdated, Removed, StartError, StorageFault};
 use leasehold_process::init::stop_signal;
 use leasehold_process::{exit, log};
-use leasehold_util::error_chain;
+use leasehold_util::{error_chain, file, secret};
+use leasehold_wire::AuthMode;
 use prometheus::Registry;
 use std::error::Error;
 use std::io::Write as _;
@@ -117,6 +120,10 @@ async fn serve(
         Some(doubt) => tracing::warn!(why = doubt.why, "the cluster exists: starting all the same"),
         None => {}
     }
+    if let Err(why) = first_admin(&mut settings) {
+        node.shutdown().await;
+        return Err(why.into());
+    }
     starting.end().await;
     let spans = exporter.as_ref().map(|exporter| Arc::clone(&exporter.sink));
     let server = match listen(sockets, &settings, &node, registry, raw, spans) {
@@ -178,6 +185,22 @@ async fn serve(
     }
 }
 
+/// Without a file of the operator's, the node keeps the secret of an admin in its directory.
+fn first_admin(Settings { node, http, .. }: &mut Settings) -> Result<(), String> {
+    if http.access.auth == AuthMode::Off || http.access.admin.is_some() {
+        return Ok(());
+    }
+    let path = node.dir.join("admin-credential");
+    match file::create_private(&path, &secret::new_bearer()) {
+        Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => {
+            return Err(file::wrong(&path, error));
+        }
+        _ => say(&format!("the secret of this node's admin is in {}", path.display())),
+    }
+    http.access.admin = Some(AdminCredential::follow(path)?);
+    Ok(())
+}
+
 /// Why a node ends.
 enum End {
     Signal,
@@ -207,8 +230,10 @@ fn listen(
         spans,
     };
     let server = leasehold_http::start(sockets, parts)?;
+    let access = &settings.http.access;
+    let scheme = if access.tls.is_some() { "https" } else { "http" };
     for address in server.addresses() {
-        say(&format!("leasehold {} listening on http://{address}", env!("CARGO_PKG_VERSION")));
+        say(&format!("leasehold {} listening on {scheme}://{address}", env!("CARGO_PKG_VERSION")));
     }
     if let Some(address) = server.ops_address() {
         say(&format!("health and metrics on http://{address}"));
@@ -216,10 +241,23 @@ fn listen(
     if let Some(address) = server.addresses().first() {
         // Browsers refuse to open 0.0.0.0.
         let local = address.ip().is_unspecified().then(|| format!("localhost:{}", address.port()));
-        say(&format!("dashboard at http://{}/ui/", local.unwrap_or_else(|| address.to_string())));
+        say(&format!(
+            "dashboard at {scheme}://{}/ui/",
+            local.unwrap_or_else(|| address.to_string())
+        ));
     }
     let dir = &settings.node.dir;
     say(&format!("data in {}", std::path::absolute(dir).as_ref().unwrap_or(dir).display()));
+    if access.is_open {
+        tracing::warn!("{}", AccessSettings::OPEN);
+    } else if access.auth != AuthMode::Off
+        && access.tls.is_none()
+        && !server.addresses().iter().copied().all(is_local)
+    {
+        tracing::warn!(
+            "credentials cross the network in clear text: add --tls-cert, unless a proxy on this machine ends TLS"
+        );
+    }
     Ok(server)
 }
 

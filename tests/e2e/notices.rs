@@ -147,17 +147,12 @@ fn a_warning_of_the_service_is_printed_once() {
 #[test]
 fn input_without_an_effect_is_named() {
     let server = server();
-    let url = server.url();
-    let mut with_variable = exec(&server, &["-r", "s"], ":");
-    with_variable.env("LEASEHOLD_CREDENTIAL_FILE", "secret.txt");
-    for (output, named) in [
-        (finish(start(&url, "acquire r --keep-place --request-id a")), "--keep-place"),
-        (run(with_variable), "LEASEHOLD_CREDENTIAL_FILE"),
-    ] {
-        let said = text(&output.stderr);
-        assert!(output.status.success(), "{said}");
-        assert!(said.starts_with(&format!("leasehold: warning: {named} ")), "{said}");
-    }
+    let output = finish(start(&server.url(), "acquire r --keep-place --request-id a"));
+    let said = text(&output.stderr);
+    assert!(
+        output.status.success() && said.starts_with("leasehold: warning: --keep-place "),
+        "{said}"
+    );
 }
 
 #[test]

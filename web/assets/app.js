@@ -133,7 +133,11 @@
   async function refresh() {
     if (fetching) return;
     fetching = true;
-    answer = await fetch(location.href, { signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) })
+    answer = await fetch(location.href, {
+      // Without a click the session must run out.
+      headers: { "leasehold-refresh": "1" },
+      signal: AbortSignal.timeout(FETCH_TIMEOUT_MS),
+    })
       .then((response) => response.text())
       .catch(() => "");
     fetching = false;

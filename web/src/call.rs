@@ -22,7 +22,8 @@ const ACTION_MS: u64 = 60_000;
 /// The routes that take `consistency=stale`.
 const COPIED: [&str; 4] = ["/v1/lock", "/v1/locks", "/v1/leases", "/v1/clients"];
 /// The routes that need no leader.
-const LOCAL: [&str; 4] = ["/v1/attention", "/v1/cluster", "/v1/performance", "/v1/refusals"];
+const LOCAL: [&str; 5] =
+    ["/v1/access", "/v1/attention", "/v1/cluster", "/v1/performance", "/v1/refusals"];
 const PAGE_SIZES: [u64; 3] = [25, 50, 200];
 const PAGE_SIZE_DEFAULT: u64 = 50;
 const API_PAGE_SIZE_MAX: usize = 1_000;
@@ -34,20 +35,30 @@ pub(crate) struct Client<'a> {
     api: Block<&'a dyn Api>,
     hurried: Cell<bool>,
     pub(crate) stale: Cell<bool>,
+    /// The `Set-Cookie` of a call.
+    pub(crate) cookie: Cell<Option<String>>,
 }
 
 impl<'a> Client<'a> {
     pub(crate) fn new(api: Block<&'a dyn Api>) -> Self {
-        Self { api, hurried: Cell::new(false), stale: Cell::new(false) }
+        Self { api, hurried: Cell::new(false), stale: Cell::new(false), cookie: Cell::new(None) }
     }
 
     /// Reads the node's statistics, which every page shows.
     pub(crate) async fn stats(&self) -> Block<Stats<'static>> {
-        let request =
-            Request { method: "GET".into(), path: "/v1/stats".into(), ..Request::default() };
-        let stats: Block<Stats<'_>> = self.send(request, READ_MS, false).await;
+        let stats: Block<Stats<'_>> = self.read("/v1/stats").await;
         self.hurried.set(stats.as_ref().is_ok_and(|stats| stats.leader.is_none()));
         stats
+    }
+
+    /// Reads what this node knows by itself.
+    pub(crate) async fn read<T: DeserializeOwned>(&self, path: &str) -> Block<T> {
+        self.send(
+            Request { method: "GET".into(), path: path.into(), ..Request::default() },
+            READ_MS,
+            false,
+        )
+        .await
     }
 
     async fn send<T: DeserializeOwned>(
@@ -58,6 +69,9 @@ impl<'a> Client<'a> {
     ) -> Block<T> {
         request.headers.push(("leasehold-timeout-ms".into(), timeout_ms.to_string()));
         let response = self.api.clone()?.call(request).await;
+        if let Some(cookie) = crate::message::find(&response.headers, "set-cookie") {
+            self.cookie.set(Some(cookie.to_owned()));
+        }
         let status = response.status;
         let read = match status {
             200..300 => serde_json::from_slice(&response.body).map(Ok),

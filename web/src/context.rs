@@ -8,7 +8,7 @@ use crate::message::{Request, Response, find};
 use crate::notice::{self, Notice};
 use crate::{assets, csv};
 use askama::Template;
-use leasehold_wire::{Code, Stats, Time};
+use leasehold_wire::{Caller, Code, Stats, Time};
 use std::cell::OnceCell;
 use std::fmt::Display;
 use std::ops::Deref;
@@ -22,8 +22,10 @@ pub(crate) struct Context<'a> {
     pub(crate) name: &'static str,
     /// Its entry in the navigation.
     pub(crate) section: &'static str,
+    pub(crate) cluster_name: String,
     pub(crate) now: Time,
     pub(crate) stats: Block<Stats<'static>>,
+    pub(crate) who: Block<Caller>,
     pub(crate) client: Client<'a>,
     pub(crate) input: Input,
     pub(crate) request: &'a Request,
@@ -79,6 +81,37 @@ impl Context<'_> {
 
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         find(&self.request.headers, name)
+    }
+
+    /// Whether the visitor has a use for a link to this page.
+    pub(crate) fn may(&self, page: &str) -> bool {
+        self.who.as_ref().map_or(true, |caller| crate::pages::lacks(caller, page).is_none())
+    }
+
+    /// Whether the node refuses the visitor, or cannot check its credential.
+    pub(crate) fn is_signed_out(&self) -> bool {
+        self.who
+            .as_ref()
+            .is_err_and(|it| it.status == 401 || it.reason.as_deref() == Some("credentials"))
+    }
+
+    pub(crate) fn has_scope(&self) -> bool {
+        self.who.as_ref().is_ok_and(|caller| !caller.scopes.is_empty())
+    }
+
+    /// The domain whose figures are shown. A visitor with a scope sees them for one at a time.
+    pub(crate) fn domain(&self) -> &str {
+        Some(self.value("domain"))
+            .filter(|it| !it.is_empty())
+            .or(self.own_domains().next())
+            .unwrap_or_default()
+    }
+
+    /// The domains that are wholly in the visitor's scope.
+    pub(crate) fn own_domains(&self) -> impl Iterator<Item = &str> {
+        let scopes =
+            self.who.iter().flat_map(|caller| caller.scopes.iter().chain(&caller.read_scopes));
+        scopes.filter_map(|scope| scope.strip_suffix('/')).filter(|domain| !domain.contains('/'))
     }
 
     /// Whether the page may refresh itself.

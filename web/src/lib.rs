@@ -56,9 +56,12 @@ pub async fn respond(request: Request, api: &dyn Api) -> Response {
 
 /// The error page for a request that the server refused before [`respond`].
 #[must_use]
-pub fn refusal(path: &str, problem: &Problem<'_>, now: Time) -> Response {
+pub fn refusal(path: &str, problem: &Problem<'_>, cluster_name: String, now: Time) -> Response {
     let request = Request { path: path.to_owned(), ..Request::default() };
-    secure(pages::refuse(&request, problem.clone().into(), now).with("cache-control", "no-store"))
+    secure(
+        pages::refuse(&request, problem.clone().into(), cluster_name, now)
+            .with("cache-control", "no-store"),
+    )
 }
 
 fn secure(response: Response) -> Response {

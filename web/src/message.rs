@@ -8,6 +8,8 @@ use leasehold_wire::Time;
 pub trait Api {
     /// Answers within the request's `leasehold-timeout-ms`.
     fn call(&self, request: Request) -> LocalBoxFuture<'_, Response>;
+    /// What the pages call the cluster.
+    fn cluster_name(&self) -> String;
     /// The wall clock.
     fn now(&self) -> Time;
 }

@@ -24,6 +24,8 @@ notices! {
     Unbound "unbound" "Binding removed.";
     DomainSet "domain-set" "Settings saved.";
     DomainReset "domain-reset" "The domain has the defaults again.";
+    CredentialRevoked "credential-revoked" "Credential revoked.";
+    SignedOut "signed-out" "Signed out.";
     NodeAdded "added" "The node is a member.";
     NodePromoted "promoted" "Node promoted to voter.";
     NodeRemoved "removed" "Node removed.";

@@ -5,12 +5,11 @@
 //! | [`postgres`], [`redis`] | install, status, remove and test for each store |
 //! | `races` | races between stale and current holders, for any store |
 //! | `plan`, `tally`, `report`, `stop` | a test's input, execution, result and cancellation |
-//! | `tls`, `ca_file`, `error` | certificates and errors |
+//! | `tls`, `error` | certificates and errors |
 //!
 //! Invariants: a test touches only its own resources and tables, and reports what it could not
 //! remove. No error contains a password.
 
-mod ca_file;
 mod error;
 mod plan;
 pub mod postgres;
@@ -21,7 +20,6 @@ mod stop;
 mod tally;
 mod tls;
 
-pub use ca_file::authorities;
 pub use error::Error;
 pub use plan::{Own, TestPlan};
 pub use races::Race;

@@ -129,7 +129,7 @@ fn with_fields(mut sentence: String, problem: &Problem<'_>) -> String {
         problem.code != Code::PolicyUnavailable || problem.reason.as_deref() == Some("quarantined");
     let retry_after_ms = problem.retry_after_ms.filter(|_| ends);
     more.extend(retry_after_ms.map(|ms| format!("try again in {}", human(ms))));
-    let trace = problem.trace_id.as_deref().filter(|_| problem.status == 500);
+    let trace = problem.trace_id.as_deref().filter(|_| matches!(problem.status, 401 | 500));
     more.extend(trace.map(|id| format!("trace id {}", escape(id))));
     more.iter().fold(sentence, |all, one| format!("{all}; {one}"))
 }

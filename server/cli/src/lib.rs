@@ -43,7 +43,7 @@ use std::process::{ExitCode, Termination};
 use verbs::VERBS;
 
 /// The commands in help order. `data` are the root package's commands for a node's files.
-pub fn commands(data: [Command; 3]) -> impl Iterator<Item = Command> {
+pub fn commands(data: [Command; 4]) -> impl Iterator<Item = Command> {
     let verbs = VERBS.iter().map(|verb| {
         let command = (verb.command)().args(service::flags());
         let after = command.get_after_help().map(ToString::to_string).unwrap_or_default();
@@ -118,8 +118,19 @@ pub fn call(
 
 /// `watch` and `backup` are not among these: they run unattended and should outlast a restart.
 fn only_reads(name: &str, given: &ArgMatches) -> bool {
-    const READS: [&str; 9] =
-        ["lock", "locks", "why", "grants", "clients", "stats", "attention", "config", "audit"];
+    const READS: [&str; 11] = [
+        "lock",
+        "locks",
+        "why",
+        "grants",
+        "clients",
+        "stats",
+        "attention",
+        "config",
+        "audit",
+        "whoami",
+        "access",
+    ];
     READS.contains(&name)
         || matches!(given.subcommand_name(), Some("list" | "show" | "get" | "status"))
 }

@@ -56,7 +56,7 @@ pub(crate) fn json(value: &impl Serialize) -> Result<String, Failure> {
 }
 
 /// Writes a line. Exits with 0 on a closed pipe, as after `head`.
-pub(crate) fn line(text: &impl Display) -> Result<(), Failure> {
+pub fn line(text: &impl Display) -> Result<(), Failure> {
     part(&format!("{text}\n"))
 }
 

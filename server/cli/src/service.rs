@@ -9,40 +9,46 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use std::fmt::Display;
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 const DEFAULT_SERVER: &str = "http://127.0.0.1:7070";
 pub(crate) const SERVER: &str = "LEASEHOLD_SERVER";
 pub(crate) const CREDENTIAL: &str = "LEASEHOLD_CREDENTIAL";
-/// A larger file cannot be a credential.
-const CREDENTIAL_MAX: u64 = 64 * 1024;
+/// The flags that name a file, their variables and their help.
+pub const FILES: [(&str, &str, &str); 4] = [
+    (
+        "credential-file",
+        "LEASEHOLD_CREDENTIAL_FILE",
+        "A file with the credential; LEASEHOLD_CREDENTIAL may have it instead",
+    ),
+    (
+        "server-ca",
+        "LEASEHOLD_SERVER_CA",
+        "The authorities to trust for an https server, instead of the machine's",
+    ),
+    ("client-cert", "LEASEHOLD_CLIENT_CERT", "A client certificate to show"),
+    ("client-key", "LEASEHOLD_CLIENT_KEY", "Its key, unless that is in the same file"),
+];
 
 /// The flags that every client command has.
-pub fn flags() -> [Arg; 3] {
-    [
-        args::option(
-            "server",
-            "URL",
-            format!(
-                "A server; may be given several times [env: {SERVER}, with commas] \
+pub fn flags() -> impl Iterator<Item = Arg> {
+    let files = FILES.map(|(name, variable, help)| {
+        args::option(name, "FILE", format!("{help} [env: {variable}]"))
+            .value_parser(value_parser!(PathBuf))
+            .global(true)
+    });
+    let all = [args::option(
+        "server",
+        "URL",
+        format!(
+            "A server; may be given several times [env: {SERVER}, with commas] \
                  [default: {DEFAULT_SERVER}]"
-            ),
-        )
-        .action(ArgAction::Append)
-        .global(true)
-        .help_heading("Service"),
-        args::option(
-            "credential-file",
-            "FILE",
-            format!("A file with the credential in it [env: {CREDENTIAL} has the credential]"),
-        )
-        .value_parser(value_parser!(PathBuf))
-        .global(true)
-        .help_heading("Service"),
-        output::flag().help_heading("Service"),
-    ]
+        ),
+    )
+    .action(ArgAction::Append)
+    .global(true)];
+    all.into_iter().chain(files).chain([output::flag()]).map(|flag| flag.help_heading("Service"))
 }
 
 /// The limit of one attempt, excluding the wait in the queue.
@@ -88,10 +94,29 @@ impl Service {
         if notice::is_set_up() {
             builder = builder.on_warning(notice::warning);
         }
-        if let Some(credential) = credential(given)? {
-            builder = builder.credential(credential);
+        let [credential_file, ca_file, certificate, key] = FILES.map(|(flag, variable, _)| {
+            let named = std::env::var_os(variable).filter(|path| !path.is_empty());
+            given.get_one::<PathBuf>(flag).cloned().or(named.map(PathBuf::from))
+        });
+        let text = variable(CREDENTIAL)?.and_then(|text| trimmed(&text));
+        builder = match (text.filter(|_| !given.contains_id("credential-file")), credential_file) {
+            (Some(text), _) => builder.credential(text),
+            (None, Some(path)) => builder.credential_file(path),
+            (None, None) => builder,
+        };
+        if let Some(path) = ca_file {
+            builder = builder.ca_file(path);
         }
-        Ok(Self { client: builder.build()?, output: output::format(given) })
+        builder = match (certificate, key) {
+            (Some(certificate), key) => {
+                builder.certificate(&certificate, key.as_ref().unwrap_or(&certificate))
+            }
+            (None, Some(_)) => {
+                return Err(Failure::Usage("--client-key needs --client-cert".to_owned()));
+            }
+            (None, None) => builder,
+        };
+        Ok(Self { client: builder.build().map_err(of_file)?, output: output::format(given) })
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(
@@ -147,28 +172,15 @@ fn servers(given: &ArgMatches) -> Result<Vec<String>, Failure> {
     Ok(if named.is_empty() { vec![DEFAULT_SERVER.to_owned()] } else { named })
 }
 
-fn credential(given: &ArgMatches) -> Result<Option<String>, Failure> {
-    match given.get_one::<PathBuf>("credential-file") {
-        Some(path) => from_file(path).map(Some),
-        None => {
-            if notice::is_set_up() && std::env::var_os("LEASEHOLD_CREDENTIAL_FILE").is_some() {
-                notice::warning("LEASEHOLD_CREDENTIAL_FILE is ignored: use --credential-file FILE");
-            }
-            Ok(variable(CREDENTIAL)?.and_then(|text| trimmed(&text)))
-        }
+/// A file that is wrong is a wrong use of the command.
+fn of_file(error: Error) -> Failure {
+    match error
+        .problem()
+        .filter(|it| matches!(it.field.as_deref(), Some("credential" | "ca_file" | "certificate")))
+    {
+        Some(problem) => Failure::Usage(problem.detail.to_string()),
+        None => error.into(),
     }
-}
-
-fn from_file(path: &Path) -> Result<String, Failure> {
-    let wrong = |what: &dyn Display| Failure::Usage(format!("{}: {what}", path.display()));
-    let size = fs::metadata(path).map_err(|error| wrong(&error))?.len();
-    if size > CREDENTIAL_MAX {
-        return Err(wrong(&"too large for a credential"));
-    }
-    let bytes = fs::read(path).map_err(|error| wrong(&error))?;
-    let text = String::from_utf8(bytes)
-        .map_err(|_| wrong(&"it is UTF-16 or no text: save it as UTF-8"))?;
-    trimmed(&text).ok_or_else(|| wrong(&"there is no credential in it"))
 }
 
 /// Strips a byte order mark and surrounding whitespace.

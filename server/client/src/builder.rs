@@ -1,11 +1,15 @@
 //! Client settings.
 
 use crate::client::{Client, Inner, SPAN_MAX, Times};
+use crate::credential::{Credential, Source};
 use crate::error::Error;
 use crate::servers::Servers;
 use crate::transport::{OnWarning, Transport};
-use hyper::header::HeaderValue;
+use leasehold_util::reload::Reloaded;
+use leasehold_util::{pem, tls};
+use rustls::RootCertStore;
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +18,9 @@ use std::time::Duration;
 pub struct Builder {
     servers: Vec<String>,
     client_id: Option<String>,
-    credential: Option<String>,
+    credential: Option<Source>,
+    ca_file: Option<PathBuf>,
+    certificate: Option<(PathBuf, PathBuf)>,
     on_warning: OnWarning,
     times: Times,
 }
@@ -28,7 +34,15 @@ impl Default for Builder {
             silence: Duration::from_secs(45),
         };
         let on_warning = |warning: &str| tracing::warn!(warning, "the lock service warns");
-        Self { servers: Vec::new(), client_id: None, credential: None, on_warning, times }
+        Self {
+            servers: Vec::new(),
+            client_id: None,
+            credential: None,
+            ca_file: None,
+            certificate: None,
+            on_warning,
+            times,
+        }
     }
 }
 
@@ -83,7 +97,29 @@ impl Builder {
     /// The credential, sent as a bearer token.
     #[must_use]
     pub fn credential(mut self, credential: impl Into<String>) -> Self {
-        self.credential = Some(credential.into());
+        self.credential = Some(Source::Text(credential.into()));
+        self
+    }
+
+    /// A file with the credential. It is read again every few seconds and after a 401, so that a
+    /// secret or a token can be replaced under a held lock.
+    #[must_use]
+    pub fn credential_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.credential = Some(Source::File(path.into()));
+        self
+    }
+
+    /// A PEM file with the authorities to trust for `https`. Default: those of the machine.
+    #[must_use]
+    pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.ca_file = Some(path.into());
+        self
+    }
+
+    /// The PEM files of a client certificate and its key. New connections follow their changes.
+    #[must_use]
+    pub fn certificate(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
+        self.certificate = Some((certificate.into(), key.into()));
         self
     }
 
@@ -128,23 +164,30 @@ impl Builder {
     /// Builds the client without connecting. [`Error::Invalid`] names a wrong setting.
     pub fn build(self) -> Result<Client, Error> {
         let servers = Servers::parse(&self.servers)?;
-        let credential = self.credential.as_deref().map(bearer).transpose()?;
+        let credential = self.credential.map(Credential::new).transpose()?;
+        let roots = self.ca_file.as_deref().map(pem::authorities).transpose();
+        let roots = roots.map_err(|why| Error::invalid("ca_file", why))?;
+        let own = self
+            .certificate
+            .map(|(certificate, key)| {
+                Reloaded::start(vec![certificate.clone(), key.clone()], move || {
+                    pem::certified_key(&certificate, &key)
+                })
+            })
+            .transpose();
+        let own = own.map_err(|why| Error::invalid("certificate", why))?;
+        // Reading the machine's authorities takes milliseconds.
+        let is_plain = servers.bases().iter().all(|base| base.starts_with("http://"));
+        let tls = tls::client_with(roots.or_else(|| is_plain.then(RootCertStore::empty)), own);
         let client_id = self.client_id.unwrap_or_else(own_label);
         if client_id.is_empty() || client_id.len() > 256 {
             return Err(Error::invalid("client_id", "the client id must have 1 to 256 bytes"));
         }
-        let transport = Transport::new(self.times.connect, credential, self.on_warning);
+        let transport = Transport::new(self.times.connect, tls, credential, self.on_warning);
         let inner = Inner { servers, transport, times: self.times, searching: false.into() };
         let (client_id, budget) = (client_id.into(), self.times.budget);
         Ok(Client { inner: Arc::new(inner), client_id, budget, fail_fast: None })
     }
-}
-
-fn bearer(credential: &str) -> Result<HeaderValue, Error> {
-    let mut value = HeaderValue::from_str(&format!("Bearer {credential}"))
-        .map_err(|_| Error::invalid("credential", "the credential is not visible ASCII"))?;
-    value.set_sensitive(true);
-    Ok(value)
 }
 
 fn own_label() -> String {

@@ -73,6 +73,7 @@ mod builder;
 mod call;
 mod client;
 mod clock;
+mod credential;
 mod encode;
 mod error;
 mod failure;

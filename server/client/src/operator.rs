@@ -1,4 +1,4 @@
-//! Operator calls: force-release, membership and domains.
+//! Operator calls: force-release, membership, domains and credentials.
 //!
 //! A change is never retried once it may have taken effect: the retry would conflict with the first
 //! attempt, which may still wait for silent members, and add an audit record. After
@@ -10,9 +10,9 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::pages::Pages;
 use crate::wire::{
-    AddNode, ChangeNode, Cluster, Domain, DomainReset, DomainSettings, ForceRelease, ForceReleased,
-    HoldLifted, LeadershipTransferred, LiftHold, NodeChanged, SetDomain, SetDomainSettings,
-    TransferLeadership,
+    AddNode, ChangeNode, Cluster, CreateCredential, CredentialCreated, CredentialRevoked, Domain,
+    DomainReset, DomainSettings, ForceRelease, ForceReleased, HoldLifted, LeadershipTransferred,
+    LiftHold, NodeChanged, SetDomain, SetDomainSettings, TransferLeadership,
 };
 use hyper::Method;
 
@@ -82,6 +82,30 @@ impl Client {
     /// [`Error::OutcomeUnknown`] if the answer was lost.
     pub async fn lift_hold(&self, request: &LiftHold<'_>) -> Result<Answer<HoldLifted>, Error> {
         self.post_once("/v1/cluster/lift-hold", request).await
+    }
+
+    /// Makes a credential. A new secret is in this answer alone.
+    pub async fn create_credential(
+        &self,
+        request: &CreateCredential,
+    ) -> Result<Answer<CredentialCreated>, Error> {
+        self.post_once("/v1/credentials", request).await
+    }
+
+    /// Revokes a credential. `reason` goes into the audit record.
+    pub async fn revoke_credential(
+        &self,
+        id: &str,
+        reason: Option<&str>,
+    ) -> Result<Answer<CredentialRevoked>, Error> {
+        if !id.starts_with("cred-") && !id.starts_with("file-")
+            || !crate::wire::policy_version::is_name(id)
+        {
+            // Not quoted, and not sent: it may be the secret.
+            return Err(Error::invalid("id", "the id of a credential is like cred-0123456789ab"));
+        }
+        let path = format!("/v1/credentials/{id}");
+        self.run(Call::change(Method::DELETE, &path, reason.map(|reason| ("reason", reason)))).await
     }
 
     /// The domains that have settings.

@@ -200,9 +200,10 @@ fn base(url: &str) -> Result<String, Error> {
     let refused = |why: &str| Err(Error::invalid("server", format!("`{url}` {why}")));
     let Ok(uri) = url.parse::<Uri>() else { return refused("is not a URL") };
     match (uri.scheme_str(), uri.authority()) {
-        (Some("http"), Some(authority)) if !authority.as_str().contains('@') => {}
-        (Some("http"), Some(_)) => return refused("has a credential in it: set `credential`"),
-        (Some("https"), _) => return refused("asks for TLS, which this client does not speak"),
+        (Some("http" | "https"), Some(authority)) if !authority.as_str().contains('@') => {}
+        (Some("http" | "https"), Some(_)) => {
+            return refused("has a credential in it: set `credential`");
+        }
         _ => return refused("is not a URL like http://127.0.0.1:7070"),
     }
     // The connector would take a port that is no number for 80.
@@ -320,7 +321,6 @@ mod tests {
             ("http://[::1]:7o70", "port"),
             ("http://a/;http://b", "not one URL"),
             ("http://a#b", "not one URL"),
-            ("https://a", "TLS"),
             ("http://user:secret@a", "credential"),
             ("http://a/?b", "query"),
             ("http://", "not a URL"),

@@ -1,14 +1,15 @@
 //! HTTP connections and bodies.
 
+use crate::credential::Credential;
 use crate::failure::Failure;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
-use hyper::header::{AUTHORIZATION, HeaderMap, HeaderValue};
+use hyper::header::{AUTHORIZATION, HeaderMap};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::client::legacy::Client as Pool;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use leasehold_util::tls;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -29,10 +30,10 @@ const WARNINGS_MAX: usize = 16;
 /// Receives the text of a `Leasehold-Warning` header.
 pub(crate) type OnWarning = fn(&str);
 
-/// Connections to all servers. A TLS connector would stand in place of [`HttpConnector`].
+/// Connections to all servers.
 pub(crate) struct Transport {
-    pool: Pool<HttpConnector, Full<Bytes>>,
-    credential: Option<HeaderValue>,
+    pool: Pool<tls::Connector, Full<Bytes>>,
+    credential: Option<Credential>,
     on_warning: OnWarning,
     warned: Mutex<Vec<String>>,
     served: AtomicBool,
@@ -48,16 +49,16 @@ pub(crate) struct FullResponse {
 impl Transport {
     pub(crate) fn new(
         connect: Duration,
-        credential: Option<HeaderValue>,
+        tls: rustls::ClientConfig,
+        credential: Option<Credential>,
         on_warning: OnWarning,
     ) -> Self {
-        let mut connector = HttpConnector::new();
-        connector.set_connect_timeout(Some(connect));
-        connector.set_nodelay(true);
-        // A queued request is silent for long, so TCP keep-alive detects a dead server.
-        connector.set_keepalive(Some(PROBE_AFTER));
-        connector.set_keepalive_interval(Some(PROBE_EVERY));
-        connector.set_keepalive_retries(Some(PROBES));
+        let connector = tls::connector(tls, connect, |connector| {
+            // A queued request is silent for long, so TCP keep-alive detects a dead server.
+            connector.set_keepalive(Some(PROBE_AFTER));
+            connector.set_keepalive_interval(Some(PROBE_EVERY));
+            connector.set_keepalive_retries(Some(PROBES));
+        });
         let pool = Pool::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_MAX)
@@ -80,13 +81,32 @@ impl Transport {
 
     /// Sends a request and reads the head of the answer.
     async fn open(&self, mut request: Request<Full<Bytes>>) -> Result<Response<Incoming>, Failure> {
-        if let Some(credential) = &self.credential {
-            request.headers_mut().insert(AUTHORIZATION, credential.clone());
+        let Some(credential) = &self.credential else { return self.open_as_is(request).await };
+        let sent = credential.header(false).await;
+        request.headers_mut().insert(AUTHORIZATION, sent.clone());
+        let answer = self.open_as_is(request.clone()).await?;
+        if answer.status() != StatusCode::UNAUTHORIZED {
+            return Ok(answer);
         }
+        // Nothing was done, and the file may have a newer credential.
+        let newest = credential.header(true).await;
+        if newest == sent {
+            return Ok(answer);
+        }
+        request.headers_mut().insert(AUTHORIZATION, newest);
+        self.open_as_is(request).await
+    }
+
+    async fn open_as_is(
+        &self,
+        request: Request<Full<Bytes>>,
+    ) -> Result<Response<Incoming>, Failure> {
         let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
         let answer = self.pool.request(request).await.map_err(|error| {
-            let detail = format!("{server}: {}", cause(&error));
-            if error.is_connect() {
+            let refusal = tls::error_in(&error).map(explain);
+            let detail = format!("{server}: {}", refusal.unwrap_or_else(|| cause(&error)));
+            // A server judges a client's certificate before it reads a request.
+            if error.is_connect() || tls::error_in(&error).is_some_and(is_of_certificate) {
                 Failure::NotSent(format!("cannot connect to {detail}"))
             } else {
                 Failure::Unanswered(detail)
@@ -133,6 +153,30 @@ async fn whole(body: Incoming) -> Result<Bytes, Failure> {
 /// A header of an answer, if it is text.
 pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
+}
+
+fn is_of_certificate(error: &rustls::Error) -> bool {
+    use rustls::AlertDescription::*;
+    matches!(
+        error,
+        rustls::Error::AlertReceived(
+            UnknownCA | BadCertificate | CertificateExpired | UnsupportedCertificate
+        )
+    )
+}
+
+/// Says what to do about a failed handshake.
+fn explain(error: &rustls::Error) -> String {
+    use rustls::CertificateError::{BadSignature, UnknownIssuer};
+    match error {
+        rustls::Error::InvalidMessage(_) => "it speaks no TLS: write http:// instead of https://".to_owned(),
+        rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature) => {
+            "its certificate is from an authority that is not trusted here: name the authority's file \
+             (--server-ca, or `ca_file` in Rust)".to_owned()
+        }
+        _ if is_of_certificate(error) => format!("it refuses this client's certificate ({error}): check its --tls-client-ca"),
+        _ => error.to_string(),
+    }
 }
 
 /// The innermost cause; hyper's outer errors add nothing useful.

@@ -155,10 +155,12 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// Whether this caller may act for `owner`.
+    /// Whether this caller may act for `owner`. Anybody may for an anonymous one, so that no lock is
+    /// lost when its holder gets a credential. Below command version 4 every caller is anonymous.
     #[must_use]
     pub fn is(&self, owner: &Owner) -> bool {
-        self.principal == owner.principal && self.client.as_ref().is_none_or(|c| *c == owner.client)
+        (self.principal == owner.principal || owner.principal.is_anonymous())
+            && self.client.as_ref().is_none_or(|c| *c == owner.client)
     }
 }
 

@@ -7,6 +7,7 @@ use crate::ids::LeaseId;
 use crate::index::Piece;
 use crate::machine::LockTable;
 use crate::name::{ClientId, DEFAULT_DOMAIN, Owner, ResourceName};
+use crate::scope::Scope;
 use crate::state::{Item, Lock, State};
 use crate::view::{LeaseView, LockView};
 use std::collections::BTreeSet;
@@ -17,12 +18,16 @@ use std::sync::Arc;
 pub(crate) const SCAN_MAX: usize = 10_000;
 /// Skipping a domain takes a new search, which counts as this many scanned entries.
 const JUMP_COST: usize = 10;
+/// Items that decide whether an owner is within a scope.
+const OWNER_ITEMS_MAX: usize = 256;
 /// Holders of a lock that a list shows.
 pub(crate) const HOLDERS_SHOWN: usize = 8;
 
 /// Selects the locks that meet all conditions.
 #[derive(Debug, Clone, Default)]
 pub struct LockFilter {
+    /// Only names in this scope. No cursor names another.
+    pub scope: Scope,
     /// Only names that start with this.
     pub prefix: Option<String>,
     /// Only this domain.
@@ -76,6 +81,26 @@ pub struct ClientView {
     pub grants: u32,
     /// Its tickets.
     pub tickets: u32,
+}
+
+/// What some locks have.
+#[derive(Debug, Default)]
+pub struct Counted {
+    /// The locks.
+    pub locks: usize,
+    /// Their grants.
+    pub grants: usize,
+    /// Their tickets.
+    pub tickets: usize,
+    /// The leases of both.
+    pub leases: BTreeSet<LeaseId>,
+    /// The owners of both.
+    pub owners: BTreeSet<Arc<Owner>>,
+}
+
+fn are_within<'a>(names: impl Iterator<Item = &'a ResourceName>, scope: &Scope) -> bool {
+    let mut names = names.peekable();
+    names.peek().is_some() && names.all(|name| scope.covers(name.as_str()))
 }
 
 /// A page being filled.
@@ -144,7 +169,8 @@ impl LockTable {
             return None;
         };
         let state = &self.state;
-        Some(if filter.contended { state.index.contended.len() } else { state.locks.len() })
+        let all = if filter.contended { state.index.contended.len() } else { state.locks.len() };
+        filter.scope.is_whole().then_some(all)
     }
 
     fn locks_of<'a, T>(
@@ -173,11 +199,65 @@ impl LockTable {
     }
 
     fn lock_of(&self, piece: Piece) -> Option<(&ResourceName, &Lock)> {
-        let name = match piece.item() {
-            Item::Ticket(id) => &self.state.tickets.get(&id)?.resource,
-            Item::Grant(token) => &self.state.grants.get(&token)?.resource,
-        };
+        let (name, _) = self.item_of(piece)?;
         Some((name, self.state.locks.get(name)?))
+    }
+
+    fn item_of(&self, piece: Piece) -> Option<(&ResourceName, &Owner)> {
+        match piece.item() {
+            Item::Ticket(id) => self.state.tickets.get(&id).map(|it| (&it.resource, &*it.owner)),
+            Item::Grant(token) => {
+                self.state.grants.get(&token).map(|it| (&it.resource, &*it.owner))
+            }
+        }
+    }
+
+    /// Whether a lease holds or wants something, and nothing outside of `scope`.
+    #[must_use]
+    pub fn is_lease_within(&self, id: LeaseId, scope: &Scope) -> bool {
+        self.lease_view(id, usize::MAX).is_some_and(|LeaseView { grants, tickets, .. }| {
+            let held = grants.iter().map(|it| &it.resource);
+            are_within(held.chain(tickets.iter().map(|it| &it.resource)), scope)
+        })
+    }
+
+    /// Whether a lease is anonymous, and has something outside of `scope`.
+    #[must_use]
+    pub fn is_lease_beyond(&self, id: LeaseId, scope: &Scope) -> bool {
+        self.lease_view(id, 0).is_some_and(|lease| {
+            let is_empty = lease.grants_total + lease.tickets_total == 0;
+            lease.owner.principal.is_anonymous() && !is_empty && !self.is_lease_within(id, scope)
+        })
+    }
+
+    /// As [`LockTable::is_lease_within`] for an owner, by the first items of its client id.
+    #[must_use]
+    pub fn is_owner_within(&self, owner: &Owner, scope: &Scope) -> bool {
+        let pieces = self.state.index.items_of(&owner.client, None).take(OWNER_ITEMS_MAX);
+        let items = pieces.filter_map(|piece| self.item_of(piece));
+        are_within(items.filter(|(_, of)| *of == owner).map(|(name, _)| name), scope)
+    }
+
+    /// Adds up to `limit` locks of `filter` to `counts`. Returns the cursor, if more may follow.
+    pub fn count(
+        &self,
+        filter: &LockFilter,
+        limit: usize,
+        counts: &mut Counted,
+    ) -> Option<LocksAfter> {
+        let view = |name, lock| Some(self.view_of(name, lock, usize::MAX, usize::MAX));
+        let slice = self.scan_locks(filter, Page::new(limit), view);
+        for LockView { holders, queue, .. } in slice.items {
+            counts.locks += 1;
+            counts.grants += holders.len();
+            counts.tickets += queue.len();
+            let held = holders.iter().map(|it| (it.lease, &it.owner));
+            for (lease, owner) in held.chain(queue.iter().map(|it| (it.lease, &it.owner))) {
+                counts.leases.insert(lease);
+                counts.owners.insert(Arc::clone(owner));
+            }
+        }
+        slice.next
     }
 
     fn locks_by_name<'a, T>(
@@ -196,6 +276,11 @@ impl LockTable {
         while let Some((name, lock)) = names.next().filter(|(name, _)| name.starts_with(&prefix)) {
             if page.is_full() {
                 return page.cut();
+            }
+            if !filter.scope.covers(name.as_str()) {
+                let Some(next) = filter.scope.next_after(name.as_str()) else { break };
+                names = self.names(filter.contended, Bound::Included(next));
+                continue;
             }
             if let Some(foreign) = filter.foreign_domain(name) {
                 // The whole domain sorts between these two. The cursor reveals none of its
@@ -362,7 +447,8 @@ impl LockFilter {
     }
 
     pub(crate) fn matches_name(&self, name: &ResourceName) -> bool {
-        self.prefix.as_deref().is_none_or(|prefix| name.starts_with(prefix))
+        self.scope.covers(name.as_str())
+            && self.prefix.as_deref().is_none_or(|prefix| name.starts_with(prefix))
             && self.domain.as_deref().is_none_or(|domain| name.domain() == domain)
     }
 

@@ -151,6 +151,18 @@ impl Principal {
     pub fn service() -> Self {
         Self(SmolStr::new_static("leasehold"))
     }
+
+    /// Stands for every caller without a credential.
+    #[must_use]
+    pub fn anonymous() -> Self {
+        Self(SmolStr::new_static("anonymous"))
+    }
+
+    /// Whether it is [`Principal::anonymous`].
+    #[must_use]
+    pub fn is_anonymous(&self) -> bool {
+        *self == Self::anonymous()
+    }
 }
 
 impl ResourceName {

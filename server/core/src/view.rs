@@ -212,7 +212,7 @@ impl LockTable {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let rest = self.state.domains.range::<str, _>((from, Bound::Unbounded));
         let mut items: Vec<_> =
-            rest.map(|(name, own)| (name.clone(), *own)).take(limit + 1).collect();
+            rest.map(|(name, own)| (name.clone(), *own)).take(limit.saturating_add(1)).collect();
         let more = items.len() > limit;
         items.truncate(limit);
         let next = items.last().filter(|_| more).map(|(name, _)| name.clone());

@@ -8,7 +8,7 @@ use leasehold_core::row::Ticket;
 use leasehold_core::search::{LockOrder, LockSearch};
 use leasehold_core::view::LockView;
 use leasehold_core::{
-    ClientId, LeaseId, Limits, LockTable, Owner, Piece, RequestId, ResourceName, TicketId,
+    ClientId, LeaseId, Limits, LockTable, Owner, Piece, RequestId, ResourceName, Scope, TicketId,
 };
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 const PREFIXES: [&str; 7] = ["", "x", "x/", "d/", "d/x", "default", "\0"];
 const DOMAINS: [&str; 6] = ["default", "d", "x", "nobody", "", "d/x"];
+const SCOPES: [&str; 4] = ["d/", "x", "d/x x/ y", "a/ d/y z"];
 const CLIENTS: [&str; 4] = ["a", "b", "c", "nobody"];
 
 /// Chooses the queries, differently at every revision.
@@ -34,6 +35,10 @@ impl Choice {
 
     fn filter(&mut self) -> LockFilter {
         LockFilter {
+            scope: self
+                .maybe(&SCOPES)
+                .map(|it| Scope::of(it.split(' ').map(str::to_owned)))
+                .unwrap_or_default(),
             prefix: self.maybe(&PREFIXES).map(str::to_owned),
             domain: self.maybe(&DOMAINS).map(str::to_owned),
             client: self.maybe(&CLIENTS).map(client),
@@ -110,7 +115,8 @@ fn wanted(naive: &Naive, filter: &LockFilter, name: &ResourceName) -> bool {
         holders.iter().any(|grant| grant.owner.client == *client)
             || line.iter().any(|ticket| ticket.owner.client == *client)
     };
-    filter.prefix.as_ref().is_none_or(|prefix| text.starts_with(prefix.as_str()))
+    filter.scope.covers(text)
+        && filter.prefix.as_ref().is_none_or(|prefix| text.starts_with(prefix.as_str()))
         && filter.domain.as_ref().is_none_or(|wanted| wanted == domain)
         && filter.client.as_ref().is_none_or(of_client)
         && (!filter.held || !holders.is_empty())

@@ -6,6 +6,7 @@ use crate::trace::TraceId;
 use actix_web::http::StatusCode;
 use actix_web::http::header::{self, HeaderName, HeaderValue};
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use futures_util::stream::{BoxStream, Stream, StreamExt as _};
 use leasehold_node::ForwardedAnswer;
 use serde::Serialize;
@@ -34,6 +35,8 @@ pub(crate) struct Answer {
     pub(crate) status: StatusCode,
     pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
     pub(crate) body: Content,
+    /// The problem for which a page keeps its visitor out.
+    pub(crate) denial: Option<Bytes>,
 }
 
 pub(crate) enum Content {
@@ -72,7 +75,7 @@ impl Answer {
     }
 
     fn new(body: Content, content_type: HeaderValue) -> Self {
-        let answer = Self { status: StatusCode::OK, headers: Vec::new(), body };
+        let answer = Self { status: StatusCode::OK, headers: Vec::new(), body, denial: None };
         answer.with(header::CONTENT_TYPE, Some(content_type))
     }
 
@@ -85,12 +88,31 @@ impl Answer {
         let headers = headers.iter().filter_map(|(name, value)| {
             name.as_ref().parse().ok().zip(HeaderValue::from_bytes(value.as_ref()).ok())
         });
-        Self { status: to_status(status), headers: headers.collect(), body: Content::Whole(body) }
+        Self {
+            status: to_status(status),
+            headers: headers.collect(),
+            body: Content::Whole(body),
+            denial: None,
+        }
     }
 
     fn with(mut self, name: HeaderName, value: Option<impl Into<HeaderValue>>) -> Self {
         self.headers.extend(value.map(|value| (name, value.into())));
         self
+    }
+
+    /// Ends a stream at `end`. Nothing that comes after it is sent.
+    pub(crate) fn until(self, end: impl Future + Send + 'static) -> Self {
+        match self.body {
+            Content::Stream(chunks) => {
+                Self { body: Content::Stream(chunks.take_until(end.map(drop)).boxed()), ..self }
+            }
+            Content::Whole(_) => self,
+        }
+    }
+
+    pub(crate) fn with_cookie(self, cookie: Option<HeaderValue>) -> Self {
+        self.with(header::SET_COOKIE, cookie)
     }
 
     /// Sets the `ETag`.
@@ -186,6 +208,10 @@ impl Fault {
             .with(header::X_CONTENT_TYPE_OPTIONS, Some(HeaderValue::from_static("nosniff")))
             .with(TRACE, traced)
             .with(header::RETRY_AFTER, problem.retry_after_ms.map(|ms| ms.div_ceil(1_000)))
+            .with(
+                header::WWW_AUTHENTICATE,
+                (problem.status == 401).then(|| HeaderValue::from_static("Bearer")),
+            )
             .with(header::ALLOW, allow.and_then(|allow| HeaderValue::try_from(allow).ok()));
         answer.status = to_status(problem.status);
         answer.warn(&warnings);

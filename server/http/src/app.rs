@@ -1,7 +1,7 @@
 //! The parts that handlers work with. No part knows the whole.
 
+use crate::access::Access;
 use crate::answer::Answered;
-use crate::caller::Caller;
 use crate::failure::Fault;
 use crate::forward::Forwarder;
 use crate::gate::Gate;
@@ -47,6 +47,7 @@ pub(crate) struct App {
     pub(crate) table: &'static [Row],
     pub(crate) node: Node,
     pub(crate) gate: Gate,
+    pub(crate) access: Arc<Access>,
     pub(crate) judge: Judge,
     pub(crate) policies: Arc<Host>,
     pub(crate) telemetry: Telemetry,
@@ -55,8 +56,6 @@ pub(crate) struct App {
     pub(crate) settings: Settings,
     pub(crate) metrics: Metrics,
     pub(crate) registry: Registry,
-    /// The caller while authentication is off.
-    pub(crate) anonymous: Caller,
     pub(crate) list_settings: ListSettings,
     pub(crate) started: Instant,
     pub(crate) watchdog: Watchdog,
@@ -71,6 +70,7 @@ impl App {
         Ok(Self {
             table,
             gate: Gate::new(node.clone(), &settings, &metrics),
+            access: Arc::new(Access::new(node.clone(), &settings.access, &registry)?),
             judge: Judge::new(node.clone(), &policies, &telemetry.recorder, &metrics),
             spans: Spans::new(spans, &settings),
             forwarder: Arc::new(node.clone()),
@@ -80,7 +80,6 @@ impl App {
             settings,
             metrics,
             registry,
-            anonymous: Caller::anonymous(),
             list_settings,
             started: Instant::now(),
             watchdog: Watchdog::default(),

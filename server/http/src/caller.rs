@@ -1,19 +1,13 @@
-//! The caller's identity, role and permissions.
+//! The caller's identity, and what its role and scope permit.
 
 use leasehold_core::command;
-use leasehold_core::{ClientId, Owner, Principal};
+use leasehold_core::{ClientId, Owner, Principal, Scope};
 use leasehold_node::Operator;
+pub(crate) use leasehold_wire::Role;
+use leasehold_wire::{Code, CycleStep, Problem};
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Deref;
 use std::sync::Arc;
-
-/// Each role includes the ones before it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Role {
-    Viewer,
-    Client,
-    Operator,
-    Admin,
-}
 
 /// What a route requires of its caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,54 +16,184 @@ pub(crate) enum Permission {
     Read,
     /// Acquire, renew and release.
     Lock,
-    /// See all leases, and end the grants of others.
+    /// See the leases of others, end their grants, and bind policies.
     Operate,
-    /// Change settings and membership.
+    /// Change credentials, policies, settings and membership.
     Administer,
 }
 
-impl Role {
-    const WORDS: [(Self, &'static str); 4] = [
-        (Self::Viewer, "viewer"),
-        (Self::Client, "client"),
-        (Self::Operator, "operator"),
-        (Self::Admin, "admin"),
-    ];
+impl Permission {
+    /// The least role that has it.
+    pub(crate) fn role(self) -> Option<Role> {
+        match self {
+            Self::None => None,
+            Self::Read => Some(Role::Viewer),
+            Self::Lock => Some(Role::Client),
+            Self::Operate => Some(Role::Operator),
+            Self::Administer => Some(Role::Admin),
+        }
+    }
+}
 
-    /// The role's name in forwarded requests.
-    pub(crate) fn as_str(self) -> &'static str {
-        Self::WORDS[self as usize].1
+/// A 401 or a 403, or the 503 of a node that cannot tell.
+pub(crate) type Denied = Box<Problem<'static>>;
+
+pub(crate) fn unauthenticated(reason: &'static str, detail: impl Into<String>) -> Denied {
+    let problem = Problem::new(401, Code::Unauthenticated, detail.into());
+    Box::new(Problem { reason: Some(reason.into()), ..problem })
+}
+
+fn forbidden(reason: &'static str, detail: String) -> Denied {
+    Box::new(Problem { reason: Some(reason.into()), ..Problem::new(403, Code::Forbidden, detail) })
+}
+
+/// A stranger's text in a message.
+pub(crate) fn quoted(text: &str) -> String {
+    format!("`{:.200}`", text.escape_debug().to_string())
+}
+
+/// What a credential stands for.
+#[derive(Debug, Clone)]
+pub(crate) struct Identity {
+    pub(crate) principal: Principal,
+    pub(crate) role: Role,
+    pub(crate) scope: Scope,
+    /// It includes `scope`.
+    pub(crate) read_scope: Scope,
+    pub(crate) basis: Basis,
+}
+
+/// Why a caller has its identity.
+#[derive(Debug, Clone)]
+pub(crate) enum Basis {
+    /// The node asks for no credential, or another node vouches for the caller.
+    Trust,
+    /// The node's admin credential, by its id.
+    File(String),
+    /// A replicated credential, by its id.
+    Stored(String),
+    /// It was refused, and may use only the routes that need no permission.
+    Stranger(Denied),
+}
+
+impl Identity {
+    /// An admin.
+    pub(crate) fn new(principal: Principal, basis: Basis) -> Self {
+        let (scope, read_scope) = Default::default();
+        Self { principal, role: Role::Admin, scope, read_scope, basis }
     }
 
-    pub(crate) fn parse(word: &str) -> Option<Self> {
-        Self::WORDS.iter().find(|(_, known)| *known == word).map(|(role, _)| *role)
+    pub(crate) fn credential(&self) -> Option<&str> {
+        match &self.basis {
+            Basis::File(id) | Basis::Stored(id) => Some(id),
+            Basis::Trust | Basis::Stranger(_) => None,
+        }
     }
 
-    pub(crate) fn may(self, permission: Permission) -> bool {
-        match permission {
-            Permission::None => true,
-            Permission::Read => self >= Self::Viewer,
-            Permission::Lock => self >= Self::Client,
-            Permission::Operate => self >= Self::Operator,
-            Permission::Administer => self >= Self::Admin,
+    pub(crate) fn may(&self, permission: Permission) -> Result<(), Denied> {
+        let Some(needed) = permission.role() else { return Ok(()) };
+        match &self.basis {
+            Basis::Stranger(why) => Err(why.clone()),
+            _ if self.role >= needed => Ok(()),
+            _ => {
+                let Self { principal, role, .. } = self;
+                let detail =
+                    format!("this needs the role {needed}, and `{principal}` has the role {role}");
+                Err(forbidden("role", detail))
+            }
+        }
+    }
+
+    /// Whether it may take or end the lock of a resource, as far as its role allows that.
+    pub(crate) fn may_change(&self, resource: &str) -> Result<(), Denied> {
+        self.within(&self.scope, self.scope.covers(resource), || quoted(resource))
+    }
+
+    pub(crate) fn may_read(&self, resource: &str) -> Result<(), Denied> {
+        self.within(&self.read_scope, self.read_scope.covers(resource), || quoted(resource))
+    }
+
+    /// Refuses a filter that can match nothing in its scope: an empty answer would mislead.
+    pub(crate) fn may_search(
+        &self,
+        prefix: Option<&str>,
+        domain: Option<&str>,
+    ) -> Result<(), Denied> {
+        let below = domain
+            .filter(|it| *it != leasehold_core::name::DEFAULT_DOMAIN)
+            .map(|it| format!("{it}/"));
+        prefix.into_iter().chain(below.as_deref()).try_for_each(|prefix| {
+            self.within(&self.read_scope, self.read_scope.meets_prefix(prefix), || quoted(prefix))
+        })
+    }
+
+    pub(crate) fn may_read_domain(&self, domain: &str) -> Result<(), Denied> {
+        let what = || format!("the whole domain {}", quoted(domain));
+        self.within(&self.read_scope, self.read_scope.covers_domain(domain), what)
+    }
+
+    /// Refuses, unless `is_within`, with the name of what `scope` lacks.
+    pub(crate) fn within(
+        &self,
+        scope: &Scope,
+        is_within: bool,
+        what: impl FnOnce() -> String,
+    ) -> Result<(), Denied> {
+        if is_within {
+            return Ok(());
+        }
+        let (what, principal) = (what(), &self.principal);
+        Err(forbidden(
+            "scope",
+            format!("this needs a scope with {what}, and `{principal}` has {scope}"),
+        ))
+    }
+
+    /// A cycle of waits may lead through the locks of others.
+    pub(crate) fn hide_foreign(&self, cycle: Option<&mut Vec<CycleStep<'_>>>) {
+        for step in cycle.into_iter().flatten().filter(|it| !self.read_scope.covers(&it.resource)) {
+            (step.client_id, step.resource) = ("(hidden)".into(), "(hidden)".into());
         }
     }
 }
 
 #[derive(Debug, Clone)]
 pub(crate) struct Caller {
-    pub(crate) principal: Principal,
-    pub(crate) role: Role,
+    pub(crate) identity: Arc<Identity>,
     pub(crate) source: Option<SocketAddr>,
+    /// When its credential ends, or the token, certificate or session that proved it.
+    pub(crate) until_ms: Option<u64>,
+}
+
+impl Deref for Caller {
+    type Target = Identity;
+
+    fn deref(&self) -> &Identity {
+        &self.identity
+    }
+}
+
+impl From<Identity> for Caller {
+    fn from(identity: Identity) -> Self {
+        Self { identity: Arc::new(identity), source: None, until_ms: None }
+    }
 }
 
 impl Caller {
-    pub(crate) const ANONYMOUS: &str = "anonymous";
-
-    /// The caller without authentication. It may do everything.
+    /// The caller without a credential, where none is required. It may do everything.
     pub(crate) fn anonymous() -> Self {
-        let principal = Principal::parse(Self::ANONYMOUS).expect("the word is a legal name");
-        Self { principal, role: Role::Admin, source: None }
+        Identity::new(Principal::anonymous(), Basis::Trust).into()
+    }
+
+    pub(crate) fn stranger(why: Denied) -> Self {
+        let (scope, read_scope, basis) = (Scope::of([]), Scope::of([]), Basis::Stranger(why));
+        Identity { principal: Principal::anonymous(), role: Role::Viewer, scope, read_scope, basis }
+            .into()
+    }
+
+    /// Ends at `until_ms` at the latest.
+    pub(crate) fn until(self, until_ms: u64) -> Self {
+        Self { until_ms: Some(self.until_ms.map_or(until_ms, |own| own.min(until_ms))), ..self }
     }
 
     pub(crate) fn owner(&self, client: ClientId) -> Owner {
@@ -94,29 +218,5 @@ impl Caller {
     /// The caller for the core's ownership checks.
     pub(crate) fn acting_for(&self, client: Option<ClientId>) -> command::Caller {
         command::Caller { principal: self.principal.clone(), client }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_role_may_do_what_the_ones_before_it_may() {
-        use Permission::{Administer, Lock, None, Operate, Read};
-        for (role, may) in [
-            (Role::Viewer, [true, true, false, false, false]),
-            (Role::Client, [true, true, true, false, false]),
-            (Role::Operator, [true, true, true, true, false]),
-            (Role::Admin, [true, true, true, true, true]),
-        ] {
-            assert_eq!(
-                [None, Read, Lock, Operate, Administer].map(|p| role.may(p)),
-                may,
-                "{role:?}"
-            );
-            assert_eq!(Role::parse(role.as_str()), Some(role));
-        }
-        assert!(Role::parse("Admin").is_none());
     }
 }

@@ -14,7 +14,7 @@ pub(crate) async fn write(
     node: Node,
     mut version: u64,
     (prepare, commit): (Vec<Writes>, Writes),
-    audit: CatalogAudit,
+    audit: Option<CatalogAudit>,
     turn: impl Send + 'static,
 ) -> Result<u64, Fault> {
     let writing = tokio::spawn(async move {
@@ -22,7 +22,7 @@ pub(crate) async fn write(
         for writes in prepare {
             version = node.write_catalog(Call::now(), version, writes, None).await?.value;
         }
-        Ok(node.write_catalog(Call::now(), version, commit, Some(audit)).await?.revision)
+        Ok(node.write_catalog(Call::now(), version, commit, audit).await?.revision)
     });
     match writing.await.unwrap_or(Err(Failure::OutcomeUnknown { request_id: None })) {
         // The version is no precondition of the client's. It differs only after another leader's

@@ -10,7 +10,8 @@
 //! | `forward` | sends a request to the leader |
 //! | `judge` | asks the policies; the only way to a grant |
 //! | `policies`, `catalog` | runs, follows and changes the policies; writes to the catalog |
-//! | `connection`, `gate` | socket options, time-outs, pipelining; all bounds on requests |
+//! | `access` | finds the caller of a request by its credential |
+//! | `connection`, `tls`, `gate` | socket options, time-outs, pipelining; certificates; all bounds on requests |
 //! | `request`, `route`, `caller`, `from_wire` | reads and validates what comes in |
 //! | `answer`, `failure`, `to_wire` | turns results and failures into answers |
 //! | `span`, `trace`, `telemetry`, `metrics`, `watchdog` | logs, traces, figures, stuck threads |
@@ -19,11 +20,13 @@
 //!
 //! - A request's clock starts after its first byte, never at a time that the client names. So a
 //!   client that counts from its sending stops before the service does.
+//! - A route is closed to a caller with a scope, unless it is marked as keeping to that scope.
 //! - A request takes at most one hop. It is sent again only if its route is repeatable.
 //! - When a client hangs up, its handler is dropped, and its wait with it.
 //! - Every error of the API is a problem document. `connection` names the one exception.
 //! - Health and metrics wait for nothing but a worker thread.
 
+mod access;
 mod answer;
 mod app;
 mod caller;
@@ -49,13 +52,16 @@ mod table;
 mod telemetry;
 #[cfg(test)]
 mod testing;
+mod tls;
 mod to_wire;
 mod trace;
 mod watchdog;
 
+pub use access::{AccessSettings, AdminCredential, Issuer};
 pub use app::{ListSettings, Parts};
 pub use connection::starting::Starting;
 pub use gate::SURPLUS_CONNECTIONS;
 pub use server::{Server, Sockets, StartError, start};
 pub use settings::Settings;
 pub use span::{SpanRecord, SpanSink};
+pub use tls::Tls;

@@ -1,5 +1,6 @@
 //! The settings of the HTTP layer.
 
+use crate::access::AccessSettings;
 use leasehold_policy_host::Redaction;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
@@ -12,6 +13,8 @@ pub struct Settings {
     pub listen: Vec<SocketAddr>,
     /// Moves health and metrics to an address of their own.
     pub ops_listen: Option<SocketAddr>,
+    /// Who gets in.
+    pub access: AccessSettings,
     /// HTTP worker threads.
     pub workers: usize,
     /// Open connections in all; further ones are refused.
@@ -66,6 +69,7 @@ impl Default for Settings {
         Self {
             listen: vec![SocketAddr::from(([127, 0, 0, 1], 7070))],
             ops_listen: None,
+            access: AccessSettings::default(),
             workers: std::thread::available_parallelism().map_or(2, NonZeroUsize::get),
             connections_max: 15_000,
             answers_max: 256 << 20,

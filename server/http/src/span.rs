@@ -115,7 +115,7 @@ impl Spans {
                 trace_state: parent.map(|_| trace::state(&state)).unwrap_or_default(),
                 start: SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(),
                 method: cut(head.method.as_str()),
-                path: cut(head.uri.path()),
+                path: cut(&without_lease_id(head.uri.path())),
                 route: route.map(|route| route.path),
                 forwarded,
                 source: head.peer_addr.map(|peer| peer.ip()),
@@ -166,6 +166,19 @@ impl Drop for Span<'_> {
             sink(record);
         }
     }
+}
+
+/// A path for logs and traces. Whoever knows the id of an anonymous lease can end it, and a secret
+/// may be typed in the place of its id.
+pub(crate) fn without_lease_id(path: &str) -> String {
+    let is_id = |part: &str| {
+        part.starts_with("lhs_")
+            || part.len() >= 32 && part.bytes().take(32).all(|byte| byte.is_ascii_hexdigit())
+    };
+    let parts = path
+        .split('/')
+        .map(|part| if is_id(part) { format!("{part:.8}..") } else { part.to_owned() });
+    parts.collect::<Vec<_>>().join("/")
 }
 
 fn log(record: &SpanRecord) {

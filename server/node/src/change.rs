@@ -175,6 +175,20 @@ impl Change {
         }
     }
 
+    /// Whether a reader with this scope may see it. A change of credentials shows only as
+    /// its audit record.
+    #[must_use]
+    pub fn is_within(&self, scope: &leasehold_core::Scope) -> bool {
+        match (&self.kind, self.resource(), self.domain()) {
+            (ChangeKind::CatalogChanged { action, .. }, ..) if action.ends_with("_credential") => {
+                false
+            }
+            (_, Some(resource), _) => scope.covers(resource.as_str()),
+            (_, _, Some(domain)) => scope.covers_domain(domain),
+            _ => scope.is_whole(),
+        }
+    }
+
     /// The domain that it is about.
     #[must_use]
     pub fn domain(&self) -> Option<&str> {

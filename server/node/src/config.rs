@@ -1,16 +1,21 @@
 //! The settings of a node.
 
+use crate::keys::ClusterKeys;
 use crate::token_floor::TokenFloor;
 use leasehold_core::{Command, Limits};
 use leasehold_gate::Settings as QueueSettings;
+use leasehold_util::reload::Reloaded;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Settings of one node.
 #[derive(Debug, Clone)]
 pub struct NodeConfig {
+    /// Without them, peers speak plain TCP.
+    pub keys: Option<Arc<Reloaded<ClusterKeys>>>,
     /// The node's id.
     pub id: u64,
     /// The data directory.
@@ -137,6 +142,7 @@ impl NodeConfig {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             commit: String::new(),
             peers: None,
+            keys: None,
             queue: QueueSettings::default(),
             timing: Timing::LAN,
             reserve_bytes: 64 << 20,

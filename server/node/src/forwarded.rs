@@ -23,7 +23,7 @@ pub struct Forwarded {
     pub body: Bytes,
     /// The principal, as the first node identified it.
     pub principal: String,
-    /// The principal's role.
+    /// The principal's role, or the credential that has it.
     pub role: String,
     /// The client's address.
     pub source: Option<SocketAddr>,
@@ -60,6 +60,9 @@ pub(crate) type Answers = Arc<OnceLock<Arc<dyn AnswerForwarded>>>;
 pub trait AnswerForwarded: Send + Sync {
     /// Handles one request.
     fn answer(&self, request: Forwarded) -> BoxFuture<'static, ForwardedAnswer>;
+
+    /// Has the leader add a node that showed the cluster key. Takes and returns the bodies of the API.
+    fn join(&self, from: SocketAddr, body: Bytes) -> BoxFuture<'static, Bytes>;
 
     /// Builds the response for a failure.
     fn failed(&self, failure: Failure) -> ForwardedAnswer;

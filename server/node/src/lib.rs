@@ -10,7 +10,7 @@
 //! | `leader`, `cluster` | proposals, deadlines, waiters; founding, membership, peers, staleness |
 //! | `storage` | the Raft log, snapshots, the history |
 //! | `codec` | every byte that is stored or sent to a peer |
-//! | other root files | shared types, settings, metrics, the seam to clock and tasks |
+//! | other root files | shared types, settings, the cluster keys, metrics, the seam to clock and tasks |
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests drive the real clock"))]
 
@@ -22,6 +22,7 @@ mod coalesce;
 mod codec;
 mod config;
 mod forwarded;
+mod keys;
 mod leader;
 mod log_end;
 mod metrics;
@@ -37,11 +38,13 @@ pub use answer::*;
 pub use change::{Change, ChangeKind, Named, WatchFilter, action_name};
 pub use cluster::membership::MembershipError;
 pub use cluster::membership_state::Removed;
+pub use cluster::peers::ask_to_join;
 pub use cluster::reporter::{REPORT_BYTES_MAX, Topic};
 pub use cluster::start_error::StartError;
 pub use cluster::status::{ClusterView, NodeRole, NodeView};
 pub use config::{NodeConfig, PeerConfig, Timing};
 pub use forwarded::{AnswerForwarded, Forwarded, ForwardedAnswer, Priority};
+pub use keys::ClusterKeys;
 pub use leader::transfer::TransferError;
 pub use metrics::{LogStage, Metrics};
 pub use node::Node;
@@ -53,7 +56,7 @@ pub use token_floor::TokenFloor;
 pub use types::Outdated;
 pub use verbs::administer::{AuditEntry, ForceReleased, Operator};
 pub use verbs::batch::{Operated, Operation};
-pub use verbs::catalog::CatalogAudit;
+pub use verbs::catalog::{CREDENTIAL_KEYS, CatalogAudit};
 pub use verbs::grants::{GrantSeen, GrantsFilter, NoGrant};
 pub use verbs::lists::{
     ClientStatus, ClientsFilter, LeasesFilter, LockState, LockSummary, LocksFilter,

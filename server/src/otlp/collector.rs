@@ -4,10 +4,9 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use hyper::{Method, Request, Uri};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::{Client, connect::HttpConnector};
+use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
-use leasehold_util::error_chain;
+use leasehold_util::{error_chain, tls};
 use percent_encoding::percent_decode_str;
 use rustls::RootCertStore;
 use serde_json::Value;
@@ -77,17 +76,16 @@ impl Loss {
 
 pub(super) struct Sender {
     collector: Collector,
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    client: Client<tls::Connector, Full<Bytes>>,
 }
 
 impl Sender {
     pub(super) fn new(mut collector: Collector) -> Self {
         collector.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let is_plain = collector.url.scheme_str() != Some("https");
-        let tls = leasehold_util::tls::client(is_plain.then(RootCertStore::empty));
-        let https =
-            HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
-        Self { collector, client: Client::builder(TokioExecutor::new()).build(https.build()) }
+        let connector =
+            tls::connector(tls::client(is_plain.then(RootCertStore::empty)), ATTEMPT_MAX, |_| {});
+        Self { collector, client: Client::builder(TokioExecutor::new()).build(connector) }
     }
 
     /// Repeats after the failures that OTLP calls retryable.

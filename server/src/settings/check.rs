@@ -13,7 +13,12 @@ pub(super) fn check(name: &str, text: &str) -> Result<(), String> {
         "peers" => {
             items.filter_map(|item| item.split_once('=')).try_for_each(|(_, at)| address(at.trim()))
         }
-        "join" => items.try_for_each(url),
+        "join" => {
+            items.try_for_each(|item| if item.contains("://") { url(item) } else { address(item) })
+        }
+        "cluster_name" if text.len() > 64 || text.contains(char::is_control) => {
+            Err("it has over 64 bytes, or a control character".to_owned())
+        }
         "ops_listen" | "peer_listen" | "advertise_peer" if items.clone().count() > 1 => {
             Err(format!("{text:?} is more than one address"))
         }

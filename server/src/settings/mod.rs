@@ -6,7 +6,9 @@
 //! | `raw` | their texts and origins |
 //! | `check` | checks of single values |
 //! | `resolve` | parsing, and checks across settings |
+//! | `access` | the same for credentials, keys and certificates |
 
+mod access;
 mod check;
 mod keys;
 mod raw;
@@ -15,6 +17,7 @@ mod resolve;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use access::is_local;
 pub(crate) use keys::flags;
 pub(crate) use raw::Raw;
 pub(crate) use resolve::{Floor, Settings};

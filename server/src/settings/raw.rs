@@ -20,8 +20,16 @@ impl Raw {
         // The client, the log and the fence proxy use the same prefix.
         sources.unknown_variables.retain(|variable| {
             let name = &variable[PREFIX.len()..];
-            !matches!(name, "SERVER" | "CREDENTIAL" | "CREDENTIAL_FILE" | "LOG")
-                && !name.starts_with("FENCE_PROXY_")
+            !matches!(
+                name,
+                "SERVER"
+                    | "CREDENTIAL"
+                    | "CREDENTIAL_FILE"
+                    | "SERVER_CA"
+                    | "CLIENT_CERT"
+                    | "CLIENT_KEY"
+                    | "LOG"
+            ) && !name.starts_with("FENCE_PROXY_")
         });
         Self(sources)
     }

@@ -23,7 +23,7 @@ pub(crate) struct Settings {
     pub(crate) http: leasehold_http::Settings,
     /// Advertise the first listener's address once its port is known.
     pub(crate) http_as_bound: bool,
-    /// Base URLs of running nodes.
+    /// Peer addresses or base URLs of running nodes.
     pub(crate) join: Vec<String>,
     pub(crate) json_log: bool,
     /// Where traces go.
@@ -79,6 +79,7 @@ impl Raw {
         read.http(&mut settings.http);
         settings.http_as_bound = read.text("advertise_http").is_empty();
         settings.join = read.join(settings.node.peers.as_ref());
+        read.access(&mut settings);
         settings.json_log = read.either("log_format", ("text", false), ("json", true));
         settings.collector = read.collector();
         settings.token_floor = read.token_floor();
@@ -88,7 +89,7 @@ impl Raw {
     }
 }
 
-struct Reader<'a> {
+pub(super) struct Reader<'a> {
     raw: &'a Raw,
     mistakes: Vec<String>,
 }
@@ -281,11 +282,11 @@ impl Reader<'_> {
         }
     }
 
-    fn text(&self, name: &str) -> String {
+    pub(super) fn text(&self, name: &str) -> String {
         self.raw.text(name).trim().to_owned()
     }
 
-    fn optional(&self, name: &str) -> Option<String> {
+    pub(super) fn optional(&self, name: &str) -> Option<String> {
         Some(self.text(name)).filter(|text| !text.is_empty())
     }
 
@@ -328,7 +329,7 @@ impl Reader<'_> {
         addresses
     }
 
-    fn wrong(&mut self, name: &str, what: &str) {
+    pub(super) fn wrong(&mut self, name: &str, what: &str) {
         self.mistakes.push(format!("{name} ({}): {what}", self.raw.origin(name)));
     }
 }

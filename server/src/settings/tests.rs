@@ -144,7 +144,7 @@ fn a_node_that_joins_is_reached_by_others_and_founds_nothing() {
     for (args, expected) in [
         (&[join][..], "it needs peer_listen"),
         (&[join, listen, &["--peers", "1=10.0.0.1:7071"]], "not both"),
-        (&[listen, &["--join", "10.0.0.1:7070"]], "is not a URL like http://"),
+        (&[listen, &["--join", "10.0.0.1:7070"]], "give a URL like http://"),
         (&[&["--peer-listen", "0.0.0.0:7071"]], "no address at which others reach"),
         (&[&["--peer-listen", "10.0.0.1:0"]], "no address at which others reach"),
     ] {

@@ -1,9 +1,15 @@
 //! What several crates need and none of them owns. Nothing here knows about locks.
 
 pub mod durable;
+pub mod file;
 pub mod loader;
 #[cfg(feature = "metrics")]
 pub mod metrics;
+#[cfg(feature = "tls")]
+pub mod pem;
+pub mod reload;
+#[cfg(feature = "tls")]
+pub mod secret;
 #[cfg(feature = "tls")]
 pub mod tls;
 

@@ -1,20 +1,72 @@
-//! The TLS configuration of every client.
+//! The TLS of every client and server.
 
-use rustls::{ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};
+use crate::reload::Reloaded;
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::connect::HttpConnector;
+use rustls::client::{ResolvesClientCert, Resumption};
+use rustls::crypto::CryptoProvider;
+use rustls::sign::CertifiedKey;
+use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier};
+use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsAcceptor, TlsStream};
+
+/// The first byte of a client that speaks TLS.
+pub const HANDSHAKE: u8 = 0x16;
+
+/// The one implementation of the algorithms.
+#[must_use]
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
 
 /// Trusts `roots` alone, or else the authorities of the machine.
 #[must_use]
 pub fn client(roots: Option<RootCertStore>) -> ClientConfig {
-    builder().with_root_certificates(roots.unwrap_or_else(of_the_machine)).with_no_client_auth()
+    client_with(roots, None)
+}
+
+/// As [`client`], and shows the newest certificate if the server asks for one.
+#[must_use]
+pub fn client_with(
+    roots: Option<RootCertStore>,
+    own: Option<Arc<Reloaded<CertifiedKey>>>,
+) -> ClientConfig {
+    let builder = builder().with_root_certificates(roots.unwrap_or_else(of_the_machine));
+    let Some(own) = own else { return builder.with_no_client_auth() };
+    let mut config = builder.with_client_cert_resolver(own);
+    // A resumed session would keep the old certificate.
+    config.resumption = Resumption::disabled();
+    config
+}
+
+impl ResolvesClientCert for Reloaded<CertifiedKey> {
+    fn resolve(&self, _: &[&[u8]], _: &[rustls::SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        Some(self.get())
+    }
+
+    fn has_certs(&self) -> bool {
+        true
+    }
 }
 
 /// For a client with its own verifier.
 #[must_use]
 pub fn builder() -> ConfigBuilder<ClientConfig, WantsVerifier> {
-    ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("ring supports the default versions")
+    let builder = ClientConfig::builder_with_provider(provider());
+    builder.with_safe_default_protocol_versions().expect("ring supports the default versions")
+}
+
+/// For a server.
+#[must_use]
+pub fn server_builder() -> ConfigBuilder<ServerConfig, WantsVerifier> {
+    let builder = ServerConfig::builder_with_provider(provider());
+    builder.with_safe_default_protocol_versions().expect("ring supports the default versions")
 }
 
 /// Skips unreadable certificates. The handshake reports a missing one.
@@ -22,4 +74,112 @@ fn of_the_machine() -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     roots
+}
+
+/// Connects to `http` and `https` URLs.
+pub type Connector = HttpsConnector<HttpConnector>;
+
+/// A connector that waits `patience` for a socket. `tune` sets further options of it.
+pub fn connector(
+    tls: ClientConfig,
+    patience: Duration,
+    tune: impl FnOnce(&mut HttpConnector),
+) -> Connector {
+    let mut http = HttpConnector::new();
+    http.enforce_http(false);
+    http.set_nodelay(true);
+    http.set_connect_timeout(Some(patience));
+    tune(&mut http);
+    let builder = HttpsConnectorBuilder::new().with_tls_config(tls);
+    builder.https_or_http().enable_http1().wrap_connector(http)
+}
+
+/// The error of rustls inside another one. An I/O error does not list it among its sources.
+#[must_use]
+pub fn error_in<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a rustls::Error> {
+    match error.downcast_ref::<io::Error>() {
+        Some(io) => error_in(io.get_ref()?),
+        None => error.downcast_ref().or_else(|| error_in(error.source()?)),
+    }
+}
+
+/// A connection with or without TLS.
+#[derive(Debug)]
+pub enum Stream {
+    /// Anybody on the way can read and change it.
+    Plain(TcpStream),
+    /// After the handshake.
+    Tls(Box<TlsStream<TcpStream>>),
+}
+
+impl Stream {
+    /// Speaks TLS if the client begins with it. Waits for its first byte.
+    pub async fn accept(socket: TcpStream, config: Arc<ServerConfig>) -> io::Result<Self> {
+        let mut first = [0];
+        socket.peek(&mut first).await?;
+        if first != [HANDSHAKE] {
+            return Ok(Self::Plain(socket));
+        }
+        Ok(Self::Tls(Box::new(Box::pin(TlsAcceptor::from(config).accept(socket)).await?.into())))
+    }
+
+    /// The socket below.
+    #[must_use]
+    pub fn socket(&self) -> &TcpStream {
+        match self {
+            Self::Plain(socket) => socket,
+            Self::Tls(stream) => stream.get_ref().0,
+        }
+    }
+
+    /// What the handshake agreed on.
+    #[must_use]
+    pub fn tls(&self) -> Option<&rustls::CommonState> {
+        match self {
+            Self::Plain(_) => None,
+            Self::Tls(stream) => Some(stream.get_ref().1),
+        }
+    }
+
+    fn output(self: Pin<&mut Self>) -> Pin<&mut (dyn AsyncWrite + Unpin)> {
+        match self.get_mut() {
+            Self::Plain(socket) => Pin::new(socket),
+            Self::Tls(stream) => Pin::new(&mut **stream),
+        }
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Plain(socket) => Pin::new(socket).poll_read(cx, into),
+            Self::Tls(stream) => Poll::Ready(match ready!(Pin::new(stream).poll_read(cx, into)) {
+                // Many clients close without an alert. Each message has its length, so a cut shows.
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
+                read => read,
+            }),
+        }
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.output().poll_write(cx, bytes)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.output().poll_flush(cx)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.output().poll_shutdown(cx)
+    }
 }

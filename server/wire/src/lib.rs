@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`acquire`], [`renew`], [`release`], [`cancel_wait`], [`batch`], [`lease`], [`fence`] | one verb, its request and its answer |
 //! | [`force_release`], [`domain`], [`cluster`] | what operators ask for |
+//! | [`access`] | credentials, roles, and who was denied |
 //! | [`policy`], [`policy_version`], [`binding`], [`rehearsal`] | what policies see and say, and how they are uploaded, bound and tried |
 //! | [`lock`], [`why`], [`client`], [`page`], [`health`] | what readers get |
 //! | [`event`], [`history`], [`audit`], [`stats`], [`performance`], [`refusals`], [`gate`] | what happened, and how things are |
@@ -26,6 +27,7 @@
 #[macro_use]
 mod words;
 
+pub mod access;
 pub mod acquire;
 pub mod audit;
 pub mod batch;
@@ -62,6 +64,10 @@ pub mod stats;
 pub mod time;
 pub mod why;
 
+pub use access::{
+    Access, AuthMode, Caller, CreateCredential, Credential, CredentialCreated, CredentialKind,
+    CredentialRevoked, Denial, Role, Straggler,
+};
 pub use acquire::{Acquire, AcquireLock, Grant, Holding, PolicyVerdict};
 pub use audit::AuditRecord;
 pub use batch::{Batch, BatchResult, BatchResults, Operation};

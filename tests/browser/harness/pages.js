@@ -44,6 +44,11 @@ export async function scenePages(node) {
     "remove-node": { id: "3" },
     transfer: {},
     audit: {},
+    access: {},
+    "create-credential": {},
+    "revoke-credential": { id: "cred-1" },
+    "sign-in": {},
+    "sign-out": {},
     api: {},
   };
   return {

@@ -69,7 +69,10 @@ fn a_leader_exports_what_the_manual_lists_and_all_that_was_released() {
 
     let manual = read("docs/metrics.md");
     let (documented, mut exported) = (documented(&manual), exported(&page));
-    for (name, listed) in documented {
+    // An open node has none of these. The tests of access read them.
+    let of_access =
+        |name: &str| name.starts_with("leasehold_access_") || name.starts_with("leasehold_tls_");
+    for (name, listed) in documented.into_iter().filter(|(name, _)| !of_access(name)) {
         let mut found = exported.remove(name).unwrap_or_else(|| panic!("{name} is not exported"));
         for (label, values) in &mut found.1 {
             if listed.1.get(label).is_some_and(BTreeSet::is_empty) {
@@ -104,7 +107,7 @@ fn an_idle_node_has_few_series_and_ten_thousand_names_add_none() {
     let (first, rest) = operations.split_at(16);
     client.batch(first);
     let before = scrape(&mut client);
-    assert!(before.len() <= idle + 500, "{} series", before.len());
+    assert!(before.len() <= idle + 550, "{} series", before.len());
     for chunk in rest.chunks(250) {
         client.batch(chunk);
     }

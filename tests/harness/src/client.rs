@@ -19,6 +19,7 @@ pub struct Client {
     stream: TcpStream,
     unread: Vec<u8>,
     sent: Instant,
+    authorization: Option<String>,
 }
 
 impl Client {
@@ -34,7 +35,18 @@ impl Client {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(PATIENCE))?;
         stream.set_write_timeout(Some(PATIENCE))?;
-        Ok(Self { stream, unread: Vec::new(), sent: Instant::now() })
+        Ok(Self { stream, unread: Vec::new(), sent: Instant::now(), authorization: None })
+    }
+
+    /// Sends this credential with every request, or none.
+    #[must_use]
+    pub fn bearing(self, credential: Option<&str>) -> Self {
+        Self { authorization: credential.map(|it| format!("Bearer {it}")), ..self }
+    }
+
+    fn request(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Vec<u8> {
+        let own = self.authorization.as_deref().map(|it| ("Authorization", it));
+        request(method, path, &[headers, own.as_slice()].concat(), body)
     }
 
     /// Sets the read and write timeouts.
@@ -93,7 +105,7 @@ impl Client {
         headers: &[(&str, &str)],
         body: &[u8],
     ) -> io::Result<Response> {
-        self.send(&request(method, path, headers, body))?;
+        self.send(&self.request(method, path, headers, body))?;
         self.read()
     }
 
@@ -101,7 +113,7 @@ impl Client {
     #[track_caller]
     pub fn begin(&mut self, path: &str, body: &Value) {
         let headers = [("Content-Type", "application/json")];
-        let bytes = request("POST", path, &headers, body.to_string().as_bytes());
+        let bytes = self.request("POST", path, &headers, body.to_string().as_bytes());
         self.send(&bytes).unwrap_or_else(|error| panic!("POST {path}: {error}"));
     }
 

@@ -311,7 +311,9 @@ impl Cluster {
 
     fn leads(&self, id: u64) -> bool {
         let client = Client::try_new(self.node(id).addr());
-        let client = client.and_then(|client| client.patient_for(PROBE_PATIENCE));
+        let client = client.and_then(|it| {
+            it.bearing(self.node(id).admin().as_deref()).patient_for(PROBE_PATIENCE)
+        });
         let answer = client.and_then(|mut client| client.try_call("GET", "/metrics", &[], b""));
         answer.is_ok_and(|answer| {
             String::from_utf8_lossy(&answer.body).contains("\nleasehold_leading 1\n")

@@ -121,10 +121,17 @@ impl Server {
         self.running().addr
     }
 
-    /// A new connection to it.
+    /// A new connection to it, as the admin of its `--admin-credential-file` if it has one.
     #[track_caller]
     pub fn client(&self) -> Client {
-        Client::new(self.addr())
+        Client::new(self.addr()).bearing(self.admin().as_deref())
+    }
+
+    /// The secret in its `--admin-credential-file`.
+    pub fn admin(&self) -> Option<String> {
+        let path =
+            self.builder.args.iter().skip_while(|arg| *arg != "--admin-credential-file").nth(1)?;
+        Some(std::fs::read_to_string(path).ok()?.trim().to_owned())
     }
 
     /// The base URL.
@@ -398,7 +405,7 @@ impl Drop for Process {
 
 /// Parses the listen address from the log.
 fn parse_address(log: &str) -> Option<SocketAddr> {
-    let rest = log.split_once("http://")?.1;
+    let rest = log.split_once("://")?.1;
     // An unfinished line may hold a partial port.
     let (line, _) = rest.split_once('\n')?;
     let end = line.find(|c: char| !(c.is_ascii_digit() || ".:".contains(c))).unwrap_or(line.len());

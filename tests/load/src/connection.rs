@@ -6,26 +6,35 @@ use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
 use hyper::http::request::Builder;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 #[derive(Debug)]
-pub(crate) struct Connection(SendRequest<Full<Bytes>>);
+pub(crate) struct Connection(SendRequest<Full<Bytes>>, Option<HeaderValue>);
 
 impl Connection {
     pub(crate) async fn open(addr: SocketAddr) -> anyhow::Result<Self> {
         let stream =
             TcpStream::connect(addr).await.with_context(|| format!("connect to {addr}"))?;
         stream.set_nodelay(true)?;
+        Self::over(stream, None).await
+    }
+
+    /// Sends `authorization` with every request.
+    pub(crate) async fn over(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        authorization: Option<HeaderValue>,
+    ) -> anyhow::Result<Self> {
         let (sender, driver) = handshake(TokioIo::new(stream)).await?;
         // It ends with the sender, and the next request reports its failure.
         tokio::spawn(driver);
-        Ok(Self(sender))
+        Ok(Self(sender, authorization))
     }
 
     /// Posts JSON and parses the answer.
@@ -75,7 +84,9 @@ impl Connection {
         head: Builder,
         body: Bytes,
     ) -> anyhow::Result<Response<Bytes>> {
-        let request = head.header(HOST, HeaderValue::from_static("localhost")).body(body.into())?;
+        let mut request =
+            head.header(HOST, HeaderValue::from_static("localhost")).body(body.into())?;
+        request.headers_mut().extend(self.1.clone().map(|value| (AUTHORIZATION, value)));
         self.0.ready().await?;
         let (head, body) = self.0.send_request(request).await?.into_parts();
         let body = body.collect().await?.to_bytes();

@@ -72,8 +72,11 @@ impl Leasehold {
         names: Vec<String>,
         client: usize,
     ) -> anyhow::Result<Self> {
-        let connection = Connection::open(addr).await?;
-        Ok(Self { connection, client_id: format!("w{client}"), names })
+        Ok(Self::over(Connection::open(addr).await?, names, client))
+    }
+
+    pub(crate) fn over(connection: Connection, names: Vec<String>, client: usize) -> Self {
+        Self { connection, client_id: format!("w{client}"), names }
     }
 
     pub(crate) async fn lock(&mut self) -> anyhow::Result<Vec<u64>> {

@@ -4,6 +4,7 @@
 // Without `compare` its helpers are unused. The full tier lints the build that has it.
 #![cfg_attr(not(feature = "etcd"), allow(dead_code))]
 
+mod access;
 #[cfg(feature = "etcd")]
 mod compare;
 mod connection;
@@ -100,6 +101,8 @@ enum Command {
     Metrics(metrics::Args),
     /// Measure what policies cost, and what a hostile one costs other resources.
     Policies(policies::Args),
+    /// Measure what TLS and credentials cost.
+    Access(access::Args),
     /// Overload nodes with a slowed disk or network in an open loop.
     Overload(overload::Args),
     /// Compare two builds of the server in alternated pairs.
@@ -214,6 +217,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Metrics(args) => metrics::run(&args).await?,
         Command::Policies(args) => policies::run(&args).await?,
         Command::Overload(args) => overload::run(&args).await?,
+        Command::Access(args) => access::run(&args).await?,
         Command::Versus(args) => versus::run(&args).await?,
         Command::Failover(args) => failover::run(&args).await?,
         Command::Constant { .. } | Command::Storm(_) => {

@@ -1,5 +1,6 @@
 //! The routes below `/ui/`, and the page for an error.
 
+mod access;
 mod api;
 mod audit;
 mod clients;
@@ -50,18 +51,42 @@ pub(crate) enum Kind {
     Export,
 }
 
+/// Who has a use for a page. The API checks each call by itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Needs {
+    Viewer,
+    Operator,
+    /// An operator without a scope.
+    Unscoped,
+    Admin,
+}
+
+/// What a caller lacks for a page.
+pub(crate) fn lacks(caller: &wire::Caller, page: &str) -> Option<&'static str> {
+    match find(page)?.needs {
+        Needs::Admin if caller.role < wire::Role::Admin => Some("the role admin"),
+        Needs::Operator | Needs::Unscoped if caller.role < wire::Role::Operator => {
+            Some("the role operator")
+        }
+        Needs::Unscoped if !caller.scopes.is_empty() => Some("a role without a scope"),
+        _ => None,
+    }
+}
+
 pub(crate) struct Route {
     pub(crate) name: &'static str,
     pub(crate) kind: Kind,
+    needs: Needs,
     section: &'static str,
     handler: for<'a> fn(&'a Context<'a>) -> LocalBoxFuture<'a, Reply>,
 }
 
 macro_rules! routes {
-    ($($name:literal $kind:ident $section:ident $handler:path;)+) => {
+    ($($name:literal $kind:ident $needs:ident $section:ident $handler:path;)+) => {
         &[$(Route {
             name: $name,
             kind: Kind::$kind,
+            needs: Needs::$needs,
             section: stringify!($section),
             handler: |cx| Box::pin($handler(cx)),
         },)+]
@@ -69,41 +94,46 @@ macro_rules! routes {
 }
 
 pub(crate) static ROUTES: &[Route] = routes! {
-    ""              View   overview    overview::page;
-    "locks"         View   locks       locks::list;
-    "locks.csv"     Export locks       locks::export;
-    "lock"          View   locks       lock::page;
-    "force-release" Form   locks       lock::force_release;
-    "clients"       View   clients     clients::list;
-    "client"        View   clients     clients::page;
-    "leases"        View   clients     leases::list;
-    "revoke"        Form   clients     leases::revoke;
-    "history"       View   history     history::list;
-    "history.csv"   Export history     history::export;
-    "performance"   View   performance performance::page;
-    "shedding"      View   shedding    shedding::page;
-    "domains"       View   domains     domains::list;
-    "set-domain"    Form   domains     domains::set;
-    "reset-domain"  Form   domains     domains::reset;
-    "policies"      View   policies    policies::list;
-    "policy"        View   policies    policies::page;
-    "upload"        Form   policies    policies::upload;
-    "delete-policy" Form   policies    policies::delete;
-    "binding"       View   policies    policies::binding;
-    "bind"          Form   policies    policies::bind;
-    "mode"          Form   policies    policies::mode;
-    "rollback"      Form   policies    policies::rollback;
-    "unbind"        Form   policies    policies::unbind;
-    "test"          Form   policies    policies::test;
-    "backtest"      Form   policies    policies::backtest;
-    "cluster"       View   cluster     cluster::page;
-    "add-node"      Form   cluster     members::add;
-    "promote-node"  Form   cluster     members::promote;
-    "remove-node"   Form   cluster     members::remove;
-    "transfer"      Form   cluster     members::transfer;
-    "audit"         View   audit       audit::list;
-    "audit.csv"     Export audit       audit::export;
-    "api"           Fixed  api         api::page;
+    ""                  View   Viewer   overview    overview::page;
+    "locks"             View   Viewer   locks       locks::list;
+    "locks.csv"         Export Viewer   locks       locks::export;
+    "lock"              View   Viewer   locks       lock::page;
+    "force-release"     Form   Operator locks       lock::force_release;
+    "clients"           View   Operator clients     clients::list;
+    "client"            View   Operator clients     clients::page;
+    "leases"            View   Operator clients     leases::list;
+    "revoke"            Form   Operator clients     leases::revoke;
+    "history"           View   Viewer   history     history::list;
+    "history.csv"       Export Viewer   history     history::export;
+    "performance"       View   Viewer   performance performance::page;
+    "shedding"          View   Viewer   shedding    shedding::page;
+    "domains"           View   Viewer   domains     domains::list;
+    "set-domain"        Form   Admin    domains     domains::set;
+    "reset-domain"      Form   Admin    domains     domains::reset;
+    "policies"          View   Viewer   policies    policies::list;
+    "policy"            View   Viewer   policies    policies::page;
+    "upload"            Form   Admin    policies    policies::upload;
+    "delete-policy"     Form   Admin    policies    policies::delete;
+    "binding"           View   Viewer   policies    policies::binding;
+    "bind"              Form   Operator policies    policies::bind;
+    "mode"              Form   Operator policies    policies::mode;
+    "rollback"          Form   Operator policies    policies::rollback;
+    "unbind"            Form   Operator policies    policies::unbind;
+    "test"              Form   Operator policies    policies::test;
+    "backtest"          Form   Operator policies    policies::backtest;
+    "cluster"           View   Unscoped cluster     cluster::page;
+    "add-node"          Form   Admin    cluster     members::add;
+    "promote-node"      Form   Admin    cluster     members::promote;
+    "remove-node"       Form   Admin    cluster     members::remove;
+    "transfer"          Form   Unscoped cluster     members::transfer;
+    "audit"             View   Operator audit       audit::list;
+    "audit.csv"         Export Operator audit       audit::export;
+    "access"            View   Viewer   access      access::page;
+    "create-credential" Form   Admin    access      access::create;
+    "revoke-credential" Form   Admin    access      access::revoke;
+    "sign-in"           Form   Viewer   access      access::sign_in;
+    "sign-out"          Form   Viewer   access      access::sign_out;
+    "api"               Fixed  Viewer   api         api::page;
 };
 
 #[derive(Template)]
@@ -120,15 +150,18 @@ fn find(name: &str) -> Option<&'static Route> {
 fn context<'a>(
     request: &'a Request,
     client: Client<'a>,
-    stats: Block<wire::Stats<'static>>,
+    (stats, who): (Block<wire::Stats<'static>>, Block<wire::Caller>),
+    cluster_name: String,
     now: wire::Time,
 ) -> Context<'a> {
     let route = find(request.page());
     Context {
         name: route.map_or("", |route| route.name),
         section: route.map_or("", |route| route.section),
+        cluster_name,
         now,
         stats,
+        who,
         client,
         input: Input::default(),
         request,
@@ -137,8 +170,19 @@ fn context<'a>(
     }
 }
 
-pub(crate) fn refuse(request: &Request, failure: Failure, now: wire::Time) -> Response {
-    let cx = context(request, Client::new(Err(failure.clone())), Err(failure.clone()), now);
+pub(crate) fn refuse(
+    request: &Request,
+    failure: Failure,
+    cluster_name: String,
+    now: wire::Time,
+) -> Response {
+    let cx = context(
+        request,
+        Client::new(Err(failure.clone())),
+        (Err(failure.clone()), Err(failure.clone())),
+        cluster_name,
+        now,
+    );
     error_page(&cx, failure)
 }
 
@@ -148,8 +192,12 @@ pub(crate) async fn serve(request: &Request, api: &dyn Api) -> Response {
         return flatten(name, &request.query);
     }
     let client = Client::new(Ok(api));
-    let stats = client.stats().await;
-    let mut cx = context(request, client, stats, api.now());
+    let about = (client.stats().await, client.read("/v1/whoami").await);
+    let mut cx = context(request, client, about, api.cluster_name(), api.now());
+    if cx.is_signed_out() && name != "sign-in" {
+        cx.live = false;
+        return access::ask_to_sign_in(&cx).unwrap_or_else(|failure| error_page(&cx, failure));
+    }
     let route = find(name);
     let kind = route.map(|route| route.kind);
     let allowed = if kind == Some(Kind::Form) { "GET, HEAD, POST" } else { "GET, HEAD" };
@@ -159,6 +207,13 @@ pub(crate) async fn serve(request: &Request, api: &dyn Api) -> Response {
         if !allowed.split(", ").any(|method| method == request.method) {
             let detail = format!("This page takes {allowed}.");
             return Err(Failure::new(405, wire::Code::MethodNotAllowed, detail));
+        }
+        if let Some(what) = cx.who.as_ref().ok().and_then(|caller| lacks(caller, name)) {
+            return Err(Failure::new(
+                403,
+                wire::Code::Forbidden,
+                format!("This page needs {what}."),
+            ));
         }
         cx.input = Input::read(request).await?;
         (route.handler)(&cx).await

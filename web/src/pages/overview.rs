@@ -35,11 +35,12 @@ struct Tile {
 }
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
+    let own = cx.own_domains().next().unwrap_or_default();
     let (attention, cluster, performance, refusals, contended) = join!(
         cx.get("/v1/attention").send(),
         cx.get("/v1/cluster").send(),
-        cx.get("/v1/performance").send(),
-        cx.get("/v1/refusals").query("limit", 1).send(),
+        cx.get("/v1/performance").query("domain", own).send(),
+        cx.get("/v1/refusals").query("domain", own).query("limit", 1).send(),
         contended(cx),
     );
     cx.page(Overview { cx, attention, cluster, performance, refusals, contended })

@@ -27,7 +27,7 @@ struct Row<'a> {
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let stage = Stage::ALL.iter().map(|stage| stage.as_str()).find(|it| *it == cx.value("chart"));
     let window_ms = cx.number("window_ms")?.unwrap_or(Window::DEFAULT_MS);
-    let call = cx.get("/v1/performance").pass(&["domain"]).query("window_ms", window_ms);
+    let call = cx.get("/v1/performance").query("domain", cx.domain()).query("window_ms", window_ms);
     let figures: &Performance = &call.query("stage", stage.unwrap_or_default()).send().await?;
     let operations = [
         ("acquire", "Acquire", "Time to grant, excluding the queue", &figures.acquire),

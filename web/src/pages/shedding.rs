@@ -26,7 +26,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let default_ms = if filtered { Window::MAX_MS } else { Window::DEFAULT_MS };
     let window_ms = cx.number("window_ms")?.unwrap_or(default_ms);
     let limit = cx.number("limit")?.unwrap_or(10);
-    let call = cx.get("/v1/refusals").pass(&FILTERS).pass(&["domain"]);
+    let call = cx.get("/v1/refusals").pass(&FILTERS).query("domain", cx.domain());
     let (refusals, leader) = join!(
         call.query("window_ms", window_ms).query("limit", limit).send(),
         cx.get("/v1/gate").query("window_ms", window_ms).send(),

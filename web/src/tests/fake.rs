@@ -24,12 +24,14 @@ const NOW: Time = Time(1_777_863_600_000);
 static SCHEMAS: LazyLock<Map<String, Value>> = LazyLock::new(|| {
     let mut of = Schemas::default();
     let reads = [
+        ("access", of.answer::<wire::Access>()),
         ("attention", of.answer::<wire::Attention<'_>>()),
         ("audit", of.answer::<Page<'_, wire::AuditRecord<'_>>>()),
         ("bindings", of.answer::<Page<'_, wire::Binding>>()),
         ("bindings/*", of.answer::<wire::Binding>()),
         ("clients", of.answer::<Page<'_, wire::ClientSummary<'_>>>()),
         ("cluster", of.answer::<wire::ClusterStatus<'_>>()),
+        ("credentials", of.answer::<Page<'_, wire::Credential>>()),
         ("domains", of.answer::<Page<'_, wire::DomainSettings<'_>>>()),
         ("domains/*", of.answer::<wire::DomainSettings<'_>>()),
         ("gate", of.answer::<wire::Gate>()),
@@ -52,6 +54,13 @@ static SCHEMAS: LazyLock<Map<String, Value>> = LazyLock::new(|| {
 /// number is 1 and every list has one item; other seeds vary all that.
 pub(super) fn sample(request: &Request, text: &str, seed: u64) -> Response {
     let path = match request.path.trim_start_matches("/v1/") {
+        "whoami" => {
+            let rights = json!({"role": "admin", "scopes": [], "read_scopes": [], "auth": "transitional", "open": seed > 0});
+            let names = ["principal", "credential"].map(|key| (key.to_owned(), json!(text)));
+            return answer(
+                &rights.as_object().cloned().into_iter().flatten().chain(names).collect(),
+            );
+        }
         "domains" if request.query.contains("domain=") => "domains/one",
         path => path,
     };
@@ -108,6 +117,10 @@ impl<F: Fn(&Request) -> Response> Api for Fake<F> {
     fn call(&self, request: Request) -> LocalBoxFuture<'_, Response> {
         self.1.borrow_mut().push(request.clone());
         ready(self.0(&request)).boxed_local()
+    }
+
+    fn cluster_name(&self) -> String {
+        ODD_NAMES[1].to_owned()
     }
 
     fn now(&self) -> Time {

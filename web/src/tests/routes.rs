@@ -28,7 +28,9 @@ fn submit(page: &str, reason: &str) -> Request {
 /// The forms that change something.
 fn actions() -> impl Iterator<Item = &'static str> {
     let forms = ROUTES.iter().filter(|route| route.kind == Kind::Form);
-    forms.map(|route| route.name).filter(|name| !matches!(*name, "test" | "backtest"))
+    forms
+        .map(|route| route.name)
+        .filter(|name| !matches!(*name, "test" | "backtest" | "sign-in" | "sign-out"))
 }
 
 fn healthy(call: &Request) -> Response {
@@ -92,8 +94,8 @@ fn every_page_says_that_the_api_failed() {
         for route in ROUTES {
             let page = visit(get(url(route.name, &fields(MARKUP))), |_| response.clone());
             assert_sound(route.name, &page);
-            // The form of an upload reads nothing.
-            assert!(page.body.contains(words) || route.name == "upload", "{}", route.name);
+            let reads_nothing = matches!(route.name, "upload" | "create-credential" | "sign-out");
+            assert!(page.body.contains(words) || reads_nothing, "{}", route.name);
             assert!(
                 page.body.contains("As of") && !page.body.contains("Healthy"),
                 "{}",

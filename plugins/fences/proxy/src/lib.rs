@@ -8,7 +8,7 @@
 //! | `origin`, `rules`, `pattern`, `paths`, `fencing` | parsing and classifying a request head |
 //! | `headers` | header rewriting in both directions |
 //! | `checks` | verifying tokens with the service |
-//! | `upstream`, `connection`, `target`, `tls` | upstream connections |
+//! | `upstream`, `connection`, `target` | upstream connections |
 //! | `exchange`, `request_body`, `response_body`, `stall` | a request in flight |
 //! | `upstream_lock`, `takeover`, `gate` | the proxy's own lock, and when it may write |
 //! | `problem`, `metrics` | error responses and counters |
@@ -47,7 +47,6 @@ mod stall;
 mod start_error;
 mod takeover;
 mod target;
-mod tls;
 mod upstream;
 mod upstream_lock;
 

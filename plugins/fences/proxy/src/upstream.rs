@@ -6,15 +6,13 @@ use crate::problem::Problem;
 use crate::request_body::RequestBody;
 use crate::settings::Limits;
 use crate::target::Target;
-use crate::tls;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::Builder;
 use hyper::service::Service as _;
 use hyper::{Request, Response};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::service::TowerToHyperService;
 use leasehold_util::error_chain;
+use leasehold_util::tls;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -25,7 +23,7 @@ const IDLE_MAX: usize = 256;
 
 pub(crate) struct Upstream {
     target: Target,
-    connector: TowerToHyperService<HttpsConnector<HttpConnector>>,
+    connector: TowerToHyperService<tls::Connector>,
     http: Builder,
     limits: Limits,
     idle: Mutex<Vec<UpstreamConnection>>,
@@ -61,7 +59,8 @@ impl Upstream {
         let mut http = Builder::new();
         // hyper panics below its minimum buffer size.
         http.max_header_size(limits.head_max).max_buf_size(limits.head_max.max(8 * 1024));
-        let connector = TowerToHyperService::new(tls::connector(tls, limits.connect_timeout));
+        let connector =
+            TowerToHyperService::new(tls::connector(tls, limits.connect_timeout, |_| {}));
         Self { target, connector, http, limits: limits.clone(), idle: Mutex::default(), cut }
     }
 

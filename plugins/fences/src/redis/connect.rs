@@ -1,6 +1,5 @@
 //! Connections to Redis, and its replies and errors.
 
-use crate::ca_file;
 use crate::error::Error;
 use ::redis::aio::MultiplexedConnection;
 use ::redis::{AsyncConnectionConfig, Client, ErrorKind, RedisError, TlsCertificates, Value};
@@ -35,8 +34,10 @@ impl Server {
         if !address.starts_with("rediss://") {
             return Err(Error::Usage("a CA file is for a rediss:// address".to_owned()));
         }
-        let certificates =
-            TlsCertificates { client_tls: None, root_cert: Some(ca_file::pem(path)?) };
+        let certificates = TlsCertificates {
+            client_tls: None,
+            root_cert: Some(leasehold_util::pem::text(path).map_err(Error::Usage)?.into()),
+        };
         Client::build_with_tls(address, certificates).map(Self).map_err(wrong)
     }
 

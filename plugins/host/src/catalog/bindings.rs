@@ -1,17 +1,21 @@
 //! Reading, changing, rolling back and deleting bindings.
 
-use super::stored::BINDING;
-use super::{Author, Bound, Catalog, Change, LARGE, STANDARD, key, set};
+use super::stored::{BINDING, TEAM};
+use super::{Author, Bound, Catalog, Change, LARGE, STANDARD, Writes, key, set};
 use crate::pattern::Pattern;
 use crate::refusal::{Refusal, at_most, conflict, invalid, listed, not_found, quoted};
 use crate::sandbox::Prepared;
-use leasehold_wire::{Binding, BindingMode, BindingRevision, SetBinding, Settings, Tier, Time};
+use leasehold_wire::{
+    Binding, BindingMode, BindingRevision, Code, Problem, SetBinding, Settings, Tier, Time,
+};
 use std::sync::Arc;
 
 /// How many revisions of a binding are kept, the current one included.
 const REVISIONS_MAX: usize = 10;
 /// How many bindings of one mode may match a resource.
 const CHAIN_MAX: usize = 4;
+/// How many bindings of teams one domain may have, so that one team leaves room for the others.
+const TEAM_DOMAIN_MAX: usize = 32;
 /// How many pairs of patterns are compared to prove that.
 const COMPARISONS_MAX: usize = 4 << 20;
 
@@ -38,7 +42,7 @@ impl Catalog {
         wanted: SetBinding,
         author: &Author,
     ) -> Result<Change<Binding>, Refusal> {
-        let key = key(BINDING, name)?;
+        let (key, mark) = (key(BINDING, name)?, self.mark(name, author, !author.is_admin)?);
         let pattern = Pattern::parse(&wanted.pattern)?;
         prepare(&wanted.settings)?;
         let old = self.binding(name).ok();
@@ -57,16 +61,36 @@ impl Catalog {
             changed_at: Time(author.now_ms),
             changed_by: author.name.clone(),
         };
-        self.check_count(name, &current)?;
         let same_reach =
             before.is_some_and(|b| b.mode == current.mode && b.pattern == current.pattern);
-        if current.mode != BindingMode::Off && !same_reach {
-            self.check_chain(name, &pattern, current.mode)?;
+        // All teams together get half of the room.
+        for (of_teams, whose) in [(false, "bindings"), (true, "bindings of teams")] {
+            let counts = |b: &&Bound| {
+                b.binding.name != name && (!of_teams || self.is_of_team(&b.binding.name))
+            };
+            let others: Vec<_> = self.bound().map(Arc::as_ref).filter(counts).collect();
+            let room = |max: usize| if of_teams { max / 2 } else { max };
+            self.check_count(&others, &current, whose, room)?;
+            if current.mode != BindingMode::Off && !same_reach {
+                check_chain(&others, &pattern, current.mode, whose, room(CHAIN_MAX))?;
+            }
+            if author.is_admin {
+                break;
+            }
+            let near = others
+                .iter()
+                .filter(|b| of_teams && b.pattern.first_segment() == pattern.first_segment());
+            at_most(
+                near.count() + 1,
+                TEAM_DOMAIN_MAX,
+                "bindings of teams in one domain",
+                "delete one",
+            )?;
         }
         let earlier =
             old.into_iter().flat_map(revisions).take(REVISIONS_MAX - 1).cloned().collect();
         let binding = Binding { name: name.to_owned(), current, earlier, activity: None };
-        let commit = set(&key, &binding);
+        let commit = [set(&key, &binding), mark].concat();
         self.change(binding, commit)
     }
 
@@ -104,32 +128,62 @@ impl Catalog {
     }
 
     /// Deletes a binding with all its revisions.
-    pub fn unbind(&self, name: &str) -> Result<Change<()>, Refusal> {
+    pub fn unbind(&self, name: &str, author: &Author) -> Result<Change<()>, Refusal> {
         let last = self.binding(name)?.current.revision;
-        self.change((), self.retire(&key(BINDING, name)?, last))
+        self.change(
+            (),
+            [self.retire(&key(BINDING, name)?, last), self.mark(name, author, false)?].concat(),
+        )
     }
 
-    fn check_count(&self, name: &str, new: &BindingRevision) -> Result<(), Refusal> {
-        let all = self.bindings().filter(|b| b.name != name).map(|b| &b.current).chain([new]);
-        at_most(all.clone().count(), STANDARD.bindings, "bindings", "delete one")?;
+    /// Whether somebody who is no admin made the current revision.
+    pub(crate) fn is_of_team(&self, name: &str) -> bool {
+        self.entries.contains_key(format!("{TEAM}{name}").as_str())
+    }
+
+    /// The write that says whose a binding is from now on, if the author may change it.
+    fn mark(&self, name: &str, author: &Author, of_team: bool) -> Result<Writes, Refusal> {
+        let was_of_team = self.is_of_team(name);
+        if !author.is_admin && !was_of_team && self.bindings.contains_key(name) {
+            let detail = format!(
+                "an admin made the binding `{name}`, and only the role admin can change it"
+            );
+            let problem = Problem::new(403, Code::Forbidden, detail);
+            return Err(Box::new(Problem { reason: Some("role".into()), ..problem }));
+        }
+        let write = (format!("{TEAM}{name}").into(), of_team.then(|| Arc::from([])));
+        Ok((of_team != was_of_team).then_some(write).into_iter().collect())
+    }
+
+    fn check_count(
+        &self,
+        others: &[&Bound],
+        new: &BindingRevision,
+        whose: &str,
+        room: impl Fn(usize) -> usize,
+    ) -> Result<(), Refusal> {
+        at_most(others.len() + 1, room(STANDARD.bindings), whose, "delete one")?;
+        let all = others.iter().map(|b| &b.binding.current).chain([new]);
         let versions = all.flat_map(|b| self.stored_version(&b.policy, Some(b.version)));
         let large = versions.filter(|version| version.tier == Tier::Large).count();
-        at_most(large, LARGE.bindings, "bindings of large policies", "delete one")
+        at_most(large, room(LARGE.bindings), &format!("{whose} of large policies"), "delete one")
     }
+}
 
-    /// Bounds the chain here, so that no binding is ever skipped when a request is judged.
-    fn check_chain(&self, name: &str, pattern: &Pattern, mode: BindingMode) -> Result<(), Refusal> {
-        let others =
-            self.bound().filter(|b| b.binding.name != name && b.binding.current.mode == mode);
-        let near: Vec<_> =
-            others.filter(|b| b.pattern.overlaps(pattern)).map(Arc::as_ref).collect();
-        let mut comparisons = 0;
-        let Some(names) = overlapping(&near, CHAIN_MAX, &mut comparisons)? else { return Ok(()) };
-        let what = format!("bindings in mode `{mode}` on one resource");
-        let names = listed(names.into_iter().rev().map(quoted));
-        let advice = format!("narrow the pattern, or switch off one of {names}");
-        at_most(CHAIN_MAX + 1, CHAIN_MAX, &what, &advice)
-    }
+/// Bounds the chain here, so that no binding is ever skipped when a request is judged.
+fn check_chain(
+    others: &[&Bound],
+    pattern: &Pattern,
+    mode: BindingMode,
+    whose: &str,
+    max: usize,
+) -> Result<(), Refusal> {
+    let is_near = |b: &&Bound| b.binding.current.mode == mode && b.pattern.overlaps(pattern);
+    let near: Vec<_> = others.iter().copied().filter(is_near).collect();
+    let Some(names) = overlapping(&near, max, &mut 0)? else { return Ok(()) };
+    let what = format!("{whose} in mode `{mode}` on one resource");
+    let names = listed(names.into_iter().rev().map(quoted));
+    at_most(max + 1, max, &what, &format!("narrow the pattern, or switch off one of {names}"))
 }
 
 /// Finds `count` bindings of which each two match a common resource.

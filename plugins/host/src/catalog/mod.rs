@@ -42,6 +42,8 @@ pub struct Change<T> {
 pub struct Author {
     /// The principal.
     pub name: String,
+    /// Any other author is of a team, which has less room and cannot change an admin's binding.
+    pub is_admin: bool,
     /// Milliseconds since 1970.
     pub now_ms: u64,
 }

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `policy/NAME` | [`StoredPolicy`] as JSON |
 //! | `binding/NAME` | [`leasehold_wire::Binding`] as JSON |
+//! | `team/NAME` | empty; there while no admin made the binding's current revision |
 //! | `wasm/SHA256/N` | chunk N of an upload, from 0 |
 //! | `retired` | [`Retired`] as JSON |
 
@@ -14,6 +15,7 @@ use std::sync::Arc;
 
 pub(super) const POLICY: &str = "policy/";
 pub(super) const BINDING: &str = "binding/";
+pub(super) const TEAM: &str = "team/";
 pub(super) const WASM: &str = "wasm/";
 pub(super) const RETIRED: &str = "retired";
 

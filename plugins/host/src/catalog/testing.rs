@@ -6,7 +6,7 @@ use leasehold_wire::{Binding, PolicyAbout};
 use serde_json::{Value, json};
 
 pub(crate) fn author() -> Author {
-    Author { name: "ana".into(), now_ms: 1_700_000_000_123 }
+    Author { name: "ana".into(), is_admin: true, now_ms: 1_700_000_000_123 }
 }
 
 #[derive(Default)]

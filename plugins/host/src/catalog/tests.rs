@@ -29,7 +29,7 @@ fn the_stored_format_is_pinned() -> Test {
     store.bind("b", json!({"mode": "off", "on_failure": "open", "order": 7, "on_renew": true}))?;
     store.bind("b", json!({"mode": "enforce", "on_failure": "shed", "role": "admission"}))?;
     store.bind("gone", json!({}))?;
-    store.apply(|c| c.unbind("gone"))?;
+    store.apply(|c| c.unbind("gone", &author()))?;
     let lines = store
         .0
         .entries
@@ -82,7 +82,7 @@ fn numbers_are_never_used_twice() -> Test {
     assert_eq!(store.upload("p", b"abc")?, 4);
     for revision in 1..4 {
         assert_eq!(store.bind("b", json!({}))?.current.revision, revision);
-        store.apply(|c| c.unbind("b"))?;
+        store.apply(|c| c.unbind("b", &author()))?;
     }
     let key = |n: u64| format!("{BINDING}{n:064}");
     let retired = (0..2000).fold(Retired::default(), |all, n| all.with(&key(n), n % 700 + 1));
@@ -104,7 +104,7 @@ fn a_binding_starts_in_shadow_with_the_newest_version_and_keeps_its_mode() -> Te
     refused(store.bind("b", json!({"settings": {"k": "x".repeat(5000)}})), 400, "4096");
     refused(store.bind("a/b", json!({})), 400, "`a/b`");
     refused(store.upload("P", b"abc"), 400, "`P`");
-    refused(store.0.unbind("c"), 404, "`c`");
+    refused(store.0.unbind("c", &author()), 404, "`c`");
     Ok(())
 }
 

@@ -65,6 +65,7 @@ impl Policies {
         name: &str,
         version: u64,
         asked: Backtest,
+        may_see: impl Fn(&str) -> bool,
     ) -> Result<Backtested, Refusal> {
         let snapshot = self.snapshot();
         let binding = asked.binding.as_deref();
@@ -96,7 +97,7 @@ impl Policies {
                 }
                 Some(Said::NotAsked) | None => continue,
             };
-            if !pattern.matches(&request.resource) {
+            if !pattern.matches(&request.resource) || !may_see(&request.resource) {
                 continue;
             }
             report.recorded += 1;

@@ -69,8 +69,11 @@ impl Snapshot {
                 None => Arc::new(Link::new(Arc::clone(bound), Arc::clone(module), metrics)),
             });
         }
-        // The sort is stable, so ties stay in the order of their names.
-        links.sort_by_key(|link| (link.rule().role, link.rule().order));
+        // Those of teams run last, so that no admin's policy sees a priority that they have set. The
+        // sort is stable, so ties stay in the order of their names.
+        links.sort_by_cached_key(|link| {
+            (self.catalog.is_of_team(&link.name), link.rule().role, link.rule().order)
+        });
         links
     }
 

@@ -7,7 +7,6 @@ use crate::service;
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser as _};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use leasehold_fence_proxy::{Limits, MakesOnly, Pattern, Rules, Settings, Target};
-use leasehold_fences::authorities;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -167,7 +166,7 @@ pub(super) fn settings(given: &ArgMatches) -> Result<Settings, Failure> {
         upstream_name: text("upstream-name").map(str::to_owned),
         upstream_ca: given
             .get_one::<PathBuf>("upstream-ca")
-            .map(|file| authorities(file))
+            .map(|file| leasehold_util::pem::authorities(file).map_err(Failure::Usage))
             .transpose()?,
         listen: address("listen").expect("the flag has a default"),
         ops_listen: address("ops-listen"),

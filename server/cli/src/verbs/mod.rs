@@ -1,11 +1,13 @@
 //! The commands that call the HTTP API, one file each.
 
+mod access;
 mod acquire;
 mod attention;
 mod audit;
 mod clients;
 mod cluster;
 mod config;
+mod credential;
 mod domains;
 mod force_release;
 mod grants;
@@ -16,6 +18,7 @@ mod release;
 mod renew;
 mod stats;
 mod watch;
+mod whoami;
 mod why;
 
 use crate::failure::Failure;
@@ -59,4 +62,7 @@ pub(crate) const VERBS: &[Verb] = verbs![
     attention,
     config,
     audit,
+    whoami,
+    credential,
+    access,
 ];

@@ -18,9 +18,10 @@ use crate::connection::progress::Progress;
 use crate::connection::request_line::RequestLine;
 use crate::gate::{SHORT_TIMEOUT, Slot};
 use crate::metrics::RouteMetrics;
+use crate::tls::Channel;
 use crate::trace::TraceId;
-use actix_web::rt::net::TcpStream;
 use leasehold_util::metrics::GaugeGuard;
+use leasehold_util::tls::Stream;
 use leasehold_wire::{Code, Problem};
 use socket2::SockRef;
 use std::io;
@@ -35,7 +36,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 /// A socket, counted while it is open.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    socket: TcpStream,
+    socket: Stream,
     progress: Rc<Progress>,
     unreadable: Arc<RouteMetrics>,
     timeouts: Timeouts,
@@ -88,13 +89,13 @@ const DROPPED_BYTES_MAX: usize = 1 << 20;
 
 impl Connection {
     pub(crate) fn new(
-        socket: TcpStream,
+        (socket, channel): (Stream, Channel),
         timeouts: Timeouts,
         unreadable: Arc<RouteMetrics>,
         counted: GaugeGuard,
         slot: Slot,
     ) -> Self {
-        let progress = Rc::new(Progress::new(slot.surplus));
+        let progress = Rc::new(Progress::new(slot.surplus, channel));
         Self {
             socket,
             progress,
@@ -141,13 +142,17 @@ impl Connection {
             // Only a reset tells this reader that its answer is incomplete. The kernel sends it
             // even if the process is killed; `poll_shutdown` calls it off.
             self.resets = true;
-            SockRef::from(&self.socket).set_linger(Some(Duration::ZERO))?;
+            SockRef::from(self.socket.socket()).set_linger(Some(Duration::ZERO))?;
         }
         if let Poll::Ready(count) = Pin::new(&mut self.socket).poll_write(cx, bytes)? {
             self.stalled = None;
             self.set_sent(self.sent.saturating_add(count))?;
             return Poll::Ready(Ok(count));
         }
+        self.stall(cx)
+    }
+
+    fn stall<T>(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
         let mut limit = self.timeouts.write;
         if self.progress.over_bound.get() {
             limit = limit.min(SHORT_TIMEOUT);
@@ -165,7 +170,7 @@ impl Connection {
             (true, false) => Duration::ZERO,
             _ => return Ok(()),
         };
-        listen::allow_pause(&SockRef::from(&self.socket), pause)
+        listen::allow_pause(&SockRef::from(self.socket.socket()), pause)
     }
 
     /// Looks at the bytes that a read has added to `into` from `start` on.
@@ -233,7 +238,7 @@ impl Dropping {
     }
 
     /// Ready when the client has closed its side, or the time or byte limit is reached.
-    fn poll(&mut self, socket: &mut TcpStream, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll(&mut self, socket: &mut Stream, cx: &mut Context<'_>) -> Poll<()> {
         let mut space = [0; 4096];
         while self.bytes_left > 0 && self.until.as_mut().poll(cx).is_pending() {
             let mut buffer = ReadBuf::new(&mut space);
@@ -272,12 +277,16 @@ impl AsyncWrite for Connection {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let Self { socket, pipeline, progress, .. } = &mut *self;
         pipeline.resume(progress, cx);
-        Pin::new(socket).poll_flush(cx)
+        if Pin::new(socket).poll_flush(cx)?.is_pending() {
+            // TLS has kept back what the socket did not take.
+            return self.stall(cx);
+        }
+        Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if std::mem::take(&mut self.resets) {
-            SockRef::from(&self.socket).set_linger(None)?;
+            SockRef::from(self.socket.socket()).set_linger(None)?;
         }
         Pin::new(&mut self.socket).poll_shutdown(cx)
     }
@@ -366,7 +375,7 @@ mod tests {
     #[tokio::test]
     async fn the_kernel_waits_long_for_a_reader_and_briefly_for_a_waiter() -> io::Result<()> {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-        let mut client = TcpStream::connect(listener.local_addr()?).await?;
+        let mut client = tokio::net::TcpStream::connect(listener.local_addr()?).await?;
         let (socket, _) = listener.accept().await?;
         listen::tune(&socket)?;
         let metrics = Metrics::new(&prometheus::Registry::new()).expect("new names");
@@ -374,14 +383,14 @@ mod tests {
         let timeouts = Timeouts { head: long, write: long };
         let slot = crate::gate::Slots::new(1).take().expect("one is free");
         let mut connection = Connection::new(
-            socket,
+            (Stream::Plain(socket), Channel::default()),
             timeouts,
             Arc::new(metrics.route(UNREADABLE)),
             GaugeGuard::new(&metrics.connections),
             slot,
         );
         let timeout =
-            |connection: &Connection| SockRef::from(&connection.socket).tcp_user_timeout();
+            |connection: &Connection| SockRef::from(connection.socket.socket()).tcp_user_timeout();
         connection.write_all(&[0; SMALL_ANSWER]).await?;
         assert_eq!(timeout(&connection)?, Some(short));
         connection.write_all(&[0]).await?;

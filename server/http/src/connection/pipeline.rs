@@ -150,7 +150,8 @@ mod tests {
     fn a_turn_has_a_few_heads_and_none_while_an_answer_is_sent() {
         for head in ["GET / HTTP/1.1\r\nHost: a\r\n\r\n", "GET / HTTP/1.1\n\n"] {
             let input = head.repeat(20_000);
-            let (mut socket, progress) = (input.as_bytes(), Progress::new(false));
+            let (mut socket, progress) =
+                (input.as_bytes(), Progress::new(false, Default::default()));
             let (mut pipeline, mut cx) = (Pipeline::default(), Context::from_waker(Waker::noop()));
             for (sending, heads) in [(false, 4), (true, 0), (false, 4)] {
                 progress.sending.set(sending);

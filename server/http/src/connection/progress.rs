@@ -3,6 +3,7 @@
 //! Actix neither times every head nor bounds the input that arrives while a request is served. The
 //! connection does both with this state.
 
+use crate::tls::Channel;
 use std::cell::Cell;
 use std::time::Instant;
 
@@ -12,6 +13,7 @@ pub(crate) struct Progress {
     stage: Cell<Stage>,
     /// The connection is beyond `connections_max`: it gets one answer.
     pub(crate) surplus: bool,
+    pub(crate) channel: Channel,
     /// The client has closed the connection. Requests that it sent before may still be parsed.
     pub(crate) hung_up: Cell<bool>,
     /// The body of an answer is being sent.
@@ -38,10 +40,11 @@ enum Stage {
 
 impl Progress {
     /// The first head is timed from the accept.
-    pub(crate) fn new(surplus: bool) -> Self {
+    pub(crate) fn new(surplus: bool, channel: Channel) -> Self {
         Self {
             stage: Cell::new(Stage::Head { since: Instant::now() }),
             surplus,
+            channel,
             hung_up: Cell::new(false),
             sending: Cell::new(false),
             over_bound: Cell::new(false),
@@ -103,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_head_is_timed_from_its_first_byte_until_it_is_complete() {
-        let progress = Progress::new(false);
+        let progress = Progress::new(false, Default::default());
         assert!(progress.head_since().is_some(), "a new connection is timed from its start");
         progress.answered();
         assert_eq!(progress.head_since(), None);
@@ -120,7 +123,7 @@ mod tests {
 
     #[test]
     fn the_rest_of_a_chunked_body_is_timed_after_the_answer() {
-        let progress = Progress::new(false);
+        let progress = Progress::new(false, Default::default());
         progress.entered(true);
         assert_eq!(progress.rest_since(), None);
         progress.answered();

@@ -28,6 +28,11 @@ impl RequestLine {
 
     /// What to change, if the line shows why the request is malformed.
     pub(crate) fn advice(&self) -> Option<String> {
+        if self.0.first() == Some(&leasehold_util::tls::HANDSHAKE) {
+            return Some(
+                "this node has no --tls-cert: write http:// instead of https://".to_owned(),
+            );
+        }
         let start = self.0.windows(2).position(|pair| pair == b" /")? + 1;
         let end = self.0.windows(6).rposition(|word| word == b" HTTP/")?;
         let chunk = self.0.get(start..end)?.utf8_chunks().next()?;

@@ -6,7 +6,9 @@
 use crate::connection;
 use crate::failure::Fault;
 use crate::gate::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS};
+use crate::tls::{self, Tls};
 use crate::trace::TraceId;
+use leasehold_util::reload::Reloaded;
 use std::io;
 use std::sync::Arc;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
@@ -25,8 +27,13 @@ const ALIVE: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n\
 pub struct Starting(JoinSet<()>);
 
 impl Starting {
-    pub(crate) fn add(&mut self, listener: std::net::TcpListener, health: bool) -> io::Result<()> {
-        self.0.spawn(accept(TcpListener::from_std(listener)?, health));
+    pub(crate) fn add(
+        &mut self,
+        listener: std::net::TcpListener,
+        health: bool,
+        tls: Option<Arc<Reloaded<Tls>>>,
+    ) -> io::Result<()> {
+        self.0.spawn(accept(TcpListener::from_std(listener)?, health, tls));
         Ok(())
     }
 
@@ -36,7 +43,7 @@ impl Starting {
     }
 }
 
-async fn accept(listener: TcpListener, health: bool) {
+async fn accept(listener: TcpListener, health: bool, tls: Option<Arc<Reloaded<Tls>>>) {
     let slots = Arc::new(Semaphore::new(SURPLUS_CONNECTIONS));
     while let Ok(slot) = Arc::clone(&slots).acquire_owned().await {
         let Ok((socket, _)) = listener.accept().await else {
@@ -44,15 +51,17 @@ async fn accept(listener: TcpListener, health: bool) {
             tokio::time::sleep(SHORT_TIMEOUT / 10).await;
             continue;
         };
+        let tls = tls.clone();
         tokio::spawn(async move {
-            let _ = tokio::time::timeout(SHORT_TIMEOUT, answer(socket, health)).await;
+            let _ =
+                tokio::time::timeout(SHORT_TIMEOUT, answer(socket, health, tls.as_deref())).await;
             drop(slot);
         });
     }
 }
 
-async fn answer(mut socket: TcpStream, health: bool) -> io::Result<()> {
-    let (input, mut output) = socket.split();
+async fn answer(socket: TcpStream, health: bool, tls: Option<&Reloaded<Tls>>) -> io::Result<()> {
+    let (input, mut output) = tokio::io::split(tls::accept(socket, tls).await?.0);
     let mut input = BufReader::new(input.take(REQUEST_MAX));
     let mut line = Vec::new();
     input.read_until(b'\n', &mut line).await?;

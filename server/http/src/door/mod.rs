@@ -1,22 +1,27 @@
 //! The front door: the only way to a handler, for a socket, another node and the dashboard alike.
 
+use crate::access;
 use crate::answer::{Answer, Answered};
 use crate::app::{App, Handle, Handler, Row};
-use crate::caller::Caller;
+use crate::caller::{Caller, Denied, Permission};
 use crate::failure::Fault;
 use crate::forward::{self, Relayed};
 use crate::gate::SHORT_TIMEOUT;
 use crate::request::body::Chunks;
 use crate::request::{self, Request, accept, body, browser, deadline, head, ignored, upload};
-use crate::route::{Body, Class, Route};
+use crate::route::{Body, Class, Gives, Mark, Route};
+use crate::tls::Channel;
 use crate::trace::{TraceContext, TraceId};
 use actix_http::RequestHead;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use leasehold_node::{Call, Failure};
-use leasehold_wire::Code;
+use leasehold_wire::{AuthMode, Code};
 use std::panic::AssertUnwindSafe;
 use std::time::Instant;
+
+/// Room for a long JSON web token.
+const SIGN_IN_BYTES_MAX: usize = 16 << 10;
 
 /// A request whose route is known, before any check.
 pub(crate) struct Arrival<'a> {
@@ -30,8 +35,8 @@ pub(crate) struct Arrival<'a> {
 #[derive(Clone, Copy)]
 pub(crate) enum Origin<'a> {
     /// A client's connection. A surplus one is beyond `connections_max`.
-    Socket { received: Instant, surplus: bool },
-    /// A call that a page makes for this caller.
+    Socket { received: Instant, surplus: bool, channel: &'a Channel, is_ops_port: bool },
+    /// A call that a page makes for this caller, or that the peer port makes for a node that joins.
     Dashboard(&'a Caller),
     /// Another node, which has checked head and body by its own limits, and vouches for the caller.
     Peer { caller: &'a Caller, call: Call, body: &'a Bytes },
@@ -59,7 +64,7 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
         // A request takes one hop at most.
         return Err(Failure::NoLeader.into());
     }
-    let body = read_body(app, origin, route, head, chunks).await?;
+    let body = read_body(app, origin, &caller, route, head, chunks).await?;
     let request = &Request::new(route, head, segments, body, caller, call, trace);
     if !complete(request) && request.class() == Class::Acquire {
         // The connection drops this future. A grant would reach nobody.
@@ -73,7 +78,9 @@ pub(crate) async fn enter<'a, Page: Future<Output = Answered>>(
     let handled = async {
         match row.handler {
             Handler::Api(handler) => {
-                handle(app, handler, request, needs_leader && !forwarded).await
+                let answer = handle(app, handler, request, needs_leader && !forwarded).await?;
+                let ended = || std::sync::Arc::clone(&app.access).ended(request.caller.clone());
+                Ok(if route.gives == Gives::Events { answer.until(ended()) } else { answer })
             }
             Handler::Page => render(request).await,
         }
@@ -126,7 +133,10 @@ fn check_head(
     head::check_size(head, app.settings.head_max)?;
     // Probes and scrapers reach a node by any name, and learn nothing about locks.
     if !route.is_ops() {
-        browser::check_host(&head.method, &head.headers, &app.settings.hosts)?;
+        // A page under a rebound name has no credential.
+        if app.settings.access.auth != AuthMode::Required {
+            browser::check_host(&head.method, &head.headers, &app.settings.hosts)?;
+        }
         ignored::check_query(route, head::query(head))?;
         browser::check_origin(&head.method, &head.headers)?;
         accept::check(&head.headers, route.gives)?;
@@ -134,7 +144,7 @@ fn check_head(
     Ok(request::call(&head.headers, received)?)
 }
 
-/// The caller, if its role permits the route. The leader checks that again for a forwarded
+/// The caller, if its role and scope permit the route. The leader checks that again for a forwarded
 /// request, because the two nodes may run different versions.
 fn authenticate(
     app: &App,
@@ -142,21 +152,46 @@ fn authenticate(
     route: &Route,
     head: &RequestHead,
 ) -> Result<Caller, Fault> {
-    let caller = match origin {
-        Origin::Socket { .. } => {
-            let proxies = &app.settings.trusted_proxies;
-            let source = head.peer_addr.map(|at| request::source::of(at, &head.headers, proxies));
-            Caller { source, ..app.anonymous.clone() }
-        }
-        Origin::Dashboard(caller) | Origin::Peer { caller, .. } => caller.clone(),
+    let access = &app.access;
+    let valid = |found: Result<Caller, Denied>, source| {
+        let found = found.and_then(|it| access.check_valid(&it, route.is_ops()).map(|()| it));
+        Caller { source, ..found.unwrap_or_else(Caller::stranger) }
     };
-    if caller.role.may(route.permission) { Ok(caller) } else { Err(Fault::forbidden()) }
+    let caller = match origin {
+        // Probes have no credential, and whoever reaches the port for metrics may read them.
+        Origin::Socket { is_ops_port, .. } if is_ops_port || route.is_probe() => {
+            access.anonymous.clone()
+        }
+        Origin::Socket { channel, .. } => {
+            let found = access.identify(&head.headers, channel, route.path.starts_with("/ui"));
+            let caller =
+                valid(found, request::source::of_head(head, &app.settings.trusted_proxies));
+            access.check_channel(channel, &caller, &head.headers)?;
+            caller
+        }
+        // The page that signs in passes on what was typed.
+        Origin::Dashboard(caller) => match access::bearer(&head.headers) {
+            Some(typed) => valid(access.by_bearer(typed), caller.source),
+            None => caller.clone(),
+        },
+        Origin::Peer { caller, .. } => valid(Ok(caller.clone()), caller.source),
+    };
+    caller.may(route.permission)?;
+    let keeps_to_scope = route.permission == Permission::None || route.is(Mark::Scoped);
+    caller.within(&caller.scope, keeps_to_scope || caller.scope.is_whole(), || {
+        "all resources".to_owned()
+    })?;
+    if route.permission == Permission::Lock && !caller.principal.is_anonymous() {
+        access.check_level()?;
+    }
+    Ok(caller)
 }
 
 /// The whole body, within the route's limits of size and time.
 async fn read_body(
     App { settings, gate, .. }: &App,
     origin: Origin<'_>,
+    caller: &Caller,
     route: &Route,
     RequestHead { headers, .. }: &RequestHead,
     chunks: &mut impl Chunks,
@@ -167,6 +202,10 @@ async fn read_body(
             return Ok(gate.uploads.take()?.hold(body.clone()));
         }
         (Origin::Peer { body, .. }, _) => return Ok(body.clone()),
+        // A stranger can only sign in.
+        (_, Body::Form) if caller.may(Permission::Read).is_err() => {
+            return body::read(headers, chunks, SIGN_IN_BYTES_MAX, settings.body_timeout).await;
+        }
         (_, Body::Wasm | Body::Form | Body::FormWithWasm) => {
             return Box::pin(upload::read(settings, gate, route.body, headers, chunks)).await;
         }
@@ -193,14 +232,15 @@ pub(crate) fn refusal(
     path: &str,
     since: Instant,
 ) -> Answer {
+    let path = || crate::span::without_lease_id(path);
     if let Some(cause) = fault.internal.take() {
-        tracing::error!(%trace, method, path, cause, "request failed");
+        tracing::error!(%trace, method, path = path(), cause, "request failed");
     }
     let (status, code) = (fault.problem.status, fault.problem.code);
     // Refusals are routine, so they have their own target, which is off by default.
     tracing::info!(
         target: "leasehold_http::refused",
-        %trace, method, path, status, ?code, "request refused"
+        %trace, method, path = path(), status, ?code, "request refused"
     );
     // Never name this node: it has just failed to act as the leader.
     let leader =

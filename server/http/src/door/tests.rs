@@ -1,7 +1,7 @@
 //! Every route, from every origin, against each step of the door.
 
 use super::*;
-use crate::caller::{Permission, Role};
+use crate::caller::{Identity, Permission, Role};
 use crate::origins::dashboard::Visitor;
 use crate::route::{Class, Gives, Mark};
 use crate::table::TABLE;
@@ -25,7 +25,7 @@ async fn probe(_: &App, _: &Request<'_>) -> Answered {
 /// Asks as the anonymous caller, who has 1 ms. Returns the status.
 async fn knock(alone: &Alone, from: From, route: &Route) -> u16 {
     let (method, path) = (route.method.to_string(), route.path.replace(['{', '}'], ""));
-    let (caller, timeout) = (alone.app.anonymous.clone(), ("leasehold-timeout-ms", "1"));
+    let (caller, timeout) = (alone.app.access.anonymous.clone(), ("leasehold-timeout-ms", "1"));
     match from {
         From::Socket => {
             let request = TestRequest::with_uri(&path).method(route.method.clone());
@@ -41,10 +41,7 @@ async fn knock(alone: &Alone, from: From, route: &Route) -> u16 {
             let headers = vec![(timeout.0.into(), timeout.1.into())];
             let request =
                 web::Request { method, path, query: String::new(), headers, body: "{}".into() };
-            Visitor { app: &alone.app, caller, trace: TraceContext::root(0.0) }
-                .call(request)
-                .await
-                .status
+            Visitor::new(&alone.app, caller, TraceContext::root(0.0)).call(request).await.status
         }
     }
 }
@@ -98,7 +95,12 @@ async fn every_head_passes_the_gate() {
 
 #[actix_web::test]
 async fn every_caller_needs_the_permission_of_its_route() {
-    let viewer = probed(|app| app.anonymous.role = Role::Viewer).await;
+    let viewer = probed(|app| {
+        let anonymous =
+            &mut std::sync::Arc::get_mut(&mut app.access).expect("not shared yet").anonymous;
+        *anonymous = Identity { role: Role::Viewer, ..Identity::clone(anonymous) }.into();
+    })
+    .await;
     check(&viewer, 403, |_, route| {
         !matches!(route.permission, Permission::None | Permission::Read)
     })

@@ -54,10 +54,6 @@ impl Fault {
         Problem { max: Some(max as u64), ..problem }.into()
     }
 
-    pub(crate) fn forbidden() -> Self {
-        Problem::new(403, Code::Forbidden, "the caller's role does not permit this").into()
-    }
-
     pub(crate) fn stuck(thread: &str) -> Self {
         let detail = format!("{thread} is stuck: restart the process");
         Problem { reason: Some("stuck".into()), ..Problem::new(503, Code::NotReady, detail) }.into()

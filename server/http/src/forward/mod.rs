@@ -4,6 +4,7 @@
 //! reported. If the leader is lost, the outcome is unknown: a repeatable request goes to the next
 //! leader, and any other gets `outcome_unknown`.
 
+use crate::access::Access;
 use crate::answer::Answer;
 use crate::failure::{self, Fault};
 use crate::gate::Gate;
@@ -196,7 +197,7 @@ fn forwarded(request: &Request<'_>) -> Forwarded {
         headers,
         body: request.body.clone(),
         principal: caller.principal.as_str().to_owned(),
-        role: caller.role.as_str().to_owned(),
+        role: Access::role_for_peer(caller),
         source: caller.source,
         elapsed: now.saturating_duration_since(request.call.received),
         remaining: request.call.deadline.map(|deadline| deadline.saturating_duration_since(now)),

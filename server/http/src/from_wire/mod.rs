@@ -291,7 +291,12 @@ fn claim_ms(number: Option<u64>, limits: &Limits) -> Result<Option<u64>, Invalid
     number.map(|ms| number_within("claim_ms", ms, 1, limits.ttl_max_ms)).transpose()
 }
 
-fn number_within(field: &'static str, number: u64, min: u64, max: u64) -> Result<u64, Invalid> {
+pub(crate) fn number_within(
+    field: &'static str,
+    number: u64,
+    min: u64,
+    max: u64,
+) -> Result<u64, Invalid> {
     if (min..=max).contains(&number) {
         return Ok(number);
     }
@@ -299,7 +304,7 @@ fn number_within(field: &'static str, number: u64, min: u64, max: u64) -> Result
     Err(Invalid::field(field, format!("must be from {allowed}, and is {number}"), allowed))
 }
 
-fn bounded(field: &'static str, length: usize, max: usize) -> Result<(), Invalid> {
+pub(crate) fn bounded(field: &'static str, length: usize, max: usize) -> Result<(), Invalid> {
     if length <= max {
         return Ok(());
     }

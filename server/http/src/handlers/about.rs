@@ -11,10 +11,20 @@ use leasehold_wire as wire;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+/// The concerns that stop every team's locks, and name nothing of another's.
+const CONCERN_ALL: [&str; 4] = ["no_leader", "storage_full", "on_hold", "members_unreachable"];
+
 /// `GET /v1/stats`
 pub(crate) async fn stats(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
-    Ok(Answer::json(&to_stats(app, &app.node.stats().await?)).no_store())
+    let mut stats = to_stats(app, &app.node.stats().await?);
+    let scope = &request.caller.read_scope;
+    if !scope.is_whole() {
+        [stats.locks, stats.grants, stats.waiters, stats.leases, stats.clients] =
+            app.access.counts.of(&app.node, scope).await;
+        (stats.watch_streams, stats.usage, stats.latency) = Default::default();
+    }
+    Ok(Answer::json(&stats).no_store())
 }
 
 fn to_stats(app: &App, stats: &Stats) -> wire::Stats<'static> {
@@ -50,6 +60,9 @@ pub(crate) async fn attention(app: &App, request: &Request<'_>) -> Answered {
         {
             attention::add_remote(&mut all.items, node, items);
         }
+    }
+    if !request.caller.scope.is_whole() {
+        all.items.retain(|concern| CONCERN_ALL.contains(&&*concern.code));
     }
     Ok(Answer::json(&all).no_store())
 }
@@ -93,6 +106,7 @@ fn to_attention(app: &App, stats: &Stats) -> wire::Attention<'static> {
         usage: &usage,
     };
     let mut others = app.gate.concerns();
+    others.extend(app.access.concerns());
     others.extend(app.policies.engine.concerns(Instant::now()));
     // Only a request ends a quarantine, and a former leader judges none.
     others.retain(|concern| stats.leading || concern.code != "policy_quarantined");

@@ -2,14 +2,17 @@
 
 use crate::answer::{self, Answer, Answered};
 use crate::app::App;
+use crate::caller::{Basis, Caller};
 use crate::request::{Request, head, ignored};
 use crate::{from_wire, to_wire};
 use leasehold_core::ResourceName;
 use leasehold_node::Wait;
 use leasehold_wire::{self as wire};
+use std::sync::Arc;
 
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::AcquireLock<'_> = wire::parse(&request.body)?;
+    request.caller.may_change(&shape.resource)?;
     let key = head::idempotency_key(request.head, shape.request_id.as_deref())?;
     if shape.request_id.is_none() && key.is_none() {
         app.node.check_gate_early(request.call, ResourceName::domain_of(&shape.resource))?;
@@ -32,7 +35,20 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
         wait_ms = max;
     }
     let wait = Wait { ms: wait_ms, shed_early };
-    let answered = app.judge.acquire(request.call, command, wait).await.map(|granted| {
+    let acquiring = app.judge.acquire(request.call, command, wait);
+    let mut acquired = if wait_ms > 0 && matches!(request.caller.basis, Basis::Stored(_)) {
+        // A token may run out meanwhile. The grant is its principal's.
+        let caller = Caller { until_ms: None, ..request.caller.clone() };
+        tokio::select! {
+            biased;
+            acquired = acquiring => acquired,
+            why = Box::pin(Arc::clone(&app.access).ended(caller)) => Err(why.into()),
+        }
+    } else {
+        acquiring.await
+    };
+    request.caller.hide_foreign(acquired.as_mut().err().and_then(|it| it.problem.cycle.as_mut()));
+    let answered = acquired.map(|granted| {
         app.telemetry.granted(&granted, request.call.received.elapsed());
         let answer = Answer::json(&to_wire::granted(&granted));
         answer.with_token(to_wire::fencing_token(&granted.grant)).at(granted.revision)

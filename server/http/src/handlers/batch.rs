@@ -14,12 +14,19 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let operations = from_wire::batch(shape, &request.rules(&app.node))?;
     let mut warnings = Vec::new();
     for (index, operation) in operations.iter().enumerate() {
+        if let Operation::Renew(grant, _) = operation {
+            super::leases::may_use(app, &request.caller, || {
+                Some(app.node.live_grant(grant.token)?.lease)
+            })?;
+        }
         if let Operation::Acquire(command) = operation {
             let found = ignored::in_acquire(command).into_iter();
             warnings.extend(found.map(|warning| format!("operations[{index}]: {warning}")));
         }
     }
     let subjects: Vec<_> = operations.iter().map(Subject::of).collect();
+    let mut resources = subjects.iter().filter_map(|it| it.resource.as_ref());
+    resources.try_for_each(|it| request.caller.may_change(it.as_str()))?;
     let operated = app.judge.batch(request.call, operations).await?;
     let took = request.call.received.elapsed();
     for (subject, result) in subjects.iter().zip(&operated.value) {

@@ -1,8 +1,9 @@
 //! `/v1/bindings`: which policy judges which resources.
 
-use super::policies::{checked_name, operator, page};
+use super::policies::{checked_name, is_within, operator, page};
 use crate::answer::{Answer, Answered};
 use crate::app::App;
+use crate::caller::{Caller, Denied, quoted};
 use crate::failure::Fault;
 use crate::request::{Request, precondition};
 use actix_web::http::header::HeaderMap;
@@ -15,7 +16,9 @@ use std::time::Instant;
 /// `GET /v1/bindings`
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let catalog = app.policies.read().await?;
-    let all = catalog.value.bindings().map(|Binding { name, current, .. }| Binding {
+    let is_shown = |it: &&Binding| is_within(&request.caller.read_scope, &it.current.pattern);
+    let all: Vec<_> = catalog.value.bindings().filter(is_shown).collect();
+    let all = all.into_iter().map(|Binding { name, current, .. }| Binding {
         name: name.clone(),
         current: current.clone(),
         earlier: Vec::new(),
@@ -33,7 +36,33 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
     let name = checked_name("name", request.segment(0))?;
     let catalog = app.policies.read().await?;
-    Ok(tagged(catalog.value.binding(&name)?, catalog.revision))
+    Ok(tagged(shown(&catalog.value, &name, &request.caller)?, &request.caller, catalog.revision))
+}
+
+/// A binding, if the caller may see it.
+pub(super) fn shown<'a>(
+    catalog: &'a Catalog,
+    name: &str,
+    caller: &Caller,
+) -> Result<&'a Binding, Denied> {
+    let (binding, scope) = (catalog.binding(name)?, &caller.read_scope);
+    caller.within(scope, is_within(scope, &binding.current.pattern), || {
+        format!("the pattern of `{name}`")
+    })?;
+    Ok(binding)
+}
+
+/// Whether the caller may replace what has this name, if anything has it.
+fn may_replace(catalog: &Catalog, name: &str, caller: &Caller) -> Result<(), Denied> {
+    let is_own =
+        catalog.binding(name).ok().is_none_or(|it| is_within(&caller.scope, &it.current.pattern));
+    caller.within(&caller.scope, is_own, || format!("the pattern of `{name}`"))
+}
+
+fn may_bind(pattern: &str, caller: &Caller) -> Result<(), Denied> {
+    caller.within(&caller.scope, is_within(&caller.scope, pattern), || {
+        format!("all of {}", quoted(pattern))
+    })
 }
 
 /// `PUT /v1/bindings/{name}`
@@ -41,46 +70,56 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     let name = checked_name("name", request.segment(0))?;
     let wanted: wire::SetBinding = wire::parse(&request.body)?;
     checked_name("policy", &wanted.policy)?;
-    let (headers, by) = (request.head.headers.clone(), operator(request)?);
+    may_bind(&wanted.pattern, &request.caller)?;
+    let (headers, caller, by) =
+        (request.head.headers.clone(), request.caller.clone(), operator(request)?);
     let done = app
         .policies
         .change(by, "set_binding", move |catalog, all, author| {
+            may_replace(catalog, &name, &caller)?;
             check_precondition(&headers, catalog, &name)?;
             let change = catalog.bind(&name, wanted, author)?;
             all.check_settings(&change.value.current)?;
             Ok(with_target(change))
         })
         .await?;
-    Ok(tagged(&done.value, done.revision))
+    Ok(tagged(&done.value, &request.caller, done.revision))
 }
 
 /// `POST /v1/bindings/{name}/rollback`. It runs no policy, so no policy can prevent it.
 pub(crate) async fn rollback(app: &App, request: &Request<'_>) -> Answered {
     let name = checked_name("name", request.segment(0))?;
     let wanted: wire::Rollback = request.body_or_default()?;
-    let (headers, by) = (request.head.headers.clone(), operator(request)?);
+    let (headers, caller, by) =
+        (request.head.headers.clone(), request.caller.clone(), operator(request)?);
     let done = app
         .policies
         .change(by, "rollback_binding", move |catalog, _, author| {
             catalog.binding(&name)?;
+            may_replace(catalog, &name, &caller)?;
             check_precondition(&headers, catalog, &name)?;
-            Ok(with_target(catalog.rollback(&name, wanted.revision, author)?))
+            let change = catalog.rollback(&name, wanted.revision, author)?;
+            let is_own = is_within(&caller.scope, &change.value.current.pattern);
+            caller.within(&caller.scope, is_own, || "the pattern of that revision".to_owned())?;
+            Ok(with_target(change))
         })
         .await?;
-    Ok(tagged(&done.value, done.revision))
+    Ok(tagged(&done.value, &request.caller, done.revision))
 }
 
 /// `DELETE /v1/bindings/{name}`
 pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
     let name = checked_name("name", request.segment(0))?;
     let shape = wire::BindingDeleted { name: name.clone(), deleted: true };
-    let (headers, by) = (request.head.headers.clone(), operator(request)?);
+    let (headers, caller, by) =
+        (request.head.headers.clone(), request.caller.clone(), operator(request)?);
     let done = app
         .policies
-        .change(by, "delete_binding", move |catalog, _, _| {
+        .change(by, "delete_binding", move |catalog, _, author| {
             let target = target(catalog.binding(&name)?);
+            may_replace(catalog, &name, &caller)?;
             check_precondition(&headers, catalog, &name)?;
-            Ok((catalog.unbind(&name)?, target))
+            Ok((catalog.unbind(&name, author)?, target))
         })
         .await?;
     Ok(Answer::json(&shape).at(done.revision).no_store())
@@ -114,6 +153,8 @@ fn with_target(change: Change<Binding>) -> (Change<Binding>, String) {
     (change, target)
 }
 
-fn tagged(binding: &Binding, revision: u64) -> Answer {
-    Answer::json(binding).tagged(binding.current.revision).at(revision).no_store()
+fn tagged(binding: &Binding, caller: &Caller, revision: u64) -> Answer {
+    let mut binding = binding.clone();
+    binding.earlier.retain(|earlier| is_within(&caller.read_scope, &earlier.pattern));
+    Answer::json(&binding).tagged(binding.current.revision).at(revision).no_store()
 }

@@ -12,6 +12,7 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let stale = query.stale()?;
     let mut filter = ClientsFilter {
+        scope: request.caller.read_scope.clone(),
         client: query.client()?,
         limit: query.limit()?,
         ..ClientsFilter::default()

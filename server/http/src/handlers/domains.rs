@@ -6,8 +6,8 @@ use crate::failure::Fault;
 use crate::from_wire;
 use crate::request::query::{Query, bad_cursor};
 use crate::request::{Request, precondition};
-use leasehold_core::Revision;
 use leasehold_core::limits::{DomainLimits, DomainSettings};
+use leasehold_core::{Revision, Scope};
 use leasehold_wire::{self as wire, Code, Invalid, Problem};
 use std::sync::Arc;
 
@@ -15,22 +15,25 @@ use std::sync::Arc;
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let limit = query.limit()?;
-    let Some(name) = query.text("domain") else { return list(app, &query, limit).await };
+    let Some(name) = query.text("domain") else {
+        return list(app, &request.caller.read_scope, &query, limit).await;
+    };
     if query.text("cursor").is_some() {
         let allowed = "a domain, or a cursor of the list";
         return Err(Invalid::field("cursor", "stands beside `domain`", allowed).into());
     }
     let domain = from_wire::domain(name)?;
+    request.caller.may_read_domain(&domain)?;
     let found = app.node.domain(&domain).await?;
     let settings = found.value.ok_or_else(|| none_set(&domain))?;
     let answer = Answer::json(&shape(&domain, settings)).tagged(settings.version.0);
     Ok(answer.at(found.revision).no_store())
 }
 
-async fn list(app: &App, query: &Query, limit: usize) -> Answered {
+async fn list(app: &App, scope: &Scope, query: &Query, limit: usize) -> Answered {
     let after = query.text("cursor").map(|text| text.strip_prefix('d').ok_or_else(bad_cursor));
     let after = after.transpose()?.map(from_wire::domain).transpose().map_err(|_| bad_cursor())?;
-    let page = app.node.domains(after.as_deref(), limit).await?;
+    let page = app.node.domains(scope, after.as_deref(), limit).await?;
     let value = &page.value;
     let shape = wire::Page {
         items: value.items.iter().map(|(name, settings)| shape(name, *settings)).collect(),

@@ -9,6 +9,7 @@ use leasehold_wire as wire;
 pub(crate) async fn check(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::FenceCheck<'_> = wire::parse(&request.body)?;
     let (resource, token) = from_wire::fence_check(&shape)?;
+    request.caller.may_read(resource.as_str())?;
     let checked = app.node.fence_check(resource, token).await?;
     Ok(Answer::json(&to_wire::fence(checked.value)).at(checked.revision))
 }

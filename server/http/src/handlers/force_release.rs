@@ -9,6 +9,7 @@ use leasehold_wire as wire;
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::ForceRelease<'_> = wire::parse(&request.body)?;
     let (resource, token, when) = from_wire::force_release(&shape)?;
+    request.caller.may_change(resource.as_str())?;
     let operator = request.caller.operator(from_wire::reason(&shape.reason)?);
     let done = app.node.force_release(request.call, operator, resource, token, when).await?;
     let shape = wire::ForceReleased {

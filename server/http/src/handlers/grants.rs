@@ -2,6 +2,7 @@
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
+use crate::caller::Caller;
 use crate::failure::Fault;
 use crate::request::Request;
 use crate::request::query::{Query, bad_cursor};
@@ -14,14 +15,20 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let at_ms = query.text("at").map(|text| instant(text, app.node.wall_clock_ms())).transpose()?;
     let resource = query.text("resource").map(from_wire::resource).transpose()?;
+    resource.iter().try_for_each(|it| request.caller.may_read(it.as_str()))?;
     if let Some(token) = query.token()? {
-        return one(app, &query, token, resource, at_ms).await;
+        return one(app, &request.caller, &query, token, resource, at_ms).await;
     }
     let since_ms = app.node.grants_complete_since_ms();
     if at_ms.is_some_and(|at_ms| at_ms < since_ms) {
         return Err(before_the_record(since_ms).into());
     }
-    let filter = GrantsFilter { resource, client: query.client()?, at_ms };
+    let filter = GrantsFilter {
+        scope: request.caller.read_scope.clone(),
+        resource,
+        client: query.client()?,
+        at_ms,
+    };
     let cursor = query.text("cursor");
     if cursor.is_some_and(|text| !filter.goes_on_from(text)) {
         return Err(bad_cursor().into());
@@ -36,6 +43,7 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
 /// One grant by its token: with `at`, the answer to "was token N valid at time T".
 async fn one(
     app: &App,
+    caller: &Caller,
     query: &Query,
     token: Token,
     resource: Option<ResourceName>,
@@ -49,6 +57,8 @@ async fn one(
     query.limit()?;
     let found = app.node.grant(token).await?;
     let seen = found.value.map_err(|why| unknown(token, why))?;
+    let is_within = caller.read_scope.covers(seen.grant.resource.as_str());
+    caller.within(&caller.read_scope, is_within, || format!("the resource of token {token}"))?;
     if resource.is_some_and(|resource| seen.grant.resource != resource) {
         return Err(other_resource(&seen).into());
     }

@@ -3,7 +3,7 @@
 use super::locks::Reading;
 use crate::answer::{Answer, Answered};
 use crate::app::App;
-use crate::caller::Permission;
+use crate::caller::{Caller, Denied, Permission};
 use crate::failure::Fault;
 use crate::judge::Verdict;
 use crate::request::Request;
@@ -37,6 +37,7 @@ pub(crate) async fn open(app: &App, request: &Request<'_>) -> Answered {
 pub(crate) async fn keep_alive(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::KeepAlive<'_> = request.body_or_default()?;
     let lease = from_wire::lease_id(request.segment(0))?;
+    may_use(app, &request.caller, || Some(lease))?;
     let caller = from_wire::acting_for(shape.client_id.as_deref(), &request.caller)?;
     let mut results = app.judge.keep_alive(request.call, caller, vec![lease]).await?;
     let renewed =
@@ -51,6 +52,7 @@ pub(crate) async fn keep_alive(app: &App, request: &Request<'_>) -> Answered {
 pub(crate) async fn keep_alive_many(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::KeepAliveMany<'_> = wire::parse(&request.body)?;
     let (caller, leases) = from_wire::keep_alive_many(&shape, &request.caller)?;
+    leases.iter().try_for_each(|lease| may_use(app, &request.caller, || Some(*lease)))?;
     let before = app.node.revision();
     let subject = Subject { resource: None, client: caller.client.clone() };
     let renewed = app.judge.keep_alive(request.call, caller, leases.clone()).await?;
@@ -93,7 +95,12 @@ fn kept_alive(lease: LeaseId, renewed: &Verdict<Renewed>) -> KeptAlive<'static> 
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
     let lease = from_wire::lease_id(request.segment(0))?;
+    may_use(app, &request.caller, || Some(lease))?;
     let status = app.node.lease(lease).await?;
+    let as_owner = request.caller.acting_for(None);
+    if !app.node.live_lease(lease).is_some_and(|(owner, _)| as_owner.is(&owner)) {
+        may_operate(app, &request.caller, lease)?;
+    }
     Ok(Answer::json(&to_wire::lease(&status.value)).at(status.revision).no_store())
 }
 
@@ -101,8 +108,12 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let stale = query.stale()?;
-    let mut filter =
-        LeasesFilter { client: query.client()?, limit: query.limit()?, ..LeasesFilter::default() };
+    let mut filter = LeasesFilter {
+        scope: request.caller.scope.clone(),
+        client: query.client()?,
+        limit: query.limit()?,
+        ..LeasesFilter::default()
+    };
     if let Some(cursor) = query.text("cursor") {
         filter = filter.go_on(cursor).ok_or_else(bad_cursor)?;
     }
@@ -116,6 +127,7 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
 pub(crate) async fn end(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let lease = from_wire::lease_id(request.segment(0))?;
+    may_use(app, &request.caller, || Some(lease))?;
     if let Some(reason) = query.text("reason") {
         return revoke(app, request, lease, reason).await;
     }
@@ -124,10 +136,26 @@ pub(crate) async fn end(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&wire::LeaseEnded { ended: true }).at(ended.revision))
 }
 
+/// Any principal may act for an anonymous lease, if all of that is in its scope.
+pub(super) fn may_use(
+    app: &App,
+    caller: &Caller,
+    lease: impl FnOnce() -> Option<LeaseId>,
+) -> Result<(), Denied> {
+    let is_beyond = !caller.scope.is_whole()
+        && lease().is_some_and(|it| app.node.is_lease_beyond(it, &caller.scope));
+    caller.within(&caller.scope, !is_beyond, || "all locks of the lease".to_owned())
+}
+
+/// Whether the caller may see or end the lease of another principal.
+fn may_operate(app: &App, caller: &Caller, lease: LeaseId) -> Result<(), Denied> {
+    caller.may(Permission::Operate)?;
+    let is_within = caller.scope.is_whole() || app.node.is_lease_within(lease, &caller.scope);
+    caller.within(&caller.scope, is_within, || "all locks of the lease".to_owned())
+}
+
 async fn revoke(app: &App, request: &Request<'_>, lease: LeaseId, reason: &str) -> Answered {
-    if !request.caller.role.may(Permission::Operate) {
-        return Err(Fault::forbidden());
-    }
+    may_operate(app, &request.caller, lease)?;
     let operator = request.caller.operator(from_wire::reason(reason)?);
     let revoked = app.node.revoke_lease(request.call, operator, lease).await?;
     Ok(Answer::json(&wire::LeaseEnded { ended: true }).at(revoked.revision))

@@ -25,6 +25,7 @@ const ORDERS: [(&str, LockOrder); 4] = [
 pub(crate) async fn one(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let resource = from_wire::resource(query.required("resource")?)?;
+    request.caller.may_read(resource.as_str())?;
     let reading = Reading::begin(&*app.forwarder, query.stale()?);
     let status = app.node.lock(resource, QUEUE_SHOWN, reading.stale).await?;
     Ok(reading.stamp(Answer::json(&to_wire::lock(&status.value)), status.revision))
@@ -33,6 +34,7 @@ pub(crate) async fn one(app: &App, request: &Request<'_>) -> Answered {
 /// `GET /v1/locks`
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let filter = filter(request)?;
+    request.caller.may_search(filter.prefix.as_deref(), filter.domain.as_deref())?;
     let reading = Reading::begin(&*app.forwarder, request.query()?.stale()?);
     let page = app.node.locks(filter, reading.stale).await?;
     Ok(reading.stamp(Answer::json(&to_wire::locks(&page.value)), page.revision))
@@ -42,6 +44,7 @@ fn filter(request: &Request<'_>) -> Result<LocksFilter, Invalid> {
     let query = request.query()?;
     let states = [("held", LockState::Held), ("contended", LockState::Contended)];
     let filter = LocksFilter {
+        scope: request.caller.read_scope.clone(),
         prefix: query.text("prefix").map(from_wire::prefix).transpose()?,
         domain: query.text("domain").map(from_wire::domain).transpose()?.map(|d| d.to_string()),
         client: query.client()?,

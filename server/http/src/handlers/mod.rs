@@ -1,6 +1,7 @@
 //! One handler for each route. It parses the request, calls the node and renders the result.
 
 pub(crate) mod about;
+pub(crate) mod access;
 pub(crate) mod acquire;
 pub(crate) mod attention;
 pub(crate) mod audit;
@@ -10,6 +11,7 @@ pub(crate) mod bindings;
 pub(crate) mod cancel_wait;
 pub(crate) mod clients;
 pub(crate) mod cluster;
+pub(crate) mod credentials;
 pub(crate) mod domains;
 pub(crate) mod fence;
 pub(crate) mod force_release;

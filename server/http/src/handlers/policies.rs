@@ -2,14 +2,16 @@
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
+use crate::caller::{Caller, Role};
 use crate::failure::Fault;
 use crate::from_wire;
 use crate::request::Request;
 use crate::request::query::{bad_cursor, digits};
+use leasehold_core::Scope;
 use leasehold_node::Operator;
 use leasehold_node::Topic;
 use leasehold_policy_host::sandbox::{Policy, Rejection, Step};
-use leasehold_policy_host::{Change, add_states};
+use leasehold_policy_host::{Catalog, Change, add_states};
 use leasehold_wire::policy::HOLDERS_MAX;
 use leasehold_wire::policy_version::{NAME_ALLOWED, is_name};
 use leasehold_wire::{self as wire, Code, Invalid, Problem};
@@ -17,7 +19,8 @@ use leasehold_wire::{self as wire, Code, Invalid, Problem};
 /// `GET /v1/policies`
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let catalog = app.policies.read().await?;
-    let page = page(request, catalog.value.policies(), |policy| &policy.name)?;
+    let mut page = page(request, catalog.value.policies(), |policy| &policy.name)?;
+    page.items.iter_mut().for_each(|policy| hide_bindings(policy, &catalog.value, &request.caller));
     Ok(Answer::json(&page).at(catalog.revision).no_store())
 }
 
@@ -27,8 +30,23 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let name = checked_name("name", request.segment(0))?;
     let catalog = app.policies.read().await?;
     let mut policy = catalog.value.policy(&name)?;
+    hide_bindings(&mut policy, &catalog.value, &request.caller);
     add_states(&mut policy, &app.node.reports(Topic::Policies, Vec::new()).await);
     Ok(Answer::json(&policy).at(catalog.revision).no_store())
+}
+
+fn hide_bindings(policy: &mut wire::Policy, catalog: &Catalog, caller: &Caller) {
+    let is_shown = |name: &String| {
+        catalog.binding(name).is_ok_and(|it| is_within(&caller.read_scope, &it.current.pattern))
+    };
+    policy.versions.iter_mut().for_each(|version| version.bindings.retain(is_shown));
+}
+
+/// Whether a scope has all that a pattern can match.
+pub(super) fn is_within(scope: &Scope, pattern: &str) -> bool {
+    pattern
+        .split_once('*')
+        .map_or_else(|| scope.covers(pattern), |(start, _)| scope.covers_prefix(start))
 }
 
 /// `POST /v1/policies/{name}/versions`
@@ -119,8 +137,13 @@ pub(crate) async fn backtest(app: &App, request: &Request<'_>) -> Answered {
     let asked: wire::Backtest = request.body_or_default()?;
     if let Some(binding) = &asked.binding {
         checked_name("binding", binding)?;
+        super::bindings::shown(&app.policies.read().await?.value, binding, &request.caller)?;
     }
-    let tested = app.policies.rehearse(move |all| all.backtest(&name, version, asked)).await?;
+    let scope = request.caller.read_scope.clone();
+    let tested = app
+        .policies
+        .rehearse(move |all| all.backtest(&name, version, asked, |it| scope.covers(it)))
+        .await?;
     Ok(Answer::json(&tested.value).at(tested.revision).no_store())
 }
 
@@ -149,9 +172,10 @@ fn name_and_version(request: &Request<'_>) -> Result<(String, u64), Invalid> {
     Ok((checked_name("name", request.segment(0))?, version))
 }
 
-/// Who makes a change and why, for the audit.
-pub(super) fn operator(request: &Request<'_>) -> Result<Operator, Invalid> {
-    Ok(request.caller.operator(from_wire::reason_or_none(request.query()?.text("reason"))?))
+/// Who makes a change and why, for the audit; and whether that is an admin.
+pub(super) fn operator(request: &Request<'_>) -> Result<(Operator, bool), Invalid> {
+    let reason = from_wire::reason_or_none(request.query()?.text("reason"))?;
+    Ok((request.caller.operator(reason), request.caller.role == Role::Admin))
 }
 
 /// The page that the query asks for, of items that are in the order of their names.

@@ -11,6 +11,7 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::Release<'_> = wire::parse(&request.body)?;
     let grant = from_wire::release(&shape, &request.caller)?;
     let resource = grant.resource.clone();
+    request.caller.may_change(resource.as_str())?;
     let released = app.node.release(request.call, grant).await?;
     let timing = (Measure::Release, request.call.received.elapsed());
     app.telemetry.recorder.served(Some(resource.domain()), &[timing]);

@@ -11,6 +11,9 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::Renew<'_> = wire::parse(&request.body)?;
     let (grant, ttl_ms) = from_wire::renew(&shape, &request.rules(&app.node))?;
     let resource = grant.resource.clone();
+    request.caller.may_change(resource.as_str())?;
+    // It renews the whole lease.
+    super::leases::may_use(app, &request.caller, || Some(app.node.live_grant(grant.token)?.lease))?;
     let renewed = app.judge.renew(request.call, grant, ttl_ms).await?;
     let timing = (Measure::Renew, request.call.received.elapsed());
     app.telemetry.recorder.served(Some(resource.domain()), &[timing]);

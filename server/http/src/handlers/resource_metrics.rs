@@ -19,8 +19,13 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     for (state, sort) in
         [(LockState::Contended, LockOrder::Waiters), (LockState::Held, LockOrder::Oldest)]
     {
-        let filter =
-            LocksFilter { state: Some(state), sort: Some(sort), limit, ..LocksFilter::default() };
+        let filter = LocksFilter {
+            scope: request.caller.read_scope.clone(),
+            state: Some(state),
+            sort: Some(sort),
+            limit,
+            ..LocksFilter::default()
+        };
         locks.extend(app.node.locks(filter, false).await?.value.items);
     }
     let registry = measure(&app.node, &locks);

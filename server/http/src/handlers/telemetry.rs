@@ -2,19 +2,29 @@
 
 use crate::answer::{Answer, Answered};
 use crate::app::App;
+use crate::caller::Caller;
+use crate::failure::Fault;
 use crate::from_wire;
 use crate::request::Request;
 use crate::request::query::Query;
+use leasehold_core::Scope;
 use leasehold_node::Failure;
 use leasehold_wire::{Invalid, Performance, Refusal, RefusalKind, Refusals, Stage, Window};
 use std::sync::Arc;
 
 pub(crate) async fn performance(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
-    let (window_ms, domain) = scope(&query)?;
+    let (window_ms, domain) = (window_ms(&query)?, domain(&query, &request.caller)?);
     let stage = word(&query, "stage", &stage_words())?;
     let shared = app.telemetry.performance(window_ms, domain.as_deref()).await;
     let mut shape = Performance::clone(&shared);
+    let scope = &request.caller.read_scope;
+    if !scope.is_whole() {
+        shape.domains.retain(|row| is_within(scope, row.domain.as_deref()));
+        shape.stages.clear();
+        (shape.locks, shape.waiters) =
+            (vec![None; shape.window.steps], vec![None; shape.window.steps]);
+    }
     for row in &mut shape.stages {
         if stage != Some("all") && stage != Some(row.stage.as_str()) {
             row.points.clear();
@@ -25,9 +35,10 @@ pub(crate) async fn performance(app: &App, request: &Request<'_>) -> Answered {
 
 pub(crate) async fn refusals(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
-    let (window_ms, domain) = scope(&query)?;
+    let (window_ms, domain) = (window_ms(&query)?, domain(&query, &request.caller)?);
     let (kind, limit) = (word(&query, "kind", RefusalKind::WORDS)?, query.limit()?);
-    query.text("resource").map(from_wire::resource).transpose()?;
+    let resource = query.text("resource").map(from_wire::resource).transpose()?;
+    resource.iter().try_for_each(|it| request.caller.may_read(it.as_str()))?;
     query.client()?;
     let shared = app.telemetry.refusals(window_ms, domain.as_deref()).await;
     let matches = |refusal: &&Refusal| {
@@ -43,14 +54,19 @@ pub(crate) async fn refusals(app: &App, request: &Request<'_>) -> Answered {
         requests: shared.requests,
         request_points: shared.request_points.clone(),
         reasons: shared.reasons.clone(),
-        domains: shared.domains.clone(),
+        domains: shared
+            .domains
+            .iter()
+            .filter(|row| is_within(&request.caller.read_scope, row.domain.as_deref()))
+            .cloned()
+            .collect(),
         recent: shared.recent.iter().filter(matches).take(limit).cloned().collect(),
     };
     Ok(Answer::json(&shape).no_store())
 }
 
 pub(crate) async fn gate(app: &App, request: &Request<'_>) -> Answered {
-    let (window_ms, _) = scope(&request.query()?)?;
+    let window_ms = window_ms(&request.query()?)?;
     Ok(Answer::json(&app.telemetry.gate(window_ms).ok_or(Failure::NoLeader)?).no_store())
 }
 
@@ -58,10 +74,28 @@ pub(crate) fn stage_words() -> Vec<&'static str> {
     [Stage::WORDS, &["all"]].concat()
 }
 
-fn scope(query: &Query) -> Result<(u64, Option<Arc<str>>), Invalid> {
-    let window_ms = query.number("window_ms", Window::MIN_MS..=Window::MAX_MS)?;
-    let domain = query.text("domain").map(from_wire::domain).transpose()?;
-    Ok((window_ms.unwrap_or(Window::DEFAULT_MS), domain))
+fn window_ms(query: &Query) -> Result<u64, Invalid> {
+    Ok(query.number("window_ms", Window::MIN_MS..=Window::MAX_MS)?.unwrap_or(Window::DEFAULT_MS))
+}
+
+/// Figures are kept by domain. So a caller with a scope gets those of one that is wholly in it.
+fn domain(query: &Query, caller: &Caller) -> Result<Option<Arc<str>>, Fault> {
+    let scope = &caller.read_scope;
+    let only = scope.parts().next().filter(|_| scope.parts().count() == 1);
+    let only = only.and_then(|part| part.strip_suffix('/')).filter(|it| !it.contains('/'));
+    let domain = query.text("domain").or(only).map(from_wire::domain).transpose()?;
+    match &domain {
+        Some(domain) => caller.may_read_domain(domain)?,
+        None => caller.within(scope, scope.is_whole(), || {
+            "all resources, unless `domain` is named".to_owned()
+        })?,
+    }
+    Ok(domain)
+}
+
+/// A row without a name stands for several domains.
+fn is_within(scope: &Scope, domain: Option<&str>) -> bool {
+    domain.map_or(scope.is_whole(), |domain| scope.covers_domain(domain))
 }
 
 fn word(

@@ -29,12 +29,19 @@ const HEARTBEAT: Duration = Duration::from_secs(10);
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let filter = filter(request)?;
     let from = from(request)?;
+    let caller = &request.caller;
+    match &filter {
+        WatchFilter::All => {}
+        WatchFilter::Resource(name) => caller.may_read(name.as_str())?,
+        WatchFilter::Prefix(prefix) => caller.may_search(Some(prefix), None)?,
+        WatchFilter::Domain(domain) => caller.may_search(None, Some(domain))?,
+    }
     if request.head.method == Method::HEAD {
         return Ok(Answer::events(stream::empty()));
     }
     let seat = app.gate.watches.try_take().ok_or_else(|| too_many(app.gate.watches.max))?;
     let counted = (seat, GaugeGuard::new(&app.metrics.streams));
-    let watch = app.node.watch(filter, from).await?;
+    let watch = app.node.watch(filter, from).await?.within(caller.read_scope.clone());
     let at = watch.at();
     let (events, gaps) = (app.metrics.events.clone(), app.metrics.gaps.clone());
     let stopping = Box::pin(app.gate.draining());

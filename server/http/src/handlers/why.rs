@@ -13,6 +13,7 @@ use leasehold_wire::{self as wire, Code, Invalid, WhyState};
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
     let resource = from_wire::resource(query.required("resource")?)?;
+    request.caller.may_read(resource.as_str())?;
     let request_id = query.text("request_id");
     let subject = Subject {
         client: query.client()?,
@@ -24,7 +25,11 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     }
     let status = app.node.why(resource, subject).await?;
     let predicted_wait_ms = status.value.prediction.map(|it| it.wait.as_millis() as u64);
-    let shape = wire::WhyWithWait { why: shape(&status.value), predicted_wait_ms };
+    let mut shape = wire::WhyWithWait { why: shape(&status.value), predicted_wait_ms };
+    request.caller.hide_foreign(shape.why.cycle.as_mut());
+    if !request.caller.scope.is_whole() {
+        shape.why.limits.retain(|it| matches!(&*it.name, "queue_max" | "client_waiters_max"));
+    }
     Ok(Answer::json(&shape).at(status.revision).no_store())
 }
 

@@ -1,7 +1,6 @@
 //! What a policy is told about a request and the load.
 
 use super::Judge;
-use crate::caller::Caller;
 use crate::to_wire;
 use leasehold_core::command::{Acquire, Basis, Metadata, Mode};
 use leasehold_core::outcome::Grant;
@@ -51,7 +50,7 @@ impl Judge {
     ) -> PolicyInput {
         let now = Instant::now();
         let age_ms = u64::try_from((now - call.received).as_millis()).unwrap_or(u64::MAX);
-        let anonymous = owner.principal.as_str() == Caller::ANONYMOUS;
+        let anonymous = owner.principal.is_anonymous();
         let load = self.node.load(resource, owner);
         let holders = load.holders.iter().map(|holder| PolicyHolder {
             client_id: holder.grant.owner.client.as_str().to_owned(),

@@ -104,7 +104,7 @@ async fn a_policy_is_told_the_request_and_the_load_as_they_are() {
     let ask = |resource, client| {
         let body = json(resource, client);
         let shape = leasehold_wire::parse(body.as_bytes()).expect("an acquire");
-        let rules = Rules { caller: &alone.app.anonymous, limits: node.limits(), ids: node };
+        let rules = Rules { caller: &alone.app.access.anonymous, limits: node.limits(), ids: node };
         from_wire::acquire(shape, None, &rules).expect("it is valid").0
     };
     let wait = leasehold_node::Wait { ms: 60_000, shed_early: false };

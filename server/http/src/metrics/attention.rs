@@ -20,8 +20,12 @@ const WARNING: &[&str] = &[
     "handler_panicked",
     "connections_refused",
     "answers_refused",
+    "node_open",
+    "reload_failed",
+    "issuer_unreachable",
 ];
 const EITHER: &[&str] = &[
+    "certificate_expires",
     "policy_not_compiled",
     "policy_quarantined",
     "grants_max",

@@ -2,7 +2,7 @@
 
 use super::problems;
 use crate::request::{TIMEOUT, TIMEOUT_MS_MAX, upload::WASM};
-use crate::route::{Answers, Body, Gives, Parameter, Route, Where};
+use crate::route::{Answers, Body, Gives, Mark, Parameter, Route, Where};
 use leasehold_wire::schema::Schemas;
 use leasehold_wire::{Code, Problem};
 use serde_json::{Map, Value, json};
@@ -73,8 +73,12 @@ fn operation(route: &Route, tag: &str, problem: &Value, schemas: &mut Schemas) -
             "content": { kind: { "schema": shape(schemas) } },
         });
     }
-    if route.is_ops() {
-        operation["security"] = json!([]);
+    match route.permission.role() {
+        None => operation["security"] = json!([]),
+        Some(role) => {
+            operation["x-leasehold-role"] = role.as_str().into();
+            operation["x-leasehold-scoped"] = route.is(Mark::Scoped).into();
+        }
     }
     operation
 }

@@ -33,6 +33,9 @@ pub(super) fn of(route: &Route) -> Vec<Pair> {
     if !route.is_ops() {
         all.extend(API.iter().chain(NODE));
     }
+    if route.permission != crate::caller::Permission::None {
+        all.extend([(401, Code::Unauthenticated), (403, Code::Forbidden)]);
+    }
     if !route.is_read() {
         all.extend(CHANGE);
     }

@@ -7,7 +7,7 @@ use crate::connection::outgoing::Outgoing;
 use crate::connection::progress::Progress;
 use crate::door::{self, Arrival, Origin};
 use crate::metrics::{RouteMetrics, UNKNOWN_ROUTE};
-use crate::request::{Request, body, ignored};
+use crate::request::{Request, body, ignored, source};
 use crate::route::{Found, Serves};
 use crate::telemetry::Cause;
 use actix_http::Response;
@@ -40,7 +40,9 @@ impl Listener {
         // The client began sending before this instant, so a validity that it counts from its
         // sending ends no later than ours.
         let received = Instant::now();
-        let progress = request.conn_data().map_or_else(|| Rc::new(Progress::new(false)), Rc::clone);
+        let progress = request
+            .conn_data()
+            .map_or_else(|| Rc::new(Progress::new(false, Default::default())), Rc::clone);
         let (mut payload, head, app) = (request.take_payload(), request.head(), &self.app);
         progress.entered(head.headers.contains_key(header::TRANSFER_ENCODING));
         let Found { index, segments, is_dashboard } = app.find(self.serves, head);
@@ -50,14 +52,18 @@ impl Listener {
         let mut span = app.spans.begin(received, head, route, false);
         let (trace, mut whole_body, mut since) = (span.context, None, received);
 
+        let mut caller = None;
         let mut answered = match index {
             Ok(index) => {
-                let origin = Origin::Socket { received, surplus: progress.surplus };
+                let (Progress { surplus, channel, .. }, is_ops_port) =
+                    (&*progress, self.serves == Serves::OnlyOps);
+                let origin = Origin::Socket { received, surplus: *surplus, channel, is_ops_port };
                 let arrival =
                     Arrival { origin, row: &app.table[index], head, segments: &segments, trace };
                 let complete = |request: &Request<'_>| {
                     progress.serving();
                     span.describe(request);
+                    caller = Some(Arc::clone(&request.caller.identity));
                     (whole_body, since) = (Some(request.body.clone()), Instant::now());
                     !progress.hung_up.get()
                 };
@@ -89,15 +95,28 @@ impl Listener {
         let problem = cause.as_ref().map(|cause| cause.code);
         timer.end(problem);
         let (body, mut count_later) = (whole_body.unwrap_or_else(Bytes::new), false);
-        match cause.filter(|_| route.is_some_and(|route| route.is_counted())) {
+        let of_page =
+            answered.as_ref().ok().and_then(|answer| answer.denial.as_deref()).map(Cause::parse);
+        let pause =
+            of_page.as_ref().or(cause.as_ref()).and_then(Cause::denial).map(|(reason, detail)| {
+                let source = source::of_head(head, &app.settings.trusted_proxies);
+                app.access.denied(
+                    source.map(|it| it.ip().to_canonical()),
+                    reason,
+                    detail,
+                    Some(trace.trace),
+                )
+            });
+        // A stranger's names would crowd out those of the domains.
+        match cause.filter(|_| pause.is_none() && route.is_some_and(|route| route.is_counted())) {
             Some(cause) if cause.is_of_gate() => count_later = true,
-            Some(cause) => app.telemetry.refused(&body, &cause),
+            Some(cause) => app.telemetry.refused(&body, &cause, caller.as_deref()),
             None => {}
         }
         let mut answer = answered.unwrap_or_else(|fault| {
             let (method, path) = (head.method.as_str(), head.uri.path());
             let answer = door::refusal(app, fault, trace.trace, method, path, since);
-            if is_dashboard { dashboard::show_problem(&app.node, path, answer) } else { answer }
+            if is_dashboard { dashboard::show_problem(app, path, answer) } else { answer }
         });
         if let Some(route) = route.filter(|_| !is_dashboard) {
             answer.warn(&ignored::in_head(route, head, &app.settings));
@@ -106,23 +125,28 @@ impl Listener {
         if let (true, Content::Whole(problem)) = (count_later, &answer.body) {
             // Counting takes as long as refusing, so the answer is written first.
             let (app, problem) = (Arc::clone(app), problem.clone());
-            actix_web::rt::spawn(
-                async move { app.telemetry.refused(&body, &Cause::parse(&problem)) },
-            );
+            actix_web::rt::spawn(async move {
+                app.telemetry.refused(&body, &Cause::parse(&problem), caller.as_deref())
+            });
+        }
+        if let Some(pause) = pause.flatten() {
+            Box::pin(tokio::time::sleep(pause)).await;
         }
         Ok(respond(answer, head.version, progress, charge))
     }
 }
 
 fn respond(
-    Answer { status, headers, body }: Answer,
+    Answer { status, headers, body, .. }: Answer,
     version: Version,
     progress: Rc<Progress>,
     charge: Option<crate::gate::Charge>,
 ) -> Response<Outgoing> {
     // HTTP/1.0 has no chunks, so a stream ends with its connection.
     let ends_by_close = version < Version::HTTP_11 && matches!(body, Content::Stream(_));
-    let closes = ends_by_close || progress.surplus;
+    // A new connection may show a new certificate.
+    let is_outdated = status == 401 && progress.channel.certificate.is_some();
+    let closes = ends_by_close || progress.surplus || is_outdated;
     if ends_by_close {
         progress.ends_by_close.set(true);
     }

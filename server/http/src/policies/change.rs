@@ -11,11 +11,16 @@ use leasehold_policy_host::{Author, Catalog, Change, Policies};
 use std::sync::Arc;
 
 impl Host {
+    /// The turn to change the catalog. All of its keys share one version.
+    pub(crate) async fn turn(&self) -> Result<impl Send + use<>, Fault> {
+        self.changes.enter().await
+    }
+
     /// Applies `rule` to the newest catalog and writes its change. The rule may block. It also
     /// returns the target for the audit record.
     pub(crate) async fn change<T: Send + 'static>(
         self: &Arc<Self>,
-        operator: Operator,
+        (operator, is_admin): (Operator, bool),
         action: &'static str,
         rule: impl FnOnce(&Catalog, &Policies, &Author) -> Result<(Change<T>, String), Fault>
         + Send
@@ -24,13 +29,15 @@ impl Host {
         let (host, pass) = (Arc::clone(self), self.changes.enter().await?);
         let AtRevision { value: catalog, mut revision } = self.read().await?;
         let version = catalog.version();
-        let author = Author { name: operator.by.to_string(), now_ms: self.node.wall_clock_ms() };
+        let author =
+            Author { name: operator.by.to_string(), is_admin, now_ms: self.node.wall_clock_ms() };
         let (ruled, pass) = pass.run(move || rule(&catalog, &host.engine, &author)).await?;
         let (Change { value, prepare, commit }, target) = ruled?;
         if !commit.is_empty() {
             let audit = CatalogAudit { operator, action: action.into(), target: target.into() };
             revision =
-                catalog::write(self.node.clone(), version, (prepare, commit), audit, pass).await?;
+                catalog::write(self.node.clone(), version, (prepare, commit), Some(audit), pass)
+                    .await?;
             // The change is made, whatever happens here. Each reader syncs for itself.
             let _ = self.sync().await;
         }
@@ -47,7 +54,7 @@ mod tests {
 
     /// Writes chunks and then the key `name`. Returns how many keys there are after the change.
     async fn store(alone: &Alone, name: &'static str) -> usize {
-        let operator = alone.app.anonymous.operator("a test".into());
+        let operator = (alone.app.access.anonymous.operator("a test".into()), true);
         let changed = alone.app.policies.change(operator, "store", move |_, _, _| {
             let put = |key: &str| vec![(key.into(), Some(Arc::from([0])))];
             let prepare = (0..CHUNKS).map(|n| put(&format!("{name}/{n}"))).collect();

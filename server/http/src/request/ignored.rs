@@ -34,7 +34,7 @@ pub(crate) fn in_head(route: &Route, head: &RequestHead, settings: &Settings) ->
     for name in head.headers.keys() {
         let repeated = || head.headers.get_all(name).count() > 1;
         match name.as_str() {
-            "authorization" => {
+            "authorization" if settings.access.auth == leasehold_wire::AuthMode::Off => {
                 static LOGGED: Once = Once::new();
                 let client = head.peer_addr.map(tracing::field::display);
                 LOGGED.call_once(|| tracing::warn!(client, "{NO_CREDENTIALS} (logged once)"));

@@ -4,9 +4,14 @@ use actix_web::http::header::{HeaderMap, X_FORWARDED_FOR};
 use ipnet::IpNet;
 use std::net::SocketAddr;
 
+/// The client of a request on a connection.
+pub(crate) fn of_head(head: &actix_http::RequestHead, proxies: &[IpNet]) -> Option<SocketAddr> {
+    head.peer_addr.map(|at| of(at, &head.headers, proxies))
+}
+
 /// Each proxy appends its own peer to `X-Forwarded-For`, and a client can write anything before
 /// that. So the list is read from its end, and only as far as trusted proxies wrote it.
-pub(crate) fn of(peer: SocketAddr, headers: &HeaderMap, trusted: &[IpNet]) -> SocketAddr {
+fn of(peer: SocketAddr, headers: &HeaderMap, trusted: &[IpNet]) -> SocketAddr {
     let is_trusted =
         |at: SocketAddr| trusted.iter().any(|net| net.contains(&at.ip().to_canonical()));
     if !is_trusted(peer) {

@@ -55,6 +55,8 @@ impl Class {
 /// A property that few routes have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mark {
+    /// Its handler keeps to the caller's scope. Any other route is closed to a caller that has one.
+    Scoped,
     /// It can grant a lock.
     Grants,
     /// It builds a large page, which needs a seat.
@@ -141,6 +143,10 @@ impl Route {
         self
     }
 
+    pub(crate) fn scoped(self) -> Self {
+        self.mark(Mark::Scoped)
+    }
+
     pub(crate) fn warns(self, warning: Warning) -> Self {
         Self { warning: Some(warning), ..self }
     }
@@ -157,6 +163,10 @@ impl Route {
 
     pub(crate) fn is_ops(&self) -> bool {
         self.class == Class::Ops
+    }
+
+    pub(crate) fn is_probe(&self) -> bool {
+        self.is_ops() && self.permission == Permission::None
     }
 
     pub(crate) fn is_read(&self) -> bool {

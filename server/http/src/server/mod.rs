@@ -8,13 +8,14 @@ use crate::connection::listen::{self, Bound};
 use crate::connection::starting::Starting;
 use crate::connection::{Connection, Timeouts};
 use crate::gate::{SHORT_TIMEOUT, SURPLUS_CONNECTIONS, Slot, Slots};
-use crate::handlers::about;
+use crate::handlers::{about, access};
 use crate::metrics::{RouteMetrics, UNREADABLE};
 use crate::origins::peer::Peers;
 use crate::origins::socket::Listener;
 use crate::route::Serves;
 use crate::settings::Settings;
 use crate::table::TABLE;
+use crate::tls::{self, Tls};
 use actix_http::HttpService;
 use actix_http::error::DispatchError;
 use actix_service::{ServiceFactory, ServiceFactoryExt as _, fn_service};
@@ -23,6 +24,7 @@ use actix_web::rt::{System, net::TcpStream};
 use futures_util::future::try_join_all;
 use leasehold_node::Topic;
 use leasehold_util::metrics::GaugeGuard;
+use leasehold_util::reload::Reloaded;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
@@ -134,6 +136,7 @@ impl Server {
 pub struct Sockets {
     api: Vec<Bound>,
     ops: Option<Bound>,
+    tls: Option<Arc<Reloaded<Tls>>>,
 }
 
 impl Sockets {
@@ -145,7 +148,11 @@ impl Sockets {
         }
         let api = settings.listen.iter().map(|address| bind(*address));
         let api = api.collect::<Result<Vec<_>, _>>()?;
-        Ok(Self { api, ops: settings.ops_listen.map(bind).transpose()? })
+        Ok(Self {
+            api,
+            ops: settings.ops_listen.map(bind).transpose()?,
+            tls: settings.access.tls.clone(),
+        })
     }
 
     /// Answers liveness probes, and `not_ready` to everything else, on the current runtime.
@@ -153,7 +160,7 @@ impl Sockets {
         let mut starting = Starting::default();
         let api = self.api.iter().map(|bound| (bound, self.ops.is_none()));
         for (bound, health) in api.chain(self.ops.iter().map(|bound| (bound, true))) {
-            starting.add(listen(bound)?, health).map_err(StartError::Threads)?;
+            starting.add(listen(bound)?, health, self.tls.clone()).map_err(StartError::Threads)?;
         }
         Ok(starting)
     }
@@ -187,6 +194,7 @@ pub fn start(sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
         Some(app.policies.report(question, || app.check_ready().is_ok()))
     });
     about::report_attention(&app);
+    access::report(&app);
     app.node.answer_forwarded_with(Arc::new(Peers(Arc::downgrade(&app))));
     let shared = Arc::clone(&app);
     app.watchdog.spawn_needed("the task that follows the policies", async move {
@@ -198,6 +206,7 @@ pub fn start(sockets: Sockets, parts: Parts) -> Result<Server, StartError> {
     tokio::spawn(async move {
         tokio::select! {
             () = app.telemetry.run() => {}
+            () = app.access.run() => {}
             () = about::export(&app) => {}
             () = app.gate.draining() => {}
         }
@@ -307,9 +316,11 @@ fn pool(
                 if serves != Serves::OnlyOps && slot.as_ref().is_none_or(|slot| slot.surplus) {
                     counted.gate.connections_refused.count();
                 }
-                let connection = slot.map(|slot| connect(socket, slot, &counted, &unreadable));
-                let refused = || DispatchError::Io(io::ErrorKind::ConnectionRefused.into());
-                std::future::ready(connection.ok_or_else(refused))
+                let (app, unreadable) = (Arc::clone(&counted), Arc::clone(&unreadable));
+                // Boxed, or the room for a handshake would stay with every connection.
+                Box::pin(async move {
+                    connect(socket, slot, &app, unreadable).await.map_err(DispatchError::Io)
+                })
             })
             .and_then(http(&app, serves, move || {
                 let stopping = stopping.clone();
@@ -320,7 +331,13 @@ fn pool(
     Ok(builder.run())
 }
 
-fn connect(socket: TcpStream, slot: Slot, app: &App, unreadable: &Arc<RouteMetrics>) -> Accepted {
+async fn connect(
+    socket: TcpStream,
+    slot: Option<Slot>,
+    app: &App,
+    unreadable: Arc<RouteMetrics>,
+) -> io::Result<Accepted> {
+    let slot = slot.ok_or(io::ErrorKind::ConnectionRefused)?;
     let peer = socket.peer_addr().ok();
     // This fails only if the client has already closed the socket.
     if let Err(cause) = listen::tune(&socket) {
@@ -331,7 +348,14 @@ fn connect(socket: TcpStream, slot: Slot, app: &App, unreadable: &Arc<RouteMetri
         true => Timeouts { head: SHORT_TIMEOUT, write: SHORT_TIMEOUT },
         false => Timeouts { head: app.settings.head_timeout, write: app.settings.write_timeout },
     };
-    (Connection::new(socket, timeouts, Arc::clone(unreadable), counted, slot), peer)
+    let handshake = tls::accept(socket, app.settings.access.tls.as_deref());
+    let stream = tokio::time::timeout(timeouts.head, handshake).await?.inspect_err(|error| {
+        if let Some(why) = leasehold_util::tls::error_in(error) {
+            let detail = format!("the TLS handshake failed: {why}");
+            app.access.denied(peer.map(|it| it.ip().to_canonical()), "tls", &detail, None);
+        }
+    })?;
+    Ok((Connection::new(stream, timeouts, unreadable, counted, slot), peer))
 }
 
 /// How long a connection that is being closed may take to read its last answer.

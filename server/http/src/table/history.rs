@@ -19,6 +19,7 @@ pub(super) fn rows() -> Vec<Row> {
     let exact = json!({ "type": "integer", "minimum": 1, "maximum": schema::EXACT_MAX });
     vec![
         Route::new("GET /v1/watch", "watch", Permission::Read, Class::Read)
+            .scoped()
             .here()
             .about(
                 "Watch changes",
@@ -39,6 +40,7 @@ pub(super) fn rows() -> Vec<Row> {
             .fails([(429, Code::Shed)])
             .to(watch::get),
         Route::new("GET /v1/grants", "grants", Permission::Read, Class::Read)
+            .scoped()
             .mark(Mark::Paged)
             .about(
                 "List grants",

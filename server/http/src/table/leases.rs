@@ -11,6 +11,7 @@ use leasehold_wire::{self as wire, Code};
 pub(super) fn rows() -> Vec<Row> {
     vec![
         Route::new("POST /v1/leases", "open-lease", Permission::Lock, Class::Acquire)
+            .scoped()
             .about(
                 "Open a lease",
                 "Acquires can name it, and then one heartbeat keeps all their grants.",
@@ -20,6 +21,7 @@ pub(super) fn rows() -> Vec<Row> {
             .fails([(429, Code::Shed)])
             .to(leases::open),
         Route::new("POST /v1/leases/{id}/keep-alive", "keep-alive", Permission::Lock, Class::Renew)
+            .scoped()
             .about("Renew a lease", "The body may be left out.")
             .with([lease_id()])
             .may_take::<wire::KeepAlive<'_>>()
@@ -32,6 +34,7 @@ pub(super) fn rows() -> Vec<Row> {
             ])
             .to(leases::keep_alive),
         Route::new("POST /v1/leases/keep-alive", "keep-alive-many", Permission::Lock, Class::Renew)
+            .scoped()
             .about(
                 "Renew many leases",
                 "Each has an outcome of its own, in the order of the request.",
@@ -40,18 +43,21 @@ pub(super) fn rows() -> Vec<Row> {
             .gives::<wire::KeptAliveMany<'_>>()
             .to(leases::keep_alive_many),
         Route::new("GET /v1/leases/{id}", "lease", Permission::Lock, Class::Read)
+            .scoped()
             .about("Get a lease", "With its grants and what it waits for.")
             .with([lease_id()])
             .gives::<wire::Lease<'_>>()
             .fails([(404, Code::NotFound), (410, Code::LeaseEnded)])
             .to(leases::get),
         Route::new("GET /v1/leases", "leases", Permission::Operate, Class::Read)
+            .scoped()
             .mark(Mark::Paged)
             .about("List leases", "Everybody's; for operators.")
             .with([client_filter(), limit(), cursor(), consistency()])
             .gives::<wire::Page<'_, wire::Lease<'_>>>()
             .to(leases::list),
         Route::new("DELETE /v1/leases/{id}", "end-lease", Permission::Lock, Class::Release)
+            .scoped()
             .warns(ignored::client_beside_reason)
             .about("End a lease", "Gives back all its grants and all its places in lines.")
             .with([

@@ -15,6 +15,7 @@ use leasehold_wire::{self as wire, Code};
 pub(super) fn rows() -> Vec<Row> {
     vec![
         Route::new("POST /v1/acquire-lock", "acquire-lock", Permission::Lock, Class::Acquire)
+            .scoped()
             .mark(Mark::Grants)
             .about(
                 "Acquire a lock",
@@ -53,6 +54,7 @@ pub(super) fn rows() -> Vec<Row> {
             ])
             .to(acquire::post),
         Route::new("POST /v1/renew-lock", "renew-lock", Permission::Lock, Class::Renew)
+            .scoped()
             .about(
                 "Renew a lock",
                 "Moves the end of the grant's lease to a full time to live from now.",
@@ -68,12 +70,14 @@ pub(super) fn rows() -> Vec<Row> {
             ])
             .to(renew::post),
         Route::new("POST /v1/release-lock", "release-lock", Permission::Lock, Class::Release)
+            .scoped()
             .about("Release a lock", "May be repeated: whoever gave it back before is told so.")
             .takes::<wire::Release<'_>>()
             .gives::<wire::Released>()
             .fails([(409, Code::NotHolder), (410, Code::GrantEnded)])
             .to(release::post),
         Route::new("POST /v1/cancel-wait", "cancel-wait", Permission::Lock, Class::Release)
+            .scoped()
             .about(
                 "Cancel a wait",
                 "Ends the wait of a request that was sent with a `request_id`, and gives up its \
@@ -84,6 +88,7 @@ pub(super) fn rows() -> Vec<Row> {
             .fails([(404, Code::NotFound), (409, Code::Conflict), (410, Code::GrantEnded)])
             .to(cancel_wait::post),
         Route::new("POST /v1/batch", "batch", Permission::Lock, Class::Acquire)
+            .scoped()
             .mark(Mark::ClassByContent)
             .mark(Mark::Grants)
             .about(
@@ -95,11 +100,13 @@ pub(super) fn rows() -> Vec<Row> {
             .gives::<wire::BatchResults<'_>>()
             .to(batch::post),
         Route::new("GET /v1/lock", "lock", Permission::Read, Class::Read)
+            .scoped()
             .about("Get a lock", "Who holds it and who stands in line.")
             .with([resource("Which lock.").required(), consistency()])
             .gives::<wire::LockWithWait<'_>>()
             .to(locks::one),
         Route::new("GET /v1/lock/why", "why", Permission::Read, Class::Read)
+            .scoped()
             .about(
                 "Explain a wait",
                 "Where a client stands with a lock, and what is in its way. Names the client, the \
@@ -113,6 +120,7 @@ pub(super) fn rows() -> Vec<Row> {
             .gives::<wire::WhyWithWait<'_>>()
             .to(why::get),
         Route::new("GET /v1/locks", "locks", Permission::Read, Class::Read)
+            .scoped()
             .mark(Mark::Paged)
             .warns(ignored::prefix_outside_domain)
             .about("List locks", "Those that are held or waited for, by name.")
@@ -144,6 +152,7 @@ pub(super) fn rows() -> Vec<Row> {
             .gives::<wire::Page<'_, wire::LockSummary<'_>>>()
             .to(locks::list),
         Route::new("POST /v1/fence/check", "fence-check", Permission::Read, Class::Read)
+            .scoped()
             .about(
                 "Check a token",
                 "For storage that cannot remember the largest token that it saw. Weaker than a \

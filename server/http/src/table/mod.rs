@@ -1,6 +1,7 @@
 //! Every route, declared once: its line, name, permission and class, its input and output, and its
 //! handler.
 
+mod access;
 mod cluster;
 mod history;
 mod leases;
@@ -20,12 +21,13 @@ use std::sync::LazyLock;
 
 type Section = (Tag, fn() -> Vec<Row>);
 
-const SECTIONS: [Section; 8] = [
+const SECTIONS: [Section; 9] = [
     (("Locks", "Acquire, renew, release and inspect locks."), locks::rows),
     (("Leases", "Renew many locks with one request."), leases::rows),
     (("History", "Past grants and live events."), history::rows),
     (("Operators", "Administer the service."), operators::rows),
     (("Policies", "Upload, test and bind policies."), policies::rows),
+    (("Access", "Credentials, roles and scopes."), access::rows),
     (("Cluster", "Manage nodes and leadership."), cluster::rows),
     (("Service", "Information about the service."), service::rows),
     (("Health", "For load balancers, supervisors and monitoring."), service::health),
@@ -59,13 +61,15 @@ fn dashboard() -> [Row; 7] {
         route: Route { body, ..route(line, Permission::None, class, gives) },
         handler: Handler::Page,
     };
+    let upload = page("POST /ui/upload", Class::Release, Gives::Dashboard, Body::FormWithWasm);
     let events = route("GET /ui/events", Permission::Read, Class::Read, Gives::Events);
     [
-        events.mark(Mark::NotWhileDraining).to(ticks::get),
+        events.scoped().mark(Mark::NotWhileDraining).to(ticks::get),
         page("GET /", Class::Read, Gives::Html, Body::None),
         page("GET /ui", Class::Read, Gives::Dashboard, Body::None),
         page("GET /ui/upload", Class::Read, Gives::Dashboard, Body::None),
-        page("POST /ui/upload", Class::Release, Gives::Dashboard, Body::FormWithWasm),
+        // A stranger must not fill the few seats for large forms.
+        Row { route: Route { permission: Permission::Administer, ..upload.route }, ..upload },
         page("GET /ui/{page:.*}", Class::Read, Gives::Dashboard, Body::None),
         page("POST /ui/{page:.*}", Class::Release, Gives::Dashboard, Body::Form),
     ]

@@ -14,12 +14,14 @@ use serde_json::{Value, json};
 pub(super) fn rows() -> Vec<Row> {
     vec![
         Route::new("GET /v1/clients", "clients", Permission::Operate, Class::Read)
+            .scoped()
             .mark(Mark::Paged)
             .about("List clients", "Those that hold or want anything.")
             .with([client_filter(), limit(), cursor(), consistency()])
             .gives::<wire::Page<'_, wire::ClientSummary<'_>>>()
             .to(clients::list),
         Route::new("GET /v1/domains", "domains", Permission::Read, Class::Read)
+            .scoped()
             .about(
                 "Get domain settings",
                 "Of one domain if it is named; otherwise a page of all that have any.",
@@ -69,6 +71,7 @@ pub(super) fn rows() -> Vec<Row> {
             Permission::Operate,
             Class::Release,
         )
+        .scoped()
         .about(
             "Force release a lock",
             "`drain` lets it run to its deadline, so that nobody overlaps; `now` lets the next \
@@ -92,6 +95,7 @@ pub(super) fn rows() -> Vec<Row> {
             .fails([(503, Code::Overloaded)])
             .to(backup::get),
         Route::new("GET /v1/audit", "audit", Permission::Operate, Class::Read)
+            .scoped()
             .mark(Mark::Paged)
             .about("List audit records", "Newest first.")
             .with([limit(), cursor()])

@@ -14,12 +14,14 @@ const CALL: [(u16, Code); 2] = [(422, Code::InvalidPolicy), (503, Code::PolicyUn
 pub(super) fn rows() -> Vec<Row> {
     let rehearse = |line, name| {
         one(line, name, Permission::Operate, Class::Read)
+            .scoped()
             .mark(Mark::NotWhileDraining)
             .with([version()])
             .fails(CALL)
     };
     let rebind = |line, name| {
-        change(line, name, Class::Release)
+        Route { permission: Permission::Operate, ..change(line, name, Class::Release) }
+            .scoped()
             .mark(Mark::NotWhileDraining)
             .with([if_match()])
             .fails([(412, Code::PreconditionFailed), (428, Code::PreconditionRequired)])
@@ -32,6 +34,7 @@ pub(super) fn rows() -> Vec<Row> {
             .gives::<wire::Page<'_, wire::Policy>>()
             .to(policies::list),
         one("GET /v1/policies/{name}", "policy", Permission::Read, Class::Read)
+            .scoped()
             .about("Get a policy", "Its versions, and their state on each node.")
             .gives::<wire::Policy>()
             .to(policies::get),
@@ -70,6 +73,7 @@ pub(super) fn rows() -> Vec<Row> {
             .gives::<wire::Page<'_, wire::Binding>>()
             .to(bindings::list),
         tagged(one("GET /v1/bindings/{name}", "binding", Permission::Read, Class::Read))
+            .scoped()
             .about("Get a binding", "With its earlier revisions.")
             .to(bindings::get),
         tagged(rebind("PUT /v1/bindings/{name}", "set-binding"))
@@ -97,6 +101,7 @@ pub(super) fn rows() -> Vec<Row> {
 
 fn list(line: &'static str, name: &'static str, summary: &'static str) -> Route {
     Route::new(line, name, Permission::Read, Class::Read)
+        .scoped()
         .mark(Mark::Paged)
         .about(summary, "In the order of their names.")
         .with([limit(), cursor()])

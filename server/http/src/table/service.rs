@@ -17,6 +17,7 @@ pub(super) fn rows() -> Vec<Row> {
         json!({ "type": "integer", "minimum": 1, "maximum": LIMIT_MAX, "default": LIMIT_DEFAULT });
     vec![
         Route::new("GET /v1/metrics/resources", "resource-metrics", Permission::Read, Class::Read)
+            .scoped()
             .revised(false)
             .mark(Mark::Paged)
             .about(
@@ -32,11 +33,13 @@ pub(super) fn rows() -> Vec<Row> {
             .gives_as(Gives::Json, |_| json!({ "type": "object" }))
             .to(openapi::get),
         Route::new("GET /v1/stats", "stats", Permission::Read, Class::Read)
+            .scoped()
             .here()
             .about("Statistics", "What there is, and how long requests take.")
             .gives::<wire::Stats<'_>>()
             .to(about::stats),
         Route::new("GET /v1/performance", "performance", Permission::Read, Class::Read)
+            .scoped()
             .here()
             .about(
                 "Latency over time",
@@ -55,6 +58,7 @@ pub(super) fn rows() -> Vec<Row> {
             .gives::<wire::Performance>()
             .to(telemetry::performance),
         Route::new("GET /v1/refusals", "refusals", Permission::Read, Class::Read)
+            .scoped()
             .here()
             .about(
                 "Refusals over time",
@@ -82,6 +86,7 @@ pub(super) fn rows() -> Vec<Row> {
             .gives::<wire::Gate>()
             .to(telemetry::gate),
         Route::new("GET /v1/attention", "attention", Permission::Read, Class::Read)
+            .scoped()
             .here()
             .mark(Mark::OnSurplus)
             .mark(Mark::Diagnosis)
@@ -118,9 +123,13 @@ pub(super) fn health() -> Vec<Row> {
                  for long.",
             )
             .to(health::ready_to_serve),
-        ops("GET /metrics", "metrics")
+        Route::new("GET /metrics", "metrics", Permission::Read, Class::Ops)
+            .here()
             .mark(Mark::OnSurplus)
-            .about("Metrics", "In the text format of Prometheus.")
+            .about(
+                "Metrics",
+                "In the text format of Prometheus. At `--ops-listen` it needs no credential.",
+            )
             .gives_as(Gives::Text, |_| json!({ "type": "string" }))
             .to(health::metrics),
     ]

@@ -108,9 +108,22 @@ impl Telemetry {
         }
     }
 
-    /// Counts every operation of a request that was refused as a whole.
-    pub(crate) fn refused(&self, body: &[u8], cause: &Cause<'_>) {
-        Subject::all_in(body).iter().for_each(|subject| self.recorder.refused(subject, cause));
+    /// Counts every operation of a request that was refused as a whole. A caller cannot put its names
+    /// among those of another scope.
+    pub(crate) fn refused(
+        &self,
+        body: &[u8],
+        cause: &Cause<'_>,
+        caller: Option<&crate::caller::Identity>,
+    ) {
+        for subject in Subject::all_in(body) {
+            let is_foreign = subject
+                .resource
+                .as_ref()
+                .zip(caller)
+                .is_some_and(|(it, caller)| !caller.scope.covers(it.as_str()));
+            self.recorder.refused(&if is_foreign { Subject::default() } else { subject }, cause);
+        }
     }
 
     /// `None` unless this node leads.

@@ -98,6 +98,12 @@ impl<'a> Cause<'a> {
         })
     }
 
+    /// The reason and the words of a 401 or a 403 that no policy gave.
+    pub(crate) fn denial(&self) -> Option<(&str, &str)> {
+        let is_denial = matches!(self.code, Code::Unauthenticated | Code::Forbidden);
+        is_denial.then(|| (self.reason.as_deref().unwrap_or_default(), &*self.detail))
+    }
+
     pub(crate) fn is_of_gate(&self) -> bool {
         matches!(self.code, Code::Shed | Code::Overloaded)
             && matches!(self.reason.as_deref(), Some("limit" | "domain" | "timeout"))

@@ -56,7 +56,14 @@ fn fill(settings: &RestoreSettings, digest: u128) -> Result<Restored, RestoreFai
     let mut reader = open(file).and_then(Reader::begin).map_err(refused)?;
     let (table, first) = read_state(&mut reader, digest).map_err(refused)?;
     // Refuse a bad floor before the slow import of the history.
-    let (restore, warnings) = floor.plan(&table, *hold_ms, &floor_note::beside(file))?;
+    let (restore, mut warnings) = floor.plan(&table, *hold_ms, &floor_note::beside(file))?;
+    if table.catalog().iter().any(|(key, _)| key.starts_with(crate::CREDENTIAL_KEYS)) {
+        warnings.push(
+            "credentials that were revoked after this backup are valid again: check `leasehold \
+             credential list` before clients can reach the node"
+                .to_owned(),
+        );
+    }
     let (term, index) = (reader.head.term, reader.head.index);
     let history = open_history(&unfinished(dir, history::FILE))?;
     let (mut intake, _) = history.begin_intake(index)?;

@@ -84,13 +84,17 @@ pub enum Topic {
     Telemetry = 1,
     /// What needs attention.
     Attention = 2,
+    /// Who was denied, and who comes without a credential.
+    Access = 3,
+    /// The version of the catalog.
+    Catalog = 4,
 }
 
 type Source = Box<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
 
 /// The source of this node's reports on each topic.
 #[derive(Clone, Default)]
-pub(crate) struct Sources(Arc<[OnceLock<Source>; 3]>);
+pub(crate) struct Sources(Arc<[OnceLock<Source>; 5]>);
 
 impl Sources {
     pub(crate) fn set(&self, topic: Topic, source: Source) {

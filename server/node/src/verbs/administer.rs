@@ -176,13 +176,19 @@ impl Node {
     /// Domains with settings of their own, by name, a page at a time.
     pub async fn domains(
         &self,
+        scope: &leasehold_core::Scope,
         after: Option<&str>,
         limit: usize,
     ) -> Result<AtRevision<Page<(Arc<str>, DomainSettings)>>, Failure> {
         self.confirm_read(false).await?;
         let table = self.table();
-        let slice = table.domains(after, limit);
-        let total = Some(table.domains_len() as u64);
+        let mut slice = table.domains(after, if scope.is_whole() { limit } else { usize::MAX });
+        slice.items.retain(|(name, _)| scope.covers_domain(name));
+        if slice.items.len() > limit {
+            slice.items.truncate(limit);
+            slice.next = slice.items.last().map(|(name, _)| Arc::clone(name));
+        }
+        let total = scope.is_whole().then(|| table.domains_len() as u64);
         let next = slice.next.map(|name| name.to_string());
         let value = Page { items: slice.items, next, total };
         Ok(AtRevision { value, revision: table.revision() })

@@ -21,6 +21,9 @@ pub struct CatalogAudit {
     pub target: Arc<str>,
 }
 
+/// The start of the catalog's keys for credentials.
+pub const CREDENTIAL_KEYS: &str = "credential/";
+
 impl Node {
     /// The version of [`Node::catalog`]; 0 before the first write. It never waits for the table.
     #[must_use]
@@ -58,10 +61,13 @@ impl Node {
 
     /// Fails with [`Failure::AboveLevel`] until all members know the catalog.
     pub fn check_catalog_level(&self) -> Result<(), Failure> {
-        match self.table().level() {
-            level @ ..Command::THIRD => Err(Failure::AboveLevel { needs: Command::THIRD, level }),
-            _ => Ok(()),
-        }
+        self.check_level(Command::THIRD)
+    }
+
+    /// Fails with [`Failure::AboveLevel`] until all members know this command version.
+    pub fn check_level(&self, needs: u16) -> Result<(), Failure> {
+        let level = self.table().level();
+        if level < needs { Err(Failure::AboveLevel { needs, level }) } else { Ok(()) }
     }
 
     /// Sets or, with `None`, removes keys if the version is as `expected`. The last write of a key

@@ -3,10 +3,10 @@
 use crate::answer::{AtRevision, Failure, Holder, Page};
 use crate::node::Node;
 use crate::runtime;
-use crate::storage::history::{Cursor, Filter, History};
+use crate::storage::history::{Cursor, Filter, History, Narrow};
 use leasehold_core::command::{Action, Administer, EndedHow, Metadata};
 use leasehold_core::outcome::{AuditResult, Grant, GrantRecord};
-use leasehold_core::{ClientId, LockTable, Piece, ResourceName, Token};
+use leasehold_core::{ClientId, LockTable, Piece, ResourceName, Scope, Token};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +20,8 @@ const AUDIT_PAGE: usize = 256;
 /// Which grants.
 #[derive(Debug, Clone, Default)]
 pub struct GrantsFilter {
+    /// Only of the resources in this scope.
+    pub scope: Scope,
     /// Only of this resource.
     pub resource: Option<ResourceName>,
     /// Only of this client.
@@ -30,7 +32,8 @@ pub struct GrantsFilter {
 
 impl GrantsFilter {
     fn takes(&self, grant: &Grant) -> bool {
-        self.resource.as_ref().is_none_or(|resource| grant.resource == *resource)
+        self.scope.covers(grant.resource.as_str())
+            && self.resource.as_ref().is_none_or(|resource| grant.resource == *resource)
             && self.client.as_ref().is_none_or(|client| grant.owner.client == *client)
             && self.at_ms.is_none_or(|at_ms| grant.granted_at_ms <= at_ms)
     }
@@ -228,9 +231,9 @@ impl Node {
         let (begun, mut records) = (runtime::now(), Vec::new());
         loop {
             let (index, room) = (filter.index(), limit - records.len());
-            let (client, at_ms) = (filter.client.clone(), filter.at_ms);
-            let read =
-                move |history: &History| history.page_where(&index, before, room, client, at_ms);
+            let GrantsFilter { scope, client, at_ms, .. } = filter.clone();
+            let narrow = Narrow { scope, client, at_ms };
+            let read = move |history: &History| history.page_where(&index, before, room, &narrow);
             let page = self.read_history(read).await?;
             records.extend(page.records);
             before = page.next;
@@ -326,7 +329,8 @@ fn live(
             (slice.items, slice.next.map(PageEnd::Of))
         }
         (_, None, None) => {
-            let slice = table.newest_grants(end.and_then(PageEnd::token), filter.at_ms, limit);
+            let mut slice = table.newest_grants(end.and_then(PageEnd::token), filter.at_ms, limit);
+            slice.items.retain(|grant| wanted(grant));
             (slice.items, slice.next.map(PageEnd::Live))
         }
     }

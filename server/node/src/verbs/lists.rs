@@ -6,10 +6,10 @@
 use crate::answer::{AtRevision, Failure, Holder, LeaseStatus, Page};
 use crate::node::Node;
 use crate::runtime;
-use leasehold_core::list::{ClientView, LeasesAfter, LockFilter, LocksAfter};
+use leasehold_core::list::{ClientView, Counted, LeasesAfter, LockFilter, LocksAfter, Slice};
 use leasehold_core::search::{LockOrder, LockSearch, SortKey};
 use leasehold_core::view::LockView;
-use leasehold_core::{ClientId, LeaseId, LockTable, Owner, Piece, Principal, ResourceName};
+use leasehold_core::{ClientId, LeaseId, LockTable, Owner, Piece, Principal, ResourceName, Scope};
 
 /// Index entries that a search reads while it holds the table.
 const SEARCH_STEP: usize = 500;
@@ -17,6 +17,8 @@ const SEARCH_STEP: usize = 500;
 /// Which locks are listed.
 #[derive(Debug, Clone, Default)]
 pub struct LocksFilter {
+    /// Only names in this scope.
+    pub scope: Scope,
     /// Only names that start with this.
     pub prefix: Option<String>,
     /// Only this domain.
@@ -62,6 +64,8 @@ pub struct LockSummary {
 /// Which leases are listed.
 #[derive(Debug, Clone, Default)]
 pub struct LeasesFilter {
+    /// Only leases with something in this scope, and nothing outside of it.
+    pub scope: Scope,
     /// Only leases of this client.
     pub client: Option<ClientId>,
     /// How many a page has at most.
@@ -85,6 +89,8 @@ pub struct ClientStatus {
 /// Which clients are listed.
 #[derive(Debug, Clone, Default)]
 pub struct ClientsFilter {
+    /// Only clients with something in this scope, and nothing outside of it.
+    pub scope: Scope,
     /// Only this label, under whatever principal.
     pub client: Option<ClientId>,
     /// How many a page has at most.
@@ -117,6 +123,7 @@ impl LocksFilter {
 
     fn filter(self) -> LockFilter {
         LockFilter {
+            scope: self.scope,
             prefix: self.prefix,
             domain: self.domain,
             client: self.client,
@@ -256,6 +263,54 @@ impl Node {
         }
     }
 
+    /// Counts the locks of a scope. It takes a step for every few hundred.
+    pub async fn count(&self, scope: Scope) -> Counted {
+        let (mut filter, mut counts) =
+            (LockFilter { scope, ..Default::default() }, Counted::default());
+        self.read_in_steps(|table| {
+            filter.after = table.count(&filter, SEARCH_STEP, &mut counts);
+            filter.after.is_none().then_some(())
+        })
+        .await;
+        counts
+    }
+
+    /// Whether a lease has something in `scope`, and nothing outside of it.
+    #[must_use]
+    pub fn is_lease_within(&self, lease: LeaseId, scope: &Scope) -> bool {
+        self.table().is_lease_within(lease, scope)
+    }
+
+    /// Whether a lease is anonymous, and has something outside of `scope`.
+    #[must_use]
+    pub fn is_lease_beyond(&self, lease: LeaseId, scope: &Scope) -> bool {
+        self.table().is_lease_beyond(lease, scope)
+    }
+
+    /// A page of the items of `list` that are in a scope. A cursor names its item, so the page ends
+    /// at one of those.
+    async fn page_within<T, K: Clone>(
+        &self,
+        (scope, mut after, limit): (&Scope, Option<K>, usize),
+        list: impl Fn(&LockTable, Option<K>, usize) -> Slice<T, K>,
+        is_within: impl Fn(&LockTable, &T) -> bool,
+    ) -> AtRevision<Slice<T, K>> {
+        let mut items = Vec::new();
+        self.read_in_steps(|table| {
+            if scope.is_whole() {
+                return Some(list(table, after.take(), limit));
+            }
+            (0..SEARCH_STEP / 10).find_map(|_| {
+                let one = list(table, after.take(), 1);
+                items.extend(one.items.into_iter().filter(|item| is_within(table, item)));
+                after = one.next;
+                let is_done = after.is_none() || items.len() >= limit;
+                is_done.then(|| Slice { items: std::mem::take(&mut items), next: after.clone() })
+            })
+        })
+        .await
+    }
+
     /// A page of leases, without their grants and tickets.
     pub async fn leases(
         &self,
@@ -263,14 +318,18 @@ impl Node {
         stale: bool,
     ) -> Result<AtRevision<Page<LeaseStatus>>, Failure> {
         self.confirm_read(stale).await?;
-        let table = self.table();
-        let slice = table.leases(filter.client.as_ref(), filter.after, filter.limit);
-        let (revision, total) = (table.revision(), table.counts().leases as u64);
-        drop(table);
+        let LeasesFilter { scope, client, limit, after } = &filter;
+        let list = |table: &LockTable, after, limit| table.leases(client.as_ref(), after, limit);
+        let AtRevision { value: slice, revision } = self
+            .page_within((scope, *after, *limit), list, |table, it| {
+                table.is_lease_within(it.id, scope)
+            })
+            .await;
+        let total = self.table().counts().leases as u64;
         let value = Page {
             items: slice.items.into_iter().map(|view| self.lease_status(view)).collect(),
             next: slice.next.map(write_leases),
-            total: filter.client.is_none().then_some(total),
+            total: (client.is_none() && scope.is_whole()).then_some(total),
         };
         Ok(AtRevision { value, revision })
     }
@@ -292,14 +351,19 @@ impl Node {
         stale: bool,
     ) -> Result<AtRevision<Page<ClientStatus>>, Failure> {
         self.confirm_read(stale).await?;
-        let table = self.table();
-        let slice = table.clients(filter.client.as_ref(), filter.after.as_ref(), filter.limit);
-        let (revision, total) = (table.revision(), table.clients_total() as u64);
-        drop(table);
+        let ClientsFilter { scope, client, limit, after } = filter;
+        let list = |table: &LockTable, after: Option<Owner>, limit| {
+            table.clients(client.as_ref(), after.as_ref(), limit)
+        };
+        let is_within =
+            |table: &LockTable, it: &ClientView| table.is_owner_within(&it.owner, &scope);
+        let AtRevision { value: slice, revision } =
+            self.page_within((&scope, after, limit), list, is_within).await;
+        let total = self.table().clients_total() as u64;
         let value = Page {
             items: slice.items.into_iter().map(|view| self.client_status(view)).collect(),
             next: slice.next.as_ref().map(write_owner),
-            total: filter.client.is_none().then_some(total),
+            total: (client.is_none() && scope.is_whole()).then_some(total),
         };
         Ok(AtRevision { value, revision })
     }

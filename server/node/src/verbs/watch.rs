@@ -8,6 +8,7 @@ use crate::change::{Change, WatchFilter};
 use crate::node::Node;
 use crate::runtime;
 use crate::storage::history::{Idle, Next};
+use leasehold_core::Scope;
 use tokio::sync::watch;
 
 /// Changes per read.
@@ -18,6 +19,7 @@ const STEP: usize = 512;
 pub struct Watch {
     node: Node,
     filter: WatchFilter,
+    scope: Scope,
     /// Every change up to this revision was delivered or filtered out.
     at: u64,
     /// A gap to deliver first.
@@ -51,11 +53,25 @@ impl Node {
         let from = from.unwrap_or(newest);
         // A future revision comes from another cluster or from before a restore.
         let gap = (from > newest).then_some((from, newest));
-        Ok(Watch { node: self.clone(), filter, at: from.min(newest), gap, news, idle: None })
+        Ok(Watch {
+            node: self.clone(),
+            filter,
+            scope: Scope::default(),
+            at: from.min(newest),
+            gap,
+            news,
+            idle: None,
+        })
     }
 }
 
 impl Watch {
+    /// Leaves out what is not in `scope`.
+    #[must_use]
+    pub fn within(self, scope: Scope) -> Self {
+        Self { scope, ..self }
+    }
+
     /// The revision to resume from: every change up to it was delivered or filtered out.
     #[must_use]
     pub fn position(&self) -> u64 {
@@ -100,7 +116,9 @@ impl Watch {
                     self.at = last;
                     // Now, because on a busy node it is behind again after any await.
                     self.try_idle();
-                    changes.retain(|change| self.filter.takes(change));
+                    changes.retain(|change| {
+                        self.filter.takes(change) && change.is_within(&self.scope)
+                    });
                     if !changes.is_empty() {
                         return Ok(Watched::Changes(changes));
                     }

@@ -12,7 +12,7 @@ fn a_deleted_policy_leaves_nothing_behind() -> Test {
     let code = Arc::downgrade(&node.policies.load(&guest::allow()).expect("it is known"));
     node.has_metric("compile_seconds_count 1");
     let older = node.store.0.clone();
-    node.store.apply(|c| c.unbind("p"))?;
+    node.store.apply(|c| c.unbind("p", &author()))?;
     node.store.apply(|c| c.delete_version("p", 1))?;
     node.sync();
     node.policies.sync(older);

@@ -4,7 +4,8 @@ use super::*;
 use leasehold_wire::{Backtested, TestPolicy};
 
 fn backtest(node: &Node, version: u64, body: Value) -> Result<Backtested, Refusal> {
-    node.policies.backtest("p", version, serde_json::from_value(body).expect("a back-test"))
+    node.policies
+        .backtest("p", version, serde_json::from_value(body).expect("a back-test"), |_| true)
 }
 
 #[test]

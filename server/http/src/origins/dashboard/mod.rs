@@ -8,19 +8,20 @@ use crate::request::{Request, head};
 use crate::route::Serves;
 use crate::trace::TraceContext;
 use actix_http::RequestHead;
-use actix_web::http::header::{HeaderName, HeaderValue};
+use actix_web::http::header::{CONTENT_TYPE, HeaderName, HeaderValue, SET_COOKIE};
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream;
-use leasehold_node::Node;
 use leasehold_web as web;
 use leasehold_wire::{Problem, Time};
 
 /// Calls the API with the role and the address of the browser, within the trace of its page.
 pub(crate) struct Visitor<'a> {
-    pub(crate) app: &'a App,
-    pub(crate) caller: Caller,
-    pub(crate) trace: TraceContext,
+    app: &'a App,
+    caller: Caller,
+    trace: TraceContext,
+    /// The last problem that kept the visitor out.
+    denial: parking_lot::Mutex<Option<Bytes>>,
 }
 
 /// Answers a browser.
@@ -33,7 +34,12 @@ pub(super) fn page<'a>(app: &'a App, request: &Request<'_>) -> LocalBoxFuture<'a
         headers: head.headers.iter().map(|(name, value)| to_text(name, value)).collect(),
         body: body.clone(),
     };
-    let visitor = Visitor { app, caller: caller.clone(), trace: *trace };
+    let visitor = Visitor::new(app, caller.clone(), *trace);
+    // A page that refreshes itself shows nobody's presence.
+    let cookie = app
+        .access
+        .use_session(&head.headers)
+        .filter(|_| !head.headers.contains_key("leasehold-refresh"));
     let is_below = route.path.starts_with("/ui/");
     Box::pin(async move {
         if !is_below {
@@ -41,14 +47,19 @@ pub(super) fn page<'a>(app: &'a App, request: &Request<'_>) -> LocalBoxFuture<'a
             return Ok(Answer::of_parts(302, &[("location", "ui/")], Bytes::new()));
         }
         let web::Response { status, headers, body } = web::respond(asked, &visitor).await;
-        Ok(Answer::of_parts(status, &headers, body))
+        let denial = visitor.denial.lock().take().filter(|_| status >= 400);
+        let answer = Answer { denial, ..Answer::of_parts(status, &headers, body) };
+        let is_page =
+            answer.header(&CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
+        let cookie = cookie.filter(|_| is_page && answer.header(&SET_COOKIE).is_none());
+        Ok(answer.with_cookie(cookie))
     })
 }
 
 /// Turns the answer with a problem into a page. Its status and other headers stay.
-pub(super) fn show_problem(node: &Node, path: &str, answer: Answer) -> Answer {
+pub(super) fn show_problem(app: &App, path: &str, answer: Answer) -> Answer {
     let Ok(problem) = serde_json::from_slice::<Problem<'_>>(answer.whole()) else { return answer };
-    let page = web::refusal(path, &problem, Time(node.wall_clock_ms()));
+    let page = web::refusal(path, &problem, cluster_name(app), Time(app.node.wall_clock_ms()));
     let mut page = Answer::of_parts(answer.status.as_u16(), &page.headers, page.body);
     let mut others = answer.headers;
     others.retain(|(name, _)| page.header(name).is_none());
@@ -70,6 +81,11 @@ impl web::Api for Visitor<'_> {
                     since,
                 )
             });
+            // A page also reads what its visitor may not see, and leaves that out.
+            let is_own = request.method != "GET" || request.path == "/v1/whoami";
+            if is_own && matches!(answer.status.as_u16(), 401 | 403) {
+                *self.denial.lock() = Some(Bytes::copy_from_slice(answer.whole()));
+            }
             web::Response {
                 status: answer.status.as_u16(),
                 headers: answer.headers.iter().map(|(name, value)| to_text(name, value)).collect(),
@@ -78,13 +94,21 @@ impl web::Api for Visitor<'_> {
         })
     }
 
+    fn cluster_name(&self) -> String {
+        cluster_name(self.app)
+    }
+
     fn now(&self) -> Time {
         Time(self.app.node.wall_clock_ms())
     }
 }
 
-impl Visitor<'_> {
-    async fn enter(&self, request: &web::Request) -> Answered {
+impl<'a> Visitor<'a> {
+    pub(crate) fn new(app: &'a App, caller: Caller, trace: TraceContext) -> Self {
+        Self { app, caller, trace, denial: parking_lot::Mutex::new(None) }
+    }
+
+    pub(super) async fn enter(&self, request: &web::Request) -> Answered {
         let web::Request { method, path, query, headers, body } = request;
         let head: RequestHead = head::of_call(method, &format!("{path}?{query}"), headers)?;
         let found = self.app.find(Serves::Calls, &head);
@@ -98,6 +122,15 @@ impl Visitor<'_> {
         let chunks = &mut stream::iter([Ok(body.clone())]);
         door::enter(self.app, arrival, chunks, |_| true, door::no_pages).await
     }
+}
+
+fn cluster_name(app: &App) -> String {
+    let by_id = || {
+        app.node
+            .cluster()
+            .map_or_else(|| "Cluster".to_owned(), |id| format!("Cluster {:.8}", id.to_string()))
+    };
+    app.settings.access.cluster_name.clone().unwrap_or_else(by_id)
 }
 
 fn to_text(name: &HeaderName, value: &HeaderValue) -> (String, String) {

@@ -1,7 +1,7 @@
 //! The dashboard behind the real router, with a real node.
 
 use super::*;
-use crate::caller::{Caller, Role};
+use crate::caller::{Caller, Identity};
 use crate::origins::socket::Listener;
 use crate::request::upload::FORM_MAX;
 use crate::testing::{Alone, Leader, PATIENCE, PeerEvent, Response, alone, exchange, starting};
@@ -103,8 +103,12 @@ async fn beyond_the_bound_on_pages_actions_and_assets_are_served() {
 async fn a_call_passes_the_checks_of_the_api_before_it_is_forwarded() {
     let mut alone = alone(Leader::Fails(2, Failure::OutcomeUnknown { request_id: None })).await;
     let context = TraceContext::root(0.0);
-    let call = async |role, query: &str, tag: &str, size| {
-        let caller = Caller { role: Role::parse(role).expect("a role"), ..Caller::anonymous() };
+    let call = async |role: &str, query: &str, tag: &str, size| {
+        let caller: Caller = Identity {
+            role: role.parse().expect("a role"),
+            ..Identity::clone(&Caller::anonymous())
+        }
+        .into();
         let request = web::Request {
             method: "PUT".into(),
             path: "/v1/bindings/b".into(),
@@ -112,7 +116,7 @@ async fn a_call_passes_the_checks_of_the_api_before_it_is_forwarded() {
             headers: vec![("if-match".into(), tag.into())],
             body: vec![b' '; size].into(),
         };
-        let response = Visitor { app: &alone.app, caller, trace: context }.call(request).await;
+        let response = Visitor::new(&alone.app, caller, context).call(request).await;
         serde_json::from_slice::<Problem<'_>>(&response.body).expect("a problem").code
     };
     assert_eq!(call("client", "", "*", 2).await, Code::Forbidden);

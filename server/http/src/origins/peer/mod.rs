@@ -1,17 +1,20 @@
 //! Requests that other nodes have forwarded.
 
+use super::dashboard::Visitor;
 use crate::app::App;
-use crate::caller::{Caller, Role};
+use crate::caller::{Basis, Caller, Identity};
 use crate::door::{self, Arrival, Origin};
 use crate::failure::Fault;
 use crate::request::{Request, head};
 use crate::route::Serves;
-use crate::trace::TraceId;
+use crate::trace::{TraceContext, TraceId};
 use actix_http::RequestHead;
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream;
 use leasehold_core::Principal;
 use leasehold_node::{AnswerForwarded, Call, Failure, Forwarded, ForwardedAnswer};
+use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
@@ -26,6 +29,22 @@ impl AnswerForwarded for Peers {
         }
     }
 
+    fn join(&self, from: SocketAddr, body: Bytes) -> BoxFuture<'static, Bytes> {
+        let app = self.0.upgrade();
+        Box::pin(async move {
+            let Some(app) = app else { return Bytes::new() };
+            let caller = Caller {
+                source: Some(from),
+                ..Identity::new(Principal::service(), Basis::Trust).into()
+            };
+            let (method, path) = ("POST".to_owned(), "/v1/cluster/add".to_owned());
+            let request = leasehold_web::Request { method, path, body, ..Default::default() };
+            let answered =
+                Visitor::new(&app, caller, TraceContext::root(0.0)).enter(&request).await;
+            answered.unwrap_or_else(|fault| fault.answer(TraceId::random())).into_whole()
+        })
+    }
+
     fn failed(&self, failure: Failure) -> ForwardedAnswer {
         Fault::from(failure).answer(TraceId::random()).into()
     }
@@ -36,7 +55,7 @@ async fn answer(app: Arc<App>, forwarded: Forwarded) -> ForwardedAnswer {
     let Forwarded { method, target, body, elapsed, remaining, .. } = &forwarded;
     let (now, path) = (Instant::now(), target.split('?').next().unwrap_or_default());
     let refuse = |fault, trace| door::refusal(&app, fault, trace, method, path, now);
-    let Some((head, caller)) = read(&forwarded) else {
+    let Some((head, caller)) = read(&app, &forwarded) else {
         // A peer forwards only what it has parsed, so this is a bug in one of the two nodes.
         let fault = Fault::internal("a request from another node cannot be read".to_owned());
         return refuse(fault, TraceId::random()).into();
@@ -69,12 +88,12 @@ async fn answer(app: Arc<App>, forwarded: Forwarded) -> ForwardedAnswer {
     answer.into()
 }
 
-fn read(forwarded: &Forwarded) -> Option<(RequestHead, Caller)> {
+fn read(app: &App, forwarded: &Forwarded) -> Option<(RequestHead, Caller)> {
     let Forwarded { method, target, headers, principal, role, source, .. } = forwarded;
     let mut head = head::of_call(method, target, headers).ok()?;
     head.peer_addr = *source;
-    let (principal, role) = (Principal::parse(principal).ok()?, Role::parse(role)?);
-    Some((head, Caller { principal, role, source: *source }))
+    let caller = app.access.of_peer(principal, role)?.unwrap_or_else(Caller::stranger);
+    Some((head, Caller { source: *source, ..caller }))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The calling end of a peer connection. It connects on first use and again after a failure.
 
 use super::append_age::LeaderSide;
-use super::{Frames, HANDSHAKE_WITHIN, Identity, PROTOCOLS, framed};
+use super::{Frames, HANDSHAKE_WITHIN, Identity, Link, PROTOCOLS, framed};
 use crate::codec::{
     self, AppendTiming, DecodeError, Hello, MembershipView, NodeInfo, Reply, SessionMessage,
     Unwelcome, Welcome,
@@ -14,7 +14,6 @@ use futures_util::{SinkExt as _, StreamExt as _};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpStream;
 
 /// The delay between attempts at successive addresses of a peer.
 const HEAD_START: Duration = Duration::from_millis(100);
@@ -56,6 +55,22 @@ pub(crate) enum PeerError {
     Unable { address: String, why: String },
     #[error("{address} answered another question")]
     OtherAnswer { address: String },
+}
+
+impl PeerError {
+    /// Callers take any failure for a node that is down, so a wrong key is logged here.
+    fn noted(self) -> Self {
+        let is_of_key = match &self {
+            Self::Connect { cause, .. } | Self::Broken { cause, .. } => {
+                cause.kind() == io::ErrorKind::PermissionDenied
+            }
+            other => matches!(other, Self::Unwelcome { why: Unwelcome::NoKey, .. }),
+        };
+        if is_of_key {
+            super::link::warn(format_args!("{}", leasehold_util::error_chain(&self)));
+        }
+        self
+    }
 }
 
 /// Calls one peer over at most one connection.
@@ -163,7 +178,9 @@ impl PeerClient {
                     failed = Some((nth, cause));
                 }
                 Some(_) => {}
-                None => return Err(failed.map_or_else(|| self.nowhere(), |(_, cause)| cause)),
+                None => {
+                    return Err(failed.map_or_else(|| self.nowhere(), |(_, cause)| cause.noted()));
+                }
             }
         };
         drop(trying);
@@ -186,13 +203,12 @@ impl PeerClient {
 
     /// Resolves the name at every attempt, because the peer may have moved.
     async fn connect_at(&self, address: String) -> Result<Greeted, PeerError> {
-        let stream =
-            runtime::timeout_at(runtime::now() + CONNECT_WITHIN, TcpStream::connect(&address));
-        let frames =
-            match stream.await.unwrap_or(Err(io::ErrorKind::TimedOut.into())).and_then(framed) {
-                Ok(frames) => frames,
-                Err(cause) => return Err(PeerError::Connect { address, cause }),
-            };
+        let link = Link::dial(&address, &self.us.keys);
+        let link = runtime::timeout_at(runtime::now() + CONNECT_WITHIN, link).await;
+        let frames = match link.unwrap_or(Err(io::ErrorKind::TimedOut.into())) {
+            Ok(link) => framed(link),
+            Err(cause) => return Err(PeerError::Connect { address, cause }),
+        };
         let mut connection = Connection { frames, address, appends: LeaderSide::default() };
         let greeting = async {
             let hello = Hello { probe: self.probe, ..self.us.hello(self.peer) };

@@ -29,6 +29,7 @@ type RaftMetrics = WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
 
 pub(crate) struct Identity {
     id: u64,
+    pub(super) keys: super::link::Keys,
     info: RwLock<NodeInfo>,
     founders: Option<u32>,
     /// The addresses from `--peers`, by id.
@@ -101,6 +102,7 @@ impl Identity {
         let founders = peers.and_then(founders_checksum);
         Self {
             id: config.id,
+            keys: config.keys.clone(),
             info: RwLock::new(info),
             founders,
             addresses: peers.map(|peers| peers.founders.clone()).unwrap_or_default(),

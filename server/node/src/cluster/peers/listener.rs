@@ -3,7 +3,7 @@
 use super::copies::find_twin;
 use super::identity::Caller;
 use super::serve::serve;
-use super::{HANDSHAKE_WITHIN, Identity, framed};
+use super::{HANDSHAKE_WITHIN, Identity, Link, framed};
 use crate::cluster::reporter::{Reporter, Sources};
 use crate::cluster::staleness::Contact;
 use crate::cluster::vote_guard::VoteGuard;
@@ -16,6 +16,7 @@ use crate::storage::state::Shared;
 use bytes::Bytes;
 use futures_util::{SinkExt as _, StreamExt as _};
 use std::io;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,18 +80,17 @@ async fn accept(listener: TcpListener, host: Host, stop: watch::Receiver<bool>) 
                 continue;
             }
         };
-        let seat = seats.clone().try_acquire_owned().ok();
-        let (host, stop) = (host.clone(), stop.clone());
+        let (host, seats, stop) = (host.clone(), Arc::clone(&seats), stop.clone());
         // Inline, so that the log's thread answers an append as soon as it is synced.
         runtime::inline::spawn(async move {
-            let full = seat.is_none();
             tokio::select! {
-                ended = connection(stream, host, full) => if let Err(why) = ended {
-                    tracing::debug!(%from, %why, "a peer's connection ended");
+                ended = connection(stream, from, host, &seats) => match ended {
+                    Err(why) if why.kind() == io::ErrorKind::PermissionDenied => super::link::warn(format_args!("a peer without the cluster key was turned away from {from}: {why}")),
+                    Err(why) => tracing::debug!(%from, %why, "a peer's connection ended"),
+                    Ok(()) => {}
                 },
                 () = stopped(stop) => {}
             }
-            drop(seat);
         });
     }
 }
@@ -100,12 +100,34 @@ async fn stopped(mut stop: watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-async fn connection(stream: TcpStream, host: Host, full: bool) -> io::Result<()> {
-    let mut frames = framed(stream)?;
-    let first = runtime::timeout_at(runtime::now() + HANDSHAKE_WITHIN, frames.next()).await;
-    let Some(Some(first)) = first else { return Err(io::ErrorKind::TimedOut.into()) };
-    let hello = codec::decode_hello(&first?).map_err(io::Error::other)?;
-    let mut judged = if full { Err(Unwelcome::Full) } else { host.us.judge(&hello) };
+async fn connection(
+    socket: TcpStream,
+    from: SocketAddr,
+    host: Host,
+    seats: &Semaphore,
+) -> io::Result<()> {
+    let opening = async {
+        let mut frames = framed(Link::accept(socket, &host.us.keys).await?);
+        let first = frames.next().await.ok_or(io::ErrorKind::UnexpectedEof)??;
+        io::Result::Ok((frames, first))
+    };
+    let opened = runtime::timeout_at(runtime::now() + HANDSHAKE_WITHIN, opening).await;
+    let (mut frames, first) = opened.ok_or(io::ErrorKind::TimedOut)??;
+    if !frames.get_ref().is_accepted() {
+        frames
+            .send(Bytes::from(codec::encode_welcome(&Welcome::Refused(Unwelcome::NoKey))))
+            .await?;
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, "it speaks no TLS"));
+    }
+    // Only now, so that strangers take none.
+    let seat = seats.try_acquire();
+    if frames.get_ref().asks_to_join() {
+        let answers =
+            host.answers.get().filter(|_| seat.is_ok()).ok_or(io::ErrorKind::ResourceBusy)?;
+        return frames.send(answers.join(from, first.freeze()).await).await;
+    }
+    let hello = codec::decode_hello(&first).map_err(io::Error::other)?;
+    let mut judged = if seat.is_err() { Err(Unwelcome::Full) } else { host.us.judge(&hello) };
     if judged.is_ok() && !hello.probe {
         match find_twin(&host.us, &hello).await? {
             Some(twin) => judged = Err(twin),

@@ -3,6 +3,7 @@
 //! | file | holds |
 //! | --- | --- |
 //! | `identity` | this node's identity; which callers it trusts |
+//! | `link` | the TLS below the frames |
 //! | `copies` | two processes under one identity |
 //! | `client` | the calling end: dialling, handshake, requests |
 //! | `listener`, `serve` | the serving end |
@@ -25,6 +26,7 @@ mod bodies;
 mod client;
 mod copies;
 mod identity;
+mod link;
 mod listener;
 mod network;
 mod serve;
@@ -33,13 +35,13 @@ mod snapshot;
 
 pub(crate) use client::{PeerClient, PeerError};
 pub(crate) use identity::{Identity, member_of};
+pub use link::ask_to_join;
 pub(crate) use listener::{Host, PeerListener};
 pub(crate) use network::Peers;
 pub(crate) use session::Forwarder;
 
-use std::io;
+use link::Link;
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
 /// The oldest and newest protocol version of this binary.
@@ -48,12 +50,11 @@ const PROTOCOLS: (u16, u16) = (1, 1);
 const FRAME_BYTES_MAX: usize = 320 << 10;
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 
-type Frames = Framed<TcpStream, LengthDelimitedCodec>;
+type Frames = Framed<Link, LengthDelimitedCodec>;
 
-fn framed(stream: TcpStream) -> io::Result<Frames> {
-    stream.set_nodelay(true)?;
+fn framed(link: impl Into<Link>) -> Frames {
     let codec = LengthDelimitedCodec::builder().max_frame_length(FRAME_BYTES_MAX).new_codec();
-    Ok(Framed::new(stream, codec))
+    Framed::new(link.into(), codec)
 }
 
 #[cfg(test)]

@@ -337,7 +337,7 @@ mod tests {
     /// Accepts a handshake as an empty node.
     async fn greet(listener: tokio::net::TcpListener) -> Frames {
         let (stream, _) = listener.accept().await.expect("somebody calls");
-        let mut frames = framed(stream).expect("tuned");
+        let mut frames = framed(stream);
         frames.next().await.expect("a greeting").expect("a frame");
         let info = samples::hello().caller;
         let membership_view = MembershipView { empty: true, cluster: None, member: false };

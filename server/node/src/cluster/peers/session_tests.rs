@@ -11,6 +11,10 @@ use tokio::net::{TcpListener, TcpStream};
 struct Echo;
 
 impl AnswerForwarded for Echo {
+    fn join(&self, _: std::net::SocketAddr, body: Bytes) -> BoxFuture<'static, Bytes> {
+        Box::pin(std::future::ready(body))
+    }
+
     fn answer(&self, request: Forwarded) -> BoxFuture<'static, ForwardedAnswer> {
         let long = request.target == "/long";
         let body = if long { vec![0; BODY_BYTES_MAX as usize + 1].into() } else { request.body };
@@ -53,7 +57,7 @@ impl Follower {
         let address = listener.local_addr().expect("bound");
         let ours = TcpStream::connect(address).await.expect("it listens");
         let (theirs, _) = listener.accept().await.expect("it was asked");
-        let (frames, theirs) = (framed(ours).expect("tuned"), framed(theirs).expect("tuned"));
+        let (frames, theirs) = (framed(ours), framed(theirs));
         let serving = serve(theirs, Arc::new(Echo), metrics.clone());
         tokio::spawn(async move { drop(serving.await) });
         Self { frames, metrics }
@@ -151,6 +155,10 @@ async fn a_leader_that_takes_no_session_was_sent_nothing() {
 struct Slow(mpsc::Sender<oneshot::Sender<()>>);
 
 impl AnswerForwarded for Slow {
+    fn join(&self, _: std::net::SocketAddr, body: Bytes) -> BoxFuture<'static, Bytes> {
+        Box::pin(std::future::ready(body))
+    }
+
     fn answer(&self, request: Forwarded) -> BoxFuture<'static, ForwardedAnswer> {
         let arrivals = self.0.clone();
         Box::pin(async move {

@@ -108,6 +108,9 @@ pub(crate) enum Unwelcome {
     /// The caller has committed addresses that this cluster never had.
     #[error("the calling node has the data of a copy of the cluster")]
     Forked,
+    /// The caller speaks no TLS.
+    #[error("it takes only peers with the cluster key: give this node its --cluster-key-file")]
+    NoKey,
 }
 
 pub(crate) fn encode_hello(hello: &Hello) -> Vec<u8> {

@@ -40,7 +40,7 @@ pub(crate) use idle::Idle;
 pub(crate) use intake::{Intake, IntakeError};
 pub(crate) use journal::{Audited, Next};
 pub(crate) use outgoing::{Outgoing, Parcel, Reach};
-pub(crate) use page::{Cursor, Filter};
+pub(crate) use page::{Cursor, Filter, Narrow};
 
 use crate::change::{Change, WatchFilter};
 use crate::storage::fatal::{Fatal, StorageFault};

@@ -10,7 +10,7 @@ use crate::storage::fatal::{AnyError, StorageFault};
 use leasehold_core::command::Mode;
 use leasehold_core::outcome::GrantRecord;
 use leasehold_core::{ClientId, Principal, ResourceName};
-use narrow::Narrow;
+pub(crate) use narrow::Narrow;
 use std::fmt;
 use std::sync::Arc;
 
@@ -115,19 +115,17 @@ impl History {
         before: Option<Cursor>,
         limit: usize,
     ) -> Result<HistoryPage, StorageFault> {
-        self.page_where(filter, before, limit, None, None)
+        self.page_where(filter, before, limit, &Narrow::default())
     }
 
-    /// Like [`History::page`], but only grants of `client` that were valid at `at_ms`.
+    /// Like [`History::page`], but only grants that `narrow` takes.
     pub(crate) fn page_where(
         &self,
         filter: &Filter,
         before: Option<Cursor>,
         limit: usize,
-        client: Option<ClientId>,
-        at_ms: Option<u64>,
+        narrow: &Narrow,
     ) -> Result<HistoryPage, StorageFault> {
-        let narrow = &Narrow { client, at_ms };
         let limit = limit.max(1);
         // Memory first: a record that moves to the file meanwhile is seen twice, never missed.
         let mut records = self.pending_matches(filter, before, limit, narrow);

@@ -52,8 +52,14 @@ fn all_pages(
 ) -> Vec<u64> {
     let (mut tokens, mut before) = (Vec::new(), None);
     loop {
-        let page =
-            history.page_where(filter, before, limit, client.cloned(), at_ms).expect("readable");
+        let page = history
+            .page_where(
+                filter,
+                before,
+                limit,
+                &super::Narrow { client: client.cloned(), at_ms, ..Default::default() },
+            )
+            .expect("readable");
         assert!(page.records.len() <= limit);
         tokens.extend(page.records.iter().map(|record| record.grant.token.0));
         let Some(next) = page.next else { return tokens };
@@ -153,7 +159,9 @@ fn the_first_page_finds_a_holder_among_many_other_grants() {
         (Filter::Resource(resource("r")), None, Some(many)),
         (Filter::EndedAfter(many), None, Some(many)),
     ] {
-        let page = history.page_where(&filter, None, 100, client, at_ms).expect("readable");
+        let page = history
+            .page_where(&filter, None, 100, &super::Narrow { client, at_ms, ..Default::default() })
+            .expect("readable");
         assert_eq!((page.records, page.next), (vec![one(many)], None), "{filter:?} {at_ms:?}");
     }
 }

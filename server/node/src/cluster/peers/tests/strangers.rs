@@ -61,7 +61,7 @@ async fn a_stranger_that_asks_nothing_keeps_no_place() {
     let mut cluster = Cluster::of(1).await;
     let stranger = open(&cluster.newcomer()).await;
     let connected = TcpStream::connect(&cluster.founders[&1]).await.expect("it listens");
-    let mut frames = framed(connected).expect("tuned");
+    let mut frames = framed(connected);
     let hello = codec::encode_hello(&stranger.inner.replica.identity.hello(1));
     frames.send(Bytes::from(hello)).await.expect("it is there");
     let heard = frames.next().await.expect("it is greeted").expect("a frame");
@@ -124,7 +124,7 @@ async fn a_peer_that_sends_much_and_reads_late_is_answered() {
     let leader = cluster.leader().await;
     let to = *cluster.nodes.keys().find(|id| **id != leader).expect("three nodes");
     let connected = TcpStream::connect(&cluster.founders[&to]).await.expect("it listens");
-    let mut frames = framed(connected).expect("tuned");
+    let mut frames = framed(connected);
     let node = &cluster.nodes[&leader];
     let hello = codec::encode_hello(&node.inner.replica.identity.hello(to));
     frames.send(Bytes::from(hello)).await.expect("it is there");

@@ -174,7 +174,7 @@ fn hello(node: &Node) -> Hello {
 /// Sends a first frame and returns the node's response.
 async fn answer(address: &str, first: Vec<u8>) -> Option<Welcome> {
     let stream = TcpStream::connect(address).await.expect("it listens");
-    let mut frames = framed(stream).expect("a socket");
+    let mut frames = framed(stream);
     frames.send(Bytes::from(first)).await.expect("it is open");
     let bytes = frames.next().await?.ok()?;
     Some(codec::decode_welcome(&bytes).expect("an answer"))
@@ -208,7 +208,7 @@ async fn a_protocol_that_was_not_offered_is_refused() {
     let address = peer.local_addr().expect("bound").to_string();
     let answering = async {
         let (stream, _) = peer.accept().await.expect("it calls");
-        let mut frames = framed(stream).expect("a socket");
+        let mut frames = framed(stream);
         frames.next().await.expect("a hello").expect("whole");
         let Some(Welcome::Protocol { info, membership_view, .. }) =
             answer(&cluster.founders[&1], codec::encode_hello(&hello(node))).await

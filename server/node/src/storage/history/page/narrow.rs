@@ -6,23 +6,27 @@
 use crate::codec;
 use crate::storage::fatal::AnyError;
 use crate::storage::history::tables::{Partition, client_key};
-use leasehold_core::ClientId;
 use leasehold_core::outcome::GrantRecord;
+use leasehold_core::{ClientId, Scope};
 use redb::ReadableTable as _;
 use std::ops::Range;
 
 /// Conditions in addition to the one that selects the index.
-pub(super) struct Narrow {
+#[derive(Default)]
+pub(crate) struct Narrow {
+    /// Only grants of the resources in this scope.
+    pub(crate) scope: Scope,
     /// Only grants of this client.
-    pub(super) client: Option<ClientId>,
+    pub(crate) client: Option<ClientId>,
     /// Only grants that were valid at this instant.
-    pub(super) at_ms: Option<u64>,
+    pub(crate) at_ms: Option<u64>,
 }
 
 impl Narrow {
     pub(super) fn matches(&self, record: &GrantRecord) -> bool {
         let valid = record.grant.granted_at_ms..record.ended_at_ms;
-        self.client.as_ref().is_none_or(|client| record.grant.owner.client == *client)
+        self.scope.covers(record.grant.resource.as_str())
+            && self.client.as_ref().is_none_or(|client| record.grant.owner.client == *client)
             && self.at_ms.is_none_or(|at_ms| valid.contains(&at_ms))
     }
 

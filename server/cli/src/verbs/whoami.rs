@@ -1,0 +1,42 @@
+//! `leasehold whoami`: what the credential permits.
+
+use crate::failure::Failure;
+use crate::output::escape;
+use crate::service::Service;
+use clap::{ArgMatches, Command};
+use leasehold_wire::{AuthMode, Caller};
+
+const AFTER: &str = "\
+Example:
+  leasehold whoami --credential-file worker.secret";
+
+pub(crate) fn command() -> Command {
+    Command::new("whoami")
+        .about("Show the principal, role and scope of the credential")
+        .after_help(AFTER)
+}
+
+pub(crate) async fn run(_given: &ArgMatches, service: &Service) -> Result<(), Failure> {
+    service.show(&service.get::<Caller>("/v1/whoami", &[]).await?, render)
+}
+
+fn render(caller: &Caller) -> String {
+    let Caller { principal, role, scopes, read_scopes, .. } = caller;
+    let basis = match (&caller.credential, caller.auth) {
+        (Some(id), _) => format!("credential {}", escape(id)),
+        (None, AuthMode::Off) => "this node checks no credentials".to_owned(),
+        (None, _) => "no credential was sent, which `--auth required` will refuse".to_owned(),
+    };
+    let end = caller.expires_at.map(|at| format!(", until {at}")).unwrap_or_default();
+    format!("{}: {role} of {} ({basis}{end})", escape(principal), reach(scopes, read_scopes))
+}
+
+pub(super) fn reach(scopes: &[String], read_scopes: &[String]) -> String {
+    let own = if scopes.is_empty() { "everything".to_owned() } else { scopes.join(", ") };
+    let more = if read_scopes.is_empty() {
+        String::new()
+    } else {
+        format!("; reads {}", read_scopes.join(", "))
+    };
+    escape(&(own + &more))
+}

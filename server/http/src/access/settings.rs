@@ -1,0 +1,58 @@
+//! The settings of access.
+
+use super::credentials::AdminCredential;
+use super::issuer::Issuer;
+use crate::tls::Tls;
+use leasehold_node::ClusterKeys;
+use leasehold_util::reload::Reloaded;
+use leasehold_wire::AuthMode;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Who gets in, and how. By default everybody does.
+#[derive(Debug, Clone)]
+pub struct AccessSettings {
+    /// Whether credentials count.
+    pub auth: AuthMode,
+    /// Whether strangers get in from other machines.
+    pub is_open: bool,
+    /// The certificate of the listeners.
+    pub tls: Option<Arc<Reloaded<Tls>>>,
+    /// The secret that makes its holder an admin at this node.
+    pub admin: Option<Arc<Reloaded<AdminCredential>>>,
+    /// They sign the dashboard's cookies. Without them a cookie is valid in one process.
+    pub cluster_keys: Option<Arc<Reloaded<ClusterKeys>>>,
+    /// Whose JSON web tokens are accepted.
+    pub issuer: Option<Issuer>,
+    /// How long a node that is cut off from the leader honours its copy of the credentials.
+    pub staleness_max: Duration,
+    /// How long a session of the dashboard lasts without a click.
+    pub session_idle: Duration,
+    /// How long it lasts at most.
+    pub session_max: Duration,
+    /// What the dashboard calls the cluster.
+    pub cluster_name: Option<String>,
+}
+
+impl Default for AccessSettings {
+    fn default() -> Self {
+        Self {
+            auth: AuthMode::Off,
+            is_open: false,
+            tls: None,
+            admin: None,
+            cluster_keys: None,
+            issuer: None,
+            staleness_max: Duration::from_secs(60),
+            session_idle: Duration::from_secs(30 * 60),
+            session_max: Duration::from_secs(12 * 60 * 60),
+            cluster_name: None,
+        }
+    }
+}
+
+impl AccessSettings {
+    /// What an open node says of itself.
+    pub const OPEN: &str = "This node is open: whoever reaches it can take or force any lock and \
+        change any policy. docs/security.md says how to get to `--auth required`";
+}

@@ -1,0 +1,97 @@
+//! Reads the files of credentials, keys and certificates, and refuses what would leave a door open.
+
+use super::resolve::{Reader, Settings};
+use leasehold_http::{AdminCredential, Issuer, Tls};
+use leasehold_node::ClusterKeys;
+use leasehold_wire::AuthMode;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+/// Each setting, and the one without which it has no effect.
+const NEEDS: [(&str, &str); 5] = [
+    ("tls_key", "tls_cert"),
+    ("tls_client_ca", "tls_cert"),
+    ("jwt_keys", "jwt_issuer"),
+    ("jwt_ca_file", "jwt_issuer"),
+    ("jwt_bearer_file", "jwt_issuer"),
+];
+
+impl Reader<'_> {
+    pub(super) fn access(&mut self, Settings { node, http, join, .. }: &mut Settings) {
+        let (access, word) = (&mut http.access, self.text("auth"));
+        let auth =
+            word.parse().map_err(|_| format!("{word:?} is none of {}", AuthMode::WORDS.join(", ")));
+        let auth = self.check("auth", auth);
+        access.auth = auth.unwrap_or_default();
+        for (name, needed) in NEEDS {
+            if self.optional(name).is_some() && self.optional(needed).is_none() {
+                self.wrong(name, &format!("it is for {needed}, and there is none"));
+            }
+        }
+        for name in ["admin_credential_file", "tls_client_ca", "jwt_issuer"] {
+            if auth == Some(AuthMode::Off) && self.optional(name).is_some() {
+                self.wrong(
+                    name,
+                    "without --auth required everybody is an admin all the same: add that",
+                );
+            }
+        }
+        let is_required = access.auth == AuthMode::Required;
+        access.cluster_name = self.optional("cluster_name");
+        access.admin = self.file("admin_credential_file", AdminCredential::follow);
+        access.cluster_keys =
+            self.file("cluster_key_file", |path| ClusterKeys::follow(&path, !is_required));
+        node.keys.clone_from(&access.cluster_keys);
+        let (key, client_ca) = (self.path("tls_key"), self.path("tls_client_ca"));
+        access.tls =
+            self.file("tls_cert", |path| Tls::follow(path.clone(), key.unwrap_or(path), client_ca));
+        access.issuer = self.optional("jwt_issuer").and_then(|name| {
+            let issuer = Issuer {
+                name,
+                audience: self.text("jwt_audience"),
+                keys: self.optional("jwt_keys"),
+                ca_file: self.path("jwt_ca_file"),
+                bearer_file: self.path("jwt_bearer_file"),
+            };
+            self.check("jwt_issuer", issuer.check().map(|()| issuer))
+        });
+
+        let has_keys = self.optional("cluster_key_file").is_some();
+        if is_required && node.peers.is_some() && !has_keys {
+            let cure = "give each node the same --cluster-key-file; `leasehold generate cluster-key` makes one";
+            self.wrong("auth", &format!("anybody could still speak as a node: {cure}"));
+        }
+        if !has_keys && let Some(address) = join.iter().find(|item| !item.contains("://")) {
+            self.wrong("join", &format!("the peer address {address} needs --cluster-key-file; without one give a URL like http://10.0.0.1:7070"));
+        }
+        let peers_at = node
+            .peers
+            .as_ref()
+            .filter(|_| access.cluster_keys.as_ref().is_none_or(|keys| keys.get().accepts_plain()))
+            .map(|peers| peers.listen.replace("localhost:", "127.0.0.1:").parse().ok());
+        let mut addresses = http.listen.iter().copied().map(Some).chain(peers_at);
+        access.is_open = !is_required && addresses.any(|at| !at.is_some_and(is_local));
+    }
+
+    fn path(&self, name: &str) -> Option<PathBuf> {
+        self.optional(name).map(PathBuf::from)
+    }
+
+    fn file<T>(
+        &mut self,
+        name: &str,
+        read: impl FnOnce(PathBuf) -> Result<T, String>,
+    ) -> Option<T> {
+        let read = read(self.path(name)?);
+        self.check(name, read)
+    }
+
+    fn check<T>(&mut self, name: &str, result: Result<T, String>) -> Option<T> {
+        result.map_err(|why| self.wrong(name, &why)).ok()
+    }
+}
+
+/// Whether only this machine reaches an address.
+pub(crate) fn is_local(address: SocketAddr) -> bool {
+    address.ip().to_canonical().is_loopback()
+}

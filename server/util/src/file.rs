@@ -1,0 +1,70 @@
+//! Small files that people make by hand. Each error starts with the path.
+
+use std::fmt::Display;
+use std::fs::File;
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
+/// No credential, key or bundle of certificates is larger.
+const BYTES_MAX: u64 = 4 << 20;
+
+/// Puts the path before what is wrong.
+pub fn wrong(path: &Path, what: impl Display) -> String {
+    format!("{}: {what}", path.display())
+}
+
+/// Says how `command` converts a file that is `what`.
+#[must_use]
+pub fn convert(path: &Path, what: &str, command: &str) -> String {
+    let quoted = path.display().to_string().replace('\'', r"'\''");
+    wrong(path, format!("this is {what}; convert it: {command} '{quoted}' > converted.pem"))
+}
+
+/// Reads a file whole.
+pub fn bytes(path: &Path) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| wrong(path, error))? as u64 > BYTES_MAX {
+        return Err(wrong(path, "too large for a credential, a key or certificates"));
+    }
+    Ok(bytes)
+}
+
+/// Reads a file without its byte order mark and the white space around its text.
+pub fn text(path: &Path) -> Result<String, String> {
+    let text = String::from_utf8(bytes(path)?).ok().filter(|text| !text.contains('\0'));
+    let text = text.ok_or_else(|| wrong(path, "it is UTF-16 or no text: save it as UTF-8"))?;
+    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+}
+
+/// Reads a file that holds one bearer credential.
+pub fn credential(path: &Path) -> Result<String, String> {
+    match text(path)? {
+        text if text.is_empty() => Err(wrong(path, "there is no credential in it")),
+        text if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) => Ok(text),
+        _ => Err(wrong(path, "a credential is one line of visible ASCII")),
+    }
+}
+
+/// Reads a secret that its user has made. A short one is probably a password, which a fast hash does
+/// not protect.
+pub fn secret(path: &Path) -> Result<String, String> {
+    let why = match credential(path)? {
+        text if text.starts_with("lhk_") => "this is a cluster key, not a credential",
+        text if text.len() < 32 || text.contains(' ') => {
+            "a secret is one word of 32 or more random characters"
+        }
+        text => return Ok(text),
+    };
+    Err(wrong(path, format!("{why}: `leasehold generate credential` makes one")))
+}
+
+/// Writes a new file that only its owner can read. It never replaces one.
+pub fn create_private(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    writeln!(file, "{}", text.trim_end())
+        .and_then(|()| file.sync_all())
+        .and_then(|()| crate::durable::sync_parent(path))
+        .inspect_err(|_| drop(std::fs::remove_file(path)))
+}

@@ -1,0 +1,95 @@
+//! A value that follows the files that it is made of.
+
+use parking_lot::{Mutex, RwLock};
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// The content is compared, because Kubernetes swaps links and other tools keep the time.
+const EVERY: Duration = Duration::from_millis(500);
+
+/// The last value that the files gave.
+pub struct Reloaded<T> {
+    value: RwLock<Arc<T>>,
+    version: AtomicU64,
+    failure: Mutex<Option<String>>,
+}
+
+impl<T: Send + Sync + 'static> Reloaded<T> {
+    /// Calls `load` now, and on a thread of its own whenever one of `paths` has changed.
+    pub fn start(
+        paths: Vec<PathBuf>,
+        load: impl Fn() -> Result<T, String> + Send + 'static,
+    ) -> Result<Arc<Self>, String> {
+        let seen = contents(&paths);
+        let value = RwLock::new(Arc::new(load()?));
+        let this = Arc::new(Self { value, version: AtomicU64::new(0), failure: Mutex::new(None) });
+        let weak = Arc::downgrade(&this);
+        let thread = std::thread::Builder::new().name("reload".to_owned());
+        let spawned = thread.spawn(move || Self::follow(&weak, &paths, seen, load));
+        spawned.map(|_| this).map_err(|error| format!("cannot start a thread: {error}"))
+    }
+
+    fn follow(
+        this: &Weak<Self>,
+        paths: &[PathBuf],
+        mut seen: Contents,
+        load: impl Fn() -> Result<T, String>,
+    ) {
+        let mut before = seen.clone();
+        loop {
+            std::thread::sleep(EVERY);
+            let Some(this) = this.upgrade() else { return };
+            let now = contents(paths);
+            // Only files that are at rest count: half of one may be valid too.
+            let is_at_rest = std::mem::replace(&mut before, now.clone()) == now;
+            if !is_at_rest || now == seen && this.failure().is_none() {
+                continue;
+            }
+            seen = now;
+            let failure = load().map(|value| {
+                *this.value.write() = Arc::new(value);
+                this.version.fetch_add(1, Ordering::Release);
+                tracing::info!(files = ?paths, "reloaded");
+            });
+            if let Some(why) =
+                failure.as_ref().err().filter(|it| this.failure().as_ref() != Some(it))
+            {
+                tracing::warn!(why, "a changed file is not used: the one before stays in force");
+            }
+            *this.failure.lock() = failure.err();
+        }
+    }
+}
+
+type Contents = Vec<Option<Vec<u8>>>;
+
+fn contents(paths: &[PathBuf]) -> Contents {
+    paths.iter().map(|path| crate::file::bytes(path).ok()).collect()
+}
+
+impl<T> Reloaded<T> {
+    /// The value in force.
+    pub fn get(&self) -> Arc<T> {
+        Arc::clone(&self.value.read())
+    }
+
+    /// Rises after each change of the value.
+    pub fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
+    /// Why the files, as they are now, are not in force.
+    pub fn failure(&self) -> Option<String> {
+        self.failure.lock().clone()
+    }
+}
+
+/// Omits the value, which may be a secret.
+impl<T> fmt::Debug for Reloaded<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reloaded").field("version", &self.version()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,213 @@
+//! `/v1/credentials`, `/v1/whoami` and `/v1/access`: who may do what.
+
+use crate::parse::{Field, Kind, Shape, given};
+use crate::time::Time;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+words! {
+    /// What a caller may do. Each role includes the ones before it.
+    Role {
+        /// Reads locks and their history.
+        Viewer = "viewer",
+        /// Takes, renews and frees locks.
+        Client = "client",
+        /// Ends the grants of others, and binds policies.
+        Operator = "operator",
+        /// Changes credentials, policies, domains and members.
+        Admin = "admin",
+    }
+}
+
+words! {
+    /// Whether a node asks for credentials.
+    #[derive(Default)]
+    AuthMode {
+        /// Everybody may do everything, and credentials are ignored.
+        #[default]
+        Off = "off",
+        /// Credentials count, and a caller without one may do everything but manage them.
+        Transitional = "transitional",
+        /// A caller without a credential may do nothing.
+        Required = "required",
+    }
+}
+
+words! {
+    /// How a caller proves that a credential is its own.
+    CredentialKind {
+        /// It sends a secret as a bearer token.
+        Secret = "secret",
+        /// It sends a JSON web token of the nodes' issuer, with the `subject`.
+        Jwt = "jwt",
+        /// It shows a client certificate with the `subject` as a DNS or URI name, or else as its common name.
+        Certificate = "certificate",
+    }
+}
+
+/// `POST /v1/credentials`. Without `jwt_subject`, `certificate_name` or `sha256`, the answer has a new secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CreateCredential {
+    /// What it may do.
+    pub role: Role,
+    /// Where: each ends with a slash, or names one resource. Left out: everywhere. An admin has none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub scopes: Vec<String>,
+    /// Where it may read and check tokens in addition.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub read_scopes: Vec<String>,
+    /// Whose grants are its own. Left out: the subject, or else the credential's id.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub principal: Option<String>,
+    /// How long it is valid. Left out: until it is revoked.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 3_155_760_000_000_u64))]
+    pub expires_in_ms: Option<u64>,
+    /// The `sub` of the JSON web tokens that have it.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub jwt_subject: Option<String>,
+    /// A name in the client certificates that have it.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub certificate_name: Option<String>,
+    /// The SHA-256 of a random secret that the caller has made, in hexadecimal.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    pub sha256: Option<String>,
+    /// Why, for the audit.
+    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "crate::schema::reason")]
+    pub reason: Option<String>,
+}
+
+impl Shape<'_> for CreateCredential {
+    const FIELDS: &'static [Field] = &[
+        Field::required("role", Kind::Choice(Role::WORDS)),
+        Field::optional("scopes", Kind::Texts),
+        Field::optional("read_scopes", Kind::Texts),
+        Field::optional("principal", Kind::Text),
+        Field::optional("expires_in_ms", Kind::Count),
+        Field::optional("jwt_subject", Kind::Text),
+        Field::optional("certificate_name", Kind::Text),
+        Field::optional("sha256", Kind::Text),
+        Field::optional("reason", Kind::Text),
+    ];
+}
+
+/// One item of `GET /v1/credentials`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Credential {
+    /// Names it in the audit and in a revocation. It is no secret.
+    pub id: String,
+    /// Whose grants are its own.
+    pub principal: String,
+    /// What it may do.
+    pub role: Role,
+    /// Where; empty for everywhere.
+    pub scopes: Vec<String>,
+    /// Where it may read in addition.
+    pub read_scopes: Vec<String>,
+    /// How it is proved.
+    pub kind: CredentialKind,
+    /// What a token or a certificate must name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
+    /// When it was made.
+    pub created_at: Time,
+    /// By which principal.
+    pub created_by: String,
+    /// When it ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<Time>,
+}
+
+/// The answer of `POST /v1/credentials`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CredentialCreated {
+    /// What was made.
+    #[serde(flatten)]
+    pub credential: Credential,
+    /// The new secret. The service keeps only its hash.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret: Option<String>,
+}
+
+/// `DELETE /v1/credentials/{id}`
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CredentialRevoked {
+    /// Its id.
+    pub id: String,
+    /// The members that have not confirmed it. They follow when they reach the leader, and stop
+    /// honouring all credentials if they do not.
+    pub missing_nodes: Vec<u64>,
+}
+
+/// `GET /v1/whoami`
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Caller {
+    /// `anonymous` without a credential.
+    pub principal: String,
+    /// What it may do.
+    pub role: Role,
+    /// Where; empty for everywhere.
+    pub scopes: Vec<String>,
+    /// Where it may read in addition.
+    pub read_scopes: Vec<String>,
+    /// The id of its credential; absent for an anonymous caller.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credential: Option<String>,
+    /// When the credential, or the token, certificate or session that proves it, ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<Time>,
+    /// The mode of the node that answers.
+    pub auth: AuthMode,
+    /// Whether that node lets strangers in from other machines.
+    pub open: bool,
+    /// Its `--cluster-name`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_name: Option<String>,
+}
+
+/// `GET /v1/access`: the last hour of all nodes, newest first. A node forgets it when it restarts.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Access {
+    /// The requests that got 401 or 403, and the failed TLS handshakes.
+    pub denials: Vec<Denial>,
+    /// In the mode `transitional`, who would be denied in the mode `required`.
+    pub stragglers: Vec<Straggler>,
+    /// The members that did not report.
+    pub missing_nodes: Vec<u64>,
+}
+
+/// The denials of one source in one minute on one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Denial {
+    /// The first of them.
+    pub at: Time,
+    /// The node.
+    pub node: u64,
+    /// An IP address, or `others` beyond the sources that a node tells apart.
+    pub source: String,
+    /// How many there were.
+    pub count: u64,
+    /// The cause of the first, for programs.
+    pub reason: String,
+    /// The same for people.
+    pub detail: String,
+}
+
+/// A source that still comes without a credential, or without TLS.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Straggler {
+    /// Its last such request.
+    pub at: Time,
+    /// The node.
+    pub node: u64,
+    /// An IP address, or `others`.
+    pub source: String,
+    /// Its requests without a credential.
+    pub anonymous: u64,
+    /// Its requests without TLS, on a node that has a certificate.
+    pub plain: u64,
+    /// The `User-Agent` of the last.
+    pub user_agent: String,
+}

@@ -1,0 +1,40 @@
+//! A team binds policies to its own names, and cannot get round an admin's.
+
+use leasehold_harness::{ask, enforced, json};
+
+use crate::{Credential, Files, HOUR_MS};
+
+#[test]
+fn a_team_neither_loosens_an_admins_binding_nor_takes_its_room() {
+    let files = Files::new();
+    let server = files.node().start();
+    let (mut team, mut admin) =
+        (Credential::of(&server, "operator", "lead", "pay/").at(&server), server.client());
+    admin.push("ttl-limits");
+    let limit = |pattern, ms: u64| enforced("ttl-limits", pattern, json!({"max_ttl_ms": ms}));
+    let fixed = admin.bind("fixed", &limit("pay/**", 9_000));
+    team.bind_over("fixed", fixed.header("etag"), &limit("pay/**", HOUR_MS))
+        .problem(403, "forbidden");
+    let etag = [("If-Match", fixed.header("etag").expect("a tag"))];
+    team.call("DELETE", "/v1/bindings/fixed", &etag, b"").problem(403, "forbidden");
+    for wide in ["**", "*/x", "pay*/x", "pay", "payroll/**"] {
+        team.bind("wide", &limit(wide, HOUR_MS)).problem(403, "forbidden");
+    }
+
+    let own = team.bind("a", &limit("pay/**", HOUR_MS));
+    team.bind("b", &limit("pay/**", HOUR_MS)).ok();
+    let full = team.bind("c", &limit("pay/**", HOUR_MS)).problem(409, "conflict");
+    assert!(full["detail"].to_string().contains("bindings of teams"), "{full}");
+    admin.bind("second", &limit("**", HOUR_MS)).ok();
+    assert_eq!(
+        team.acquire(&ask("pay/1", "w", 8_000)).ok()["policies"].as_array().map(Vec::len),
+        Some(4)
+    );
+    let long = team.acquire(&ask("pay/2", "w", 60_000)).json();
+    assert!(long["ttl_ms"] == 9_000 || long["code"] == "policy_denied", "{long}");
+
+    // An admin's change makes it the admin's.
+    let taken = admin.bind_over("a", own.header("etag"), &limit("pay/**", 20_000));
+    let etag = [("If-Match", taken.header("etag").expect("a tag"))];
+    team.call("POST", "/v1/bindings/a/rollback", &etag, b"").problem(403, "forbidden");
+}

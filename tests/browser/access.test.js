@@ -1,0 +1,65 @@
+// Signing in and out, and the credentials, on a node that asks for them.
+
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { assertAccessible, enter, open, shows, startCluster, type } from "./harness/index.js";
+import { temporaryDirectory } from "./harness/process.js";
+
+const [admin, file] = [randomUUID(), join(temporaryDirectory(), "admin")];
+writeFileSync(file, admin);
+const flags = ["--auth=required", `--admin-credential-file=${file}`, "--cluster-name=Payments EU"];
+const cluster = await startCluster(1, { flags });
+after(cluster.stop);
+const [node] = cluster.nodes;
+
+/** @param {import("playwright-core").Page} page @param {string} secret */
+async function signIn(page, secret) {
+  await type(page.getByLabel("Secret or token"), secret);
+  await enter(page.getByRole("button", { name: "Sign in" }));
+}
+
+for (const js of [true, false]) {
+  test(`an admin makes a credential, which sees its scope until it is revoked (JavaScript: ${js})`, async (t) => {
+    const principal = `viewer-${js}`;
+    for (const resource of [`pay/${js}`, `jobs/${js}`])
+      await node.command("acquire", resource, "--ttl=1h", "--credential-file", file);
+    const page = await open(t, node.ui("access"), { js });
+    if (js) await assertAccessible(page);
+    await signIn(page, "mistyped");
+    await shows(page, "No credential has this secret");
+    await signIn(page, admin);
+    await shows(page, "Payments EU");
+    await enter(page.getByRole("link", { name: "Create credential" }));
+    await type(page.getByLabel("Principal"), principal);
+    await page.getByLabel("Role").selectOption("viewer");
+    await type(page.getByLabel("Scope"), "pay/");
+    await type(page.getByLabel("Reason"), "a new colleague");
+    await enter(page.getByRole("button", { name: "Create" }));
+    const secret = await page.getByLabel("Secret").inputValue();
+    await enter(page.getByRole("link", { name: "Done" }));
+    await shows(page, principal);
+    if (js) await assertAccessible(page);
+
+    const other = await open(t, node.ui("locks"), { js, allow: /status of 401/ });
+    await signIn(other, secret);
+    await shows(other, `pay/${js}`);
+    assert.doesNotMatch(await other.innerText("body"), /jobs\/|Audit|Force release/);
+
+    const row = page.getByRole("row").filter({ hasText: principal });
+    await enter(row.getByRole("link", { name: "Revoke" }));
+    await type(page.getByLabel("Reason"), "has left");
+    await enter(page.getByRole("button", { name: "Revoke" }));
+    await shows(page, "Credential revoked");
+    if (!js) await other.reload();
+    await shows(other, "is revoked");
+
+    await enter(page.getByRole("link", { name: "Sign out" }));
+    await enter(page.getByRole("button", { name: "Sign out" }));
+    await shows(page, "Signed out");
+    await page.goto(node.ui("locks"));
+    await shows(page, "Secret or token");
+  });
+}

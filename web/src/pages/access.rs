@@ -1,0 +1,147 @@
+//! Signing in and out, the credentials, and who was denied.
+
+use super::prelude::*;
+use crate::message::Response;
+use serde::de::IgnoredAny;
+
+const DAY_MS: u64 = 86_400_000;
+/// As many as the service keeps.
+const CREDENTIALS_MAX: usize = 4_096;
+
+#[derive(Template)]
+#[template(path = "access/page.html")]
+struct Page<'a> {
+    cx: &'a Context<'a>,
+    who: &'a wire::Caller,
+    credentials: Block<List<wire::Credential>>,
+    visitors: Block<wire::Access>,
+}
+
+pub(super) async fn page(cx: &Context<'_>) -> Reply {
+    let who = cx.who.as_ref().map_err(Clone::clone)?;
+    let (credentials, visitors) =
+        join!(cx.get("/v1/credentials").list(), cx.get("/v1/access").send());
+    cx.page(Page { cx, who, credentials, visitors })
+}
+
+#[derive(Template)]
+#[template(path = "access/create.html")]
+struct Create<'a> {
+    cx: &'a Context<'a>,
+    made: Option<wire::CredentialCreated>,
+}
+
+/// The answer is a page and no redirect, so that the secret is in no URL.
+pub(super) async fn create(cx: &Context<'_>) -> Reply {
+    let create = async {
+        let list = |key| {
+            cx.value(key).split(',').map(str::trim).filter(|it| !it.is_empty()).collect::<Vec<_>>()
+        };
+        let text = |key| Some(cx.value(key).trim()).filter(|it| !it.is_empty());
+        let mut body = json!({
+            "role": cx.required("role")?,
+            "scopes": list("scopes"),
+            "read_scopes": list("read_scopes"),
+            "principal": text("principal"),
+            "expires_in_ms": cx.number("days")?.map(|days| days.saturating_mul(DAY_MS)),
+            "reason": cx.required("reason")?,
+        });
+        match (cx.value("kind"), text("subject")) {
+            ("", None) => {}
+            ("", Some(_)) => {
+                return Err(Failure::invalid(
+                    "subject",
+                    "A secret has no subject. Choose another proof.",
+                ));
+            }
+            (field, _) => body[field] = cx.required("subject")?.trim().into(),
+        }
+        cx.post("/v1/credentials").json(body).send().await
+    };
+    cx.page(Create { cx, made: cx.attempt(create).await })
+}
+
+#[derive(Template)]
+#[template(path = "access/revoke.html")]
+struct Revoke<'a> {
+    cx: &'a Context<'a>,
+    credential: Block<wire::Credential>,
+}
+
+pub(super) async fn revoke(cx: &Context<'_>) -> Reply {
+    let id = cx.required("id")?;
+    let revoke = async {
+        let call = cx.delete(format!("/v1/credentials/{}", segment(id)));
+        call.query("reason", cx.required("reason")?).send::<IgnoredAny>().await
+    };
+    if cx.attempt(revoke).await.is_some() {
+        return cx.done(link("access"), Notice::CredentialRevoked);
+    }
+    let credential =
+        cx.get("/v1/credentials").all::<wire::Credential>(CREDENTIALS_MAX).await.and_then(|all| {
+            let missing = || Failure::not_found(format!("There is no credential `{id:.64}`."));
+            all.into_iter().find(|it| it.id == id).ok_or_else(missing)
+        });
+    cx.page(Revoke { cx, credential })
+}
+
+#[derive(Template)]
+#[template(path = "access/sign_in.html")]
+struct SignIn<'a> {
+    cx: &'a Context<'a>,
+    /// The page that was asked for, with its query.
+    next: String,
+}
+
+/// Stands in for any other page.
+pub(super) fn ask_to_sign_in(cx: &Context<'_>) -> Reply {
+    let page = cx.page(SignIn { cx, next: format!("{}?{}", cx.name, cx.request.query) })?;
+    let status = cx.who.as_ref().err().map_or(401, |failure| failure.status);
+    Ok(Response { status, ..page }.with("www-authenticate", "Bearer"))
+}
+
+pub(super) async fn sign_in(cx: &Context<'_>) -> Reply {
+    let sign_in = async {
+        let secret = cx.required("secret")?.trim_start_matches('\u{feff}').trim();
+        if !secret.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(Failure::invalid("secret", "A secret is one word of visible ASCII."));
+        }
+        // The browser knows best, also behind a proxy.
+        let is_secure = cx.header("origin").is_some_and(|origin| origin.starts_with("https://"));
+        let call = cx.post("/v1/sign-in").header("authorization", format!("Bearer {secret}"));
+        call.header("x-forwarded-proto", if is_secure { "https" } else { "http" })
+            .harmless()
+            .send::<IgnoredAny>()
+            .await
+    };
+    if cx.attempt(sign_in).await.is_none() {
+        return cx.page(SignIn { cx, next: cx.value("next").to_owned() });
+    }
+    // Only a page of ours can follow.
+    let (name, query) = cx.value("next").split_once('?').unwrap_or_default();
+    let page = super::find(name).map_or("", |route| route.name);
+    let pairs = crate::input::decode(query.as_bytes()).unwrap_or_default();
+    let next = if page.starts_with("sign-") { link("") } else { Link { pairs, ..link(page) } };
+    Ok(with_cookie(cx, Response::redirect(next)))
+}
+
+#[derive(Template)]
+#[template(path = "access/sign_out.html")]
+struct SignOut<'a> {
+    cx: &'a Context<'a>,
+}
+
+pub(super) async fn sign_out(cx: &Context<'_>) -> Reply {
+    match cx.attempt(cx.post("/v1/sign-out").harmless().send::<IgnoredAny>()).await {
+        Some(_) => Ok(with_cookie(cx, cx.done(link("sign-in"), Notice::SignedOut)?)),
+        None => cx.page(SignOut { cx }),
+    }
+}
+
+fn with_cookie(cx: &Context<'_>, response: Response) -> Response {
+    cx.client
+        .cookie
+        .take()
+        .into_iter()
+        .fold(response, |response, cookie| response.with("set-cookie", cookie))
+}
