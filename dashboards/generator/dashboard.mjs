@@ -5,8 +5,17 @@ import { scoped } from "./queries.mjs";
 
 /** @import { Annotation, Dashboard, Panel, Variable } from "../../tests/monitoring/grafana.js" */
 
-// One job is one cluster. A sum over several would mean nothing.
-const JOB = 'job="$job"';
+// One cluster: a sum over several would mean nothing. Outside Kubernetes the variable `namespace`
+// is empty, which matches series without the label.
+const CLUSTER = 'job="$job", namespace="$namespace"';
+
+const ELECTED = "increase(leasehold_leader_changes_total[$__rate_interval]) > 0";
+const BEFORE = "process_start_time_seconds[1h] offset $__rate_interval";
+// Compares with the starts known before the window, once Prometheus has had time to see every node.
+// `changes` would miss a node that was down at the window's edge, and a pod with a new address.
+const RESTARTED =
+  "max_over_time(process_start_time_seconds[$__rate_interval]) > on () group_left () " +
+  `max(max_over_time(${BEFORE})) and on () count_over_time(${BEFORE}) > 2`;
 
 /** @param {string} name @param {string} series @returns {Variable} */
 const variable = (name, series) => ({
@@ -21,7 +30,7 @@ const variable = (name, series) => ({
 
 /** A choice among a label's values. @param {string} label @param {string} metric @returns {Variable} */
 export const filter = (label, metric) => ({
-  ...variable(label, scoped(metric, JOB)),
+  ...variable(label, scoped(metric, CLUSTER)),
   multi: true,
   includeAll: true,
   allValue: ".+",
@@ -34,8 +43,8 @@ const annotation = (name, iconColor, query) => ({
   datasource,
   enable: true,
   iconColor,
-  expr: scoped(query, JOB),
-  step: "1m",
+  expr: scoped(query, CLUSTER),
+  step: "30s", // The least. It grows with the time range, and $__rate_interval with it.
   titleFormat: `${name}: {{instance}}`,
 });
 
@@ -73,7 +82,7 @@ function layOut(rows, matchers) {
  * @param {string} spec.title
  * @param {string} spec.description
  * @param {Variable[]} [spec.filters]
- * @param {string[]} [spec.matchers] For every selector, besides the job.
+ * @param {string[]} [spec.matchers] For every selector, besides the cluster.
  * @param {(string | Panel[])[]} spec.rows Headings, and panels that share a line.
  * @returns {Dashboard}
  */
@@ -103,14 +112,16 @@ export const dashboard = ({ name, title, description, filters = [], matchers = [
     list: [
       { type: "datasource", name: "datasource", label: "Data source", query: "prometheus" },
       variable("job", "leasehold_leading"),
+      // From `up`, which a cluster still has while all its nodes are down.
+      variable("namespace", 'up{job="$job"}'),
       ...filters,
     ],
   },
   annotations: {
     list: [
-      annotation("New leader", "orange", "increase(leasehold_leader_changes_total[2m]) > 0"),
-      annotation("Restart", "purple", "changes(process_start_time_seconds[2m]) > 0"),
+      annotation("New leader", "orange", ELECTED),
+      annotation("Restart", "purple", RESTARTED),
     ],
   },
-  panels: layOut(rows, [JOB, ...matchers].join(", ")),
+  panels: layOut(rows, [CLUSTER, ...matchers].join(", ")),
 });

@@ -7,27 +7,42 @@
  * @property {string} help What the panel shows, and what to do about it.
  * @property {Record<string, string>} show Queries by legend.
  * @property {string} [unit]
+ * @property {number} [decimals] Without it, Grafana rounds 99.96 % up and prints 2.56e-11 %.
+ * @property {number} [reach] The axis of a graph goes at least this far.
  * @property {string} [empty] The text for no data.
  * @property {number} [above] Values from here up are bad.
  * @property {number} [below] Values below this are bad.
+ * @property {string} [judged] The one legend of a stat that `above` and `below` apply to.
  */
 
 export const datasource = { type: "prometheus", uid: "${datasource}" };
 const reduceOptions = { calcs: ["lastNotNull"] };
 
-/** @param {Spec} spec @returns {Field} */
-function field({ unit = "short", empty = "No data", above, below }) {
-  const value = above ?? below;
-  const [low, high] = below === undefined ? ["green", "red"] : ["red", "green"];
-  const steps =
-    value === undefined
-      ? [{ color: "blue", value: null }]
-      : [
-          { color: low, value: null },
-          { color: high, value },
-        ];
-  return { unit, min: 0, noValue: empty, thresholds: { mode: "absolute", steps } };
+/** @param {Pick<Spec, "above" | "below">} spec @returns {Field["thresholds"]} */
+function thresholds({ above, below }) {
+  const lowest = below !== undefined ? "red" : above !== undefined ? "green" : "blue";
+  const steps = [
+    { color: lowest, value: null },
+    ...(below === undefined ? [] : [{ color: "green", value: below }]),
+    ...(above === undefined ? [] : [{ color: "red", value: above }]),
+  ];
+  return { mode: "absolute", steps };
 }
+
+/** @param {Spec} spec @returns {Field} */
+const field = ({ unit = "short", decimals, empty = "No data", judged, above, below }) => ({
+  unit,
+  decimals,
+  min: 0,
+  noValue: empty,
+  thresholds: thresholds(judged ? {} : { above, below }),
+});
+
+/** @param {string} matcher @param {string} options @param {string} id @param {unknown} value */
+const override = (matcher, options, id, value) => ({
+  matcher: { id: matcher, options },
+  properties: [{ id, value }],
+});
 
 /** @param {string} title @param {Spec} spec @param {"range" | "instant" | "table"} kind */
 function base(title, { help, show }, kind) {
@@ -53,6 +68,7 @@ export const graph = (title, spec) => ({
       ...field(spec),
       color: { mode: "palette-classic" },
       custom: {
+        axisSoftMax: spec.reach,
         fillOpacity: 8,
         showPoints: "auto",
         thresholdsStyle: { mode: (spec.above ?? spec.below) ? "dashed" : "off" },
@@ -84,7 +100,7 @@ export const stat = (title, spec) => ({
         },
       ],
     },
-    overrides: [],
+    overrides: spec.judged ? [override("byName", spec.judged, "thresholds", thresholds(spec))] : [],
   },
   options: {
     reduceOptions,
@@ -131,7 +147,11 @@ export const bars = (title, spec) => ({
 export const table = (title, spec) => ({
   type: "table",
   ...base(title, spec, "table"),
-  fieldConfig: { defaults: { unit: "string", noValue: field(spec).noValue }, overrides: [] },
+  fieldConfig: {
+    defaults: { unit: "string", noValue: field(spec).noValue },
+    // The text for an empty table would also fill the cell of each label that a row lacks.
+    overrides: [override("byRegexp", ".*", "noValue", "-")],
+  },
   options: { frameIndex: 0, showHeader: true, cellHeight: "sm" },
   transformations: [{ id: "organize", options: { excludeByName: { Time: true, Value: true } } }],
 });

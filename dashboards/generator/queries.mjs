@@ -1,4 +1,4 @@
-// Recurring PromQL. Queries name no job or instance: `scoped` adds those.
+// Recurring PromQL. Queries name no cluster or instance: `scoped` adds those.
 
 /** @param {string} labels */
 const sumBy = (labels) => (labels ? `sum by (${labels}) ` : "sum");
@@ -28,6 +28,24 @@ export const mean = (histogram) =>
 
 /** The leader's copy of a gauge that every node exports. @param {string} gauge */
 export const ofLeader = (gauge) => `max(${gauge} and leasehold_leading == 1)`;
+
+/**
+ * The highest value for each `member`. Older releases export it only as `node`, which a target's own
+ * `node` turns into `exported_node`: the first of the three counts.
+ * @param {string} query
+ */
+export function byMember(query) {
+  const joined = `label_join(${query}, "ids", ",", "member", "exported_node", "node")`;
+  return `max by (member) (label_replace(${joined}, "member", "$1", "ids", ",*([^,]+).*"))`;
+}
+
+/**
+ * One row with `text` if nodes answer and `query` finds nothing. A panel's own text for no data
+ * would also show while all nodes are down.
+ * @param {string} query @param {string} column @param {string} text
+ */
+export const orRow = (query, column, text) =>
+  `${query} or on () label_replace(group(leasehold_leading), "${column}", "${text}", "", "")`;
 
 /** Leaves out the two bounds that are meant to be reached. */
 export const BOUND_USAGE =

@@ -1,6 +1,7 @@
 # Run with `promtool test rules alerts.test.yml`. A value is one minute, and `1x9` is ten values.
 # Each check lists all alerts that fire; one without `exp_samples` expects none.
 # The nodes a, b and c form the cluster "leasehold"; x and y belong to a second one.
+# tests/monitoring/rules.test.js runs each test again with the labels of Kubernetes.
 
 rule_files: [recording.yml, alerts.yml]
 group_eval_order: [leasehold-recording, leasehold-cluster, leasehold-nodes, leasehold-service]
@@ -45,7 +46,7 @@ tests:
       - { series: 'up{job="leasehold", instance="c"}', values: 1x4 0x19 1x5 }
       - { series: 'up{job="leasehold-resources", instance="r"}', values: 1x4 0x19 1x5 }
       - { series: 'leasehold_members_unreachable{job="leasehold", instance="a"}', values: 0x4 1x19 0x5 }
-      - { series: 'leasehold_member_lag_entries{job="leasehold", instance="a", node="3"}', values: 0x4 9000x19 0x5 }
+      - { series: 'leasehold_member_lag_entries{job="leasehold", instance="a", member="3", node="3"}', values: 0x4 9000x19 0x5 }
     promql_expr_test:
       - { eval_time: 9m, expr: *firing }
       - eval_time: 24m
@@ -153,7 +154,7 @@ tests:
     interval: 1m
     input_series:
       - *up
-      - { series: 'leasehold_member_lag_entries{job="leasehold", instance="a", node="3"}', values: 5000x4 6000x4 stale }
+      - { series: 'leasehold_member_lag_entries{job="leasehold", instance="a", member="3", node="3"}', values: 5000x4 6000x4 stale }
       - { series: 'leasehold_member_lag_entries{job="leasehold", instance="b", node="3"}', values: _x10 6000x9 0x4 }
       - { series: 'leasehold_members_unreachable{job="leasehold-eu", instance="x"}', values: 1x24 }
     promql_expr_test:
@@ -161,7 +162,7 @@ tests:
       - eval_time: 15m
         expr: *firing
         exp_samples:
-          - { labels: '{alertname="LeaseholdMemberLagging", job="leasehold", node="3"}', value: 1 }
+          - { labels: '{alertname="LeaseholdMemberLagging", job="leasehold", member="3", node="3"}', value: 1 }
       - { eval_time: 22m, expr: *firing }
 
   - name: the third voter is promoted late
@@ -543,7 +544,7 @@ tests:
       - { series: 'leasehold_leading{job="leasehold", instance="b"}', values: 0x10 1x29 }
       - { series: 'leasehold_leader_changes_total{job="leasehold", instance="b"}', values: 0x10 1x29 }
       - { series: 'leasehold_members_unreachable{job="leasehold", instance="b"}', values: 0x9 1x2 0x27 }
-      - { series: 'leasehold_member_lag_entries{job="leasehold", instance="b", node="1"}', values: _x11 90000x3 0x25 }
+      - { series: 'leasehold_member_lag_entries{job="leasehold", instance="b", member="1", node="1"}', values: _x11 90000x3 0x25 }
       - { series: 'leasehold_operations_total{job="leasehold", instance="a", outcome="ok"}', values: 0+9000x9 stale _x2 0x27 }
       - { series: 'leasehold_operations_total{job="leasehold", instance="b", outcome="ok"}', values: 0x10 9000+9000x29 }
       - { series: 'leasehold_operations_total{job="leasehold", instance="b", outcome="unavailable"}', values: 0x9 5000 9000x29 }

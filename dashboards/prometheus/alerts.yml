@@ -1,8 +1,11 @@
-# Alerts. They need recording.yml, and one job for each cluster with "leasehold" in its name.
+# Alerts. They need recording.yml, and jobs with "leasehold" in their names.
 # Page on `critical`; a `warning` can wait for the morning.
 #
+# A cluster is a job in a namespace, because the Prometheus operator names a job after its Service.
+# Outside Kubernetes `namespace` and `pod` are absent, and grouping by them changes nothing.
+#
 # A change of leader must neither raise nor clear an alert. So `for` outlasts the burst of errors in
-# a rate, and a gauge of the leader is read by job, over a minute.
+# a rate, and a gauge of the leader is read by cluster, over a minute.
 
 groups:
   - name: leasehold-cluster
@@ -10,105 +13,117 @@ groups:
       # Looks back, because service discovery may drop the targets of a dead cluster.
       - alert: LeaseholdClusterDown
         expr: |
-          group by (job) (last_over_time(up{job=~".*leasehold.*", job!~".*-resources"}[1d]))
-          unless on (job) up{job=~".*leasehold.*"} == 1
+          group by (job, namespace) (last_over_time(up{job=~".*leasehold.*", job!~".*-resources"}[1d]))
+          unless on (job, namespace) up{job=~".*leasehold.*"} == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: No node of {{ $labels.job }} answers Prometheus.
+          summary: No node of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} answers Prometheus.
           description: If clients cannot reach them either, no lock is granted or renewed.
           runbook_url: docs/runbooks.md#leaseholdclusterdown
 
       # A follower may know a leader that Prometheus cannot reach.
       - alert: LeaseholdNoLeader
         expr: |
-          max by (job) (leasehold_leading) == 0
-          unless on (job) leasehold_attention{code="no_leader"} == 0
+          max by (job, namespace) (leasehold_leading) == 0
+          unless on (job, namespace) leasehold_attention{code="no_leader"} == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: Cluster {{ $labels.job }} has no leader.
+          summary: Cluster {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} has no leader.
           description: No lock is granted, renewed or released.
           runbook_url: docs/runbooks.md#leaseholdnoleader
 
       - alert: LeaseholdTwoLeaders
-        expr: sum by (job) (leasehold_leading) > 1
+        expr: sum by (job, namespace) (leasehold_leading) > 1
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: More than one node of {{ $labels.job }} leads.
+          summary: More than one node of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} leads.
           description: There are {{ $value | printf "%.0f" }} leaders. Separate clusters may grant the same lock.
           runbook_url: docs/runbooks.md#leaseholdtwoleaders
 
       # A rolling restart of five nodes can move the leader five times.
       - alert: LeaseholdLeaderFlapping
-        expr: sum by (job) (increase(leasehold_leader_changes_total[15m])) > 6
+        expr: sum by (job, namespace) (increase(leasehold_leader_changes_total[15m])) > 6
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: The leader of {{ $labels.job }} keeps changing.
+          summary: The leader of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} keeps changing.
           description: About {{ $value | printf "%.0f" }} changes in 15 minutes. Each interrupts requests.
           runbook_url: docs/runbooks.md#leaseholdleaderflapping
 
       # Only members that LeaseholdNodeDown does not explain.
       - alert: LeaseholdMemberUnreachable
-        expr: max by (job) (leasehold_members_unreachable) > sum by (job) (1 - up{job=~".*leasehold.*"})
+        expr: |
+          max by (job, namespace) (leasehold_members_unreachable)
+          > sum by (job, namespace) (1 - up{job=~".*leasehold.*"})
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: Members of {{ $labels.job }} cannot reach each other.
+          summary: Members of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} cannot reach each other.
           description: A node gets no answer from {{ $value | printf "%.0f" }} of the others.
           runbook_url: docs/runbooks.md#leaseholdmemberunreachable
 
       - alert: LeaseholdMemberUnfit
-        expr: max by (job) (leasehold_attention{code="members_unfit"}) == 1
+        expr: max by (job, namespace) (leasehold_attention{code="members_unfit"}) == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: A voter of {{ $labels.job }} answers, but cannot help to form a quorum.
+          summary: A voter of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} answers, but cannot help to form a quorum.
           description: The cluster survives fewer failures. `leasehold cluster status` names the node.
           runbook_url: docs/runbooks.md#leaseholdmemberunfit
 
       - alert: LeaseholdDuplicateNode
-        expr: max by (job) (leasehold_attention{code="duplicate_node"}) == 1
+        expr: max by (job, namespace) (leasehold_attention{code="duplicate_node"}) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: A copy of a node of {{ $labels.job }} was started.
+          summary: A copy of a node of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} was started.
           description: Copies that reach each other grant the same locks. `leasehold attention` has the address.
           runbook_url: docs/runbooks.md#leaseholdduplicatenode
 
+      # Older releases export the member only as `node`, which a target's own `node` turns into
+      # `exported_node`: the first of the three counts. `pod` is dropped, since it is the leader's.
       - alert: LeaseholdMemberLagging
         expr: |
-          max by (job, node) (max_over_time(leasehold_member_lag_entries[1m])) > 5000
-          unless on (job) leasehold_members_unreachable > 0
+          label_join(
+            max by (job, namespace, member) (label_replace(
+              label_join(max_over_time(leasehold_member_lag_entries[1m]), "ids", ",", "member", "exported_node", "node"),
+              "member", "$1", "ids", ",*([^,]+).*"
+            )),
+            "node", "", "member"
+          ) > 5000
+          unless on (job, namespace) leasehold_members_unreachable > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: Node {{ $labels.node }} of {{ $labels.job }} does not keep up.
+          summary: Node {{ $labels.member }} of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} does not keep up.
           description: It lacks {{ $value | printf "%.0f" }} log entries.
           runbook_url: docs/runbooks.md#leaseholdmemberlagging
 
       - alert: LeaseholdTwoVoters
-        expr: max by (job) (leasehold_voters) == 2
+        expr: max by (job, namespace) (leasehold_voters) == 2
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: Cluster {{ $labels.job }} has two voters.
+          summary: Cluster {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} has two voters.
           description: The loss of either stops the service.
           runbook_url: docs/runbooks.md#leaseholdtwovoters
 
       - alert: LeaseholdVersionSkew
-        expr: count by (job) (group by (job, version) (leasehold_build_info)) > 1
+        expr: count by (job, namespace) (group by (job, namespace, version) (leasehold_build_info)) > 1
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: An upgrade of {{ $labels.job }} is unfinished.
+          summary: An upgrade of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} is unfinished.
           description: Its nodes run {{ $value | printf "%.0f" }} different releases.
           runbook_url: docs/runbooks.md#leaseholdversionskew
 
       - alert: LeaseholdNotMonitored
-        expr: absent(up{job=~".*leasehold.*", job!~".*-resources"}) or group by (job) (leasehold_leading{job!~".*leasehold.*"})
+        expr: |
+          absent(up{job=~".*leasehold.*", job!~".*-resources"})
+          or group by (job, namespace) (leasehold_leading{job!~".*leasehold.*"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -119,65 +134,65 @@ groups:
   - name: leasehold-nodes
     rules:
       - alert: LeaseholdNodeDown
-        expr: max by (job, instance) (up{job=~".*leasehold.*", job!~".*-resources"}) == 0
+        expr: max by (job, namespace, instance, pod) (up{job=~".*leasehold.*", job!~".*-resources"}) == 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: Node {{ $labels.instance }} of {{ $labels.job }} does not answer Prometheus.
+          summary: Node {{ or $labels.pod $labels.instance }} of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} does not answer Prometheus.
           description: The cluster serves only while a majority of its voters runs.
           runbook_url: docs/runbooks.md#leaseholdnodedown
 
       - alert: LeaseholdNodeRestarting
-        expr: max by (job, instance) (changes(process_start_time_seconds{job=~".*leasehold.*"}[30m])) >= 3
+        expr: max by (job, namespace, instance, pod) (changes(process_start_time_seconds{job=~".*leasehold.*"}[30m])) >= 3
         labels: { severity: warning }
         annotations:
-          summary: Node {{ $labels.instance }} of {{ $labels.job }} keeps restarting.
+          summary: Node {{ or $labels.pod $labels.instance }} of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} keeps restarting.
           description: It restarted {{ $value | printf "%.0f" }} times in 30 minutes.
           runbook_url: docs/runbooks.md#leaseholdnoderestarting
 
       - alert: LeaseholdFsyncSlow
         expr: |
           (instance:leasehold_fsyncs_slow:increase5m >= 10)
-          / sum by (job, instance) (increase(leasehold_stage_seconds_count{stage="fsync"}[5m])) > 0.01
+          / sum by (job, namespace, instance, pod) (increase(leasehold_stage_seconds_count{stage="fsync"}[5m])) > 0.01
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: The disk of {{ $labels.instance }} in {{ $labels.job }} is slow.
+          summary: The disk of {{ or $labels.pod $labels.instance }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} is slow.
           description: Of its syncs, {{ $value | humanizePercentage }} take over 100 ms.
           runbook_url: docs/runbooks.md#leaseholdfsyncslow
 
       - alert: LeaseholdDiskLow
         expr: |
-          min by (job, instance) (
+          min by (job, namespace, instance, pod) (
             leasehold_storage_free_bytes < 0.1 * leasehold_storage_size_bytes < 5 * 2^30
-            or leasehold_storage_free_bytes and on (job, instance) leasehold_attention{code="storage_low"} == 1
+            or leasehold_storage_free_bytes and on (job, namespace, instance, pod) leasehold_attention{code="storage_low"} == 1
           )
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The disk of {{ $labels.instance }} in {{ $labels.job }} is nearly full.
+          summary: The disk of {{ or $labels.pod $labels.instance }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} is nearly full.
           description: It has {{ $value | humanize1024 }}B left.
           runbook_url: docs/runbooks.md#leaseholddisklow
 
       - alert: LeaseholdDiskFull
-        expr: max by (job, instance) (leasehold_storage_full) == 1
+        expr: max by (job, namespace, instance, pod) (leasehold_storage_full) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: The disk of {{ $labels.instance }} in {{ $labels.job }} is full.
+          summary: The disk of {{ or $labels.pod $labels.instance }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} is full.
           description: Acquires are refused unless a majority of the voters has space.
           runbook_url: docs/runbooks.md#leaseholddiskfull
 
       # What no other alert covers, such as a policy that only a follower cannot compile.
       - alert: LeaseholdNeedsAttention
         expr: |
-          max by (job, instance, code) (leasehold_attention{
+          max by (job, namespace, instance, pod, code) (leasehold_attention{
             code=~"tokens_behind|on_hold|clock_jumped|stamps_ahead|handler_panicked|.+_refused|policy_not_compiled|policy_unreadable|node_open|reload_failed|issuer_unreachable|certificate_expires"
           }) == 1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: Node {{ $labels.instance }} of {{ $labels.job }} reports {{ $labels.code }}.
+          summary: Node {{ or $labels.pod $labels.instance }} of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} reports {{ $labels.code }}.
           description: Run `leasehold attention` against that node for the details.
           runbook_url: docs/runbooks.md#leaseholdneedsattention
 
@@ -191,7 +206,7 @@ groups:
         for: 3m
         labels: { severity: critical }
         annotations:
-          summary: Cluster {{ $labels.job }} fails its clients.
+          summary: Cluster {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} fails its clients.
           description: It is unavailable or out of capacity for {{ $value | humanizePercentage }} of the operations.
           runbook_url: docs/runbooks.md#leaseholdoperationsfailing
 
@@ -203,36 +218,36 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: Cluster {{ $labels.job }} keeps failing some operations.
+          summary: Cluster {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} keeps failing some operations.
           description: In the last hour {{ $value | humanizePercentage }} failed. The objective is 0.1%.
           runbook_url: docs/runbooks.md#leaseholderrorbudgetburn
 
       - alert: LeaseholdShedding
-        expr: max by (job) (sum by (job, instance) (increase(leasehold_shed_total[5m]))) >= 100
+        expr: max by (job, namespace) (sum by (job, namespace, instance, pod) (increase(leasehold_shed_total[5m]))) >= 100
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: Cluster {{ $labels.job }} sheds operations.
+          summary: Cluster {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} sheds operations.
           description: One node shed {{ $value | printf "%.0f" }} in 5 minutes.
           runbook_url: docs/runbooks.md#leaseholdshedding
 
       - alert: LeaseholdOverloaded
-        expr: max by (job) (leasehold_gate_state{state="shedding"}) == 1
+        expr: max by (job, namespace) (leasehold_gate_state{state="shedding"}) == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: Cluster {{ $labels.job }} is asked for more than its log can do.
+          summary: Cluster {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} is asked for more than its log can do.
           description: Its leader has refused acquires for 5 minutes.
           runbook_url: docs/runbooks.md#leaseholdoverloaded
 
       - alert: LeaseholdAcquireSlow
         expr: |
           (job:leasehold_acquires_slow:increase5m >= 10)
-          / sum by (job) (increase(leasehold_operation_seconds_count{operation="acquire"}[5m])) > 0.01
+          / sum by (job, namespace) (increase(leasehold_operation_seconds_count{operation="acquire"}[5m])) > 0.01
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: Acquires in {{ $labels.job }} are slow.
+          summary: Acquires in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} are slow.
           description: Without their wait in the queue, {{ $value | humanizePercentage }} take over 250 ms.
           runbook_url: docs/runbooks.md#leaseholdacquireslow
 
@@ -241,7 +256,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: Cluster {{ $labels.job }} is near its bound {{ $labels.bound }}.
+          summary: Cluster {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} is near its bound {{ $labels.bound }}.
           description: It uses {{ $value | humanizePercentage }} of it.
           runbook_url: docs/runbooks.md#leaseholdboundnear
 
@@ -250,54 +265,54 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: Cluster {{ $labels.job }} has reached its bound {{ $labels.bound }}.
+          summary: Cluster {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} has reached its bound {{ $labels.bound }}.
           description: Requests that need more are refused.
           runbook_url: docs/runbooks.md#leaseholdboundreached
 
       - alert: LeaseholdOldWaiter
-        expr: max by (job) (max_over_time(leasehold_oldest_waiter_age_seconds[1m])) > 900
+        expr: max by (job, namespace) (max_over_time(leasehold_oldest_waiter_age_seconds[1m])) > 900
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: A client of {{ $labels.job }} does not get its lock.
+          summary: A client of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} does not get its lock.
           description: It has waited for {{ $value | humanizeDuration }}.
           runbook_url: docs/runbooks.md#leaseholdoldwaiter
 
       - alert: LeaseholdExpiriesHigh
         expr: |
-          (sum by (job) (increase(leasehold_grants_ended_total{how="expired"}[5m])) >= 10)
-          / sum by (job) (increase(leasehold_grants_ended_total[5m])) > 0.05
+          (sum by (job, namespace) (increase(leasehold_grants_ended_total{how="expired"}[5m])) >= 10)
+          / sum by (job, namespace) (increase(leasehold_grants_ended_total[5m])) > 0.05
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: Holders in {{ $labels.job }} lose their locks.
+          summary: Holders in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} lose their locks.
           description: Of the grants that end, {{ $value | humanizePercentage }} expire.
           runbook_url: docs/runbooks.md#leaseholdexpirieshigh
 
       - alert: LeaseholdPolicyFailing
         expr: |
-          sum by (job, policy) (rate(leasehold_policy_evaluations_total{mode="enforce", verdict="failed"}[5m]))
-          / sum by (job, policy) (rate(leasehold_policy_evaluations_total{mode="enforce"}[5m])) > 0.01
+          sum by (job, namespace, policy) (rate(leasehold_policy_evaluations_total{mode="enforce", verdict="failed"}[5m]))
+          / sum by (job, namespace, policy) (rate(leasehold_policy_evaluations_total{mode="enforce"}[5m])) > 0.01
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: Policy {{ $labels.policy }} of {{ $labels.job }} fails.
+          summary: Policy {{ $labels.policy }} of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} fails.
           description: It gives no verdict on {{ $value | humanizePercentage }} of its requests.
           runbook_url: docs/runbooks.md#leaseholdpolicyfailing
 
-      # Only a request ends a quarantine, so it lingers on an idle leader.
+      # A quarantine ends after 30 s, and begins again if the policy still fails.
       - alert: LeaseholdPolicyDown
         expr: |
-          max by (job, code) (
+          max by (job, namespace, code) (
             max_over_time(leasehold_attention{code="policy_quarantined", severity="critical"}[1m])
-            and on (job, instance) rate(leasehold_policy_evaluations_total{mode="enforce", verdict="failed"}[2m]) > 0
+            and on (job, namespace, instance, pod) rate(leasehold_policy_evaluations_total{mode="enforce", verdict="failed"}[2m]) > 0
             or
             leasehold_attention{code=~"policy_not_compiled|policy_unreadable", severity="critical"}
-            and on (job, instance) max_over_time(leasehold_leading[1m]) == 1
+            and on (job, namespace, instance, pod) max_over_time(leasehold_leading[1m]) == 1
           ) == 1
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: An enforced policy of {{ $labels.job }} does not run ({{ $labels.code }}).
+          summary: An enforced policy of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} does not run ({{ $labels.code }}).
           description: The acquires that it covers are refused or pass unchecked.
           runbook_url: docs/runbooks.md#leaseholdpolicydown

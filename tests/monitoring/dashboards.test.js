@@ -60,7 +60,7 @@ test("the types reject a misspelt key or value at each depth", () => {
 });
 
 for (const { name, board, panels, text } of dashboards) {
-  test(`${name} works with any data source and job`, () => {
+  test(`${name} works with any data source and cluster`, () => {
     assert.equal(board.uid, `leasehold-${name}`);
     const used = [...text.matchAll(/\$\{?([a-z]+)/g)].map((match) => match[1]);
     assert.deepEqual(new Set(used), new Set(board.templating.list.map(({ name }) => name)));
@@ -69,7 +69,9 @@ for (const { name, board, panels, text } of dashboards) {
       ...board.annotations.list,
     ]) {
       assert.equal(datasource.uid, "${datasource}");
-      for (const selector of selectorsIn(expr)) assert.match(selector, /job="\$job(-resources)?"/);
+      for (const selector of selectorsIn(expr))
+        assert.match(selector, /job="\$job(-resources)?", namespace="\$namespace"/);
+      assert.doesNotMatch(expr, /(rate|increase|changes)\([^)]*\[\d/, `fixed window: ${expr}`);
       assert.doesNotMatch(expr, /_(total|bucket|sum|count)\{[^}]*\}(?!\[)/, `raw counter: ${expr}`);
     }
   });

@@ -95,7 +95,7 @@ drill("somebody starts a copy of a member", async (t) => {
 
 drill("an enforced policy traps", async (t) => {
   await bindPolicy(first, "hostile", "reports", "--mode=enforce", "--set=does=trap");
-  t.after(repeat(() => first.acquire("reports/daily", "reporter"), 20));
+  t.after(repeat(() => first.acquireFromMany("reports/daily"), 20));
   await fires("PolicyFailing", { policy: "hostile" });
   await fires("PolicyDown", { code: "policy_quarantined" });
 });
@@ -208,6 +208,12 @@ test("every query ran through the faults, and those that were empty got data", a
     const hasData = await prometheus.hasData(query, started);
     assert(hasData, `${query.name} never had data`);
   }
+});
+
+test("the panel Needs attention showed a concern", async () => {
+  const { expr } =
+    queries.find(({ name }) => name === "overview: Needs attention") ?? assert.fail();
+  assert((await prometheus.query(expr, started)).some(({ labels }) => labels.code === "no_leader"));
 });
 
 test("every alert has a drill or is listed", () => {

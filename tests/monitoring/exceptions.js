@@ -8,7 +8,6 @@ export const EMPTY_WHEN_HEALTHY = [
   "annotation: New leader",
   "annotation: Restart",
   "overview: Firing alerts",
-  "overview: Needs attention",
   "policies: Failures by kind",
   "policies: Nodes where a version is not ready",
 ];

@@ -31,6 +31,14 @@ test("every query has data, but for those listed", async (t) => {
   t.diagnostic(`${queries.length} queries`);
 });
 
+test("nothing needs attention", async () => {
+  const { expr } =
+    queries.find(({ name }) => name === "overview: Needs attention") ?? assert.fail();
+  assert.deepEqual(await prometheus.query(expr), [
+    { labels: { code: "Nothing reported" }, values: [1] },
+  ]);
+});
+
 test("every selector finds series, for each value that it lists", async () => {
   const missing = [];
   // ALERTS and the negated job are meant to find nothing.

@@ -1,20 +1,22 @@
 // The rules pass promtool, and agree with their tests, the runbooks and the list of metrics.
 
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { parse } from "yaml";
-import { ROOT, findProgram } from "../browser/harness/process.js";
+import { parse, parseAllDocuments } from "yaml";
+import { ROOT, temporaryDirectory } from "../browser/harness/process.js";
+import { FOLDER, promtool, runScenarios } from "./harness/promtool.js";
+
+/** @import { Scenario } from "./harness/promtool.js" */
 
 /** @typedef {Record<string, string>} Texts */
 /** @typedef {{alert: string, record: string, expr: string, labels: Texts, annotations: Texts}} Rule */
-/** @typedef {{expr: string, eval_time: string, exp_samples?: {labels: string}[]}} Check */
 
-const FOLDER = join(ROOT, "dashboards/prometheus");
-/** @param {string} name */
-const load = (name) => parse(readFileSync(join(FOLDER, name), "utf8"), { maxAliasCount: -1 });
+/** Every value as a text: the series `0x20` is no number. @param {string} name */
+const load = (name) =>
+  parse(readFileSync(join(FOLDER, name), "utf8"), { maxAliasCount: -1, schema: "failsafe" });
 /** @param {string} name */
 const page = (name) => readFileSync(join(ROOT, "docs", name), "utf8");
 /** The first group of each match. @param {string} text @param {RegExp} pattern */
@@ -25,22 +27,81 @@ const rulesOf = (file) => file.groups.flatMap((group) => group.rules);
 const alerts = rulesOf(load("alerts.yml"));
 const recordings = rulesOf(load("recording.yml"));
 const queries = [...alerts, ...recordings].map((rule) => rule.expr).join("\n");
-
-/** @param {string[]} args */
-function promtool(...args) {
-  const run = spawnSync(findProgram("promtool"), args, { cwd: FOLDER, encoding: "utf8" });
-  assert.equal(run.status, 0, run.stdout + run.stderr);
-}
+/** @type {Scenario[]} */
+const scenarios = load("alerts.test.yml").tests;
 
 test("promtool accepts the configuration and its rules", () => {
   promtool("check", "config", "--lint=all", "--lint-fatal", "prometheus.yml");
 });
 
-test("the rule tests pass", () => promtool("test", "rules", "alerts.test.yml"));
+test("the rule tests pass", () => promtool("test", "rules", "alerts.test.yml", "kubernetes.test.yml"));
+
+/**
+ * A series as the operator labels it. The second cluster moves to the namespace staging, where it
+ * has the job, instances and pods of the first.
+ * @param {string} series @param {string} namespace
+ */
+const inKubernetes = (series, namespace) =>
+  series
+    .replace(/job="(.*?)"/, (job, name) =>
+      name === "leasehold-eu"
+        ? 'job="leasehold", namespace="staging"'
+        : `${job}, namespace="${namespace}"`,
+    )
+    .replace(/instance="(\w)"/, (_, /** @type {string} */ name) => {
+      const same = { x: "a", y: "b" }[name] ?? name;
+      return `instance="${same}", pod="pod-${same}"`;
+    });
+
+test("every rule test passes in Kubernetes, in two namespaces at once", () => {
+  /** @param {string} series */
+  const twice = (series) => new Set(["prod", "test"].map((one) => inKubernetes(series, one)));
+  const moved = scenarios.map(({ name, input_series, promql_expr_test }) => ({
+    name,
+    input_series: input_series.flatMap(({ series, values }) =>
+      [...twice(series)].map((series) => ({ series, values })),
+    ),
+    promql_expr_test: promql_expr_test.map((check) => ({
+      ...check,
+      exp_samples: check.exp_samples?.flatMap(({ labels, value }) =>
+        [...twice(labels)].map((labels) => ({ labels, value: Number(value) })),
+      ),
+    })),
+  }));
+  runScenarios(moved, { withRules: true });
+});
+
+test("every rule groups and matches by cluster, and every text names it", () => {
+  for (const labels of findAll(queries, /\b(?:by|on) \((.*?)\)/g)) {
+    assert.match(labels, /^job, namespace\b/);
+    assert.equal(labels.includes("pod"), labels.includes("instance"), labels);
+  }
+  for (const { alert, annotations } of alerts) {
+    const text = Object.values(annotations).join();
+    assert.equal(text.includes("$labels.namespace"), text.includes("$labels.job"), alert);
+    assert.equal(text.includes("$labels.pod"), text.includes("$labels.instance"), alert);
+  }
+});
+
+test("the manual's commands wrap the rules in PrometheusRules", () => {
+  const blocks = findAll(page("monitoring.md"), /```sh\n(.*?)```/gs);
+  const script = blocks.find((block) => block.includes("PrometheusRule")) ?? assert.fail();
+  const cwd = temporaryDirectory();
+  symlinkSync(join(ROOT, "dashboards"), join(cwd, "dashboards"));
+  execFileSync("sh", ["-ec", script], { cwd });
+  const written = parseAllDocuments(readFileSync(join(cwd, "leasehold-rules.yml"), "utf8"));
+  assert.deepEqual(
+    written.map((document) => document.toJS()),
+    ["recording", "alerts"].map((name) => ({
+      apiVersion: "monitoring.coreos.com/v1",
+      kind: "PrometheusRule",
+      metadata: { name: `leasehold-${name}` },
+      spec: load(`${name}.yml`),
+    })),
+  );
+});
 
 test("every alert fires and clears in a rule test, with the labels that its texts use", () => {
-  /** @type {{promql_expr_test: Check[]}[]} */
-  const scenarios = load("alerts.test.yml").tests;
   const cleared = scenarios.flatMap(({ promql_expr_test: checks }) => {
     const last = checks[checks.length - 1];
     const earlier = checks.filter(
@@ -53,6 +114,7 @@ test("every alert fires and clears in a rule test, with the labels that its text
     assert(sample, `no test fires and clears ${alert}`);
     assert(annotations.summary && annotations.description, `${alert} lacks a text`);
     for (const label of findAll(Object.values(annotations).join(), /\$labels\.(\w+)/g)) {
+      if (label === "namespace" || label === "pod") continue;
       assert(sample.labels.includes(` ${label}=`), `${alert} has no label ${label}`);
     }
   }
@@ -87,12 +149,14 @@ test("rules and runbooks name only metrics and label values that exist", () => {
   assert.deepEqual(new Set(findAll(queries, /(\w+:\w+:\w+)/g)), new Set(recorded));
 });
 
-test("every code of attention leads to an alert", () => {
+test("every code of attention leads to an alert, but for a policy's denials", () => {
   // Alerts derive these from the metrics behind them, so that an operator can move the threshold.
-  const derived = "storage_full|fsync_slow|shedding|old_waiter|members_unreachable|.+_max.*|tokens";
+  const derived =
+    "storage_full|fsync_slow|shedding|old_waiter|expiries|policy_failing|members_unreachable|.+_max.*|tokens";
   const covered = new RegExp(`^(${[derived, ...findAll(queries, /code=~?"(.*?)"/g)].join("|")})$`);
   const cells = findAll(page("metrics.md"), /^\|([^|]+)\| (?:critical|warning)/gm);
   const codes = findAll(cells.join(), /`(\w+)`/g);
   assert(codes.includes("no_leader"));
-  for (const code of codes) assert.match(code, covered);
+  // A policy that denies does what it was bound for.
+  for (const code of codes) if (code !== "policy_denies") assert.match(code, covered);
 });

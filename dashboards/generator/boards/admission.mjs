@@ -85,6 +85,8 @@ export default dashboard({
         help: "On the fullest node. At 100 % requests are refused.",
         show: { "{{bound}}": BOUND_USAGE },
         unit: "percentunit",
+        decimals: 1,
+        reach: 1,
         above: 0.8,
       }),
       graph("Refusals by bound", {

@@ -6,7 +6,7 @@ import { ofLeader, percentiles, rate } from "../queries.mjs";
 
 /** @param {string} gauge */
 const top = (gauge) =>
-  `sort_desc(topk(10, max by (resource) (${gauge}{job="$job-resources"} > 0)))`;
+  `sort_desc(topk(10, max by (resource) (${gauge}{job="$job-resources", namespace="$namespace"} > 0)))`;
 
 export default dashboard({
   name: "locks",

@@ -15,7 +15,7 @@ export default dashboard({
     [
       table("Releases", {
         help: "They should differ only during an upgrade.",
-        show: { "": "max by (instance, version, commit) (leasehold_build_info)" },
+        show: { "": "max by (instance, pod, version, commit) (leasehold_build_info)" },
       }),
       graph("Uptime", {
         help: "A fall to 0 is a restart.",

@@ -2,14 +2,15 @@
 
 import { dashboard } from "../dashboard.mjs";
 import { bars, graph, stat, table } from "../panels.mjs";
-import { BOUND_USAGE, ofLeader, percentiles, quantile, rate, total } from "../queries.mjs";
+import { BOUND_USAGE, ofLeader, orRow, percentiles, quantile, rate, total } from "../queries.mjs";
 
 const ACQUIRE = 'leasehold_operation_seconds{operation="acquire"}';
 // The failures of recording.yml.
 const FAILED = [
   total('leasehold_operations_total{outcome="unavailable"}'),
-  total('leasehold_shed_total{reason=~"capacity|connections|overloaded"}'),
+  total('leasehold_shed_total{reason=~"capacity|connections|overloaded|timeout"}'),
 ].join(" + ");
+const CONCERNS = "max by (code, severity, instance, pod) (leasehold_attention == 1)";
 
 export default dashboard({
   name: "overview",
@@ -19,9 +20,10 @@ export default dashboard({
     "Does anything need attention?",
     [
       stat("Leaders", {
-        help: "Should be 1. Without a leader nothing is granted or renewed: see Raft.",
+        help: "Should be 1. Without a leader nothing is granted or renewed: see Raft. Two may grant the same lock.",
         show: { "": "sum(leasehold_leading) or 0 * count(up)" },
         below: 1,
+        above: 2,
       }),
       stat("Nodes down", {
         help: "Nodes that Prometheus cannot scrape.",
@@ -32,6 +34,7 @@ export default dashboard({
         help: "Operations in the time range for which the service was available and had capacity. Requests that reached no node are not counted.",
         show: { "": `1 - (${FAILED}) / (${total("leasehold_operations_total")} > 0)` },
         unit: "percentunit",
+        decimals: 3,
         below: 0.999,
         empty: "No operations",
       }),
@@ -43,7 +46,7 @@ export default dashboard({
         empty: "No acquires",
       }),
       stat("Oldest waiter", {
-        help: "Age of the oldest ticket. See Locks.",
+        help: "Age of the oldest ticket, outside the domains set to --long-waits. See Locks.",
         show: { "": "max(leasehold_oldest_waiter_age_seconds)" },
         unit: "s",
         above: 900,
@@ -57,18 +60,18 @@ export default dashboard({
     [
       table("Firing alerts", {
         help: "Needs the shipped alert rules. Each alert has a heading in docs/runbooks.md.",
-        show: { "": 'max by (alertname, severity, instance) (ALERTS{alertstate="firing"})' },
+        show: { "": 'max without (alertstate, job, namespace) (ALERTS{alertstate="firing"})' },
         empty: "None",
       }),
       table("Needs attention", {
         help: "What the nodes report. /ui/ on that node has the details.",
-        show: { "": "max by (code, severity, instance) (leasehold_attention == 1)" },
-        empty: "Nothing reported",
+        show: { "": orRow(CONCERNS, "code", "Nothing reported") },
       }),
       bars("Bounds used", {
         help: "At 100 % requests are refused. See Admission and shedding.",
         show: { "{{bound}}": BOUND_USAGE },
         unit: "percentunit",
+        decimals: 1,
         above: 0.8,
       }),
     ],

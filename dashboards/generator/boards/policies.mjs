@@ -2,7 +2,7 @@
 
 import { dashboard, filter } from "../dashboard.mjs";
 import { graph, stat, table } from "../panels.mjs";
-import { mean, quantile, rate, total } from "../queries.mjs";
+import { mean, orRow, quantile, rate, total } from "../queries.mjs";
 
 const CHOSEN = 'policy=~"$policy"';
 const VERSION = "{{policy}}@{{version}}";
@@ -57,9 +57,12 @@ export default dashboard({
       table("Versions", {
         help: "The state of each version on each node.",
         show: {
-          "": `max by (policy, version, state, instance) (leasehold_policy_state{${CHOSEN}} == 1)`,
+          "": orRow(
+            `max by (policy, version, state, instance, pod) (leasehold_policy_state{${CHOSEN}} == 1)`,
+            "policy",
+            "No policies",
+          ),
         },
-        empty: "No policies",
       }),
     ],
     "What do they cost?",

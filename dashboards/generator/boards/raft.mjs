@@ -2,7 +2,7 @@
 
 import { dashboard } from "../dashboard.mjs";
 import { graph, stat, table } from "../panels.mjs";
-import { mean, percentiles, quantile, total } from "../queries.mjs";
+import { byMember, mean, percentiles, quantile, total } from "../queries.mjs";
 
 const ANSWERED = "leasehold_member_answered_timestamp_seconds";
 
@@ -30,6 +30,8 @@ export default dashboard({
           matched: total("leasehold_digests_compared_total"),
           "diverged nodes": "sum(max_over_time(leasehold_state_diverged[$__range]))",
         },
+        judged: "diverged nodes",
+        above: 1,
       }),
       stat("Command version", {
         help: "They differ during an upgrade.",
@@ -42,7 +44,7 @@ export default dashboard({
     [
       table("Roles", {
         help: "Each node's own view. A node that is down has no row.",
-        show: { "": "max by (instance, role) (leasehold_role == 1)" },
+        show: { "": "max by (instance, pod, role) (leasehold_role == 1)" },
       }),
       graph("Term", {
         help: "Each step is an election. A steady climb means that none succeeds.",
@@ -56,7 +58,7 @@ export default dashboard({
       }),
       graph("Silence by member", {
         help: "The longest that any node has had no answer from this member.",
-        show: { "node {{node}}": `max by (node) (timestamp(${ANSWERED}) - ${ANSWERED})` },
+        show: { "node {{member}}": byMember(`timestamp(${ANSWERED}) - ${ANSWERED}`) },
         unit: "s",
         empty: "No other members",
       }),
@@ -65,7 +67,7 @@ export default dashboard({
     [
       graph("Entries not replicated", {
         help: "What each member lacks of the leader's log. Growth points to its disk or network.",
-        show: { "node {{node}}": "max by (node) (leasehold_member_lag_entries)" },
+        show: { "node {{member}}": byMember("leasehold_member_lag_entries") },
         above: 5000,
       }),
       graph("Entries not applied", {

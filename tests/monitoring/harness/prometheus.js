@@ -10,16 +10,7 @@ import {
   startProcess,
   temporaryDirectory,
 } from "../../browser/harness/process.js";
-import { read, readYaml } from "./shipped.js";
-
-/** What Grafana fills in for "All" and the shipped interval. @type {Record<string, string>} */
-const VARIABLES = {
-  $job: "leasehold",
-  $instance: ".+",
-  $policy: ".+",
-  $__rate_interval: "1m",
-  $__range: "1h",
-};
+import { fillIn, read, readYaml } from "./shipped.js";
 
 /** The optional job for single resources, as the manual prints it. */
 function resourcesJob() {
@@ -76,7 +67,7 @@ export async function startPrometheus(targets) {
    * @returns {Promise<{labels: Record<string, string>, values: number[]}[]>}
    */
   async function query(expr, since) {
-    const query = expr.replace(/\$\w+/g, (name) => VARIABLES[name] ?? assert.fail(`no ${name}`));
+    const query = fillIn(expr);
     /** @type {{result: {metric: {}, value: string[], values?: string[][]}[]}} */
     const { result } = await (since
       ? get("query_range", {

@@ -1,5 +1,6 @@
 // The shipped dashboards and rules, and the queries in them.
 
+import assert from "node:assert/strict";
 import { readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { parse } from "yaml";
@@ -51,11 +52,29 @@ export const queries = [
       .filter(({ type }) => type === "query")
       .map(({ name, query }) => {
         const [, expr, label] = query.match(/^label_values\((.+), (\w+)\)$/) ?? [];
-        return { name: `variable: ${name}`, expr, labels: [label] };
+        // Only Kubernetes gives a namespace.
+        return { name: `variable: ${name}`, expr, labels: label === "namespace" ? [] : [label] };
       }),
   ]),
   ...rules.flatMap(({ record }) => (record ? { name: record, expr: record, labels: ["job"] } : [])),
 ];
+
+/** What Grafana fills in for "All" and the shipped interval, outside Kubernetes. */
+const VARIABLES = {
+  job: "leasehold",
+  namespace: "",
+  instance: ".+",
+  policy: ".+",
+  __rate_interval: "1m",
+  __range: "1h",
+};
+
+/** A query as Grafana sends it. @param {string} expr @param {Record<string, string>} chosen */
+export function fillIn(expr, chosen = {}) {
+  /** @type {Record<string, string>} */
+  const values = { ...VARIABLES, ...chosen };
+  return expr.replace(/\$([a-z_]+)/g, (all, name) => values[name] ?? assert.fail(`no ${all}`));
+}
 
 /** The metrics in a text, each with its matchers. @param {string} text @returns {string[]} */
 export const selectorsIn = (text) =>

@@ -1,0 +1,163 @@
+// What the panels show for known series: their values, colours and texts.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { runScenarios } from "./harness/promtool.js";
+import { dashboards, fillIn, queries, rules } from "./harness/shipped.js";
+
+const panels = dashboards.flatMap(({ panels }) => panels);
+/** @param {string} title */
+const panel = (title) => panels.find((one) => one.title === title) ?? assert.fail(title);
+/** @param {string} name */
+const query = (name) => (queries.find((one) => one.name === name) ?? assert.fail(name)).expr;
+
+/** @param {string} title @param {number} value @param {string} [legend] */
+function colour(title, value, legend) {
+  const { defaults, overrides } = panel(title).fieldConfig;
+  const own = overrides.find(({ matcher }) => matcher.options === legend)?.properties[0].value;
+  const { steps } = /** @type {typeof defaults.thresholds} */ (own ?? defaults.thresholds) ?? {};
+  return steps?.filter((step) => step.value === null || step.value <= value).at(-1)?.color;
+}
+
+/** Series of the job leasehold. @param {Record<string, string>} values By selector. */
+const series = (values) =>
+  Object.entries(values).map(([selector, values]) => ({
+    series: selector.replace("{", '{job="leasehold", '),
+    values,
+  }));
+
+/**
+ * @param {string} name @param {string} namespace @param {string} eval_time
+ * @param {Record<string, number>} rows Values by labels.
+ */
+const shows = (name, namespace, eval_time, rows) => ({
+  expr: fillIn(query(name), { namespace }),
+  eval_time,
+  exp_samples: Object.entries(rows).map(([labels, value]) => ({ labels, value })),
+});
+
+test("Leaders counts one cluster, with or without a namespace, and is green only for 1", () => {
+  const input_series = series({
+    'up{namespace="prod", instance="a"}': "1 0",
+    'leasehold_leading{namespace="prod", instance="a"}': "1 stale",
+    'leasehold_leading{namespace="staging", instance="a"}': "1 1",
+    'leasehold_leading{instance="a"}': "1 1",
+  });
+  const promql_expr_test = [
+    shows("overview: Leaders", "prod", "0m", { "{}": 1 }),
+    shows("overview: Leaders", "prod", "1m", { "{}": 0 }),
+    shows("overview: Leaders", "staging", "1m", { "{}": 1 }),
+    shows("overview: Leaders", "", "1m", { "{}": 1 }),
+  ];
+  runScenarios([{ input_series, promql_expr_test }]);
+  assert.deepEqual(
+    [0, 1, 2].map((leaders) => colour("Leaders", leaders)),
+    ["red", "green", "red"],
+  );
+});
+
+test("a step of 10 minutes finds an election and each restart, however it is aligned", () => {
+  // All happen near minute 30. Node a is down for 3 minutes, and pod b returns as c.
+  const input_series = series({
+    'leasehold_leader_changes_total{instance="a"}': "0x119 1x120",
+    'process_start_time_seconds{instance="a"}': "1x107 stale _x11 1800x120",
+    'process_start_time_seconds{namespace="prod", instance="b"}': "1x117 stale",
+    'process_start_time_seconds{namespace="prod", instance="c"}': "_x120 1800x120",
+  });
+  const marks = [
+    ["New leader", "", "a"],
+    ["Restart", "", "a"],
+    ["Restart", "prod", "c"],
+  ];
+  const promql_expr_test = marks.flatMap(([name, namespace, instance]) => {
+    // Grafana adds the least step to the actual one.
+    const mark = fillIn(query(`annotation: ${name}`), { namespace, __rate_interval: "10m30s" });
+    const expr = `group by (instance) (${mark})`;
+    const exp_samples = [{ labels: `{instance="${instance}"}`, value: 1 }];
+    return [
+      { expr, eval_time: "29m" },
+      ...Array.from({ length: 10 }, (_, nth) => ({ expr, eval_time: `${30 + nth}m`, exp_samples })),
+      { expr, eval_time: "41m" },
+    ];
+  });
+  runScenarios([{ input_series, promql_expr_test }], { interval: "15s" });
+});
+
+test("shares have fixed decimals", () => {
+  /** @param {string} title */
+  const decimals = (title) =>
+    panels.filter((one) => one.title === title).map((one) => one.fieldConfig.defaults.decimals);
+  assert.deepEqual(decimals("Bounds used"), [1, 1]);
+  assert.deepEqual(decimals("Served"), [3]);
+});
+
+test("Served counts the failures that the alerts count", () => {
+  const { expr } =
+    rules.find(({ record }) => record === "job:leasehold_operations_failed:rate2m") ??
+    assert.fail();
+  const failures = /(outcome|reason)=~?".*?"/g;
+  assert.deepEqual(query("overview: Served").match(failures), expr.match(failures));
+});
+
+test("a diverged node is red, and digests that match are not", () => {
+  assert(panel("State digests").targets.some((one) => one.legendFormat === "diverged nodes"));
+  assert.equal(colour("State digests", 0, "diverged nodes"), "green");
+  assert.equal(colour("State digests", 1, "diverged nodes"), "red");
+  assert.equal(colour("State digests", 500, "matched"), "blue");
+});
+
+test("Firing alerts keeps what an alert is about, and leaves the other cells blank", () => {
+  const rows = [
+    'alertname="A", bound="grants_max"',
+    'alertname="A", bound="leases_max"',
+    'alertname="B", policy="p"',
+    'alertname="C", code="on_hold", instance="a", pod="leasehold-0"',
+    'alertname="D", member="3", node="3"',
+  ];
+  const firing = rows.map((row) => [`ALERTS{namespace="prod", alertstate="firing", ${row}}`, "1"]);
+  const input_series = series({
+    ...Object.fromEntries(firing),
+    'ALERTS{namespace="staging", alertstate="firing", alertname="E"}': "1",
+  });
+  const expected = Object.fromEntries(rows.map((row) => [`{${row}}`, 1]));
+  runScenarios([
+    { input_series, promql_expr_test: [shows("overview: Firing alerts", "prod", "0m", expected)] },
+  ]);
+  assert.deepEqual(panel("Firing alerts").fieldConfig.overrides, [
+    { matcher: { id: "byRegexp", options: ".*" }, properties: [{ id: "noValue", value: "-" }] },
+  ]);
+});
+
+test("a table says that there is nothing only while a node answers", () => {
+  const input_series = series({
+    'leasehold_leading{instance="a"}': "1 1 stale",
+    'leasehold_attention{instance="a", code="on_hold", severity="warning"}': "0 1 stale",
+  });
+  const attention = "overview: Needs attention";
+  const promql_expr_test = [
+    shows(attention, "", "0m", { '{code="Nothing reported"}': 1 }),
+    shows(attention, "", "1m", { '{code="on_hold", severity="warning", instance="a"}': 1 }),
+    shows(attention, "", "2m", {}),
+    shows("policies: Versions", "", "0m", { '{policy="No policies"}': 1 }),
+    shows("policies: Versions", "", "2m", {}),
+  ];
+  runScenarios([{ input_series, promql_expr_test }]);
+  for (const title of ["Needs attention", "Versions"])
+    assert.equal(panel(title).fieldConfig.defaults.noValue, "No data");
+});
+
+test("panels name the member, in either release and under a target's label node", () => {
+  for (const [name, metric, value] of /** @type {const} */ ([
+    ["raft: Entries not replicated", "leasehold_member_lag_entries", 20],
+    ["raft: Silence by member", "leasehold_member_answered_timestamp_seconds", 40],
+  ])) {
+    const input_series = series({
+      [`${metric}{member="1", node="1"}`]: "20 20",
+      [`${metric}{member="2", node="machine"}`]: "20 20",
+      [`${metric}{node="3"}`]: "20 20",
+      [`${metric}{exported_node="4", node="machine"}`]: "20 20",
+    });
+    const rows = Object.fromEntries([1, 2, 3, 4].map((id) => [`{member="${id}"}`, value]));
+    runScenarios([{ input_series, promql_expr_test: [shows(name, "", "1m", rows)] }]);
+  }
+});
