@@ -248,3 +248,16 @@ fn a_lease_id_is_in_no_log() {
     eventually("the request is logged", || server.read_log().contains("../keep-alive"));
     assert!(!server.read_log().contains(&lease));
 }
+
+#[test]
+fn holding_tells_nothing_of_a_lock_beyond_the_scope() {
+    let files = Files::new();
+    let server = files.node().start();
+    let token = server.client().acquire(&ask("hr/payroll", "payroll-host", HOUR_MS)).token();
+    let mut team = Credential::of(&server, "client", "worker", "pay/").at(&server);
+    let holding = json!({"holding": [{"resource": "hr/payroll", "token": token}]});
+    let acquire = leasehold_harness::with(ask("pay/1", "w", HOUR_MS), holding);
+    team.acquire(&acquire).problem(403, "forbidden");
+    let batch = json!({"operations": [leasehold_harness::with(acquire, json!({"op": "acquire"}))]});
+    team.post("/v1/batch", &batch).problem(403, "forbidden");
+}

@@ -43,7 +43,9 @@ fn rule(name: &str, team: &Team) -> (&'static str, Reach, String, Value) {
     match name {
         "healthz" | "livez" | "readyz" | "openapi" => ("stranger", Own, none, no),
         "whoami" | "stats" | "attention" | "policies" | "policy" | "bindings"
-        | "resource-metrics" | "sign-in" | "sign-out" => ("viewer", Own, none, no),
+        | "ready-policies" | "resource-metrics" | "sign-in" | "sign-out" => {
+            ("viewer", Own, none, no)
+        }
         "metrics" | "gate" => ("viewer", Closed, none, no),
         "lock" | "watch" => ("viewer", Target, format!("resource={held}"), no),
         "why" => ("viewer", Target, format!("resource={held}&client_id=w"), no),
@@ -78,7 +80,9 @@ fn rule(name: &str, team: &Team) -> (&'static str, Reach, String, Value) {
         ),
         "set-binding" => ("operator", Target, none, bound),
         "delete-binding" | "rollback-binding" => ("operator", Target, none, no),
-        "backup" | "cluster" | "config" | "access" => ("operator", Closed, none, no),
+        "backup" | "cluster" | "config" | "access" | "download-policy" => {
+            ("operator", Closed, none, no)
+        }
         "transfer-leadership" => ("operator", Closed, none, json!({"to": 99})),
         "add-node" | "promote-node" | "remove-node" | "lift-hold" | "set-domain"
         | "reset-domain" | "upload-policy" | "delete-policy" | "credentials"
@@ -184,7 +188,10 @@ fn every_route_keeps_to_role_and_scope() {
         assert_eq!(Some(status).filter(|it| matches!(it, 401 | 403)), expected, "{story}");
         assert!(status < 500, "{story}");
         let named = format!("{target}{body}").contains("zz");
-        assert!(named || !*has_scope || words[2] == "openapi" || !answer.contains("zz"), "{story}");
+        // The record of a refused change repeats what the visitor itself has typed.
+        let own = |part: &&str| words[2] == "audit" && part.contains(r#""result":"refused""#);
+        let shows = answer.split("},{").filter(|part| !own(part)).any(|part| part.contains("zz"));
+        assert!(named || !*has_scope || words[2] == "openapi" || !shows, "{story}");
     };
     for node in [cluster.leader(), cluster.follower()] {
         // The guesses are answered slowly, so they come side by side.

@@ -158,7 +158,8 @@ test("an edit keeps odd settings and what was typed, and shows a concurrent chan
 
 test("a quarantine shows, and the binding can be turned off", async (t) => {
   await enforce("hostile", "--set=does=trap");
-  for (let call = 0; call < 6; call++) assert.equal(await acquire("hostile/1"), 503);
+  await node.acquireFromMany("hostile/1");
+  assert.equal(await acquire("hostile/1"), 503);
   const page = await open(t, node.ui("policies"));
   await shows(page, "Quarantined");
   await follow(page, "hostile");
@@ -167,6 +168,29 @@ test("a quarantine shows, and the binding can be turned off", async (t) => {
   await follow(page, "Turn off");
   await submit(page, "Turn off", { Reason: "it traps" });
   assert.equal(await acquire("hostile/1"), 200);
+});
+
+test("a ready policy is bound from a form, and names whom it would refuse", async (t) => {
+  const page = await open(t, node.ui("policies"), { js: false });
+  await shows(page, "Ready policies");
+  await follow(page, "allow-list");
+  await follow(page, "Bind");
+  await submit(page, "Save binding", {
+    "Binding name": "known",
+    Pattern: "known/**",
+    Except: "known/test/**",
+    clients: "cron",
+    Reason: "only cron",
+  });
+  await node.acquire("known/1", "stranger");
+  await node.acquire("known/test/1", "tester");
+  await page.reload();
+  await shows(page, "known/** except known/test/**");
+  await shows(page, /Whom it would refuse[^]*stranger\s+known\/1\s+not_allowed/);
+  await follow(page, "Enforce");
+  await shows(page, /stranger\s+known\/1/);
+  await submit(page, "Enforce", { Reason: "rehearsed" });
+  assert.deepEqual([await acquire("known/2"), await acquire("known/test/2")], [403, 200]);
 });
 
 test("a binding moves to another version, and drops no setting unseen", async (t) => {

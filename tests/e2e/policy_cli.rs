@@ -194,8 +194,12 @@ async fn a_failed_policy_is_asked_once_and_a_quarantine_is_named() {
     let metrics = server.client().get("/metrics");
     assert_eq!(metrics.total("leasehold_policy_failures_total", &[("kind", "trap")]), 1);
 
-    for _ in 0..4 {
-        says(&server, "acquire a", 69, "policy_unavailable");
+    for caller in 2..=5 {
+        let mut curl = std::process::Command::new("curl");
+        curl.args(["-s", "--interface", &format!("127.0.0.{caller}"), "--json"]);
+        curl.arg(r#"{"resource":"a","client_id":"c","ttl_ms":1000}"#);
+        let output = curl.arg(format!("{}/v1/acquire-lock", server.url())).output();
+        assert!(text(&output.expect("curl is there").stdout).contains("policy_unavailable"));
     }
     says(&server, "policy show b", 0, "is quarantined");
     let builder = Client::builder().server(server.url());

@@ -82,6 +82,19 @@ static inline bool text_equal(Text a, Text b) {
     return true;
 }
 
+// Ends the call as a failure. `leasehold policy test` prints the file, the line and the literal.
+#define PANIC(literal) panic_at(__FILE__ ":" LINE_TEXT(__LINE__) ": " literal)
+#define LINE_TEXT(line) QUOTED(line)
+#define QUOTED(word) #word
+
+[[noreturn]] static inline void panic_at(const char *text) {
+    // The host looks for this mark after a trap.
+    static volatile struct { uint64_t mark; char text[512]; } record;
+    for (size_t i = 0; text[i] && i < sizeof record.text; i++) record.text[i] = text[i];
+    record.mark = 0xff3a63696e6170ff;
+    __builtin_trap();
+}
+
 // Returns zeroed memory. Nothing is freed: the instance ends with the call.
 static void *allocate(size_t size, size_t align) {
     enum { PAGE = 65536 };

@@ -1,6 +1,6 @@
 //! The problems that several rules answer with.
 
-use leasehold_wire::{Code, Problem};
+use leasehold_wire::{Code, Invalid, Problem};
 
 /// The answer to a request that is refused.
 pub type Refusal = Box<Problem<'static>>;
@@ -11,6 +11,11 @@ pub(crate) const RETRY_MS: u64 = 1000;
 pub(crate) fn invalid(field: &'static str, problem: &str, allowed: &'static str) -> Refusal {
     let problem = Problem::new(400, Code::InvalidRequest, format!("`{field}` {problem}"));
     Box::new(Problem { field: Some(field.into()), allowed: Some(allowed.into()), ..problem })
+}
+
+pub(crate) fn wrong(wrong: Invalid) -> Refusal {
+    let problem = Problem::new(400, Code::InvalidRequest, wrong.to_string());
+    Box::new(Problem { field: wrong.field, allowed: wrong.allowed, ..problem })
 }
 
 pub(crate) fn not_found(detail: String) -> Refusal {

@@ -1,5 +1,6 @@
 //! Write Leasehold policies in Rust: implement [`Policy`], name it in [`export_policy!`], and build
-//! a `cdylib` for `wasm32-unknown-unknown`. The template is `plugins/examples/rust`.
+//! a `cdylib` for `wasm32-unknown-unknown`. `leasehold policy new` writes such a project, and
+//! `README.md` is the reference.
 //!
 //! Every call runs in a new instance, so a policy remembers nothing. A panic is a failure of the
 //! policy, and the binding decides what the client gets then.
@@ -12,6 +13,8 @@
 mod bump;
 mod key;
 mod outcome;
+#[doc(hidden)]
+pub mod panic;
 mod request;
 mod settings;
 pub mod testing;
@@ -69,6 +72,7 @@ macro_rules! export_policy {
                 }
 
                 fn check(settings: Vec<wit::Setting>) -> Vec<wit::Problem> {
+                    $crate::panic::keep_text();
                     $crate::Settings::from(settings).problems::<$policy>()
                 }
 
@@ -77,6 +81,7 @@ macro_rules! export_policy {
                     load: wit::Load,
                     settings: Vec<wit::Setting>,
                 ) -> wit::Outcome {
+                    $crate::panic::keep_text();
                     <$policy as $crate::Policy>::evaluate(&request, &load, &settings.into())
                 }
             }

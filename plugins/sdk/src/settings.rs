@@ -15,6 +15,7 @@ impl Settings {
     }
 
     /// Whether a switch is on.
+    #[track_caller]
     pub fn flag(&self, key: &Key) -> bool {
         match (self.given(key), key.kind) {
             (Some(Value::Flag(on)), _) => *on,
@@ -24,11 +25,16 @@ impl Settings {
     }
 
     /// A number that is required or has a default.
+    #[track_caller]
     pub fn int(&self, key: &Key) -> u64 {
-        self.optional_int(key).expect("the key is required or has a default")
+        let Some(number) = self.optional_int(key) else {
+            panic!("{} is not set, and has no default", key.name)
+        };
+        number
     }
 
     /// A number that may be absent.
+    #[track_caller]
     pub fn optional_int(&self, key: &Key) -> Option<u64> {
         match (self.given(key), key.kind) {
             (Some(Value::Int(number @ 0..)), _) => Some(number.unsigned_abs()),
@@ -38,6 +44,7 @@ impl Settings {
     }
 
     /// A string. Empty if it is absent and has no default.
+    #[track_caller]
     pub fn text(&self, key: &Key) -> &str {
         match (self.given(key), key.kind) {
             (Some(Value::Text(text)), _) => text,
@@ -47,6 +54,7 @@ impl Settings {
     }
 
     /// A list. Empty if it is absent and has no default.
+    #[track_caller]
     pub fn texts(&self, key: &Key) -> Vec<&str> {
         match (self.given(key), key.kind) {
             (Some(Value::Texts(texts)), _) => texts.iter().map(String::as_str).collect(),

@@ -113,8 +113,8 @@ fn with_fields(mut sentence: String, problem: &Problem<'_>) -> String {
         }
     }
     more.extend(problem.queue_length.filter(|all| *all > 0).map(|all| match problem.position {
-        Some(position) => format!("place {position} of {all} in line"),
-        None => format!("{all} in line"),
+        Some(position) if position <= all => format!("place {position} of {all} in line"),
+        _ => format!("{all} in line"),
     }));
     for step in problem.cycle.iter().flatten() {
         more.push(format!("{} waits for {}", escape(&step.client_id), escape(&step.resource)));

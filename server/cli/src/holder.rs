@@ -40,7 +40,10 @@ pub(crate) fn facts(holder: &Holder<'_>) -> String {
 
 /// `ttl-limits@2 adjust, hours@1 allow`
 pub(crate) fn verdicts(verdicts: &[PolicyVerdict<'_>]) -> String {
-    let each = verdicts.iter().map(|one| format!("{}@{} {}", one.name, one.version, one.verdict));
+    let each = verdicts.iter().map(|one| {
+        let notes = (!one.notes.is_empty()).then(|| format!(" ({})", one.notes.join("; ")));
+        format!("{}@{} {}{}", one.name, one.version, one.verdict, notes.unwrap_or_default())
+    });
     escape(&each.collect::<Vec<_>>().join(", "))
 }
 

@@ -32,7 +32,7 @@ pub mod service;
 mod table;
 mod verbs;
 mod waiting;
-mod when;
+pub mod when;
 
 use clap::{ArgMatches, Command};
 pub use failure::Failure;

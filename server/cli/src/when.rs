@@ -4,7 +4,9 @@ use crate::duration::{human, ms};
 use leasehold_wire::Time;
 use std::time::SystemTime;
 
-pub(crate) fn now() -> Time {
+/// The wall clock.
+#[must_use]
+pub fn now() -> Time {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     Time(ms(since))
 }

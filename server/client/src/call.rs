@@ -147,6 +147,10 @@ impl Call {
 }
 
 impl Done {
+    pub(crate) fn bytes(self) -> Vec<u8> {
+        self.whole.body.into()
+    }
+
     pub(crate) fn read<T: DeserializeOwned>(self) -> Result<Answer<T>, Error> {
         let value = serde_json::from_slice(&self.whole.body).map_err(|error| {
             Error::transport(format!("the answer is not of the expected shape: {error}"))

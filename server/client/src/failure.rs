@@ -113,11 +113,11 @@ impl Failure {
     }
 }
 
-/// A policy ran and failed on this request. Repeats would get it quarantined for everybody.
+/// A policy ran and failed on this request. Repeats would get the caller held back.
 fn policy_failed(problem: &Problem<'_>) -> bool {
     problem.code == Code::PolicyUnavailable
         && matches!(
             problem.reason.as_deref(),
-            Some("trap" | "cpu" | "memory" | "stack" | "bad_value")
+            Some("trap" | "cpu" | "memory" | "stack" | "bad_value" | "held_back")
         )
 }

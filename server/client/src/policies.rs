@@ -12,11 +12,12 @@ use crate::error::Error;
 use crate::pages::Pages;
 use crate::wire::policy_version::{NAME_ALLOWED, is_name};
 use crate::wire::{
-    Backtest, Backtested, Binding, BindingDeleted, Policy, PolicyDeleted, PolicyUploaded, Rollback,
-    SetBinding,
+    Backtest, Backtested, Binding, BindingDeleted, BindingRule, Policy, PolicyDeleted,
+    PolicyTested, PolicyUploaded, Rollback, SetBinding, TestPolicy,
 };
 use hyper::Method;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// How long the service may compile, or wait for a compile, before it answers.
 const COMPILE_MAX: Duration = Duration::from_secs(180);
@@ -26,6 +27,12 @@ impl Client {
     #[must_use]
     pub fn policies(&self) -> Pages<Policy> {
         Pages::new(self, "/v1/policies", Vec::new())
+    }
+
+    /// The ready policies of the leader's release that are not stored yet.
+    #[must_use]
+    pub fn ready_policies(&self) -> Pages<Policy> {
+        Pages::new(self, "/v1/ready-policies", Vec::new())
     }
 
     /// One policy, with the state of its versions on each node.
@@ -47,6 +54,28 @@ impl Client {
         let target = with_query(&path, reason.map(|reason| ("reason", reason)));
         let call = Call::new(Method::POST, target, Repeat::Freely).slow(COMPILE_MAX);
         self.run(call.body("application/wasm", wasm)).await
+    }
+
+    /// The file of a version, as it was uploaded.
+    pub async fn download_policy(&self, name: &str, version: u64) -> Result<Vec<u8>, Error> {
+        let target = format!("{}/versions/{version}", path("policies", name)?);
+        let call = Call::new(Method::GET, target, Repeat::Reading).slow(COMPILE_MAX);
+        Ok(self.run_until(&call, Instant::now() + self.budget).await?.bytes())
+    }
+
+    /// Puts one request to a version. Changes nothing.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] with `invalid_policy` if the version refuses the settings.
+    pub async fn test_policy(
+        &self,
+        name: &str,
+        version: u64,
+        test: &TestPolicy,
+    ) -> Result<Answer<PolicyTested>, Error> {
+        let target = format!("{}/versions/{version}/test", path("policies", name)?);
+        self.run(Call::new(Method::POST, target, Repeat::Reading).slow(COMPILE_MAX).json(test)?)
+            .await
     }
 
     /// Deletes a version that no binding uses.
@@ -92,6 +121,18 @@ impl Client {
         reason: Option<&str>,
     ) -> Result<Answer<Binding>, Error> {
         let call = change(Method::PUT, &path("bindings", name)?, reason).json(binding)?;
+        self.run(call.only_at(current)?).await
+    }
+
+    /// As [`Self::set_binding`], with `except` and `count_by`.
+    pub async fn set_binding_rule(
+        &self,
+        name: &str,
+        rule: &BindingRule,
+        current: Option<u64>,
+        reason: Option<&str>,
+    ) -> Result<Answer<Binding>, Error> {
+        let call = change(Method::PUT, &path("bindings", name)?, reason).json(rule)?;
         self.run(call.only_at(current)?).await
     }
 

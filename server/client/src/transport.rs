@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// More than any page can have.
-const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
+const BODY_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Shorter than servers keep idle connections, so that few requests meet one that just closed.
 const IDLE_MAX: Duration = Duration::from_secs(20);
 

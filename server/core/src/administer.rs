@@ -1,5 +1,5 @@
-//! Operator actions. Each leaves an audit record, even if it is refused; a write of the catalog
-//! only if it succeeds.
+//! Operator actions. Each leaves an audit record, even if it is refused. The refusal of a write of the
+//! catalog is an action of its own.
 
 use crate::command::{Action, Administer, CatalogAudit, EndedHow, Expected, Stage, WriteCatalog};
 use crate::ids::{LeaseId, Revision};
@@ -23,13 +23,15 @@ impl Step<'_> {
             }
             Action::Hold { floor, ttl_ms } => self.hold(*floor, *ttl_ms),
             Action::LiftHold => self.end_hold(),
-            Action::ChangeCluster { .. } | Action::ChangeCatalog { .. } => {
-                Outcome::Done { more: false }
-            }
+            Action::ChangeCluster { .. }
+            | Action::ChangeCatalog { .. }
+            | Action::RefuseCatalog { .. } => Outcome::Done { more: false },
         };
         let result = match &order.action {
             Action::ChangeCluster { stage: Stage::Begun, .. } => AuditResult::Begun,
-            Action::ChangeCluster { stage: Stage::Refused, .. } => AuditResult::Refused,
+            Action::ChangeCluster { stage: Stage::Refused, .. } | Action::RefuseCatalog { .. } => {
+                AuditResult::Refused
+            }
             _ => AuditResult::of(&outcome),
         };
         let record = AuditRecord { order: order.clone(), result };

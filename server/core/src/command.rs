@@ -43,8 +43,48 @@ pub struct PolicyVerdict {
     pub name: Arc<str>,
     /// The policy's version.
     pub version: Arc<str>,
-    /// `allow`, `adjust`, ...
+    /// `allow`, `adjust`, ... From level 4 on, lines may follow: see [`Self::annotated`].
     pub verdict: Arc<str>,
+}
+
+impl PolicyVerdict {
+    /// No note has a control character.
+    const SET_CAP: &str = "\t";
+    const NOTES_BYTES_MAX: usize = 512;
+
+    /// Adds the notes that fit, and whether this policy set the TTL cap. They share the stored field
+    /// of the verdict, so grants and their history keep their format.
+    #[must_use]
+    pub fn annotated(self, notes: &[String], set_cap: bool) -> Self {
+        if notes.is_empty() && !set_cap {
+            return self;
+        }
+        let mut bytes = 0;
+        let notes = notes.iter().map(String::as_str).take_while(|note| {
+            bytes += note.len();
+            bytes <= Self::NOTES_BYTES_MAX
+        });
+        let lines = [self.word()].into_iter().chain(set_cap.then_some(Self::SET_CAP)).chain(notes);
+        Self { verdict: lines.collect::<Vec<_>>().join("\n").into(), ..self }
+    }
+
+    /// `allow`, `adjust`, ...
+    #[must_use]
+    pub fn word(&self) -> &str {
+        self.verdict.lines().next().unwrap_or_default()
+    }
+
+    /// What the policy noted for operators.
+    pub fn notes(&self) -> impl Iterator<Item = &str> {
+        self.verdict.lines().skip(1).filter(|line| *line != Self::SET_CAP)
+    }
+
+    /// The policy that set a grant's TTL cap. If none named one, all have judged that TTL.
+    #[must_use]
+    pub fn of_cap(verdicts: &[Self]) -> Option<&Self> {
+        let marked = verdicts.iter().find(|one| one.verdict.lines().any(|it| it == Self::SET_CAP));
+        marked.or_else(|| verdicts.iter().find(|one| one.word() == "adjust")).or(verdicts.first())
+    }
 }
 
 /// The lease that a grant will belong to.
@@ -235,6 +275,13 @@ pub enum Action {
     },
     /// Ends a hold early.
     LiftHold,
+    /// Records a change of the catalog that was refused.
+    RefuseCatalog {
+        /// The name of the action in the API.
+        action: Arc<str>,
+        /// What it would have changed, and why it was refused.
+        target: Arc<str>,
+    },
 }
 
 /// Changes the [catalog](crate::catalog).
@@ -323,6 +370,8 @@ pub enum LeftHow {
     LeaseEnded,
     /// The wait would deadlock.
     Deadlock,
+    /// A policy no longer lets it wait.
+    Denied,
 }
 
 /// How a grant or lease ended.
@@ -482,7 +531,8 @@ impl Command {
     pub const SECOND: u16 = 2;
     /// Adds the catalog, and shortens a single lease to its cap.
     pub const THIRD: u16 = 3;
-    /// Adds [`Action::Hold`], [`Action::LiftHold`] and the shares of domains.
+    /// Adds [`Action::Hold`], [`Action::LiftHold`], [`Action::RefuseCatalog`], [`LeftHow::Denied`] and
+    /// the shares of domains.
     pub const FOURTH: u16 = 4;
     /// The highest version that this build applies.
     pub const NEWEST: u16 = Self::FOURTH;
@@ -493,6 +543,9 @@ impl Command {
         match self {
             Self::Acquire(request) if level < Self::SECOND => request.address = None,
             Self::OpenLease(request) if level < Self::SECOND => request.address = None,
+            Self::Leave { how: how @ LeftHow::Denied, .. } if level < Self::FOURTH => {
+                *how = LeftHow::TimedOut;
+            }
             _ => {}
         }
     }
@@ -506,8 +559,11 @@ impl Command {
         match self {
             Self::RaiseLevel { to } => *to,
             Self::WriteCatalog(_) => Self::THIRD,
+            Self::Leave { how: LeftHow::Denied, .. } => Self::FOURTH,
             Self::Administer(order) => match order.action {
-                Action::Hold { .. } | Action::LiftHold => Self::FOURTH,
+                Action::Hold { .. } | Action::LiftHold | Action::RefuseCatalog { .. } => {
+                    Self::FOURTH
+                }
                 Action::SetDomain { limits: Some(limits), .. } if limits.share.is_set() => {
                     Self::FOURTH
                 }

@@ -127,6 +127,7 @@ pub(crate) fn action(action: &Action) -> String {
         Action::ChangeCatalog { action, target } => format!("catalog {action} {target}"),
         Action::Hold { floor, ttl_ms } => format!("hold {floor} {ttl_ms}"),
         Action::LiftHold => "lift".to_owned(),
+        Action::RefuseCatalog { .. } => "refuse".to_owned(),
         Action::RevokeLease { lease } => format!("revoke {:x}", lease.0),
         Action::SetDomain { domain, limits, expected } => {
             let limits = limits.map_or(" none".to_owned(), |limits| {

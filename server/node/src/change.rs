@@ -251,6 +251,7 @@ fn audited(record: &AuditRecord) -> ChangeKind {
         Action::RevokeLease { .. }
         | Action::ChangeCluster { .. }
         | Action::ChangeCatalog { .. }
+        | Action::RefuseCatalog { .. }
         | Action::Hold { .. }
         | Action::LiftHold => (None, None, None),
         Action::SetDomain { domain, .. } => (None, Some(domain.clone()), None),
@@ -275,7 +276,7 @@ pub fn action_name(action: &Action) -> &str {
         Action::RevokeLease { .. } => "revoke_lease",
         Action::SetDomain { limits: Some(_), .. } => "set_domain",
         Action::SetDomain { limits: None, .. } => "unset_domain",
-        Action::ChangeCatalog { action, .. } => action,
+        Action::ChangeCatalog { action, .. } | Action::RefuseCatalog { action, .. } => action,
         Action::Hold { .. } => "hold",
         Action::LiftHold => "lift_hold",
         Action::ChangeCluster { change, .. } => match change {

@@ -1,15 +1,16 @@
 //! `policy test --cases`: compares a policy's outcomes with a list of expected ones.
 
-use super::local;
+use super::{local, written};
 use clap::ArgMatches;
-use leasehold_cli::Failure;
 use leasehold_cli::output::{self, escape};
 use leasehold_cli::policy::input;
+use leasehold_cli::{Failure, args};
 use leasehold_policy_host::sandbox::Policy;
 use leasehold_process::exit;
-use leasehold_wire::{PolicyInput, PolicyLoad, PolicyOutcome, PolicyRequest, Settings};
+use leasehold_wire::{PolicyInput, PolicyOutcome, Settings};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// The fields of an outcome.
@@ -22,9 +23,9 @@ struct Case {
     name: String,
     #[serde(default)]
     settings: Settings,
-    request: PolicyRequest,
+    request: Value,
     #[serde(default)]
-    load: PolicyLoad,
+    load: Map<String, Value>,
     /// `null` expects a field to be absent.
     expect: Map<String, Value>,
 }
@@ -38,10 +39,11 @@ struct Tried {
 }
 
 pub(super) fn run(given: &ArgMatches) -> Result<ExitCode, Failure> {
-    let cases = parse(&input::file(given, "cases")?);
-    let cases = cases.map_err(|why| Failure::Usage(escape(&format!("--cases: {why}"))))?;
-    let policy = local::load(given, &input::file(given, "file")?)?;
-    let tried: Vec<Tried> = cases.into_iter().map(|case| try_one(&policy, case)).collect();
+    let path: PathBuf = args::value(given, "cases");
+    let cases = parse(&input::text(&path)?).map_err(|why| input::wrong(&path, why))?;
+    let policy = local::load(given, &input::wasm(given)?)?;
+    let tried: Vec<Tried> =
+        cases.into_iter().map(|(case, asked)| try_one(&policy, case, &asked)).collect();
     let failed = tried.iter().filter(|one| one.failure.is_some()).count();
     let passed = tried.len() - failed;
     let summary = json!({"passed": passed, "failed": failed, "cases": tried});
@@ -56,12 +58,8 @@ pub(super) fn run(given: &ArgMatches) -> Result<ExitCode, Failure> {
 }
 
 /// Refuses a file that could not fail.
-fn parse(text: &[u8]) -> Result<Vec<Case>, String> {
-    if matches!(text, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
-        return Err("the file is UTF-16: save it as UTF-8".to_owned());
-    }
-    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
-    let cases: Vec<Case> = serde_json::from_slice(text).map_err(|error| error.to_string())?;
+fn parse(text: &str) -> Result<Vec<(Case, PolicyInput)>, String> {
+    let cases: Vec<Case> = serde_json::from_str(text).map_err(|error| error.to_string())?;
     for Case { name, expect, .. } in &cases {
         let unknown = expect.keys().find(|key| !FIELDS.contains(&key.as_str()));
         if expect.is_empty() || unknown.is_some() {
@@ -69,14 +67,26 @@ fn parse(text: &[u8]) -> Result<Vec<Case>, String> {
             return Err(format!("`{name}` expects {what}; an outcome has {}", FIELDS.join(", ")));
         }
     }
-    if cases.is_empty() { Err("the list is empty".to_owned()) } else { Ok(cases) }
+    let with_input = |case: Case| match written::input(case.request.clone(), &json!(case.load)) {
+        Ok(asked) => Ok((case, asked)),
+        Err((part, why)) => Err(format!("in the {part} of `{}`: {why}", case.name)),
+    };
+    if cases.is_empty() {
+        Err("the list is empty".to_owned())
+    } else {
+        cases.into_iter().map(with_input).collect()
+    }
 }
 
-fn try_one(policy: &Policy, case: Case) -> Tried {
-    let asked = PolicyInput::new(case.request, case.load);
-    let answer = local::prepare(policy, &case.settings)
-        .map_err(|refused| refused.detail())
-        .and_then(|settings| policy.evaluate(&asked, &settings).map_err(|why| why.to_string()));
+fn try_one(policy: &Policy, case: Case, asked: &PolicyInput) -> Tried {
+    let typed = |(key, value): (String, _)| match input::typed(policy.about(), &key, value) {
+        Ok(value) => Ok((key, value)),
+        Err(why) => Err(format!("the setting `{key}`: {why}")),
+    };
+    let settings: Result<Settings, String> = case.settings.into_iter().map(typed).collect();
+    let answer = settings
+        .and_then(|settings| local::prepare(policy, &settings).map_err(|refused| refused.detail()))
+        .and_then(|settings| policy.evaluate(asked, &settings).map_err(|why| why.to_string()));
     let (failure, fuel) = match answer {
         Ok(answer) => (difference(&case.expect, &answer.outcome), answer.fuel),
         Err(why) => (Some(why), 0),

@@ -1,16 +1,18 @@
 //! `policy check`, `policy test --request` and `policy bench`.
 
+use super::written;
 use clap::ArgMatches;
 use leasehold_cli::output::{self, escape};
 use leasehold_cli::policy::{input, render};
 use leasehold_cli::{Failure, args};
 use leasehold_policy_host::sandbox::{self, Evaluation, Policy, Prepared, Sandbox};
-use leasehold_wire::{Code, PolicyInput, Problem, Settings, Shape};
-use serde_json::json;
+use leasehold_wire::{Code, PolicyInput, Problem, Settings, Time};
+use serde_json::{Value, json};
+use std::path::Path;
 use std::time::Instant;
 
 pub(super) fn check(given: &ArgMatches) -> Result<(), Failure> {
-    let wasm = input::file(given, "file")?;
+    let wasm = input::wasm(given)?;
     let policy = load(given, &wasm)?;
     if given.contains_id("set") {
         settings(given, &policy)?;
@@ -24,18 +26,23 @@ pub(super) fn check(given: &ArgMatches) -> Result<(), Failure> {
 }
 
 pub(super) fn test(given: &ArgMatches) -> Result<(), Failure> {
-    let Evaluation { outcome, fuel, memory_bytes } = evaluator(given)?()?;
-    let tested = json!({"outcome": outcome, "fuel": fuel, "memory_bytes": memory_bytes});
+    let asked = asked(given)?;
+    let (at, ttl_ms) = (Time(asked.request.received_ms), asked.request.ttl_ms);
+    let Evaluation { outcome, fuel, memory_bytes } = evaluator(given, asked)?()?;
+    let tested = json!({"outcome": outcome, "at": at, "fuel": fuel, "memory_bytes": memory_bytes});
     output::format(given).show(&tested, |_| {
         let mut lines = vec![render::outcome(&outcome)];
         lines.extend(outcome.notes.iter().map(|note| format!("note: {}", escape(note))));
-        lines.push(format!("fuel {fuel}, memory {} KiB", memory_bytes / 1024));
+        lines.push(format!(
+            "asked at {at} for a TTL of {ttl_ms} ms; fuel {fuel}, memory {} KiB",
+            memory_bytes / 1024
+        ));
         lines.join("\n")
     })
 }
 
 pub(super) fn bench(given: &ArgMatches) -> Result<(), Failure> {
-    let evaluate = evaluator(given)?;
+    let evaluate = evaluator(given, asked(given)?)?;
     // The first call maps the memory, and is not timed.
     let Evaluation { outcome, fuel, .. } = evaluate()?;
     let calls: u32 = given.get_one("calls").copied().unwrap_or(1);
@@ -58,18 +65,35 @@ pub(super) fn bench(given: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// A function that asks the given policy about the given request.
-fn evaluator(given: &ArgMatches) -> Result<impl Fn() -> Result<Evaluation, Failure>, Failure> {
-    let asked = PolicyInput::new(object(given, "request")?, object(given, "load")?);
-    let policy = load(given, &input::file(given, "file")?)?;
+fn evaluator(
+    given: &ArgMatches,
+    asked: PolicyInput,
+) -> Result<impl Fn() -> Result<Evaluation, Failure>, Failure> {
+    let policy = load(given, &input::wasm(given)?)?;
     let settings = settings(given, &policy)?;
     Ok(move || policy.evaluate(&asked, &settings).map_err(|why| Failure::Policy(why.to_string())))
 }
 
-fn object<'a, T: Shape<'a>>(given: &'a ArgMatches, flag: &str) -> Result<T, Failure> {
-    leasehold_wire::parse(args::text(given, flag).unwrap_or("{}").as_bytes()).map_err(|wrong| {
-        let allowed = wrong.allowed.as_ref().map(|allowed| format!("; allowed: {allowed}"));
-        Failure::Usage(escape(&format!("--{flag}: {wrong}{}", allowed.unwrap_or_default())))
-    })
+fn asked(given: &ArgMatches) -> Result<PolicyInput, Failure> {
+    let wrong = |flag: &str, why: String| Failure::Usage(escape(&format!("--{flag}: {why}")));
+    let mut request = object(given, "request")?;
+    if let (Some(text), Some(fields)) = (args::text(given, "at"), request.as_object_mut()) {
+        let at = Time::read(text)
+            .ok_or_else(|| wrong("at", format!("the time {}", Time::explain(text))))?;
+        fields.insert("received_ms".into(), at.0.into());
+    }
+    written::input(request, &object(given, "load")?).map_err(|(flag, why)| wrong(flag, why))
+}
+
+/// The JSON in a flag, or in the file that it names, also after an `@` as for curl.
+fn object(given: &ArgMatches, flag: &str) -> Result<Value, Failure> {
+    let typed = args::text(given, flag).unwrap_or("{}").trim_start_matches('\u{feff}');
+    let text = match typed.contains(['{', '[']) && !Path::new(typed).is_file() {
+        true => typed.to_owned(),
+        false => input::text(Path::new(typed.strip_prefix('@').unwrap_or(typed)))?,
+    };
+    serde_json::from_str(&text)
+        .map_err(|error| Failure::Usage(format!("--{flag}: it is not valid JSON: {error}")))
 }
 
 pub(super) fn load(given: &ArgMatches, wasm: &[u8]) -> Result<Policy, Failure> {

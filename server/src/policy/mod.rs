@@ -2,6 +2,7 @@
 
 mod cases;
 mod local;
+mod written;
 
 use clap::ArgMatches;
 use leasehold_cli::{call, execute, policy};
@@ -21,6 +22,7 @@ pub fn compile_if_asked() -> Option<ExitCode> {
 #[must_use]
 pub fn main(given: &ArgMatches) -> ExitCode {
     match given.subcommand() {
+        Some(("new", given)) => execute(given, policy::new),
         Some(("check", given)) => execute(given, local::check),
         Some(("test", given)) if given.contains_id("cases") => execute(given, cases::run),
         Some(("test", given)) => execute(given, local::test),

@@ -2,6 +2,7 @@
 
 pub mod durable;
 pub mod file;
+pub mod group;
 pub mod loader;
 #[cfg(feature = "metrics")]
 pub mod metrics;

@@ -95,7 +95,8 @@ fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
         } else {
             wrong(
                 path,
-                "there is no whole key in it: a PEM file has a line -----BEGIN PRIVATE KEY-----",
+                "there is no whole key in it: a PEM file has a line -----BEGIN PRIVATE KEY-----. If the key has \
+                 a file of its own, name that too, as with --tls-key or --client-key",
             )
         }
     })

@@ -181,6 +181,9 @@ pub struct PolicyVerdict<'a> {
     pub version: Cow<'a, str>,
     /// `allow`, `adjust`, ...
     pub verdict: Cow<'a, str>,
+    /// What the policy noted for operators; absent in the answer to an acquire.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<Cow<'a, str>>,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]

@@ -51,6 +51,7 @@ pub mod metadata;
 pub mod mode;
 pub mod page;
 pub mod parse;
+pub mod pattern;
 pub mod performance;
 pub mod policy;
 pub mod policy_version;
@@ -72,8 +73,8 @@ pub use acquire::{Acquire, AcquireLock, Grant, Holding, PolicyVerdict};
 pub use audit::AuditRecord;
 pub use batch::{Batch, BatchResult, BatchResults, Operation};
 pub use binding::{
-    Binding, BindingActivity, BindingDeleted, BindingMode, BindingRevision, BindingRole, OnFailure,
-    Rollback, SetBinding,
+    Binding, BindingActivity, BindingDeleted, BindingMatches, BindingMode, BindingRevision,
+    BindingRole, BindingRule, CountBy, OnFailure, Rollback, SetBinding,
 };
 pub use cancel_wait::{CancelWait, WaitCancelled};
 pub use client::ClientSummary;
@@ -111,7 +112,7 @@ pub use policy_version::{
 pub use problem::{CycleStep, Problem};
 pub use refusals::{DomainRefusals, Refusal, RefusalKind, RefusalReason, Refusals};
 pub use rehearsal::{
-    Backtest, BacktestChange, Backtested, PolicyTested, TestPolicy, VerdictCounts,
+    Backtest, BacktestChange, Backtested, PolicyTested, RefusedRequest, TestPolicy, VerdictCounts,
 };
 pub use release::{NotReleased, Release, Released};
 pub use renew::{DrainingGrant, EndedGrant, Renew, Renewed};

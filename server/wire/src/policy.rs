@@ -101,7 +101,8 @@ words! {
     }
 }
 
-/// A request as a policy sees it. What is left out is empty or 0.
+/// A request as a policy sees it. A test that leaves a field out gets an empty one or 0, unless
+/// the field says otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PolicyRequest {
@@ -114,7 +115,7 @@ pub struct PolicyRequest {
     /// Its domain; left out: as it follows from the resource.
     #[serde(default)]
     pub domain: String,
-    /// The label of the client.
+    /// The label of the client; left out: `test`.
     #[serde(default)]
     pub client_id: String,
     /// Who has authenticated; empty for an anonymous caller.
@@ -123,7 +124,7 @@ pub struct PolicyRequest {
     /// Exclusive unless it says otherwise.
     #[serde(default)]
     pub mode: Mode,
-    /// The time to live, in milliseconds.
+    /// The time to live, in milliseconds; left out: 10000.
     #[serde(default)]
     #[schemars(range(max = u64::MAX))]
     pub ttl_ms: u64,
@@ -137,10 +138,25 @@ pub struct PolicyRequest {
     /// The string pairs that came with it.
     #[serde(default)]
     pub metadata: Metadata<'static>,
-    /// When it came, in milliseconds since 1970.
+    /// When it came, in milliseconds since 1970; left out: now.
     #[serde(default)]
     #[schemars(range(max = u64::MAX))]
     pub received_ms: u64,
+}
+
+impl PolicyRequest {
+    /// Makes a request that somebody wrote down a possible one. `has` tells which fields they gave.
+    pub fn complete(&mut self, has: impl Fn(&str) -> bool, now_ms: u64) {
+        if !has("client_id") {
+            self.client_id = "test".into();
+        }
+        if !has("ttl_ms") {
+            self.ttl_ms = 10_000;
+        }
+        if !has("received_ms") {
+            self.received_ms = now_ms;
+        }
+    }
 }
 
 impl Shape<'_> for PolicyRequest {
@@ -265,7 +281,7 @@ pub struct PolicyOutcome {
     /// When to try again, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_after_ms: Option<u32>,
-    /// Remarks for its author.
+    /// Remarks for operators.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
 }

@@ -27,6 +27,9 @@ pub struct Policy {
     pub name: String,
     /// The versions that are kept, oldest first.
     pub versions: Vec<PolicyVersion>,
+    /// It is a ready policy that is not stored yet. Its first binding stores it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ready: bool,
 }
 
 /// One version of a policy.

@@ -43,6 +43,9 @@ pub struct PolicyTested {
     pub fuel: u64,
     /// How long the call took, in microseconds.
     pub took_us: u64,
+    /// The time that the policy was told.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<Time>,
 }
 
 /// `POST /v1/policies/{name}/versions/{version}/backtest`
@@ -90,6 +93,31 @@ pub struct Backtested {
     pub after: VerdictCounts,
     /// Some of the requests that it answers differently.
     pub changes: Vec<BacktestChange>,
+    /// Whom it would refuse or fail on, newest first, whatever was said at the time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refused: Vec<RefusedRequest>,
+}
+
+/// The requests of one client for one lock that a policy refused, or failed on, in the same way.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RefusedRequest {
+    /// When the last one came.
+    pub at: Time,
+    /// How many there were.
+    pub count: u64,
+    /// What they asked for.
+    pub resource: String,
+    /// Who asked.
+    pub client_id: String,
+    /// Who had authenticated; absent for an anonymous caller.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub principal: String,
+    /// What the policy said; absent if it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<PolicyOutcome>,
+    /// Why it failed, for people.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
 }
 
 /// Calls of a policy, by what came of them.

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
+import { request } from "node:http";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { ROOT, freePort, startProcess, temporaryDirectory, until } from "./process.js";
@@ -73,6 +74,18 @@ export class Node {
   acquire(resource, client_id, fields = {}) {
     const ttl = "lease_id" in fields ? {} : { ttl_ms: 3_600_000 };
     return this.post("/v1/acquire-lock", { resource, client_id, ...ttl, ...fields });
+  }
+
+  /** Asks for a lock from five addresses, as five callers do. @param {string} resource */
+  async acquireFromMany(resource) {
+    for (let host = 2; host < 7; host++) {
+      const options = { method: "POST", localAddress: `127.0.0.${host}` };
+      await new Promise((resolve, reject) => {
+        request(`${this.url}/v1/acquire-lock`, options, (answer) => answer.resume().on("end", resolve))
+          .on("error", reject)
+          .end(JSON.stringify({ resource, client_id: `caller-${host}`, ttl_ms: 3_600_000 }));
+      });
+    }
   }
 
   /** @param {{resource: string, token: number}} grant */

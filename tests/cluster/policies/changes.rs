@@ -42,7 +42,7 @@ fn race_operators(cluster: &Cluster) {
         for (_, lost) in losers {
             lost.problem(412, "precondition_failed");
         }
-        assert_eq!(client.get("/v1/bindings/raced").ok(), won.ok());
+        assert_eq!(client.get("/v1/bindings/raced").ok()["revision"], won.ok()["revision"]);
         let grant = client.acquire(&ask(&format!("raced/{round}"), "a", TTL_MS)).ok();
         assert_eq!(grant["ttl_ms"], cap);
     }
@@ -101,7 +101,8 @@ fn roll_back_under_load(cluster: &Cluster) {
         run_phase(0);
         operator.enforce("gate", "gate", "busy/**", json!({"does": "trap"}));
         run_phase(2);
-        assert!(operator.policy_states("gate").contains(&json!("quarantined")));
+        let refused = operator.acquire(&ask("busy/late", "a", TTL_MS));
+        assert_eq!(refused.problem(503, "policy_unavailable")["reason"], "held_back");
         operator.renew("busy/held", held).ok();
         let back = operator.roll_back("gate").ok();
         assert_eq!((&back["version"], &back["settings"]), (&good["version"], &good["settings"]));

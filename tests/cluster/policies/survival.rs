@@ -25,7 +25,10 @@ fn guard(client: &mut Client) {
 }
 
 fn catalog(client: &mut Client) -> (Vec<Value>, Value) {
-    (client.list("policies", 100, ""), client.get("/v1/bindings/gate").ok())
+    let mut binding = client.get("/v1/bindings/gate").ok();
+    // It is kept in the leader's memory.
+    binding["activity"].take();
+    (client.list("policies", 100, ""), binding)
 }
 
 /// Until a node can judge, it may only answer 503.

@@ -19,7 +19,7 @@ fn hostile(pattern: &str, does: &str, more: Value) -> Value {
 }
 
 #[test]
-fn a_failure_is_treated_as_the_binding_says_then_quarantined() {
+fn a_failure_is_treated_as_the_binding_says_then_its_caller_is_held_back() {
     let (_server, mut client) = guarded("required-metadata", json!({"keys": ["ticket"]}));
     client.push("hostile");
     for (does, kind) in ACTS {
@@ -36,14 +36,15 @@ fn a_failure_is_treated_as_the_binding_says_then_quarantined() {
 
     // A policy that fails open does not open the one behind it.
     client.bind("evil", &hostile("**", "trap", json!({"on_failure": "open"}))).ok();
-    for _ in 0..12 {
+    for _ in 0..5 {
         client.acquire(&plain("pay/x")).problem(403, "policy_denied");
     }
-    assert_eq!(client.get("/metrics").total(FAILURES, &[("kind", "quarantined")]), 12 - 5);
-    assert_eq!(client.policy_states("hostile"), ["quarantined"]);
-    assert_eq!(client.policy_states("required-metadata"), ["ready"]);
-    let attention = client.get("/v1/attention").ok().to_string();
-    assert!(attention.contains("policy_quarantined"), "{attention}");
+    let held = client.acquire(&with(with_ticket("pay/x"), json!({"client_id": "another"})));
+    assert_eq!(held.problem(503, "policy_unavailable")["reason"], "held_back");
+    assert_eq!(client.get("/metrics").total(FAILURES, &[("kind", "held_back")]), 1);
+    assert_eq!(client.policy_states("hostile"), ["ready"]);
+    let concern = client.concern("policy_failing").expect("it is reported").to_string();
+    assert!(concern.contains("the address 127.0.0.1"), "{concern}");
 }
 
 #[test]
@@ -97,5 +98,24 @@ fn shadow_mode_changes_no_answer() {
         let counted = client.get("/metrics").total("leasehold_policy_evaluations_total", &labels);
         assert!(counted >= 5, "{counted}: {bound}");
     }
-    assert!(client.get("/metrics").total(FAILURES, &[("kind", "quarantined")]) > 0);
+    assert!(client.get("/metrics").total(FAILURES, &[("kind", "held_back")]) > 0);
+}
+
+#[test]
+fn operators_see_the_text_of_a_panic_and_the_notes_and_the_client_does_not() {
+    let (_server, mut client) = guarded("hostile", json!({"does": "slice"}));
+    let failed = client.acquire(&with(plain("pay/x"), json!({"metadata": {"ticket": "7"}})));
+    assert!(!failed.problem(503, "policy_unavailable").to_string().contains("lib.rs"));
+    assert_eq!(failed.header("retry-after"), None, "a repeat would fail again");
+    let binding = client.get("/v1/bindings/gate").ok();
+    let failure = binding["activity"]["refused"][0]["failure"].to_string();
+    assert!(failure.contains("src/lib.rs:") && failure.contains("out of bounds"), "{binding}");
+
+    let grant = client.acquire(&with_ticket("pay/x")).ok();
+    assert_eq!(grant["policies"], judged_by("hostile", 1, "allow"));
+    let recorded = client.list("grants", 1, "&resource=pay/x").remove(0);
+    assert_eq!(
+        recorded["policies"],
+        json!([{"name": "hostile", "version": "1", "verdict": "allow", "notes": ["OPS-"]}])
+    );
 }

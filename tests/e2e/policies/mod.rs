@@ -1,9 +1,13 @@
 //! Policies on one node: uploads, every way to a grant, failures and rehearsal.
 
+mod author;
 mod failures;
+mod file;
+mod quotas;
 mod rehearsal;
 mod uploads;
 mod verbs;
+mod waiters;
 
 use leasehold_harness::{Client, Server, Value, ask, json, with};
 

@@ -90,3 +90,74 @@ fn every_guest_passes_its_table_of_cases() {
     }
     assert!(tested >= by_tier(11, 13), "only {tested} tables were found");
 }
+
+#[test]
+fn a_rehearsal_counts_and_names_what_enforcing_refuses() {
+    let server = crate::server();
+    let mut client = server.client();
+    let lease = client.open_lease("long", 60_000);
+    let rules = [
+        ("short", "ttl-limits", json!({"max_ttl_ms": 30_000})),
+        ("ticket", "required-metadata", json!({})),
+    ];
+    for (name, policy, settings) in rules {
+        let rule = json!({"policy": policy, "pattern": format!("{name}/**"), "settings": settings});
+        for (n, mode, status) in [(1, "shadow", 200), (2, "enforce", 403)] {
+            client.bind(name, &leasehold_harness::with(rule.clone(), json!({"mode": mode}))).ok();
+            let resource = format!("{name}/{n}");
+            let answer = if name == "short" {
+                client.acquire(&leasehold_harness::ask_on(&resource, "long", &lease))
+            } else {
+                let token = client.acquire(&with_ticket(&resource)).token();
+                client.post(
+                    "/v1/renew-lock",
+                    &json!({"resource": resource, "token": token, "ttl_ms": super::TTL_MS + 1}),
+                )
+            };
+            assert_eq!(answer.status, status, "{name} {mode}");
+            if mode == "enforce" {
+                let problem = answer.problem(403, "policy_denied");
+                assert_eq!(
+                    (&problem["policy"], &problem["reason_code"]),
+                    (&json!(policy), &json!("ttl_above_cap"))
+                );
+                continue;
+            }
+            let did = &client.get(&format!("/v1/bindings/{name}")).ok()["activity"];
+            let tested = client
+                .post(
+                    &format!("/v1/policies/{policy}/versions/1/backtest"),
+                    &json!({"binding": name}),
+                )
+                .ok();
+            assert_eq!(
+                (&did["verdicts"]["deny"], &tested["after"]["deny"]),
+                (&json!(1), &json!(1)),
+                "{name}"
+            );
+            for named in [&did["refused"][0], &tested["refused"][0]] {
+                assert_eq!(
+                    (&named["resource"], &named["outcome"]["code"]),
+                    (&json!(resource), &json!("ttl_above_cap"))
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_cap_names_the_policy_that_set_it_also_after_its_binding_is_gone() {
+    let server = crate::server();
+    let mut client = server.client();
+    client.enforce("a", "required-metadata", "pay/**", json!({}));
+    client.enforce("b", "ttl-limits", "pay/**", json!({"max_ttl_ms": super::TTL_MS}));
+    let token = client.acquire(&with_ticket("pay/x")).token();
+    client.call("DELETE", "/v1/bindings/b", &[("If-Match", "*")], b"").ok();
+    let longer = json!({"resource": "pay/x", "token": token, "ttl_ms": super::TTL_MS + 1});
+    assert_eq!(
+        client.post("/v1/renew-lock", &longer).problem(403, "policy_denied")["policy"],
+        "ttl-limits"
+    );
+    let batch = client.batch(&[leasehold_harness::with(longer, json!({"op": "renew"}))]);
+    assert!(batch[0].to_string().contains(r#""policy":"ttl-limits""#), "{}", batch[0]);
+}

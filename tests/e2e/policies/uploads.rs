@@ -12,12 +12,12 @@ const IMPORTS: &[u8] = b"\0asm\x01\0\0\0\x01\x04\x01\x60\0\0\x02\x0d\x01\x03env\
 fn a_bad_upload_is_refused_with_its_reason_and_leaves_nothing() {
     let (server, mut client) = guarded(GUEST, json!({"keys": ["ticket"]}));
     let (whole, large) = (guest(GUEST), padded_guest(GUEST, 1 << 20));
-    let (revision, size) = (client.revision(), large.len().to_string());
+    let size = large.len().to_string();
     let uploads: [(&[u8], &[&str]); 7] = [
         (b"", &[]),
         (b"(component)", &["not a WebAssembly binary"]),
         (&whole[..whole.len() / 2], &["invalid"]),
-        (b"\0asm\x01\0\0\0", &["component type"]),
+        (b"\0asm\x01\0\0\0", &["does not export the policy world"]),
         (b"\0asm\x0d\0\x01\0", &["exports"]),
         (IMPORTS, &["import", "clock"]),
         (&large, &["1048576", &size, "--large-policies"]),
@@ -31,7 +31,11 @@ fn a_bad_upload_is_refused_with_its_reason_and_leaves_nothing() {
     server.client().upload("Bad%20Name", &whole).problem(400, "invalid_request");
     assert_eq!(server.client().post("/v1/policies/bad/versions", &json!({})).status, 415);
     client.get("/v1/policies/bad").problem(404, "not_found");
-    assert_eq!(client.revision(), revision);
+    let audit = client.list("audit", 100, "");
+    let of_bad =
+        audit.iter().filter(|it| it["target"].as_str().is_some_and(|it| it.starts_with("bad")));
+    // The large one was refused by its head, unread.
+    assert_eq!(of_bad.map(|it| it["result"].clone()).collect::<Vec<_>>(), ["refused"; 6]);
     client.upload("good", &padded_guest(GUEST, 1)).ok();
 }
 

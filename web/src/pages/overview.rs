@@ -68,7 +68,9 @@ impl Overview<'_> {
         let items = items.filter(|item| !item.code.starts_with("members_") || of_nodes.is_empty());
         let mut concerns: Vec<_> = items.map(|item| item.message.to_string()).collect();
         concerns.extend(of_nodes);
-        let unread = self.attention.as_ref().err().or(self.cluster.as_ref().err());
+        let mut unread =
+            [self.attention.as_ref().err(), self.cluster.as_ref().err()].into_iter().flatten();
+        let unread = unread.find(|failure| failure.code != wire::Code::Forbidden);
         concerns.extend(unread.map(Failure::sentence));
         if self.cx.is_stale() {
             concerns.push("No leader answers, so this page may be out of date.".to_owned());
@@ -79,6 +81,9 @@ impl Overview<'_> {
             ("bad", "Needs attention now")
         } else if !concerns.is_empty() {
             ("warn", "Needs attention")
+        } else if self.attention.is_err() {
+            // Its concerns are not for this caller.
+            ("ok", "Serving")
         } else {
             ("ok", "Healthy")
         };

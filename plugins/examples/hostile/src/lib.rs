@@ -4,7 +4,7 @@ use std::hint::black_box;
 
 use leasehold_policy::{Changes, Key, Load, Outcome, Policy, Problem, Request, Settings};
 
-const ACTS: &str = "allow, trap, loop, recurse, grow, flood, control, loosen";
+const ACTS: &str = "allow, trap, loop, recurse, grow, flood, control, loosen, slice";
 const DOES: Key = Key::text("does", ACTS).default_text("allow");
 
 struct Hostile;
@@ -21,7 +21,7 @@ impl Policy for Hostile {
         vec![DOES.problem(format!("got \"{does}\"; write one of {ACTS}"))]
     }
 
-    fn evaluate(_: &Request, _: &Load, settings: &Settings) -> Outcome {
+    fn evaluate(request: &Request, _: &Load, settings: &Settings) -> Outcome {
         let forever = Some(u64::MAX);
         match settings.text(&DOES) {
             "allow" => Outcome::allow(),
@@ -38,6 +38,7 @@ impl Policy for Hostile {
             "loosen" => {
                 Outcome::adjust(Changes { ttl_ms: forever, wait_ms: forever, priority: None })
             }
+            "slice" => Outcome::allow().note(&request.metadata("ticket").unwrap_or("none")[..4]),
             _ => panic!("as asked"),
         }
     }

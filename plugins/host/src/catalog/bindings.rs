@@ -2,11 +2,11 @@
 
 use super::stored::{BINDING, TEAM};
 use super::{Author, Bound, Catalog, Change, LARGE, STANDARD, Writes, key, set};
-use crate::pattern::Pattern;
-use crate::refusal::{Refusal, at_most, conflict, invalid, listed, not_found, quoted};
+use crate::refusal::{Refusal, at_most, conflict, invalid, listed, not_found, quoted, wrong};
 use crate::sandbox::Prepared;
+use leasehold_wire::pattern::Pattern;
 use leasehold_wire::{
-    Binding, BindingMode, BindingRevision, Code, Problem, SetBinding, Settings, Tier, Time,
+    Binding, BindingMode, BindingRevision, BindingRule, Code, Problem, Settings, Tier, Time,
 };
 use std::sync::Arc;
 
@@ -39,17 +39,29 @@ impl Catalog {
     pub fn bind(
         &self,
         name: &str,
-        wanted: SetBinding,
+        wanted: BindingRule,
         author: &Author,
     ) -> Result<Change<Binding>, Refusal> {
         let (key, mark) = (key(BINDING, name)?, self.mark(name, author, !author.is_admin)?);
-        let pattern = Pattern::parse(&wanted.pattern)?;
+        let pattern = Pattern::parse(&wanted.pattern).map_err(wrong)?;
         prepare(&wanted.settings)?;
         let old = self.binding(name).ok();
         let before = old.map(|old| &old.current);
+        let except =
+            wanted.except.or(before.map(|before| before.except.clone())).unwrap_or_default();
+        pattern.exceptions(&except).map_err(wrong)?;
+        let offered = self.offered(&wanted.policy, wanted.version);
+        let stored = offered
+            .map(|(ready, file)| self.upload(&wanted.policy, file, &ready.about, author))
+            .transpose()?;
         let current = BindingRevision {
             revision: before.map_or_else(|| self.retired.last(&key), |b| b.revision) + 1,
-            version: self.stored_version(&wanted.policy, wanted.version)?.version,
+            version: match &stored {
+                Some(stored) => stored.value.version,
+                None => self.stored_version(&wanted.policy, wanted.version)?.version,
+            },
+            except,
+            count_by: wanted.count_by.or(before.map(|before| before.count_by)).unwrap_or_default(),
             mode: wanted.mode.or(before.map(|before| before.mode)).unwrap_or(BindingMode::Shadow),
             pattern: wanted.pattern,
             policy: wanted.policy,
@@ -89,9 +101,14 @@ impl Catalog {
         }
         let earlier =
             old.into_iter().flat_map(revisions).take(REVISIONS_MAX - 1).cloned().collect();
-        let binding = Binding { name: name.to_owned(), current, earlier, activity: None };
-        let commit = [set(&key, &binding), mark].concat();
-        self.change(binding, commit)
+        let value = Binding::new(name.to_owned(), current, earlier);
+        let own = [set(&key, &value), mark].concat();
+        match stored {
+            Some(Change { prepare, commit, .. }) => {
+                Ok(Change { value, prepare, commit: [commit, own].concat() })
+            }
+            None => self.change(value, own),
+        }
     }
 
     /// Makes a new revision that equals a kept one; by default the one before the current one.
@@ -137,7 +154,8 @@ impl Catalog {
     }
 
     /// Whether somebody who is no admin made the current revision.
-    pub(crate) fn is_of_team(&self, name: &str) -> bool {
+    #[must_use]
+    pub fn is_of_team(&self, name: &str) -> bool {
         self.entries.contains_key(format!("{TEAM}{name}").as_str())
     }
 

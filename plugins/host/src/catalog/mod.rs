@@ -1,6 +1,7 @@
 //! The replicated versions and bindings, and pure rules from a request to the writes that it needs.
 
 mod bindings;
+mod ready;
 mod stored;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -11,12 +12,14 @@ mod versions;
 pub(crate) use bindings::prepare;
 pub(crate) use stored::{StoredVersion, json};
 
-use crate::pattern::Pattern;
 use crate::refusal::{Refusal, invalid, quoted, unavailable};
 use crate::sandbox::Prepared;
-use leasehold_wire::Binding;
+use leasehold_util::group::{Grouping, Names};
+use leasehold_wire::pattern::Pattern;
 use leasehold_wire::policy_version::{NAME_ALLOWED, is_name};
+use leasehold_wire::{Binding, CountBy};
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use stored::{BINDING, POLICY, RETIRED, Retired, StoredPolicy, WASM};
 
@@ -53,15 +56,40 @@ pub struct Author {
 pub(crate) struct Bound {
     pub binding: Binding,
     pub pattern: Pattern,
+    pub except: Vec<Pattern>,
     pub settings: Prepared,
+    /// Gives its groups numbers of their own.
+    hasher: RandomState,
 }
 
 impl Bound {
     fn parse(bytes: &[u8]) -> Option<Arc<Self>> {
         let binding: Binding = serde_json::from_slice(bytes).ok()?;
         let pattern = Pattern::parse(&binding.current.pattern).ok()?;
+        let except = pattern.exceptions(&binding.current.except).ok()?;
         let settings = Prepared::new(&binding.current.settings).ok()?;
-        Some(Arc::new(Self { binding, pattern, settings }))
+        Some(Arc::new(Self { binding, pattern, except, settings, hasher: RandomState::new() }))
+    }
+
+    pub(crate) fn matches(&self, resource: &str) -> bool {
+        self.pattern.matches(resource) && !self.excepts(resource)
+    }
+
+    pub(crate) fn excepts(&self, resource: &str) -> bool {
+        self.except.iter().any(|pattern| pattern.matches(resource))
+    }
+}
+
+impl Grouping for Bound {
+    fn group(&self, lock: Names<'_>) -> Option<u64> {
+        let name = match self.binding.current.count_by {
+            CountBy::Service => return None,
+            CountBy::Client => [lock.principal, lock.client],
+            CountBy::Principal => [lock.principal, ""],
+            CountBy::Domain => [lock.domain, ""],
+            CountBy::Pattern => ["", ""],
+        };
+        self.matches(lock.resource).then(|| self.hasher.hash_one(name))
     }
 }
 

@@ -17,9 +17,18 @@ impl Catalog {
         self.policies.iter().map(|(name, stored)| self.show_policy(name, stored))
     }
 
-    /// One policy, without its states on the nodes.
+    /// One policy, stored or ready, without its states on the nodes.
     pub fn policy(&self, name: &str) -> Result<Policy, Refusal> {
-        Ok(self.show_policy(name, self.stored_policy(name)?))
+        let stored = || Ok(self.show_policy(name, self.stored_policy(name)?));
+        self.ready_policy(name).map_or_else(stored, Ok)
+    }
+
+    /// The bytes of a version, stored or ready.
+    pub fn file(&self, name: &str, version: u64) -> Result<Vec<u8>, Refusal> {
+        match self.offered(name, Some(version)) {
+            Some((_, file)) => Ok(file.to_vec()),
+            None => Ok(self.chunks(self.stored_version(name, Some(version))?).concat()),
+        }
     }
 
     /// One version of a policy, or its newest.
@@ -158,10 +167,10 @@ impl Catalog {
 
     fn show_policy(&self, name: &str, stored: &StoredPolicy) -> Policy {
         let versions = stored.versions.iter().map(|version| self.show_version(name, version));
-        Policy { name: name.to_owned(), versions: versions.collect() }
+        Policy { name: name.to_owned(), versions: versions.collect(), ready: false }
     }
 
-    fn show_version(&self, name: &str, stored: &StoredVersion) -> PolicyVersion {
+    pub(super) fn show_version(&self, name: &str, stored: &StoredVersion) -> PolicyVersion {
         PolicyVersion {
             version: stored.version,
             sha256: stored.sha256.clone(),

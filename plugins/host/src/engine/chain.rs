@@ -5,10 +5,12 @@
 //! it have set.
 
 use super::link::{Link, Ruling};
+use super::question::{Occasion, Question};
 use super::recording::{Said, Step};
 use super::snapshot::Snapshot;
 use crate::refusal::Refusal;
-use leasehold_wire::{PolicyInput, PolicyOperation, PolicyOutcome, Tier};
+use leasehold_util::group::Grouping;
+use leasehold_wire::{PolicyOperation, PolicyOutcome, Tier};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -73,6 +75,24 @@ impl Chain {
         self.links().any(Link::enforced) || self.readable().is_err()
     }
 
+    /// Whether an enforced binding has changed after this version of the catalog.
+    #[must_use]
+    pub fn changed_since(&self, version: u64) -> bool {
+        self.links().any(|link| link.enforced() && link.since > version) || self.readable().is_err()
+    }
+
+    /// Whether a binding is in shadow mode.
+    #[must_use]
+    pub fn rehearses(&self) -> bool {
+        self.links().any(|link| !link.enforced())
+    }
+
+    /// The bindings that count locks in their own way, and whether each is enforced.
+    pub fn groupings(&self) -> impl Iterator<Item = (Arc<dyn Grouping>, bool)> {
+        let counting = self.links().filter(|link| !link.rule().count_by.is_service());
+        counting.map(|link| (Arc::clone(&link.bound) as Arc<dyn Grouping>, link.enforced()))
+    }
+
     /// Whether [`Self::judge`] calls a large policy, and so needs a thread of its own.
     #[must_use]
     pub fn is_large(&self) -> bool {
@@ -102,47 +122,58 @@ impl Chain {
     }
 
     /// Asks the policies and records the request.
-    pub fn judge(&self, input: PolicyInput, now: Instant) -> Result<Terms, Refusal> {
-        self.run(input, Tier::Large, now)
+    pub fn judge(&self, question: impl Into<Question>, now: Instant) -> Result<Terms, Refusal> {
+        self.run(question.into(), Tier::Large, now)
     }
 
     /// As [`Self::judge`], when no thread is free: large policies give no answer, the others run.
-    pub fn busy(&self, input: PolicyInput, now: Instant) -> Result<Terms, Refusal> {
-        self.run(input, Tier::Standard, now)
+    pub fn busy(&self, question: impl Into<Question>, now: Instant) -> Result<Terms, Refusal> {
+        self.run(question.into(), Tier::Standard, now)
     }
 
-    fn run(&self, mut input: PolicyInput, up_to: Tier, now: Instant) -> Result<Terms, Refusal> {
+    fn run(&self, mut question: Question, up_to: Tier, now: Instant) -> Result<Terms, Refusal> {
         self.readable()?;
-        let recording = &self.snapshot.recording;
-        let mut steps = Vec::with_capacity(if recording.is_on() { self.indexes.len() } else { 0 });
+        let (recording, occasion) = (&self.snapshot.recording, question.occasion);
+        let records = recording.is_on() && occasion != Occasion::Waiting;
+        let mut steps = Vec::with_capacity(if records { self.indexes.len() } else { 0 });
+        let of_service = (question.input.load.client_held, question.input.load.client_queued);
+        let mut of_groups = std::mem::take(&mut question.counts).into_iter();
         let mut result = Ok(Terms::default());
         for link in self.links() {
-            let (enforced, priority) = (link.enforced(), input.request.priority);
+            let (enforced, priority) = (link.enforced(), question.input.request.priority);
+            let own = if link.rule().count_by.is_service() { None } else { of_groups.next() };
+            let (counts, load) = (own.unwrap_or(of_service), &mut question.input.load);
+            (load.client_held, load.client_queued) = counts;
+            let ask = |question: &Question| link.ask(question, up_to, &recording.redaction, now);
             let said = match &mut result {
-                _ if !enforced => link.ask(&input, up_to, now).map_or(Said::Failed, Said::Answer),
-                Err(_) => Said::NotAsked,
-                Ok(admitted) => {
-                    let answer = link.ask(&input, up_to, now);
+                _ if !enforced => ask(&question).map_or(Said::Failed, Said::Answer),
+                Ok(admitted) if occasion != Occasion::LongerTtl => {
+                    let (answer, request) = (ask(&question), &mut question.input.request);
                     let passed = match &answer {
                         Ok(outcome) => link.answered(outcome).inspect(|ruling| {
-                            admitted.tighten(outcome, input.request.wait_ms, ruling);
+                            admitted.tighten(outcome, request.wait_ms, ruling);
                         }),
                         Err(no) => link.unanswered(no, self.renewal),
                     };
-                    input.request.priority = admitted.priority.unwrap_or(priority);
+                    request.priority = admitted.priority.unwrap_or(priority);
                     match passed {
-                        Ok(ruling) => admitted.verdicts.push(ruling.clone()),
+                        Ok(ruling) => admitted.verdicts.push(ruling),
                         Err(refusal) => result = Err(refusal),
                     }
                     answer.map_or(Said::Failed, Said::Answer)
                 }
+                _ => Said::NotAsked,
             };
-            if recording.is_on() {
+            if records {
                 let (binding, policy) = (Arc::clone(&link.name), Arc::clone(&link.policy));
-                steps.push(Step { binding, policy, enforced, priority, said });
+                steps.push(Step { binding, policy, enforced, priority, counts, said });
             }
         }
-        recording.add(input, steps);
+        if records {
+            let Question { mut input, needs_ttl_ms, .. } = question;
+            (input.load.client_held, input.load.client_queued) = of_service;
+            recording.add(input, needs_ttl_ms, steps);
+        }
         result
     }
 

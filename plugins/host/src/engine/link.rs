@@ -2,14 +2,15 @@
 
 use super::metrics::{Cause, Metrics, Series};
 use super::module::Module;
-use super::quarantine::{Pass, Quarantine};
+use super::quarantine::{Quarantine, Stop};
+use super::question::{Occasion, Question, TTL_ABOVE_CAP, settle};
+use super::recording::Redaction;
 use super::tally::Tally;
 use crate::catalog::Bound;
 use crate::refusal::{RETRY_MS, Refusal, unavailable};
-use crate::sandbox::{Evaluation, FailureKind};
+use crate::sandbox::{Evaluation, Failure, FailureKind};
 use leasehold_wire::{
-    BindingMode, BindingRevision, Code, OnFailure, PolicyInput, PolicyOutcome, PolicyRequest,
-    Problem, Tier, Verdict,
+    BindingMode, BindingRevision, Code, OnFailure, PolicyOutcome, Problem, Tier, Verdict,
 };
 use std::sync::Arc;
 use std::time::Instant;
@@ -25,20 +26,26 @@ pub struct Ruling {
     pub version: Arc<str>,
     /// `allow`, `adjust` or `failed_open`.
     pub verdict: Arc<str>,
+    /// What the policy noted for operators.
+    pub notes: Vec<String>,
 }
 
 #[derive(Debug)]
 pub(super) struct NoAnswer {
     cause: Cause,
+    /// For the client.
     message: String,
-    retry_ms: u64,
+    /// For operators, if they may learn more.
+    panic: Option<String>,
+    /// `None` if the same request would fail again.
+    retry_ms: Option<u64>,
     /// The policy has not failed, so its failure mode does not apply.
     compiling: bool,
 }
 
 impl NoAnswer {
     fn new(cause: Cause, message: String) -> Self {
-        Self { cause, message, retry_ms: RETRY_MS, compiling: false }
+        Self { cause, message, panic: None, retry_ms: Some(RETRY_MS), compiling: false }
     }
 }
 
@@ -50,6 +57,8 @@ pub(super) struct Link {
     pub module: Arc<Module>,
     pub quarantine: Quarantine,
     pub tally: Tally,
+    /// The version of the catalog with which it came to this node.
+    pub since: u64,
     series: Series,
     allow: Ruling,
     adjust: Ruling,
@@ -57,18 +66,25 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn new(bound: Arc<Bound>, module: Arc<Module>, metrics: &Metrics) -> Self {
+    pub(super) fn new(
+        bound: Arc<Bound>,
+        module: Arc<Module>,
+        since: u64,
+        metrics: &Metrics,
+    ) -> Self {
         let rule = &bound.binding.current;
         let policy: Arc<str> = rule.policy.as_str().into();
         let ruling = |verdict: &str| Ruling {
             policy: Arc::clone(&policy),
             version: rule.version.to_string().into(),
             verdict: verdict.into(),
+            notes: Vec::new(),
         };
         Self {
             name: bound.binding.name.as_str().into(),
             quarantine: Quarantine::default(),
             tally: Tally::new(),
+            since,
             series: metrics.series(rule),
             allow: ruling("allow"),
             adjust: ruling("adjust"),
@@ -90,21 +106,30 @@ impl Link {
     /// Asks the policy and counts the result. One above the tier `up_to` counts as busy.
     pub(super) fn ask(
         &self,
-        input: &PolicyInput,
+        question: &Question,
         up_to: Tier,
+        redaction: &Redaction,
         now: Instant,
     ) -> Result<PolicyOutcome, NoAnswer> {
-        let answer = self.call(input, up_to, now).inspect_err(|no| {
+        let answer = self.call(question, up_to, now).inspect_err(|no| {
             self.series.failed(no.cause);
             self.tally.count(None);
+            let said = redaction.refused(&question.input, Err((&no.message, no.panic.as_deref())));
+            self.tally.name(said);
         })?;
-        let outcome = settle(answer.outcome, &input.request);
+        let mut outcome = settle(answer.outcome, &question.input.request, question.needs_ttl_ms);
+        if outcome.verdict == Verdict::Shed && question.occasion == Occasion::Waiting {
+            outcome = PolicyOutcome::default();
+        }
         self.series.answered(outcome.verdict, answer.fuel);
         self.tally.count(Some(outcome.verdict));
+        if matches!(outcome.verdict, Verdict::Deny | Verdict::Shed) {
+            self.tally.name(redaction.refused(&question.input, Ok(&outcome)));
+        }
         Ok(outcome)
     }
 
-    fn call(&self, input: &PolicyInput, up_to: Tier, now: Instant) -> Result<Evaluation, NoAnswer> {
+    fn call(&self, question: &Question, up_to: Tier, now: Instant) -> Result<Evaluation, NoAnswer> {
         let Some(policy) = self.module.policy() else {
             // Also true if the code has just become ready, unlike `is_compiling`.
             let compiling = self.module.failure().is_none();
@@ -114,49 +139,87 @@ impl Link {
         if self.module.tier > up_to {
             return Err(NoAnswer::new(BUSY, "all threads for large policies are busy".into()));
         }
-        let pass = self.quarantine.enter(now).map_err(|stopped| NoAnswer {
-            cause: Cause::Quarantined,
-            message: format!(
-                "it is quarantined, because it kept failing: {}",
-                stopped.last_failure
-            ),
-            retry_ms: stopped.probe_at.duration_since(now).as_micros().div_ceil(1000) as u64,
-            compiling: false,
+        self.quarantine.enter(|| question.caller(), now).map_err(|(stop, stopped)| {
+            let (cause, why) = match stop {
+                Stop::Quarantine => {
+                    (Cause::Quarantined, "it is quarantined, because it kept failing".to_owned())
+                }
+                Stop::HeldBack => {
+                    let caller = question.caller().name;
+                    (
+                        Cause::HeldBack,
+                        format!("{caller} is held back, because its requests kept making it fail"),
+                    )
+                }
+            };
+            let retry_ms =
+                Some(stopped.until.duration_since(now).as_micros().div_ceil(1000) as u64);
+            NoAnswer {
+                retry_ms,
+                ..NoAnswer::new(cause, format!("{why}: {}", stopped.last_failure))
+            }
         })?;
         let started = Instant::now();
-        let result = policy.evaluate(input, &self.bound.settings);
+        let result = policy.evaluate(&question.input, &self.bound.settings);
         let took = started.elapsed();
         self.series.seconds.observe(took.as_secs_f64());
         self.tally.observe(took);
-        let result =
-            result.map_err(|failure| NoAnswer::new(Cause::Call(failure.kind), failure.to_string()));
-        let (binding, policy) = (&*self.name, &*self.policy);
-        match (&result, pass) {
-            // Overload is not the fault of the policy.
-            (Ok(_) | Err(NoAnswer { cause: BUSY, .. }), Pass::Healthy) => {}
-            (Err(NoAnswer { cause: BUSY, .. }), Pass::Probe) => self.quarantine.probe_again(now),
-            (Ok(_), Pass::Probe) => {
-                self.quarantine.lift();
-                tracing::info!(binding, policy, "a quarantined policy answers again");
-            }
-            (Err(NoAnswer { cause, message, .. }), _) => {
-                if self.quarantine.failed(message, *cause == Cause::Call(FailureKind::Cpu), now) {
-                    tracing::warn!(binding, policy, reason = message, "a policy is quarantined");
-                }
-            }
-        }
         result
+            .inspect(|_| self.quarantine.answered(now))
+            .map_err(|failure| self.failed(question, failure, now))
+    }
+
+    fn failed(&self, question: &Question, failure: Failure, now: Instant) -> NoAnswer {
+        // Overload is not the fault of the policy or of the request.
+        if failure.kind == FailureKind::Busy {
+            return NoAnswer::new(BUSY, failure.message);
+        }
+        let (caller, cut) = (question.caller(), failure.kind == FailureKind::Cpu);
+        if let Some(stop) = self.quarantine.failed(&caller, &failure.message, cut, now) {
+            let what = match stop {
+                Stop::HeldBack => "a caller is held back",
+                Stop::Quarantine => "a policy is quarantined",
+            };
+            let (binding, policy, reason) = (&*self.name, &*self.policy, &failure.message);
+            let (resource, client) =
+                (&question.input.request.resource, &question.input.request.client_id);
+            tracing::warn!(
+                binding,
+                policy,
+                caller = caller.name,
+                client,
+                resource,
+                reason,
+                "{what}"
+            );
+        }
+        NoAnswer {
+            panic: failure.panic,
+            retry_ms: None,
+            ..NoAnswer::new(Cause::Call(failure.kind), failure.message)
+        }
     }
 
     /// What an answer means if the binding is enforced.
-    pub(super) fn answered(&self, outcome: &PolicyOutcome) -> Result<&Ruling, Refusal> {
+    pub(super) fn answered(&self, outcome: &PolicyOutcome) -> Result<Ruling, Refusal> {
+        let noted = |ruling: &Ruling| Ruling { notes: outcome.notes.clone(), ..ruling.clone() };
         let detail = |what: &str| match outcome.reason.as_deref() {
             None | Some("") => format!("{} {what}", self.title()),
             Some(reason) => format!("{} {what}: {reason}", self.title()),
         };
         Err(self.signed(match outcome.verdict {
-            Verdict::Allow => return Ok(&self.allow),
-            Verdict::Adjust => return Ok(&self.adjust),
+            Verdict::Allow => return Ok(noted(&self.allow)),
+            Verdict::Adjust => return Ok(noted(&self.adjust)),
+            Verdict::Deny if let Some(cap_ms) = outcome.ttl_ms => {
+                let detail =
+                    format!("{} allows a TTL of at most {cap_ms} ms for this grant", self.title());
+                Problem {
+                    reason_code: Some(TTL_ABOVE_CAP.into()),
+                    field: Some("ttl_ms".into()),
+                    max: Some(cap_ms),
+                    ..Problem::new(403, Code::PolicyDenied, detail)
+                }
+            }
             Verdict::Deny => Problem {
                 reason_code: outcome.code.clone().map(Into::into),
                 reason: outcome.reason.clone().map(Into::into),
@@ -169,21 +232,23 @@ impl Link {
     }
 
     /// What the lack of an answer means if the binding is enforced.
-    pub(super) fn unanswered(&self, no: &NoAnswer, renewal: bool) -> Result<&Ruling, Refusal> {
+    pub(super) fn unanswered(&self, no: &NoAnswer, renewal: bool) -> Result<Ruling, Refusal> {
         let on_failure = match self.rule().on_failure {
             _ if renewal => OnFailure::Open,
             _ if no.compiling => OnFailure::Closed,
+            // Otherwise a caller could pass the rule for good by making it fail.
+            OnFailure::Open if no.cause == Cause::HeldBack => OnFailure::Closed,
             chosen => chosen,
         };
         let detail = || format!("{} gave no answer: {}", self.title(), no.message);
         Err(self.signed(match on_failure {
-            OnFailure::Open => return Ok(&self.failed_open),
+            OnFailure::Open => return Ok(self.failed_open.clone()),
             OnFailure::Closed if no.cause != BUSY => Problem {
                 reason: Some(no.cause.name().into()),
-                retry_after_ms: Some(no.retry_ms),
+                retry_after_ms: no.retry_ms,
                 ..*unavailable(detail())
             },
-            OnFailure::Closed | OnFailure::Shed => shed(detail(), no.retry_ms),
+            OnFailure::Closed | OnFailure::Shed => shed(detail(), no.retry_ms.unwrap_or(RETRY_MS)),
         }))
     }
 
@@ -204,24 +269,6 @@ impl Link {
             ..problem
         })
     }
-}
-
-/// The TTL, wait and priority that an outcome leaves a request with.
-pub(super) fn terms(outcome: &PolicyOutcome, request: &PolicyRequest) -> (u64, u64, u8) {
-    (
-        request.ttl_ms.min(outcome.ttl_ms.unwrap_or(u64::MAX)),
-        request.wait_ms.min(outcome.wait_ms.unwrap_or(u64::MAX)),
-        outcome.priority.unwrap_or(request.priority),
-    )
-}
-
-/// An adjustment that changes nothing counts as `allow`. Its TTL still caps later renewals.
-pub(super) fn settle(mut outcome: PolicyOutcome, request: &PolicyRequest) -> PolicyOutcome {
-    let asked = (request.ttl_ms, request.wait_ms, request.priority);
-    if outcome.verdict == Verdict::Adjust && terms(&outcome, request) == asked {
-        outcome.verdict = Verdict::Allow;
-    }
-    outcome
 }
 
 fn shed(detail: String, retry_after_ms: u64) -> Problem<'static> {

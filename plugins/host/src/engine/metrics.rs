@@ -15,10 +15,11 @@ pub(super) enum Cause {
     Call(FailureKind),
     NotReady,
     Quarantined,
+    HeldBack,
 }
 
 impl Cause {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Call(FailureKind::Trap),
         Self::Call(FailureKind::Cpu),
         Self::Call(FailureKind::Memory),
@@ -27,6 +28,7 @@ impl Cause {
         Self::Call(FailureKind::Busy),
         Self::NotReady,
         Self::Quarantined,
+        Self::HeldBack,
     ];
 
     pub(super) fn name(self) -> &'static str {
@@ -34,6 +36,7 @@ impl Cause {
             Self::Call(kind) => kind.name(),
             Self::NotReady => "not_ready",
             Self::Quarantined => "quarantined",
+            Self::HeldBack => "held_back",
         }
     }
 }

@@ -6,6 +6,7 @@ mod link;
 mod metrics;
 mod module;
 mod quarantine;
+mod question;
 mod recording;
 mod rehearsal;
 mod snapshot;
@@ -16,6 +17,7 @@ mod tests;
 
 pub use chain::{Chain, Terms};
 pub use link::Ruling;
+pub use question::{Occasion, Question};
 pub use recording::Redaction;
 pub use status::{Lacks, add_states};
 
@@ -33,8 +35,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// How many compiled uploads are kept until the catalog has them.
-const UPLOADS_MAX: usize = 4;
+/// How many compiled uploads and ready policies are kept until the catalog has them.
+const UPLOADS_MAX: usize = 8;
 
 /// What an operator chooses.
 #[derive(Debug, Clone, Default)]
@@ -123,6 +125,9 @@ impl Policies {
     pub fn load(&self, bytes: &[u8]) -> Result<Arc<Policy>, Rejection> {
         let sha256 = sandbox::sha256(bytes);
         if let Some(known) = self.snapshot().modules.get(&sha256).and_then(|m| m.policy()) {
+            return Ok(Arc::clone(known));
+        }
+        if let Some((_, known)) = self.uploads.lock().iter().find(|(kept, _)| *kept == sha256) {
             return Ok(Arc::clone(known));
         }
         let policy = self.compiler.loader.load(bytes)?;

@@ -1,98 +1,162 @@
-//! Stops calling a policy that keeps failing, and probes it now and then.
+//! Decides who pays for the failures of a policy.
 //!
-//! Each revision of a binding has its own quarantine. So a shadow binding, or one with bad
-//! settings, never stops the same version elsewhere, and a rollback takes effect at once.
+//! A caller whose requests keep failing is held back. The binding is quarantined only if it fails for
+//! many callers and answers none, or to protect the node's CPU. Each revision of a binding has its own
+//! record, so a rollback takes effect at once.
 
 use parking_lot::Mutex;
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// So many failures within this time start a quarantine.
-const FAILURES: (usize, Duration) = (5, Duration::from_secs(10));
-/// So do so many calls that used up their CPU time.
-const CUTS: (usize, Duration) = (21, Duration::from_secs(60));
-/// The time between probes.
+/// Failures count for so long.
+const WINDOW: Duration = Duration::from_secs(10);
+/// So many failures hold their caller back.
+const FAILURES: usize = 5;
+/// So many failing callers without an answer between them start a quarantine.
+const CALLERS: usize = 5;
+/// So do so many calls that used up their CPU time. No single caller gets that far.
+const CUTS: usize = 100;
+/// How many failing callers are on record.
+const RECORDS_MAX: usize = 1024;
+/// How long a caller is held back, and how long a quarantine lasts.
 pub(super) const PAUSE: Duration = Duration::from_secs(30);
+
+/// Who pays. Renewals are apart: they pass when they are held back, so failing acquires must not
+/// switch their judging off.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct Caller {
+    pub name: String,
+    pub renewal: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stop {
+    HeldBack,
+    Quarantine,
+}
 
 #[derive(Debug, Clone)]
 pub(super) struct Stopped {
-    pub probe_at: Instant,
+    pub until: Instant,
     pub last_failure: String,
 }
 
-/// Why a call may run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Pass {
-    Healthy,
-    Probe,
+#[derive(Debug, Default)]
+struct Record {
+    failures: Vec<Instant>,
+    held: Option<Stopped>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    failures: Vec<Instant>,
+    records: HashMap<Caller, Record>,
+    /// The callers that failed since the last answer.
+    unanswered: Vec<(String, Instant)>,
     cuts: Vec<Instant>,
-    stopped: Option<Stopped>,
+    quarantine: Option<Stopped>,
+    last_failure: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Quarantine {
-    /// Mirrors `state.stopped`, so that a healthy policy takes no lock.
-    is_stopped: AtomicBool,
+    /// False while nothing has failed for a pause, so that a healthy policy takes no lock.
+    troubled: AtomicBool,
     state: Mutex<State>,
 }
 
+fn lasting(stopped: Option<&Stopped>, now: Instant) -> Option<Stopped> {
+    stopped.filter(|stopped| now < stopped.until).cloned()
+}
+
 impl Quarantine {
-    pub(super) fn enter(&self, now: Instant) -> Result<Pass, Stopped> {
-        if !self.is_stopped.load(Ordering::Relaxed) {
-            return Ok(Pass::Healthy);
+    pub(super) fn enter(
+        &self,
+        caller: impl FnOnce() -> Caller,
+        now: Instant,
+    ) -> Result<(), (Stop, Stopped)> {
+        if !self.troubled.load(Ordering::Relaxed) {
+            return Ok(());
         }
-        match &mut self.state.lock().stopped {
-            None => Ok(Pass::Healthy),
-            Some(stopped) if now < stopped.probe_at => Err(stopped.clone()),
-            Some(stopped) => {
-                stopped.probe_at = now + PAUSE;
-                Ok(Pass::Probe)
-            }
+        let state = self.state.lock();
+        if let Some(stopped) = lasting(state.quarantine.as_ref(), now) {
+            return Err((Stop::Quarantine, stopped));
         }
+        let held =
+            state.records.get(&caller()).and_then(|record| lasting(record.held.as_ref(), now));
+        held.map_or(Ok(()), |stopped| Err((Stop::HeldBack, stopped)))
     }
 
-    /// A probe got an answer.
-    pub(super) fn lift(&self) {
+    pub(super) fn answered(&self, now: Instant) {
+        if !self.troubled.load(Ordering::Relaxed) {
+            return;
+        }
         let mut state = self.state.lock();
-        *state = State::default();
-        self.is_stopped.store(false, Ordering::Relaxed);
-    }
-
-    /// A probe could not run, so the next call is one.
-    pub(super) fn probe_again(&self, now: Instant) {
-        if let Some(stopped) = &mut self.state.lock().stopped {
-            stopped.probe_at = now;
+        state.unanswered.clear();
+        if state.last_failure.is_none_or(|at| now >= at + PAUSE) {
+            *state = State::default();
+            self.troubled.store(false, Ordering::Relaxed);
         }
     }
 
-    /// Notes a failure. Returns whether it starts a quarantine.
-    pub(super) fn failed(&self, message: &str, cut: bool, now: Instant) -> bool {
-        let mut state = self.state.lock();
-        if let Some(stopped) = &mut state.stopped {
-            message.clone_into(&mut stopped.last_failure);
-            return false;
+    /// Notes a failure. Returns what it starts.
+    pub(super) fn failed(
+        &self,
+        caller: &Caller,
+        message: &str,
+        cut: bool,
+        now: Instant,
+    ) -> Option<Stop> {
+        let state = &mut *self.state.lock();
+        self.troubled.store(true, Ordering::Relaxed);
+        state.last_failure = state.last_failure.max(Some(now));
+        let recent = |at: &Instant| now.saturating_duration_since(*at) < WINDOW;
+        let stopped = Some(Stopped { until: now + PAUSE, last_failure: message.into() });
+
+        state.unanswered.retain(|(name, at)| recent(at) && *name != caller.name);
+        state.unanswered.push((caller.name.clone(), now));
+        state.cuts.retain(recent);
+        state.cuts.extend(cut.then_some(now));
+        if state.unanswered.len() >= CALLERS || state.cuts.len() >= CUTS {
+            *state =
+                State { quarantine: stopped, last_failure: state.last_failure, ..State::default() };
+            return Some(Stop::Quarantine);
         }
-        let reaches = |times: &mut Vec<Instant>, (count, within)| {
-            times.retain(|at| now.saturating_duration_since(*at) < within);
-            times.push(now);
-            times.len() >= count
-        };
-        let stop =
-            reaches(&mut state.failures, FAILURES) || (cut && reaches(&mut state.cuts, CUTS));
-        if stop {
-            state.stopped = Some(Stopped { probe_at: now + PAUSE, last_failure: message.into() });
-            self.is_stopped.store(true, Ordering::Relaxed);
+
+        if state.records.len() >= RECORDS_MAX {
+            state
+                .records
+                .retain(|_, record| record.failures.last().is_some_and(|at| now < *at + PAUSE));
         }
-        stop
+        if state.records.len() >= RECORDS_MAX && !state.records.contains_key(caller) {
+            return None;
+        }
+        let record = state.records.entry(caller.clone()).or_default();
+        record.failures.retain(recent);
+        record.failures.push(now);
+        let holds =
+            record.failures.len() >= FAILURES && lasting(record.held.as_ref(), now).is_none();
+        holds.then(|| {
+            record.held = stopped;
+            Stop::HeldBack
+        })
     }
 
-    pub(super) fn stopped(&self) -> Option<Stopped> {
-        self.state.lock().stopped.clone()
+    pub(super) fn stopped(&self, now: Instant) -> Option<Stopped> {
+        lasting(self.state.lock().quarantine.as_ref(), now)
+    }
+
+    /// The callers that are held back, by name.
+    pub(super) fn held_back(&self, now: Instant) -> Vec<(String, Stopped)> {
+        let state = self.state.lock();
+        let records = state.records.iter();
+        let mut held: Vec<_> = records
+            .filter_map(|(caller, record)| {
+                Some((caller.name.clone(), lasting(record.held.as_ref(), now)?))
+            })
+            .collect();
+        held.sort_by(|a, b| a.0.cmp(&b.0));
+        held
     }
 }
 
@@ -100,29 +164,45 @@ impl Quarantine {
 mod tests {
     use super::*;
 
+    fn caller(n: usize) -> Caller {
+        Caller { name: n.to_string(), renewal: false }
+    }
+
+    fn stop(quarantine: &Quarantine, n: usize, now: Instant) -> Option<Stop> {
+        quarantine.enter(|| caller(n), now).err().map(|(stop, _)| stop)
+    }
+
     #[test]
-    fn only_frequent_failures_start_a_quarantine() {
-        for (every_ms, cut, stops_at) in [
-            (2400, false, Some(5)),
-            (2500, false, None),
-            (2900, true, Some(21)),
-            (3000, true, None),
-        ] {
-            let (quarantine, start) = (Quarantine::default(), Instant::now());
-            let at = |n: u64| start + Duration::from_millis(n * every_ms);
-            assert_eq!((1..100).find(|&n| quarantine.failed("trap", cut, at(n))), stops_at);
+    fn one_caller_is_held_back_at_any_pace_and_starts_no_quarantine() {
+        for (every_ms, is_held) in [(0, true), (100, true), (2400, true), (2500, false)] {
+            let (quarantine, start, mut held) = (Quarantine::default(), Instant::now(), false);
+            for now in (0..2_000).map(|n| start + Duration::from_millis(n * every_ms)) {
+                match stop(&quarantine, 1, now) {
+                    None => drop(quarantine.failed(&caller(1), "cut", true, now)),
+                    Some(_) => held = true,
+                }
+                assert_eq!(stop(&quarantine, 2, now), None);
+            }
+            assert_eq!(held, is_held, "{every_ms}");
         }
     }
 
     #[test]
-    fn there_is_one_probe_at_a_time() {
-        let (quarantine, start) = (Quarantine::default(), Instant::now());
-        assert!((0..5).any(|_| quarantine.failed("trap", false, start)));
-        let enter = |after| quarantine.enter(start + after).ok();
-        assert_eq!([PAUSE / 2, PAUSE, PAUSE].map(enter), [None, Some(Pass::Probe), None]);
-        quarantine.probe_again(start + PAUSE);
-        assert_eq!([PAUSE, PAUSE].map(enter), [Some(Pass::Probe), None]);
-        quarantine.lift();
-        assert_eq!(enter(PAUSE), Some(Pass::Healthy));
+    fn many_callers_start_a_quarantine_only_without_answers_or_for_the_cpu() {
+        for (answers, cut, stops_at) in
+            [(false, false, Some(CALLERS)), (true, true, Some(CUTS)), (true, false, None)]
+        {
+            let (quarantine, now) = (Quarantine::default(), Instant::now());
+            let stops = |&n: &usize| {
+                if answers {
+                    quarantine.answered(now);
+                }
+                quarantine.failed(&caller(n), "failed", cut, now) == Some(Stop::Quarantine)
+            };
+            assert_eq!((1..2 * RECORDS_MAX).find(stops), stops_at);
+            assert!(quarantine.state.lock().records.len() <= RECORDS_MAX);
+            assert_eq!(stop(&quarantine, 0, now), stops_at.map(|_| Stop::Quarantine));
+            assert_eq!(stop(&quarantine, 0, now + PAUSE), None);
+        }
     }
 }

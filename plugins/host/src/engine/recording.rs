@@ -1,7 +1,7 @@
 //! The most recent requests with their verdicts, in this node's memory.
 
 use crate::refusal::{listed, quoted};
-use leasehold_wire::{PolicyInput, PolicyOutcome};
+use leasehold_wire::{PolicyInput, PolicyOutcome, RefusedRequest, Time};
 use parking_lot::Mutex;
 use std::fmt;
 use std::str::FromStr;
@@ -40,6 +40,32 @@ impl fmt::Display for Redaction {
 }
 
 impl Redaction {
+    /// Names a request that a policy refused, or failed on with a message and perhaps a panic.
+    pub(super) fn refused(
+        &self,
+        input: &PolicyInput,
+        said: Result<&PolicyOutcome, (&str, Option<&str>)>,
+    ) -> RefusedRequest {
+        let mut input = input.clone();
+        let redacted = self.apply(&mut input);
+        let failure = said.err().map(|(message, panic)| match panic.filter(|_| !redacted) {
+            Some(panic) => format!("panicked at {panic}"),
+            None => message.to_owned(),
+        });
+        let mut outcome = said.ok().cloned();
+        outcome.iter_mut().filter(|_| redacted).for_each(hide_words);
+        let request = input.request;
+        RefusedRequest {
+            at: Time(request.received_ms),
+            count: 1,
+            resource: request.resource,
+            client_id: request.client_id,
+            principal: request.principal,
+            outcome,
+            failure,
+        }
+    }
+
     /// Returns whether it hid anything.
     fn apply(&self, PolicyInput { request, load }: &mut PolicyInput) -> bool {
         let mut hidden = false;
@@ -69,6 +95,11 @@ impl Redaction {
     }
 }
 
+/// A policy may quote what was hidden.
+fn hide_words(outcome: &mut PolicyOutcome) {
+    (outcome.reason, outcome.notes) = (None, Vec::new());
+}
+
 #[derive(Debug, Clone)]
 pub(super) enum Said {
     Answer(PolicyOutcome),
@@ -85,12 +116,15 @@ pub(super) struct Step {
     pub enforced: bool,
     /// The priority that the request had at this step.
     pub priority: u8,
+    /// The `client_held` and `client_queued` that it was told.
+    pub counts: (u32, u32),
     pub said: Said,
 }
 
 #[derive(Debug, Clone)]
 pub(super) struct Record {
     pub input: PolicyInput,
+    pub needs_ttl_ms: Option<u64>,
     pub steps: Vec<Step>,
     pub redacted: bool,
 }
@@ -99,7 +133,7 @@ pub(super) struct Record {
 #[derive(Debug, Default)]
 pub(super) struct Recording {
     capacity: usize,
-    redaction: Redaction,
+    pub redaction: Redaction,
     added: AtomicUsize,
     slots: OnceLock<Vec<Mutex<Option<Record>>>>,
 }
@@ -113,25 +147,40 @@ impl Recording {
         self.capacity > 0
     }
 
-    pub(super) fn add(&self, mut input: PolicyInput, mut steps: Vec<Step>) {
+    pub(super) fn add(
+        &self,
+        mut input: PolicyInput,
+        needs_ttl_ms: Option<u64>,
+        mut steps: Vec<Step>,
+    ) {
         if !self.is_on() {
             return;
         }
         let redacted = self.redaction.apply(&mut input);
         for step in &mut steps {
-            // A policy may quote what was hidden.
             if redacted && let Said::Answer(outcome) = &mut step.said {
-                (outcome.reason, outcome.notes) = (None, Vec::new());
+                hide_words(outcome);
             }
         }
         let number = self.added.fetch_add(1, Ordering::Relaxed);
-        *self.slot(number).lock() = Some(Record { input, steps, redacted });
+        *self.slot(number).lock() = Some(Record { input, needs_ttl_ms, steps, redacted });
     }
 
     /// Copies of the records, newest first. A slot that is overwritten meanwhile gives the new one.
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
         let numbers = (0..self.added.load(Ordering::Relaxed)).rev().take(self.capacity);
         numbers.filter_map(|number| self.slot(number).lock().clone())
+    }
+
+    /// How many records are of a resource that `matches`.
+    pub(super) fn count(&self, matches: impl Fn(&str) -> bool) -> usize {
+        let is_match = |record: &Record| matches(&record.input.request.resource);
+        self.slots
+            .get()
+            .into_iter()
+            .flatten()
+            .filter(|slot| slot.lock().as_ref().is_some_and(is_match))
+            .count()
     }
 
     fn slot(&self, number: usize) -> &Mutex<Option<Record>> {

@@ -1,15 +1,16 @@
 //! Calls of a policy that have no effect: no record, metric or quarantine. All of them block.
 
 use super::Policies;
-use super::link::{settle, terms};
-use super::recording::{Record, Said};
+use super::question::{settle, terms};
+use super::recording::{Record, Redaction, Said};
+use super::tally::Refused;
 use crate::catalog::prepare;
-use crate::pattern::Pattern;
-use crate::refusal::{Refusal, conflict, invalid_policy, quoted, unavailable};
+use crate::refusal::{Refusal, conflict, invalid_policy, quoted, unavailable, wrong};
 use crate::sandbox::{Failure, FailureKind, Policy, Prepared};
+use leasehold_wire::pattern::Pattern;
 use leasehold_wire::{
-    Backtest, BacktestChange, Backtested, Binding, BindingMode, BindingRevision, PolicyInput,
-    PolicyOperation, PolicyOutcome, PolicyTested, Settings, TestPolicy, Time, Verdict,
+    Backtest, BacktestChange, Backtested, Binding, BindingMatches, BindingMode, BindingRevision,
+    PolicyInput, PolicyOperation, PolicyOutcome, PolicyTested, Settings, TestPolicy, Time, Verdict,
     VerdictCounts,
 };
 use std::sync::Arc;
@@ -38,6 +39,21 @@ impl Policies {
         }
     }
 
+    /// What a binding covers. `held` counts the held locks whose resource it is given a match for.
+    pub fn matches(
+        &self,
+        name: &str,
+        held: impl FnOnce(&dyn Fn(&str) -> bool) -> usize,
+    ) -> Option<BindingMatches> {
+        let snapshot = self.snapshot();
+        let bound = snapshot.catalog.bound().find(|bound| bound.binding.name == name)?;
+        let matches = |resource: &str| bound.matches(resource);
+        Some(BindingMatches {
+            requests: snapshot.recording.count(matches) as u64,
+            locks: held(&matches) as u64,
+        })
+    }
+
     /// Puts one request to a version.
     pub fn test(
         &self,
@@ -50,6 +66,7 @@ impl Policies {
         let started = Instant::now();
         let result = policy.evaluate(&input, &settings);
         Ok(PolicyTested {
+            at: Some(Time(input.request.received_ms)),
             took_us: started.elapsed().as_micros() as u64,
             fuel: result.as_ref().map_or(0, |answer| answer.fuel),
             failure: result.as_ref().err().map(ToString::to_string),
@@ -72,7 +89,7 @@ impl Policies {
         let rule =
             binding.map(|name| snapshot.catalog.binding(name)).transpose()?.map(|b| &b.current);
         let pattern = asked.pattern.as_ref().or(rule.map(|rule| &rule.pattern));
-        let pattern = Pattern::parse(pattern.map_or("**", String::as_str))?;
+        let pattern = Pattern::parse(pattern.map_or("**", String::as_str)).map_err(wrong)?;
         let settings = asked.settings.or_else(|| rule.map(|rule| rule.settings.clone()));
         let (policy, settings) = self.checked(name, version, &settings.unwrap_or_default())?;
         if !snapshot.recording.is_on() {
@@ -80,7 +97,9 @@ impl Policies {
                 "this node records no requests: raise --policy-recording-max".into(),
             ));
         }
-        let (mut report, started) = (Backtested::default(), Instant::now());
+        let bound = snapshot.catalog.bound().find(|bound| Some(&*bound.binding.name) == binding);
+        let (mut report, mut refused, started) =
+            (Backtested::default(), Refused::default(), Instant::now());
         for mut record in snapshot.recording.records() {
             let request = &mut record.input.request;
             let steps = record.steps.iter().filter(|step| match binding {
@@ -89,6 +108,9 @@ impl Policies {
             });
             let step = steps.min_by_key(|step| !step.enforced);
             request.priority = step.map_or(request.priority, |step| step.priority);
+            if let Some(step) = step {
+                (record.input.load.client_held, record.input.load.client_queued) = step.counts;
+            }
             let before = match step.map(|step| &step.said) {
                 Some(Said::Answer(outcome)) => Some(outcome.clone()),
                 Some(Said::Failed) => None,
@@ -97,18 +119,24 @@ impl Policies {
                 }
                 Some(Said::NotAsked) | None => continue,
             };
-            if !pattern.matches(&request.resource) || !may_see(&request.resource) {
+            let excepted = bound.is_some_and(|bound| bound.excepts(&request.resource));
+            if excepted || !pattern.matches(&request.resource) || !may_see(&request.resource) {
                 continue;
             }
             report.recorded += 1;
             if started.elapsed() < BACKTEST_TIME {
                 match policy.evaluate(&record.input, &settings) {
                     Err(failure) if failure.kind == FailureKind::Busy => {}
-                    after => compare(&mut report, record, before, after.map(|a| a.outcome)),
+                    after => {
+                        let after = after
+                            .map(|a| settle(a.outcome, &record.input.request, record.needs_ttl_ms));
+                        name_refused(&mut refused, &record.input, &after);
+                        compare(&mut report, record, before, after);
+                    }
                 }
             }
         }
-        Ok(report)
+        Ok(Backtested { refused: refused.0, ..report })
     }
 
     /// A compiled version, and settings that it accepts.
@@ -119,32 +147,50 @@ impl Policies {
         settings: &Settings,
     ) -> Result<(Arc<Policy>, Prepared), Refusal> {
         let settings = prepare(settings)?;
-        let module = Arc::clone(self.snapshot().module(name, version)?);
+        let snapshot = self.snapshot();
+        let compiled = match snapshot.catalog.offered(name, Some(version)) {
+            Some((_, file)) => {
+                self.load(file).map_err(|why| format!("this node could not compile it: {why}"))
+            }
+            None => {
+                let module = snapshot.module(name, version)?;
+                module.wait(COMPILE_WAIT).cloned().ok_or_else(|| module.why_not_ready())
+            }
+        };
         let title = format!("version {version} of `{name}`");
-        let checked = module.wait(COMPILE_WAIT).map(|policy| (policy, policy.check(&settings)));
+        let checked = compiled.as_ref().map(|policy| (policy, policy.check(&settings)));
         let mut refusal = match checked {
-            Some((policy, Ok(problems))) if problems.is_empty() => {
+            Ok((policy, Ok(problems))) if problems.is_empty() => {
                 return Ok((Arc::clone(policy), settings));
             }
-            Some((_, Ok(problems))) => {
+            Ok((_, Ok(problems))) => {
                 let lines: Vec<_> = problems
                     .iter()
                     .map(|(key, message)| format!("{}: {message}", quoted(key)))
                     .collect();
                 invalid_policy(format!("{title} refuses the settings: {}", lines.join("; ")))
             }
-            Some((_, Err(failure))) if failure.kind == FailureKind::Busy => {
+            Ok((_, Err(failure))) if failure.kind == FailureKind::Busy => {
                 unavailable(format!("{title} cannot be asked: {failure}"))
             }
-            Some((_, Err(failure))) => {
+            Ok((_, Err(failure))) => {
                 invalid_policy(format!("{title} failed to check the settings: {failure}"))
             }
-            None => unavailable(format!("{title} cannot be asked: {}", module.why_not_ready())),
+            Err(why) => unavailable(format!("{title} cannot be asked: {why}")),
         };
         refusal.policy = Some(name.to_owned().into());
         refusal.version = Some(version.to_string().into());
         Err(refusal)
     }
+}
+
+/// The record is redacted already.
+fn name_refused(refused: &mut Refused, input: &PolicyInput, said: &Result<PolicyOutcome, Failure>) {
+    if said.as_ref().is_ok_and(|said| matches!(said.verdict, Verdict::Allow | Verdict::Adjust)) {
+        return;
+    }
+    let said = said.as_ref().map_err(|failure| (&*failure.message, failure.panic.as_deref()));
+    refused.add(Redaction::default().refused(input, said));
 }
 
 fn compare(
@@ -155,7 +201,7 @@ fn compare(
 ) {
     let failure = after.as_ref().err().map(ToString::to_string);
     let request = record.input.request;
-    let after = after.ok().map(|outcome| settle(outcome, &request));
+    let after = after.ok();
     report.evaluated += 1;
     report.redacted += u64::from(record.redacted);
     count(&mut report.before, before.as_ref());

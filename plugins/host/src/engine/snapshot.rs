@@ -66,7 +66,12 @@ impl Snapshot {
             let Ok(module) = self.module(&rule.policy, rule.version) else { continue };
             links.push(match old.get(&(bound.binding.name.as_str(), rule.revision)) {
                 Some(link) => Arc::clone(link),
-                None => Arc::new(Link::new(Arc::clone(bound), Arc::clone(module), metrics)),
+                None => Arc::new(Link::new(
+                    Arc::clone(bound),
+                    Arc::clone(module),
+                    self.catalog.version(),
+                    metrics,
+                )),
             });
         }
         // Those of teams run last, so that no admin's policy sees a priority that they have set. The
@@ -89,9 +94,8 @@ impl Snapshot {
     pub(super) fn matching(&self, resource: &str, renewal: bool) -> Vec<usize> {
         let first = resource.split_once('/').map_or(resource, |(first, _)| first);
         let near = self.by_segment.get(first).into_iter().flatten().chain(&self.anywhere);
-        let judges = |link: &Link| {
-            (!renewal || link.rule().on_renew) && link.bound.pattern.matches(resource)
-        };
+        let judges =
+            |link: &Link| (!renewal || link.rule().on_renew) && link.bound.matches(resource);
         let mut found: Vec<_> = near.copied().filter(|&index| judges(&self.links[index])).collect();
         found.sort_unstable();
         found

@@ -55,16 +55,33 @@ fn enforced_first(snapshot: &Snapshot) -> impl DoubleEndedIterator<Item = &Arc<L
 }
 
 fn quarantine(link: &Link, now: Instant) -> Option<String> {
-    let stopped = link.quarantine.stopped()?;
-    let probe = match stopped.probe_at.saturating_duration_since(now).as_millis().div_ceil(1000) {
-        0 => "with the next request".to_owned(),
-        seconds => format!("in {seconds} s"),
-    };
+    let stopped = link.quarantine.stopped(now)?;
+    let seconds = stopped.until.duration_since(now).as_millis().div_ceil(1000);
     Some(format!(
-        "{} is quarantined, and is tried again {probe}: {}",
+        "{} is quarantined, and is tried again in {seconds} s: {}",
         link.title(),
         stopped.last_failure
     ))
+}
+
+fn held_back(link: &Link, now: Instant) -> Option<Concern<'static>> {
+    let held = link.quarantine.held_back(now);
+    let (first, stopped) = held.first()?;
+    let more = if held.len() > 1 { format!(" and {} more", held.len() - 1) } else { String::new() };
+    let does = if link.enforced() { "holds" } else { "would hold" };
+    let message = format!(
+        "{} {does} back {first}{more}, whose requests make it fail: {}; `leasehold policy show {}` lists them",
+        link.title(),
+        stopped.last_failure,
+        link.name
+    );
+    Some(Concern {
+        severity: Severity::Warning,
+        code: "policy_failing".into(),
+        message: message.into(),
+        value: held.len() as u64,
+        threshold: 0,
+    })
 }
 
 impl Policies {
@@ -148,6 +165,7 @@ impl Policies {
             p99_us: link.tally.p99_us(),
             state,
             detail,
+            refused: link.tally.refused(),
         })
     }
 
@@ -172,7 +190,11 @@ impl Policies {
                 None => (
                     "policy_quarantined",
                     quarantine(link, now)?,
-                    "roll the binding back, or switch it off",
+                    if link.bound.binding.earlier.is_empty() {
+                        "switch the binding off"
+                    } else {
+                        "roll the binding back, or switch it off"
+                    },
                 ),
             };
             let (severity, effect) = if link.enforced() {
@@ -192,7 +214,8 @@ impl Policies {
         let unreadable = snapshot.catalog.readable().err();
         let unreadable =
             unreadable.map(|why| concern(Severity::Critical, "policy_unreadable", why.detail));
-        unreadable.into_iter().chain(broken).take(CONCERNS_MAX).collect()
+        let failing = enforced_first(&snapshot).filter_map(|link| held_back(link, now));
+        unreadable.into_iter().chain(broken).chain(failing).take(CONCERNS_MAX).collect()
     }
 }
 

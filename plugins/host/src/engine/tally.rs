@@ -1,6 +1,7 @@
 //! The figures of one revision of a binding. The metrics go by version, and so mix bindings.
 
-use leasehold_wire::{Verdict, VerdictCounts};
+use leasehold_wire::{RefusedRequest, Verdict, VerdictCounts};
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -14,17 +15,60 @@ pub(super) struct Tally {
     verdicts: [AtomicU64; Verdict::WORDS.len()],
     failed: AtomicU64,
     times: [AtomicU64; BUCKETS],
+    refused: Mutex<Refused>,
+}
+
+/// Who was refused last, newest first. A client that repeats its request takes one row.
+#[derive(Debug, Default)]
+pub(super) struct Refused(pub Vec<RefusedRequest>);
+
+impl Refused {
+    const ROWS_MAX: usize = 20;
+
+    /// Adds a request, whatever its age.
+    pub(super) fn add(&mut self, mut new: RefusedRequest) {
+        let kind = |one: &RefusedRequest| {
+            one.outcome.as_ref().map(|said| (said.verdict, said.code.clone()))
+        };
+        let same = |old: &RefusedRequest| {
+            (&old.resource, &old.client_id, &old.principal)
+                == (&new.resource, &new.client_id, &new.principal)
+                && kind(old) == kind(&new)
+        };
+        if let Some(at) = self.0.iter().position(same) {
+            let old = self.0.remove(at);
+            let count = old.count + new.count;
+            // The first failure names the cause. Later ones may only say that the caller is held back.
+            let failure = old.failure.clone();
+            new = RefusedRequest { count, failure, ..if old.at > new.at { old } else { new } };
+        }
+        self.0.insert(self.0.partition_point(|old| old.at > new.at), new);
+        self.0.truncate(Self::ROWS_MAX);
+    }
 }
 
 impl Tally {
     pub(super) fn new() -> Self {
         let times = [const { AtomicU64::new(0) }; BUCKETS];
-        Self { verdicts: Default::default(), failed: AtomicU64::new(0), times }
+        Self {
+            verdicts: Default::default(),
+            failed: AtomicU64::new(0),
+            times,
+            refused: Mutex::default(),
+        }
     }
 
     /// Counts a verdict, or the lack of one.
     pub(super) fn count(&self, verdict: Option<Verdict>) {
         verdict.map_or(&self.failed, |said| &self.verdicts[said as usize]).fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn name(&self, refused: RefusedRequest) {
+        self.refused.lock().add(refused);
+    }
+
+    pub(super) fn refused(&self) -> Vec<RefusedRequest> {
+        self.refused.lock().0.clone()
     }
 
     pub(super) fn observe(&self, took: Duration) {

@@ -119,18 +119,28 @@ impl FailureKind {
     }
 
     pub(super) fn with(self, message: String) -> Failure {
-        Failure { kind: self, message: clean(message, MESSAGE_BYTES) }
+        Failure { kind: self, message: clean(message, MESSAGE_BYTES), panic: None }
     }
 }
 
 /// A call that gave no answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{message}")]
 pub struct Failure {
     /// What ended it.
     pub kind: FailureKind,
     /// One line, with the limit and the measured value where they are known.
     pub message: String,
+    /// The place and the text of a panic. They are for the author and the operator, not the client.
+    pub panic: Option<String>,
+}
+
+impl Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.panic {
+            Some(panic) => write!(f, "panicked at {panic}"),
+            None => f.write_str(&self.message),
+        }
+    }
 }
 
 /// Cuts a guest's text, and blanks what could break a line, steer a terminal or reorder text.

@@ -8,7 +8,7 @@ use super::runtime::FEATURES;
 use wasmparser::{
     CanonicalFunction, ElementItems, FunctionBody, Instance, Operator, Parser, Payload, Validator,
 };
-use wit_component::ComponentEncoder;
+use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 
 pub(super) const NO_IMPORTS: &str = "a policy may import nothing, so build it without WASI";
 
@@ -39,11 +39,24 @@ fn wrap(module: &[u8], found: Found) -> Result<Vec<u8>, String> {
     if let Some(import) = found.import {
         return Err(format!("{NO_IMPORTS}: it imports `{import}`"));
     }
+    let mut module = module.to_vec();
     if !found.component_type {
-        return Err("a core module without a component type; build it with the policy SDK, or with wit-bindgen and policy.wit".to_owned());
+        add_world(&mut module)?;
     }
-    let encoder = ComponentEncoder::default().validate(true).module(module);
-    encoder.and_then(|mut encoder| encoder.encode()).map_err(|error| format!("{error:#}"))
+    let encoder = ComponentEncoder::default().validate(true).module(&module);
+    encoder.and_then(|mut encoder| encoder.encode()).map_err(|error| {
+        format!("the module does not export the policy world: {error:#}; `leasehold policy new` writes one that does")
+    })
+}
+
+/// A compiler for C or AssemblyScript knows no component types, so its module is taken to be of ours.
+fn add_world(module: &mut Vec<u8>) -> Result<(), String> {
+    let mut resolve = wit_parser::Resolve::default();
+    let package = resolve.push_str("policy.wit", leasehold_ready_policies::WIT);
+    let world = package.and_then(|package| resolve.select_world(&[package], None));
+    let added = world
+        .and_then(|world| embed_component_metadata(module, &resolve, world, StringEncoding::UTF8));
+    added.map_err(|error| format!("{error:#}"))
 }
 
 /// Totals and maxima over all modules of an upload.

@@ -1,13 +1,14 @@
 //! Holds one call to its time, fuel and memory, and names what ended it.
 
 use super::errors::FailureKind::{self, BadValue, Busy, Cpu, Memory, Stack};
-use super::errors::{Failure, Problem};
+use super::errors::{Failure, MESSAGE_BYTES, Problem, clean};
 use super::limits::{Budget, Limits};
 use super::runtime::Runtime;
 use rustix::time::{ClockId, clock_gettime};
 use std::time::{Duration, Instant};
 use wasmtime::{
     Error, PoolConcurrencyLimitError, ResourceLimiter, Result, Store, Trap, UpdateDeadline,
+    WasmCoreDump,
 };
 
 pub(super) struct Meter {
@@ -95,6 +96,22 @@ impl ResourceLimiter for Meter {
     }
 }
 
+/// The text that a guest left before it trapped: after the mark, and up to a zero byte. UTF-8 has no
+/// byte 0xFF, so no request can plant the mark.
+pub(super) fn panic_text(error: &Error, store: &Store<Meter>) -> Option<String> {
+    const MARK: &[u8] = b"\xffpanic:\xff";
+    /// The SDKs keep the text in their static data, which is near the start.
+    const SEARCHED_BYTES: usize = 2 << 20;
+    error.downcast_ref::<Trap>().filter(|trap| **trap == Trap::UnreachableCodeReached)?;
+    let memory = error.downcast_ref::<WasmCoreDump>()?.memories().first()?.data(store);
+    let memory = &memory[..memory.len().min(SEARCHED_BYTES)];
+    let mut words = memory.chunks_exact(MARK.len());
+    let start = (words.position(|word| word == MARK)? + 1) * MARK.len();
+    let text: Vec<u8> =
+        memory[start..].iter().copied().take(MESSAGE_BYTES).take_while(|byte| *byte != 0).collect();
+    Some(clean(String::from_utf8_lossy(&text).into_owned(), MESSAGE_BYTES))
+}
+
 pub(super) fn explain(error: &Error, limits: &Limits, Budget { fuel, .. }: Budget) -> Failure {
     let Limits { slots, stack_bytes, result_bytes, .. } = limits;
     if let Some(failure) = error.downcast_ref::<Failure>() {
@@ -103,7 +120,9 @@ pub(super) fn explain(error: &Error, limits: &Limits, Budget { fuel, .. }: Budge
     if error.is::<PoolConcurrencyLimitError>() {
         return Busy.with(format!("all {slots} slots for policies are in use"));
     }
-    let text = format!("{error:#}");
+    // Without the core dump, which is the outermost context of an error.
+    let causes = error.chain().skip(usize::from(error.is::<WasmCoreDump>()));
+    let text = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
     match error.downcast_ref::<Trap>() {
         Some(Trap::OutOfFuel) => {
             Cpu.with(format!("used up its CPU fuel; the limit is {fuel} units"))

@@ -54,7 +54,7 @@ impl Sandbox {
         if self.large { Tier::Large } else { Tier::Standard }.limits().upload_bytes
     }
 
-    /// Takes a component, or a core module that carries its component type, through every [`Step`].
+    /// Takes a component, or a core module with the exports of the world, through every [`Step`].
     ///
     /// Blocks, also while another thread loads. The running program must answer
     /// [`COMPILE_COMMAND`] with [`compile_main`].

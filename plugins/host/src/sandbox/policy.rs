@@ -141,11 +141,16 @@ impl Code {
     ) -> Result<T, Failure> {
         let _awake = self.runtime.ticker.wake();
         let run = AssertUnwindSafe(|| {
-            let mut store = meter::store(&self.runtime, budget)?;
-            export(self.linked.instantiate(&mut store)?, &mut store)
+            let explain = |error: &_| meter::explain(error, &self.runtime.limits, budget);
+            let mut store = meter::store(&self.runtime, budget).map_err(|error| explain(&error))?;
+            let answer =
+                self.linked.instantiate(&mut store).and_then(|guest| export(guest, &mut store));
+            answer.map_err(|error| Failure {
+                panic: meter::panic_text(&error, &store),
+                ..explain(&error)
+            })
         });
         catch_unwind(run)
             .map_err(|_| FailureKind::Trap.with("made the Wasm runtime panic".to_owned()))?
-            .map_err(|error| meter::explain(&error, &self.runtime.limits, budget))
     }
 }

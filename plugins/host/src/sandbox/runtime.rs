@@ -46,6 +46,8 @@ pub(super) fn config(limits: &Limits) -> Config {
         .max_wasm_stack(limits.stack_bytes)
         .cranelift_nan_canonicalization(true)
         .wasm_backtrace_max_frames(None)
+        // The only way to the memory of a component, where a panic leaves its text.
+        .coredump_on_trap(true)
         .wasm_backtrace_details(WasmBacktraceDetails::Disable)
         .generate_address_map(false)
         .native_unwind_info(false)

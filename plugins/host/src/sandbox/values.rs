@@ -15,6 +15,8 @@ pub(super) mod world {
 const NAME_BYTES: usize = 64;
 const NOTES: usize = 8;
 const NOTE_BYTES: usize = 256;
+/// A client that obeys a longer pause would be gone for good.
+const RETRY_MS_MAX: u32 = 3_600_000;
 const SETTINGS: usize = 32;
 const SETTINGS_BYTES: usize = 4 << 10;
 /// The descriptions of all versions of a policy share one catalog entry.
@@ -113,7 +115,8 @@ pub(super) fn outcome(wit::Outcome { decision, mut notes }: wit::Outcome) -> Pol
             PolicyOutcome { verdict: Verdict::Adjust, ttl_ms, wait_ms, priority, ..allow }
         }
         wit::Decision::Shed(wit::Backoff { retry_after_ms, reason }) => {
-            let (retry_after_ms, reason) = (Some(retry_after_ms), Some(line(reason)));
+            let (retry_after_ms, reason) =
+                (Some(retry_after_ms.min(RETRY_MS_MAX)), Some(line(reason)));
             PolicyOutcome { verdict: Verdict::Shed, retry_after_ms, reason, ..allow }
         }
     }

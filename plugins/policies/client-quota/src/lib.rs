@@ -1,9 +1,12 @@
-//! Limits the locks that one client holds and waits for.
+//! Limits the locks that are held and waited for. The binding's `count_by` says whose.
 
 use leasehold_policy::{Changes, Key, Load, Outcome, Policy, Request, Settings};
 
-const MAX_HELD: Key =
-    Key::int("max_held", "The most locks that a client may hold or wait for.").default_int(10);
+const MAX_HELD: Key = Key::int(
+    "max_held",
+    "The most locks that may be held or waited for. The binding says whose count.",
+)
+.default_int(10);
 const MAX_QUEUED: Key =
     Key::int("max_queued", "A client with this many waiting requests may not wait again.");
 
@@ -19,10 +22,9 @@ impl Policy for ClientQuota {
         }
         let (held, queued) = (u64::from(load.client_held), u64::from(load.client_queued));
         let max = settings.int(&MAX_HELD);
-        // Waiters count, because they become holders without being judged again.
+        // Waiters count, because the hand-over of a lock runs no policy.
         if held + queued >= max {
-            let reason =
-                format!("the client holds {held} and waits for {queued}; its quota is {max}");
+            let reason = format!("held: {held}, waited for: {queued}; the quota is {max}");
             return Outcome::deny("quota_exceeded", reason);
         }
         let may_wait = settings.optional_int(&MAX_QUEUED).is_none_or(|max| queued < max);

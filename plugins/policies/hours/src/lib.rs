@@ -1,15 +1,25 @@
 //! Grants locks only in allowed hours and outside maintenance windows.
 
 mod window;
+mod zone;
 
-use leasehold_policy::{Changes, Key, Load, Outcome, Policy, Problem, Request, Settings};
+use leasehold_policy::{
+    Changes, Key, Load, Outcome, Policy, Problem, Request, Settings, matches_pattern,
+};
 
 use window::{DAY, Window, parse_offset};
+use zone::Zone;
 
 const ALLOWED: Key = Key::texts("allowed", "When locks are granted, as in mon-fri 09:00-17:00.");
 const MAINTENANCE: Key =
     Key::texts("maintenance", "When none are, as in 2026-12-24T18:00/2026-12-27T06:00.");
-const OFFSET: Key = Key::text("utc_offset", "The time zone of all windows.").default_text("+00:00");
+const ZONE: Key = Key::text(
+    "time_zone",
+    "The time zone of all windows, as in Europe/Berlin. UTC unless it is set.",
+);
+const OFFSET: Key = Key::text("utc_offset", "A fixed offset instead of a time zone, as in +05:30.");
+const BREAK_GLASS: Key =
+    Key::texts("exempt_metadata", "Metadata that always passes, and is noted, as in ticket=INC-*.");
 const EXEMPT: Key = Key::texts("exempt_principals", "Patterns of principals that always pass.");
 
 /// These two bound the work of one call.
@@ -20,14 +30,17 @@ struct Hours;
 leasehold_policy::export_policy!(Hours);
 
 impl Policy for Hours {
-    const KEYS: &[Key] = &[ALLOWED, MAINTENANCE, OFFSET, EXEMPT];
+    const KEYS: &[Key] = &[ALLOWED, MAINTENANCE, ZONE, OFFSET, BREAK_GLASS, EXEMPT];
 
     fn check(settings: &Settings) -> Vec<Problem> {
         let mut problems = Vec::new();
         let expected = "a window like mon-fri 09:00-17:00 or 2026-12-24T18:00/2026-12-27T06:00";
         for key in &[ALLOWED, MAINTENANCE] {
-            problems.extend(settings.check_each(key, expected, |one| Window::parse(one).is_some()));
-            let count = settings.texts(key).len();
+            let texts = windows(settings, key);
+            let wrong = texts.iter().filter(|one| Window::parse(one).is_none()).take(8);
+            problems
+                .extend(wrong.map(|one| key.problem(format!("got \"{one}\"; write {expected}"))));
+            let count = texts.len();
             if count > WINDOWS_MAX {
                 problems
                     .push(key.problem(format!("got {count}; write at most {WINDOWS_MAX} windows")));
@@ -36,10 +49,29 @@ impl Policy for Hours {
         if settings.texts(&ALLOWED).is_empty() && settings.texts(&MAINTENANCE).is_empty() {
             problems.push(ALLOWED.problem("no window is given; set allowed, maintenance or both"));
         }
-        let offset = settings.text(&OFFSET);
-        if parse_offset(offset).is_none() {
-            problems.push(OFFSET.problem(format!("got \"{offset}\"; write -14:00 to +14:00")));
+        let (zone, offset) = (settings.text(&ZONE), settings.text(&OFFSET));
+        if !offset.is_empty() && parse_offset(offset).is_none() {
+            problems
+                .push(OFFSET.problem(format!(
+                    "got \"{offset}\"; write -14:00 to +14:00, or set time_zone"
+                )));
         }
+        if !zone.is_empty() && !offset.is_empty() {
+            problems.push(ZONE.problem("set this or utc_offset, not both"));
+        } else if !zone.is_empty() && Zone::parse(zone).is_none() {
+            problems.push(ZONE.problem(format!(
+                "got \"{zone}\"; write a zone with a regular rule, as in Europe/Berlin"
+            )));
+        }
+        problems.extend(settings.check_each(
+            &BREAK_GLASS,
+            "KEY=PATTERN, as in ticket=INC-*",
+            |rule| {
+                rule.split_once('=').is_some_and(|(key, pattern)| {
+                    !key.is_empty() && key.trim() == key && !pattern.is_empty()
+                })
+            },
+        ));
         problems
     }
 
@@ -47,33 +79,83 @@ impl Policy for Hours {
         if settings.texts(&EXEMPT).iter().any(|pattern| request.principal_matches(pattern)) {
             return Outcome::allow();
         }
-        let parse = |text: &str| Window::parse(text).expect("a checked window");
-        let offset = settings.text(&OFFSET);
-        let now = request.received_ms as i64 + parse_offset(offset).expect("a checked offset");
-        let horizon = now + request.wait_ms.clamp(1, LOOK_AHEAD as u64) as i64;
-
-        let mut closes = horizon;
-        for text in settings.texts(&MAINTENANCE) {
-            let Some(next) = parse(text).next(now) else { continue };
-            if next.contains(&now) {
-                let reason = format!("closed for maintenance: {text} (UTC{offset})");
-                return Outcome::deny("maintenance", reason);
+        let outcome = by_time(request, settings);
+        let exempt = settings.texts(&BREAK_GLASS).into_iter().find_map(|rule| {
+            let (key, pattern) = rule.split_once('=')?;
+            let value = request.metadata(key).filter(|value| !value.trim().is_empty())?;
+            matches_pattern(pattern, value).then_some((key, value))
+        });
+        match exempt {
+            Some((key, value)) if outcome != Outcome::allow() => {
+                Outcome::allow().note(format!("break glass: {key}={value}"))
             }
-            closes = closes.min(next.start);
+            _ => outcome,
         }
-        let allowed = settings.texts(&ALLOWED);
-        if !allowed.is_empty() {
-            let windows: Vec<_> = allowed.iter().copied().map(parse).collect();
-            closes = first_gap(&windows, now, closes);
-        }
-        if closes == now {
-            let reason = format!("open only {} (UTC{offset})", allowed.join(" and "));
-            return Outcome::deny("outside_hours", reason);
-        }
-        // A waiter is granted without being judged again, so its wait ends at closing time.
-        let wait_ms = Some(closes.abs_diff(now)).filter(|&open| open < request.wait_ms);
-        Outcome::adjust(Changes { wait_ms, ..Changes::NONE })
     }
+}
+
+fn by_time(request: &Request, settings: &Settings) -> Outcome {
+    let (zone, offset) = (settings.text(&ZONE), settings.text(&OFFSET));
+    let text =
+        [zone, offset, "+00:00"].into_iter().find(|text| !text.is_empty()).unwrap_or_default();
+    let named = || if zone.is_empty() { format!("UTC{text}") } else { zone.to_owned() };
+    let zone = Zone::parse(text).expect("a checked zone");
+    let [allowed, maintenance] = [&ALLOWED, &MAINTENANCE].map(|key| windows(settings, key));
+    let parse = |texts: &[String]| -> Vec<_> {
+        texts.iter().map(|text| Window::parse(text).expect("a checked window")).collect()
+    };
+    let (open, closed) = (parse(&allowed), parse(&maintenance));
+
+    let now = request.received_ms.min(i64::MAX as u64 / 2) as i64;
+    let horizon = now + request.wait_ms.clamp(1, LOOK_AHEAD as u64) as i64;
+    // The local time runs evenly only up to the next change of the clocks.
+    let mut closes = now;
+    while closes < horizon {
+        let (offset, changes) = zone.offset(closes);
+        let (from, to) = (closes + offset, changes.min(horizon) + offset);
+        let starts =
+            closed.iter().filter_map(|window| window.next(from)).map(|next| next.start.max(from));
+        let limit = starts.fold(to, i64::min);
+        let ends = if open.is_empty() { limit } else { first_gap(&open, from, limit) };
+        closes = ends - offset;
+        if ends < to {
+            break;
+        }
+    }
+    if closes > now {
+        // The hand-over of a lock runs no policy, so a wait ends at closing time.
+        let wait_ms = Some(closes.abs_diff(now)).filter(|&open| open < request.wait_ms);
+        return Outcome::adjust(Changes { wait_ms, ..Changes::NONE });
+    }
+    let local = now + zone.offset(now).0;
+    match closed
+        .iter()
+        .position(|window| window.next(local).is_some_and(|next| next.contains(&local)))
+    {
+        Some(at) => Outcome::deny(
+            "maintenance",
+            format!("closed for maintenance: {} ({})", maintenance[at], named()),
+        ),
+        None => Outcome::deny(
+            "outside_hours",
+            format!("open only {} ({})", allowed.join(" and "), named()),
+        ),
+    }
+}
+
+/// The windows of a setting. A list that was split at its commas has days without hours, which belong
+/// to the next entry.
+fn windows(settings: &Settings, key: &Key) -> Vec<String> {
+    let mut all: Vec<String> = Vec::new();
+    for text in settings.texts(key) {
+        match all.last_mut().filter(|days| !days.contains(':')) {
+            Some(days) if text.starts_with(|first: char| first.is_ascii_alphabetic()) => {
+                *days += &format!(",{text}")
+            }
+            _ => all.push(text.to_owned()),
+        }
+    }
+    all
 }
 
 /// The first instant from `at` on that is in no window, but at most `limit`.

@@ -8,7 +8,8 @@ const MAX_INFLIGHT: Key =
     Key::int("max_inflight_percent", "Shed once this much of the gate's limit is used.")
         .between(0, 100)
         .default_int(80);
-const MAX_P99: Key = Key::int("max_p99_ms", "Shed a part of the acquires above this latency.").at_least(1);
+const MAX_P99: Key =
+    Key::int("max_p99_ms", "Shed a part of the acquires above this latency.").at_least(1);
 const MAX_LAG: Key = Key::int("max_raft_lag", "Shed above this many unapplied log entries.");
 const RETRY_AFTER: Key = Key::int("retry_after_ms", "When a shed client should try again.")
     .between(1, 60_000)
@@ -51,7 +52,8 @@ fn overload(request: &Request, load: &Load, settings: &Settings) -> Option<Strin
     }
     let p99 = load.p99_us.div_ceil(1_000);
     // The P99 remembers ten seconds. If all were shed, nothing would be served for that long.
-    let is_shed = |max: &u64| lot(request) >= (max.saturating_mul(100) / p99.max(1)).max(KEPT_PERCENT_MIN);
+    let is_shed =
+        |max: &u64| lot(request) >= (max.saturating_mul(100) / p99.max(1)).max(KEPT_PERCENT_MIN);
     if let Some(max) = settings.optional_int(&MAX_P99).filter(is_shed) {
         return Some(format!("the P99 latency is {p99} ms; the limit is {max} ms"));
     }
@@ -62,6 +64,7 @@ fn overload(request: &Request, load: &Load, settings: &Settings) -> Option<Strin
 /// A number below 100 that differs from request to request. A policy has no randomness.
 fn lot(request: &Request) -> u64 {
     let bytes = request.client_id.bytes().chain(request.resource_name.bytes());
-    let mix = |hash: u64, more: u64| (hash ^ more).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(32);
+    let mix =
+        |hash: u64, more: u64| (hash ^ more).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(32);
     bytes.map(u64::from).fold(mix(0, request.received_ms), mix) % 100
 }

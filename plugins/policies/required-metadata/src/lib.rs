@@ -17,7 +17,9 @@ impl Policy for RequiredMetadata {
         let patterns = settings.check_each(&PATTERNS, "KEY=PATTERN, as in ticket=OPS-*", |rule| {
             rule.split_once('=').is_some_and(|(key, pattern)| is_key(key) && !pattern.is_empty())
         });
-        [keys, patterns].concat()
+        let is_idle = settings.texts(&REQUIRED).is_empty() && settings.texts(&PATTERNS).is_empty();
+        let idle = is_idle.then(|| REQUIRED.problem("it is empty, so nothing would be required"));
+        [keys, patterns, idle.into_iter().collect()].concat()
     }
 
     fn evaluate(request: &Request, _: &Load, settings: &Settings) -> Outcome {
@@ -55,4 +57,9 @@ fn malformed_keys_and_patterns_are_refused() {
         .set("keys", &["", "a,b", "a=b"][..])
         .set("patterns", &["OPS-*", "=a", "a=", "a = b"][..]);
     assert_eq!(case.check::<RequiredMetadata>().len(), 7);
+    let nothing = case.set("keys", &[][..]).set("patterns", &[][..]);
+    assert_eq!(
+        nothing.check::<RequiredMetadata>(),
+        ["keys: it is empty, so nothing would be required"]
+    );
 }

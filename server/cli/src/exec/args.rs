@@ -17,6 +17,7 @@ CMD gets these variables:
   FENCING_MODE      exclusive or shared
   FENCING_HELD      this lock, for exec and acquire inside CMD
 LEASEHOLD_CREDENTIAL is not passed on: a CMD that calls the service itself needs a credential file.
+Nor is LEASEHOLD_CREDENTIAL_FILE, if --credential-file overrides it.
 
 The lock is renewed at a third of the TTL. If a renewal is not confirmed, exec warns once. If none
 is confirmed before the validity ends, CMD is stopped: SIGTERM at the end less the margin, SIGKILL at the end
@@ -102,6 +103,8 @@ fn exec() -> Command {
 
 #[derive(Debug)]
 pub(crate) struct ExecOptions {
+    /// A flag overrides the credential of the environment, which may have more rights.
+    pub(crate) has_own_credential: bool,
     pub(crate) request: LockRequest,
     margin: Option<Share>,
     pub(crate) client_id: Option<String>,
@@ -119,6 +122,7 @@ impl ExecOptions {
             ));
         }
         Ok(Self {
+            has_own_credential: given.contains_id("credential-file"),
             margin: given.get_one("lease-margin").copied(),
             request: LockRequest {
                 resource: args::value::<String>(given, "resource"),

@@ -119,7 +119,11 @@ impl Supervisor {
         let terminal = Terminal::open();
         let (link, theirs) = Link::pair()?;
         let mode = crate::holder::mode(grant.mode);
-        let guardian = myself(GUARDIAN)
+        let mut guardian = myself(GUARDIAN);
+        if options.has_own_credential {
+            guardian.env_remove(service::FILES[0].1);
+        }
+        let guardian = guardian
             .arg("--")
             .args(&options.command)
             .env("FENCING_RESOURCE", &*grant.resource)

@@ -2,20 +2,23 @@
 
 use crate::args::{group, option, positional, reason, switch};
 use crate::service;
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::{Arg, ArgAction, ArgGroup, Command, value_parser};
-use leasehold_wire::{BindingMode, BindingRole, OnFailure};
+use leasehold_wire::{BindingMode, BindingRole, CountBy, OnFailure};
 use std::path::PathBuf;
 
 const AFTER: &str = "\
 A policy is a WebAssembly program that allows, denies, adjusts or sheds a request. A binding puts one
-version of it, with settings, in front of the resources that match a pattern. check, test and bench
-need no server and apply the same limits as one.
+version of it, with settings, in front of the resources that match a pattern. new, check, test and
+bench need no server.
+
+Seven ready policies need no upload: allow-list, client-quota, hours, load-shedding, priority-class,
+required-metadata and ttl-limits. `policy show NAME` lists their settings.
 
 Example:
-  leasehold policy test mine.wasm --request '{\"resource\":\"payments/1\"}'
-  leasehold policy push mine mine.wasm
-  leasehold policy bind payments --pattern 'payments/**' --policy mine
-  leasehold policy enforce payments
+  leasehold policy bind short --pattern 'payments/**' --policy ttl-limits --set max_ttl_ms=30s
+  leasehold policy show short
+  leasehold policy enforce short
 
 Exit codes: 0 done, whatever the verdict of a test; 1 refused, a case failed, or the policy gave no
 answer; 64 wrong use or an invalid policy; 69 no server could serve; 74 the output could not be written.";
@@ -29,6 +32,14 @@ const AFTER_TEST: &str = "\
 A file of cases is a JSON list. `expect` names the fields of the outcome that must be equal:
   [{\"name\": \"idle\", \"settings\": {}, \"request\": {\"resource\": \"a\"}, \"load\": {}, \"expect\": {\"verdict\": \"allow\"}}]";
 
+const AFTER_APPLY: &str = "\
+The file has a table for each binding. What a table leaves out gets its default, so its mode is shadow:
+  [bindings.short]
+  pattern = \"payments/**\"
+  policy = \"ttl-limits\"
+  mode = \"enforce\"
+  settings = { max_ttl_ms = \"30s\" }";
+
 /// `NAME` or `NAME@VERSION`.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Named {
@@ -36,7 +47,7 @@ pub(super) struct Named {
     pub(super) version: Option<u64>,
 }
 
-fn named(text: &str) -> Result<Named, &'static str> {
+pub(super) fn named(text: &str) -> Result<Named, &'static str> {
     let Some((name, version)) = text.split_once('@') else {
         return Ok(Named { name: text.to_owned(), version: None });
     };
@@ -50,44 +61,67 @@ pub(crate) fn command() -> Command {
         .subcommands(local())
         .subcommands(versions())
         .subcommands(bindings())
+        .subcommands(files())
         .args(service::flags())
 }
 
-fn local() -> [Command; 3] {
+fn local() -> [Command; 4] {
     let large = switch("large", "Allow the large tier, as `serve --large-policies` does")
         .alias("large-policies");
     let command = |name, about| Command::new(name).about(about).args([file(), set()]).arg(&large);
-    let request = option("request", "JSON", "Like {\"resource\":\"a/b\",\"ttl_ms\":10000}");
-    let load = option("load", "JSON", "Like {\"queue_depth\":3} [default: idle]");
+    let request = option(
+        "request",
+        "JSON",
+        "Like {\"resource\":\"a/b\",\"ttl_ms\":10000}, or a file with that, or - for standard input",
+    );
+    let at = option(
+        "at",
+        "TIME",
+        "When the request comes, like 2026-12-24T18:00:00+01:00 [default: now]",
+    );
+    let language = option("language", "LANGUAGE", "What it is written in")
+        .value_parser(leasehold_ready_policies::LANGUAGES)
+        .default_value("rust");
+    let load =
+        option("load", "JSON", "Like {\"queue_depth\":3}, or a file with that [default: idle]");
     let cases = option("cases", "FILE", "Requests with their expected outcomes")
         .value_parser(value_parser!(PathBuf))
-        .conflicts_with_all(["set", "load"]);
+        .conflicts_with_all(["set", "load", "at"]);
     let calls = option("calls", "N", "How many calls to time")
         .value_parser(value_parser!(u32).range(1..=10_000_000))
         .default_value("10000");
     [
+        Command::new("new").about("Write a project for a policy of your own").args([
+            positional("dir", "DIR", "A new or empty folder, whose name the policy gets")
+                .value_parser(value_parser!(PathBuf)),
+            language,
+        ]),
         command("check", "Check a file as an upload is checked, and list its settings"),
         command("test", "Run a file on one request or on a list of cases")
             .after_help(AFTER_TEST)
-            .args([&request, &load, &cases])
+            .args([&request, &load, &at, &cases])
             .group(ArgGroup::new("input").args(["request", "cases"]).required(true)),
         command("bench", "Measure the time and the fuel of one call")
             .arg(request.default_value(r#"{"resource":"a/b","ttl_ms":10000}"#).help("The request"))
-            .args([load, calls]),
+            .args([load, at, calls]),
     ]
 }
 
-fn versions() -> [Command; 5] {
+fn versions() -> [Command; 6] {
     let policy = |value, help| positional("policy", value, help).value_parser(named);
     [
         Command::new("push").about("Upload a file as the next version of a policy").args([
             positional("name", "POLICY", "The name of the policy"),
-            file(),
+            file().required(false).help("The .wasm file [default: the ready policy of that name in this binary]"),
             reason(),
         ]),
-        Command::new("list").about("List policies and bindings"),
+        Command::new("pull").about("Download a version").args([
+            policy("POLICY[@VERSION]", "Which one [default version: the newest]"),
+            file().help("The new .wasm file"),
+        ]),
+        Command::new("list").about("List policies, ready policies and bindings"),
         Command::new("show")
-            .about("Show a policy's versions and settings, or a binding's revisions")
+            .about("Show a policy's versions and settings, or a binding's revisions and whom it refuses")
             .arg(positional("name", "NAME", "The name of a policy or a binding")),
         Command::new("delete")
             .about("Delete a version that no binding uses")
@@ -115,6 +149,7 @@ fn bindings() -> [Command; 5] {
     };
     let fields = [
         pattern(),
+        option("except", "PATTERN", "Resources that it leaves out; may be given several times; '' for none").action(ArgAction::Append),
         option("policy", "POLICY[@VERSION]", "What judges them [default version: the newest]")
             .value_parser(named),
         set(),
@@ -127,6 +162,8 @@ fn bindings() -> [Command; 5] {
             .value_parser(value_parser!(u32)),
         option("on-failure", "closed|open|shed", "If the policy gives no answer [new: closed]")
             .value_parser(value_parser!(OnFailure)),
+        option("count-by", "WHAT", "Which locks a quota counts: the client's in the whole service, or within the pattern those of the client, the principal, the domain or all [new: service]")
+            .value_parser(PossibleValuesParser::new(CountBy::WORDS).try_map(|word| word.parse::<CountBy>())),
         option("on-renew", "true|false", "Judge renewals too [new: false]")
             .value_parser(value_parser!(bool))
             .num_args(0..=1)
@@ -144,8 +181,26 @@ fn bindings() -> [Command; 5] {
     ]
 }
 
+fn files() -> [Command; 2] {
+    let apply = Command::new("apply")
+        .about("Make the bindings equal to a TOML file")
+        .after_help(AFTER_APPLY)
+        .args([
+            file().help("The file, or - for standard input"),
+            switch("dry-run", "Only show the difference"),
+            switch("prune", "Also delete the bindings that the file lacks and that you may change"),
+            reason(),
+        ]);
+    [
+        apply,
+        Command::new("export")
+            .about("Print the bindings that you may change, as the file for apply"),
+    ]
+}
+
 fn file() -> Arg {
-    positional("file", "FILE", "The .wasm file").value_parser(value_parser!(PathBuf))
+    positional("file", "FILE", "The .wasm file, or the name of a ready policy")
+        .value_parser(value_parser!(PathBuf))
 }
 
 fn pattern() -> Arg {

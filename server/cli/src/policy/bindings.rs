@@ -4,11 +4,11 @@
 
 use super::args::Named;
 use super::{input, render, versions};
-use crate::args::text;
+use crate::args::{all, text};
 use crate::failure::Failure;
 use crate::service::Service;
 use clap::ArgMatches;
-use leasehold_wire::{Binding, BindingMode, SetBinding};
+use leasehold_wire::{Binding, BindingMode, BindingRule};
 
 pub(super) async fn bind(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let name = name(given);
@@ -18,14 +18,17 @@ pub(super) async fn bind(given: &ArgMatches, service: &Service) -> Result<(), Fa
         let advice = "to create it, give --pattern and --policy";
         return Err(Failure::Usage(format!("there is no binding `{name}`; {advice}")));
     }
-    let mut new = old.clone().map(|old| SetBinding::from(old.current)).unwrap_or_default();
+    let mut new = old.clone().map(|old| BindingRule::from(old.current)).unwrap_or_default();
     let bound = Named { name: new.policy, version: new.version };
     let policy = policy.unwrap_or(&bound);
     let version = versions::find(service, policy).await?;
     if policy.name != bound.name {
         new.settings.clear();
     }
-    let new = SetBinding {
+    let except = all(given, "except").into_iter().filter(|one| !one.is_empty());
+    let new = BindingRule {
+        except: given.contains_id("except").then(|| except.collect()).or(new.except),
+        count_by: given.get_one("count-by").copied().or(new.count_by),
         pattern: pattern.map_or(new.pattern, str::to_owned),
         policy: policy.name.clone(),
         version: Some(version.version),
@@ -45,26 +48,54 @@ pub(super) async fn switch(
     mode: BindingMode,
 ) -> Result<(), Failure> {
     let old = service.client.binding(name(given)).await?.value;
-    put(given, service, &SetBinding { mode: Some(mode), ..old.current.clone().into() }, Some(&old))
+    put(given, service, &BindingRule { mode: Some(mode), ..old.current.clone().into() }, Some(&old))
         .await
 }
 
 async fn put(
     given: &ArgMatches,
     service: &Service,
-    new: &SetBinding,
+    new: &BindingRule,
     old: Option<&Binding>,
 ) -> Result<(), Failure> {
     let expected = given.get_one("if-revision").copied().or(old.map(|old| old.current.revision));
     // A second, equal revision would turn the next rollback into no change.
     if let Some(old) = old
         && expected == Some(old.current.revision)
-        && *new == SetBinding::from(old.current.clone())
+        && *new == BindingRule::from(old.current.clone())
     {
         return service.output.show(old, |old| render::binding(old) + " (no change)");
     }
-    let now = service.client.set_binding(name(given), new, expected, text(given, "reason")).await?;
-    service.output.show(&now.value, render::binding)
+    let now = set(service, name(given), new, old, expected, text(given, "reason")).await?;
+    // Whom a rehearsal would have refused is the last thing to know before it counts.
+    let is_rehearsed = |old: &&Binding| {
+        old.current.mode == BindingMode::Shadow
+            && *new
+                == BindingRule { mode: Some(BindingMode::Enforce), ..old.current.clone().into() }
+    };
+    let rehearsal = old.filter(is_rehearsed).and_then(render::activity);
+    service.output.show(&now, |now| {
+        [Some(render::changed(now)), rehearsal]
+            .into_iter()
+            .flatten()
+            .collect::<Vec<_>>()
+            .join("\n\n")
+    })
+}
+
+/// Sends `except` and `count_by` only if they change: a server of an earlier release knows neither.
+pub(super) async fn set(
+    service: &Service,
+    name: &str,
+    new: &BindingRule,
+    old: Option<&Binding>,
+    expected: Option<u64>,
+    reason: Option<&str>,
+) -> Result<Binding, Failure> {
+    let (mut new, old) = (new.clone(), old.map(|old| &old.current));
+    new.except.take_if(|except| **except == *old.map_or(&[][..], |old| &old.except));
+    new.count_by.take_if(|by| *by == old.map(|old| old.count_by).unwrap_or_default());
+    Ok(service.client.set_binding_rule(name, &new, expected, reason).await?.value)
 }
 
 pub(super) async fn roll_back(given: &ArgMatches, service: &Service) -> Result<(), Failure> {

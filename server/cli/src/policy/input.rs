@@ -8,21 +8,58 @@ use clap::ArgMatches;
 use leasehold_wire::{PolicyAbout, SettingValue, Settings};
 use std::fmt::Display;
 use std::fs::File;
-use std::io::Read as _;
-use std::path::PathBuf;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 
 /// More than any tier takes, so that the sandbox is the one to name its limit.
 const FILE_MAX: u64 = 64 << 20;
 
-/// The bytes of the file that the argument `name` names.
-pub fn file(given: &ArgMatches, name: &str) -> Result<Vec<u8>, Failure> {
-    let path = value::<PathBuf>(given, name);
-    let wrong = |why: &dyn Display| Failure::Usage(format!("{}: {why}", path.display()));
+/// The policy that the argument `file` names: a file, or else a ready policy.
+pub fn wasm(given: &ArgMatches) -> Result<Vec<u8>, Failure> {
+    let path = value::<PathBuf>(given, "file");
+    let ready = path.to_str().and_then(leasehold_ready_policies::wasm).filter(|_| !path.is_file());
+    ready.map_or_else(|| bytes(&path), |ready| Ok(ready.to_vec()))
+}
+
+/// A file, or for `-` standard input, as text without a byte order mark.
+pub fn text(path: &Path) -> Result<String, Failure> {
+    let text = String::from_utf8(bytes(path)?).ok().filter(|text| !text.contains('\0'));
+    let text = text.ok_or_else(|| {
+        wrong(path, "the file is UTF-16 or in another encoding: save it as UTF-8")
+    })?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+/// Puts the path before what is wrong with a file.
+pub fn wrong(path: &Path, why: impl Display) -> Failure {
+    Failure::Usage(escape(&format!("{}: {why}", path.display())))
+}
+
+fn bytes(path: &Path) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
-    match File::open(&path).and_then(|file| file.take(FILE_MAX + 1).read_to_end(&mut bytes)) {
-        Ok(read) if read as u64 > FILE_MAX => Err(wrong(&"too large: it has more than 64 MiB")),
+    let mut read = |from: &mut dyn Read| from.take(FILE_MAX + 1).read_to_end(&mut bytes);
+    let read = if path == "-" {
+        read(&mut io::stdin())
+    } else {
+        File::open(path).and_then(|mut file| read(&mut file))
+    };
+    match read {
+        Ok(read) if read as u64 > FILE_MAX => {
+            Err(wrong(path, "too large: it has more than 64 MiB"))
+        }
         Ok(_) => Ok(bytes),
-        Err(error) => Err(wrong(&error)),
+        Err(error) => Err(wrong(path, error)),
+    }
+}
+
+/// Gives a setting of a file the type that the policy names, so that `"30s"` works as in `--set`.
+pub fn typed(about: &PolicyAbout, key: &str, value: SettingValue) -> Result<SettingValue, String> {
+    match (kind(about, key), value) {
+        (Ok("int" | "flag"), SettingValue::Text(text)) => {
+            Ok(setting(about, &format!("{key}={text}"))?.1)
+        }
+        // The policy names what else is wrong.
+        (_, value) => Ok(value),
     }
 }
 

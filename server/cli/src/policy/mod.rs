@@ -4,6 +4,8 @@
 //! | --- | --- |
 //! | `args` | the command line |
 //! | `versions`, `bindings` | the commands that call the service |
+//! | `file` | `apply` and `export`, and their TOML |
+//! | `project` | `new` |
 //! | [`input`] | reads files and `--set` |
 //! | [`render`] | text for people |
 //!
@@ -11,11 +13,14 @@
 
 mod args;
 mod bindings;
+mod file;
 pub mod input;
+mod project;
 pub mod render;
 mod versions;
 
 pub(crate) use args::command;
+pub use project::new;
 
 use crate::failure::Failure;
 use crate::service::Service;
@@ -29,6 +34,9 @@ pub const NAME: &str = "policy";
 pub async fn run(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let done = match given.subcommand() {
         Some(("push", given)) => versions::push(given, service).await,
+        Some(("pull", given)) => versions::pull(given, service).await,
+        Some(("apply", given)) => file::apply(given, service).await,
+        Some(("export", _)) => file::export(service).await,
         Some(("list", _)) => versions::list(service).await,
         Some(("show", given)) => versions::show(given, service).await,
         Some(("delete", given)) => versions::delete(given, service).await,

@@ -6,7 +6,7 @@ use crate::table::Table;
 use crate::when;
 use leasehold_wire::{
     Backtested, Binding, BindingMode, BindingRevision, Policy, PolicyAbout, PolicyOnNode,
-    PolicyOutcome, PolicyUploaded, Settings,
+    PolicyOutcome, PolicyUploaded, RefusedRequest, Settings, VerdictCounts,
 };
 use serde_json::json;
 
@@ -55,7 +55,7 @@ pub(super) fn versions(policy: &Policy) -> String {
 pub(super) fn overview(policies: &[Policy], bindings: &[Binding]) -> String {
     let table = Table::of(policies)
         .column("POLICY", |one| &one.name)
-        .column("VERSIONS", versions)
+        .column("VERSIONS", |one| if one.ready { "ready".to_owned() } else { versions(one) })
         .optional("SUMMARY", |one| one.versions.last().map(|newest| &newest.about.summary))
         .table();
     let bound = revisions(bindings.iter().map(|one| (&one.name, &one.current)));
@@ -67,6 +67,10 @@ pub(super) fn overview(policies: &[Policy], bindings: &[Binding]) -> String {
 }
 
 pub(super) fn policy(policy: &Policy) -> String {
+    let newest = policy.versions.last().map(|newest| about(&newest.about)).unwrap_or_default();
+    if policy.ready {
+        return format!("{newest}\n\nThis is a ready policy. Its first binding stores it.");
+    }
     let node = |on: &PolicyOnNode| match &on.detail {
         Some(detail) => format!("node {} {} ({detail})", on.node, on.state),
         None => format!("node {} {}", on.node, on.state),
@@ -81,26 +85,83 @@ pub(super) fn policy(policy: &Policy) -> String {
         .column("BINDINGS", |one| one.bindings.join(", "))
         .column("NODES", |one| join(one.nodes.iter().map(node), ", "))
         .table();
-    let newest = policy.versions.last().map(|newest| about(&newest.about));
-    format!("{}\n\n{table}", newest.unwrap_or_default())
+    format!("{newest}\n\n{table}")
 }
 
 pub(super) fn binding(binding: &Binding) -> String {
     let (name, now) = (&binding.name, &binding.current);
-    let BindingRevision { revision, policy, version, pattern, .. } = now;
+    let BindingRevision { revision, policy, version, .. } = now;
     let mode = match now.mode {
         BindingMode::Shadow => "runs in shadow mode",
         BindingMode::Enforce => "is enforced",
         BindingMode::Off => "is off",
     };
     let with = if now.settings.is_empty() { "" } else { " with " };
-    let what = format!("{policy}@{version} {mode} on {pattern}{with}{}", settings(&now.settings));
-    escape(&format!("{name}, revision {revision}: {what}"))
+    let what =
+        format!("{policy}@{version} {mode} on {}{with}{}", reach(now), settings(&now.settings));
+    let counting = if now.count_by.is_service() {
+        String::new()
+    } else {
+        format!(", counting by {}", now.count_by)
+    };
+    escape(&format!("{name}, revision {revision}: {what}{counting}"))
+}
+
+fn reach(rule: &BindingRevision) -> String {
+    let except = if rule.except.is_empty() { "" } else { " except " };
+    format!("{}{except}{}", rule.pattern, rule.except.join(", "))
+}
+
+/// The answer to a change, with what the binding matches.
+pub(super) fn changed(now: &Binding) -> String {
+    let count = |n: u64, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
+    let matches = now.matches.map(|of| {
+        format!(
+            "\nIt matches {} and {}.",
+            count(of.requests, "recorded request"),
+            count(of.locks, "held lock")
+        )
+    });
+    binding(now) + &matches.unwrap_or_default()
+}
+
+/// What a revision has said, and to whom it has said no.
+pub(super) fn activity(binding: &Binding) -> Option<String> {
+    let did = binding.activity.as_ref()?;
+    let VerdictCounts { allow, adjust, deny, shed, failed } = did.verdicts;
+    let is_shadow = binding.current.mode == BindingMode::Shadow;
+    let counts = format!(
+        "Revision {}{} on this leader: {allow} allow, {adjust} adjust, {deny} deny, {shed} shed, {failed} failed.",
+        binding.current.revision,
+        if is_shadow { ", in shadow mode" } else { "" },
+    );
+    let head = if is_shadow { "It would have refused:" } else { "It refused:" };
+    Some(join([counts].into_iter().chain(refused(head, &did.refused)), "\n"))
+}
+
+fn refused(head: &str, all: &[RefusedRequest]) -> Option<String> {
+    let table = Table::of(all)
+        .column("LAST", |one| when::ago(one.at))
+        .column("TIMES", |one| one.count)
+        .column("CLIENT", |one| &one.client_id)
+        .column("PRINCIPAL", |one| &one.principal)
+        .column("LOCK", |one| &one.resource)
+        .column("REASON", |one| said(one.outcome.as_ref(), one.failure.as_deref()))
+        .column("NOTES", |one| {
+            one.outcome.as_ref().map(|said| said.notes.join("; ")).unwrap_or_default()
+        })
+        .table();
+    (!all.is_empty()).then(|| format!("{head}\n\n{table}"))
+}
+
+fn said(answer: Option<&PolicyOutcome>, failure: Option<&str>) -> String {
+    answer.map_or_else(|| format!("failed: {}", failure.unwrap_or_default()), outcome)
 }
 
 pub(super) fn history(one: &Binding) -> String {
     let all = [&one.current].into_iter().chain(&one.earlier).map(|revision| (&one.name, revision));
-    format!("{}\n\n{}", binding(one), revisions(all).without("BINDING"))
+    let head = format!("{}\n\n{}", binding(one), revisions(all).without("BINDING"));
+    join([head].into_iter().chain(activity(one)), "\n\n")
 }
 
 /// A line for each node that reports a quarantine of this binding.
@@ -118,7 +179,7 @@ fn revisions<'a>(rows: impl Iterator<Item = (&'a String, &'a BindingRevision)>) 
     Table::of(rows)
         .column("BINDING", |(name, _)| name)
         .column("REVISION", |(_, one)| one.revision)
-        .column("PATTERN", |(_, one)| &one.pattern)
+        .column("PATTERN", |(_, one)| reach(one))
         .column("POLICY", |(_, one)| format!("{}@{}", one.policy, one.version))
         .column("MODE", |(_, one)| one.mode)
         .column("ROLE", |(_, one)| one.role)
@@ -138,7 +199,7 @@ pub(super) fn settings(settings: &Settings) -> String {
 pub(super) fn backtested(tested: &Backtested) -> String {
     let Backtested { recorded, evaluated, changed, .. } = tested;
     if *recorded == 0 {
-        return "No recorded request matches. The leader records from the first upload on.".into();
+        return "No recorded request matches. A leader records once a policy is stored, and a new leader starts anew.".into();
     }
     let mut text = format!("{changed} of {evaluated} recorded requests would get another verdict.");
     if evaluated < recorded {
@@ -157,13 +218,16 @@ pub(super) fn backtested(tested: &Backtested) -> String {
         .column("LOCK", |one| &one.resource)
         .column("CLIENT", |one| &one.client_id)
         .column("BEFORE", |one| one.before.as_ref().map_or("failed".to_owned(), outcome))
-        .column("AFTER", |one| match &one.after {
-            Some(after) => outcome(after),
-            None => format!("failed: {}", one.failure.as_deref().unwrap_or_default()),
-        })
+        .column("AFTER", |one| said(one.after.as_ref(), one.failure.as_deref()))
         .table();
     let changes = (!changes.is_empty()).then(|| changes.to_string());
-    join([text, counts.to_string()].into_iter().chain(changes), "\n\n")
+    join(
+        [text, counts.to_string()]
+            .into_iter()
+            .chain(changes)
+            .chain(refused("It would refuse:", &tested.refused)),
+        "\n\n",
+    )
 }
 
 fn join(parts: impl Iterator<Item = String>, between: &str) -> String {

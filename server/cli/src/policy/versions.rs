@@ -11,12 +11,23 @@ use clap::ArgMatches;
 use leasehold_client::{Answer, Error};
 use leasehold_wire::{Backtest, Code, PolicyVersion, Problem};
 use serde_json::json;
+use std::fs::File;
+use std::io::Write as _;
+use std::path::PathBuf;
 
 pub(super) async fn push(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
     let name = text(given, "name").unwrap_or_default();
     // A quick read first, so that a long compile is not announced as a service that is down.
     if_found(service.client.binding(name).await)?;
-    let wasm = input::file(given, "file")?;
+    let wasm = match leasehold_ready_policies::wasm(name) {
+        _ if given.contains_id("file") => input::wasm(given)?,
+        Some(ready) => ready.to_vec(),
+        None => {
+            return Err(Failure::Usage(format!(
+                "`{name}` is no ready policy: name its .wasm file too"
+            )));
+        }
+    };
     let pushed = service.client.upload_policy(name, wasm, text(given, "reason")).await?;
     if !pushed.created {
         let newest = find(service, &Named { name: name.to_owned(), version: None }).await?.version;
@@ -31,11 +42,30 @@ pub(super) async fn push(given: &ArgMatches, service: &Service) -> Result<(), Fa
     service.output.show(&pushed.value, render::uploaded)
 }
 
+pub(super) async fn pull(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
+    let (named, path): (Named, PathBuf) = (value(given, "policy"), value(given, "file"));
+    let PolicyVersion { version, sha256, bytes, .. } = find(service, &named).await?;
+    let wasm = service.client.download_policy(&named.name, version).await?;
+    let written = File::create_new(&path).and_then(|mut file| file.write_all(&wasm));
+    written.map_err(|error| input::wrong(&path, error))?;
+    let pulled = json!({"name": named.name, "version": version, "bytes": bytes, "sha256": sha256});
+    let line = format!(
+        "{}@{version} is in {}: {bytes} bytes, sha256 {sha256}",
+        named.name,
+        path.display()
+    );
+    service.output.show(&pulled, |_| escape(&line))
+}
+
 pub(super) async fn list(service: &Service) -> Result<(), Failure> {
     let policies = service.client.policies().all().await?;
     let bindings = service.client.bindings().all().await?;
-    let both = json!({"policies": policies, "bindings": bindings});
-    service.output.show(&both, |_| render::overview(&policies, &bindings))
+    let ready = match service.client.ready_policies().all().await {
+        Err(error) if is_no_route(&error) => Vec::new(),
+        ready => ready?,
+    };
+    let all = json!({"policies": policies, "ready": ready, "bindings": bindings});
+    service.output.show(&all, |_| render::overview(&[policies, ready].concat(), &bindings))
 }
 
 /// A policy and a binding may have the same name.

@@ -238,6 +238,7 @@ impl Naive {
             }
             Action::ChangeCluster { .. } | Action::ChangeCatalog { .. } => DONE,
             Action::Hold { .. } | Action::LiftHold => unreachable!("histories have no hold"),
+            Action::RefuseCatalog { .. } => unreachable!("histories refuse no change"),
         };
         let result = match &done {
             Ok(_) if matches!(order.action, Action::ChangeCluster { stage: Stage::Begun, .. }) => {

@@ -166,7 +166,10 @@ fn authenticate(
             let found = access.identify(&head.headers, channel, route.path.starts_with("/ui"));
             let caller =
                 valid(found, request::source::of_head(head, &app.settings.trusted_proxies));
-            access.check_channel(channel, &caller, &head.headers)?;
+            // The page that names the mistake needs its styles.
+            if head.uri.path() != "/ui/style.css" {
+                access.check_channel(channel, &caller, &head.headers)?;
+            }
             caller
         }
         // The page that signs in passes on what was typed.

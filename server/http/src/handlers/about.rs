@@ -108,8 +108,6 @@ fn to_attention(app: &App, stats: &Stats) -> wire::Attention<'static> {
     let mut others = app.gate.concerns();
     others.extend(app.access.concerns());
     others.extend(app.policies.engine.concerns(Instant::now()));
-    // Only a request ends a quarantine, and a former leader judges none.
-    others.retain(|concern| stats.leading || concern.code != "policy_quarantined");
     others.extend(app.telemetry.recorder.concerns());
     let items = attention::concerns(&seen, others);
     debug_assert!(items.iter().all(AttentionGauges::has_series), "{items:?}");

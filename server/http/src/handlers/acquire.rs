@@ -13,6 +13,7 @@ use std::sync::Arc;
 pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::AcquireLock<'_> = wire::parse(&request.body)?;
     request.caller.may_change(&shape.resource)?;
+    shape.holding.iter().try_for_each(|held| request.caller.may_read(&held.resource))?;
     let key = head::idempotency_key(request.head, shape.request_id.as_deref())?;
     if shape.request_id.is_none() && key.is_none() {
         app.node.check_gate_early(request.call, ResourceName::domain_of(&shape.resource))?;

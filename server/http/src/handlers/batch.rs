@@ -20,6 +20,10 @@ pub(crate) async fn post(app: &App, request: &Request<'_>) -> Answered {
             })?;
         }
         if let Operation::Acquire(command) = operation {
+            command
+                .holding
+                .iter()
+                .try_for_each(|held| request.caller.may_read(held.resource.as_str()))?;
             let found = ignored::in_acquire(command).into_iter();
             warnings.extend(found.map(|warning| format!("operations[{index}]: {warning}")));
         }

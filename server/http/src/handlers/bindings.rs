@@ -1,15 +1,15 @@
 //! `/v1/bindings`: which policy judges which resources.
 
 use super::policies::{checked_name, is_within, operator, page};
-use crate::answer::{Answer, Answered};
+use crate::answer::{Answer, Answered, with_warnings};
 use crate::app::App;
-use crate::caller::{Caller, Denied, quoted};
+use crate::caller::{Caller, Denied, Role, quoted};
 use crate::failure::Fault;
 use crate::request::{Request, precondition};
 use actix_web::http::header::HeaderMap;
-use leasehold_core::Revision;
 use leasehold_core::command::Expected;
-use leasehold_policy_host::{Catalog, Change};
+use leasehold_core::{Command, Revision};
+use leasehold_policy_host::{Catalog, Change, Policies};
 use leasehold_wire::{self as wire, Binding, Code, Problem};
 use std::time::Instant;
 
@@ -18,15 +18,15 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let catalog = app.policies.read().await?;
     let is_shown = |it: &&Binding| is_within(&request.caller.read_scope, &it.current.pattern);
     let all: Vec<_> = catalog.value.bindings().filter(is_shown).collect();
-    let all = all.into_iter().map(|Binding { name, current, .. }| Binding {
-        name: name.clone(),
-        current: current.clone(),
-        earlier: Vec::new(),
-        activity: None,
-    });
-    let mut page = page(request, all, |binding| &binding.name)?;
+    let all =
+        all.into_iter().map(|it| Binding::new(it.name.clone(), it.current.clone(), Vec::new()));
+    let (mut page, caller) = (page(request, all, |binding| &binding.name)?, &request.caller);
     for binding in &mut page.items {
-        binding.activity = app.policies.engine.activity(binding, Instant::now());
+        let activity = app.policies.engine.activity(binding, Instant::now());
+        binding.activity = activity.map(|it| wire::BindingActivity { refused: Vec::new(), ..it });
+        let may_change = caller.role == Role::Admin
+            || (caller.role == Role::Operator && catalog.value.is_of_team(&binding.name));
+        binding.read_only = !may_change || !is_within(&caller.scope, &binding.current.pattern);
     }
     Ok(Answer::json(&page).at(catalog.revision).no_store())
 }
@@ -36,7 +36,9 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
     let name = checked_name("name", request.segment(0))?;
     let catalog = app.policies.read().await?;
-    Ok(tagged(shown(&catalog.value, &name, &request.caller)?, &request.caller, catalog.revision))
+    let binding = shown(&catalog.value, &name, &request.caller)?.clone();
+    let activity = app.policies.engine.activity(&binding, Instant::now());
+    Ok(tagged(Binding { activity, ..binding }, &request.caller, catalog.revision))
 }
 
 /// A binding, if the caller may see it.
@@ -68,14 +70,22 @@ fn may_bind(pattern: &str, caller: &Caller) -> Result<(), Denied> {
 /// `PUT /v1/bindings/{name}`
 pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     let name = checked_name("name", request.segment(0))?;
-    let wanted: wire::SetBinding = wire::parse(&request.body)?;
+    let wanted: wire::BindingRule = wire::parse(&request.body)?;
     checked_name("policy", &wanted.policy)?;
     may_bind(&wanted.pattern, &request.caller)?;
+    // An earlier release would ignore them.
+    if wanted.except.as_ref().is_some_and(|it| !it.is_empty())
+        || wanted.count_by.is_some_and(|it| !it.is_service())
+    {
+        app.node.check_level(Command::FOURTH)?;
+    }
+    let patterns = [&wanted.pattern].into_iter().chain(wanted.except.iter().flatten());
+    let warnings = patterns.filter_map(|pattern| wire::pattern::doubt(pattern)).collect();
     let (headers, caller, by) =
         (request.head.headers.clone(), request.caller.clone(), operator(request)?);
     let done = app
         .policies
-        .change(by, "set_binding", move |catalog, all, author| {
+        .change(by, ("set_binding", name.clone()), move |catalog, all, author| {
             may_replace(catalog, &name, &caller)?;
             check_precondition(&headers, catalog, &name)?;
             let change = catalog.bind(&name, wanted, author)?;
@@ -83,7 +93,14 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
             Ok(with_target(change))
         })
         .await?;
-    Ok(tagged(&done.value, &request.caller, done.revision))
+    let (node, name) = (app.node.clone(), done.value.name.clone());
+    let count = move |all: &Policies| Ok(all.matches(&name, |matches| node.count_grants(matches)));
+    // The change is made, also if the node is too busy to count.
+    let matches = app.policies.rehearse(count).await.ok().and_then(|counted| counted.value);
+    with_warnings(
+        Ok(tagged(Binding { matches, ..done.value }, &request.caller, done.revision)),
+        warnings,
+    )
 }
 
 /// `POST /v1/bindings/{name}/rollback`. It runs no policy, so no policy can prevent it.
@@ -94,7 +111,7 @@ pub(crate) async fn rollback(app: &App, request: &Request<'_>) -> Answered {
         (request.head.headers.clone(), request.caller.clone(), operator(request)?);
     let done = app
         .policies
-        .change(by, "rollback_binding", move |catalog, _, author| {
+        .change(by, ("rollback_binding", name.clone()), move |catalog, _, author| {
             catalog.binding(&name)?;
             may_replace(catalog, &name, &caller)?;
             check_precondition(&headers, catalog, &name)?;
@@ -104,7 +121,7 @@ pub(crate) async fn rollback(app: &App, request: &Request<'_>) -> Answered {
             Ok(with_target(change))
         })
         .await?;
-    Ok(tagged(&done.value, &request.caller, done.revision))
+    Ok(tagged(done.value, &request.caller, done.revision))
 }
 
 /// `DELETE /v1/bindings/{name}`
@@ -115,7 +132,7 @@ pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
         (request.head.headers.clone(), request.caller.clone(), operator(request)?);
     let done = app
         .policies
-        .change(by, "delete_binding", move |catalog, _, author| {
+        .change(by, ("delete_binding", name.clone()), move |catalog, _, author| {
             let target = target(catalog.binding(&name)?);
             may_replace(catalog, &name, &caller)?;
             check_precondition(&headers, catalog, &name)?;
@@ -153,8 +170,7 @@ fn with_target(change: Change<Binding>) -> (Change<Binding>, String) {
     (change, target)
 }
 
-fn tagged(binding: &Binding, caller: &Caller, revision: u64) -> Answer {
-    let mut binding = binding.clone();
+fn tagged(mut binding: Binding, caller: &Caller, revision: u64) -> Answer {
     binding.earlier.retain(|earlier| is_within(&caller.read_scope, &earlier.pattern));
     Answer::json(&binding).tagged(binding.current.revision).at(revision).no_store()
 }

@@ -7,11 +7,14 @@ use crate::failure::Fault;
 use crate::from_wire;
 use crate::request::Request;
 use crate::request::query::{bad_cursor, digits};
+use actix_web::http::header::HeaderValue;
+use futures_util::stream;
 use leasehold_core::Scope;
 use leasehold_node::Operator;
 use leasehold_node::Topic;
 use leasehold_policy_host::sandbox::{Policy, Rejection, Step};
 use leasehold_policy_host::{Catalog, Change, add_states};
+use leasehold_wire::parse::without_bom;
 use leasehold_wire::policy::HOLDERS_MAX;
 use leasehold_wire::policy_version::{NAME_ALLOWED, is_name};
 use leasehold_wire::{self as wire, Code, Invalid, Problem};
@@ -24,6 +27,22 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&page).at(catalog.revision).no_store())
 }
 
+/// `GET /v1/ready-policies`
+pub(crate) async fn list_ready(app: &App, request: &Request<'_>) -> Answered {
+    let catalog = app.policies.read().await?;
+    let page = page(request, catalog.value.ready_policies().into_iter(), |policy| &policy.name)?;
+    Ok(Answer::json(&page).at(catalog.revision).no_store())
+}
+
+/// `GET /v1/policies/{name}/versions/{version}`
+pub(crate) async fn download(app: &App, request: &Request<'_>) -> Answered {
+    request.query()?;
+    let ((name, version), catalog) = (name_and_version(request)?, app.policies.read().await?);
+    let file = stream::iter([Ok(catalog.value.file(&name, version)?.into())]);
+    let media_type = HeaderValue::from_static("application/octet-stream");
+    Ok(Answer::stream(file, media_type).at(catalog.revision).no_store())
+}
+
 /// `GET /v1/policies/{name}`
 pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     request.query()?;
@@ -31,7 +50,9 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     let catalog = app.policies.read().await?;
     let mut policy = catalog.value.policy(&name)?;
     hide_bindings(&mut policy, &catalog.value, &request.caller);
-    add_states(&mut policy, &app.node.reports(Topic::Policies, Vec::new()).await);
+    if !policy.ready {
+        add_states(&mut policy, &app.node.reports(Topic::Policies, Vec::new()).await);
+    }
     Ok(Answer::json(&policy).at(catalog.revision).no_store())
 }
 
@@ -53,10 +74,11 @@ pub(super) fn is_within(scope: &Scope, pattern: &str) -> bool {
 pub(crate) async fn upload(app: &App, request: &Request<'_>) -> Answered {
     let (name, operator) = (checked_name("name", request.segment(0))?, operator(request)?);
     let file = request.body.clone();
-    let policy = app.policies.compile(file.clone()).await?.map_err(|why| rejected(&why, &file))?;
+    let policy = app.policies.compile(file.clone()).await?.map_err(|why| rejected(&why, &file));
+    let policy = app.policies.audited(operator.clone(), "upload_policy", &name, policy).await?;
     let done = app
         .policies
-        .change(operator, "upload_policy", move |catalog, _, author| {
+        .change(operator, ("upload_policy", name.clone()), move |catalog, _, author| {
             let Change { value, prepare, commit } =
                 catalog.upload(&name, &file, policy.about(), author)?;
             let wire::PolicyVersion { version, sha256, bytes, tier, about, .. } = value;
@@ -105,7 +127,7 @@ pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
     let shape = wire::PolicyDeleted { name: name.clone(), version, deleted: true };
     let done = app
         .policies
-        .change(operator, "delete_policy", move |catalog, _, _| {
+        .change(operator, ("delete_policy", format!("{name}@{version}")), move |catalog, _, _| {
             Ok((catalog.delete_version(&name, version)?, format!("{name}@{version}")))
         })
         .await?;
@@ -115,7 +137,10 @@ pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
 /// `POST /v1/policies/{name}/versions/{version}/test`
 pub(crate) async fn test(app: &App, request: &Request<'_>) -> Answered {
     let (name, version) = name_and_version(request)?;
-    let asked: wire::TestPolicy = wire::parse(&request.body)?;
+    let mut asked: wire::TestPolicy = wire::parse(&request.body)?;
+    let given: serde_json::Value =
+        serde_json::from_slice(without_bom(&request.body)).unwrap_or_default();
+    asked.request.complete(|field| given["request"].get(field).is_some(), app.node.wall_clock_ms());
     from_wire::resource(&asked.request.resource)
         .map_err(|invalid| Invalid { field: Some("request.resource".into()), ..invalid })?;
     if asked.load.resource_holders.len() > HOLDERS_MAX {

@@ -1,11 +1,13 @@
 //! What a policy is told about a request and the load.
 
 use super::Judge;
+use super::turns::Counted;
 use crate::to_wire;
 use leasehold_core::command::{Acquire, Basis, Metadata, Mode};
 use leasehold_core::outcome::Grant;
 use leasehold_core::{Owner, ResourceName};
-use leasehold_node::Call;
+use leasehold_node::{Call, group_of};
+use leasehold_policy_host::{Chain, Question};
 use leasehold_wire::{PolicyHolder, PolicyInput, PolicyLoad, PolicyOperation, PolicyRequest};
 use std::time::Instant;
 
@@ -18,26 +20,66 @@ impl Judge {
         }
     }
 
-    pub(super) fn input_of_acquire(
+    /// `earlier` tells how many allowed acquires the node does not know yet.
+    pub(super) fn of_acquire(
         &self,
-        call: Call,
+        (call, chain): (Call, &Chain),
         acquire: &Acquire,
         wait_ms: u64,
-    ) -> PolicyInput {
+        earlier: impl Fn(Counted) -> u32,
+    ) -> Question {
         let Acquire { resource, owner, mode, metadata, .. } = acquire;
         let mut input = self.gather(call, resource, owner, *mode, metadata.as_ref());
         input.request.ttl_ms = self.ttl_ms(acquire).unwrap_or(0);
         input.request.wait_ms = wait_ms;
         input.request.priority = acquire.priority;
-        input
+        input.load.client_held += earlier(Counted::Client(owner.clone()));
+        let on_lease = matches!(acquire.basis, Basis::Explicit { .. });
+        Question {
+            address: acquire.address,
+            needs_ttl_ms: self.needs(on_lease.then_some(input.request.ttl_ms)),
+            counts: self.counts(chain, resource, owner, earlier),
+            ..input.into()
+        }
     }
 
-    pub(super) fn input_of_renewal(&self, call: Call, grant: &Grant, ttl_ms: u64) -> PolicyInput {
+    pub(super) fn of_renewal(
+        &self,
+        (call, chain): (Call, &Chain),
+        grant: &Grant,
+        ttl_ms: u64,
+        new_ttl_ms: Option<u64>,
+    ) -> Question {
         let Grant { resource, owner, mode, metadata, .. } = grant;
         let mut input = self.gather(call, resource, owner, *mode, metadata.as_ref());
         input.request.operation = PolicyOperation::Renew;
-        input.request.ttl_ms = ttl_ms;
-        input
+        input.request.ttl_ms = new_ttl_ms.unwrap_or(ttl_ms);
+        Question {
+            address: grant.address,
+            needs_ttl_ms: self.needs(new_ttl_ms),
+            counts: self.counts(chain, resource, owner, |_| 0),
+            ..input.into()
+        }
+    }
+
+    /// No cap is below the shortest TTL.
+    fn needs(&self, ttl_ms: Option<u64>) -> Option<u64> {
+        ttl_ms.filter(|ttl_ms| *ttl_ms > self.node.limits().ttl_min_ms)
+    }
+
+    fn counts(
+        &self,
+        chain: &Chain,
+        resource: &ResourceName,
+        owner: &Owner,
+        earlier: impl Fn(Counted) -> u32,
+    ) -> Vec<(u32, u32)> {
+        let counts = chain.groupings().map(|(by, _)| {
+            let Some(group) = group_of(&*by, resource, owner) else { return (0, 0) };
+            let (held, queued) = self.node.group_load(&by, group);
+            (held + earlier(Counted::Group(group)), queued)
+        });
+        counts.collect()
     }
 
     fn gather(
@@ -83,4 +125,25 @@ impl Judge {
             },
         }
     }
+}
+
+/// Makes the question about a waiter look as if it came first of its kind. Its fellow waiters are left
+/// out, or each of them would be refused for the others.
+pub(super) fn without_itself(question: &mut Question) {
+    let less = |(held, queued): (u32, u32)| (held.saturating_sub(u32::from(queued == 0)), 0);
+    let load = &mut question.input.load;
+    (load.client_held, load.client_queued) = less((load.client_held, load.client_queued));
+    load.queue_depth = load.queue_depth.saturating_sub(1);
+    question.counts.iter_mut().for_each(|counts| *counts = less(*counts));
+}
+
+/// Everybody that an acquire counts for, and whether an enforced binding reads that count.
+pub(super) fn counted<'a>(
+    chain: &'a Chain,
+    acquire: &'a Acquire,
+) -> impl Iterator<Item = (Counted, bool)> {
+    let groups = chain.groupings().filter_map(|(by, enforced)| {
+        Some((Counted::Group(group_of(&*by, &acquire.resource, &acquire.owner)?), enforced))
+    });
+    groups.chain([(Counted::Client(acquire.owner.clone()), chain.enforces())])
 }

@@ -1,6 +1,7 @@
 //! Asks the policies about acquires and renewals, and runs those that they allow.
 //!
-//! Every acquire is judged on the leader, whether it came alone, in a batch or from another node.
+//! Every acquire is judged on the leader, whether it came alone, in a batch or from another node, and
+//! again while it waits.
 //! Clippy forbids the node's granting and renewing functions everywhere else in this crate.
 
 #![expect(clippy::disallowed_methods, reason = "the policies are asked first")]
@@ -11,6 +12,7 @@ mod latency;
 mod renew;
 mod terms;
 mod turns;
+mod waiter;
 
 use crate::failure;
 use crate::metrics::Metrics;

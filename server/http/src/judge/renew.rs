@@ -3,13 +3,14 @@
 //! A lease is renewed if no policy refuses any of its grants. A refusal ends nothing: the lease
 //! runs to its deadline. A policy that fails or is slow never blocks a renewal.
 
-use super::terms;
 use super::{Judge, Verdict, merge, retain_allowed};
-use crate::failure::{self, Fault};
+use super::{input, terms};
+use crate::failure::Fault;
 use leasehold_core::LeaseId;
 use leasehold_core::command::{Acquire, Caller, GrantRef};
-use leasehold_core::outcome::{Grant, Refusal};
+use leasehold_core::outcome::Grant;
 use leasehold_node::{Call, Failure, Renewed};
+use leasehold_policy_host::Occasion;
 use leasehold_wire::PolicyOperation;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -27,7 +28,39 @@ impl Judge {
         if let Some(mut renewals) = self.renewals(call).await? {
             Box::pin(renewals.grant(&grant, ttl_ms)).await?;
         }
-        Ok(self.node.renew(call, grant, ttl_ms).await?)
+        let token = grant.token;
+        if let Some(ttl_ms) = ttl_ms {
+            self.rehearse_longer(call, &grant, ttl_ms);
+        }
+        self.node
+            .renew(call, grant, ttl_ms)
+            .await
+            .map_err(|failure| terms::fault(failure, &self.terms_of(token)))
+    }
+
+    /// Lets shadow bindings count a renewal that their cap would refuse. No renewal waits for a
+    /// thread for that, so large policies are left out.
+    pub(super) fn rehearse_longer(
+        &self,
+        call: Call,
+        named: &GrantRef,
+        new_ttl_ms: u64,
+    ) -> Option<()> {
+        let chain = self.policies.engine.chain(named.resource.as_str(), PolicyOperation::Acquire);
+        let chain = chain.filter(|chain| chain.rehearses() && !chain.is_large())?;
+        let grant = self.node.live_grant(named.token);
+        let grant = grant.filter(|it| {
+            it.single && it.resource == named.resource && named.caller.is(&it.owner)
+        })?;
+        let (_, ttl_ms) =
+            self.node.live_lease(grant.lease).filter(|(_, ttl_ms)| new_ttl_ms > *ttl_ms)?;
+        let mut question = self.of_renewal((call, &chain), &grant, ttl_ms, Some(new_ttl_ms));
+        let request = &mut question.input.request;
+        (request.operation, request.ttl_ms) = (PolicyOperation::Acquire, ttl_ms);
+        request.received_ms = grant.granted_at_ms;
+        question.occasion = Occasion::LongerTtl;
+        input::without_itself(&mut question);
+        chain.judge(question, Instant::now().into_std()).ok().map(drop)
     }
 
     pub(crate) async fn keep_alive(
@@ -114,19 +147,10 @@ impl Renewals<'_> {
         };
         // Other requests of this thread wait for one chain at most.
         tokio::task::yield_now().await;
-        let input = judge.input_of_renewal(self.call, grant, new_ttl_ms.unwrap_or(ttl_ms));
-        let Ok(judged) = timeout_at(self.until, judge.run(chain, input)).await else {
-            return self.pass_unjudged();
-        };
-        let terms = judged?;
-        match judge.ttl_cap_ms(&terms) {
-            Some(cap_ms) if new_ttl_ms.is_some_and(|new| new > cap_ms) => {
-                let mut problem =
-                    failure::problem(Failure::Refused(Refusal::TtlAboveCap { cap_ms }));
-                terms::name_cause(&mut problem, &terms);
-                Err(Box::new(problem))
-            }
-            _ => Ok(()),
+        let question = judge.of_renewal((self.call, &chain), grant, ttl_ms, new_ttl_ms);
+        match timeout_at(self.until, judge.run(chain, question)).await {
+            Ok(judged) => judged.map(drop),
+            Err(_) => self.pass_unjudged(),
         }
     }
 

@@ -1,47 +1,52 @@
 //! Asks the policies about one acquire, and writes their terms into its command.
 
 use super::{Judge, Verdict};
+use crate::failure::Fault;
 use leasehold_core::command::{Acquire, PolicyVerdict};
-use leasehold_node::Call;
-use leasehold_policy_host::{Chain, Ruling, Terms};
-use leasehold_wire::{Code, PolicyInput, Problem, Stage};
+use leasehold_core::{Command, Token};
+use leasehold_node::Failure;
+use leasehold_policy_host::{Chain, Question, Ruling, Terms};
+use leasehold_wire::{Code, Problem, Stage};
 use std::time::Instant;
 
 impl Judge {
-    /// Its client has `earlier` allowed acquires that the node does not know yet.
     pub(super) async fn terms(
         &self,
-        call: Call,
         chain: Chain,
+        question: Question,
         acquire: &mut Acquire,
-        wait_ms: u64,
-        earlier: u32,
     ) -> Verdict<Terms> {
-        let mut input = self.input_of_acquire(call, acquire, wait_ms);
-        input.load.client_held = input.load.client_held.saturating_add(earlier);
-        let judged_ttl_ms = input.request.ttl_ms;
-        let mut terms = self.run(chain, input).await?;
+        let judged_ttl_ms = question.input.request.ttl_ms;
+        let mut terms = self.run(chain, question).await?;
         if !terms.verdicts.is_empty() {
             // Otherwise a renewal could raise the TTL to one that a policy would have denied.
             terms.ttl_cap_ms.get_or_insert(judged_ttl_ms);
-            let record = |Ruling { policy, version, verdict }| PolicyVerdict {
-                name: policy,
-                version,
-                verdict,
+            let cap_by = terms.ttl_by.as_ref().filter(|_| terms.verdicts.len() > 1);
+            let record = |ruling: Ruling| {
+                let set_cap = Some(&ruling) == cap_by;
+                let Ruling { policy: name, version, verdict, notes } = ruling;
+                let plain = PolicyVerdict { name, version, verdict };
+                // An earlier release would show the added lines as a part of the verdict.
+                match (set_cap || !notes.is_empty())
+                    && self.node.check_level(Command::FOURTH).is_ok()
+                {
+                    true => plain.annotated(&notes, set_cap),
+                    false => plain,
+                }
             };
             acquire.policies = Some(terms.verdicts.drain(..).map(record).collect());
         }
         acquire.ttl_cap_ms = self.ttl_cap_ms(&terms);
         acquire.priority = terms.priority.unwrap_or(acquire.priority);
-        // A repeat is not judged, so a kept place would undo a shortened wait.
+        // A kept place would undo a shortened wait.
         acquire.keep_place &= terms.wait_ms.is_none();
         Ok(terms)
     }
 
     /// Runs a chain, and times it if it has a policy.
-    pub(super) async fn run(&self, chain: Chain, input: PolicyInput) -> Verdict<Terms> {
+    pub(super) async fn run(&self, chain: Chain, question: Question) -> Verdict<Terms> {
         let began = (!chain.is_empty()).then(Instant::now);
-        let verdict = self.policies.judge(chain, input).await;
+        let verdict = self.policies.judge(chain, question).await;
         if let Some(began) = began {
             self.recorder.stage(Stage::Policy, began.elapsed());
         }
@@ -49,9 +54,28 @@ impl Judge {
     }
 
     /// No policy gets a lease below the shortest TTL.
-    pub(super) fn ttl_cap_ms(&self, terms: &Terms) -> Option<u64> {
+    fn ttl_cap_ms(&self, terms: &Terms) -> Option<u64> {
         terms.ttl_cap_ms.map(|cap_ms| cap_ms.max(self.node.limits().ttl_min_ms))
     }
+
+    /// For [`name_cause`]: who set the cap of a grant, even if its binding is gone.
+    pub(super) fn terms_of(&self, token: Token) -> Terms {
+        let grant = self.node.live_grant(token);
+        let by = grant.as_ref().and_then(|grant| PolicyVerdict::of_cap(grant.policies.as_deref()?));
+        let ttl_by = by.cloned().map(|PolicyVerdict { name, version, verdict }| Ruling {
+            policy: name,
+            version,
+            verdict,
+            notes: Vec::new(),
+        });
+        Terms { ttl_by, ..Terms::default() }
+    }
+}
+
+pub(super) fn fault(failure: Failure, terms: &Terms) -> Fault {
+    let mut fault = Fault::from(failure);
+    name_cause(&mut fault.problem, terms);
+    fault
 }
 
 /// Names the policy whose terms led to a refusal by the node.

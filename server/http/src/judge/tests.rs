@@ -7,7 +7,7 @@ use crate::testing::{Alone, api, exchange, from_peer, ready_for_policies};
 use actix_web::test::TestRequest;
 use futures_util::FutureExt as _;
 use leasehold_node::{Call, Forwarded};
-use leasehold_wire::{BatchResults, PolicyInput, PolicyRequest};
+use leasehold_wire::{BatchResults, PolicyInput, PolicyOperation, PolicyRequest};
 
 /// Sets a key to a byte. A binding that cannot be read refuses every acquire.
 async fn write(alone: &Alone, key: &str) {
@@ -117,8 +117,12 @@ async fn a_policy_is_told_the_request_and_the_load_as_they_are() {
     // It counts the same if the log's thread is quick enough to apply it.
     let _ = (&mut unapplied).now_or_never();
 
+    write(&alone, UNREADABLE).await;
+    alone.app.policies.sync().await.expect("it is read");
+    let chain =
+        alone.app.policies.engine.chain("pay/x", PolicyOperation::Acquire).expect("a chain");
     let PolicyInput { request: told, load } =
-        judge.input_of_acquire(call, &ask("pay/x", "a"), 60_000);
+        judge.of_acquire((call, &chain), &ask("pay/x", "a"), 60_000, |_| 0).input;
     let asked: PolicyRequest = serde_json::from_str(&json("pay/x", "a")).expect("a request");
     let received_ms = told.received_ms;
     assert_eq!(told, PolicyRequest { domain: "pay".into(), received_ms, ..asked });

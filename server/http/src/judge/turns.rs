@@ -1,4 +1,4 @@
-//! Lets the acquires of one client be judged one after another.
+//! Lets the acquires of one client, or of one group that a binding counts, be judged one after another.
 //!
 //! A turn lasts from reading the client's load until the node counts the acquire. Otherwise
 //! concurrent requests would all see the same load, and all pass a quota.
@@ -6,20 +6,27 @@
 use leasehold_core::Owner;
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::hash::BuildHasher as _;
+use std::hash::{BuildHasher as _, Hash};
 use std::sync::{Arc, Weak};
 use tokio::sync::OwnedMutexGuard;
 
 type Line = tokio::sync::Mutex<()>;
 pub(super) type Turn = OwnedMutexGuard<()>;
 
-/// The clients' lines, by a keyed hash of their names.
+/// Those who are counted together.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) enum Counted {
+    Client(Owner),
+    Group(u64),
+}
+
+/// The lines, by a keyed hash of their names.
 #[derive(Default)]
 pub(crate) struct Turns(Mutex<HashMap<u64, Weak<Line>>>);
 
 impl Turns {
     /// Waits for the turn of each owner. The order is fixed, so two batches cannot deadlock.
-    pub(super) async fn take(&self, owners: &[&Owner]) -> Vec<Turn> {
+    pub(super) async fn take(&self, owners: &[impl Hash]) -> Vec<Turn> {
         let mut lines: Vec<_> = owners.iter().map(|owner| self.line(owner)).collect();
         lines.sort_by_key(Arc::as_ptr);
         lines.dedup_by(|a, b| Arc::ptr_eq(a, b));
@@ -30,7 +37,7 @@ impl Turns {
         turns
     }
 
-    fn line(&self, owner: &Owner) -> Arc<Line> {
+    fn line(&self, owner: &impl Hash) -> Arc<Line> {
         let mut lines = self.0.lock();
         if lines.len() == lines.capacity() {
             lines.retain(|_, line| line.strong_count() > 0);

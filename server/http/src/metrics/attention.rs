@@ -20,6 +20,7 @@ const WARNING: &[&str] = &[
     "handler_panicked",
     "connections_refused",
     "answers_refused",
+    "policy_failing",
     "node_open",
     "reload_failed",
     "issuer_unreachable",

@@ -10,21 +10,52 @@ use leasehold_node::{AtRevision, CatalogAudit, Operator};
 use leasehold_policy_host::{Author, Catalog, Change, Policies};
 use std::sync::Arc;
 
+/// A change, and the target of its audit record.
+type Ruled<T> = Result<(Change<T>, String), Fault>;
+
 impl Host {
     /// The turn to change the catalog. All of its keys share one version.
     pub(crate) async fn turn(&self) -> Result<impl Send + use<>, Fault> {
         self.changes.enter().await
     }
 
-    /// Applies `rule` to the newest catalog and writes its change. The rule may block. It also
-    /// returns the target for the audit record.
+    /// Audits a change that was refused for its content. A node that is in trouble has refused nothing.
+    pub(crate) async fn audited<T>(
+        &self,
+        (operator, _): (Operator, bool),
+        action: &'static str,
+        name: &str,
+        result: Result<T, Fault>,
+    ) -> Result<T, Fault> {
+        if let Err(fault) = &result
+            && matches!(fault.problem.status, 400 | 403 | 409 | 412 | 422)
+        {
+            let target = format!("{name} ({:.400})", fault.problem.detail).into();
+            // The refusal stands without its record.
+            let _ = self
+                .node
+                .note_refused_change(CatalogAudit { operator, action: action.into(), target })
+                .await;
+        }
+        result
+    }
+
+    /// Applies `rule` to the newest catalog and writes its change. The rule may block.
     pub(crate) async fn change<T: Send + 'static>(
+        self: &Arc<Self>,
+        by: (Operator, bool),
+        (action, name): (&'static str, String),
+        rule: impl FnOnce(&Catalog, &Policies, &Author) -> Ruled<T> + Send + 'static,
+    ) -> Result<AtRevision<T>, Fault> {
+        let changed = self.try_change(by.clone(), action, rule).await;
+        self.audited(by, action, &name, changed).await
+    }
+
+    async fn try_change<T: Send + 'static>(
         self: &Arc<Self>,
         (operator, is_admin): (Operator, bool),
         action: &'static str,
-        rule: impl FnOnce(&Catalog, &Policies, &Author) -> Result<(Change<T>, String), Fault>
-        + Send
-        + 'static,
+        rule: impl FnOnce(&Catalog, &Policies, &Author) -> Ruled<T> + Send + 'static,
     ) -> Result<AtRevision<T>, Fault> {
         let (host, pass) = (Arc::clone(self), self.changes.enter().await?);
         let AtRevision { value: catalog, mut revision } = self.read().await?;
@@ -55,11 +86,12 @@ mod tests {
     /// Writes chunks and then the key `name`. Returns how many keys there are after the change.
     async fn store(alone: &Alone, name: &'static str) -> usize {
         let operator = (alone.app.access.anonymous.operator("a test".into()), true);
-        let changed = alone.app.policies.change(operator, "store", move |_, _, _| {
-            let put = |key: &str| vec![(key.into(), Some(Arc::from([0])))];
-            let prepare = (0..CHUNKS).map(|n| put(&format!("{name}/{n}"))).collect();
-            Ok((Change { value: (), prepare, commit: put(name) }, name.to_owned()))
-        });
+        let changed =
+            alone.app.policies.change(operator, ("store", name.into()), move |_, _, _| {
+                let put = |key: &str| vec![(key.into(), Some(Arc::from([0])))];
+                let prepare = (0..CHUNKS).map(|n| put(&format!("{name}/{n}"))).collect();
+                Ok((Change { value: (), prepare, commit: put(name) }, name.to_owned()))
+            });
         changed.await.expect("no change is in the way of another");
         alone.app.node.catalog().iter().count()
     }

@@ -13,8 +13,7 @@ use bytes::Bytes;
 use lane::Lane;
 use leasehold_node::{AtRevision, Failure, Node};
 use leasehold_policy_host::sandbox::{Policy, Rejection, Sandbox};
-use leasehold_policy_host::{Catalog, Chain, Options, Policies, Refusal, Terms};
-use leasehold_wire::PolicyInput;
+use leasehold_policy_host::{Catalog, Chain, Options, Policies, Question, Refusal, Terms};
 use prometheus::Registry;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -120,18 +119,18 @@ impl Host {
     }
 
     /// Runs a chain: a standard one here, a large one on another thread.
-    pub(crate) async fn judge(&self, chain: Chain, input: PolicyInput) -> Result<Terms, Refusal> {
+    pub(crate) async fn judge(&self, chain: Chain, question: Question) -> Result<Terms, Refusal> {
         if !chain.is_large() {
-            return chain.judge(input, Instant::now());
+            return chain.judge(question, Instant::now());
         }
         let lane =
             if chain.enforces_large() { &self.large_calls } else { &self.large_shadow_calls };
         let Ok(pass) = lane.enter().await else {
-            return chain.busy(input, Instant::now());
+            return chain.busy(question, Instant::now());
         };
         let judged = spawn_blocking(move || {
             let _pass = pass;
-            chain.judge(input, Instant::now())
+            chain.judge(question, Instant::now())
         });
         judged.await.map_err(|error| Box::new(crate::failure::problem(lost(error))))?
     }

@@ -4,7 +4,7 @@ use super::parameters::{binary, cursor, if_match, if_none_match, limit, reason};
 use crate::app::Row;
 use crate::caller::Permission;
 use crate::handlers::{bindings, policies};
-use crate::route::{Body, Class, Mark, Parameter, Route, Where};
+use crate::route::{Body, Class, Gives, Mark, Parameter, Route, Where};
 use leasehold_wire::{self as wire, Code, schema};
 use schemars::SchemaGenerator;
 
@@ -33,15 +33,18 @@ pub(super) fn rows() -> Vec<Row> {
         list("GET /v1/policies", "policies", "List policies")
             .gives::<wire::Page<'_, wire::Policy>>()
             .to(policies::list),
+        list("GET /v1/ready-policies", "ready-policies", "List the ready policies that are not stored yet")
+            .gives::<wire::Page<'_, wire::Policy>>()
+            .to(policies::list_ready),
         one("GET /v1/policies/{name}", "policy", Permission::Read, Class::Read)
             .scoped()
-            .about("Get a policy", "Its versions, and their state on each node.")
+            .about("Get a policy", "Its versions, and their state on each node. A ready policy can be read, tested and bound without an upload.")
             .gives::<wire::Policy>()
             .to(policies::get),
         change("POST /v1/policies/{name}/versions", "upload-policy", Class::Acquire)
             .about(
                 "Upload a version of a policy",
-                "The body is a component, or a core module that carries its component type: at \
+                "The body is a component, or a core module with the exports of the world: at \
                  most 1 MiB, or 32 MiB with `--large-policies`. The same bytes again give the same \
                  version. It judges nothing until it is bound. A refusal names the failed check in \
                  `reason`.",
@@ -50,6 +53,14 @@ pub(super) fn rows() -> Vec<Row> {
             .gives::<wire::PolicyUploaded>()
             .fails(CALL)
             .to(policies::upload),
+        one("GET /v1/policies/{name}/versions/{version}", "download-policy", Permission::Operate, Class::Read)
+            .here()
+            .revised(true)
+            .mark(Mark::Paged)
+            .about("Download a version of a policy", "The file as it was uploaded.")
+            .with([version()])
+            .gives_as(Gives::File, binary)
+            .to(policies::download),
         change("DELETE /v1/policies/{name}/versions/{version}", "delete-policy", Class::Acquire)
             .about("Delete a version of a policy", "Not while a binding uses it.")
             .with([version()])
@@ -74,15 +85,15 @@ pub(super) fn rows() -> Vec<Row> {
             .to(bindings::list),
         tagged(one("GET /v1/bindings/{name}", "binding", Permission::Read, Class::Read))
             .scoped()
-            .about("Get a binding", "With its earlier revisions.")
+            .about("Get a binding", "With its earlier revisions, and whom it has refused.")
             .to(bindings::get),
         tagged(rebind("PUT /v1/bindings/{name}", "set-binding"))
             .about(
                 "Bind a policy to resources",
-                "The policy checks the settings first. The change applies to the next request.",
+                "The policy checks the settings first. The change applies to the next request, and to those that wait.",
             )
             .with([if_none_match()])
-            .takes::<wire::SetBinding>()
+            .takes::<wire::BindingRule>()
             .fails(CALL)
             .to(bindings::put),
         rebind("DELETE /v1/bindings/{name}", "delete-binding")

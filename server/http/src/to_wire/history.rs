@@ -156,7 +156,9 @@ pub(crate) fn audit_record(entry: &AuditEntry) -> wire::AuditRecord<'_> {
         // The whole id would let a reader act as the owner of a lease that lives on.
         Action::RevokeLease { lease } => (format!("{:08x}..", lease.0 >> 96).into(), None),
         Action::SetDomain { domain, .. } => (owned(domain), None),
-        Action::ChangeCatalog { target, .. } => (owned(target), None),
+        Action::ChangeCatalog { target, .. } | Action::RefuseCatalog { target, .. } => {
+            (owned(target), None)
+        }
         Action::Hold { .. } | Action::LiftHold => ("cluster".into(), None),
         Action::ChangeCluster { change, .. } => (changed_node(*change).into(), None),
     };

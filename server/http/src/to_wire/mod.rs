@@ -29,7 +29,7 @@ pub(crate) fn granted(granted: &Granted) -> wire::Grant<'_> {
         remaining_ms: Some(granted.validity.remaining_ms),
         granted_at: Time(grant.granted_at_ms),
         waited_ms: granted.waited_ms,
-        policies: policies(grant.policies.as_deref()),
+        policies: policies(grant.policies.as_deref()).into_iter().map(without_notes).collect(),
     }
 }
 
@@ -37,9 +37,14 @@ pub(crate) fn policies(verdicts: Option<&[PolicyVerdict]>) -> Vec<wire::PolicyVe
     let shapes = verdicts.into_iter().flatten().map(|verdict| wire::PolicyVerdict {
         name: (&*verdict.name).into(),
         version: (&*verdict.version).into(),
-        verdict: (&*verdict.verdict).into(),
+        verdict: verdict.word().into(),
+        notes: verdict.notes().map(Into::into).collect(),
     });
     shapes.collect()
+}
+
+fn without_notes(verdict: wire::PolicyVerdict<'_>) -> wire::PolicyVerdict<'_> {
+    wire::PolicyVerdict { notes: Vec::new(), ..verdict }
 }
 
 /// The token for storage. A shared grant does not fence.
@@ -263,6 +268,7 @@ fn left_how(how: LeftHow) -> &'static str {
         LeftHow::Cancelled => "cancelled",
         LeftHow::LeaseEnded => "lease_ended",
         LeftHow::Deadlock => "would_deadlock",
+        LeftHow::Denied => "denied",
     }
 }
 

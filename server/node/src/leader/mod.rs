@@ -2,6 +2,7 @@
 
 pub(crate) mod batcher;
 pub(crate) mod confirm;
+pub(crate) mod groups;
 pub(crate) mod hub;
 pub(crate) mod leadership;
 pub(crate) mod lease_timer;

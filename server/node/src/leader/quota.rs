@@ -5,9 +5,11 @@
 //! refused. A request that depends on the outcome of others waits for it: they may be refused, or it
 //! may be a repeat of one of them.
 
+use super::groups::Groups;
 use leasehold_core::command::{Acquire, Basis, Mode};
 use leasehold_core::outcome::{Bound, Refusal};
 use leasehold_core::{LockTable, Owner};
+use leasehold_util::group::Grouping;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -26,6 +28,7 @@ pub(crate) struct Quota {
     max: Option<u64>,
     hasher: RandomState,
     in_flight: Counts,
+    groups: Arc<Groups>,
 }
 
 /// The result of an attempt to count a request against its client's bound.
@@ -55,6 +58,7 @@ struct Unapplied {
 #[derive(Debug)]
 pub(crate) struct Counted {
     client: u64,
+    groups: Vec<u64>,
     grants: u32,
     tickets: u32,
     /// The resource that it contends for, and 1 if it does so as a writer.
@@ -68,8 +72,9 @@ impl Drop for Counted {
     fn drop(&mut self) {
         let mut in_flight = self.in_flight.lock();
         let resource = self.resource.map(|(resource, writers)| (resource, writers, 0));
+        let own = [&self.client].into_iter().chain(&self.groups);
         for (key, grants, tickets) in
-            [(self.client, self.grants, self.tickets)].into_iter().chain(resource)
+            own.map(|key| (*key, self.grants, self.tickets)).chain(resource)
         {
             let Entry::Occupied(mut entry) = in_flight.entry(key) else { continue };
             let unapplied = entry.get_mut();
@@ -117,8 +122,8 @@ impl<'a> Demand<'a> {
 }
 
 impl Quota {
-    pub(crate) fn new(max: Option<u64>) -> Self {
-        Self { max, hasher: RandomState::new(), in_flight: Arc::default() }
+    pub(crate) fn new(max: Option<u64>, groups: Arc<Groups>) -> Self {
+        Self { max, hasher: RandomState::new(), in_flight: Arc::default(), groups }
     }
 
     /// Counts a request within its client's bound, and within that of its resource if it is a new
@@ -136,6 +141,10 @@ impl Quota {
         }
         let (grants, tickets) = demand.adds(table);
         let client = self.hasher.hash_one(demand.owner());
+        let groups = match demand {
+            Demand::Grant(request) => self.groups.of(&request.resource, &request.owner),
+            Demand::Lease(_) => Vec::new(),
+        };
         let contender = contender.map(|it| (it, self.hasher.hash_one(&it.resource)));
         let mut in_flight = self.in_flight.lock();
         let own = in_flight.get_mut(&client);
@@ -162,18 +171,33 @@ impl Quota {
                 resource = Some((key, u32::from(writes)));
             }
         }
-        let own = in_flight.entry(client).or_default();
-        own.count += 1;
-        own.grants += grants;
-        own.tickets += tickets;
+        for key in [&client].into_iter().chain(&groups) {
+            let own = in_flight.entry(*key).or_default();
+            own.count += 1;
+            own.grants += grants;
+            own.tickets += tickets;
+        }
         let in_flight = self.in_flight.clone();
-        QuotaCheck::Room(Counted { client, grants, tickets, resource, ahead, in_flight })
+        QuotaCheck::Room(Counted { client, groups, grants, tickets, resource, ahead, in_flight })
     }
 
     /// A client's grants and tickets, counting its requests in flight.
     pub(crate) fn held_and_queued(&self, table: &LockTable, owner: &Owner) -> (u32, u32) {
-        let ((held, queued), client) = (table.held_and_queued(owner), self.hasher.hash_one(owner));
-        match self.in_flight.lock().get(&client) {
+        self.with_unapplied(self.hasher.hash_one(owner), table.held_and_queued(owner))
+    }
+
+    /// The same of a group.
+    pub(crate) fn of_group(
+        &self,
+        table: &LockTable,
+        by: &Arc<dyn Grouping>,
+        group: u64,
+    ) -> (u32, u32) {
+        self.with_unapplied(group, self.groups.count(table, by, group))
+    }
+
+    fn with_unapplied(&self, key: u64, (held, queued): (u32, u32)) -> (u32, u32) {
+        match self.in_flight.lock().get(&key) {
             Some(unapplied) => (held + unapplied.grants, queued + unapplied.tickets),
             None => (held, queued),
         }

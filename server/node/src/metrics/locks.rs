@@ -16,7 +16,7 @@ pub(crate) struct LockEvents {
     pub(crate) issued: IntCounter,
     pub(crate) handover: Histogram,
     grants_ended: [IntCounter; 5],
-    waits_ended: [IntCounter; 6],
+    waits_ended: [IntCounter; 7],
     hold: Histogram,
     wait: Histogram,
 }
@@ -43,6 +43,7 @@ impl LockEvents {
                 "cancelled",
                 "lease_ended",
                 "deadlock",
+                "denied",
             ]
             .map(|how| waits.with_label_values(&[how])),
             hold: make.histogram("leasehold_hold_seconds", "From a grant to its end", HOLDS)?,
@@ -73,7 +74,7 @@ impl LockEvents {
 
     /// Without `left`, the ticket became a grant.
     pub(crate) fn end_wait(&self, left: Option<LeftHow>, waited: Option<Duration>) {
-        let [granted, timed_out, disconnected, cancelled, lease_ended, deadlock] =
+        let [granted, timed_out, disconnected, cancelled, lease_ended, deadlock, denied] =
             &self.waits_ended;
         match left {
             None => granted.inc(),
@@ -82,6 +83,7 @@ impl LockEvents {
             Some(LeftHow::Cancelled) => cancelled.inc(),
             Some(LeftHow::LeaseEnded) => lease_ended.inc(),
             Some(LeftHow::Deadlock) => deadlock.inc(),
+            Some(LeftHow::Denied) => denied.inc(),
         }
         if let Some(waited) = waited {
             self.wait.observe(waited.as_secs_f64());

@@ -317,9 +317,9 @@ impl LeaderParts {
     ) -> Self {
         Self {
             batcher: Batcher::new(config.queue, hub.clone(), replica, metrics.clone()),
+            quota: Quota::new(config.client_grants_max, Arc::clone(&hub.groups)),
             hub,
             confirmer: Confirmer::start(replica.raft.clone()),
-            quota: Quota::new(config.client_grants_max),
             reserve,
             token_floor: FloorWatch::new(config.token_floor),
         }

@@ -11,11 +11,42 @@ use crate::node::predict::fits_after;
 use crate::runtime;
 use leasehold_core::command::{Acquire, LeftHow};
 use leasehold_core::outcome::{Blockers, Outcome, Refusal};
+use leasehold_core::row::Ticket;
 use leasehold_core::{Command, LockTable, TicketId};
 use leasehold_gate::Request;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
+
+/// Watches whether a request may go on waiting. `()` never stops one.
+pub trait Warden: Send {
+    /// Ends when there is something to review. It may be dropped at any time.
+    fn alerted(&mut self) -> impl Future<Output = ()> + Send;
+
+    /// No grant is taken while this runs.
+    fn review(&mut self) -> impl Future<Output = Option<Stop>> + Send;
+}
+
+impl Warden for () {
+    async fn alerted(&mut self) {
+        std::future::pending().await
+    }
+
+    async fn review(&mut self) -> Option<Stop> {
+        None
+    }
+}
+
+/// Why a [`Warden`] ends a wait.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stop {
+    /// The wait was shortened, and is over. A grant that came first wins.
+    TimedOut,
+    /// The request leaves the queue, and gets no grant.
+    Denied,
+    /// The request gets no grant, but one with an id keeps its place for the claim window.
+    Unjudged,
+}
 
 impl Node {
     /// Acquires a lock, waiting up to `wait_ms` for it; 0 tries once.
@@ -28,7 +59,8 @@ impl Node {
         request: Acquire,
         wait_ms: u64,
     ) -> Result<Granted, Failure> {
-        self.acquire_in_turn(call, request, Wait { ms: wait_ms, shed_early: false }, ()).await
+        let wait = Wait { ms: wait_ms, shed_early: false };
+        self.acquire_in_turn(call, request, wait, (), &mut ()).await
     }
 
     /// As [`Node::acquire`]. It drops `turn` as soon as [`Node::load`] counts the request.
@@ -38,6 +70,7 @@ impl Node {
         mut request: Acquire,
         wait: Wait,
         turn: impl Send,
+        warden: &mut impl Warden,
     ) -> Result<Granted, Failure> {
         self.inner.replica.check_open()?;
         self.check_storage_for(&request)?;
@@ -52,7 +85,9 @@ impl Node {
         drop(turn);
         let granted = match (queued, Duration::from_millis(wait.ms)) {
             (Ok(pending), Duration::ZERO) => self.try_once(call, pending).await,
-            (Ok(pending), wait) => self.wait_in_queue(call, pending, wait, keep_place).await,
+            (Ok(pending), wait) => {
+                self.wait_in_queue(call, pending, wait, keep_place, warden).await
+            }
             (Err(failure), _) => Err(failure),
         };
         granted.map_err(|failure| failure.of_request(request_id.as_ref()))
@@ -76,19 +111,44 @@ impl Node {
         mut pending: PendingAcquire<'_>,
         wait: Duration,
         keep_place: bool,
+        warden: &mut impl Warden,
     ) -> Result<Granted, Failure> {
         self.batcher().kick();
         let wait_ends = call.received + wait;
         let wait_ends = call.deadline.map_or(wait_ends, |deadline| deadline.min(wait_ends));
-        let in_time = tokio::select! {
-            biased;
-            resolution = runtime::timeout_at(wait_ends, &mut pending.resolution) => resolution,
-            () = self.inner.replica.refusing.wait() => None,
+        let mut stop = None;
+        let in_time = loop {
+            tokio::select! {
+                biased;
+                () = warden.alerted() => {}
+                resolution = runtime::timeout_at(wait_ends, &mut pending.resolution) => break resolution,
+                () = self.inner.replica.refusing.wait() => break None,
+            }
+            stop = Box::pin(warden.review()).await;
+            if stop.is_some() {
+                break None;
+            }
         };
         let resolution = match in_time {
             Some(resolution) => resolution.map_err(|_| Failure::UNKNOWN)?,
-            None => Box::pin(self.stop_waiting(call, &mut pending, keep_place, wait_ends)).await?,
+            None => {
+                let how = match stop {
+                    Some(Stop::Denied) => Some(LeftHow::Denied),
+                    Some(Stop::Unjudged) => None,
+                    None if keep_place => None,
+                    Some(Stop::TimedOut) | None => Some(LeftHow::TimedOut),
+                };
+                let how = (how, stop.is_some());
+                Box::pin(self.stop_waiting(call, &mut pending, how, wait_ends)).await?
+            }
         };
+        if stop.is_some_and(|it| it != Stop::TimedOut)
+            && matches!(resolution, Resolution::Granted(_))
+        {
+            // The grant came first. It passes on at once: no repeat may claim it.
+            pending.has_request_id = false;
+            return Err(Failure::Refused(Refusal::NotWaiting));
+        }
         pending.mark_answered();
         self.finish_acquire(call, resolution)
     }
@@ -99,11 +159,11 @@ impl Node {
         &self,
         call: Call,
         pending: &mut PendingAcquire<'_>,
-        keep_place: bool,
+        (how, stopped): (Option<LeftHow>, bool),
         wait_ends: Instant,
     ) -> Result<Resolution, Failure> {
-        let draining = self.inner.replica.refusing.is_set();
-        let keep_place = pending.has_request_id && (keep_place || draining);
+        let draining = self.inner.replica.refusing.is_set() && !stopped;
+        let keep_place = pending.has_request_id && (how.is_none() || draining);
         let give_up_at = wait_ends.max(call.received + ANSWER_WITHIN);
         let mut withdraw_at = Some(call.give_up_at());
         let (ticket, attachment) = loop {
@@ -124,7 +184,8 @@ impl Node {
         };
         let timeout =
             self.wait_timeout(call, ticket, (!keep_place).then(|| wait_ends - call.received));
-        match self.leave(ticket, attachment, keep_place).await {
+        let how = (!keep_place).then(|| how.unwrap_or(LeftHow::TimedOut));
+        match self.leave(ticket, attachment, how).await {
             Ok(Outcome::Refused(Refusal::NotWaiting)) => {
                 (&mut pending.resolution).await.map_err(|_| Failure::UNKNOWN)
             }
@@ -235,14 +296,20 @@ impl Node {
         self.check_storage()
     }
 
+    /// Removes a waiter that a policy has denied, unless a newer request waits for its ticket.
+    pub async fn dismiss(&self, ticket: &Ticket) -> Result<(), Failure> {
+        self.leave(ticket.id, ticket.attachment, Some(LeftHow::Denied)).await.map(drop)
+    }
+
+    /// Without a reason to leave, the ticket keeps its place for the claim window.
     async fn leave(
         &self,
         ticket: TicketId,
         attachment: u32,
-        keep_place: bool,
+        how: Option<LeftHow>,
     ) -> Result<Outcome, Failure> {
         let term = self.hub().term().ok_or(Failure::NoLeader)?;
-        if keep_place {
+        let Some(how) = how else {
             let command = Command::Detach { ticket, attachment, term };
             let outcome = self.batcher().commit(Class::End, command, None).await?.outcome;
             if matches!(outcome, Outcome::Done { .. }) {
@@ -251,8 +318,8 @@ impl Node {
                 self.hub().add_due(term, at, Due::Leave { ticket, attachment });
             }
             return Ok(outcome);
-        }
-        let command = Command::Leave { ticket, attachment, how: LeftHow::TimedOut, term };
+        };
+        let command = Command::Leave { ticket, attachment, how, term };
         Ok(self.batcher().commit(Class::End, command, None).await?.outcome)
     }
 

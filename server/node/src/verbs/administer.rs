@@ -152,7 +152,7 @@ impl Node {
         self.expect_done("an operator", entry)
     }
 
-    async fn administer(
+    pub(super) async fn administer(
         &self,
         call: Call,
         operator: Operator,

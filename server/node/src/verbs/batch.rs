@@ -62,7 +62,9 @@ impl Node {
         // There is one response: a client that leaves before it has received no grant.
         let mut undelivered = Vec::new();
         let domain = main_domain(&operations);
-        for operation in operations {
+        let (mut turn, last_acquire) =
+            (Some(turn), operations.iter().rposition(|it| matches!(it, Operation::Acquire(_))));
+        for (index, operation) in operations.into_iter().enumerate() {
             let settle_first = match &operation {
                 // A renewal takes no entry, so the log does not keep its order.
                 Operation::Renew(..) => true,
@@ -92,11 +94,11 @@ impl Node {
                 Operation::Renew(grant, ttl_ms) => Ok(Pending::Renew(grant, ttl_ms)),
             };
             pending.push(begun.unwrap_or_else(Pending::Failed));
+            drop(turn.take_if(|_| Some(index) >= last_acquire));
             if matches!(pending.last(), Some(Pending::Renew(..))) {
                 self.settle_all(call, &mut pending, &mut results, &mut undelivered).await;
             }
         }
-        drop(turn);
         self.settle_all(call, &mut pending, &mut results, &mut undelivered).await;
         undelivered.iter_mut().for_each(PendingAcquire::mark_answered);
         let revision = self.table().revision();

@@ -70,6 +70,13 @@ impl Node {
         if level < needs { Err(Failure::AboveLevel { needs, level }) } else { Ok(()) }
     }
 
+    /// Audits a change that was refused. It fails until all members know that record.
+    pub async fn note_refused_change(&self, audit: CatalogAudit) -> Result<(), Failure> {
+        self.check_level(Command::FOURTH)?;
+        let action = command::Action::RefuseCatalog { action: audit.action, target: audit.target };
+        self.administer(Call::now(), audit.operator, action).await.map(drop)
+    }
+
     /// Sets or, with `None`, removes keys if the version is as `expected`. The last write of a key
     /// counts. Returns the new version. A full disk refuses a write that grows the catalog.
     pub async fn write_catalog(

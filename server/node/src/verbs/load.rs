@@ -4,8 +4,9 @@ use crate::answer::Holder;
 use crate::node::Node;
 use leasehold_core::command::Acquire;
 use leasehold_core::outcome::Grant;
-use leasehold_core::row::Got;
+use leasehold_core::row::{Got, Ticket};
 use leasehold_core::{LeaseId, Owner, ResourceName, Token};
+use leasehold_util::group::Grouping;
 use openraft::async_runtime::WatchReceiver as _;
 use std::sync::Arc;
 
@@ -56,6 +57,18 @@ impl Node {
         }
     }
 
+    /// The grants and the waiters of a group, as [`Load`] counts those of a client.
+    #[must_use]
+    pub fn group_load(&self, by: &Arc<dyn Grouping>, group: u64) -> (u32, u32) {
+        self.inner.leader.quota.of_group(&self.table(), by, group)
+    }
+
+    /// Counts the live grants whose resource `matches`. It reads them all, without the table lock.
+    pub fn count_grants(&self, matches: impl Fn(&str) -> bool) -> usize {
+        let table = self.table().clone();
+        table.grants().filter(|grant| matches(grant.resource.as_str())).count()
+    }
+
     /// The gate at this moment; `None` unless this node leads.
     #[must_use]
     pub fn gate(&self) -> Option<leasehold_gate::Status> {
@@ -82,6 +95,16 @@ impl Node {
         match self.table().request(&request.owner, request.request_id.as_ref()?)? {
             Got::Grant(token) => Some(token),
             Got::Ticket(_) => None,
+        }
+    }
+
+    /// The place in a queue that an earlier request with this id got.
+    #[must_use]
+    pub fn ticket_of(&self, request: &Acquire) -> Option<Arc<Ticket>> {
+        let (id, table) = (request.request_id.as_ref()?, self.table());
+        match table.request(&request.owner, id)? {
+            Got::Ticket(ticket) => table.ticket(ticket).cloned(),
+            Got::Grant(_) => None,
         }
     }
 

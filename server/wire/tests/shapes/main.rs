@@ -136,8 +136,12 @@ fn acquire_and_its_answer() {
         },
     );
     check("grant", &grant());
-    let verdict =
-        PolicyVerdict { name: "hours".into(), version: "3".into(), verdict: "adjust".into() };
+    let verdict = PolicyVerdict {
+        name: "hours".into(),
+        version: "3".into(),
+        verdict: "adjust".into(),
+        notes: Vec::new(),
+    };
     check("grant_with_policies", &Grant { policies: vec![verdict], waited_ms: 1_250, ..grant() });
 }
 

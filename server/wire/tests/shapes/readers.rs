@@ -173,8 +173,12 @@ fn grants_as_the_history_has_them() {
         policies: vec![],
         metadata: None,
     };
-    let verdict =
-        PolicyVerdict { name: "hours".into(), version: "3".into(), verdict: "allow".into() };
+    let verdict = PolicyVerdict {
+        name: "hours".into(),
+        version: "3".into(),
+        verdict: "allow".into(),
+        notes: Vec::new(),
+    };
     let ended = GrantRecord {
         token: 33,
         state: GrantState::Ended,
@@ -223,8 +227,12 @@ fn why_a_client_waits() {
         policies: vec![],
     };
     check("why_free", &free);
-    let verdict =
-        PolicyVerdict { name: "hours".into(), version: "3".into(), verdict: "allow".into() };
+    let verdict = PolicyVerdict {
+        name: "hours".into(),
+        version: "3".into(),
+        verdict: "allow".into(),
+        notes: Vec::new(),
+    };
     check(
         "why_waits",
         &Why {

@@ -1,7 +1,7 @@
 //! Changes of a binding. Each is conditional on the revision that its form showed.
 
 use super::subject::Subject;
-use super::{binding_path, binding_with_activity, diff, fields};
+use super::{binding_path, diff, fields};
 use crate::call::Call;
 use crate::pages::prelude::*;
 use serde::de::IgnoredAny;
@@ -42,7 +42,7 @@ pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
     let subject = Subject::read(cx).await?;
     let name = cx.required("binding").or_else(|_| cx.required("name"));
     let save = async {
-        let rule = json!({
+        let mut rule = json!({
             "pattern": pattern(cx, &subject),
             "policy": subject.policy.name,
             "version": subject.version,
@@ -53,6 +53,17 @@ pub(crate) async fn bind(cx: &Context<'_>) -> Reply {
             "on_failure": cx.required("on_failure")?,
             "on_renew": fields::read(cx, "on_renew", "flag")?,
         });
+        // Only if they change: a leader of an earlier release knows neither.
+        let except =
+            fields::read(cx, "except", "texts")?.unwrap_or(wire::SettingValue::Texts(Vec::new()));
+        if fields::show_list(&subject.rule().except.unwrap_or_default()) != cx.value("except") {
+            rule["except"] = json!(except);
+        }
+        if let Ok(by) = cx.required("count_by")
+            && by != subject.rule().count_by.unwrap_or_default().as_str()
+        {
+            rule["count_by"] = by.into();
+        }
         change(cx, cx.put(binding_path(name.clone()?)).json(rule)).await
     };
     if cx.attempt(save).await.is_some() {
@@ -91,7 +102,7 @@ pub(crate) async fn mode(cx: &Context<'_>) -> Reply {
     let invalid = || Failure::invalid("mode", format!("There is no mode `{word:.64}`."));
     let (mode, verb) =
         SWITCHES.into_iter().find(|(mode, _)| mode.as_str() == word).ok_or_else(invalid)?;
-    let binding = binding_with_activity(cx, name).await?;
+    let binding: wire::Binding = cx.get(binding_path(name)).send().await?;
     let rule = wire::SetBinding { mode: Some(mode), ..binding.current.clone().into() };
     match cx.attempt(change(cx, cx.put(binding_path(name)).json(rule))).await {
         Some(_) => cx.done(link("binding").with("name", name), Notice::Bound),

@@ -22,6 +22,8 @@ pub(super) fn between(old: &BindingRevision, new: &BindingRevision) -> Vec<Diffe
         compare("Mode", &|of| Some(of.mode.to_string())),
         compare("Policy", &|of| Some(format!("{}@{}", of.policy, of.version))),
         compare("Pattern", &|of| Some(of.pattern.clone())),
+        compare("Except", &|of| Some(fields::show_list(&of.except)).filter(|it| !it.is_empty())),
+        compare("Counts by", &|of| Some(of.count_by.to_string())),
         compare("On failure", &|of| Some(of.on_failure.to_string())),
         compare("Applies to renewals", &|of| Some(of.on_renew.to_string())),
         compare("Role", &|of| Some(of.role.to_string())),

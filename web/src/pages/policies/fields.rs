@@ -25,6 +25,11 @@ pub(super) fn show(value: &SettingValue) -> String {
     if survives { plain } else { json!(value).to_string() }
 }
 
+/// As [`show`], but an empty list is no text.
+pub(super) fn show_list(texts: &[String]) -> String {
+    if texts.is_empty() { String::new() } else { show(&Texts(texts.to_vec())) }
+}
+
 /// The value in the form's field `name`, unless that is empty.
 pub(super) fn read(cx: &Context<'_>, name: &str, kind: &str) -> Block<Option<SettingValue>> {
     let (key, text) = (name.strip_prefix("set.").unwrap_or(name), cx.value(name));

@@ -23,11 +23,13 @@ struct Catalog<'a> {
     cx: &'a Context<'a>,
     bindings: Block<List<wire::Binding>>,
     policies: Block<Vec<wire::Policy>>,
+    ready: Vec<wire::Policy>,
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
-    let (bindings, policies) = join!(cx.get("/v1/bindings").list(), all_policies(cx));
-    cx.page(Catalog { cx, bindings, policies })
+    let (bindings, policies, ready) =
+        join!(cx.get("/v1/bindings").list(), all_policies(cx), ready_policies(cx));
+    cx.page(Catalog { cx, bindings, policies, ready })
 }
 
 #[derive(Template)]
@@ -58,7 +60,7 @@ struct BindingPage<'a> {
 }
 
 pub(super) async fn binding(cx: &Context<'_>) -> Reply {
-    let binding = binding_with_activity(cx, cx.required("name")?).await?;
+    let binding: wire::Binding = cx.get(binding_path(cx.required("name")?)).send().await?;
     let refusals = shedding::recent(cx, Some(&binding.current.policy)).await;
     cx.page(BindingPage { cx, binding, refusals })
 }
@@ -66,6 +68,10 @@ pub(super) async fn binding(cx: &Context<'_>) -> Reply {
 fn verdicts(counts: &wire::VerdictCounts) -> [(&'static str, u64); 5] {
     let wire::VerdictCounts { allow, adjust, deny, shed, failed } = *counts;
     [("Allowed", allow), ("Adjusted", adjust), ("Denied", deny), ("Shed", shed), ("Failed", failed)]
+}
+
+fn refused_label(rule: &wire::BindingRevision) -> &'static str {
+    if rule.mode == wire::BindingMode::Shadow { "Whom it would refuse" } else { "Whom it refused" }
 }
 
 fn policy_path(name: &str) -> String {
@@ -80,14 +86,16 @@ async fn all_policies(cx: &Context<'_>) -> Block<Vec<wire::Policy>> {
     cx.get("/v1/policies").all(CATALOG_MAX).await
 }
 
-async fn all_bindings(cx: &Context<'_>) -> Block<Vec<wire::Binding>> {
-    cx.get("/v1/bindings").all(CATALOG_MAX).await
+/// A leader of an earlier release has none.
+async fn ready_policies(cx: &Context<'_>) -> Vec<wire::Policy> {
+    cx.get("/v1/ready-policies").all(CATALOG_MAX).await.unwrap_or_default()
 }
 
-/// Only a single binding has its revisions, and only the list has its activity.
-async fn binding_with_activity(cx: &Context<'_>, name: &str) -> Block<wire::Binding> {
-    let (binding, all) = join!(cx.get(binding_path(name)).send(), all_bindings(cx));
-    let binding: wire::Binding = binding?;
-    let listed = all?.into_iter().find(|one| one.name == name && one.current == binding.current);
-    Ok(wire::Binding { activity: listed.and_then(|listed| listed.activity), ..binding })
+/// What is probably wrong with the patterns of a binding.
+fn doubts(rule: &wire::BindingRevision) -> impl Iterator<Item = String> {
+    [&rule.pattern].into_iter().chain(&rule.except).filter_map(|it| wire::pattern::doubt(it))
+}
+
+async fn all_bindings(cx: &Context<'_>) -> Block<Vec<wire::Binding>> {
+    cx.get("/v1/bindings").all(CATALOG_MAX).await
 }

@@ -42,16 +42,17 @@ struct Test<'a> {
 pub(crate) async fn test(cx: &Context<'_>) -> Reply {
     let subject = Subject::read(cx).await?;
     let run = async {
-        let ms =
-            |key| fields::read(cx, key, "int").map(|ms| ms.unwrap_or(wire::SettingValue::Int(0)));
+        let ms = |key, default| {
+            fields::read(cx, key, "int").map(|ms| ms.unwrap_or(wire::SettingValue::Int(default)))
+        };
         let request = json!({
             "operation": cx.required("operation").unwrap_or("acquire"),
             "resource": cx.required("resource")?,
-            "client_id": cx.value("client_id"),
+            "client_id": cx.required("client_id").unwrap_or("test"),
             "principal": cx.value("principal"),
             "mode": cx.required("mode").unwrap_or("exclusive"),
-            "ttl_ms": ms("ttl_ms")?,
-            "wait_ms": ms("wait_ms")?,
+            "ttl_ms": ms("ttl_ms", 10_000)?,
+            "wait_ms": ms("wait_ms", 0)?,
             "priority": cx.number("priority")?.unwrap_or(0),
             "metadata": metadata(cx.value("metadata"))?,
             "received_ms": received(cx)?.0,

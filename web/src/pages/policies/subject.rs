@@ -1,6 +1,6 @@
 //! The version that a form binds or tries, with the settings that it describes.
 
-use super::{all_policies, binding_path, fields, policy_path};
+use super::{all_policies, binding_path, fields, policy_path, ready_policies};
 use crate::pages::prelude::*;
 
 pub(super) struct Subject {
@@ -60,7 +60,7 @@ impl Subject {
     }
 
     /// The binding as it is now, or the defaults of a new one.
-    pub(super) fn rule(&self) -> wire::SetBinding {
+    pub(super) fn rule(&self) -> wire::BindingRule {
         self.binding.as_ref().map(|binding| binding.current.clone().into()).unwrap_or_default()
     }
 
@@ -75,7 +75,8 @@ pub(super) async fn find_version(
     name: &str,
     number: Option<u64>,
 ) -> Block<(wire::Policy, wire::PolicyVersion)> {
-    let policy = all_policies(cx).await?.into_iter().find(|policy| policy.name == name);
+    let (ready, stored) = join!(ready_policies(cx), all_policies(cx));
+    let policy = stored?.into_iter().chain(ready).find(|policy| policy.name == name);
     let policy =
         policy.ok_or_else(|| Failure::not_found(format!("There is no policy `{name:.64}`.")))?;
     match policy.versions.iter().rfind(|kept| number.is_none_or(|n| n == kept.version)).cloned() {

@@ -84,8 +84,8 @@ fn a_quarantine_in_shadow_does_not_stop_the_enforced_version() -> Test {
     let mut node = Node::new();
     node.add("p", &guest::trap_ttl_above(1000), json!({}));
     node.bind("s", json!({"policy": "p", "pattern": "**", "mode": "shadow"}));
-    for _ in 0..6 {
-        node.ask(json!({"resource": "x", "ttl_ms": 2000}))?;
+    for n in 0..5 {
+        node.ask(json!({"resource": "x", "ttl_ms": 2000, "principal": n.to_string()}))?;
     }
     assert_eq!(node.concerns(), [(Severity::Warning, "policy_quarantined".into())]);
     assert_eq!(verdicts(&node.ask(json!({}))?), ["p@1 allow"]);
@@ -110,32 +110,61 @@ fn a_renewal_is_judged_only_where_asked_and_no_failure_blocks_it() -> Test {
     Ok(())
 }
 
+fn reason(node: &Node, principal: &str, ttl_ms: u64) -> String {
+    let refusal = node.ask(json!({"ttl_ms": ttl_ms, "principal": principal})).err();
+    refusal.and_then(|no| no.reason).unwrap_or_default().into()
+}
+
 #[test]
-fn a_quarantine_lasts_until_a_probe_gets_an_answer() -> Test {
-    let mut node = Node::new();
+fn a_failure_costs_its_caller_also_under_open() {
+    for (on_failure, at_first) in [("closed", "trap"), ("open", "")] {
+        let mut node = Node::new();
+        node.add("p", &guest::trap_ttl_above(1000), json!({"on_failure": on_failure}));
+        assert_eq!([2000; 5].map(|ttl| reason(&node, "bad", ttl)), [at_first; 5]);
+        assert_eq!([2000, 1].map(|ttl| reason(&node, "bad", ttl)), ["held_back"; 2]);
+        let good = node.ask(json!({"principal": "good"})).expect("it is judged");
+        assert_eq!(verdicts(&good), ["p@1 allow"]);
+        assert_eq!(node.concerns(), [(Severity::Warning, "policy_failing".into())]);
+        assert_eq!(node.state("p"), PolicyState::Ready);
+        node.now += PAUSE;
+        assert_eq!((reason(&node, "bad", 1), node.concerns()), (String::new(), Vec::new()));
+    }
+}
+
+#[test]
+fn a_policy_that_fails_for_many_is_quarantined_for_a_pause() -> Test {
+    let (mut node, many) = (Node::new(), ["a", "b", "c", "d", "e"]);
     node.add("p", &guest::trap_ttl_above(1000), json!({}));
-    let reason = |node: &Node, ttl_ms: u64| {
-        node.ask(json!({"ttl_ms": ttl_ms})).err().and_then(|no| no.reason).unwrap_or_default()
-    };
-    assert_eq!([2000; 5].map(|ttl| reason(&node, ttl)), ["trap"; 5]);
+    assert_eq!(many.map(|caller| reason(&node, caller, 2000)), ["trap"; 5]);
     node.bind("unrelated", json!({"policy": "p", "pattern": "x"}));
-    assert_eq!(reason(&node, 1), "quarantined");
+    assert_eq!(reason(&node, "f", 1), "quarantined");
     assert_eq!(node.state("p"), PolicyState::Quarantined);
     assert_eq!(node.concerns(), [(Severity::Critical, "policy_quarantined".into())]);
-    node.has_metric(r#"state{policy="p",state="quarantined",version="1"} 1"#);
     node.now += PAUSE / 2;
     assert_eq!(refused(node.ask(json!({})), 503, "quarantined").retry_after_ms, Some(15_000));
     node.now += PAUSE / 2;
-    assert_eq!([2000, 1].map(|ttl| reason(&node, ttl)), ["trap", "quarantined"]);
-    node.now += PAUSE;
-    assert_eq!([1, 2000, 1].map(|ttl| reason(&node, ttl)), ["", "trap", ""]);
+    assert_eq!([2000, 1].map(|ttl| reason(&node, "a", ttl)), ["trap", ""]);
     assert_eq!((node.state("p"), node.concerns()), (PolicyState::Ready, Vec::new()));
 
     node.add("p", &guest::trap(), json!({}));
-    assert_eq!([1; 6].map(|ttl| reason(&node, ttl))[5], "quarantined");
+    assert_eq!(many.map(|caller| reason(&node, caller, 1)), ["trap"; 5]);
+    node.has_metric(r#"state{policy="p",state="quarantined",version="2"} 1"#);
     node.store.apply(|c| c.rollback("p", None, &author()))?;
     node.sync();
     assert_eq!(verdicts(&node.ask(json!({}))?), ["p@1 allow"]);
+    Ok(())
+}
+
+#[test]
+fn a_binding_leaves_out_what_it_excepts() -> Test {
+    let mut node = Node::new();
+    node.add("p", &guest::deny("no", "never"), json!({"except": ["a/test/**"]}));
+    node.bind("p", json!({"order": 1}));
+    node.ask(json!({"resource": "a/test/1"}))?;
+    refused(node.ask(json!({"resource": "a/test"})), 403, "never");
+    refused(node.store.bind("p", json!({"except": ["test/**"]})), 400, "leaves out nothing");
+    node.bind("p", json!({"except": []}));
+    refused(node.ask(json!({"resource": "a/test/1"})), 403, "never");
     Ok(())
 }
 

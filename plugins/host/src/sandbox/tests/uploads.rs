@@ -8,7 +8,7 @@ fn what_is_no_policy_is_named() {
     rejected(b"", Step::Parse, "not a WebAssembly binary");
     rejected(b"(component)", Step::Parse, "starts with \"(compone\"");
     rejected(&honest[..honest.len() / 2], Step::Parse, "unexpected end");
-    rejected(&wat("(module)"), Step::Component, "without a component type");
+    rejected(&wat("(module)"), Step::Component, "does not export the policy world");
     rejected(&wat("(component)"), Step::Link, "no export `check`");
     let other_world = WIT.replace("raft-lag: u64", "raft-lag: u32");
     rejected(&Guest::with("").build_for(&other_world), Step::Link, "evaluate");

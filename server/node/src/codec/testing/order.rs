@@ -21,8 +21,8 @@ fn variants_keep_their_tags() {
     use RaftState::{Candidate, Follower, Leader, Learner, Stopped};
     let ended = [Released, Expired, Forced, Revoked, PassedOn, Restored, EndedHow::Cancelled];
     assert_eq!(encode(&ended), [0, 1, 2, 3, 4, 5, 6]);
-    let left = [TimedOut, Disconnected, LeftHow::Cancelled, LeaseEnded, Deadlock];
-    assert_eq!(encode(&left), [0, 1, 2, 3, 4]);
+    let left = [TimedOut, Disconnected, LeftHow::Cancelled, LeaseEnded, Deadlock, LeftHow::Denied];
+    assert_eq!(encode(&left), [0, 1, 2, 3, 4, 5]);
     assert_eq!(encode(&[Learner, Follower, Candidate, Leader, Stopped]), [0, 1, 2, 3, 4]);
     assert_eq!(encode(&(Expected::Any, ForceWhen::Drain)), [0, 0]);
 }

@@ -30,6 +30,7 @@ impl Sink for Hub {
         if cfg!(debug_assertions) {
             check_now_and_then(index, table);
         }
+        self.groups.record(&applied.events);
         let mut memory = self.memory();
         let own =
             if batch.proposer == self.proposer { memory.batches.remove(&batch.seq) } else { None };
@@ -226,9 +227,10 @@ impl Step<'_> {
             let refusal = match how {
                 LeftHow::LeaseEnded => Refusal::LeaseEnded { how: None, ended_at_ms: None },
                 LeftHow::Deadlock => Refusal::WouldDeadlock { cycle: Vec::new() },
-                LeftHow::Cancelled | LeftHow::TimedOut | LeftHow::Disconnected => {
-                    Refusal::NotWaiting
-                }
+                LeftHow::Cancelled
+                | LeftHow::TimedOut
+                | LeftHow::Disconnected
+                | LeftHow::Denied => Refusal::NotWaiting,
             };
             self.answer(ReplyTo::Acquire(waiter), Outcome::Refused(refusal));
         }

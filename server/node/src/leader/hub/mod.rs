@@ -11,6 +11,7 @@ pub(crate) mod due;
 pub(crate) mod losses;
 
 use crate::answer::Failure;
+use crate::leader::groups::Groups;
 use crate::metrics::{LockEvents, Metrics, Stages};
 use crate::runtime;
 use crate::runtime::held::Guard;
@@ -37,6 +38,7 @@ pub(crate) struct Hub {
     /// A random id of this process, stored in every batch that it proposes.
     pub(crate) proposer: u64,
     memory: Mutex<Memory>,
+    pub(crate) groups: Arc<Groups>,
     /// Wakes the lease timer when something is due earlier.
     pub(crate) changed: Notify,
     leaving: AtomicBool,
@@ -93,6 +95,7 @@ impl Hub {
         Arc::new(Self {
             proposer: runtime::random() as u64,
             memory: Mutex::default(),
+            groups: Arc::default(),
             changed: Notify::new(),
             leaving: AtomicBool::new(false),
             stages: metrics.stages.clone(),
@@ -123,6 +126,8 @@ impl Hub {
     /// as an outage. The caller holds the table lock, so nothing is applied meanwhile.
     pub(crate) fn begin(&self, term: u64, won_at: Instant, table: &LockTable) {
         let now = runtime::now();
+        // A snapshot may have replaced the table since they were counted.
+        self.groups.forget();
         let mut memory = self.memory();
         memory.forget();
         memory.ages = Ages::inherit(table);

@@ -4,7 +4,7 @@
 //! least one. A pattern has at most one `**` and a segment at most one `*`, so matching never
 //! backtracks.
 
-use crate::refusal::{Refusal, invalid, quoted};
+use crate::parse::Invalid;
 
 /// As long as the name of a resource.
 const BYTES_MAX: usize = 512;
@@ -39,17 +39,47 @@ impl Segment {
     }
 }
 
+/// Which resources a binding covers.
 #[derive(Debug)]
-pub(crate) struct Pattern {
+pub struct Pattern {
     head: Vec<Segment>,
     /// The segments after `**`, if there is one.
     tail: Option<Vec<Segment>>,
 }
 
 impl Pattern {
-    pub(crate) fn parse(text: &str) -> Result<Self, Refusal> {
+    /// Reads the field `pattern`.
+    pub fn parse(text: &str) -> Result<Self, Invalid> {
+        Self::in_field("pattern", text)
+    }
+
+    /// Reads the field `except` of a binding with this pattern.
+    pub fn exceptions(&self, texts: &[String]) -> Result<Vec<Self>, Invalid> {
+        // All revisions of a binding share one value of the catalog.
+        let (count, bytes) = (texts.len(), texts.iter().map(String::len).sum::<usize>());
+        if count > 16 || bytes > 2048 {
+            let problem = format!("has {count} patterns of {bytes} bytes");
+            return Err(Invalid::field(
+                "except",
+                problem,
+                "at most 16 patterns of 2048 bytes together",
+            ));
+        }
+        let within = |text: &String| match Self::in_field("except", text)? {
+            one if one.overlaps(self) => Ok(one),
+            _ => Err(Invalid::field(
+                "except",
+                format!("has `{text:.80}`, which leaves out nothing that `pattern` matches"),
+                "patterns of whole names, as `payments/test/**` within `payments/**`",
+            )),
+        };
+        texts.iter().map(within).collect()
+    }
+
+    fn in_field(field: &'static str, text: &str) -> Result<Self, Invalid> {
         let refuse = |problem: &str| {
-            Err(invalid("pattern", &format!("is {}, which has {problem}", quoted(text)), ALLOWED))
+            let shown = format!("{text:.80}").replace(char::is_control, "?");
+            Err(Invalid::field(field, format!("is `{shown}`, which has {problem}"), ALLOWED))
         };
         if text.is_empty() || text.len() > BYTES_MAX {
             return refuse(&format!("{} bytes", text.len()));
@@ -87,7 +117,9 @@ impl Pattern {
         Ok(Self { head, tail })
     }
 
-    pub(crate) fn matches(&self, resource: &str) -> bool {
+    /// Whether it covers a resource.
+    #[must_use]
+    pub fn matches(&self, resource: &str) -> bool {
         let fits = |segment: &Segment, part: Option<&str>| part.is_some_and(|p| segment.matches(p));
         let mut parts = resource.split('/');
         self.head.iter().all(|segment| fits(segment, parts.next()))
@@ -98,7 +130,8 @@ impl Pattern {
     }
 
     /// The first segment of every match, if they all have the same.
-    pub(crate) fn first_segment(&self) -> Option<&str> {
+    #[must_use]
+    pub fn first_segment(&self) -> Option<&str> {
         match self.head.first()? {
             Segment::Exact(text) => Some(text),
             Segment::Around(..) => None,
@@ -106,7 +139,8 @@ impl Pattern {
     }
 
     /// Whether some resource matches both.
-    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+    #[must_use]
+    pub fn overlaps(&self, other: &Self) -> bool {
         let same_end = |ours: &[Segment], theirs: &[Segment]| {
             ours.iter().rev().zip(theirs.iter().rev()).all(|(a, b)| a.overlaps(b))
         };
@@ -122,9 +156,34 @@ impl Pattern {
     }
 }
 
+/// Warns of a pattern that is valid, but was probably written for a shell or as a regular expression.
+#[must_use]
+pub fn doubt(pattern: &str) -> Option<String> {
+    let signs = ["{", "[", "?", "|", "(", "\\", "/.*"];
+    let sign = signs.into_iter().find(|sign| pattern.contains(sign));
+    let sign = sign.or(["!", "^", ".*"].into_iter().find(|sign| pattern.starts_with(sign)))?;
+    let cure = match sign {
+        "!" => "leave resources out with `except`",
+        "{" | "|" | "[" => "make one binding for each name",
+        _ => "only `*` and `**` stand for other text",
+    };
+    let sign = sign.trim_start_matches('/').trim_end_matches('*');
+    Some(format!("in `{pattern}`, `{sign}` matches only itself: {cure}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_signs_of_other_pattern_languages_are_doubted() {
+        for pattern in ["p/{eu,us}/**", "p/[ab]", "p/?", "p/.*", ".*", "!p/test/**", "^p/*"] {
+            assert!(doubt(pattern).is_some(), "{pattern}");
+        }
+        for pattern in ["p/**", "logs/app.*", "hello!", "*/nightly"] {
+            assert_eq!(doubt(pattern), None);
+        }
+    }
 
     #[test]
     fn a_pattern_matches_whole_segments() {
@@ -159,7 +218,7 @@ mod tests {
             ("**/a/**", "`**` twice"),
         ] {
             let refusal = Pattern::parse(text).expect_err(text);
-            assert!(refusal.detail.contains(problem), "{refusal:?}");
+            assert!(refusal.problem.contains(problem), "{refusal:?}");
         }
     }
 

@@ -1,0 +1,98 @@
+//! A request as the engine needs it: what a policy sees, and what decides the effect of its answer.
+
+use super::quarantine::Caller;
+use leasehold_wire::{PolicyInput, PolicyOperation, PolicyOutcome, PolicyRequest, Verdict};
+use std::net::{IpAddr, Ipv6Addr};
+
+/// The `code` of a denial that follows from a cap.
+pub(super) const TTL_ABOVE_CAP: &str = "ttl_above_cap";
+
+/// Why a request is judged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Occasion {
+    /// It has arrived.
+    #[default]
+    Arrival,
+    /// It is in a queue already. So it is not shed, and not recorded again.
+    Waiting,
+    /// A renewal asks for a longer TTL. The acquire is put to the shadow bindings again, which finds
+    /// the cap that they would have set.
+    LongerTtl,
+}
+
+/// One request for a chain.
+#[derive(Debug, Clone, Default)]
+pub struct Question {
+    /// What the policies see.
+    pub input: PolicyInput,
+    /// Why it is judged.
+    pub occasion: Occasion,
+    /// Where it came from. An anonymous caller is held back by that.
+    pub address: Option<IpAddr>,
+    /// A TTL that cannot be shortened, as that of a lease. A lower cap refuses the request.
+    pub needs_ttl_ms: Option<u64>,
+    /// The grants and waiters of its group, for each of [`super::Chain::groupings`].
+    pub counts: Vec<(u32, u32)>,
+}
+
+impl From<PolicyInput> for Question {
+    fn from(input: PolicyInput) -> Self {
+        Self { input, ..Self::default() }
+    }
+}
+
+impl Question {
+    pub(super) fn caller(&self) -> Caller {
+        let request = &self.input.request;
+        let name = match self.address.map(|address| address.to_canonical()) {
+            _ if !request.principal.is_empty() => format!("the principal {}", request.principal),
+            Some(IpAddr::V4(address)) => format!("the address {address}"),
+            // One host can use all addresses of its network.
+            Some(IpAddr::V6(address)) => {
+                format!("the network {}/64", Ipv6Addr::from_bits(address.to_bits() >> 64 << 64))
+            }
+            None => "a caller without an address".to_owned(),
+        };
+        Caller { name, renewal: request.operation == PolicyOperation::Renew }
+    }
+}
+
+/// The TTL, wait and priority that an outcome leaves a request with.
+pub(super) fn terms(outcome: &PolicyOutcome, request: &PolicyRequest) -> (u64, u64, u8) {
+    (
+        request.ttl_ms.min(outcome.ttl_ms.unwrap_or(u64::MAX)),
+        request.wait_ms.min(outcome.wait_ms.unwrap_or(u64::MAX)),
+        outcome.priority.unwrap_or(request.priority),
+    )
+}
+
+/// What an outcome means for the client, so that a rehearsal counts what enforcing would do.
+///
+/// A cap that the request cannot meet denies it. An adjustment that changes nothing counts as `allow`;
+/// its TTL still caps later renewals.
+pub(super) fn settle(
+    mut outcome: PolicyOutcome,
+    request: &PolicyRequest,
+    needs_ttl_ms: Option<u64>,
+) -> PolicyOutcome {
+    if matches!(outcome.verdict, Verdict::Deny | Verdict::Shed) {
+        return outcome;
+    }
+    let cap_ms = outcome.ttl_ms.unwrap_or(request.ttl_ms);
+    if let Some(needs_ms) = needs_ttl_ms.filter(|needs_ms| *needs_ms > cap_ms) {
+        return PolicyOutcome {
+            verdict: Verdict::Deny,
+            code: Some(TTL_ABOVE_CAP.to_owned()),
+            reason: Some(format!(
+                "a lease or a renewal needs a TTL of {needs_ms} ms, which is above the cap"
+            )),
+            ttl_ms: Some(cap_ms),
+            notes: outcome.notes,
+            ..PolicyOutcome::default()
+        };
+    }
+    if terms(&outcome, request) == (request.ttl_ms, request.wait_ms, request.priority) {
+        outcome.verdict = Verdict::Allow;
+    }
+    outcome
+}

@@ -1,0 +1,37 @@
+//! The files that the binary carries, so that its users need no compiler and no checkout.
+//!
+//! `plugins/build --ready` renews the folder `built`. It is in the repository, so that building the
+//! server needs no Wasm toolchain.
+
+mod template;
+
+pub use template::{LANGUAGES, project};
+
+/// The world of policies.
+pub const WIT: &str = include_str!("../../wit/policy.wit");
+
+/// What `describe` of each ready policy answers, as JSON by name. So listing them compiles nothing.
+pub const ABOUT: &str = include_str!("../built/about.json");
+
+macro_rules! built {
+    ($($name:literal),*) => {
+        [$(($name, include_bytes!(concat!("../built/", $name, ".wasm")))),*]
+    };
+}
+
+/// The ready policies, by name.
+pub static ALL: [(&str, &[u8]); 7] = built![
+    "allow-list",
+    "client-quota",
+    "hours",
+    "load-shedding",
+    "priority-class",
+    "required-metadata",
+    "ttl-limits"
+];
+
+/// The file of a ready policy.
+#[must_use]
+pub fn wasm(name: &str) -> Option<&'static [u8]> {
+    ALL.iter().find(|(known, _)| *known == name).map(|(_, bytes)| *bytes)
+}

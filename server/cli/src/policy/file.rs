@@ -1,0 +1,294 @@
+//! `policy apply` and `policy export`: the bindings as a TOML file.
+//!
+//! `apply` checks the whole file before its first change, and deletes last, so that no resource is
+//! without its rule in between. Each change is conditional on the revision that was compared.
+
+use super::args::{Named, named};
+use super::{bindings, input, render, versions};
+use crate::args::{text, value};
+use crate::failure::Failure;
+use crate::output::{self, Output, escape};
+use crate::service::Service;
+use clap::ArgMatches;
+use leasehold_wire::pattern::{Pattern, doubt};
+use leasehold_wire::policy_version::{NAME_ALLOWED, is_name};
+use leasehold_wire::{
+    Binding, BindingMode, BindingRole, BindingRule, CountBy, OnFailure, PolicyRequest, Settings,
+    TestPolicy,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use toml::Spanned;
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File<K: Ord> {
+    /// Required, so that an empty file prunes nothing.
+    bindings: BTreeMap<K, Entry>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Entry {
+    pattern: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    except: Vec<String>,
+    /// `NAME` or `NAME@VERSION`.
+    policy: String,
+    #[serde(default)]
+    mode: BindingMode,
+    #[serde(default, skip_serializing_if = "is_default")]
+    role: BindingRole,
+    #[serde(default, skip_serializing_if = "is_default")]
+    order: u32,
+    #[serde(default, skip_serializing_if = "is_default")]
+    on_failure: OnFailure,
+    #[serde(default, skip_serializing_if = "is_default")]
+    on_renew: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    count_by: CountBy,
+    #[serde(default, skip_serializing_if = "is_default")]
+    settings: Settings,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl From<BindingRule> for Entry {
+    fn from(rule: BindingRule) -> Self {
+        let BindingRule { pattern, role, order, on_failure, on_renew, settings, .. } = rule;
+        let policy = format!("{}@{}", rule.policy, rule.version.unwrap_or_default());
+        let (except, mode, count_by) = (
+            rule.except.unwrap_or_default(),
+            rule.mode.unwrap_or_default(),
+            rule.count_by.unwrap_or_default(),
+        );
+        Self {
+            pattern,
+            except,
+            policy,
+            mode,
+            role,
+            order,
+            on_failure,
+            on_renew,
+            count_by,
+            settings,
+        }
+    }
+}
+
+/// One binding that differs from the file.
+#[derive(Serialize)]
+struct Step {
+    binding: String,
+    /// `create`, `change` or `delete`.
+    action: &'static str,
+    differences: Vec<Difference>,
+    #[serde(skip)]
+    new: Option<BindingRule>,
+}
+
+#[derive(Serialize)]
+struct Difference {
+    field: String,
+    from: Option<Value>,
+    to: Option<Value>,
+}
+
+pub(super) async fn export(service: &Service) -> Result<(), Failure> {
+    let all = service.client.bindings().all().await?;
+    let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| !one.read_only);
+    if !others.is_empty() {
+        let names: Vec<_> = others.iter().map(|one| &*one.name).collect();
+        crate::notice::warning(&format!(
+            "left out, because you may not change them: {}",
+            names.join(", ")
+        ));
+    }
+    let entries = own.into_iter().map(|one| (one.name, BindingRule::from(one.current).into()));
+    let file = File { bindings: entries.collect() };
+    let text = toml::to_string(&file).map_err(|error| Failure::Local(error.to_string()))?;
+    service.output.show(&file, |_| text.trim_end())
+}
+
+pub(super) async fn apply(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
+    let (path, reason) = (value::<PathBuf>(given, "file"), text(given, "reason"));
+    let wanted = read(&path, service).await?;
+    let all = service.client.bindings().all().await?;
+    let old = |name: &str| all.iter().find(|one| one.name == name);
+    let mut steps: Vec<_> =
+        wanted.iter().map(|(name, new)| step(name, old(name), Some(new))).collect();
+    steps.retain(|step| !step.differences.is_empty());
+    if let Some(step) =
+        steps.iter().find(|step| old(&step.binding).is_some_and(|old| old.read_only))
+    {
+        return Err(input::wrong(
+            &path,
+            format!("you may not change the binding `{}`; nothing was changed", step.binding),
+        ));
+    }
+    let extra = all.iter().filter(|one| !one.read_only && !wanted.contains_key(&one.name));
+    let (extra, prune): (Vec<_>, _) = (extra.collect(), given.get_flag("prune"));
+    steps.extend(extra.iter().filter(|_| prune).map(|one| step(&one.name, Some(one), None)));
+    let kept: Vec<_> = extra.iter().filter(|_| !prune).map(|one| &*one.name).collect();
+
+    let say =
+        |line: String| if service.output == Output::Json { Ok(()) } else { output::line(&line) };
+    steps.iter().try_for_each(|step| say(shown(step)))?;
+    if !kept.is_empty() {
+        say(format!("Not in the file, and kept without --prune: {}", kept.join(", ")))?;
+    }
+    let dry_run = given.get_flag("dry-run");
+    for Step { binding: name, new, .. } in steps.iter().filter(|_| !dry_run) {
+        let revision = old(name).map(|old| old.current.revision);
+        say(match new {
+            Some(new) => render::changed(
+                &bindings::set(service, name, new, old(name), revision, reason).await?,
+            ),
+            None => {
+                service.client.delete_binding(name, revision.unwrap_or_default(), reason).await?;
+                format!("the binding {name} is deleted")
+            }
+        })?;
+    }
+    service.output.show(&json!({"changes": steps, "kept": kept, "applied": !dry_run}), |_| {
+        match steps.len() {
+            0 => "No change: the bindings of the file are in place.".to_owned(),
+            count if dry_run => format!("Changes: {count}. Nothing was done."),
+            count => format!("Changes: {count}. All are made."),
+        }
+    })
+}
+
+/// The rules of a file, with their versions, and with settings that their policies accept.
+async fn read(path: &Path, service: &Service) -> Result<BTreeMap<String, BindingRule>, Failure> {
+    let text = input::text(path)?;
+    let at = |offset: usize, why: &str| {
+        let line = text.get(..offset).unwrap_or_default().matches('\n').count() + 1;
+        input::wrong(path, format!("line {line}: {why}"))
+    };
+    let file: File<Spanned<String>> = toml::from_str(&text).map_err(|error| {
+        let why = match error.message() {
+            "missing field `bindings`" => {
+                "there is no table like [bindings.NAME]; for no bindings at all, write [bindings]"
+            }
+            other => other,
+        };
+        at(error.span().map_or(0, |span| span.start), why)
+    })?;
+    let mut rules = BTreeMap::new();
+    for (name, entry) in file.bindings {
+        let (start, name) = (name.span().start, name.into_inner());
+        let wrong = |why: &str| at(start, &format!("binding `{name}`: {why}; nothing was changed"));
+        if !is_name(&name) {
+            return Err(wrong(&format!("a name has {NAME_ALLOWED}")));
+        }
+        let rule = checked(entry, service).await.map_err(|failure| match &failure {
+            Failure::Service(error)
+                if error.problem().is_none_or(|it| !matches!(it.status, 400 | 404 | 422)) =>
+            {
+                failure
+            }
+            _ => wrong(&failure.detail()),
+        })?;
+        rules.insert(name, rule);
+    }
+    Ok(rules)
+}
+
+async fn checked(entry: Entry, service: &Service) -> Result<BindingRule, Failure> {
+    let Entry {
+        pattern,
+        except,
+        policy,
+        mode,
+        role,
+        order,
+        on_failure,
+        on_renew,
+        count_by,
+        mut settings,
+    } = entry;
+    Pattern::parse(&pattern)
+        .and_then(|it| it.exceptions(&except))
+        .map_err(|wrong| Failure::Usage(wrong.to_string()))?;
+    [&pattern]
+        .into_iter()
+        .chain(&except)
+        .filter_map(|it| doubt(it))
+        .for_each(|doubt| crate::notice::warning(&doubt));
+    let named: Named = named(&policy).map_err(|why| Failure::Usage(why.into()))?;
+    let version = versions::find(service, &named).await?;
+    for (key, value) in &mut settings {
+        *value = input::typed(&version.about, key, value.clone())
+            .map_err(|why| Failure::Usage(format!("`{key}`: {why}")))?;
+    }
+    // A binding can be switched off while its policy is broken.
+    if mode != BindingMode::Off {
+        let request = PolicyRequest { resource: "a".into(), ..PolicyRequest::default() };
+        let test = TestPolicy { request, settings: settings.clone(), ..TestPolicy::default() };
+        service.client.test_policy(&named.name, version.version, &test).await?;
+    }
+    let (except, mode, count_by, version) =
+        (Some(except), Some(mode), Some(count_by), Some(version.version));
+    Ok(BindingRule {
+        pattern,
+        except,
+        policy: named.name,
+        version,
+        mode,
+        role,
+        order,
+        on_failure,
+        on_renew,
+        count_by,
+        settings,
+    })
+}
+
+fn step(name: &str, old: Option<&Binding>, new: Option<&BindingRule>) -> Step {
+    let (from, to) = (fields(old.map(|old| old.current.clone().into())), fields(new.cloned()));
+    let names: BTreeSet<_> = from.keys().chain(to.keys()).collect();
+    let pairs = names.into_iter().map(|field| Difference {
+        field: field.clone(),
+        from: from.get(field).cloned(),
+        to: to.get(field).cloned(),
+    });
+    let action = match (old, new) {
+        (None, _) => "create",
+        (_, None) => "delete",
+        _ => "change",
+    };
+    Step {
+        binding: name.to_owned(),
+        action,
+        differences: pairs.filter(|one| one.from != one.to).collect(),
+        new: new.cloned(),
+    }
+}
+
+/// What the file would say of a rule, by key.
+fn fields(rule: Option<BindingRule>) -> BTreeMap<String, Value> {
+    let mut all: BTreeMap<String, Value> =
+        serde_json::from_value(json!(rule.map(Entry::from))).unwrap_or_default();
+    if let Some(Value::Object(settings)) = all.remove("settings") {
+        all.extend(settings.into_iter().map(|(key, value)| (format!("settings.{key}"), value)));
+    }
+    all
+}
+
+fn shown(step: &Step) -> String {
+    let lines = step.differences.iter().flat_map(|Difference { field, from, to }| {
+        let line = move |sign: char, value: &Value| escape(&format!("  {sign} {field} = {value}"));
+        from.iter().map(move |it| line('-', it)).chain(to.iter().map(move |it| line('+', it)))
+    });
+    [format!("{} {}", step.action, step.binding)]
+        .into_iter()
+        .chain(lines)
+        .map(|line| line + "\n")
+        .collect()
+}

@@ -1,0 +1,54 @@
+//! `policy new`: writes a project that builds without this repository.
+
+use crate::args::{text, value};
+use crate::failure::Failure;
+use crate::output::{self, escape};
+use clap::ArgMatches;
+use serde_json::json;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{self, Path, PathBuf};
+
+/// Runs `policy new`.
+pub fn new(given: &ArgMatches) -> Result<(), Failure> {
+    let (dir, language) =
+        (value::<PathBuf>(given, "dir"), text(given, "language").unwrap_or_default());
+    let wrong = |why: &str| Failure::Usage(escape(&format!("{}: {why}", dir.display())));
+    let whole = fs::canonicalize(&dir).or_else(|_| path::absolute(&dir)).unwrap_or_default();
+    let name = whole.file_name().and_then(|name| name.to_str()).filter(|name| is_name(name));
+    let name = name.ok_or_else(|| {
+        wrong("the folder names the policy: begin with a letter, and use a-z, 0-9, - and _")
+    })?;
+    if fs::read_dir(&dir).is_ok_and(|files| files.flatten().any(|file| file.file_name() != ".git"))
+    {
+        return Err(wrong("it is not empty: name a new folder"));
+    }
+    let files = leasehold_ready_policies::project(language, name).unwrap_or_default();
+    for (file, text) in &files {
+        let path = dir.join(file);
+        write(&path, text)
+            .map_err(|error| Failure::Local(escape(&format!("{}: {error}", path.display()))))?;
+    }
+    let files: Vec<_> = files.iter().map(|(file, _)| *file).collect();
+    let source = files.iter().find(|file| file.starts_with("policy.") || **file == "src/lib.rs");
+    output::format(given).show(&json!({"name": name, "files": files}), |_| {
+        format!(
+            "The rule is in {}. In that folder, run:\n  ./build\n  leasehold policy test policy.wasm --cases cases.json\n  leasehold policy push {name} policy.wasm",
+            escape(&dir.join(source.unwrap_or(&"")).display().to_string())
+        )
+    })
+}
+
+/// Both a policy and a crate can have such a name.
+fn is_name(name: &str) -> bool {
+    leasehold_wire::policy_version::is_name(name)
+        && name.starts_with(char::is_alphabetic)
+        && !name.contains('.')
+}
+
+fn write(path: &Path, text: &str) -> io::Result<()> {
+    fs::create_dir_all(path.parent().unwrap_or(path))?;
+    let mode = if text.starts_with("#!") { 0o777 } else { 0o666 };
+    File::options().write(true).create_new(true).mode(mode).open(path)?.write_all(text.as_bytes())
+}

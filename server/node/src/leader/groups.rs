@@ -1,0 +1,109 @@
+//! Counts grants and tickets by groups that a caller defines, such as the principals within a pattern.
+//!
+//! The first question about a grouping counts the table. From then on events keep the counts.
+
+use leasehold_core::outcome::{Event, EventKind};
+use leasehold_core::{LockTable, Owner, ResourceName};
+use leasehold_util::group::{Grouping, Names};
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+/// The group that a lock is in.
+#[must_use]
+pub fn group_of(by: &dyn Grouping, resource: &ResourceName, owner: &Owner) -> Option<u64> {
+    let (principal, client) = (owner.principal.as_str(), owner.client.as_str());
+    by.group(Names { resource: resource.as_str(), domain: resource.domain(), principal, client })
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Groups {
+    /// False while there is no grouping, so that a request takes no lock.
+    in_use: AtomicBool,
+    tallies: Mutex<Vec<Tally>>,
+}
+
+#[derive(Debug)]
+struct Tally {
+    grouping: Weak<dyn Grouping>,
+    /// Grants and tickets, by group.
+    counts: HashMap<u64, (u32, u32)>,
+}
+
+impl Tally {
+    fn add(&mut self, group: Option<u64>, grants: i32, tickets: i32) {
+        let Some(group) = group else { return };
+        let count = self.counts.entry(group).or_default();
+        *count = (count.0.saturating_add_signed(grants), count.1.saturating_add_signed(tickets));
+        if *count == (0, 0) {
+            self.counts.remove(&group);
+        }
+    }
+}
+
+impl Groups {
+    /// The grants and tickets of a group. The caller holds the table lock, so no event is missed.
+    pub(crate) fn count(
+        &self,
+        table: &LockTable,
+        by: &Arc<dyn Grouping>,
+        group: u64,
+    ) -> (u32, u32) {
+        let (mut tallies, grouping) = (self.tallies.lock(), Arc::downgrade(by));
+        let known = tallies.iter().position(|tally| tally.grouping.ptr_eq(&grouping));
+        let at = known.unwrap_or_else(|| {
+            let mut tally = Tally { grouping, counts: HashMap::new() };
+            table.grants().for_each(|it| tally.add(group_of(&**by, &it.resource, &it.owner), 1, 0));
+            table
+                .tickets()
+                .for_each(|it| tally.add(group_of(&**by, &it.resource, &it.owner), 0, 1));
+            tallies.push(tally);
+            self.in_use.store(true, Ordering::Release);
+            tallies.len() - 1
+        });
+        tallies[at].counts.get(&group).copied().unwrap_or_default()
+    }
+
+    /// The counted groups of a lock.
+    pub(crate) fn of(&self, resource: &ResourceName, owner: &Owner) -> Vec<u64> {
+        if !self.in_use.load(Ordering::Acquire) {
+            return Vec::new();
+        }
+        let tallies = self.tallies.lock();
+        tallies
+            .iter()
+            .filter_map(|it| group_of(&*it.grouping.upgrade()?, resource, owner))
+            .collect()
+    }
+
+    pub(crate) fn record(&self, events: &[Event]) {
+        if !self.in_use.load(Ordering::Acquire) {
+            return;
+        }
+        let mut tallies = self.tallies.lock();
+        tallies.retain_mut(|tally| {
+            let Some(by) = tally.grouping.upgrade() else { return false };
+            for event in events {
+                let (resource, owner, grants, tickets) = match &event.kind {
+                    EventKind::Granted { grant, .. } => {
+                        (&grant.resource, &grant.owner, 1, -i32::from(grant.ticket.is_some()))
+                    }
+                    EventKind::Ended(record) => {
+                        (&record.grant.resource, &record.grant.owner, -1, 0)
+                    }
+                    EventKind::Queued { resource, owner, .. } => (resource, owner, 0, 1),
+                    EventKind::Left { resource, owner, .. } => (resource, owner, 0, -1),
+                    _ => continue,
+                };
+                tally.add(group_of(&*by, resource, owner), grants, tickets);
+            }
+            true
+        });
+        self.in_use.store(!tallies.is_empty(), Ordering::Release);
+    }
+
+    pub(crate) fn forget(&self) {
+        self.tallies.lock().clear();
+    }
+}

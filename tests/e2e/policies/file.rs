@@ -1,0 +1,87 @@
+//! `policy apply` and `policy export`.
+
+use std::fs;
+
+use leasehold_harness::{Server, Value, json};
+use tempfile::NamedTempFile;
+
+use crate::cli::{document, expect_exit, expect_ok};
+
+const RULES: &str = r#"# Payments
+[bindings.short]
+pattern = "pay/**"
+except = ["pay/test/**"]
+policy = "ttl-limits"
+mode = "enforce"
+settings = { max_ttl_ms = "30s" }
+
+[bindings."jobs.quota"]
+pattern = "jobs/**"
+policy = "client-quota"
+count_by = "principal"
+"#;
+
+fn with_file<T>(bytes: impl AsRef<[u8]>, flags: &[&str], run: impl FnOnce(&[&str]) -> T) -> T {
+    let file = NamedTempFile::new().expect("a file");
+    fs::write(&file, bytes).expect("it is written");
+    run(&[&["policy", "apply", &file.path().to_string_lossy()], flags].concat())
+}
+
+fn apply(server: &Server, text: &str, flags: &[&str]) -> Vec<String> {
+    let done = with_file(text, flags, |args| document(server, args));
+    let word = |of: &Value| of.as_str().expect("a word").to_owned();
+    let changes = done["changes"].as_array().expect("a list").iter();
+    changes.map(|one| format!("{} {}", word(&one["action"]), word(&one["binding"]))).collect()
+}
+
+fn names(server: &Server) -> Vec<Value> {
+    server.client().list("bindings", 10, "").iter().map(|one| one["name"].clone()).collect()
+}
+
+#[test]
+fn a_file_is_applied_once_and_deletes_only_with_prune() {
+    let server = crate::server();
+    server.client().enforce("old", "ttl-limits", "old/**", json!({}));
+    let created = ["create jobs.quota", "create short"];
+    assert_eq!(apply(&server, RULES, &["--dry-run"]), created);
+    assert_eq!(names(&server), ["old"]);
+    assert_eq!(apply(&server, RULES, &[]), created);
+    let saved = format!("\u{feff}{}", RULES.replace('\n', "\r\n"));
+    let exported = expect_ok(&server, &["policy", "export"]);
+    for (same, flags) in [(RULES, &[][..]), (&saved, &[]), (&exported, &["--prune"])] {
+        assert_eq!(apply(&server, same, flags), [""; 0], "{same}");
+    }
+
+    let wider = RULES.replace("except = [\"pay/test/**\"]\n", "").replace("30s", "1m");
+    let said = with_file(&wider, &["--prune"], |args| expect_ok(&server, args));
+    for part in ["- except = [\"pay/test/**\"]", "+ settings.max_ttl_ms = 60000", "delete old"] {
+        assert!(said.contains(part), "{said}");
+    }
+    assert_eq!(names(&server), ["jobs.quota", "short"]);
+    assert_eq!(apply(&server, &wider, &["--prune"]), [""; 0]);
+}
+
+#[test]
+fn a_wrong_file_names_its_line_and_changes_nothing() {
+    let server = crate::server();
+    for (right, wrong, said) in [
+        ("mode =", "mod =", "line 6: unknown field `mod`"),
+        ("\"enforce\"", "\u{201c}enforce\u{201d}", "line 6"),
+        ("30s", "30 parsecs", "line 2: binding `short`: `max_ttl_ms`"),
+        ("max_ttl_ms", "max_ttl", "unknown setting"),
+        ("\"ttl-limits\"", "\"ttl-limit\"", "`ttl-limit`"),
+        ("pay/test/**", "test/**", "leaves out nothing"),
+        ("\"pay/**\"", "\"pay/\"", "add `**`"),
+        ("bindings.short", "bindings.Short", "line 2: binding `Short`"),
+        (RULES, "", "write [bindings]"),
+    ] {
+        let text = with_file(RULES.replace(right, wrong), &["--prune"], |args| {
+            expect_exit(&server, args, 64)
+        });
+        assert!(text.contains(said), "{wrong}: {text}");
+    }
+    assert!(
+        with_file(b"\xff\xfe[\0", &[], |args| expect_exit(&server, args, 64)).contains("UTF-16")
+    );
+    assert_eq!(names(&server), [""; 0]);
+}
