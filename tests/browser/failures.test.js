@@ -43,6 +43,9 @@ describe("failures", { concurrency: 2 }, () => {
     await shows(onLeader, OFFLINE);
     assert.equal(await onLeader.innerText("#live"), "Offline");
     await shows(onLeader, "jobs/before");
+    const elsewhere = onLeader.getByRole("link", { name: `node ${follower.id}` });
+    assert.equal(await elsewhere.getAttribute("href"), follower.ui("locks"));
+    assert.match(await onLeader.$eval("main", (main) => getComputedStyle(main).filter), /gray/);
     await assertAccessible(onLeader);
     await (await cluster.leader()).acquire("jobs/after", "worker");
     await shows(overview, /2 of 3/);

@@ -38,7 +38,7 @@ for (const js of [true, false]) {
     await shows(page, `Domain ${odd}`);
     await shows(page, "Fsync time");
     await shows(page, "3 granted");
-    assert.equal(await page.locator("#latency .chart-line").count(), 3);
+    assert.equal(await page.locator("#latency .chart-line").count(), 2);
     assert.equal(await page.innerText(".segments [aria-current]"), "15 min");
   });
 

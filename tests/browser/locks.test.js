@@ -100,12 +100,13 @@ test("a lock shows renewals, its policy, why a client waits, and a deadlock", as
   await node.post("/v1/renew-lock", { resource, token });
   await node.enqueue("why/b", "a", { holding: [{ resource, token }] });
   await page.reload();
-  assert.match(await page.innerText("#holders"), /Renewed\s+\d+ s ago/);
+  assert.match(await page.innerText("#holders"), /Renewed\s+<?\d+ s ago/);
   assert.match(await page.innerText("#queue"), /Possible deadlock.*a waits for why\/b/);
 });
 
 test("the history answers for an instant, to the millisecond", async (t) => {
   const resource = "past";
+  await node.acquire("earlier", "worker");
   const { token } = await node.acquire(resource, "night-job", { ttl_ms: 1600 });
   await until("it expires", async () => (await holders(resource)).length === 0);
   const [{ granted_at, ended_at }] = (await node.get("/v1/grants", { token })).items;
@@ -120,18 +121,84 @@ test("the history answers for an instant, to the millisecond", async (t) => {
   const questions = [
     [{ resource, at: before }, /Nobody held past.*next minute.*night-job/s],
     [{ resource: "psat", at: before }, /check the name/],
+    [{ resource, at: "5 h ago" }, /before the first record/],
+    [{ how: "expired" }, /night-job/],
+    [{ resource, how: "released" }, /No grant on record/],
+    [{ at: before, until: ended_at }, /night-job/],
     [{ token, at: before }, /was not valid.*not been granted yet/s],
     [{ token, at: granted_at }, /Token \d+ was valid/],
     [{ token, at: ended_at }, /was not valid.*already ended/s],
     [{ token, at: granted_at, resource: "other" }, /belongs to another lock/],
     [{ token: "999999" }, /never issued token 999999/],
     [{ token, at: "2999-01-01 03:12" }, /is in the future/],
-    [{ token, at: "teatime" }, /teatime is not a time/],
+    [{ token, at: "teatime" }, /teatime is not one time/],
   ];
   for (const [query, answer] of questions) {
     await page.goto(node.ui("history", query));
     assert.match(await page.innerText("main"), answer);
   }
+});
+
+test("the minute after an instant is found behind many later grants, in the reader's zone", async (t) => {
+  const resource = "crowded";
+  const first = await node.acquire(resource, "sought");
+  await node.release(first);
+  const [{ granted_at }] = (await node.get("/v1/grants", { token: first.token })).items;
+  for (let nth = 0; nth < 250; nth++) await node.release(await node.acquire(resource, "later"));
+  const page = await open(t, node.ui("lock", { resource }), { js: false });
+  await enter(page.locator("#as-of a"));
+  await submit(page, "Zone", "asia/kolkata");
+  const local = new Date(Date.parse(granted_at) + 5.5 * 3_600_000 - 1).toISOString();
+  await submit(page, "Who held it at (Kolkata)", local.slice(11, -1));
+  await shows(page, `${local.slice(11, -1)} +05:30`);
+  await shows(page, "sought");
+  await page.getByRole("link", { name: "List them all" }).click();
+  await shows(page, "50 grants on this page");
+});
+
+test("a period is read as people mean it, or its fault is named", async (t) => {
+  const { token } = await node.acquire("period/1", "worker");
+  const page = await open(t, "about:blank", { js: false });
+  /** @type {[Record<string, string>, string][]} */
+  const cases = [
+    [{ at: "2020-05-04 23:50", until: "00:10" }, "before the first record"],
+    [{ token: String(token), at: "now", until: "now" }, "A token is checked at one time"],
+  ];
+  for (const [query, words] of cases) {
+    await page.goto(node.ui("history", query));
+    await shows(page, words);
+  }
+  await page.goto(node.ui("history", cases[0][0]));
+  assert.equal(await page.getByLabel("Until").inputValue(), "2020-05-05 00:10:00.000 UTC");
+});
+
+test("one field, with a key for it, finds a lock, a client and a token", async (t) => {
+  await node.acquire("find/Held-needle", "finder-one");
+  const ended = await node.acquire("find/free-needle", "finder-two");
+  await node.release(ended);
+  const page = await open(t, node.ui("audit"));
+  for (const [text, ...found] of [
+    ["NEEDLE", "find/Held-needle", "find/free-needle"],
+    ["der-", "finder-one", "finder-two"],
+    [String(ended.token), "find/free-needle"],
+  ]) {
+    await page.keyboard.press("/");
+    await page.keyboard.insertText(text);
+    await Promise.all([page.waitForEvent("load"), page.keyboard.press("Enter")]);
+    for (const name of found) await page.getByRole("link", { name }).first().waitFor();
+  }
+});
+
+test("a lock names its bindings, and what its holder waits for", async (t) => {
+  const rule = ["--policy=ttl-limits", "--pattern=knot/**", "--except=knot/y"];
+  await node.command("policy", "bind", "knots", ...rule);
+  await Promise.all([node.acquire("knot/x", "knot-a"), node.acquire("knot/y", "knot-b")]);
+  await Promise.all([node.enqueue("knot/y", "knot-a"), node.enqueue("knot/x", "knot-b")]);
+  const page = await open(t, node.ui("lock", { resource: "knot/x" }), { js: false });
+  await shows(page, /knot-a itself waits for knot\/y, which knot-b holds.*deadlock/s);
+  assert.match(await page.innerText("#bindings"), /knots/);
+  await enter(page.locator("#holders").getByRole("link", { name: "knot/y" }));
+  await shows(page, "no policy judges this lock");
 });
 
 test("the history says when it no longer knows", async (t) => {

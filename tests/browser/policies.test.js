@@ -79,7 +79,7 @@ for (const js of [true, false]) {
     assert.equal(await acquire(`${name}/${ODD}`), 403);
     await until("the denial is listed", async () => {
       if (!js) await page.reload();
-      return page.getByText(`${name}/${ODD}`).isVisible();
+      return page.getByText(`${name}/${ODD}`).first().isVisible();
     });
 
     await follow(page, "Test a request");
@@ -173,20 +173,20 @@ test("a quarantine shows, and the binding can be turned off", async (t) => {
 test("a ready policy is bound from a form, and names whom it would refuse", async (t) => {
   const page = await open(t, node.ui("policies"), { js: false });
   await shows(page, "Ready policies");
-  await follow(page, "allow-list");
+  await follow(page, "required-metadata");
   await follow(page, "Bind");
   await submit(page, "Save binding", {
     "Binding name": "known",
     Pattern: "known/**",
     Except: "known/test/**",
-    clients: "cron",
-    Reason: "only cron",
+    keys: "ticket",
+    Reason: "only with a ticket",
   });
   await node.acquire("known/1", "stranger");
   await node.acquire("known/test/1", "tester");
   await page.reload();
   await shows(page, "known/** except known/test/**");
-  await shows(page, /Whom it would refuse[^]*stranger\s+known\/1\s+not_allowed/);
+  await shows(page, /Whom it would refuse[^]*stranger\s+known\/1\s+missing_metadata/);
   await follow(page, "Enforce");
   await shows(page, /stranger\s+known\/1/);
   await submit(page, "Enforce", { Reason: "rehearsed" });

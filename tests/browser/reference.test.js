@@ -2,7 +2,8 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { copyFileSync } from "node:fs";
+import { randomUUID } from "node:crypto";
+import { copyFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
@@ -17,7 +18,10 @@ import {
 } from "./harness/index.js";
 import { temporaryDirectory } from "./harness/process.js";
 
-const cluster = await startCluster(1);
+const [admin, file] = [randomUUID(), join(temporaryDirectory(), "admin")];
+writeFileSync(file, admin);
+const flags = ["--auth=transitional", `--admin-credential-file=${file}`];
+const cluster = await startCluster(1, { flags });
 after(cluster.stop);
 const [node] = cluster.nodes;
 
@@ -44,16 +48,18 @@ test("every operation is listed, and the service understands its example", async
     Object.values(path).map((it) => it.operationId),
   );
   assert.equal(await page.locator(".operations a").count(), ids.length);
+  const headers = { authorization: `Bearer ${admin}` };
+  const shell = { cwd, maxBuffer: 1e7, env: { ...process.env, LEASEHOLD_CREDENTIAL: admin } };
   // A watch never ends.
   for (const operation of ids.filter((id) => id !== "watch")) {
-    const html = await (await fetch(node.ui("api", { operation }))).text();
+    const html = await (await fetch(node.ui("api", { operation }), { headers })).text();
     const [escaped] = html.match(/(?<=<pre id="example">)[^<]+/) ?? [html];
     const command = escaped.replace(/&#(\d+);/g, (_, code) => String.fromCharCode(code));
     assert(command.includes(`'${node.url}/`), command);
     // The node to add must not be somebody else's port.
     const local = command.replace(/(?<="peer_addr":")[^"]+/, new URL(node.url).host);
-    const script = `${local} -sS -m 45 -w ' %{http_code}'`;
-    const { stdout } = await promisify(execFile)("sh", ["-c", script], { cwd, maxBuffer: 1e7 });
+    const script = `${local} -sS -m 45 -w ' %{http_code}' || true`;
+    const { stdout } = await promisify(execFile)("sh", ["-c", script], shell);
     // The lease, token, revision or node of an example need not exist.
     assert.match(stdout, / (200|404|409|410|412)$/, `${command}\n${stdout}`);
   }

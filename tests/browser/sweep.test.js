@@ -102,14 +102,14 @@ const followed = new Set();
 
 /** Links are relative. One of each form is followed. @param {Page} page */
 async function assertLinks(page) {
-  const links = await page.$$eval("[href], [src], [action]", (all) =>
+  const links = await page.$$eval("[href]:not(#other-nodes a), [src], [action]", (all) =>
     all.map(
       (one) =>
         one.getAttribute("href") ?? one.getAttribute("src") ?? one.getAttribute("action") ?? "",
     ),
   );
   for (const link of links) assert.doesNotMatch(link, /^(\/|\w+:)/);
-  for (const link of await page.$$eval("a[href]", (all) =>
+  for (const link of await page.$$eval("a[href]:not(#other-nodes a)", (all) =>
     all.map((a) => a.getAttribute("href")),
   )) {
     const url = new URL(link ?? "", page.url());
@@ -127,7 +127,8 @@ test("every page", async (t) => {
   const plain = await open(t, "about:blank", { js: false });
   for (const [name, url] of Object.entries({ ...pages, ...states })) {
     await t.test(name, async () => {
-      const failing = name.startsWith("error");
+      // These nodes are open, so they have no credential to revoke.
+      const failing = name.startsWith("error") || name === "revoke-credential";
       const response = await plain.goto(url);
       const policy = response?.headers()["content-security-policy"] ?? "";
       assert.match(policy, /default-src 'none'/);
@@ -137,7 +138,11 @@ test("every page", async (t) => {
       assert.match(await plain.innerText("#as-of"), /As of \d\d:\d\d:\d\d UTC/);
       assert.equal(await plain.locator("button[type=button]:visible").count(), 0, "a dead button");
       if (!failing) await assertLinks(plain);
-      for (const width of [360, 1440]) await assertFits(plain, width);
+      for (const width of [1440, 360]) await assertFits(plain, width);
+      const scrolling = await plain.$$eval(".table:has(th.aside), .table.narrow", (all) =>
+        all.filter((one) => one.scrollWidth > one.clientWidth + 1).map((one) => one.ariaLabel),
+      );
+      assert.deepEqual(scrolling, [], "tables that scroll sideways on a phone");
 
       await page.goto(url);
       // Axe and the walk by keyboard need a page that stands still.

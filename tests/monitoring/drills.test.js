@@ -131,8 +131,8 @@ drill("the disks are too slow for the clients' deadlines", async (t) => {
   let sent = 0;
   const acquire = async () => {
     const body = JSON.stringify({ resource: `orders/${sent++}`, client_id: "hasty", ttl_ms: 2000 });
-    const request = { method: "POST", headers: { "Leasehold-Timeout-Ms": "100" }, body };
-    await (await fetch(`${first.url}/v1/acquire-lock`, request)).text();
+    const headers = { "Content-Type": "application/json", "Leasehold-Timeout-Ms": "100" };
+    await (await fetch(`${first.url}/v1/acquire-lock`, { method: "POST", headers, body })).text();
   };
   t.after(repeat(acquire, 20));
   await fires("Overloaded");

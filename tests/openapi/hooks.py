@@ -86,6 +86,19 @@ def fit(value):
     return value
 
 
+def fit_credential(body, turn):
+    """Leaves one proof, and gives it the names and scopes that a person would."""
+    names = {"principal": "somebody", "sha256": f"{turn:064x}"}
+    names |= {"jwt_subject": f"job-{turn}", "certificate_name": f"host-{turn}"}
+    body.update({key: name for key, name in names.items() if key in body})
+    proofs = [key for key in ("jwt_subject", "certificate_name", "sha256") if key in body]
+    for proof in proofs[1:]:
+        del body[proof]
+    has_scope = body["role"] != "admin" and body.get("scopes")
+    for key in {"scopes", "read_scopes"} & body.keys():
+        body[key] = [f"team-{number}/" for number in range(len(body[key])) if has_scope]
+
+
 def shorten_wait(body):
     wait = body.get("wait_ms")
     if is_count(wait) and WAIT_MS_MAX < wait <= 60_000:
@@ -123,9 +136,17 @@ def fit_query(path, query):
     if "token" in query:
         # A token has one client, so a filter for clients is a mistake beside it.
         query.pop("client_id", None)
-    if not "1971" <= str(query.get("at", "2000"))[:4] <= "2025":
-        # Only the past is known.
-        query["at"] = "2020-02-29T23:59:59.999Z"
+    if "at" in query or "token" in query:
+        # A period, or an outcome, is another question.
+        for name in ("from", "to", "how"):
+            query.pop(name, None)
+    if path.endswith("/grants"):
+        for name in ("at", "from", "to"):
+            if not "1971" <= str(query.get(name, "2000"))[:4] <= "2025":
+                # Only the past is known.
+                query[name] = "2020-02-29T23:59:59.999Z"
+        if "from" in query and "to" in query:
+            query["to"] = query["from"]
     for name, bytes_max in NAME_BYTES.items():
         if isinstance(query.get(name), str):
             query[name] = cut(query[name], bytes_max)
@@ -133,6 +154,7 @@ def fit_query(path, query):
 
 SERVICE = os.environ["LEASEHOLD_URL"]
 session = requests.Session()
+session.headers["Authorization"] = f"Bearer {os.environ['LEASEHOLD_CREDENTIAL']}"
 turns = itertools.count()
 orders = itertools.count()
 
@@ -156,7 +178,7 @@ def make_binding():
     uploaded.raise_for_status()
     url = f"{SERVICE}/v1/bindings/real"
     condition = "If-Match" if session.get(url, timeout=30).ok else "If-None-Match"
-    body = {"pattern": "real/**", "policy": "real", "order": next(orders)}
+    body = {"pattern": "real/**", "except": [], "policy": "real", "order": next(orders)}
     bound = session.put(url, json=body, headers={condition: "*"}, timeout=30)
     bound.raise_for_status()
     return bound.json()
@@ -202,6 +224,12 @@ def before_call(context, case, kwargs):
         fit_headers(case.headers, case.body)
         fit_query(case.path, case.query)
         turn = next(turns)
+        if isinstance(case.body, dict) and case.body.get("except"):
+            # An exception lies within the pattern.
+            case.body["pattern"] = "some/**"
+            case.body["except"] = [f"some/{number}" for number, _ in enumerate(case.body["except"])]
+        if case.path.endswith("/credentials") and case.method == "POST":
+            fit_credential(case.body, turn)
         if turn % 2:
             make_real(case, turn)
             if case.path.endswith("/versions"):

@@ -12,6 +12,7 @@ import argparse
 import concurrent.futures
 import json
 import os
+import secrets
 import subprocess
 import sys
 import tempfile
@@ -95,8 +96,9 @@ def deal(described, hands):
 
 def fuzz(options, ids):
     """Runs the cases of some operations; true if nothing was found."""
-    start = time.monotonic()
-    with service.running(options.binary) as url:
+    start, admin = time.monotonic(), secrets.token_hex()
+    with service.running(options.binary, admin) as url:
+        for_hooks = {"PYTHONPATH": str(HERE), "LEASEHOLD_URL": url, "LEASEHOLD_CREDENTIAL": admin}
         chosen = [part for one in ids for part in ("--include-operation-id", one)]
         done = tool(
             "schemathesis",
@@ -111,8 +113,10 @@ def fuzz(options, ids):
             "--workers",
             "1",
             "--no-color",
+            "--header",
+            f"Authorization: Bearer {admin}",
             *chosen,
-            env={"SCHEMATHESIS_HOOKS": "hooks", "PYTHONPATH": str(HERE), "LEASEHOLD_URL": url},
+            env={"SCHEMATHESIS_HOOKS": "hooks", **for_hooks},
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,

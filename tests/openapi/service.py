@@ -35,11 +35,14 @@ def wait_until_ready(url):
 
 
 @contextlib.contextmanager
-def running(binary):
-    """Runs a server for the duration of the block and yields its URL."""
+def running(binary, admin=None):
+    """Runs a server for the block and yields its URL. With an admin's secret, it asks for one."""
     with tempfile.TemporaryDirectory(prefix="leasehold-openapi-") as home:
         log = Path(home, "log")
         arguments = [binary, "serve", "--data-dir", f"{home}/data", "--listen", "127.0.0.1:0"]
+        if admin:
+            Path(home, "admin").write_text(admin)
+            arguments += ["--auth", "required", "--admin-credential-file", f"{home}/admin"]
         # `serve` refuses unknown variables, such as LEASEHOLD_FULL.
         env = {k: v for k, v in os.environ.items() if not k.startswith("LEASEHOLD_")}
         with (

@@ -1,4 +1,4 @@
-// Keeps a page live, and wires its copy buttons. Every page is complete without this script.
+// Keeps a page live, and wires its buttons and its search key. Every page is complete without this script.
 //
 // At each tick of `events` the page is fetched again, and htmx morphs its `data-live` elements.
 "use strict";
@@ -9,20 +9,36 @@
   const FETCH_TIMEOUT_MS = 10_000;
   const REGIONS = "[data-live][id]";
 
-  for (const button of document.querySelectorAll("button")) {
-    const source = button.dataset.copy && document.getElementById(button.dataset.copy);
-    if (!source) continue;
-    const label = button.textContent;
-    button.hidden = false;
-    button.addEventListener("click", async () => {
-      try {
-        await navigator.clipboard.writeText(source.textContent);
-        button.textContent = "Copied";
-        setTimeout(() => (button.textContent = label), 2000);
-      } catch {
-        // Plain HTTP has no clipboard.
-        getSelection()?.selectAllChildren(source);
-      }
+  document.addEventListener("click", async ({ target }) => {
+    const button = /** @type {HTMLElement} */ (target);
+    const source = button.dataset?.copy && document.getElementById(button.dataset.copy);
+    if (!source) return;
+    try {
+      await navigator.clipboard.writeText(source.textContent);
+      button.textContent = "Copied";
+      setTimeout(() => (button.textContent = "Copy"), 2000);
+    } catch {
+      // Plain HTTP has no clipboard.
+      getSelection()?.selectAllChildren(source);
+    }
+  });
+
+  document.addEventListener("keydown", (event) => {
+    const typing = /** @type {Element} */ (event.target).matches("input, textarea, select");
+    if (event.key !== "/" || typing || event.ctrlKey || event.metaKey || event.altKey) return;
+    event.preventDefault();
+    /** @type {HTMLInputElement | null} */ (document.querySelector("#search"))?.select();
+  });
+
+  const ownZone = document.getElementById("own-zone");
+  if (ownZone) {
+    const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
+    const field = /** @type {HTMLInputElement} */ (document.getElementById("field-zone"));
+    ownZone.textContent = `Use this browser's: ${timeZone}`;
+    ownZone.hidden = false;
+    ownZone.addEventListener("click", () => {
+      field.value = timeZone;
+      field.form?.requestSubmit();
     });
   }
 
@@ -118,9 +134,9 @@
     return note;
   }
 
-  /** @param {"Live" | "Paused" | "Offline"} state */
+  /** @param {"Live" | "Paused" | "Offline" | "Refused"} state */
   function show(state, note = "") {
-    toggle.dataset.state = state.toLowerCase();
+    document.body.dataset.state = toggle.dataset.state = state.toLowerCase();
     toggle.title = state === "Paused" ? "Resume updates" : "Pause updates";
     // A screen reader reads every write, also one of the same text.
     if (toggle.textContent !== state) toggle.textContent = state;
@@ -133,18 +149,20 @@
   async function refresh() {
     if (fetching) return;
     fetching = true;
-    answer = await fetch(location.href, {
+    const response = await fetch(location.href, {
       // Without a click the session must run out.
       headers: { "leasehold-refresh": "1" },
+      redirect: "manual",
       signal: AbortSignal.timeout(FETCH_TIMEOUT_MS),
-    })
-      .then((response) => response.text())
-      .catch(() => "");
+    }).catch(() => null);
+    answer = (await response?.text().catch(() => "")) ?? "";
     fetching = false;
     if (paused) return;
     // The dashboard's own error pages are shown. Those of a proxy are not.
     if (answer.includes('id="live-status"')) {
       show("Live", update(new DOMParser().parseFromString(answer, "text/html")));
+    } else if (response?.type === "opaqueredirect" || [401, 403].includes(response?.status ?? 0)) {
+      show("Refused", "A proxy asks who you are. The page is out of date.");
     } else {
       show("Offline", "This node does not answer. The page is out of date. Retrying…");
     }

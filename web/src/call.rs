@@ -216,8 +216,8 @@ impl<'a> Call<'a> {
                 None => return Ok(items),
             }
         }
-        let (max, path) = (format::number(max as u64), call.request.path);
-        let detail = format!("The limit is {max} rows. Narrow the search, or use `GET {path}`.");
+        let detail =
+            format!("The limit is {} rows. Narrow the search.", format::number(max as u64));
         Err(Failure { title: "Too many rows", ..Failure::new(422, Code::TooLarge, detail) })
     }
 }

@@ -3,8 +3,11 @@
 //! Marks lie in a square that stretches to the page. Labels lie outside it, at percentages, so
 //! text has the same size on every screen.
 
+use crate::filters;
+use crate::format::Unit;
+use crate::zone::Zone;
 use askama::Template;
-use leasehold_wire::{Time, Window};
+use leasehold_wire::{Change, ChangeKind, Time, Window};
 
 /// The side of the square.
 const SIDE: f64 = 1_000.0;
@@ -14,45 +17,6 @@ const SIDE: f64 = 1_000.0;
 pub(crate) enum Kind {
     Lines,
     Stacked,
-}
-
-/// What a chart's values measure.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Unit {
-    Micros,
-    PerSecond,
-    Plain,
-}
-
-impl Unit {
-    fn scale(self, value: f64) -> (f64, &'static str) {
-        match self {
-            Self::Micros if value >= 999_500.0 => (value / 1e6, " s"),
-            Self::Micros => (value / 1e3, " ms"),
-            Self::PerSecond if value >= 999.5 => (value / 1e3, "k/s"),
-            Self::PerSecond => (value, "/s"),
-            Self::Plain => (value, ""),
-        }
-    }
-
-    /// Writes three digits, so that columns line up, and the unit.
-    pub(crate) fn show(self, value: f64) -> String {
-        let (value, unit) = self.scale(value);
-        match value {
-            ..=0.0 => format!("0{unit}"),
-            _ if self == Self::Plain && value.fract() == 0.0 => crate::format::number(value as u64),
-            ..0.005 => format!("<0.01{unit}"),
-            ..9.995 => format!("{value:.2}{unit}"),
-            ..99.95 => format!("{value:.1}{unit}"),
-            _ => format!("{value:.0}{unit}"),
-        }
-    }
-
-    /// Writes a round value without trailing zeros.
-    fn tick(self, value: f64) -> String {
-        let (value, unit) = self.scale(value);
-        format!("{}{}", value as f32, if value > 0.0 { unit } else { "" })
-    }
 }
 
 /// One line, or one layer of a stack. `None` is a step without traffic.
@@ -72,12 +36,19 @@ pub(crate) struct Chart<'a> {
     pub(crate) kind: Kind,
     pub(crate) unit: Unit,
     pub(crate) window: &'a Window,
+    pub(crate) zone: &'a Zone,
     pub(crate) series: Vec<Series>,
     /// Shown instead of the marks when there are none.
     pub(crate) empty: &'static str,
 }
 
 impl Chart<'_> {
+    /// Whether the letter of a change stays clear of the next one's.
+    fn has_room(&self, change: usize) -> bool {
+        let x = |change: usize| self.window.changes.get(change).map(|it| self.x(it.at));
+        x(change).zip(x(change + 1)).is_none_or(|(own, next)| next - own > 3.0)
+    }
+
     pub(crate) fn draw(&self) -> String {
         self.to_string()
     }
@@ -96,7 +67,7 @@ impl Chart<'_> {
         let low = values.iter().copied().reduce(f64::min)?;
         let high = values.iter().copied().reduce(f64::max)?;
         // On a linear axis one election would flatten an hour of latencies.
-        let spread = self.kind == Kind::Lines && self.unit != Unit::PerSecond && high > low * 50.0;
+        let spread = self.unit == Unit::Micros || (self.unit == Unit::Plain && high > low * 50.0);
         Some(if spread { Axis::decades(low, high) } else { Axis::linear(high) })
     }
 
@@ -133,15 +104,43 @@ impl Chart<'_> {
         const SECONDS: [u64; 14] =
             [1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200];
         let start = self.window.from.0;
-        let span = self.window.step_ms.saturating_mul(self.window.steps as u64);
+        let span = self.span_ms();
         let fits = |gap: &u64| gap * if *gap < 60 { 4_000 } else { 5_100 } >= span;
         let gap = SECONDS.into_iter().find(fits).unwrap_or(21_600) * 1_000;
         let ticks = (0..6).map(|tick| (start.div_ceil(gap) + tick) * gap);
         ticks
-            .map(|at| ((at - start) as f64 * 100.0 / span as f64, clock(Time(at), gap)))
+            .map(|at| (self.x(Time(at)), self.clock(Time(at), gap)))
             // A label at the very edge would stick out.
             .filter(|(percent, _)| (2.0..=96.0).contains(percent))
             .collect()
+    }
+
+    fn span_ms(&self) -> u64 {
+        self.window.step_ms.saturating_mul(self.window.steps as u64).max(1)
+    }
+
+    /// The distance of a time from the left, in percent.
+    fn x(&self, at: Time) -> f64 {
+        (at.0.saturating_sub(self.window.from.0) as f64 * 100.0 / self.span_ms() as f64).min(100.0)
+    }
+
+    /// The time of day, with seconds only where times `gap_ms` apart need them.
+    fn clock(&self, time: Time, gap_ms: u64) -> String {
+        let end = if gap_ms.is_multiple_of(60_000) { 16 } else { 19 };
+        self.zone.local(time).to_string()[11..end].to_owned()
+    }
+
+    /// The start and the width of each run of steps whose figures are lost, in percent.
+    fn gaps(&self) -> Vec<(f64, f64)> {
+        let steps: Vec<_> = (0..self.window.steps).collect();
+        let runs = steps.chunk_by(|a, b| self.window.is_whole(*a) == self.window.is_whole(*b));
+        let percent = |steps: usize| steps as f64 * 100.0 / self.window.steps as f64;
+        let lost = runs.filter(|run| !self.window.is_whole(run[0]));
+        lost.map(|run| (percent(run[0]), percent(run.len()))).collect()
+    }
+
+    fn empty(&self) -> &str {
+        idle(self.window, self.empty)
     }
 
     /// The steps that have data, newest first.
@@ -154,7 +153,7 @@ impl Chart<'_> {
         steps
             .filter(|(step, _)| self.values_at(*step).flatten().any(|value| value > 0.0))
             .map(|(step, time)| Row {
-                time: clock(*time, self.window.step_ms),
+                time: self.clock(*time, self.window.step_ms),
                 area: format!("M{:.1} 0h{width:.1}v{SIDE}h-{width:.1}z", step as f64 * width),
                 cells: self.values_at(step).map(cell).collect(),
             })
@@ -186,7 +185,7 @@ impl Axis {
     }
 
     fn decades(low: f64, high: f64) -> Self {
-        let powers = low.log10().floor() as i32..=high.log10().ceil() as i32;
+        let powers = low.log10().floor() as i32..=high.log10().floor() as i32 + 1;
         Self { ticks: powers.map(|power| 10_f64.powi(power)).collect(), logarithmic: true }
     }
 
@@ -197,9 +196,18 @@ impl Axis {
     }
 }
 
-/// The time of day, with seconds only where times `gap_ms` apart need them.
-fn clock(time: Time, gap_ms: u64) -> String {
-    time.to_string()[11..if gap_ms.is_multiple_of(60_000) { 16 } else { 19 }].to_owned()
+/// `words` for a time without traffic, unless that is not known.
+pub(crate) fn idle(window: &Window, words: &'static str) -> &'static str {
+    if window.lost_total_ms() > 0 { "No figures" } else { words }
+}
+
+/// The letter that marks a change in a chart, and the change as a sentence.
+pub(crate) fn describe(Change { kind, name, .. }: &Change) -> (char, String) {
+    match kind {
+        ChangeKind::Start => ('S', format!("Node {name} started")),
+        ChangeKind::Election => ('E', format!("Node {name} became the leader")),
+        ChangeKind::Binding => ('P', format!("The binding {name} changed")),
+    }
 }
 
 /// A path through the middle of each step, broken where there is no value.
@@ -244,10 +252,13 @@ mod tests {
             nodes: vec![],
             missing_nodes: vec![],
             domains_capped: false,
+            lost_ms: vec![],
+            changes: vec![],
         };
         let series = series.iter().map(|it| Series { name: "<b>".into(), values: it.to_vec() });
         let (window, series) = (Box::leak(Box::new(window)), series.collect());
-        Chart { id: "c", title: "C", note: "", kind, unit, window, series, empty: "Idle" }
+        let zone = Box::leak(Box::new(Zone::UTC));
+        Chart { id: "c", title: "C", note: "", kind, unit, window, zone, series, empty: "Idle" }
     }
 
     fn labels(ticks: Vec<(f64, String)>) -> String {
@@ -259,7 +270,7 @@ mod tests {
         for (unit, low, high, expected) in [
             (Unit::PerSecond, 0.1, 0.27, "0, 0.1/s, 0.2/s, 0.3/s"),
             (Unit::PerSecond, 1.0, 5_001.0, "0, 2k/s, 4k/s, 6k/s"),
-            (Unit::Micros, 900.0, 1_400.0, "0, 0.5 ms, 1 ms, 1.5 ms"),
+            (Unit::Micros, 900.0, 1_400.0, "0.1 ms, 1 ms, 10 ms"),
             (Unit::Micros, 1_200.0, 800_000.0, "1 ms, 10 ms, 100 ms, 1 s"),
         ] {
             let chart = chart(Kind::Lines, unit, &[&[Some(low), Some(high)]]);
@@ -278,6 +289,15 @@ mod tests {
         let paths = stack.paths(&stack.axis().expect("values"));
         assert_eq!(paths, ["M480.0 1000V750h40.0V1000z", "M480.0 750V0h40.0V750z"]);
         assert!(!stack.draw().contains("<b>"));
+    }
+
+    #[test]
+    fn lost_figures_are_a_marked_gap_and_no_idle_time() {
+        let mut chart = chart(Kind::Stacked, Unit::PerSecond, &[&[None; 4]]);
+        let window = Window { lost_ms: vec![0, 1, 10_000, 0], ..chart.window.clone() };
+        chart.window = &window;
+        assert_eq!(chart.gaps(), [(25.0, 50.0)]);
+        assert!(chart.draw().contains("Figures lost") && !chart.draw().contains("Idle"));
     }
 
     #[test]

@@ -6,6 +6,7 @@ use crate::input::Input;
 use crate::link::{Link, link};
 use crate::message::{Request, Response, find};
 use crate::notice::{self, Notice};
+use crate::zone::Zone;
 use crate::{assets, csv};
 use askama::Template;
 use leasehold_wire::{Caller, Code, Stats, Time};
@@ -23,7 +24,10 @@ pub(crate) struct Context<'a> {
     /// Its entry in the navigation.
     pub(crate) section: &'static str,
     pub(crate) cluster_name: String,
+    /// The other members with their dashboards, for the time when this node is gone.
+    pub(crate) other_nodes: Vec<(u64, String)>,
     pub(crate) now: Time,
+    pub(crate) zone: Zone,
     pub(crate) stats: Block<Stats<'static>>,
     pub(crate) who: Block<Caller>,
     pub(crate) client: Client<'a>,
@@ -95,6 +99,10 @@ impl Context<'_> {
             .is_err_and(|it| it.status == 401 || it.reason.as_deref() == Some("credentials"))
     }
 
+    pub(crate) fn is_signed_in(&self) -> bool {
+        self.who.as_ref().is_ok_and(|caller| caller.credential.is_some())
+    }
+
     pub(crate) fn has_scope(&self) -> bool {
         self.who.as_ref().is_ok_and(|caller| !caller.scopes.is_empty())
     }
@@ -142,6 +150,17 @@ impl Context<'_> {
     pub(crate) fn here(&self) -> Link {
         let here = Link { pairs: self.query.clone(), ..link(self.name) };
         here.with("cursor", "").with(notice::KEY, "")
+    }
+
+    /// A page that leads back to this one.
+    pub(crate) fn detour(&self, page: &str) -> Link {
+        let here = self.here();
+        link(page).with("next", format!("{}?{}", here.page, here.query()))
+    }
+
+    /// The label of a field that takes a time.
+    pub(crate) fn zoned(&self, label: &str) -> String {
+        format!("{label} ({})", self.zone)
     }
 
     pub(crate) fn link(&self, page: &str) -> Link {

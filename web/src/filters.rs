@@ -2,6 +2,7 @@
 
 #![allow(unreachable_pub, reason = "askama generates public items")]
 
+use crate::zone::Zone;
 use crate::{assets, format, link};
 use askama::filters::Safe;
 use askama::{Result, Values};
@@ -83,13 +84,13 @@ pub fn bytes(value: impl Is<u64>, _: &dyn Values) -> Result<String> {
 }
 
 #[askama::filter_fn]
-pub fn time(at: impl Is<Time>, _: &dyn Values) -> Result<Safe<String>> {
-    Ok(time_element(at.get(), &format::time(at.get())))
+pub fn time(at: impl Is<Time>, _: &dyn Values, zone: &Zone) -> Result<Safe<String>> {
+    Ok(time_element(at.get(), &format::time(zone.local(at.get()))))
 }
 
 #[askama::filter_fn]
-pub fn clock(at: impl Is<Time>, _: &dyn Values) -> Result<Safe<String>> {
-    Ok(time_element(at.get(), &format::clock(at.get())))
+pub fn clock(at: impl Is<Time>, _: &dyn Values, zone: &Zone) -> Result<Safe<String>> {
+    Ok(time_element(at.get(), &format::clock(zone.local(at.get()))))
 }
 
 #[askama::filter_fn]
@@ -104,7 +105,10 @@ pub fn ago(at: impl Is<Time>, _: &dyn Values, now: &Time) -> Result<Safe<String>
 
 /// In whole seconds: the two times may come from the clocks of two nodes.
 fn age(at: Time, now: Time) -> String {
-    format::duration(now.0.saturating_sub(at.0) / 1_000 * 1_000)
+    match now.0.saturating_sub(at.0) / 1_000 {
+        0 => "&lt;1 s".to_owned(),
+        seconds => format::duration(seconds * 1_000),
+    }
 }
 
 fn time_element(at: Time, shown: &str) -> Safe<String> {

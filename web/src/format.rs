@@ -34,9 +34,48 @@ pub(crate) fn duration(ms: u64) -> String {
     }
 }
 
+/// What a chart's values measure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unit {
+    Micros,
+    PerSecond,
+    Plain,
+}
+
+impl Unit {
+    fn scale(self, value: f64) -> (f64, &'static str) {
+        match self {
+            Self::Micros if value >= 999_500.0 => (value / 1e6, " s"),
+            Self::Micros => (value / 1e3, " ms"),
+            Self::PerSecond if value >= 999.5 => (value / 1e3, "k/s"),
+            Self::PerSecond => (value, "/s"),
+            Self::Plain => (value, ""),
+        }
+    }
+
+    /// Writes three digits, so that columns line up, and the unit.
+    pub(crate) fn show(self, value: f64) -> String {
+        let (value, unit) = self.scale(value);
+        match value {
+            ..=0.0 => format!("0{unit}"),
+            _ if self == Self::Plain && value.fract() == 0.0 => number(value as u64),
+            ..0.005 => format!("<0.01{unit}"),
+            ..9.995 => format!("{value:.2}{unit}"),
+            ..99.95 => format!("{value:.1}{unit}"),
+            _ => format!("{value:.0}{unit}"),
+        }
+    }
+
+    /// Writes a round value without trailing zeros.
+    pub(crate) fn tick(self, value: f64) -> String {
+        let (value, unit) = self.scale(value);
+        format!("{}{}", value as f32, if value > 0.0 { unit } else { "" })
+    }
+}
+
 /// A latency, as the charts write it.
 pub(crate) fn micros(value: u64) -> String {
-    crate::chart::Unit::Micros.show(value as f64)
+    Unit::Micros.show(value as f64)
 }
 
 /// `512 B`, `1.5 MiB`
@@ -60,12 +99,12 @@ pub(crate) fn percent(share: f64) -> String {
     }
 }
 
-/// `2026-05-04 03:02:01`, in UTC.
+/// `2026-05-04 03:02:01`
 pub(crate) fn time(at: Time) -> String {
     format!("{:.19}", at.to_string()).replace('T', " ")
 }
 
-/// `03:02:01`, in UTC.
+/// `03:02:01`
 pub(crate) fn clock(at: Time) -> String {
     time(at).split_off("2026-05-04 ".len())
 }

@@ -7,7 +7,7 @@
 //! | `pages` | the routes and their handlers |
 //! | `context`, `input` | one request: what was typed, and how a handler replies |
 //! | `call`, `failure` | typed calls of the API, lists and errors |
-//! | `filters`, `format`, `text`, `chart` | how values are shown |
+//! | `filters`, `format`, `text`, `chart`, `zone` | how values are shown |
 //! | `link`, `notice`, `csv`, `assets` | URLs, results of actions, exports, embedded files |
 //!
 //! URLs are flat and links are relative, so the pages work below any prefix of a proxy.
@@ -28,6 +28,7 @@ mod pages;
 #[cfg(test)]
 mod tests;
 mod text;
+mod zone;
 
 use leasehold_wire::{Problem, Time};
 pub use message::{Api, Request, Response};

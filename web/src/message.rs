@@ -10,6 +10,8 @@ pub trait Api {
     fn call(&self, request: Request) -> LocalBoxFuture<'_, Response>;
     /// What the pages call the cluster.
     fn cluster_name(&self) -> String;
+    /// The ids of the other members, each with the URL of its dashboard.
+    fn other_nodes(&self) -> Vec<(u64, String)>;
     /// The wall clock.
     fn now(&self) -> Time;
 }

@@ -25,6 +25,7 @@ notices! {
     DomainSet "domain-set" "Settings saved.";
     DomainReset "domain-reset" "The domain has the defaults again.";
     CredentialRevoked "credential-revoked" "Credential revoked.";
+    ZoneSet "zone-set" "Time zone saved for this browser.";
     SignedOut "signed-out" "Signed out.";
     NodeAdded "added" "The node is a member.";
     NodePromoted "promoted" "Node promoted to voter.";

@@ -70,7 +70,8 @@ impl Digest {
                 self.word(3).text(domain).word(settings.version.0).maybe(queue_max);
                 let share = settings.limits.share;
                 if share.is_set() {
-                    self.maybe(share.weight.map(u64::from)).word(u64::from(share.strict));
+                    let flags = u64::from(share.strict) | u64::from(share.long_waits) << 1;
+                    self.maybe(share.weight.map(u64::from)).word(flags);
                 }
             }
             Row::Lease(lease) => self.lease(lease),

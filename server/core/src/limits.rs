@@ -97,13 +97,15 @@ pub struct DomainLimits {
     pub share: Share,
 }
 
-/// What the leader's gate gives a domain while more is asked than the log can do.
+/// What a domain gets from the leader's gate while more is asked than the log can do, and from its concerns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Share {
     /// Its weight among the domains.
     pub weight: Option<u32>,
     /// A flatter latency beside a flood, at the flood's cost.
     pub strict: bool,
+    /// A long wait is no concern.
+    pub long_waits: bool,
 }
 
 impl Share {

@@ -244,6 +244,15 @@ impl Step<'_> {
     }
 }
 
+impl Lock {
+    /// Tickets are numbered in their order of arrival.
+    pub(crate) fn oldest_ticket(&self) -> Option<TicketId> {
+        let queue = self.queue.as_ref()?;
+        let mut ids = queue.all.keys().map(|(_, id)| *id);
+        if queue.mixed { ids.min() } else { ids.next() }
+    }
+}
+
 impl Queue {
     pub(crate) fn put(&mut self, ticket: &Ticket) {
         let key = queue_key(ticket);

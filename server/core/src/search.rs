@@ -23,6 +23,8 @@ pub enum LockOrder {
     Name,
     /// The longest queue first.
     Waiters,
+    /// The oldest waiter first.
+    Waiting,
     /// The earliest live grant first.
     Oldest,
     /// The latest live grant first.
@@ -35,6 +37,7 @@ impl LockOrder {
         match self {
             Self::Name => UNRANKED,
             Self::Waiters => UNRANKED - lock.queue_len() as u64,
+            Self::Waiting => lock.oldest_ticket().map_or(UNRANKED, |ticket| ticket.0),
             Self::Oldest => lock.holders.iter().next().map_or(UNRANKED, |token| token.0),
             Self::Newest => UNRANKED - lock.holders.highest().map_or(0, |token| token.0),
         }
@@ -88,7 +91,7 @@ impl LockSearch {
             _ if filter.client.is_some() => &[Source::Unsorted],
             LockOrder::Name => &[Source::Names],
             _ if filter.contended => &[Source::Unsorted],
-            LockOrder::Waiters => &[Source::Unsorted, Source::Names],
+            LockOrder::Waiters | LockOrder::Waiting => &[Source::Unsorted, Source::Names],
             // A lock without a holder has waiters.
             LockOrder::Oldest | LockOrder::Newest => &[Source::Grants, Source::Unsorted],
         };

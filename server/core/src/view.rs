@@ -28,6 +28,8 @@ pub struct LockView {
     pub queue: Vec<Arc<Ticket>>,
     /// The number of waiters.
     pub queue_length: usize,
+    /// When the oldest of them asked, by the proposer's wall clock.
+    pub waiting_since_ms: Option<u64>,
 }
 
 /// A lease with its grants and tickets.
@@ -333,6 +335,9 @@ impl LockTable {
             holders_total: lock.holders.len(),
             queue: tickets.take(waiters).collect(),
             queue_length: lock.queue_len(),
+            waiting_since_ms: lock
+                .oldest_ticket()
+                .and_then(|id| Some(self.state.tickets.get(&id)?.asked_at_ms)),
         }
     }
 

@@ -370,7 +370,11 @@ fn set_domain(seed: Seed, table: &LockTable) -> Command {
         domain: Arc::from(domain),
         limits: (!seed.pick.is_multiple_of(3)).then(|| DomainLimits {
             queue_max: (seed.pick % 3 == 1).then_some(2),
-            share: Share { weight: (seed.pick % 5 == 1).then_some(3), strict: seed.pick % 7 == 1 },
+            share: Share {
+                weight: (seed.pick % 5 == 1).then_some(3),
+                strict: seed.pick % 7 == 1,
+                long_waits: false,
+            },
         }),
         expected,
     })

@@ -246,7 +246,8 @@ fn domain_limits(words: &Words<'_>) -> Option<DomainLimits> {
     if words.has("none") {
         return None;
     }
-    let share = Share { weight: words.number("share"), strict: words.has("strict") };
+    let share =
+        Share { weight: words.number("share"), strict: words.has("strict"), long_waits: false };
     Some(DomainLimits { queue_max: words.number("queue_max"), share })
 }
 

@@ -147,10 +147,11 @@ fn locks(table: &LockTable, naive: &Naive, filter: &LockFilter, limit: usize) ->
 }
 
 fn search(table: &LockTable, naive: &Naive, limit: usize, choice: &mut Choice) -> Option<String> {
-    use LockOrder::{Name, Newest, Oldest, Waiters};
+    use LockOrder::{Name, Newest, Oldest, Waiters, Waiting};
     let filter = if choice.of(2) == 0 { choice.filter() } else { LockFilter::default() };
     let text = choice.maybe(&["X", "/", "d/", "nothing"]).unwrap_or_default();
-    let (order, entries) = ([Name, Waiters, Oldest, Newest][choice.of(4)], 1 + choice.of(4));
+    let (order, entries) =
+        ([Name, Waiters, Waiting, Oldest, Newest][choice.of(5)], 1 + choice.of(4));
     let pages = walk(limit, |after| {
         let mut search = LockSearch::new(filter.clone(), text, order, after, limit);
         (0..100_000).find_map(|_| search.step(table, entries)).expect("a search ends")
@@ -165,6 +166,9 @@ fn search(table: &LockTable, naive: &Naive, limit: usize, choice: &mut Choice) -
         match order {
             Name => 0,
             Waiters => -(naive.line(name).len() as i128),
+            Waiting => {
+                naive.line(name).iter().map(|it| i128::from(it.id.0)).min().unwrap_or(i128::MAX)
+            }
             Oldest => tokens.min().unwrap_or(i128::MAX),
             Newest => -tokens.max().unwrap_or(0),
         }

@@ -96,14 +96,8 @@ impl Tls {
         let message = format!(
             "The certificate in {path} {verb} at {end}. Replace the file: the node reloads it."
         );
-        let code = "certificate_expires".into();
-        (value < threshold).then(|| Concern {
-            severity,
-            code,
-            message: message.into(),
-            value,
-            threshold,
-        })
+        (value < threshold)
+            .then(|| Concern::new(severity, "certificate_expires", message, value, threshold))
     }
 }
 

@@ -47,7 +47,7 @@ pub use forwarded::{AnswerForwarded, Forwarded, ForwardedAnswer, Priority};
 pub use keys::ClusterKeys;
 pub use leader::groups::group_of;
 pub use leader::transfer::TransferError;
-pub use metrics::{LogStage, Metrics};
+pub use metrics::{Ending, LogStage, Metrics};
 pub use node::Node;
 pub use runtime::record_clock::{ClockJump, JumpEffect};
 pub use status::{NodeStatus, RaftState};

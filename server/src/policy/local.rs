@@ -78,6 +78,11 @@ fn asked(given: &ArgMatches) -> Result<PolicyInput, Failure> {
     let wrong = |flag: &str, why: String| Failure::Usage(escape(&format!("--{flag}: {why}")));
     let mut request = object(given, "request")?;
     if let (Some(text), Some(fields)) = (args::text(given, "at"), request.as_object_mut()) {
+        // The windows of `hours` are written without seconds.
+        let text = &match text.split_at_checked("2026-12-24T18:00".len()) {
+            Some((minute, zone)) if !zone.starts_with(':') => format!("{minute}:00{zone}"),
+            _ => text.to_owned(),
+        };
         let at = Time::read(text)
             .ok_or_else(|| wrong("at", format!("the time {}", Time::explain(text))))?;
         fields.insert("received_ms".into(), at.0.into());

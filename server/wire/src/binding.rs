@@ -191,6 +191,9 @@ pub struct BindingMatches {
     pub requests: u64,
     /// The held locks that it matches.
     pub locks: u64,
+    /// The waiters that it matches. Once it is enforced, it judges them too.
+    #[serde(default)]
+    pub waiters: u64,
 }
 
 /// What the current revision of a binding has done on the leader, since that node started.

@@ -30,6 +30,9 @@ pub struct DomainSettings<'a> {
     /// It has a flatter latency beside a flood, at the flood's cost.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub strict_latency: bool,
+    /// A long wait is no concern here.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub long_waits: bool,
 }
 
 /// `DELETE /v1/domains?domain=`
@@ -72,6 +75,9 @@ pub struct SetDomainSettings {
     /// gets about an eighth of the log instead of a third.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub strict_latency: bool,
+    /// Long waits are normal here, as those of standby workers. They raise no concern and no alert.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub long_waits: bool,
 }
 
 impl SetDomainSettings {
@@ -84,5 +90,6 @@ impl<'a> Shape<'a> for SetDomainSettings {
         Field::optional("queue_max", Kind::Count),
         Field::optional("share", Kind::Count),
         Field::optional("strict_latency", Kind::Flag),
+        Field::optional("long_waits", Kind::Flag),
     ];
 }

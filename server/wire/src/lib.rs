@@ -100,7 +100,9 @@ pub use metadata::Metadata;
 pub use mode::Mode;
 pub use page::Page;
 pub use parse::{Invalid, Shape, parse};
-pub use performance::{DomainTiming, Percentiles, Performance, Stage, StageTiming, Timing, Window};
+pub use performance::{
+    Change, ChangeKind, DomainTiming, Percentiles, Performance, Stage, StageTiming, Timing, Window,
+};
 pub use policy::{
     PolicyAbout, PolicyHolder, PolicyInput, PolicyLoad, PolicyOperation, PolicyOutcome,
     PolicyRequest, SettingHelp, SettingProblem, SettingValue, Settings, Verdict,
@@ -116,6 +118,6 @@ pub use rehearsal::{
 };
 pub use release::{NotReleased, Release, Released};
 pub use renew::{DrainingGrant, EndedGrant, Renew, Renewed};
-pub use stats::{Attention, Concern, Config, Latency, Setting, Severity, Stats};
+pub use stats::{About, Attention, Concern, Config, Latency, Setting, Severity, Stats};
 pub use time::Time;
 pub use why::{Usage, Why, WhyState, WhyWithWait};

@@ -64,6 +64,9 @@ pub struct LockSummary<'a> {
     pub holders_total: usize,
     /// How many stand in line.
     pub queue_length: usize,
+    /// Since when the oldest of them waits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_since: Option<Time>,
 }
 
 /// Who holds a lock, as anybody may see it: the lease's id is not in it.

@@ -159,11 +159,12 @@ impl Pattern {
 /// Warns of a pattern that is valid, but was probably written for a shell or as a regular expression.
 #[must_use]
 pub fn doubt(pattern: &str) -> Option<String> {
-    let signs = ["{", "[", "?", "|", "(", "\\", "/.*"];
+    let signs = ["{", "[", "?", "|", "(", "\\", "/.*", ","];
     let sign = signs.into_iter().find(|sign| pattern.contains(sign));
     let sign = sign.or(["!", "^", ".*"].into_iter().find(|sign| pattern.starts_with(sign)))?;
     let cure = match sign {
         "!" => "leave resources out with `except`",
+        "," => "give each pattern by itself",
         "{" | "|" | "[" => "make one binding for each name",
         _ => "only `*` and `**` stand for other text",
     };
@@ -177,7 +178,8 @@ mod tests {
 
     #[test]
     fn the_signs_of_other_pattern_languages_are_doubted() {
-        for pattern in ["p/{eu,us}/**", "p/[ab]", "p/?", "p/.*", ".*", "!p/test/**", "^p/*"] {
+        for pattern in ["p/{eu,us}/**", "p/[ab]", "p/?", "p/.*", ".*", "!p/test/**", "^p/*", "a,b"]
+        {
             assert!(doubt(pattern).is_some(), "{pattern}");
         }
         for pattern in ["p/**", "logs/app.*", "hello!", "*/nightly"] {

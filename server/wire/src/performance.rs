@@ -15,7 +15,7 @@ pub struct Performance {
     pub release: Timing,
     /// Renewals and keep-alives that were not refused, from receipt to answer.
     pub renew: Timing,
-    /// The waits of acquires that were queued, from receipt to grant or time-out.
+    /// Whole waits, each when it leaves its queue. A wait in parts counts once.
     pub wait: Timing,
     /// The stages, in the order of a request. They always cover all domains.
     pub stages: Vec<StageTiming>,
@@ -25,6 +25,9 @@ pub struct Performance {
     pub locks: Vec<Option<u64>>,
     /// The most waiters in each step, over all domains; `null` if not known.
     pub waiters: Vec<Option<u64>>,
+    /// The grants that expired in each step.
+    #[serde(default)]
+    pub expired: Vec<u64>,
 }
 
 /// Equal steps of time, oldest first. The last is still running. They reach back at most to
@@ -46,6 +49,37 @@ pub struct Window {
     /// More than 32 domains had requests. Some are counted among the others, wholly or in part.
     #[serde(default)]
     pub domains_capped: bool,
+    /// For each step, how long a node led whose figures are gone. What it served is not counted.
+    /// Absent if nothing is lost.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_ms: Vec<u64>,
+    /// What happened to the cluster in the window, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<Change>,
+}
+
+/// An event that explains a turn in the figures.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "WindowChange")]
+pub struct Change {
+    /// When it happened, to about a second.
+    pub at: Time,
+    /// What happened.
+    pub kind: ChangeKind,
+    /// The id of the node, or the name of the binding.
+    pub name: String,
+}
+
+words! {
+    /// What happened to the cluster.
+    ChangeKind {
+        /// A node started, without its earlier figures.
+        Start = "start",
+        /// A node became the leader.
+        Election = "election",
+        /// A binding was changed or deleted.
+        Binding = "binding",
+    }
 }
 
 impl Window {
@@ -61,17 +95,62 @@ impl Window {
         (0..self.steps as u64).map(|step| Time(self.from.0 + step * self.step_ms))
     }
 
-    /// The rate of `count` events in the whole window.
+    /// The time whose figures are lost.
     #[must_use]
-    pub fn per_second(&self, count: u64) -> f64 {
-        count as f64 * 1e3 / self.to.0.saturating_sub(self.from.0).max(1) as f64
+    pub fn lost_total_ms(&self) -> u64 {
+        self.lost_ms.iter().fold(0, |sum, ms| sum.saturating_add(*ms))
     }
 
-    /// The rate in each step. The last step has none until it has run for a second.
+    /// The nodes whose own counts lack a part of the window: they do not answer, or have started
+    /// in it, well after the first.
+    #[must_use]
+    pub fn partial_nodes(&self) -> Vec<String> {
+        const TOGETHER_MS: u64 = 5_000;
+        let starts = || self.changes.iter().filter(|change| change.kind == ChangeKind::Start);
+        let first = starts().map(|start| start.at).min();
+        let first = first.filter(|_| starts().count() >= self.nodes.len()).unwrap_or(self.from);
+        let late = starts().filter(|start| start.at.0 > first.0 + TOGETHER_MS);
+        let missing = self.missing_nodes.iter().map(u64::to_string);
+        missing.chain(late.map(|start| start.name.clone())).collect()
+    }
+
+    /// Whether no figure of a step is lost.
+    #[must_use]
+    pub fn is_whole(&self, step: usize) -> bool {
+        self.lost_ms.get(step).is_none_or(|ms| *ms == 0)
+    }
+
+    /// The sum of the steps that are whole. Followers count refusals also in the others, so only such
+    /// sums can be compared.
+    pub fn whole_sum(&self, counts: &[u64]) -> u64 {
+        let whole = counts.iter().enumerate().filter(|(step, _)| self.is_whole(*step));
+        whole.fold(0, |sum, (_, count)| sum.saturating_add(*count))
+    }
+
+    /// The rate of `count` served requests in the time that is not lost.
+    #[must_use]
+    pub fn per_second(&self, count: u64) -> f64 {
+        let covered_ms = self.to.0.saturating_sub(self.from.0).saturating_sub(self.lost_total_ms());
+        count as f64 * 1e3 / covered_ms.max(1) as f64
+    }
+
+    /// The mean rate of the steps that are whole, if there is one.
+    #[must_use]
+    pub fn mean(&self, counts: &[u64]) -> Option<f64> {
+        let covered_ms = self.whole_sum(&self.spans().collect::<Vec<_>>());
+        (covered_ms > 0).then(|| self.whole_sum(counts) as f64 * 1e3 / covered_ms as f64)
+    }
+
+    /// The rate in each step that is whole. The last step has none until it has run for a second.
     pub fn rates(&self, counts: impl IntoIterator<Item = u64>) -> Vec<Option<f64>> {
-        let spans = self.times().map(|start| self.to.0.saturating_sub(start.0).min(self.step_ms));
-        let rate = |(ms, count)| (ms >= 1_000).then(|| count as f64 * 1e3 / ms as f64);
-        spans.zip(counts).map(rate).collect()
+        let rate = |(step, (ms, count))| {
+            (ms >= 1_000 && self.is_whole(step)).then(|| count as f64 * 1e3 / ms as f64)
+        };
+        self.spans().zip(counts).enumerate().map(rate).collect()
+    }
+
+    fn spans(&self) -> impl Iterator<Item = u64> {
+        self.times().map(|start| self.to.0.saturating_sub(start.0).min(self.step_ms))
     }
 }
 

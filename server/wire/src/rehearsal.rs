@@ -86,6 +86,10 @@ pub struct Backtested {
     /// How many of those were recorded with parts left out, so that a verdict may differ from a
     /// live one.
     pub redacted: u64,
+    /// How many were recorded under another `count_by` than the binding has now, so that a quota's
+    /// verdict may differ from a live one.
+    #[serde(default)]
+    pub counted_otherwise: u64,
     /// What the binding said at the time, or else a binding of the same policy; `allow` if none
     /// was bound.
     pub before: VerdictCounts,

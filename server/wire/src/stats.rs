@@ -77,6 +77,59 @@ pub struct Concern<'a> {
     pub value: u64,
     /// The bound.
     pub threshold: u64,
+    /// What it is about.
+    #[serde(default, skip_serializing_if = "About::is_nothing")]
+    pub about: About,
+    /// A command that tells more, or mends it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+}
+
+impl<'a> Concern<'a> {
+    /// A concern that names nothing yet.
+    pub fn new(
+        severity: Severity,
+        code: &'a str,
+        message: impl Into<Cow<'a, str>>,
+        value: u64,
+        threshold: u64,
+    ) -> Self {
+        let (code, message) = (code.into(), message.into());
+        Self { severity, code, message, value, threshold, about: About::default(), command: None }
+    }
+
+    /// Adds what it is about.
+    #[must_use]
+    pub fn about(self, about: About) -> Self {
+        Self { about, ..self }
+    }
+
+    /// Adds a command.
+    #[must_use]
+    pub fn see(self, command: impl Into<String>) -> Self {
+        Self { command: Some(command.into()), ..self }
+    }
+}
+
+/// The names in a concern.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct About {
+    /// The node that reports it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node: Option<u64>,
+    /// A lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resource: Option<String>,
+    /// A client.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_id: Option<String>,
+    /// A domain.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub domain: Option<String>,
+    /// A binding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub binding: Option<String>,
 }
 
 /// How bad something is.
@@ -108,4 +161,10 @@ pub struct Setting<'a> {
     /// Where the value came from: `default`, a file, a variable, `flag`, or `cluster` where the
     /// replicated value counts and not this node's own.
     pub origin: Cow<'a, str>,
+}
+
+impl About {
+    fn is_nothing(&self) -> bool {
+        *self == Self::default()
+    }
 }

@@ -14,6 +14,8 @@ export async function scenePages(node) {
   const { earlier } = await node.get(`/v1/bindings/${binding}`);
   /** @type {Record<string, Record<string, string>>} */
   const queries = {
+    search: { q: "ing" },
+    zone: {},
     locks: {},
     lock: { resource: BUSY },
     "force-release": { resource: BUSY, token },

@@ -1,9 +1,9 @@
 // Processes, ports and directories that do not outlive the test.
 
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
@@ -91,4 +91,17 @@ export async function until(what, probe) {
     if (result) return result;
   }
   throw new Error(`gave up waiting until ${what}`);
+}
+
+/** The environment of a node whose syncs a test can delay. */
+export function slowSyncs() {
+  const tools = temporaryDirectory();
+  const [library, delay] = [join(tools, "slow_sync.so"), join(tools, "delay")];
+  const source = join(ROOT, "tests/harness/src/slow_sync.c");
+  execFileSync("cc", ["-shared", "-fPIC", "-o", library, source, "-ldl"]);
+  return {
+    env: { ...process.env, LD_PRELOAD: library, SLOW_SYNC_FILE: delay },
+    /** @param {number} ms */
+    delaySyncs: (ms) => writeFileSync(delay, String(ms)),
+  };
 }

@@ -32,9 +32,10 @@ fn each_ready_policy_in_the_binary_passes_its_cases() {
 fn a_ready_policy_is_bound_rehearsed_and_downloaded_on_a_new_node() {
     let (mut server, dir) = (crate::server(), TempDir::new().expect("a directory"));
     server.client().acquire(&plain("pay/held")).token();
+    let _waiter = server.enqueue(&leasehold_harness::ask("pay/held", "next", 60_000), 1);
     let bound =
         expect_ok(&server, &words("policy bind b --pattern pay/** --policy required-metadata"));
-    assert!(bound.contains("0 recorded requests and 1 held lock."), "{bound}");
+    assert!(bound.contains("0 recorded requests, 1 held lock and 1 waiter."), "{bound}");
     expect_ok(&server, &words("acquire pay/1 --client-id w7"));
     for line in
         ["policy show b", "policy backtest required-metadata --binding b", "policy enforce b"]

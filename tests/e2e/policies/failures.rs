@@ -30,6 +30,8 @@ fn a_failure_is_treated_as_the_binding_says_then_its_caller_is_held_back() {
         assert_eq!(fail("closed").problem(503, "policy_unavailable")["policy"], "hostile");
         assert_eq!(fail("shed").problem(429, "shed")["policy"], "hostile");
         assert_eq!(fail("open").ok()["policies"], judged_by("hostile", 1, "failed_open"));
+        let listed = client.get("/v1/bindings/evil").ok()["activity"]["refused"][0].to_string();
+        assert!(listed.contains("(let through)"), "{listed}");
         assert_eq!(client.get("/metrics").total(FAILURES, &[("kind", kind)]), 3, "{does}");
         client.acquire(&with_ticket(&format!("pay/{does}"))).token();
     }

@@ -54,7 +54,9 @@ fn a_file_is_applied_once_and_deletes_only_with_prune() {
 
     let wider = RULES.replace("except = [\"pay/test/**\"]\n", "").replace("30s", "1m");
     let said = with_file(&wider, &["--prune"], |args| expect_ok(&server, args));
-    for part in ["- except = [\"pay/test/**\"]", "+ settings.max_ttl_ms = 60000", "delete old"] {
+    for part in
+        ["\n  - except = [\"pay/test/**\"]\n", "+ settings.max_ttl_ms = 60000\n", "delete old"]
+    {
         assert!(said.contains(part), "{said}");
     }
     assert_eq!(names(&server), ["jobs.quota", "short"]);

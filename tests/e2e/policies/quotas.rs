@@ -16,6 +16,19 @@ fn job(domain: &str, n: u32) -> Value {
 }
 
 #[test]
+fn a_back_test_says_that_locks_were_counted_otherwise() {
+    let server = crate::server();
+    let mut client = server.client();
+    for (n, count_by) in [(0, "service"), (1, "pattern")] {
+        quota(&mut client, count_by);
+        client.acquire(&job("a", n)).token();
+    }
+    let path = "/v1/policies/client-quota/versions/1/backtest";
+    let tested = client.post(path, &json!({"binding": "quota"})).ok();
+    assert_eq!([&tested["recorded"], &tested["counted_otherwise"]], [2, 1]);
+}
+
+#[test]
 fn jobs_with_ids_of_their_own_do_not_pass_a_quota() {
     for (count_by, granted) in
         [("service", 11), ("client", 11), ("principal", 2), ("domain", 5), ("pattern", 2)]

@@ -117,12 +117,7 @@ pub(super) async fn sign_in(cx: &Context<'_>) -> Reply {
     if cx.attempt(sign_in).await.is_none() {
         return cx.page(SignIn { cx, next: cx.value("next").to_owned() });
     }
-    // Only a page of ours can follow.
-    let (name, query) = cx.value("next").split_once('?').unwrap_or_default();
-    let page = super::find(name).map_or("", |route| route.name);
-    let pairs = crate::input::decode(query.as_bytes()).unwrap_or_default();
-    let next = if page.starts_with("sign-") { link("") } else { Link { pairs, ..link(page) } };
-    Ok(with_cookie(cx, Response::redirect(next)))
+    Ok(with_cookie(cx, Response::redirect(super::next_page(cx))))
 }
 
 #[derive(Template)]

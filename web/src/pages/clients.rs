@@ -14,7 +14,10 @@ struct Clients<'a> {
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
-    cx.page(Clients { cx, clients: cx.get("/v1/clients").pass(&["client_id"]).list().await })
+    cx.page(Clients {
+        cx,
+        clients: cx.get("/v1/clients").pass(&["client_id", "search"]).list().await,
+    })
 }
 
 #[derive(Template)]

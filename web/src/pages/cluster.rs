@@ -1,5 +1,6 @@
 //! The cluster: its quorum in words, and each node.
 
+use super::concerns::Concern;
 use super::prelude::*;
 use wire::{ClusterStatus, NodeRole, NodeStatus};
 
@@ -48,6 +49,8 @@ struct Page<'a> {
     cx: &'a Context<'a>,
     cluster: ClusterStatus<'a>,
     quorum: Quorum,
+    /// Those that lead here.
+    concerns: Vec<Concern>,
 }
 
 impl Page<'_> {
@@ -85,8 +88,12 @@ pub(super) fn warnings(cluster: &ClusterStatus<'_>) -> Vec<String> {
 }
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
-    let cluster = cx.get("/v1/cluster").send().await?;
-    cx.page(Page { cx, quorum: Quorum::of(&cluster, |node| node.voter), cluster })
+    let (cluster, attention) = join!(cx.get("/v1/cluster").send(), cx.get("/v1/attention").send());
+    let cluster = cluster?;
+    let mut concerns =
+        attention.map(|it| Concern::all(cx, &it, Some(&cluster))).unwrap_or_default();
+    concerns.retain(|concern| concern.links.iter().any(|(_, to)| to.page == cx.name));
+    cx.page(Page { cx, concerns, quorum: Quorum::of(&cluster, |node| node.voter), cluster })
 }
 
 #[cfg(test)]

@@ -50,7 +50,8 @@ impl Change<'_> {
             "seen" => now.domain.version.to_string(),
             "queue_max" => number(now.domain.queue_max),
             "share" => number(now.share),
-            _ if now.strict_latency => "strict".to_owned(),
+            "latency" if now.strict_latency => "strict".to_owned(),
+            "waits" if now.long_waits => "long".to_owned(),
             _ => String::new(),
         }
     }
@@ -63,19 +64,14 @@ impl Change<'_> {
 
 pub(super) async fn set(cx: &Context<'_>) -> Reply {
     let save = async {
-        let strict_latency = match cx.value("latency") {
-            "" => false,
-            "strict" => true,
-            other => {
-                return Err(Failure::invalid(
-                    "latency",
-                    format!("There is no latency `{other:.64}`."),
-                ));
-            }
+        let is = |key, word| match cx.value(key) {
+            "" => Ok(false),
+            other if other == word => Ok(true),
+            other => Err(Failure::invalid(key, format!("There is no {key} `{other:.64}`."))),
         };
+        let (strict_latency, long_waits) = (is("latency", "strict")?, is("waits", "long")?);
         let (queue_max, share) = (cx.number("queue_max")?, cx.number("share")?);
-        let body =
-            json!({"queue_max": queue_max, "share": share, "strict_latency": strict_latency});
+        let body = json!({"queue_max": queue_max, "share": share, "strict_latency": strict_latency, "long_waits": long_waits.then_some(true)});
         change(cx, cx.put("/v1/domains").json(body)).await
     };
     match cx.attempt(save).await {

@@ -1,6 +1,8 @@
 //! The leader's gate over time, for the Shedding page.
 
-use crate::chart::{Chart, Kind, Series, Unit};
+use crate::chart::{Chart, Kind, Series};
+use crate::format::Unit;
+use crate::zone::Zone;
 use leasehold_wire::{Gate, GatePoint, GateState, Time};
 
 /// Steps in a row in which the gate was not normal, in the same way.
@@ -32,14 +34,14 @@ pub(super) fn spells(gate: &Gate) -> Vec<Spell<'_>> {
     spells.rev().take(10).collect()
 }
 
-pub(super) fn charts(gate: &Gate) -> String {
+pub(super) fn charts(gate: &Gate, zone: &Zone) -> String {
     let series = |name: &str, pick: fn(&GatePoint) -> f64| Series {
         name: name.to_owned(),
         values: gate.points.iter().map(|point| point.as_ref().map(pick)).collect(),
     };
     let chart = |id, title, note, series| {
         let (kind, unit, window) = (Kind::Lines, Unit::Plain, &gate.window);
-        Chart { id, title, note, kind, unit, window, series, empty: "No figures yet" }.draw()
+        Chart { id, title, note, kind, unit, window, zone, series, empty: "No figures yet" }.draw()
     };
     let seats =
         vec![series("Limit", |it| it.limit as f64), series("In flight", |it| it.in_flight as f64)];

@@ -9,9 +9,6 @@ pub(super) trait Grant {
     fn outcome(&self) -> (&'static str, &'static str);
 
     fn held_ms(&self, now: &Time) -> u64;
-
-    /// The start and width of its bar, in percent of the time that `all` span.
-    fn bar(&self, all: &[GrantRecord<'_>], now: &Time) -> (f64, f64);
 }
 
 impl Grant for GrantRecord<'_> {
@@ -30,15 +27,6 @@ impl Grant for GrantRecord<'_> {
 
     fn held_ms(&self, now: &Time) -> u64 {
         self.ended_at.unwrap_or(*now).0.saturating_sub(self.granted_at.0)
-    }
-
-    fn bar(&self, all: &[GrantRecord<'_>], now: &Time) -> (f64, f64) {
-        const WIDTH_MIN: f64 = 1.0;
-        let from = all.iter().map(|grant| grant.granted_at).min().unwrap_or(*now);
-        let to = all.iter().map(|grant| grant.ended_at.unwrap_or(*now)).max().unwrap_or(*now);
-        let scale = (100.0 - WIDTH_MIN) / to.0.saturating_sub(from.0).max(1) as f64;
-        let start = self.granted_at.0.saturating_sub(from.0) as f64 * scale;
-        (start, (self.held_ms(now) as f64 * scale).max(WIDTH_MIN))
     }
 }
 

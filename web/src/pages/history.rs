@@ -6,86 +6,132 @@ use super::prelude::*;
 use crate::call::Call;
 use crate::csv::ROWS_MAX;
 use crate::message::Response;
+use crate::zone::Zone;
 use wire::{EndedHow, GrantRecord, Page, Time};
 
 const NAMES: &[&str] = &["resource", "client_id"];
-/// The API has no search by period, so the page looks through this many of the newest grants.
-const NEARBY_SEARCHED: usize = 200;
+/// People mean a minute by `03:12`, and many grants last less than that.
 const NEARBY_MS: u64 = 60_000;
+const NEARBY_READ: usize = 1_000;
+const NEARBY_SHOWN: usize = 50;
 
 #[derive(Template)]
 #[template(path = "locks/history.html")]
 struct History<'a> {
     cx: &'a Context<'a>,
+    /// The instant that was asked about. A period has none.
     at: Option<Time>,
     token: Option<u64>,
     grants: Block<List<GrantRecord<'a>>>,
     nearby: Option<Block<Page<'a, GrantRecord<'a>>>>,
     /// False if the names match no grant of any time.
     known: bool,
+    /// Whether the history has no grant as old as the time or period.
+    too_early: bool,
 }
 
 pub(super) async fn list(cx: &Context<'_>) -> Reply {
-    let at = read_at(cx).unwrap_or_default();
-    // Pins the time, so that a live page and a shared link keep their meaning.
-    if let Some(pinned) = at.map(instant::write).filter(|pinned| pinned != cx.value("at")) {
-        return Ok(Response::redirect(cx.here().with("at", pinned)));
+    let [from, until] = ["at", "until"].map(|key| read_time(cx, key).unwrap_or_default());
+    // Pins the times, so that a live page and a shared link keep their meaning.
+    for (key, time) in [("at", from), ("until", until)] {
+        if let Some(pinned) = time.map(|it| cx.zone.pinned(it)).filter(|it| it != cx.value(key)) {
+            return Ok(Response::redirect(cx.here().with(key, pinned)));
+        }
     }
     let token = cx.number("token").unwrap_or_default();
+    let at = from.filter(|_| token.is_some() || !cx.has_any(&["until", "how"]));
     let grants = async { search(cx)?.list().await }.await;
-    let mut page = History { cx, at, token, grants, nearby: None, known: true };
-    if let Some(at) = at.filter(|_| token.is_none() && page.grants.is_ok() && cx.has_any(NAMES)) {
-        let call = cx.get("/v1/grants").pass(NAMES).query("limit", NEARBY_SEARCHED);
-        let newest: Block<Page<'_, _>> = call.send().await;
-        page.known = !newest.as_ref().is_ok_and(|newest| newest.items.is_empty());
-        page.nearby = Some(newest.map(|newest| keep_nearby(newest, at)));
+    let mut page = History { cx, at, token, grants, nearby: None, known: true, too_early: false };
+    let (Some(end), None, Ok(found)) = (at.or(until), token, &page.grants) else {
+        return cx.page(page);
+    };
+    let named = cx.get("/v1/grants").pass(NAMES);
+    if found.items.is_empty() {
+        let (earlier, any) =
+            join!(finds_none(cx.get("/v1/grants").query("to", end)), finds_none(named.clone()));
+        (page.too_early, page.known) = (earlier, !any);
+    }
+    let Some(at) = at else { return cx.page(page) };
+    if cx.has_any(NAMES) {
+        let minute = named.query("from", at).query("to", Time(at.0 + NEARBY_MS - 1));
+        let minute: Block<Page<'_, GrantRecord<'_>>> =
+            minute.query("limit", NEARBY_READ).send().await;
+        page.nearby = Some(minute.map(|mut minute| {
+            minute.items.retain(|grant| grant.granted_at > at);
+            minute.items.sort_by_key(|grant| grant.token);
+            minute
+        }));
     }
     cx.page(page)
 }
 
-fn read_at(cx: &Context<'_>) -> Block<Option<Time>> {
-    let text = cx.value("at");
-    let fault = match instant::read(text, cx.now) {
-        Some(at) if at > cx.now => format!("is in the future. It is {} UTC", format::time(cx.now)),
+async fn finds_none(call: Call<'_>) -> bool {
+    let page: Block<Page<'_, GrantRecord<'_>>> = call.query("limit", 1).send().await;
+    page.is_ok_and(|page| page.items.is_empty() && page.next_cursor.is_none())
+}
+
+fn read_time(cx: &Context<'_>, key: &str) -> Block<Option<Time>> {
+    let text = cx.value(key);
+    // A clock time ends a period at its first occurrence after the start.
+    let is_clock = key == "until" && text.chars().all(|c| c.is_ascii_digit() || ":.".contains(c));
+    let start = instant::read(cx.value("at"), cx.now, &cx.zone).filter(|_| is_clock);
+    let latest = start.map_or(cx.now, |start| Time(start.0 + instant::DAY_MS - 1));
+    let fault = match instant::read(text, latest, &cx.zone) {
+        Some(at) if at > cx.now && key == "at" => {
+            format!("is in the future. It is {} {}", format::time(cx.zone.local(cx.now)), cx.zone)
+        }
+        None if instant::read(text, cx.now, &Zone::UTC).is_some() => {
+            format!(
+                "occurs twice or never in {}, as the clocks change. Add an offset, like `+01:00`",
+                cx.zone
+            )
+        }
         None if !text.is_empty() => {
-            "is not a time. Try `03:12`, `2026-05-04 03:12:07 +01:00` or `10 min ago`".to_owned()
+            "is not one time. Try `03:12`, `2026-05-04 03:12:07 +01:00` or `10 min ago`".to_owned()
         }
         at => return Ok(at),
     };
-    Err(Failure::invalid("at", format!("`{text:.64}` {fault}.")))
+    Err(Failure::invalid(key, format!("`{text:.64}` {fault}.")))
 }
 
 /// A token names one grant. The page compares its resource and client, to say whose it was.
 fn search<'a>(cx: &'a Context<'_>) -> Block<Call<'a>> {
-    let call = cx.get("/v1/grants").query("at", cell(read_at(cx)?));
+    let (call, at, until) = (cx.get("/v1/grants"), read_time(cx, "at")?, read_time(cx, "until")?);
     Ok(match cx.number("token")? {
-        Some(token) => call.query("token", token),
-        None => call.pass(NAMES),
+        Some(_) if until.is_some() => {
+            return Err(Failure::invalid(
+                "until",
+                "A token is checked at one time. Leave Until empty.",
+            ));
+        }
+        Some(token) => call.query("at", cell(at)).query("token", token),
+        None if at.zip(until).is_some_and(|(at, until)| until < at) => {
+            return Err(Failure::invalid("until", "The period ends before it begins."));
+        }
+        None if cx.has_any(&["until", "how"]) => {
+            call.query("from", cell(at)).query("to", cell(until)).pass(&["how"]).pass(NAMES)
+        }
+        None => call.query("at", cell(at)).pass(NAMES),
     })
 }
 
-/// People mean a minute by `03:12`, and many grants last less than that. The cursor stays only if
-/// older grants may be missing.
-fn keep_nearby<'a>(mut page: Page<'a, GrantRecord<'a>>, at: Time) -> Page<'a, GrantRecord<'a>> {
-    if page.items.last().is_some_and(|oldest| oldest.ended_at.is_some_and(|end| end <= at)) {
-        page.next_cursor = None;
-    }
-    page.items.retain(|grant| grant.granted_at > at && grant.granted_at.0 < at.0 + NEARBY_MS);
-    page.items.sort_by_key(|grant| grant.token);
-    page
-}
-
-fn times(grant: &GrantRecord<'_>) -> impl Iterator<Item = (&'static str, String)> {
+fn times(grant: &GrantRecord<'_>) -> impl Iterator<Item = (&'static str, Time)> {
     let times = [
         ("Requested", Some(grant.asked_at)),
         ("Granted", Some(grant.granted_at)),
         ("Last renewed", grant.renewed_at),
         ("Ended", grant.ended_at),
     ];
-    times.into_iter().filter_map(|(label, time)| Some((label, instant::write(time?))))
+    times.into_iter().filter_map(|(label, time)| Some((label, time?)))
 }
 
 impl History<'_> {
+    /// The list of all grants in the minute after `at`.
+    fn minute(&self) -> Link {
+        let end = self.at.map(|at| self.cx.zone.pinned(Time(at.0 + NEARBY_MS - 1)));
+        self.cx.here().with("until", end.unwrap_or_default())
+    }
+
     /// The verdict on a token, its tone, and the reason.
     fn verdict(&self, grant: &GrantRecord<'_>) -> (&'static str, &'static str, &'static str) {
         let differs = |key, name: &str| !["", name].contains(&self.cx.value(key));

@@ -1,13 +1,13 @@
-//! Times in the past, as people type them. Without a zone they are UTC, as on every page.
+//! Times in the past, as people type them. Without a zone they are in the reader's, as on every page.
 
-use crate::format;
+use crate::zone::Zone;
 use leasehold_wire::Time;
 
-const DAY_MS: u64 = 86_400_000;
+pub(super) const DAY_MS: u64 = 86_400_000;
 
 /// Reads `03:12`, `yesterday 3:12 pm`, `2026-05-04 03:12:07.5 +01:00`, `10 min ago`, `now` and
-/// Unix time. Forms with two meanings, such as `04/05` or `03:12 CST`, are refused.
-pub(super) fn read(text: &str, now: Time) -> Option<Time> {
+/// Unix time. Forms with two meanings are refused: `04/05`, `03:12 CST`, and an hour that is repeated.
+pub(super) fn read(text: &str, now: Time, zone: &Zone) -> Option<Time> {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ").to_ascii_uppercase();
     if let Some(age) = text.strip_suffix("AGO") {
         return now.0.checked_sub(read_age(age)?).map(Time);
@@ -20,41 +20,40 @@ pub(super) fn read(text: &str, now: Time) -> Option<Time> {
     }
     if text.get(4..5) == Some("-") && text.get(7..8) == Some("-") {
         let (date, clock) = text.split_at_checked(10)?;
-        let (clock, zone) = read_clock(clock.strip_prefix(['T', ' '])?)?;
-        return Time::read(&format!("{date} {clock}{zone}"));
+        let (clock, zone) = read_clock(clock.strip_prefix(['T', ' '])?, zone)?;
+        return zone.instant(Time::read(&format!("{date} {clock}Z"))?);
     }
     let (days_back, clock) = match text.split_once(' ') {
         Some(("TODAY", clock)) => (Some(0), clock),
         Some(("YESTERDAY", clock)) => (Some(1), clock),
         _ => (None, &*text),
     };
-    let (clock, zone) = read_clock(clock)?;
-    // Any date gives the time of day, and a midnight in the zone.
-    let midnight = Time::read(&format!("2000-01-01 00:00:00{zone}"))?.0;
-    let of_day = Time::read(&format!("2000-01-01 {clock}{zone}"))?.0.checked_sub(midnight)?;
-    let today = now.0 - now.0.checked_sub(midnight)? % DAY_MS + of_day;
-    Some(Time(today - days_back.unwrap_or((today > now.0).into()) * DAY_MS))
+    let (clock, zone) = read_clock(clock, zone)?;
+    let now = zone.local(now).0;
+    let today = now - now % DAY_MS + Time::read(&format!("1970-01-01 {clock}Z"))?.0;
+    zone.instant(Time(today.checked_sub(days_back.unwrap_or((today > now).into()) * DAY_MS)?))
 }
 
-/// With milliseconds: a time cut to the second may lie before the grant that it dates.
-pub(super) fn write(at: Time) -> String {
-    format!("{}.{:03}", format::time(at), at.0 % 1_000)
-}
-
-/// Returns `HH:MM:SS` and the zone, for [`Time::read`] to check.
-fn read_clock(text: &str) -> Option<(String, &str)> {
+/// Returns `HH:MM:SS`, for [`Time::read`] to check, and the zone.
+fn read_clock(text: &str, own: &Zone) -> Option<(String, Zone)> {
     let (clock, rest) = split_while(text, |c| c.is_ascii_digit() || ":.,".contains(c));
     let (hour, minutes) = clock.split_once(':').unwrap_or((clock, "00"));
-    let (hour, zone) = match (hour.parse::<u8>().ok()?, rest.split_at_checked(2)) {
+    let (hour, zone) = match (
+        hour.parse::<u8>().ok()?,
+        rest.split_at_checked(2).filter(|_| !rest.starts_with("AMERICA")),
+    ) {
         (hour @ 1..=12, Some(("AM", zone))) => (hour % 12, zone),
         (hour @ 1..=12, Some(("PM", zone))) => (hour % 12 + 12, zone),
         (hour, _) if clock.contains(':') => (hour, rest),
         _ => return None,
     };
     let zone = match zone.trim() {
-        "" | "Z" | "UTC" | "GMT" => "Z",
-        offset if offset.starts_with(['+', '-']) => offset,
-        _ => return None,
+        "" => own.clone(),
+        offset if offset.starts_with(['+', '-']) => {
+            let midnight = |zone| Some(Time::read(&format!("2000-01-01 00:00:00{zone}"))?.0);
+            Zone::fixed(midnight("Z")?.checked_signed_diff(midnight(offset)?)?)?
+        }
+        name => Zone::named(name)?,
     };
     let seconds = if minutes.contains(':') { "" } else { ":00" };
     Some((format!("{hour:02}:{minutes}{seconds}"), zone))
@@ -90,8 +89,30 @@ fn split_while(text: &str, keep: fn(char) -> bool) -> (&str, &str) {
 mod tests {
     use super::*;
 
+    fn read_in(zone: &Zone, text: &str) -> Option<Time> {
+        read(text, Time::parse("2026-05-04T10:00:00.000Z").expect("a time"), zone)
+    }
+
     fn pinned(text: &str) -> Option<String> {
-        read(text, Time::parse("2026-05-04T10:00:00.000Z").expect("a time")).map(write)
+        read_in(&Zone::UTC, text).map(|at| Zone::UTC.exact(at))
+    }
+
+    #[test]
+    fn a_time_is_in_the_readers_zone_and_is_pinned_for_every_reader() {
+        let zone = Zone::named("america/new york").expect("a zone");
+        for (text, expected) in [
+            ("01:36", Some("2026-05-04 01:36:00.000 -04:00")),
+            ("06:01", Some("2026-05-03 06:01:00.000 -04:00")),
+            ("2026-01-05 1:36 am", Some("2026-01-05 01:36:00.000 -05:00")),
+            ("9:00 UTC", Some("2026-05-04 05:00:00.000 -04:00")),
+            ("2025-11-02 01:30", None),
+            ("2026-03-08 02:30", None),
+            ("2025-11-02 01:30 -05:00", Some("2025-11-02 01:30:00.000 -05:00")),
+        ] {
+            let at = read_in(&zone, text);
+            assert_eq!(at.map(|at| zone.pinned(at)).as_deref(), expected, "{text}");
+            assert_eq!(expected.and_then(|text| read_in(&Zone::UTC, text)), at);
+        }
     }
 
     #[test]
@@ -106,6 +127,7 @@ mod tests {
             ("12am", "2026-05-04 00:00:00.000"),
             ("12:30 PM", "2026-05-03 12:30:00.000"),
             ("11:30 +02:00", "2026-05-04 09:30:00.000"),
+            ("01:36 America/New_York", "2026-05-04 05:36:00.000"),
             ("3:12-05", "2026-05-04 08:12:00.000"),
             ("today 22:00 -11:00", "2026-05-04 09:00:00.000"),
             ("2026-02-28 3:12", "2026-02-28 03:12:00.000"),
@@ -122,7 +144,7 @@ mod tests {
 
     #[test]
     fn refuses_what_it_would_have_to_guess() {
-        let texts = "|3|0312|24:00|3:1|13:00 pm|03:12 07|03:12 CST|03:12:0001|04/05/2026 03:12\
+        let texts = "|3|0312|24:00|3:1|13:00 pm|03:12 07|03:12 CST|03:12 EST|03:12:0001|04/05/2026 03:12\
             |2026-05-04|2026-02-30 03:12|2026-05-0é|yesterday|ago|5 ms ago|99999999999999999 d ago";
         for text in texts.split('|') {
             assert_eq!(pinned(text), None, "{text}");

@@ -2,11 +2,14 @@
 
 use super::grants::Grant;
 use super::prelude::*;
-use super::shedding;
+use super::timeline::Timeline;
+use super::{policies, shedding};
 
 /// The history has the rest.
 const TIMELINE_ROWS: usize = 20;
 const HOLDERS_SHOWN: usize = 50;
+/// So many contended locks of the holder are searched for its waits.
+const WAITS_SEARCHED: usize = 20;
 
 #[derive(Template)]
 #[template(path = "locks/lock.html")]
@@ -22,15 +25,19 @@ struct Lock<'a> {
     prediction_ms: Option<(u64, u64)>,
     timeline: Block<wire::Page<'a, wire::GrantRecord<'a>>>,
     refusals: Block<Vec<wire::Refusal>>,
+    bindings: Block<Vec<wire::Binding>>,
+    /// The locks that its only holder waits for.
+    holder_waits: Vec<wire::LockSummary<'a>>,
 }
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let resource = cx.required("resource")?;
     let get = |path| cx.get(path).query("resource", resource);
-    let (lock, timeline, refusals) = join!(
+    let (lock, timeline, refusals, bindings) = join!(
         get("/v1/lock").send::<wire::LockWithWait<'_>>(),
         get("/v1/grants").query("limit", TIMELINE_ROWS).send(),
         shedding::recent(cx, None),
+        policies::covering(cx, resource),
     );
     let prediction_ms =
         lock.as_ref().ok().and_then(|it| it.predicted_wait_ms.zip(it.typical_hold_ms));
@@ -48,7 +55,34 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
     };
     let wait_left_ms = why.as_ref().and_then(|why| why.as_ref().ok()?.predicted_wait_ms);
     let why = why.map(|why| why.map(|it| it.why));
-    cx.page(Lock { cx, resource, lock, why, wait_left_ms, prediction_ms, timeline, refusals })
+    let holder_waits = match lock.as_ref().map(|lock| lock.holders.as_slice()) {
+        Ok([holder]) => waits_of(cx, &holder.client_id).await,
+        _ => Vec::new(),
+    };
+    cx.page(Lock {
+        cx,
+        resource,
+        lock,
+        why,
+        wait_left_ms,
+        prediction_ms,
+        timeline,
+        refusals,
+        bindings,
+        holder_waits,
+    })
+}
+
+async fn waits_of<'a>(cx: &Context<'_>, client: &str) -> Vec<wire::LockSummary<'a>> {
+    let call = cx.get("/v1/locks").query("client_id", client).query("state", "contended");
+    let page: Block<wire::Page<'_, wire::LockSummary<'_>>> =
+        call.query("limit", WAITS_SEARCHED).send().await;
+    let mut locks = page.map(|page| page.items).unwrap_or_default();
+    locks.retain(|it| {
+        it.holders_total == it.holders.len()
+            && it.holders.iter().all(|holder| holder.client_id != client)
+    });
+    locks
 }
 
 /// The earlier tickets of the same client. Tickets have no public id, and a position changes.

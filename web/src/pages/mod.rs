@@ -5,6 +5,7 @@ mod api;
 mod audit;
 mod clients;
 mod cluster;
+mod concerns;
 mod domains;
 mod gate;
 mod grants;
@@ -17,7 +18,10 @@ mod members;
 mod overview;
 mod performance;
 mod policies;
+mod search;
 mod shedding;
+mod timeline;
+mod zone;
 
 /// What pages import.
 mod prelude {
@@ -36,6 +40,7 @@ mod prelude {
 use crate::call::Client;
 use crate::input::Input;
 use crate::message::{Api, Request, Response};
+use crate::zone::Zone;
 use futures_util::future::LocalBoxFuture;
 use prelude::*;
 use std::cell::OnceCell;
@@ -46,7 +51,7 @@ pub(crate) enum Kind {
     View,
     /// GET shows a form, and POST acts.
     Form,
-    /// Changes only with the release.
+    /// Does not refresh itself.
     Fixed,
     Export,
 }
@@ -95,6 +100,8 @@ macro_rules! routes {
 
 pub(crate) static ROUTES: &[Route] = routes! {
     ""                  View   Viewer   overview    overview::page;
+    "search"            Fixed  Viewer   search      search::page;
+    "zone"              Form   Viewer   zone        zone::page;
     "locks"             View   Viewer   locks       locks::list;
     "locks.csv"         Export Viewer   locks       locks::export;
     "lock"              View   Viewer   locks       lock::page;
@@ -147,6 +154,14 @@ fn find(name: &str) -> Option<&'static Route> {
     ROUTES.iter().find(|route| route.name == name)
 }
 
+/// The page in the field `next`. Only a page of ours can follow.
+fn next_page(cx: &Context<'_>) -> Link {
+    let (name, query) = cx.value("next").split_once('?').unwrap_or_default();
+    let page = find(name).map_or("", |route| route.name);
+    let pairs = crate::input::decode(query.as_bytes()).unwrap_or_default();
+    if page.starts_with("sign-") { link("") } else { Link { pairs, ..link(page) } }
+}
+
 fn context<'a>(
     request: &'a Request,
     client: Client<'a>,
@@ -159,7 +174,9 @@ fn context<'a>(
         name: route.map_or("", |route| route.name),
         section: route.map_or("", |route| route.section),
         cluster_name,
+        other_nodes: Vec::new(),
         now,
+        zone: Zone::of(request),
         stats,
         who,
         client,
@@ -197,6 +214,9 @@ pub(crate) async fn serve(request: &Request, api: &dyn Api) -> Response {
     if cx.is_signed_out() && name != "sign-in" {
         cx.live = false;
         return access::ask_to_sign_in(&cx).unwrap_or_else(|failure| error_page(&cx, failure));
+    }
+    if cx.may("cluster") {
+        cx.other_nodes = api.other_nodes();
     }
     let route = find(name);
     let kind = route.map(|route| route.kind);

@@ -1,8 +1,11 @@
 //! The overview: whether the service is healthy now, and where to look next.
 
 use super::cluster::{Quorum, warnings};
+use super::concerns::Concern;
 use super::prelude::*;
-use crate::chart::{Unit, sparkline};
+use super::shedding;
+use crate::chart::sparkline;
+use crate::format::Unit;
 use wire::{ClusterStatus, Percentiles, Performance, RefusalKind, Refusals, Severity};
 
 /// The most locks that the page lists.
@@ -24,7 +27,7 @@ struct Overview<'a> {
 struct Health {
     tone: &'static str,
     title: &'static str,
-    concerns: Vec<String>,
+    concerns: Vec<Concern>,
 }
 
 struct Tile {
@@ -51,7 +54,7 @@ async fn contended<'a>(cx: &Context<'_>) -> Block<wire::Page<'a, wire::LockSumma
     let by_name: wire::Page<'_, _> = call.clone().send().await?;
     // Sorting reads every contended lock. A leader that cannot sort gives no total.
     match by_name.total {
-        Some(2..=SORTED_MAX) => call.query("sort", "waiters").send().await,
+        Some(2..=SORTED_MAX) => call.query("sort", "waiting").send().await.or(Ok(by_name)),
         _ => Ok(by_name),
     }
 }
@@ -59,21 +62,19 @@ async fn contended<'a>(cx: &Context<'_>) -> Block<wire::Page<'a, wire::LockSumma
 impl Overview<'_> {
     /// Says "Healthy" only if every source answered and none has a concern.
     fn health(&self) -> Health {
-        let items = self.attention.iter().flat_map(|attention| &attention.items);
-        let critical = items.clone().any(|item| item.severity == Severity::Critical);
-        let of_nodes: Vec<_> = self.cluster.iter().flat_map(warnings).collect();
-        // The title and the cluster's warnings say these better: they name the nodes.
+        let mut items = self.attention.iter().flat_map(|attention| &attention.items);
+        let critical = items.any(|item| item.severity == Severity::Critical);
         let leaderless = self.cluster.as_ref().is_ok_and(|cluster| cluster.leader.is_none());
-        let items = items.filter(|item| item.code != "no_leader" || !leaderless);
-        let items = items.filter(|item| !item.code.starts_with("members_") || of_nodes.is_empty());
-        let mut concerns: Vec<_> = items.map(|item| item.message.to_string()).collect();
-        concerns.extend(of_nodes);
+        let all = |attention| Concern::all(self.cx, attention, self.cluster.as_ref().ok());
+        let mut concerns = self.attention.as_ref().map(all).unwrap_or_default();
+        let plain = |text| Concern::of_cluster(self.cx, text);
+        concerns.extend(self.cluster.iter().flat_map(warnings).map(plain));
         let mut unread =
             [self.attention.as_ref().err(), self.cluster.as_ref().err()].into_iter().flatten();
         let unread = unread.find(|failure| failure.code != wire::Code::Forbidden);
-        concerns.extend(unread.map(Failure::sentence));
+        concerns.extend(unread.map(Failure::sentence).map(plain));
         if self.cx.is_stale() {
-            concerns.push("No leader answers, so this page may be out of date.".to_owned());
+            concerns.push(plain("No leader answers, so this page may be out of date.".to_owned()));
         }
         let (tone, title) = if leaderless {
             ("bad", "No leader")
@@ -94,7 +95,7 @@ impl Overview<'_> {
         Quorum::of(cluster, |node| node.voter).words()
     }
 
-    fn tiles(&self) -> [Tile; 6] {
+    fn tiles(&self) -> [Tile; 7] {
         let stats = self.cx.stats.as_ref().ok();
         let figures = self.performance.as_ref().ok();
         let tile = |label, href, value, trend: Option<Vec<_>>| Tile {
@@ -112,18 +113,30 @@ impl Overview<'_> {
             tile(label, "performance", value, figures.map(|it| acquire_times(it, pick)))
         };
         let rate = |label, href, counts: Option<(&wire::Window, Vec<u64>)>| {
-            let mean = counts.as_ref().map(|(window, steps)| window.per_second(steps.iter().sum()));
+            let mean = counts.as_ref().and_then(|(window, steps)| window.mean(steps));
             let trend = counts.map(|(window, steps)| window.rates(steps));
             tile(label, href, mean.map(|mean| Unit::PerSecond.show(mean)), trend)
         };
         let acquires = figures
             .map(|it| (&it.window, it.acquire.points.iter().map(|step| step.count).collect()));
-        let shed = self.refusals.as_ref().ok().map(|it| (&it.window, shed_counts(it)));
+        let shed = self
+            .refusals
+            .as_ref()
+            .ok()
+            .map(|it| (&it.window, shedding::points(it, |it| it.kind == RefusalKind::Shed)));
+        let expired = figures.map(|it| {
+            let at_least = if it.window.lost_total_ms() > 0 { "≥ " } else { "" };
+            (
+                at_least.to_owned() + &format::number(it.expired.iter().sum()),
+                it.window.rates(it.expired.clone()),
+            )
+        });
+        let (expired, expiries) = expired.unzip();
         [
             gauge("Locks", "locks", stats.map(|it| it.locks), figures.map(|it| &it.locks)),
             gauge(
                 "Waiters",
-                "locks?state=contended&sort=waiters",
+                "locks?state=contended&sort=waiting",
                 stats.map(|it| it.waiters),
                 figures.map(|it| &it.waiters),
             ),
@@ -131,16 +144,11 @@ impl Overview<'_> {
             latency("Acquire P50", |step| step.p50_us),
             latency("Acquire P99", |step| step.p99_us),
             rate("Shed", "shedding", shed),
+            tile("Expired", "history?how=expired", expired, expiries),
         ]
     }
 }
 
 fn acquire_times(figures: &Performance, pick: fn(&Percentiles) -> Option<u64>) -> Vec<Option<f64>> {
     figures.acquire.points.iter().map(|step| Some(pick(step)? as f64)).collect()
-}
-
-fn shed_counts(refusals: &Refusals) -> Vec<u64> {
-    let shed = refusals.reasons.iter().filter(|reason| reason.kind == RefusalKind::Shed);
-    let sum = |step| shed.clone().filter_map(|reason| reason.points.get(step)).sum();
-    (0..refusals.window.steps).map(sum).collect()
 }

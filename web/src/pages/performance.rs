@@ -1,7 +1,8 @@
 //! What is slow: latency by operation, stage and domain.
 
 use super::prelude::*;
-use crate::chart::{Chart, Kind, Series, Unit};
+use crate::chart::{Chart, Kind, Series};
+use crate::format::Unit;
 use wire::{Percentiles, Performance, Stage, Window};
 
 #[derive(Template)]
@@ -33,7 +34,7 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
         ("acquire", "Acquire", "Time to grant, excluding the queue", &figures.acquire),
         ("renew", "Renew", "Renewals and keep-alives", &figures.renew),
         ("release", "Release", "From receipt to answer", &figures.release),
-        ("wait", "Wait", "Queued behind another holder", &figures.wait),
+        ("wait", "Wait", "A whole wait in the queue", &figures.wait),
     ];
     let operations = operations.map(|(key, name, meaning, timing)| Row {
         key,
@@ -68,16 +69,23 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
 }
 
 /// The chart of P50, P99 and P99.9.
-pub(super) fn latency(title: &str, window: &Window, points: &[Percentiles]) -> String {
+pub(super) fn latency(
+    cx: &Context<'_>,
+    title: &str,
+    window: &Window,
+    points: &[Percentiles],
+) -> String {
     let series = |name: &str, pick: fn(&Percentiles) -> Option<u64>| Series {
         name: name.to_owned(),
         values: points.iter().map(|point| Some(pick(point)? as f64)).collect(),
     };
-    let series = vec![
+    let mut series = vec![
         series("P50", |point| point.p50_us),
         series("P99", |point| point.p99_us),
-        series("P99.9", |point| point.p999_us),
+        // Below 1,000 samples it is the maximum, and hides under P99.
+        series("P99.9", |point| point.p999_us.filter(|_| point.count >= 1_000)),
     ];
+    series.pop_if(|last| last.values.iter().all(Option::is_none));
     Chart {
         id: "latency",
         title,
@@ -85,6 +93,7 @@ pub(super) fn latency(title: &str, window: &Window, points: &[Percentiles]) -> S
         kind: Kind::Lines,
         unit: Unit::Micros,
         window,
+        zone: &cx.zone,
         series,
         empty: "No traffic",
     }
@@ -103,7 +112,7 @@ impl Page<'_> {
     fn latency(&self) -> String {
         let mut rows = self.operations.iter().chain(&self.stages);
         let row = rows.find(|row| row.key == self.cx.value("chart")).unwrap_or(&self.operations[0]);
-        latency(&format!("{} time", row.name), &self.figures.window, row.points)
+        latency(self.cx, &format!("{} time", row.name), &self.figures.window, row.points)
     }
 
     fn throughput(&self) -> String {
@@ -120,6 +129,7 @@ impl Page<'_> {
             kind: Kind::Stacked,
             unit: Unit::PerSecond,
             window,
+            zone: &self.cx.zone,
             series: series.collect(),
             empty: "No traffic",
         }

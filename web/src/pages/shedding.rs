@@ -2,8 +2,9 @@
 
 use super::gate;
 use super::prelude::*;
-use crate::chart::{Chart, Kind, Series, Unit};
-use wire::{Code, RefusalKind, Refusals, Window};
+use crate::chart::{Chart, Kind, Series};
+use crate::format::Unit;
+use wire::{Code, RefusalKind, RefusalReason, Refusals, Window};
 
 const FILTERS: [&str; 4] = ["resource", "client_id", "policy", "kind"];
 /// The style sheet has one more colour, for all other reasons.
@@ -58,14 +59,24 @@ pub(super) fn explain(reason: &str) -> (&str, &'static str) {
 }
 
 impl Page<'_> {
-    fn total(&self, kind: &str) -> u64 {
-        let reasons = self.refusals.reasons.iter().filter(|reason| reason.kind.as_str() == kind);
-        reasons.map(|reason| reason.count).sum()
+    /// The refusals of a kind in each step.
+    fn points(&self, kind: &str) -> Vec<u64> {
+        points(&self.refusals, |reason| reason.kind.as_str() == kind)
     }
 
-    fn share(&self, count: &u64) -> String {
-        format::percent(*count as f64 / self.refusals.requests.max(*count) as f64)
+    /// `None` if no step with requests is whole.
+    fn share(&self, points: &[u64]) -> Option<String> {
+        let Refusals { window, request_points, .. } = &self.refusals;
+        let (refused, all) = (window.whole_sum(points), window.whole_sum(request_points));
+        (all > 0).then(|| format::percent(refused as f64 / all.max(refused) as f64))
     }
+}
+
+/// The sum of some reasons in each step.
+pub(super) fn points(refusals: &Refusals, pick: impl Fn(&RefusalReason) -> bool) -> Vec<u64> {
+    let picked = || refusals.reasons.iter().filter(|reason| pick(reason));
+    let sum = |step| picked().filter_map(|reason| reason.points.get(step)).sum();
+    (0..refusals.window.steps).map(sum).collect()
 }
 
 /// Identifies a recent refusal. A batch can yield several equal ones.
@@ -75,7 +86,7 @@ pub(super) fn key(recent: &[wire::Refusal], index: &usize) -> String {
 }
 
 /// Leaves out contention: it is normal, and would dwarf the rest.
-pub(super) fn chart(refusals: &Refusals) -> String {
+pub(super) fn chart(cx: &Context<'_>, refusals: &Refusals) -> String {
     let Refusals { window, reasons, .. } = refusals;
     let mut reasons: Vec<_> =
         reasons.iter().filter(|it| it.kind != RefusalKind::Contention).collect();
@@ -95,6 +106,7 @@ pub(super) fn chart(refusals: &Refusals) -> String {
         kind: Kind::Stacked,
         unit: Unit::PerSecond,
         window,
+        zone: &cx.zone,
         series: series.collect(),
         empty: "Nothing shed or denied",
     }

@@ -44,6 +44,7 @@ static SCHEMAS: LazyLock<Map<String, Value>> = LazyLock::new(|| {
         ("performance", of.answer::<wire::Performance>()),
         ("policies", of.answer::<Page<'_, wire::Policy>>()),
         ("policies/*", of.answer::<wire::Policy>()),
+        ("ready-policies", of.answer::<Page<'_, wire::Policy>>()),
         ("refusals", of.answer::<wire::Refusals>()),
         ("stats", of.answer::<wire::Stats<'_>>()),
     ];
@@ -121,6 +122,10 @@ impl<F: Fn(&Request) -> Response> Api for Fake<F> {
 
     fn cluster_name(&self) -> String {
         ODD_NAMES[1].to_owned()
+    }
+
+    fn other_nodes(&self) -> Vec<(u64, String)> {
+        vec![(2, "../two/ui/".to_owned())]
     }
 
     fn now(&self) -> Time {

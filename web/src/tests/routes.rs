@@ -15,8 +15,7 @@ const REASON: &str = "the \"job\" is <odd>";
 
 /// Fields that satisfy every page.
 fn fields(name: &str) -> Vec<(&str, &str)> {
-    let names =
-        "resource client_id lease_id name policy binding pattern peer_addr role on_failure domain";
+    let names = "resource client_id lease_id name policy binding pattern peer_addr role on_failure domain q";
     let numbers = "token id version revision seen".split(' ').map(|key| (key, "1"));
     names.split(' ').map(|key| (key, name)).chain(numbers).chain([("mode", "shadow")]).collect()
 }
@@ -30,7 +29,7 @@ fn actions() -> impl Iterator<Item = &'static str> {
     let forms = ROUTES.iter().filter(|route| route.kind == Kind::Form);
     forms
         .map(|route| route.name)
-        .filter(|name| !matches!(*name, "test" | "backtest" | "sign-in" | "sign-out"))
+        .filter(|name| !matches!(*name, "test" | "backtest" | "sign-in" | "sign-out" | "zone"))
 }
 
 fn healthy(call: &Request) -> Response {
@@ -94,7 +93,8 @@ fn every_page_says_that_the_api_failed() {
         for route in ROUTES {
             let page = visit(get(url(route.name, &fields(MARKUP))), |_| response.clone());
             assert_sound(route.name, &page);
-            let reads_nothing = matches!(route.name, "upload" | "create-credential" | "sign-out");
+            let reads_nothing =
+                matches!(route.name, "upload" | "create-credential" | "sign-out" | "zone");
             assert!(page.body.contains(words) || reads_nothing, "{}", route.name);
             assert!(
                 page.body.contains("As of") && !page.body.contains("Healthy"),

@@ -150,7 +150,13 @@ impl Catalog {
     }
 
     fn stored_policy(&self, name: &str) -> Result<&StoredPolicy, Refusal> {
-        let missing = || not_found(format!("no policy was uploaded as {}", quoted(name)));
+        let missing = || {
+            let ready = leasehold_ready_policies::ALL.map(|(name, _)| name).join(", ");
+            not_found(format!(
+                "no policy was uploaded as {}; the ready ones are {ready}",
+                quoted(name)
+            ))
+        };
         self.policies.get(name).map(Arc::as_ref).ok_or_else(missing)
     }
 

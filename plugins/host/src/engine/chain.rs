@@ -166,7 +166,8 @@ impl Chain {
             };
             if records {
                 let (binding, policy) = (Arc::clone(&link.name), Arc::clone(&link.policy));
-                steps.push(Step { binding, policy, enforced, priority, counts, said });
+                let count_by = link.rule().count_by;
+                steps.push(Step { binding, policy, enforced, priority, counts, count_by, said });
             }
         }
         if records {

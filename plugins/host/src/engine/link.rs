@@ -114,7 +114,12 @@ impl Link {
         let answer = self.call(question, up_to, now).inspect_err(|no| {
             self.series.failed(no.cause);
             self.tally.count(None);
-            let said = redaction.refused(&question.input, Err((&no.message, no.panic.as_deref())));
+            let is_passed = self.rule().on_failure == OnFailure::Open
+                && !no.compiling
+                && no.cause != Cause::HeldBack;
+            let why = (&*no.message, no.panic.as_deref());
+            let mut said = redaction.refused(&question.input, Err(why));
+            said.failure.iter_mut().filter(|_| is_passed).for_each(|it| *it += " (let through)");
             self.tally.name(said);
         })?;
         let mut outcome = settle(answer.outcome, &question.input.request, question.needs_ttl_ms);
@@ -123,6 +128,7 @@ impl Link {
         }
         self.series.answered(outcome.verdict, answer.fuel);
         self.tally.count(Some(outcome.verdict));
+        self.tally.note_denial(outcome.verdict == Verdict::Deny, now);
         if matches!(outcome.verdict, Verdict::Deny | Verdict::Shed) {
             self.tally.name(redaction.refused(&question.input, Ok(&outcome)));
         }

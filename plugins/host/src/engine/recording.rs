@@ -1,7 +1,7 @@
 //! The most recent requests with their verdicts, in this node's memory.
 
 use crate::refusal::{listed, quoted};
-use leasehold_wire::{PolicyInput, PolicyOutcome, RefusedRequest, Time};
+use leasehold_wire::{CountBy, PolicyInput, PolicyOutcome, RefusedRequest, Time};
 use parking_lot::Mutex;
 use std::fmt;
 use std::str::FromStr;
@@ -118,6 +118,7 @@ pub(super) struct Step {
     pub priority: u8,
     /// The `client_held` and `client_queued` that it was told.
     pub counts: (u32, u32),
+    pub count_by: CountBy,
     pub said: Said,
 }
 

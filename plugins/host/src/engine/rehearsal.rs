@@ -39,19 +39,17 @@ impl Policies {
         }
     }
 
-    /// What a binding covers. `held` counts the held locks whose resource it is given a match for.
+    /// What a binding covers. `held` counts the held locks and the waiters that match.
     pub fn matches(
         &self,
         name: &str,
-        held: impl FnOnce(&dyn Fn(&str) -> bool) -> usize,
+        held: impl FnOnce(&dyn Fn(&str) -> bool) -> [usize; 2],
     ) -> Option<BindingMatches> {
         let snapshot = self.snapshot();
         let bound = snapshot.catalog.bound().find(|bound| bound.binding.name == name)?;
         let matches = |resource: &str| bound.matches(resource);
-        Some(BindingMatches {
-            requests: snapshot.recording.count(matches) as u64,
-            locks: held(&matches) as u64,
-        })
+        let [locks, waiters] = held(&matches).map(|count| count as u64);
+        Some(BindingMatches { requests: snapshot.recording.count(matches) as u64, locks, waiters })
     }
 
     /// Puts one request to a version.
@@ -124,6 +122,8 @@ impl Policies {
                 continue;
             }
             report.recorded += 1;
+            let counted_by = step.map(|step| step.count_by).unwrap_or_default();
+            report.counted_otherwise += u64::from(rule.is_some_and(|it| it.count_by != counted_by));
             if started.elapsed() < BACKTEST_TIME {
                 match policy.evaluate(&record.input, &settings) {
                     Err(failure) if failure.kind == FailureKind::Busy => {}

@@ -6,7 +6,7 @@ use super::module::Module;
 use super::snapshot::Snapshot;
 use crate::catalog::json;
 use leasehold_wire::PolicyState::{self, Compiling, Failed, Quarantined, Ready, Unknown};
-use leasehold_wire::{Binding, BindingActivity, Concern, Policy, PolicyOnNode, Severity};
+use leasehold_wire::{About, Binding, BindingActivity, Concern, Policy, PolicyOnNode, Severity};
 use parking_lot::RwLock;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
@@ -70,18 +70,25 @@ fn held_back(link: &Link, now: Instant) -> Option<Concern<'static>> {
     let more = if held.len() > 1 { format!(" and {} more", held.len() - 1) } else { String::new() };
     let does = if link.enforced() { "holds" } else { "would hold" };
     let message = format!(
-        "{} {does} back {first}{more}, whose requests make it fail: {}; `leasehold policy show {}` lists them",
+        "{} {does} back {first}{more}, whose requests make it fail: {}",
         link.title(),
-        stopped.last_failure,
-        link.name
+        stopped.last_failure
     );
-    Some(Concern {
-        severity: Severity::Warning,
-        code: "policy_failing".into(),
-        message: message.into(),
-        value: held.len() as u64,
-        threshold: 0,
-    })
+    Some(about(
+        link,
+        Concern::new(Severity::Warning, "policy_failing", message, held.len() as u64, 0),
+    ))
+}
+
+fn denies_all(link: &Link, now: Instant) -> Option<Concern<'static>> {
+    let (denied, of) = link.tally.mostly_denied(now).filter(|_| link.enforced())?;
+    let message = format!("{} denied {denied} of its last {of} requests", link.title());
+    Some(about(link, Concern::new(Severity::Warning, "policy_denies", message, denied, of)))
+}
+
+fn about(link: &Link, concern: Concern<'static>) -> Concern<'static> {
+    let about = About { binding: Some(link.name.to_string()), ..About::default() };
+    concern.about(about).see(format!("leasehold policy show {}", link.name))
 }
 
 impl Policies {
@@ -173,13 +180,6 @@ impl Policies {
     #[must_use]
     pub fn concerns(&self, now: Instant) -> Vec<Concern<'static>> {
         let snapshot = self.snapshot();
-        let concern = |severity, code: &'static str, message| Concern {
-            severity,
-            code: code.into(),
-            message,
-            value: 1,
-            threshold: 0,
-        };
         let broken = enforced_first(&snapshot).filter_map(|link| {
             let (code, what, advice) = match link.module.failure() {
                 Some(why) => (
@@ -209,12 +209,14 @@ impl Policies {
                 (Severity::Warning, "in shadow mode that changes no answer".to_owned())
             };
             let message = format!("{what}; {effect}; {advice}");
-            Some(concern(severity, code, message.into()))
+            Some(about(link, Concern::new(severity, code, message, 1, 0)))
         });
         let unreadable = snapshot.catalog.readable().err();
-        let unreadable =
-            unreadable.map(|why| concern(Severity::Critical, "policy_unreadable", why.detail));
-        let failing = enforced_first(&snapshot).filter_map(|link| held_back(link, now));
+        let unreadable = unreadable
+            .map(|why| Concern::new(Severity::Critical, "policy_unreadable", why.detail, 1, 0));
+        let failing = enforced_first(&snapshot)
+            .flat_map(|link| [held_back(link, now), denies_all(link, now)])
+            .flatten();
         unreadable.into_iter().chain(broken).chain(failing).take(CONCERNS_MAX).collect()
     }
 }

@@ -3,7 +3,7 @@
 use leasehold_wire::{RefusedRequest, Verdict, VerdictCounts};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Buckets for each doubling of the time, so a percentile is at most 9 % too high.
 const STEPS: f64 = 8.0;
@@ -16,6 +16,9 @@ pub(super) struct Tally {
     failed: AtomicU64,
     times: [AtomicU64; BUCKETS],
     refused: Mutex<Refused>,
+    /// One bit for each of the last 64 verdicts, set for a denial.
+    denials: AtomicU64,
+    last_denial: Mutex<Option<Instant>>,
 }
 
 /// Who was refused last, newest first. A client that repeats its request takes one row.
@@ -51,6 +54,8 @@ impl Tally {
     pub(super) fn new() -> Self {
         let times = [const { AtomicU64::new(0) }; BUCKETS];
         Self {
+            denials: AtomicU64::new(0),
+            last_denial: Mutex::default(),
             verdicts: Default::default(),
             failed: AtomicU64::new(0),
             times,
@@ -61,6 +66,24 @@ impl Tally {
     /// Counts a verdict, or the lack of one.
     pub(super) fn count(&self, verdict: Option<Verdict>) {
         verdict.map_or(&self.failed, |said| &self.verdicts[said as usize]).fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn note_denial(&self, denied: bool, now: Instant) {
+        // Two threads may lose a bit between them, which a share can bear.
+        self.denials.store(self.denials.load(Relaxed) << 1 | u64::from(denied), Relaxed);
+        if denied {
+            *self.last_denial.lock() = Some(now);
+        }
+    }
+
+    /// The denials among the last verdicts, and their number, if those are at least 20, nine of ten
+    /// are denials, and the last is under five minutes old.
+    pub(super) fn mostly_denied(&self, now: Instant) -> Option<(u64, u64)> {
+        let is_recent =
+            now.saturating_duration_since((*self.last_denial.lock())?) < Duration::from_secs(300);
+        let (denied, of) =
+            (u64::from(self.denials.load(Relaxed).count_ones()), self.verdicts().total().min(64));
+        (is_recent && of >= 20 && denied * 10 >= of * 9).then_some((denied, of))
     }
 
     pub(super) fn name(&self, refused: RefusedRequest) {

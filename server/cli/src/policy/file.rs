@@ -143,17 +143,13 @@ pub(super) async fn apply(given: &ArgMatches, service: &Service) -> Result<(), F
         say(format!("Not in the file, and kept without --prune: {}", kept.join(", ")))?;
     }
     let dry_run = given.get_flag("dry-run");
-    for Step { binding: name, new, .. } in steps.iter().filter(|_| !dry_run) {
-        let revision = old(name).map(|old| old.current.revision);
-        say(match new {
-            Some(new) => render::changed(
-                &bindings::set(service, name, new, old(name), revision, reason).await?,
-            ),
-            None => {
-                service.client.delete_binding(name, revision.unwrap_or_default(), reason).await?;
-                format!("the binding {name} is deleted")
-            }
-        })?;
+    for (made, step) in steps.iter().filter(|_| !dry_run).enumerate() {
+        say(make(service, step, old(&step.binding), reason).await.inspect_err(|_| {
+            let (name, all) = (&step.binding, steps.len());
+            crate::notice::warning(&format!(
+                "stopped at `{name}`, with {made} of {all} changes made"
+            ));
+        })?)?;
     }
     service.output.show(&json!({"changes": steps, "kept": kept, "applied": !dry_run}), |_| {
         match steps.len() {
@@ -162,6 +158,22 @@ pub(super) async fn apply(given: &ArgMatches, service: &Service) -> Result<(), F
             count => format!("Changes: {count}. All are made."),
         }
     })
+}
+
+async fn make(
+    service: &Service,
+    Step { binding: name, new, .. }: &Step,
+    old: Option<&Binding>,
+    reason: Option<&str>,
+) -> Result<String, Failure> {
+    let revision = old.map(|old| old.current.revision);
+    if let Some(new) = new {
+        return Ok(render::changed(
+            &bindings::set(service, name, new, old, revision, reason).await?,
+        ));
+    }
+    service.client.delete_binding(name, revision.unwrap_or_default(), reason).await?;
+    Ok(format!("the binding {name} is deleted"))
 }
 
 /// The rules of a file, with their versions, and with settings that their policies accept.
@@ -283,7 +295,9 @@ fn fields(rule: Option<BindingRule>) -> BTreeMap<String, Value> {
 
 fn shown(step: &Step) -> String {
     let lines = step.differences.iter().flat_map(|Difference { field, from, to }| {
-        let line = move |sign: char, value: &Value| escape(&format!("  {sign} {field} = {value}"));
+        let line = move |sign: char, value: &Value| {
+            format!("  {sign} {}", escape(&format!("{field} = {value}")))
+        };
         from.iter().map(move |it| line('-', it)).chain(to.iter().map(move |it| line('+', it)))
     });
     [format!("{} {}", step.action, step.binding)]

@@ -117,9 +117,10 @@ pub(super) fn changed(now: &Binding) -> String {
     let count = |n: u64, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
     let matches = now.matches.map(|of| {
         format!(
-            "\nIt matches {} and {}.",
+            "\nIt matches {}, {} and {}.",
             count(of.requests, "recorded request"),
-            count(of.locks, "held lock")
+            count(of.locks, "held lock"),
+            count(of.waiters, "waiter")
         )
     });
     binding(now) + &matches.unwrap_or_default()

@@ -114,6 +114,12 @@ pub(super) async fn backtest(given: &ArgMatches, service: &Service) -> Result<()
         let count = tested.redacted;
         notice::warning(&format!("live verdicts may differ for redacted requests: {count}"));
     }
+    if tested.counted_otherwise > 0 {
+        notice::warning(&format!(
+            "a quota may answer differently for requests that were recorded under another --count-by: {}",
+            tested.counted_otherwise
+        ));
+    }
     let mut used = String::new();
     if request.binding.is_none() {
         let pattern = escape(request.pattern.as_deref().unwrap_or("**"));

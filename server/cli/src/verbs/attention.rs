@@ -27,7 +27,10 @@ fn render(attention: &Attention<'_>) -> String {
         .column("WHAT", |one| &one.code)
         .column("VALUE", |one| one.value)
         .column("BOUND", |one| one.threshold)
-        .column("MESSAGE", |one| &one.message)
+        .column("MESSAGE", |one| match &one.command {
+            Some(command) => format!("{}. Command: `{command}`", one.message.trim_end_matches('.')),
+            None => one.message.to_string(),
+        })
         .table();
     if table.is_empty() { "Nothing needs attention.".to_owned() } else { table.to_string() }
 }

@@ -42,6 +42,7 @@ pub(crate) fn command() -> Command {
                     "strict-latency",
                     "A flatter latency beside a flood, at the flood's cost",
                 ))
+                .arg(args::switch("long-waits", "Long waits are normal here, and raise no concern"))
                 .arg(condition())
                 .arg(args::reason()),
         )
@@ -86,6 +87,7 @@ async fn set(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
         queue_max: given.get_one("queue-max").copied(),
         share: given.get_one("share").copied(),
         strict_latency: given.get_flag("strict-latency"),
+        long_waits: given.get_flag("long-waits"),
     };
     let (version, reason) = (version(given, service, domain).await?, args::text(given, "reason"));
     let now =
@@ -119,15 +121,18 @@ async fn version(
     }
 }
 
-fn render(DomainSettings { domain, share, strict_latency }: &DomainSettings<'_>) -> String {
+fn render(
+    DomainSettings { domain, share, strict_latency, long_waits }: &DomainSettings<'_>,
+) -> String {
     let queue_max = match domain.queue_max {
         Some(max) => format!("at most {max} waiters for one lock"),
         None => "as many waiters for one lock as the service allows".to_owned(),
     };
     let share = share.map(|share| format!(", a share of {share}")).unwrap_or_default();
     let strict = if *strict_latency { ", strict latency" } else { "" };
+    let waits = if *long_waits { ", long waits" } else { "" };
     let (name, version) = (escape(&domain.domain), escape(&domain.version));
-    format!("{name}: {queue_max}{share}{strict} (version {version})")
+    format!("{name}: {queue_max}{share}{strict}{waits} (version {version})")
 }
 
 fn table(domains: &[DomainSettings<'static>]) -> Table {
@@ -137,5 +142,6 @@ fn table(domains: &[DomainSettings<'static>]) -> Table {
         .column("VERSION", |one| &one.domain.version)
         .optional("SHARE", |one| one.share)
         .optional("LATENCY", |one| one.strict_latency.then_some("strict"))
+        .optional("WAITS", |one| one.long_waits.then_some("long"))
         .table()
 }

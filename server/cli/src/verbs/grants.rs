@@ -23,6 +23,13 @@ pub(crate) fn command() -> Command {
         .arg(args::option("token", "TOKEN", "With this token").value_parser(value_parser!(u64)))
         .arg(args::option("client-id", "LABEL", "Of this client"))
         .arg(args::option("at", "TIME", "Valid at this time, like 2026-01-31T10:00:00.000Z"))
+        .arg(args::option("from", "TIME", "Valid at this time or later").conflicts_with("at"))
+        .arg(args::option("to", "TIME", "Valid at this time or earlier").conflicts_with("at"))
+        .arg(args::option(
+            "how",
+            "END",
+            "Ended so: released, expired, forced, revoked, passed_on or restored",
+        ))
         .args(pages::flags())
 }
 
@@ -33,6 +40,9 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         ("token", token.as_deref()),
         ("client_id", args::text(given, "client-id")),
         ("at", args::text(given, "at")),
+        ("from", args::text(given, "from")),
+        ("to", args::text(given, "to")),
+        ("how", args::text(given, "how")),
     ];
     let empty = "No such grant is on record: there was none, or it is not remembered any more.";
     pages::show::<GrantRecord<'static>>(service, given, "/v1/grants", &query, empty, table).await

@@ -28,6 +28,14 @@ pub(crate) fn command() -> Command {
             .value_parser(["held", "contended"])
             .hide_possible_values(true),
         )
+        .arg(
+            args::option(
+                "sort",
+                "ORDER",
+                "waiting puts the oldest waiter first, waiters the longest queue",
+            )
+            .value_parser(["name", "waiting", "waiters", "oldest", "newest"]),
+        )
         .arg(args::switch("stale", "Allow a stale read from any node"))
         .args(pages::flags())
 }
@@ -38,9 +46,12 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
         ("domain", args::text(given, "domain")),
         ("client_id", args::text(given, "client-id")),
         ("state", args::text(given, "state")),
+        ("sort", args::text(given, "sort")),
         ("consistency", given.get_flag("stale").then_some("stale")),
     ];
-    let filtered = query.iter().any(|(name, value)| *name != "consistency" && value.is_some());
+    let filtered = query
+        .iter()
+        .any(|(name, value)| !["consistency", "sort"].contains(name) && value.is_some());
     let empty = if filtered {
         "No such lock is held or waited for."
     } else {
@@ -64,5 +75,6 @@ fn table(locks: &[LockSummary<'static>]) -> Table {
         .optional("FROM", |(_, first)| first?.address.as_deref())
         .optional("RENEWED", |(_, first)| first?.renewed_at.map(when::ago))
         .optional("NOTE", |(_, first)| first.map(holder::note_of))
+        .optional("OLDEST WAITER", |(lock, _)| lock.waiting_since.map(when::ago))
         .table()
 }

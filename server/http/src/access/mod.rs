@@ -420,12 +420,8 @@ impl Access {
     /// Also updates the gauge of the certificate.
     pub(crate) fn concerns(&self) -> Vec<Concern<'static>> {
         let AccessSettings { is_open, tls, admin, cluster_keys, .. } = &self.settings;
-        let warning = |code: &'static str, message: String| Concern {
-            severity: Severity::Warning,
-            code: code.into(),
-            message: message.into(),
-            value: 1,
-            threshold: 0,
+        let warning = |code: &'static str, message: String| {
+            Concern::new(Severity::Warning, code, message, 1, 0)
         };
         let files = [
             tls.as_ref().and_then(|it| it.failure()),

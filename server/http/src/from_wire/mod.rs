@@ -253,7 +253,10 @@ pub(crate) fn domain_limits(shape: &wire::SetDomainSettings) -> Result<DomainLim
     };
     let queue_max = read("queue_max", shape.queue_max, QUEUE_MAX)?;
     let weight = read("share", shape.share, wire::SetDomainSettings::SHARE_MAX)?;
-    Ok(DomainLimits { queue_max, share: Share { weight, strict: shape.strict_latency } })
+    Ok(DomainLimits {
+        queue_max,
+        share: Share { weight, strict: shape.strict_latency, long_waits: shape.long_waits },
+    })
 }
 
 /// The limit is stored as a `u32`.

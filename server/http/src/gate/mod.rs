@@ -131,7 +131,7 @@ impl Gate {
         forwarded: bool,
     ) -> Result<Option<Seat>, Fault> {
         // A stale read takes none: it must not queue behind reads that wait for a quorum.
-        if route.is(Mark::Paged) && needs_leader {
+        if route.is(Mark::Paged) && (needs_leader || route.gives == Gives::File) {
             return Ok(Some(
                 if forwarded { &self.forwarded_lists } else { &self.lists }.wait().await,
             ));
@@ -258,13 +258,9 @@ impl Refusals {
 
     fn concern(&self, code: &'static str, what: &str, advice: &str) -> Option<Concern<'static>> {
         let ago = (*self.last.lock())?.elapsed();
-        (ago < RECENT).then(|| Concern {
-            severity: Severity::Warning,
-            code: code.into(),
-            message: format!("This node refused {what}, last {} s ago. {advice}", ago.as_secs())
-                .into(),
-            value: self.total.get(),
-            threshold: 0,
-        })
+        let message =
+            || format!("This node refused {what}, last {} s ago. {advice}", ago.as_secs());
+        (ago < RECENT)
+            .then(|| Concern::new(Severity::Warning, code, message(), self.total.get(), 0))
     }
 }

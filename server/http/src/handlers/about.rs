@@ -62,7 +62,12 @@ pub(crate) async fn attention(app: &App, request: &Request<'_>) -> Answered {
         }
     }
     if !request.caller.scope.is_whole() {
-        all.items.retain(|concern| CONCERN_ALL.contains(&&*concern.code));
+        let is_own = |concern: &wire::Concern<'_>| {
+            concern.about.resource.as_ref().is_some_and(|it| request.caller.read_scope.covers(it))
+        };
+        all.items.retain(|it| {
+            CONCERN_ALL.contains(&&*it.code) || (it.code == "old_waiter" && is_own(it))
+        });
     }
     Ok(Answer::json(&all).no_store())
 }
@@ -103,13 +108,18 @@ fn to_attention(app: &App, stats: &Stats) -> wire::Attention<'static> {
         clock_jump: stats.clock_jump,
         stamps_ahead_ms: stats.stamps_ahead_ms,
         oldest_waiter_ms: stats.oldest_waiter_ms,
+        oldest_waiter: stats
+            .oldest_waiter
+            .as_ref()
+            .map_or(("", ""), |it| (it.resource.as_str(), it.owner.client.as_str())),
         usage: &usage,
     };
     let mut others = app.gate.concerns();
     others.extend(app.access.concerns());
     others.extend(app.policies.engine.concerns(Instant::now()));
     others.extend(app.telemetry.recorder.concerns());
-    let items = attention::concerns(&seen, others);
+    let mut items = attention::concerns(&seen, others);
+    items.iter_mut().for_each(|concern| concern.about.node = Some(app.node.id()));
     debug_assert!(items.iter().all(AttentionGauges::has_series), "{items:?}");
     wire::Attention { items }
 }

@@ -1,8 +1,7 @@
 //! Derives what needs an operator's attention. Pure functions.
 
 use leasehold_node::{ClockJump, JumpEffect, Usage};
-use leasehold_wire::{Concern, Severity};
-use std::borrow::Cow;
+use leasehold_wire::{About, Concern, Severity};
 
 /// The facts to judge.
 #[derive(Debug, Clone, Copy)]
@@ -24,6 +23,8 @@ pub(crate) struct Seen<'a> {
     pub(crate) clock_jump: Option<ClockJump>,
     pub(crate) stamps_ahead_ms: u64,
     pub(crate) oldest_waiter_ms: u64,
+    /// Its resource and its client.
+    pub(crate) oldest_waiter: (&'a str, &'a str),
     pub(crate) usage: &'a [Usage],
 }
 
@@ -35,6 +36,8 @@ const OLD_WAITER_MS: u64 = 900_000;
 
 /// Bounds that are meant to be reached: what is above them is dropped, oldest first.
 const ROLLING: &[&str] = &["history_max", "remembered_max"];
+
+const STATUS: &str = "leasehold cluster status";
 
 /// Adds to `concerns` and sorts them, worst first.
 pub(crate) fn concerns(
@@ -77,29 +80,19 @@ fn sort(concerns: &mut [Concern<'_>]) {
     concerns.sort_by(|a, b| (a.severity, &a.code).cmp(&(b.severity, &b.code)));
 }
 
-fn concern(
-    severity: Severity,
-    code: &'static str,
-    message: impl Into<Cow<'static, str>>,
-    value: u64,
-    threshold: u64,
-) -> Concern<'static> {
-    Concern { severity, code: code.into(), message: message.into(), value, threshold }
-}
-
 fn no_leader(seen: &Seen<'_>) -> Option<Concern<'static>> {
     (!seen.leader).then(|| {
         let message = "There is no leader: nothing is granted, renewed or released. Check that a \
              majority of the nodes run and reach each other.";
-        concern(Severity::Critical, "no_leader", message, 0, 1)
+        Concern::new(Severity::Critical, "no_leader", message, 0, 1)
     })
 }
 
 fn storage_full(seen: &Seen<'_>) -> Option<Concern<'static>> {
     seen.storage_full.then(|| {
         let message = "The disk of this node is full, or no quorum has space: acquires are \
-             refused, releases still work. Free some space: `leasehold cluster status` says where.";
-        concern(Severity::Critical, "storage_full", message, 1, 0)
+             refused, releases still work. Free some space.";
+        Concern::new(Severity::Critical, "storage_full", message, 1, 0).see(STATUS)
     })
 }
 
@@ -107,7 +100,7 @@ fn storage_low(seen: &Seen<'_>) -> Option<Concern<'static>> {
     seen.reserve_incomplete.then(|| {
         let message = "The disk of this node is too full to hold its reserve, so releases may fail \
              if it fills up. Free three times `--reserve-bytes`.";
-        concern(Severity::Warning, "storage_low", message, 1, 0)
+        Concern::new(Severity::Warning, "storage_low", message, 1, 0)
     })
 }
 
@@ -116,10 +109,11 @@ fn on_hold(seen: &Seen<'_>) -> Option<Concern<'static>> {
         let message = format!(
             "The service was restored, or may have lost the end of its log. It grants nothing for \
              {} at most, until all earlier leases must have expired. If all holders have stopped, \
-             `leasehold cluster lift-hold` ends that early.",
+             an operator can lift the hold early.",
             roughly(seen.hold_ms)
         );
-        concern(Severity::Warning, "on_hold", message, seen.hold_ms, 0)
+        Concern::new(Severity::Warning, "on_hold", message, seen.hold_ms, 0)
+            .see("leasehold cluster lift-hold")
     })
 }
 
@@ -132,7 +126,7 @@ fn tokens_behind(seen: &Seen<'_>) -> Option<Concern<'static>> {
              lower tokens: restart every node with `--token-floor auto --fence-url URL` or \
              `--token-floor N`."
         );
-        concern(Severity::Warning, "tokens_behind", message, last_token, outside_token)
+        Concern::new(Severity::Warning, "tokens_behind", message, last_token, outside_token)
     })
 }
 
@@ -140,22 +134,21 @@ fn unreachable(seen: &Seen<'_>) -> Option<Concern<'static>> {
     let one = seen.unreachable == 1;
     (seen.unreachable > 0).then(|| {
         let message = format!(
-            "{} other member{} not answer this node: `leasehold cluster status` says \
-             which, and how many more may fail.",
+            "{} other member{} not answer this node.",
             seen.unreachable,
             if one { " does" } else { "s do" }
         );
-        concern(Severity::Warning, "members_unreachable", message, seen.unreachable, 0)
+        Concern::new(Severity::Warning, "members_unreachable", message, seen.unreachable, 0)
+            .see(STATUS)
     })
 }
 
 fn unfit(seen: &Seen<'_>) -> Option<Concern<'static>> {
     let each = seen.unfit.iter().map(|(id, why)| format!("Node {id} answers, but {why}. "));
-    let message = each.collect::<String>()
-        + "Such a voter cannot help to form a quorum: `leasehold cluster status` says how many \
-           more may fail.";
+    let message = each.collect::<String>() + "Such a voter cannot help to form a quorum.";
     let count = seen.unfit.len() as u64;
-    (count > 0).then(|| concern(Severity::Warning, "members_unfit", message, count, 0))
+    (count > 0)
+        .then(|| Concern::new(Severity::Warning, "members_unfit", message, count, 0).see(STATUS))
 }
 
 fn duplicate_node((id, address): &(u64, String)) -> Concern<'static> {
@@ -164,14 +157,14 @@ fn duplicate_node((id, address): &(u64, String)) -> Concern<'static> {
          one, with the peer address \"{address}\", was turned away. Stop every copy: copies \
          that reach each other grant the same locks and tokens as this cluster."
     );
-    concern(Severity::Critical, "duplicate_node", message, *id, 0)
+    Concern::new(Severity::Critical, "duplicate_node", message, *id, 0)
 }
 
 fn panicked(seen: &Seen<'_>) -> Option<Concern<'static>> {
     (seen.panics > 0).then(|| {
         let message = "A request failed with 500 because of a bug in Leasehold. The log has the \
              details; please report it.";
-        concern(Severity::Warning, "handler_panicked", message, seen.panics, 0)
+        Concern::new(Severity::Warning, "handler_panicked", message, seen.panics, 0)
     })
 }
 
@@ -194,7 +187,7 @@ fn clock_jumped(ClockJump { by_ms, effect }: ClockJump) -> Concern<'static> {
              Set the clock if it is wrong."
         ),
     };
-    concern(Severity::Warning, "clock_jumped", message, value, 0)
+    Concern::new(Severity::Warning, "clock_jumped", message, value, 0)
 }
 
 fn stamps_ahead(seen: &Seen<'_>) -> Option<Concern<'static>> {
@@ -206,18 +199,20 @@ fn stamps_ahead(seen: &Seen<'_>) -> Option<Concern<'static>> {
              affected.",
             roughly(seen.stamps_ahead_ms)
         );
-        concern(Severity::Warning, "stamps_ahead", message, seen.stamps_ahead_ms, 0)
+        Concern::new(Severity::Warning, "stamps_ahead", message, seen.stamps_ahead_ms, 0)
     })
 }
 
 fn old_waiter(seen: &Seen<'_>) -> Option<Concern<'static>> {
     (seen.oldest_waiter_ms > OLD_WAITER_MS).then(|| {
+        let (resource, client) = seen.oldest_waiter;
         let message = format!(
-            "A client has waited for a lock for {}. `leasehold locks --state contended` lists the \
-             queues, and `leasehold why` explains one.",
+            "`{client}` has waited for `{resource}` for {}. If that is normal, as for a standby worker, \
+             give the domain the setting for long waits.",
             roughly(seen.oldest_waiter_ms)
         );
-        concern(Severity::Warning, "old_waiter", message, seen.oldest_waiter_ms, OLD_WAITER_MS)
+        let about = About { resource: Some(resource.into()), client_id: Some(client.into()), ..About::default() };
+        Concern::new(Severity::Warning, "old_waiter", message, seen.oldest_waiter_ms, OLD_WAITER_MS).about(about).see("leasehold locks --state contended --sort waiting")
     })
 }
 
@@ -240,7 +235,7 @@ fn near(usage: &Usage) -> Option<Concern<'static>> {
     };
     let Usage { name, used, max } = usage;
     let message = format!("{used} of {max}: the bound {name} {state}.");
-    Some(concern(severity, name, message, *used, *max))
+    Some(Concern::new(severity, name, message, *used, *max))
 }
 
 #[cfg(test)]
@@ -268,6 +263,7 @@ mod tests {
         clock_jump: None,
         stamps_ahead_ms: 0,
         oldest_waiter_ms: 900_000,
+        oldest_waiter: ("r", "c"),
         usage: &[],
     };
 
@@ -289,6 +285,7 @@ mod tests {
                 clock_jump: None,
                 stamps_ahead_ms: 0,
                 oldest_waiter_ms: 900_001,
+                oldest_waiter: ("r", "c"),
                 usage: &[],
             }),
             [

@@ -72,7 +72,6 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     let name = checked_name("name", request.segment(0))?;
     let wanted: wire::BindingRule = wire::parse(&request.body)?;
     checked_name("policy", &wanted.policy)?;
-    may_bind(&wanted.pattern, &request.caller)?;
     // An earlier release would ignore them.
     if wanted.except.as_ref().is_some_and(|it| !it.is_empty())
         || wanted.count_by.is_some_and(|it| !it.is_service())
@@ -86,6 +85,7 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
     let done = app
         .policies
         .change(by, ("set_binding", name.clone()), move |catalog, all, author| {
+            may_bind(&wanted.pattern, &caller)?;
             may_replace(catalog, &name, &caller)?;
             check_precondition(&headers, catalog, &name)?;
             let change = catalog.bind(&name, wanted, author)?;
@@ -94,7 +94,9 @@ pub(crate) async fn put(app: &App, request: &Request<'_>) -> Answered {
         })
         .await?;
     let (node, name) = (app.node.clone(), done.value.name.clone());
-    let count = move |all: &Policies| Ok(all.matches(&name, |matches| node.count_grants(matches)));
+    app.telemetry.recorder.changed(wire::ChangeKind::Binding, &name);
+    let count =
+        move |all: &Policies| Ok(all.matches(&name, |matches| node.count_matching(matches)));
     // The change is made, also if the node is too busy to count.
     let matches = app.policies.rehearse(count).await.ok().and_then(|counted| counted.value);
     with_warnings(
@@ -121,6 +123,7 @@ pub(crate) async fn rollback(app: &App, request: &Request<'_>) -> Answered {
             Ok(with_target(change))
         })
         .await?;
+    app.telemetry.recorder.changed(wire::ChangeKind::Binding, &done.value.name);
     Ok(tagged(done.value, &request.caller, done.revision))
 }
 
@@ -139,6 +142,7 @@ pub(crate) async fn delete(app: &App, request: &Request<'_>) -> Answered {
             Ok((catalog.unbind(&name, author)?, target))
         })
         .await?;
+    app.telemetry.recorder.changed(wire::ChangeKind::Binding, &shape.name);
     Ok(Answer::json(&shape).at(done.revision).no_store())
 }
 

@@ -5,7 +5,7 @@ use crate::answer::{Answer, Answered};
 use crate::app::App;
 use crate::request::Request;
 use crate::request::query::bad_cursor;
-use crate::to_wire;
+use crate::{from_wire, to_wire};
 use leasehold_node::ClientsFilter;
 
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
@@ -14,6 +14,7 @@ pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let mut filter = ClientsFilter {
         scope: request.caller.read_scope.clone(),
         client: query.client()?,
+        search: query.text("search").map(|it| from_wire::name_part("search", it)).transpose()?,
         limit: query.limit()?,
         ..ClientsFilter::default()
     };

@@ -94,7 +94,7 @@ fn shape(
         version: version.0.to_string().into(),
     };
     let (share, strict_latency) = (limits.share.weight.map(u64::from), limits.share.strict);
-    wire::DomainSettings { domain, share, strict_latency }
+    wire::DomainSettings { domain, share, strict_latency, long_waits: limits.share.long_waits }
 }
 
 fn none_set(domain: &str) -> Problem<'static> {

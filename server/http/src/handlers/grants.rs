@@ -7,27 +7,47 @@ use crate::failure::Fault;
 use crate::request::Request;
 use crate::request::query::{Query, bad_cursor};
 use crate::{from_wire, to_wire};
+use leasehold_core::command::EndedHow;
 use leasehold_core::{ResourceName, Token};
 use leasehold_node::{GrantSeen, GrantsFilter, NoGrant};
 use leasehold_wire::{self as wire, Code, Invalid, Problem, Time};
 
+const ENDS: [EndedHow; 6] = {
+    use EndedHow::{Expired, Forced, PassedOn, Released, Restored, Revoked};
+    [Released, Expired, Forced, Revoked, PassedOn, Restored]
+};
+
 pub(crate) async fn list(app: &App, request: &Request<'_>) -> Answered {
     let query = request.query()?;
-    let at_ms = query.text("at").map(|text| instant(text, app.node.wall_clock_ms())).transpose()?;
+    let time = |field| {
+        query.text(field).map(|text| instant(field, text, app.node.wall_clock_ms())).transpose()
+    };
+    let (at_ms, from_ms, to_ms) = (time("at")?, time("from")?, time("to")?);
+    if at_ms.is_some() && from_ms.or(to_ms).is_some() {
+        return Err(
+            Invalid::field("at", "stands beside `from` or `to`", "an instant or a period").into()
+        );
+    }
+    if from_ms.zip(to_ms).is_some_and(|(from_ms, to_ms)| to_ms < from_ms) {
+        return Err(Invalid::field("to", "lies before `from`", "a time from `from` on").into());
+    }
+    let (from_ms, to_ms) = (from_ms.or(at_ms), to_ms.or(at_ms));
     let resource = query.text("resource").map(from_wire::resource).transpose()?;
     resource.iter().try_for_each(|it| request.caller.may_read(it.as_str()))?;
     if let Some(token) = query.token()? {
         return one(app, &request.caller, &query, token, resource, at_ms).await;
     }
     let since_ms = app.node.grants_complete_since_ms();
-    if at_ms.is_some_and(|at_ms| at_ms < since_ms) {
+    if from_ms.or(to_ms).is_some_and(|at_ms| at_ms < since_ms) {
         return Err(before_the_record(since_ms).into());
     }
     let filter = GrantsFilter {
         scope: request.caller.read_scope.clone(),
         resource,
         client: query.client()?,
-        at_ms,
+        from_ms,
+        to_ms,
+        how: query.choice("how", &ENDS.map(|how| (to_wire::ended_how(how), how)))?,
     };
     let cursor = query.text("cursor");
     if cursor.is_some_and(|text| !filter.goes_on_from(text)) {
@@ -49,7 +69,9 @@ async fn one(
     resource: Option<ResourceName>,
     at_ms: Option<u64>,
 ) -> Answered {
-    if let Some(other) = ["client_id", "cursor"].into_iter().find(|name| query.text(name).is_some())
+    if let Some(other) = ["client_id", "cursor", "from", "to", "how"]
+        .into_iter()
+        .find(|name| query.text(name).is_some())
     {
         let allowed = "token with resource, at and limit only";
         return Err(Invalid::field(other, "stands beside `token`", allowed).into());
@@ -67,13 +89,13 @@ async fn one(
     Ok(Answer::json(&shape).at(found.revision).no_store())
 }
 
-/// Parses a time, which must be in the past.
-fn instant(text: &str, now_ms: u64) -> Result<u64, Invalid> {
+/// Parses a time. Only the end of a period may lie in the future.
+fn instant(field: &'static str, text: &str, now_ms: u64) -> Result<u64, Invalid> {
     let allowed = "a time in the past, like 2026-05-04T03:02:01.000Z";
     let read =
-        Time::read(text).ok_or_else(|| Invalid::field("at", Time::explain(text), allowed))?;
-    if read.0 > now_ms {
-        return Err(Invalid::field("at", "lies in the future", allowed));
+        Time::read(text).ok_or_else(|| Invalid::field(field, Time::explain(text), allowed))?;
+    if read.0 > now_ms && field != "to" {
+        return Err(Invalid::field(field, "lies in the future", allowed));
     }
     Ok(read.0)
 }

@@ -14,9 +14,10 @@ use std::time::{Duration, Instant};
 /// Waiters that one lock's answer lists; its `queue_length` counts them all.
 const QUEUE_SHOWN: usize = 256;
 
-const ORDERS: [(&str, LockOrder); 4] = [
+const ORDERS: [(&str, LockOrder); 5] = [
     ("name", LockOrder::Name),
     ("waiters", LockOrder::Waiters),
+    ("waiting", LockOrder::Waiting),
     ("oldest", LockOrder::Oldest),
     ("newest", LockOrder::Newest),
 ];

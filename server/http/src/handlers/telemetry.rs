@@ -9,7 +9,9 @@ use crate::request::Request;
 use crate::request::query::Query;
 use leasehold_core::Scope;
 use leasehold_node::Failure;
-use leasehold_wire::{Invalid, Performance, Refusal, RefusalKind, Refusals, Stage, Window};
+use leasehold_wire::{
+    ChangeKind, Invalid, Performance, Refusal, RefusalKind, Refusals, Stage, Window,
+};
 use std::sync::Arc;
 
 pub(crate) async fn performance(app: &App, request: &Request<'_>) -> Answered {
@@ -22,6 +24,7 @@ pub(crate) async fn performance(app: &App, request: &Request<'_>) -> Answered {
     if !scope.is_whole() {
         shape.domains.retain(|row| is_within(scope, row.domain.as_deref()));
         shape.stages.clear();
+        shape.window.changes.retain(|change| change.kind != ChangeKind::Binding);
         (shape.locks, shape.waiters) =
             (vec![None; shape.window.steps], vec![None; shape.window.steps]);
     }
@@ -49,8 +52,12 @@ pub(crate) async fn refusals(app: &App, request: &Request<'_>) -> Answered {
         };
         fields.iter().all(agrees) && kind.is_none_or(|kind| kind == refusal.kind.as_str())
     };
+    let mut window = shared.window.clone();
+    window.changes.retain(|change| {
+        request.caller.read_scope.is_whole() || change.kind != ChangeKind::Binding
+    });
     let shape = Refusals {
-        window: shared.window.clone(),
+        window,
         requests: shared.requests,
         request_points: shared.request_points.clone(),
         reasons: shared.reasons.clone(),

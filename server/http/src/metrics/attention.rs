@@ -20,6 +20,8 @@ const WARNING: &[&str] = &[
     "handler_panicked",
     "connections_refused",
     "answers_refused",
+    "expiries",
+    "policy_denies",
     "policy_failing",
     "node_open",
     "reload_failed",

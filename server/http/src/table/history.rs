@@ -1,6 +1,8 @@
 //! The routes of watches and the history of grants.
 
-use super::parameters::{client_filter, cursor, domain, limit, prefix, query, resource, text};
+use super::parameters::{
+    client_filter, cursor, domain, limit, prefix, query, resource, text, words,
+};
 use crate::app::Row;
 use crate::caller::Permission;
 use crate::handlers::{grants, watch};
@@ -10,6 +12,7 @@ use leasehold_wire::{self as wire, Code};
 use serde_json::{Value, json};
 
 pub(super) fn rows() -> Vec<Row> {
+    let time = |name, about| query(name, about, json!({ "type": "string", "format": "date-time" }));
     let last_event_id = Parameter::new(
         Where::Header,
         "Last-Event-ID",
@@ -53,10 +56,16 @@ pub(super) fn rows() -> Vec<Row> {
                 resource("Only those of this resource."),
                 query("token", "Only the one with this token.", exact),
                 client_filter(),
-                query(
+                time(
                     "at",
                     "Only those that were valid at this time, which is past. It needs a time zone.",
-                    json!({ "type": "string", "format": "date-time" }),
+                ),
+                time("from", "Instead of `at`: only those that were valid at this time or later."),
+                time("to", "Instead of `at`: only those that were valid at this time or earlier."),
+                words(
+                    "how",
+                    "Only those that ended so.",
+                    &["released", "expired", "forced", "revoked", "passed_on", "restored"],
                 ),
                 limit(),
                 cursor(),

@@ -140,10 +140,10 @@ pub(super) fn rows() -> Vec<Row> {
                 ),
                 words(
                     "sort",
-                    "`waiters`: the longest queue first; `oldest`: the longest held first; \
+                    "`waiters`: the longest queue first; `waiting`: the oldest waiter first; `oldest`: the longest held first; \
                      `newest`: the latest grant first. A lock that changes its place meanwhile may \
                      be missed or repeated.",
-                    &["name", "waiters", "oldest", "newest"],
+                    &["name", "waiters", "waiting", "oldest", "newest"],
                 ),
                 limit(),
                 cursor(),

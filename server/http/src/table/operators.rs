@@ -1,7 +1,8 @@
 //! The routes for operators.
 
 use super::parameters::{
-    binary, client_filter, consistency, cursor, domain, if_match, if_none_match, limit, reason,
+    binary, client_filter, consistency, cursor, domain, if_match, if_none_match, limit, name_part,
+    reason,
 };
 use crate::app::Row;
 use crate::caller::Permission;
@@ -17,7 +18,13 @@ pub(super) fn rows() -> Vec<Row> {
             .scoped()
             .mark(Mark::Paged)
             .about("List clients", "Those that hold or want anything.")
-            .with([client_filter(), limit(), cursor(), consistency()])
+            .with([
+                client_filter(),
+                name_part("search", "Only those whose label contains this, in any case."),
+                limit(),
+                cursor(),
+                consistency(),
+            ])
             .gives::<wire::Page<'_, wire::ClientSummary<'_>>>()
             .to(clients::list),
         Route::new("GET /v1/domains", "domains", Permission::Read, Class::Read)

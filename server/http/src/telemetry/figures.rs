@@ -28,12 +28,19 @@ pub(super) type Reason = (RefusalKind, Cow<'static, str>);
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Tally {
     pub(super) requests: u64,
+    pub(super) expired: u64,
     pub(super) refused: BTreeMap<Reason, u64>,
     /// By [`Measure`].
     pub(super) timings: [Histogram; 4],
 }
 
 impl Tally {
+    pub(super) fn is_empty(&self) -> bool {
+        self.requests == 0
+            && self.expired == 0
+            && self.timings[Measure::Wait as usize].percentiles().count == 0
+    }
+
     pub(super) fn merge(&mut self, other: &Self) {
         self.merge_timings(other);
         self.add_refused(other);
@@ -48,6 +55,7 @@ impl Tally {
     /// Merges all but the refusals.
     pub(super) fn merge_timings(&mut self, other: &Self) {
         self.requests = self.requests.saturating_add(other.requests);
+        self.expired = self.expired.saturating_add(other.expired);
         self.timings.iter_mut().zip(&other.timings).for_each(|(own, more)| own.merge(more));
     }
 
@@ -65,6 +73,8 @@ pub(super) struct Service {
     pub(super) stages: [Histogram; Stage::ALL.len()],
     pub(super) locks: Option<u64>,
     pub(super) waiters: Option<u64>,
+    /// For how long this node took each node to be the leader.
+    pub(super) led_ms: BTreeMap<u64, u64>,
 }
 
 impl Service {
@@ -73,6 +83,10 @@ impl Service {
         // Every node sees the same locks.
         self.locks = self.locks.max(other.locks);
         self.waiters = self.waiters.max(other.waiters);
+        for (leader, ms) in &other.led_ms {
+            let sum = self.led_ms.entry(*leader).or_default();
+            *sum = sum.saturating_add(*ms);
+        }
     }
 }
 

@@ -55,6 +55,8 @@ impl Samples {
                 nodes,
                 missing_nodes,
                 domains_capped: false,
+                lost_ms: Vec::new(),
+                changes: Vec::new(),
             },
             now: present.1.clone(),
             points: points.into_iter().map(|point| point.cloned()).collect(),

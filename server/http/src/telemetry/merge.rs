@@ -5,10 +5,14 @@ use super::histogram::Histogram;
 use super::recent::Example;
 use super::report::{Question, Report, Step};
 use leasehold_wire::{
-    DomainRefusals, DomainTiming, Performance, Refusal, RefusalReason, Refusals, Stage,
+    Change, DomainRefusals, DomainTiming, Performance, Refusal, RefusalReason, Refusals, Stage,
     StageTiming, Time, Timing, Window,
 };
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// Nodes tick apart, so they date the same event differently.
+const SAME_EVENT_MS: u64 = 2_000;
 
 pub(super) struct Merged {
     window: Window,
@@ -30,6 +34,7 @@ impl Merged {
 
         let (mut nodes, mut missing_nodes, mut recent) = (Vec::new(), Vec::new(), Vec::new());
         let mut steps = vec![Step::default()];
+        let (mut leaders, mut changes) = (Leaders::default(), Vec::new());
         let (mut total, mut domains) = (Step::default(), Domains::default());
         for (id, report) in reports {
             let Some(report) = report else {
@@ -43,13 +48,25 @@ impl Merged {
                 if index < question.steps {
                     steps.resize_with(steps.len().max(index + 1), Step::default);
                     steps[index].merge(step);
+                    leaders.add(id, index, &step.service.led_ms);
                 }
                 total.merge(step);
             }
             domains.merge(&report.domains, Tally::merge);
+            let dated = |at_ms| Time(now.0.saturating_sub(report.now_ms.saturating_sub(at_ms)));
+            changes.extend(report.changes.into_iter().map(|(at_ms, kind, name)| Change {
+                at: dated(at_ms),
+                kind,
+                name,
+            }));
             recent.extend(report.recent.into_iter().map(|it| refusal(it, report.now_ms, now)));
         }
         steps.reverse();
+        changes.sort_by(|a, b| (a.kind, &a.name, a.at).cmp(&(b.kind, &b.name, b.at)));
+        changes.dedup_by(|b, a| {
+            (a.kind, &a.name) == (b.kind, &b.name) && b.at.0 - a.at.0 < SAME_EVENT_MS
+        });
+        changes.sort_by_key(|change| change.at);
         domains.cap();
         recent.sort_by_key(|refusal| Reverse(refusal.at.0));
         let window = Window {
@@ -60,6 +77,8 @@ impl Merged {
             nodes,
             missing_nodes,
             domains_capped: domains.capped,
+            lost_ms: leaders.lost_ms(steps.len()),
+            changes,
         };
         Self { window, steps, total, domains, recent }
     }
@@ -102,6 +121,7 @@ impl Merged {
             domains,
             locks: self.points(|step| step.service.locks),
             waiters: self.points(|step| step.service.waiters),
+            expired: self.points(|step| step.tally.expired),
             window: self.window,
         }
     }
@@ -128,6 +148,46 @@ impl Merged {
             recent: self.recent,
             window: self.window,
         }
+    }
+}
+
+/// How long each node led: by leader, then by the node that says so, then by the age of the step.
+#[derive(Default)]
+struct Leaders(BTreeMap<u64, BTreeMap<u64, BTreeMap<usize, u64>>>);
+
+impl Leaders {
+    fn add(&mut self, witness: u64, step: usize, led_ms: &BTreeMap<u64, u64>) {
+        for (leader, ms) in led_ms {
+            *self
+                .0
+                .entry(*leader)
+                .or_default()
+                .entry(witness)
+                .or_default()
+                .entry(step)
+                .or_default() += ms;
+        }
+    }
+
+    /// The time in which others saw a node lead that no longer knows of it, oldest step first. A
+    /// node loses all at once, so that is before the oldest step that it knows.
+    fn lost_ms(&self, steps: usize) -> Vec<u64> {
+        let mut lost = vec![0; steps];
+        for (leader, witnesses) in &self.0 {
+            let own = witnesses.get(leader);
+            let known_back = own.and_then(|own| own.keys().next_back().copied());
+            let lacks = |step: usize| {
+                let seen = witnesses.values().filter_map(|by_step| by_step.get(&step)).max();
+                seen.unwrap_or(&0).saturating_sub(*own.and_then(|own| own.get(&step)).unwrap_or(&0))
+            };
+            let older = known_back.unwrap_or(0)..steps;
+            // At the edge of what it knows, a tick of difference is no loss.
+            if own.is_none() || older.clone().map(lacks).sum::<u64>() >= SAME_EVENT_MS {
+                older.for_each(|step| lost[step] += lacks(step));
+            }
+        }
+        lost.reverse();
+        if lost.iter().all(|ms| *ms == 0) { Vec::new() } else { lost }
     }
 }
 

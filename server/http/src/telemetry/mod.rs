@@ -2,7 +2,10 @@
 //!
 //! A request is counted once. The leader counts what it answers with 200, operation by operation.
 //! Any other answer is counted by the node that sends it to the client: only that node knows which
-//! of several attempts was the last. A request whose client hangs up is not counted.
+//! of several attempts was the last. A request whose client hangs up is not counted, nor is a part of a
+//! wait that keeps its place.
+//!
+//! A node loses its figures when it stops. Each notes who leads, so the others know which time is lost.
 
 mod figures;
 mod gate;
@@ -23,7 +26,7 @@ pub(crate) use ring::Ring;
 
 use crate::metrics::Operations;
 use leasehold_node::{Granted, LogStage, Node, Topic};
-use leasehold_wire::{Gate, Performance, Problem, Refusals, Stage, Time};
+use leasehold_wire::{ChangeKind, Code, Gate, Performance, Problem, Refusals, Stage, Time};
 use merge::Merged;
 use report::{Question, decode, encode};
 use std::collections::VecDeque;
@@ -62,6 +65,11 @@ impl Telemetry {
             };
             observer.stage(stage, took);
         });
+        let observer = Arc::clone(&recorder);
+        node.observe_endings(move |resource, owner, ending| {
+            observer.ended(resource, owner, ending)
+        });
+        recorder.changed(ChangeKind::Start, node.id());
         node.report_with(Topic::Telemetry, move |question| {
             Some(encode(&source.report(&decode(question)?, source.now_ms())?))
         });
@@ -72,7 +80,16 @@ impl Telemetry {
     /// Ticks at the start of every second. It never returns.
     pub(crate) async fn run(&self) {
         let Self { recorder, node, .. } = self;
+        let (mut ticked_ms, mut last_leader) = (recorder.now_ms(), None);
         loop {
+            let since_ms = recorder.now_ms() - std::mem::replace(&mut ticked_ms, recorder.now_ms());
+            if let Some(leader) = node.leader() {
+                recorder.led(leader, since_ms);
+                // The leader that a node finds at its start may be an old one.
+                if last_leader.replace(leader).map_or(leader == node.id(), |last| last != leader) {
+                    recorder.changed(ChangeKind::Election, leader);
+                }
+            }
             let current = node.age().is_some_and(|age| age < STALENESS_MAX);
             let sizes = current.then(|| node.locks_and_waiters());
             recorder.tick(recorder.now_ms(), sizes);
@@ -85,13 +102,9 @@ impl Telemetry {
 
     /// Counts a granted acquire. Its wait ends when the entry that grants it is proposed.
     pub(crate) fn granted(&self, granted: &Granted, took: Duration) {
-        let (domain, wait) = (Some(granted.grant.resource.domain()), granted.waited);
-        if granted.grant.ticket.is_some() {
-            let rest = took.saturating_sub(wait);
-            self.recorder.served(domain, &[(Measure::Wait, wait), (Measure::Acquire, rest)]);
-        } else {
-            self.recorder.served(domain, &[(Measure::Acquire, took)]);
-        }
+        let took =
+            if granted.grant.ticket.is_some() { took.saturating_sub(granted.waited) } else { took };
+        self.recorder.served(Some(granted.grant.resource.domain()), &[(Measure::Acquire, took)]);
     }
 
     /// Counts one operation of many.
@@ -116,6 +129,9 @@ impl Telemetry {
         cause: &Cause<'_>,
         caller: Option<&crate::caller::Identity>,
     ) {
+        if cause.code == Code::WaitTimeout && cause.policy.is_none() && refusal::keeps_place(body) {
+            return;
+        }
         for subject in Subject::all_in(body) {
             let is_foreign = subject
                 .resource

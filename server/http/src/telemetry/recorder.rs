@@ -1,4 +1,5 @@
-//! This node's figures. Each fact enters through one function: `stage`, `served`, `refused`, `tick`.
+//! This node's figures. Each fact enters through one function: `stage`, `served`, `refused`, `ended`,
+//! `changed`, `tick`.
 //!
 //! A request adds to the running second under a short lock. The tick moves that second into the
 //! rings, and readers work on those, so that they do not hold up requests.
@@ -10,14 +11,17 @@ use super::report::{Question, Report, STEPS_MAX, STEPS_MS};
 use super::ring::Ring;
 use super::strain::Strain;
 use crate::metrics::{Counted, Operations};
-use leasehold_wire::{Concern, RefusalKind, Stage};
+use leasehold_core::{Owner, ResourceName};
+use leasehold_node::Ending;
+use leasehold_wire::{ChangeKind, Concern, RefusalKind, Stage};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 use std::time::{Duration, Instant};
 
 /// A domain without a request for this long gives up its own figures.
 const IDLE_MS: u64 = 60_000;
+const CHANGES_MAX: usize = 64;
 
 pub(crate) struct Recorder {
     started: Instant,
@@ -26,6 +30,7 @@ pub(crate) struct Recorder {
     service: Mutex<Service>,
     recent: Mutex<Recent>,
     strain: Mutex<Strain>,
+    changes: Mutex<VecDeque<(u64, ChangeKind, String)>>,
     metrics: Operations,
     /// Taken before the other locks.
     past: Mutex<Past>,
@@ -55,6 +60,7 @@ impl Recorder {
             service: Mutex::default(),
             recent: Mutex::default(),
             strain: Mutex::default(),
+            changes: Mutex::default(),
             metrics,
             past: Mutex::new(Past { flushed_ms: wall_clock_ms, ..Past::default() }),
         }
@@ -85,12 +91,12 @@ impl Recorder {
                 Measure::Acquire => acquire = Some(*took),
                 Measure::Release => self.metrics.release.observe(took.as_secs_f64()),
                 Measure::Renew => self.metrics.renew.observe(took.as_secs_f64()),
-                // The node times whole waits: a ticket may outlive a request.
                 Measure::Wait => {}
             }
         }
         self.metrics.count(domain, Counted::Served { acquire });
         self.count(domain, |tally| {
+            tally.requests += 1;
             for (measure, took) in timings {
                 tally.timings[*measure as usize].record(*took);
             }
@@ -102,13 +108,11 @@ impl Recorder {
         let reason = cause.classify();
         self.metrics.count(subject.domain(), Counted::Refused(reason.0, &reason.1));
         if reason.0 == RefusalKind::Shed {
-            self.strain.lock().count_shed(self.now_ms());
+            self.strain.lock().count_shed(self.now_ms(), subject);
         }
         self.count(subject.domain(), |tally| {
             *tally.refused.entry(reason.clone()).or_default() += 1;
-            if let Some(ms) = cause.waited_ms {
-                tally.timings[Measure::Wait as usize].record(Duration::from_millis(ms));
-            }
+            tally.requests += 1;
         });
         let example = Example {
             at_ms: self.now_ms(),
@@ -123,6 +127,30 @@ impl Recorder {
         self.recent.lock().push(example);
     }
 
+    pub(super) fn ended(&self, resource: &ResourceName, owner: &Owner, ending: Ending) {
+        self.count(Some(resource.domain()), |tally| match ending {
+            Ending::Wait(waited) => tally.timings[Measure::Wait as usize].record(waited),
+            Ending::Expiry => tally.expired += 1,
+        });
+        if let Ending::Expiry = ending {
+            let subject =
+                Subject { resource: Some(resource.clone()), client: Some(owner.client.clone()) };
+            self.strain.lock().count_expiry(self.now_ms(), subject);
+        }
+    }
+
+    /// Notes an event for the charts.
+    pub(crate) fn changed(&self, kind: ChangeKind, name: impl ToString) {
+        let mut changes = self.changes.lock();
+        changes.truncate(CHANGES_MAX - 1);
+        changes.push_front((self.now_ms(), kind, name.to_string()));
+    }
+
+    /// Notes that `leader` led in the time since the last tick.
+    pub(super) fn led(&self, leader: u64, ms: u64) {
+        *self.service.lock().led_ms.entry(leader).or_default() += ms;
+    }
+
     fn count(&self, domain: Option<&str>, add: impl FnOnce(&mut Tally)) {
         let Running { domains, other, capped } = &mut *self.running.lock();
         let has_room = domains.len() < DOMAINS_MAX;
@@ -134,7 +162,6 @@ impl Recorder {
                 other
             }
         };
-        tally.requests += 1;
         add(tally);
     }
 
@@ -150,6 +177,11 @@ impl Recorder {
     fn flush(&self, past: &mut Past, now_ms: u64) {
         let service = take(&mut *self.service.lock());
         let domains = self.running.lock().drain(now_ms);
+        let releases = domains
+            .tallies
+            .values()
+            .map(|it| it.timings[Measure::Release as usize].percentiles().count);
+        self.strain.lock().count_releases(now_ms, releases.sum());
         for (ring, step_ms) in past.rings.iter_mut().zip(STEPS_MS) {
             let step = ring.advance(past.flushed_ms / step_ms);
             step.0.merge(&domains, Tally::merge);
@@ -165,8 +197,10 @@ impl Recorder {
         let mut past = self.past.lock();
         self.flush(&mut past, now_ms);
         let mut report = Report::of(question, past.flushed_ms, past.rings[ring].newest_first());
+        let from_ms = report.now_ms.saturating_sub(report.span_ms(question.step_ms));
+        report.changes =
+            self.changes.lock().iter().filter(|(at_ms, ..)| *at_ms >= from_ms).cloned().collect();
         if !question.timings {
-            let from_ms = report.now_ms.saturating_sub(report.span_ms(question.step_ms));
             report.recent = self.recent.lock().select(from_ms, question.domain.as_deref());
         }
         Some(report)
@@ -177,13 +211,13 @@ impl Running {
     fn drain(&mut self, now_ms: u64) -> Domains {
         let mut tallies = BTreeMap::new();
         self.domains.retain(|domain, (tally, used_ms)| {
-            if tally.requests > 0 {
+            if !tally.is_empty() {
                 tallies.insert(domain.clone(), take(tally));
                 *used_ms = now_ms;
             }
             now_ms < *used_ms + IDLE_MS
         });
-        if self.other.requests > 0 {
+        if !self.other.is_empty() {
             tallies.insert(OTHER.to_owned(), take(&mut self.other));
         }
         Domains { tallies, capped: take(&mut self.capped) }

@@ -27,6 +27,12 @@ struct Names<T: Default = IgnoredAny> {
     client_id: String,
     operations: Vec<T>,
     lease_ids: Vec<IgnoredAny>,
+    keep_place: bool,
+}
+
+/// Whether a request is a part of a longer wait.
+pub(super) fn keeps_place(body: &[u8]) -> bool {
+    serde_json::from_slice::<Names>(without_bom(body)).is_ok_and(|names| names.keep_place)
 }
 
 impl Subject {
@@ -71,7 +77,6 @@ pub(crate) struct Cause<'a> {
     reason: Option<Cow<'a, str>>,
     pub(super) policy: Option<Cow<'a, str>>,
     pub(super) version: Option<Cow<'a, str>>,
-    pub(super) waited_ms: Option<u64>,
 }
 
 impl<'a> Cause<'a> {
@@ -82,7 +87,6 @@ impl<'a> Cause<'a> {
             reason: problem.reason.as_deref().map(Cow::Borrowed),
             policy: problem.policy.as_deref().map(Cow::Borrowed),
             version: problem.version.as_deref().map(Cow::Borrowed),
-            waited_ms: problem.waited_ms,
         }
     }
 
@@ -94,7 +98,6 @@ impl<'a> Cause<'a> {
             reason: None,
             policy: None,
             version: None,
-            waited_ms: None,
         })
     }
 

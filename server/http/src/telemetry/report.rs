@@ -2,12 +2,13 @@
 
 use super::figures::{Domains, Service, Tally};
 use super::recent::Example;
+use leasehold_wire::ChangeKind;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The first byte of a question or a report; postcard follows. Raise it when their fields or
 /// variants change. A member with another format counts as missing.
-const FORMAT: u8 = 1;
+const FORMAT: u8 = 2;
 
 /// The step of each ring.
 pub(super) const STEPS_MS: [u64; 4] = [1_000, 5_000, 15_000, 60_000];
@@ -55,6 +56,8 @@ pub(super) struct Report {
     pub(super) steps: Vec<Step>,
     pub(super) domains: Domains,
     pub(super) recent: Vec<Example>,
+    /// With times on the recorder's clock.
+    pub(super) changes: Vec<(u64, ChangeKind, String)>,
 }
 
 impl Report {
@@ -75,6 +78,7 @@ impl Report {
             if question.timings {
                 step.service.merge(service);
             }
+            step.service.led_ms.clone_from(&service.led_ms);
             report.steps.push(step);
             report.domains.merge(domains, merge);
         }

@@ -1,7 +1,9 @@
-//! Slow syncs and shedding on this node in the last five minutes. The alerts share the thresholds.
+//! Slow syncs, shedding and expiries on this node in the last five minutes. The alerts share the thresholds.
 
+use super::refusal::Subject;
 use super::ring::Ring;
-use leasehold_wire::{Concern, Severity};
+use leasehold_wire::{About, Concern, Severity};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 const STEP_MS: u64 = 5_000;
@@ -11,47 +13,115 @@ const SLOW_SYNC: Duration = Duration::from_millis(100);
 const SLOW_SYNCS_MIN: u64 = 10;
 /// A count and no share: a follower counts refusals, but not successes.
 const SHED_MIN: u64 = 100;
+/// So many expiries are a concern, if they are also over a twentieth of the grants that end.
+const EXPIRIES_MIN: u64 = 10;
+/// A concern names the most frequent among so many.
+const EXAMPLES: usize = 64;
 
 #[derive(Default)]
 struct Counts {
     syncs: u64,
     slow_syncs: u64,
     shed: u64,
+    expired: u64,
+    released: u64,
 }
 
 #[derive(Default)]
-pub(super) struct Strain(Ring<Counts, STEPS>);
+pub(super) struct Strain {
+    counts: Ring<Counts, STEPS>,
+    shed: VecDeque<Subject>,
+    expired: VecDeque<Subject>,
+}
+
+fn keep(examples: &mut VecDeque<Subject>, new: Subject) {
+    examples.truncate(EXAMPLES - 1);
+    examples.push_front(new);
+}
+
+/// The newest example of those that have the most frequent name.
+fn most_frequent(
+    examples: &VecDeque<Subject>,
+    name: fn(&Subject) -> Option<&str>,
+) -> Option<&Subject> {
+    let named = examples.iter().rev().filter(|one| name(one).is_some());
+    named.max_by_key(|one| examples.iter().filter(|other| name(other) == name(one)).count())
+}
 
 impl Strain {
     pub(super) fn count_sync(&mut self, now_ms: u64, took: Duration) {
-        let counts = self.0.advance(now_ms / STEP_MS);
+        let counts = self.counts.advance(now_ms / STEP_MS);
         counts.syncs += 1;
         counts.slow_syncs += u64::from(took > SLOW_SYNC);
     }
 
-    pub(super) fn count_shed(&mut self, now_ms: u64) {
-        self.0.advance(now_ms / STEP_MS).shed += 1;
+    pub(super) fn count_shed(&mut self, now_ms: u64, subject: &Subject) {
+        self.counts.advance(now_ms / STEP_MS).shed += 1;
+        keep(&mut self.shed, subject.clone());
+    }
+
+    pub(super) fn count_expiry(&mut self, now_ms: u64, subject: Subject) {
+        self.counts.advance(now_ms / STEP_MS).expired += 1;
+        keep(&mut self.expired, subject);
+    }
+
+    pub(super) fn count_releases(&mut self, now_ms: u64, count: u64) {
+        self.counts.advance(now_ms / STEP_MS).released += count;
     }
 
     pub(super) fn concerns(&mut self, now_ms: u64) -> Vec<Concern<'static>> {
-        self.0.advance(now_ms / STEP_MS);
-        let sum = |of: fn(&Counts) -> u64| self.0.newest_first().map(of).sum::<u64>();
-        let (syncs, slow, shed) = (sum(|it| it.syncs), sum(|it| it.slow_syncs), sum(|it| it.shed));
-        let concern = |code: &'static str, value, threshold, message: String| {
-            let (severity, code, message) = (Severity::Warning, code.into(), message.into());
-            (value >= threshold).then_some(Concern { severity, code, message, value, threshold })
-        };
-        let disk = format!(
+        self.counts.advance(now_ms / STEP_MS);
+        let all = [self.slow_disk(), self.shedding(), self.expiries()];
+        all.into_iter().flatten().collect()
+    }
+
+    fn sum(&self, of: fn(&Counts) -> u64) -> u64 {
+        self.counts.newest_first().map(of).sum()
+    }
+
+    fn slow_disk(&self) -> Option<Concern<'static>> {
+        let (syncs, slow) = (self.sum(|it| it.syncs), self.sum(|it| it.slow_syncs));
+        let threshold = Some(SLOW_SYNCS_MIN.max(syncs / 100 + 1)).filter(|min| slow >= *min)?;
+        let message = format!(
             "{slow} of this node's {syncs} syncs in the last 5 minutes took over {} ms. Writes \
              wait for a quorum of disks: look for other load on this one.",
             SLOW_SYNC.as_millis()
         );
-        let load = format!(
-            "This node shed {shed} operations in the last 5 minutes. `/v1/refusals` has the \
-             reasons and the clients."
+        Some(Concern::new(Severity::Warning, "fsync_slow", message, slow, threshold))
+    }
+
+    fn shedding(&self) -> Option<Concern<'static>> {
+        let shed = Some(self.sum(|it| it.shed)).filter(|shed| *shed >= SHED_MIN)?;
+        let domain =
+            most_frequent(&self.shed, Subject::domain).and_then(Subject::domain).map(str::to_owned);
+        let of = domain.as_ref().map(|domain| format!(", lately most in the domain `{domain}`"));
+        let message = format!(
+            "This node shed {shed} operations in the last 5 minutes{}.",
+            of.unwrap_or_default()
         );
-        let disk = concern("fsync_slow", slow, SLOW_SYNCS_MIN.max(syncs / 100 + 1), disk);
-        disk.into_iter().chain(concern("shedding", shed, SHED_MIN, load)).collect()
+        Some(
+            Concern::new(Severity::Warning, "shedding", message, shed, SHED_MIN)
+                .about(About { domain, ..About::default() }),
+        )
+    }
+
+    fn expiries(&self) -> Option<Concern<'static>> {
+        let expired = self.sum(|it| it.expired);
+        let ended = expired + self.sum(|it| it.released);
+        let threshold = Some(EXPIRIES_MIN.max(ended / 20 + 1)).filter(|min| expired >= *min)?;
+        let Subject { resource, client } =
+            most_frequent(&self.expired, |it| Some(it.client.as_ref()?.as_str()))?;
+        let (resource, client) = (resource.as_ref()?.to_string(), client.as_ref()?.to_string());
+        let message = format!(
+            "{expired} of {ended} grants expired in the last 5 minutes, lately most of `{client}`, as on \
+             `{resource}`. A holder that neither renews nor releases has crashed, or works on without its lock."
+        );
+        let about = About { resource: Some(resource), client_id: Some(client), ..About::default() };
+        Some(
+            Concern::new(Severity::Warning, "expiries", message, expired, threshold)
+                .about(about)
+                .see("leasehold grants --how expired"),
+        )
     }
 }
 
@@ -63,8 +133,22 @@ mod tests {
         let mut strain = Strain::default();
         (0..fast).for_each(|_| strain.count_sync(0, SLOW_SYNC));
         (0..slow).for_each(|_| strain.count_sync(0, 2 * SLOW_SYNC));
-        (0..shed).for_each(|_| strain.count_shed(0));
+        (0..shed).for_each(|_| strain.count_shed(0, &Subject::default()));
         strain.concerns(later_ms).into_iter().map(|it| it.code).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn expiries_are_a_concern_above_a_twentieth_and_name_the_most_frequent_client() {
+        for (released, named) in [(189, Some("slow")), (190, None)] {
+            let mut strain = Strain::default();
+            for client in ["other", "slow", "slow", "slow", "slow", "slow", "slow", "a", "b", "c"] {
+                let body = format!(r#"{{"resource":"r","client_id":"{client}"}}"#);
+                strain.count_expiry(0, Subject::all_in(body.as_bytes()).remove(0));
+            }
+            strain.count_releases(0, released);
+            let concern = strain.concerns(0).pop();
+            assert_eq!(concern.and_then(|it| it.about.client_id).as_deref(), named);
+        }
     }
 
     #[test]

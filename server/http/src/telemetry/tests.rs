@@ -61,6 +61,43 @@ fn nodes_are_merged_by_age_whatever_their_clocks_say() {
 }
 
 #[test]
+fn the_time_of_a_leader_that_has_restarted_is_lost_and_no_rate_counts_it() {
+    // Node 1 led for 30 s and restarted at 35 s. Node 2 leads since 30 s, and serves 2 a second.
+    let (one, two) = (recorder_at(35_000), recorder_at(0));
+    for second in 1..=60 {
+        let leader = if second <= 30 { 1 } else { 2 };
+        for recorder in [&two].into_iter().chain((second > 35).then_some(&one)) {
+            recorder.led(leader, 1_000);
+        }
+        (0..2).filter(|_| leader == 2).for_each(|_| acquire(&two, "pay", 10));
+        [&two]
+            .into_iter()
+            .chain((second > 35).then_some(&one))
+            .for_each(|it| it.tick(second * 1_000, None));
+    }
+    let Performance { window, acquire, .. } =
+        performance(300_000, &[(&one, 60_000), (&two, 60_000)]);
+    let counts: Vec<_> = acquire.points.iter().map(|point| point.count).collect();
+    assert_eq!(window.lost_total_ms(), 30_000);
+    assert_eq!((window.per_second(acquire.total.count), window.mean(&counts)), (2.0, Some(2.0)));
+    assert_eq!(window.rates(counts)[5..7], [None, Some(2.0)]);
+    assert_eq!(performance(20_000, &[(&one, 60_000), (&two, 60_000)]).window.lost_ms, [0_u64; 0]);
+}
+
+#[test]
+fn a_leader_that_restarts_and_leads_again_has_lost_its_last_second_too() {
+    let (one, two) = (recorder_at(10_000), recorder_at(0));
+    for second in 1..=20 {
+        for recorder in [&two].into_iter().chain((second > 10).then_some(&one)) {
+            recorder.led(1, 1_000);
+            recorder.tick(second * 1_000, None);
+        }
+    }
+    let window = performance(60_000, &[(&one, 20_000), (&two, 20_000)]).window;
+    assert_eq!(window.lost_total_ms(), 10_000);
+}
+
+#[test]
 fn a_sample_stays_for_the_window_and_leaves_within_a_step() {
     for (window_ms, step_ms) in [(60_000, 1_000), (900_000, 15_000), (Window::MAX_MS, 60_000)] {
         let recorder = recorder_at(0);

@@ -114,6 +114,7 @@ pub(crate) fn locks(page: &Page<LockSummary>) -> wire::Page<'_, wire::LockSummar
         holders: summary.holders.iter().map(holder_in_brief).collect(),
         holders_total: summary.holders_total,
         queue_length: summary.queue_length,
+        waiting_since: summary.waiting_since_ms.map(Time),
     };
     self::page(page, item)
 }

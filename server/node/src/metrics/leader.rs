@@ -16,7 +16,7 @@ declare_metrics! {
         oldest_grant: GaugeVec = gauges("leasehold_oldest_grant_age_seconds",
             "Age of the oldest live grant, or 0; leader only", &[]),
         lag: IntGaugeVec = gauges("leasehold_member_lag_entries",
-            "Log entries that a member lacks; leader only", &["node"]),
+            "Log entries that a member lacks; leader only", &["member", "node"]),
         limit: GaugeVec = gauges("leasehold_gate_limit",
             "Requests that may be queued or in flight; leader only", &[]),
         in_flight: GaugeVec = gauges("leasehold_gate_in_flight",
@@ -38,7 +38,7 @@ impl LeaderGauges {
         self.oldest_grant.with_label_values::<&str>(&[]).set(grant.as_secs_f64());
         let set_lags = || {
             for (node, lag) in lags {
-                self.lag.with_label_values(&[node]).set(*lag as i64);
+                self.lag.with_label_values(&[node; 2]).set(*lag as i64);
             }
         };
         set_lags();

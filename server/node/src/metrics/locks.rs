@@ -1,9 +1,40 @@
 //! The metrics of grants and waits, which the leader counts when it applies an entry.
 
 use leasehold_core::command::{EndedHow, LeftHow};
+use leasehold_core::{Owner, ResourceName};
 use leasehold_util::metrics::Maker;
 use prometheus::{Histogram, IntCounter};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+
+/// What the leader sees end that no request reports.
+#[derive(Debug, Clone, Copy)]
+pub enum Ending {
+    /// A ticket left its queue after this time, with a grant or without.
+    Wait(Duration),
+    /// A grant expired.
+    Expiry,
+}
+
+type Observer = Box<dyn Fn(&ResourceName, &Owner, Ending) + Send + Sync>;
+
+/// Passes endings to their observer, once there is one.
+#[derive(Clone, Default)]
+pub(crate) struct Endings(pub(crate) Arc<OnceLock<Observer>>);
+
+impl Endings {
+    pub(crate) fn record(&self, resource: &ResourceName, owner: &Owner, ending: Option<Ending>) {
+        if let Some((observer, ending)) = self.0.get().zip(ending) {
+            observer(resource, owner, ending);
+        }
+    }
+}
+
+impl std::fmt::Debug for Endings {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Endings")
+    }
+}
 
 const WAITS: &[f64] =
     &[0.001, 0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3_600.0];
@@ -13,6 +44,7 @@ const HANDOVERS: &[f64] = &[0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.1, 0.
 
 #[derive(Debug, Clone)]
 pub(crate) struct LockEvents {
+    pub(crate) endings: Endings,
     pub(crate) issued: IntCounter,
     pub(crate) handover: Histogram,
     grants_ended: [IntCounter; 5],
@@ -27,6 +59,7 @@ impl LockEvents {
         let waits =
             make.counters("leasehold_waits_ended_total", "Tickets that left a queue", &["how"])?;
         Ok(Self {
+            endings: Endings::default(),
             issued: make
                 .counter("leasehold_grants_issued_total", "Grants, each with a new token")?,
             handover: make.histogram(

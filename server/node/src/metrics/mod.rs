@@ -3,6 +3,7 @@
 mod leader;
 mod locks;
 
+pub use locks::Ending;
 pub(crate) use locks::LockEvents;
 
 use crate::runtime;
@@ -131,7 +132,7 @@ declare_metrics! {
         learners: IntGauge = gauge("leasehold_learners", "Members without a vote"),
         role: IntGaugeVec = gauges("leasehold_role", "1 for what this node is in Raft", &["role"]),
         answered_at: IntGaugeVec = gauges("leasehold_member_answered_timestamp_seconds",
-            "When another member last said how it is", &["node"]),
+            "When another member last said how it is", &["member", "node"]),
         unreachable: IntGauge = gauge("leasehold_members_unreachable",
             "Other members that did not answer when they were last asked how they are"),
         pub(crate) command_version: IntGauge = gauge("leasehold_command_version",
@@ -204,7 +205,7 @@ impl Metrics {
     pub(crate) fn set_reachable(&self, members: &[(u64, bool)]) {
         let now = i64::try_from(runtime::wall_clock_ms() / 1_000).unwrap_or(i64::MAX);
         for (id, _) in members.iter().filter(|(_, answered)| *answered) {
-            self.answered_at.with_label_values(&[&id.to_string()]).set(now);
+            self.answered_at.with_label_values(&[&id.to_string(); 2]).set(now);
         }
         let silent = members.iter().filter(|(_, answered)| !answered).count();
         self.unreachable.set(silent as i64);
@@ -217,6 +218,6 @@ impl Metrics {
     /// Drops the series of a former member.
     pub(crate) fn forget_member(&self, id: u64) {
         // Fails only if there is no such series.
-        let _ = self.answered_at.remove_label_values(&[&id.to_string()]);
+        let _ = self.answered_at.remove_label_values(&[&id.to_string(); 2]);
     }
 }

@@ -11,6 +11,7 @@ use crate::node::Node;
 use crate::types::Outdated;
 use futures_util::future::BoxFuture;
 use leasehold_core::{ClusterId, Command};
+use openraft::async_runtime::WatchReceiver as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,6 +53,15 @@ impl Node {
     #[must_use]
     pub fn is_voter(&self, id: u64) -> bool {
         self.inner.replica.is_voter(id)
+    }
+
+    /// The other members and the HTTP addresses that they advertise, as far as this node knows.
+    #[must_use]
+    pub fn other_members(&self) -> Vec<(u64, String)> {
+        let membership =
+            Arc::clone(&self.inner.replica.raft.metrics().borrow_watched().membership_config);
+        let others = membership.nodes().filter(|(id, _)| **id != self.id());
+        others.map(|(id, member)| (*id, member.http.clone())).collect()
     }
 
     /// How many members did not reply to the last status request.

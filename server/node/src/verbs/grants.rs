@@ -26,8 +26,12 @@ pub struct GrantsFilter {
     pub resource: Option<ResourceName>,
     /// Only of this client.
     pub client: Option<ClientId>,
-    /// Only those that were valid at this instant, by the service's wall clocks.
-    pub at_ms: Option<u64>,
+    /// Only those that were valid at this instant or later, by the service's wall clocks.
+    pub from_ms: Option<u64>,
+    /// Only those that were valid at this instant or earlier.
+    pub to_ms: Option<u64>,
+    /// Only those that ended so.
+    pub how: Option<EndedHow>,
 }
 
 impl GrantsFilter {
@@ -35,14 +39,14 @@ impl GrantsFilter {
         self.scope.covers(grant.resource.as_str())
             && self.resource.as_ref().is_none_or(|resource| grant.resource == *resource)
             && self.client.as_ref().is_none_or(|client| grant.owner.client == *client)
-            && self.at_ms.is_none_or(|at_ms| grant.granted_at_ms <= at_ms)
+            && self.to_ms.is_none_or(|to_ms| grant.granted_at_ms <= to_ms)
     }
 
     fn index(&self) -> Filter {
-        match (&self.resource, &self.client, self.at_ms) {
+        match (&self.resource, &self.client, self.from_ms) {
             (Some(resource), _, _) => Filter::Resource(resource.clone()),
             (None, Some(client), _) => Filter::Client { client: client.clone(), principal: None },
-            (None, None, Some(at_ms)) => Filter::EndedAfter(at_ms),
+            (None, None, Some(from_ms)) => Filter::EndedAfter(from_ms),
             (None, None, None) => Filter::EndedUntil(u64::MAX),
         }
     }
@@ -231,8 +235,8 @@ impl Node {
         let (begun, mut records) = (runtime::now(), Vec::new());
         loop {
             let (index, room) = (filter.index(), limit - records.len());
-            let GrantsFilter { scope, client, at_ms, .. } = filter.clone();
-            let narrow = Narrow { scope, client, at_ms };
+            let GrantsFilter { scope, client, from_ms, to_ms, how, .. } = filter.clone();
+            let narrow = Narrow { scope, client, from_ms, to_ms, how };
             let read = move |history: &History| history.page_where(&index, before, room, &narrow);
             let page = self.read_history(read).await?;
             records.extend(page.records);
@@ -314,6 +318,7 @@ fn live(
 ) -> (Vec<Arc<Grant>>, Option<PageEnd>) {
     let wanted = |grant: &Grant| filter.takes(grant);
     match (end, &filter.resource, &filter.client) {
+        _ if filter.how.is_some() => (Vec::new(), None),
         (Some(PageEnd::Ended(_)), _, _) => (Vec::new(), None),
         (_, Some(resource), _) => {
             let before = end.and_then(PageEnd::token);
@@ -329,7 +334,7 @@ fn live(
             (slice.items, slice.next.map(PageEnd::Of))
         }
         (_, None, None) => {
-            let mut slice = table.newest_grants(end.and_then(PageEnd::token), filter.at_ms, limit);
+            let mut slice = table.newest_grants(end.and_then(PageEnd::token), filter.to_ms, limit);
             slice.items.retain(|grant| wanted(grant));
             (slice.items, slice.next.map(PageEnd::Live))
         }

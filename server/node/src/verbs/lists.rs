@@ -59,6 +59,8 @@ pub struct LockSummary {
     pub holders_total: usize,
     /// The number of waiters.
     pub queue_length: usize,
+    /// When the oldest of them asked.
+    pub waiting_since_ms: Option<u64>,
 }
 
 /// Which leases are listed.
@@ -93,6 +95,8 @@ pub struct ClientsFilter {
     pub scope: Scope,
     /// Only this label, under whatever principal.
     pub client: Option<ClientId>,
+    /// Only labels that contain this, in any case.
+    pub search: Option<String>,
     /// How many a page has at most.
     pub limit: usize,
     /// Where the page before ended.
@@ -163,6 +167,7 @@ fn cursor_kind(order: LockOrder) -> char {
     match order {
         LockOrder::Name => 's',
         LockOrder::Waiters => 'w',
+        LockOrder::Waiting => 'a',
         LockOrder::Oldest => 'o',
         LockOrder::Newest => 'l',
     }
@@ -224,6 +229,7 @@ impl Node {
             holders: view.holders.iter().map(|grant| self.holder(grant)).collect(),
             holders_total: view.holders_total,
             queue_length: view.queue_length,
+            waiting_since_ms: view.waiting_since_ms,
             resource: view.resource,
         });
         let value = Page { items: items.collect(), next, total: total.map(|total| total as u64) };
@@ -291,13 +297,13 @@ impl Node {
     /// at one of those.
     async fn page_within<T, K: Clone>(
         &self,
-        (scope, mut after, limit): (&Scope, Option<K>, usize),
+        (takes_all, mut after, limit): (bool, Option<K>, usize),
         list: impl Fn(&LockTable, Option<K>, usize) -> Slice<T, K>,
         is_within: impl Fn(&LockTable, &T) -> bool,
     ) -> AtRevision<Slice<T, K>> {
         let mut items = Vec::new();
         self.read_in_steps(|table| {
-            if scope.is_whole() {
+            if takes_all {
                 return Some(list(table, after.take(), limit));
             }
             (0..SEARCH_STEP / 10).find_map(|_| {
@@ -321,7 +327,7 @@ impl Node {
         let LeasesFilter { scope, client, limit, after } = &filter;
         let list = |table: &LockTable, after, limit| table.leases(client.as_ref(), after, limit);
         let AtRevision { value: slice, revision } = self
-            .page_within((scope, *after, *limit), list, |table, it| {
+            .page_within((scope.is_whole(), *after, *limit), list, |table, it| {
                 table.is_lease_within(it.id, scope)
             })
             .await;
@@ -351,19 +357,23 @@ impl Node {
         stale: bool,
     ) -> Result<AtRevision<Page<ClientStatus>>, Failure> {
         self.confirm_read(stale).await?;
-        let ClientsFilter { scope, client, limit, after } = filter;
+        let ClientsFilter { scope, client, search, limit, after } = filter;
+        let (takes_all, search) =
+            (scope.is_whole() && search.is_none(), search.unwrap_or_default().to_lowercase());
         let list = |table: &LockTable, after: Option<Owner>, limit| {
             table.clients(client.as_ref(), after.as_ref(), limit)
         };
-        let is_within =
-            |table: &LockTable, it: &ClientView| table.is_owner_within(&it.owner, &scope);
+        let is_within = |table: &LockTable, it: &ClientView| {
+            it.owner.client.as_str().to_lowercase().contains(&search)
+                && (scope.is_whole() || table.is_owner_within(&it.owner, &scope))
+        };
         let AtRevision { value: slice, revision } =
-            self.page_within((&scope, after, limit), list, is_within).await;
+            self.page_within((takes_all, after, limit), list, is_within).await;
         let total = self.table().clients_total() as u64;
         let value = Page {
             items: slice.items.into_iter().map(|view| self.client_status(view)).collect(),
             next: slice.next.as_ref().map(write_owner),
-            total: (client.is_none() && scope.is_whole()).then_some(total),
+            total: (client.is_none() && takes_all).then_some(total),
         };
         Ok(AtRevision { value, revision })
     }

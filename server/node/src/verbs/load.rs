@@ -63,10 +63,11 @@ impl Node {
         self.inner.leader.quota.of_group(&self.table(), by, group)
     }
 
-    /// Counts the live grants whose resource `matches`. It reads them all, without the table lock.
-    pub fn count_grants(&self, matches: impl Fn(&str) -> bool) -> usize {
+    /// Counts the live grants and the waiters whose resource `matches`. It reads them all, without the table lock.
+    pub fn count_matching(&self, matches: impl Fn(&str) -> bool) -> [usize; 2] {
         let table = self.table().clone();
-        table.grants().filter(|grant| matches(grant.resource.as_str())).count()
+        let grants = table.grants().filter(|grant| matches(grant.resource.as_str())).count();
+        [grants, table.tickets().filter(|ticket| matches(ticket.resource.as_str())).count()]
     }
 
     /// The gate at this moment; `None` unless this node leads.

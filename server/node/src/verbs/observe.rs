@@ -2,10 +2,10 @@
 
 use crate::cluster::reporter::Topic;
 use crate::cluster::reports::Reports;
-use crate::metrics::LogStage;
+use crate::metrics::{Ending, LogStage};
 use crate::node::Node;
 use futures_util::future::BoxFuture;
-use leasehold_core::Token;
+use leasehold_core::{Owner, ResourceName, Token};
 use std::time::Duration;
 
 impl Node {
@@ -13,6 +13,14 @@ impl Node {
     /// node's locks, so it must be quick, and must not own the node.
     pub fn observe_stages(&self, observer: impl Fn(LogStage, Duration) + Send + Sync + 'static) {
         let _ = self.inner.metrics.stages.0.set(Box::new(observer));
+    }
+
+    /// As [`Node::observe_stages`], for the waits and the expired grants that this node sees as the leader.
+    pub fn observe_endings(
+        &self,
+        observer: impl Fn(&ResourceName, &Owner, Ending) + Send + Sync + 'static,
+    ) {
+        let _ = self.inner.metrics.events.endings.0.set(Box::new(observer));
     }
 
     /// The numbers of locks and of waiters in this node's state.

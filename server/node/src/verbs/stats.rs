@@ -4,8 +4,10 @@ use crate::answer::Failure;
 use crate::node::Node;
 use crate::runtime::{self, record_clock::ClockJump};
 use crate::storage::history::History;
+use leasehold_core::row::Ticket;
 use leasehold_core::view::Counts;
 use leasehold_core::{Limits, Token};
+use std::sync::Arc;
 
 /// The node in numbers.
 #[derive(Debug, Clone)]
@@ -42,6 +44,8 @@ pub struct Stats {
     pub leading: bool,
     /// The age of the oldest ticket in milliseconds; 0 without one, and on a follower.
     pub oldest_waiter_ms: u64,
+    /// That ticket.
+    pub oldest_waiter: Option<Arc<Ticket>>,
 }
 
 /// A bound and how far it is used up.
@@ -72,6 +76,7 @@ impl Node {
     fn stats_with(&self, oldest_change: Option<u64>, records: u64) -> Stats {
         let table = self.table();
         let oldest = self.hub().oldest(&table);
+        let oldest_waiter = oldest.and_then(|oldest| table.ticket(oldest.waiter?).cloned());
         let (counts, limits) = (table.counts(), table.limits().clone());
         let (revision, last_token) = (table.revision(), table.last_token());
         let (clients, hold_ms) = (table.clients_total(), table.hold_ms());
@@ -101,6 +106,7 @@ impl Node {
             stamps_ahead_ms,
             unfit: self.inner.cluster.survey.unfit(),
             twin: self.inner.replica.identity.twin(),
+            oldest_waiter,
             leading: oldest.is_some(),
             oldest_waiter_ms: oldest.map_or(0, |oldest| runtime::ms(oldest.ticket)),
         }

@@ -153,6 +153,8 @@ fn the_service_about_itself() {
         message: "nearly all grants that there may be are taken".into(),
         value: 1_990_000,
         threshold: 1_900_000,
+        about: leasehold_wire::About::default(),
+        command: None,
     };
     let soon = Concern { severity: Severity::Warning, ..concern.clone() };
     check("attention", &Attention { items: vec![concern, soon] });

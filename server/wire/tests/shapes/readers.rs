@@ -106,6 +106,7 @@ fn locks_as_readers_see_them() {
         holders: vec![holder()],
         holders_total: 1,
         queue_length: 0,
+        waiting_since: None,
     };
     let page = Page { items: vec![summary], next_cursor: Some("invoice/42".into()), total: None };
     check("locks", &page);

@@ -101,7 +101,12 @@ impl Document {
     }
 
     /// A `curl` command with the required input. `origin` must be safe inside single quotes.
-    pub(super) fn command(&self, operation: &Operation<'_>, origin: &str) -> String {
+    pub(super) fn command(
+        &self,
+        operation: &Operation<'_>,
+        origin: &str,
+        is_signed_in: bool,
+    ) -> String {
         let mut url = format!("{origin}{}", operation.path);
         // `why` needs a client or a request id, which a list of parameters cannot express.
         let needed = |it: &&Value| {
@@ -119,11 +124,17 @@ impl Document {
         }
         let flags = match (&*operation.method, content(&operation.spec["responses"]["200"])) {
             (_, Some(("text/event-stream", _))) => "-N ".to_owned(),
-            (_, Some(("application/octet-stream", _))) => "-f -o leasehold.backup ".to_owned(),
+            (_, Some(("application/octet-stream", _))) => {
+                let is_backup = operation.path.ends_with("backup");
+                format!("-f -o {} ", if is_backup { "leasehold.backup" } else { "downloaded.wasm" })
+            }
             ("GET", _) => String::new(),
             (method, _) => format!("-X {method} "),
         };
         let mut lines = vec![format!("curl {flags}'{url}'")];
+        if is_signed_in {
+            lines.push(r#"-H "Authorization: Bearer $LEASEHOLD_CREDENTIAL""#.to_owned());
+        }
         // A conditional change needs one of these, so the document requires neither.
         let takes = |name: &str| items(&operation.spec["parameters"]).any(|it| it["name"] == name);
         let conditions = [("If-None-Match", "*"), ("If-Match", "\"1\"")];

@@ -48,7 +48,8 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
                 description: text(&document.0["info"]["description"]),
                 groups: groups.collect(),
                 types: entries(document.schemas()).map(|(name, _)| name).collect(),
-                example: find("acquireLock").map(|it| document.command(&it, &origin(cx))),
+                example: find("acquireLock")
+                    .map(|it| document.command(&it, &origin(cx), cx.is_signed_in())),
             })
         }
         ("", title) => {
@@ -92,7 +93,7 @@ fn describe<'a>(
     ];
     tables.retain(|(_, media, fields)| !media.is_empty() || !fields.is_empty());
     let errors = entries(&spec["responses"]).filter(|(status, _)| *status != "200");
-    let example = document.command(&operation, &origin(cx));
+    let example = document.command(&operation, &origin(cx), cx.is_signed_in());
     Entry {
         cx,
         title: operation.summary,

@@ -56,13 +56,21 @@ pub(super) async fn page(cx: &Context<'_>) -> Reply {
 struct BindingPage<'a> {
     cx: &'a Context<'a>,
     binding: wire::Binding,
+    /// The settings that the binding leaves to its policy.
+    defaults: Vec<wire::SettingHelp>,
     refusals: Block<Vec<wire::Refusal>>,
 }
 
 pub(super) async fn binding(cx: &Context<'_>) -> Reply {
     let binding: wire::Binding = cx.get(binding_path(cx.required("name")?)).send().await?;
-    let refusals = shedding::recent(cx, Some(&binding.current.policy)).await;
-    cx.page(BindingPage { cx, binding, refusals })
+    let rule = &binding.current;
+    let (refusals, version) = join!(
+        shedding::recent(cx, Some(&rule.policy)),
+        subject::find_version(cx, &rule.policy, Some(rule.version))
+    );
+    let mut defaults = version.map(|(_, version)| version.about.settings).unwrap_or_default();
+    defaults.retain(|setting| !rule.settings.contains_key(&setting.key));
+    cx.page(BindingPage { cx, binding, defaults, refusals })
 }
 
 fn verdicts(counts: &wire::VerdictCounts) -> [(&'static str, u64); 5] {
@@ -94,6 +102,15 @@ async fn ready_policies(cx: &Context<'_>) -> Vec<wire::Policy> {
 /// What is probably wrong with the patterns of a binding.
 fn doubts(rule: &wire::BindingRevision) -> impl Iterator<Item = String> {
     [&rule.pattern].into_iter().chain(&rule.except).filter_map(|it| wire::pattern::doubt(it))
+}
+
+/// The bindings whose patterns cover a resource.
+pub(super) async fn covering(cx: &Context<'_>, resource: &str) -> Block<Vec<wire::Binding>> {
+    let covers =
+        |text: &String| wire::pattern::Pattern::parse(text).is_ok_and(|it| it.matches(resource));
+    let mut all = all_bindings(cx).await?;
+    all.retain(|it| covers(&it.current.pattern) && !it.current.except.iter().any(covers));
+    Ok(all)
 }
 
 async fn all_bindings(cx: &Context<'_>) -> Block<Vec<wire::Binding>> {

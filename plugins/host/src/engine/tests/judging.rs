@@ -156,6 +156,22 @@ fn a_policy_that_fails_for_many_is_quarantined_for_a_pause() -> Test {
 }
 
 #[test]
+fn a_binding_that_denies_nearly_everything_is_a_concern_for_five_minutes() {
+    let mut node = Node::new();
+    node.add("p", &guest::deny_ttl_above(1000), json!({}));
+    let ask = |node: &Node, ttl_ms: u64, times| {
+        (0..times).for_each(|_| drop(node.ask(json!({"ttl_ms": ttl_ms}))))
+    };
+    ask(&node, 1, 100);
+    ask(&node, 2000, 57);
+    assert_eq!(node.concerns(), []);
+    ask(&node, 2000, 1);
+    assert_eq!(node.policies.concerns(node.now)[0].about.binding.as_deref(), Some("p"));
+    node.now += Duration::from_secs(300);
+    assert_eq!(node.concerns(), []);
+}
+
+#[test]
 fn a_binding_leaves_out_what_it_excepts() -> Test {
     let mut node = Node::new();
     node.add("p", &guest::deny("no", "never"), json!({"except": ["a/test/**"]}));

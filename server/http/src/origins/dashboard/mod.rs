@@ -98,6 +98,12 @@ impl web::Api for Visitor<'_> {
         cluster_name(self.app)
     }
 
+    fn other_nodes(&self) -> Vec<(u64, String)> {
+        let scheme = if self.app.access.settings.tls.is_some() { "https" } else { "http" };
+        let others = self.app.node.other_members().into_iter().filter(|(_, at)| !at.is_empty());
+        others.map(|(id, at)| (id, format!("{scheme}://{at}/ui/"))).collect()
+    }
+
     fn now(&self) -> Time {
         Time(self.app.node.wall_clock_ms())
     }

@@ -173,7 +173,7 @@ fn what_the_fourth_version_adds_keeps_its_bytes() {
     assert_eq!(codec::decode_marks(&bytes).expect("it was just written"), samples::marks());
     encodings.push(("Marks", bytes));
 
-    let share = Share { weight: Some(4), strict: true };
+    let share = Share { weight: Some(4), strict: true, long_waits: false };
     let (domain, limits) = ("payments".into(), DomainLimits { queue_max: Some(9), share });
     let settings = DomainSettings { limits, version: leasehold_core::Revision(880) };
     let row = leasehold_core::row::Row::Domain { domain: "payments".into(), settings };

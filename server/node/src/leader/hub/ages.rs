@@ -1,13 +1,17 @@
 //! Times tickets and grants on the monotonic clock, and counts their events. Only metrics and the
 //! prediction of waits read it.
 
-use crate::metrics::LockEvents;
+use crate::metrics::{Ending, LockEvents};
 use crate::runtime;
+use leasehold_core::command::EndedHow;
 use leasehold_core::outcome::{Event, EventKind, Grant};
 use leasehold_core::{LockTable, ResourceName, TicketId, Token};
 use leasehold_gate::{Holds, Prediction};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
+
+/// The search for the oldest waiter holds the table lock.
+const TICKETS_SEARCHED: usize = 20_000;
 
 /// When tickets and grants began. Their numbers rise with time, so the first is the oldest.
 ///
@@ -56,14 +60,22 @@ impl Ages {
                 EventKind::Queued { ticket, .. } => {
                     self.tickets.insert(*ticket, now);
                 }
-                EventKind::Left { ticket, how, .. } => {
-                    metrics.end_wait(Some(*how), self.tickets.remove(ticket).map(age));
+                EventKind::Left { ticket, how, resource, owner } => {
+                    let waited = self.tickets.remove(ticket).map(age);
+                    metrics.end_wait(Some(*how), waited);
+                    metrics.endings.record(resource, owner, waited.map(Ending::Wait));
                 }
                 EventKind::Granted { grant, .. } => {
                     self.grants.insert(grant.token, now);
                     metrics.issued.inc();
                     if let Some(ticket) = grant.ticket {
-                        metrics.end_wait(None, self.tickets.remove(&ticket).map(age));
+                        let waited = self.tickets.remove(&ticket).map(age);
+                        metrics.end_wait(None, waited);
+                        metrics.endings.record(
+                            &grant.resource,
+                            &grant.owner,
+                            waited.map(Ending::Wait),
+                        );
                         metrics.handover.observe(age(handed).as_secs_f64());
                     }
                 }
@@ -71,6 +83,8 @@ impl Ages {
                     let grant = &record.grant;
                     let began = self.grants.remove(&grant.token).or_else(|| self.inherited(grant));
                     metrics.end_grant(record.how, began.map(age));
+                    let expiry = (record.how == EndedHow::Expired).then_some(Ending::Expiry);
+                    metrics.endings.record(&grant.resource, &grant.owner, expiry);
                     if let Some(held) = began.map(age) {
                         let resource = &grant.resource;
                         self.holds.record(resource, held, || handed_over.contains(resource));
@@ -102,16 +116,24 @@ impl Ages {
     }
 
     pub(crate) fn oldest(&self, table: &LockTable) -> Oldest {
+        let is_concern = |(id, _): &(&TicketId, _)| {
+            let domain =
+                table.ticket(**id).and_then(|ticket| table.domain(ticket.resource.domain()));
+            domain.is_none_or(|settings| !settings.limits.share.long_waits)
+        };
+        let oldest = self.tickets.iter().take(TICKETS_SEARCHED).find(is_concern);
         Oldest {
-            ticket: self.tickets.values().next().copied().map(runtime::since).unwrap_or_default(),
+            waiter: oldest.map(|(id, _)| *id),
+            ticket: oldest.map(|(_, began)| runtime::since(*began)).unwrap_or_default(),
             grant: table.grants().next().and_then(|grant| self.of_grant(grant)).unwrap_or_default(),
         }
     }
 }
 
-/// The highest ages; zero where there is nothing.
+/// The highest ages; zero where there is nothing. Domains with long waits are left out.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Oldest {
+    pub(crate) waiter: Option<TicketId>,
     pub(crate) ticket: Duration,
     pub(crate) grant: Duration,
 }

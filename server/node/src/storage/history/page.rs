@@ -92,7 +92,7 @@ impl Filter {
     fn ends_at(&self, record: &GrantRecord, narrow: &Narrow) -> bool {
         matches!(self, Self::Resource(resource) if record.grant.resource == *resource)
             && record.grant.mode == Mode::Exclusive
-            && narrow.at_ms.is_some_and(|at_ms| record.ended_at_ms <= at_ms)
+            && narrow.from_ms.is_some_and(|from_ms| record.ended_at_ms <= from_ms)
     }
 
     fn by_time(&self) -> bool {

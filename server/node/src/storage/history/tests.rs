@@ -57,7 +57,12 @@ fn all_pages(
                 filter,
                 before,
                 limit,
-                &super::Narrow { client: client.cloned(), at_ms, ..Default::default() },
+                &super::Narrow {
+                    client: client.cloned(),
+                    from_ms: at_ms,
+                    to_ms: at_ms,
+                    ..Default::default()
+                },
             )
             .expect("readable");
         assert!(page.records.len() <= limit);
@@ -160,7 +165,12 @@ fn the_first_page_finds_a_holder_among_many_other_grants() {
         (Filter::EndedAfter(many), None, Some(many)),
     ] {
         let page = history
-            .page_where(&filter, None, 100, &super::Narrow { client, at_ms, ..Default::default() })
+            .page_where(
+                &filter,
+                None,
+                100,
+                &super::Narrow { client, from_ms: at_ms, to_ms: at_ms, ..Default::default() },
+            )
             .expect("readable");
         assert_eq!((page.records, page.next), (vec![one(many)], None), "{filter:?} {at_ms:?}");
     }

@@ -6,6 +6,7 @@
 use crate::codec;
 use crate::storage::fatal::AnyError;
 use crate::storage::history::tables::{Partition, client_key};
+use leasehold_core::command::EndedHow;
 use leasehold_core::outcome::GrantRecord;
 use leasehold_core::{ClientId, Scope};
 use redb::ReadableTable as _;
@@ -18,27 +19,34 @@ pub(crate) struct Narrow {
     pub(crate) scope: Scope,
     /// Only grants of this client.
     pub(crate) client: Option<ClientId>,
-    /// Only grants that were valid at this instant.
-    pub(crate) at_ms: Option<u64>,
+    /// Only grants that were valid at this instant or later.
+    pub(crate) from_ms: Option<u64>,
+    /// Only grants that were valid at this instant or earlier.
+    pub(crate) to_ms: Option<u64>,
+    /// Only grants that ended so.
+    pub(crate) how: Option<EndedHow>,
 }
 
 impl Narrow {
     pub(super) fn matches(&self, record: &GrantRecord) -> bool {
-        let valid = record.grant.granted_at_ms..record.ended_at_ms;
         self.scope.covers(record.grant.resource.as_str())
             && self.client.as_ref().is_none_or(|client| record.grant.owner.client == *client)
-            && self.at_ms.is_none_or(|at_ms| valid.contains(&at_ms))
+            && self.from_ms.is_none_or(|from_ms| record.ended_at_ms > from_ms)
+            && self.to_ms.is_none_or(|to_ms| record.grant.granted_at_ms <= to_ms)
+            && self.how.is_none_or(|how| record.how == how)
     }
 
     /// A range of tokens below `below` that contains every match in the partition.
     pub(super) fn tokens(&self, partition: &Partition, below: u64) -> Result<Range<u64>, AnyError> {
         let mut tokens =
             *partition.tokens.start()..below.min(partition.tokens.end().saturating_add(1));
-        if let Some(at_ms) = self.at_ms {
-            if partition.by_time.last()?.is_none_or(|(key, _)| key.value().0 <= at_ms) {
-                return Ok(0..0);
-            }
-            tokens.end = first_granted_after(partition, tokens.clone(), at_ms)?;
+        if let Some(from_ms) = self.from_ms
+            && partition.by_time.last()?.is_none_or(|(key, _)| key.value().0 <= from_ms)
+        {
+            return Ok(0..0);
+        }
+        if let Some(to_ms) = self.to_ms {
+            tokens.end = first_granted_after(partition, tokens.clone(), to_ms)?;
         }
         if let Some(client) = self.client.as_ref().filter(|_| !tokens.is_empty()) {
             let hash = client_key(client);

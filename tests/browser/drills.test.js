@@ -1,0 +1,205 @@
+// Six faults, each with a cause that only the test knows. From the overview, links lead to it.
+//
+// LEASEHOLD_DRILL_SHOTS names a directory for a screenshot of each page on the way.
+
+import assert from "node:assert/strict";
+import { randomInt } from "node:crypto";
+import { join } from "node:path";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { assertAccessible, enter, open, shows, startCluster, until } from "./harness/index.js";
+import { slowSyncs } from "./harness/process.js";
+
+/** @typedef {import("./harness/cluster.js").Node} Node */
+/** @typedef {import("node:test").TestContext} TestContext */
+
+const SHOTS = process.env.LEASEHOLD_DRILL_SHOTS;
+const DOMAINS = ["orders", "payments", "stock", "reports"];
+const CLIENTS = ["billing-1", "billing-2", "mailer", "importer"];
+
+/** @template T @param {T[]} all */
+const anyOf = (all) => all[randomInt(all.length)];
+
+/**
+ * Runs `step` until the test ends, or until the returned function is called.
+ * @param {TestContext} t @param {() => Promise<unknown>} step
+ */
+function repeat(t, step, pauseMs = 50) {
+  let running = true;
+  const loop = (async () => {
+    for (; running; await sleep(pauseMs)) await step().catch(() => {});
+  })();
+  const stop = () => ((running = false), loop);
+  t.after(() => void stop());
+  return stop;
+}
+
+/** Three nodes, and healthy clients that share a hot lock. @param {TestContext} t */
+async function stage(t) {
+  const disks = [slowSyncs(), slowSyncs(), slowSyncs()];
+  const cluster = await startCluster(3, { hosts: disks });
+  t.after(cluster.stop);
+  const [node] = await cluster.followers();
+  /** @param {string} resource @param {string} client */
+  const work = async (resource, client) =>
+    node.release(await node.acquire(resource, client, { ttl_ms: 5000, wait_ms: 5000 }));
+  for (const client of CLIENTS) {
+    repeat(t, () => work(`${anyOf(DOMAINS)}/${randomInt(1000)}`, client), 200);
+    repeat(t, () => work("ledger/hot", client), 200);
+  }
+  return { cluster, disks, node };
+}
+
+/**
+ * Waits for `sign` on the overview. Then it follows the first link of a concern, or else of a change,
+ * or else of the locks with waiters, and expects the page to name the cause.
+ * @param {TestContext} t @param {Node} node @param {string | RegExp} sign
+ * @param {(string | RegExp)[]} cause
+ */
+async function investigate(t, node, sign, cause) {
+  const page = await open(t, node.ui());
+  /** @param {number} step */
+  const shoot = async (step) => {
+    await page.getByRole("button", { name: "Live" }).click();
+    await assertAccessible(page);
+    const path = SHOTS && join(SHOTS, `${t.name.replaceAll(" ", "-")}-${step}.png`);
+    if (path) await page.screenshot({ path, fullPage: true });
+  };
+  await shows(page, sign);
+  await shoot(0);
+  const leads = [
+    page.locator("#health a"),
+    page.locator("#contended td a.name:not([title='ledger/hot'])"),
+    page.locator("#changes a"),
+  ];
+  for (const lead of leads) {
+    if ((await lead.count()) === 0) continue;
+    await enter(lead.first());
+    for (const words of cause) await shows(page, words);
+    return shoot(1);
+  }
+  assert.fail("the overview has no lead");
+}
+
+test("a stuck holder", async (t) => {
+  const { node } = await stage(t);
+  const [resource, holder] = [`${anyOf(DOMAINS)}/batch-${randomInt(1000)}`, anyOf(CLIENTS)];
+  await node.acquire(resource, holder);
+  await node.enqueue(resource, "next-in-line");
+  await until("the wait is the oldest", async () => {
+    const { items } = await node.get("/v1/locks", { state: "contended", sort: "waiting" });
+    return items[0].resource === resource && Date.now() - Date.parse(items[0].waiting_since) > 3000;
+  });
+  await investigate(t, node, resource, [`${holder} holds the lock and keeps it`]);
+});
+
+test("a holder that keeps expiring", async (t) => {
+  const { node } = await stage(t);
+  const [resource, holder] = [`${anyOf(DOMAINS)}/job-${randomInt(1000)}`, `cron-${randomInt(9)}`];
+  const hang = (/** @type {string} */ name) =>
+    node.acquire(name, holder, { ttl_ms: 1600, wait_ms: 5000 });
+  for (const part of "abcdef") repeat(t, () => hang(`${resource}${part}`));
+  await investigate(t, node, /grants expired/, [resource, holder, "Expired"]);
+});
+
+test("a policy that denies too much", async (t) => {
+  const { node } = await stage(t);
+  const [good, bad] = [`rule-${randomInt(50)}`, `rule-${50 + randomInt(50)}`];
+  /** @param {string} name @param {string[]} more */
+  const bind = (name, ...more) => node.command("policy", "bind", name, "--mode=enforce", ...more);
+  await bind(good, "--pattern=**", "--policy=ttl-limits", "--set=max_ttl_ms=1h");
+  await bind(bad, "--pattern=ledger/**", "--policy=required-metadata", "--set=keys=tikket");
+  await investigate(t, node, /denied \d+ of its last/, [bad, "tikket", "Whom it refused"]);
+});
+
+test("a flood in one domain", async (t) => {
+  const { node, disks } = await stage(t);
+  const [domain, client] = [anyOf(DOMAINS), `script-${randomInt(9)}`];
+  for (const disk of disks) disk.delaySyncs(20);
+  let sent = 0;
+  const one = () => ({ op: "acquire", resource: `${domain}/${sent++}`, client_id: client, ttl_ms: 600_000 });
+  const flood = () => node.post("/v1/batch", { operations: Array.from({ length: 100 }, one) });
+  const stops = Array.from({ length: 60 }, () => repeat(t, flood, 0));
+  await until("the gate sheds", async () => {
+    const { items } = await node.get("/v1/attention");
+    return items.some((/** @type {any} */ item) => item.code === "shedding");
+  });
+  await Promise.all(stops.map((stop) => stop()));
+  await investigate(t, node, /shed \d+ operations/, [`Domain ${domain}`, client]);
+});
+
+test("a slow disk", async (t) => {
+  const { cluster, node, disks } = await stage(t);
+  const { id } = anyOf(cluster.nodes);
+  disks[id - 1].delaySyncs(150);
+  await investigate(t, node, /syncs in the last/, [new RegExp(`Node ${id} reports: .* syncs`)]);
+});
+
+test("a crashed leader", async (t) => {
+  const { cluster, node } = await stage(t);
+  const leader = await cluster.leader();
+  await leader.kill();
+  await cluster.leader();
+  const cause = `Node ${leader.id} is unreachable`;
+  await investigate(t, node, /Node \d became the leader/, [cause]);
+});
+
+test("through a crash and restart of the leader, a figure is true or marked", async (t) => {
+  const cluster = await startCluster(3);
+  t.after(cluster.stop);
+  const [leader, [node]] = [await cluster.leader(), await cluster.followers()];
+  await node.command("policy", "bind", "b", "--mode=enforce", "--pattern=no/**", "--policy=required-metadata", "--set=keys=k");
+  /** The clients' own log. @type {{at: number, status: number}[]} */
+  const log = [];
+  const stop = repeat(t, async () => {
+    const resource = `${log.length % 4 ? "yes" : "no"}/${log.length}`;
+    const body = { resource, client_id: "c", ttl_ms: 600_000 };
+    log.push({ status: (await node.call("POST", "/v1/acquire-lock", body)).status, at: Date.now() });
+  }, 5);
+  /** @param {number} more */
+  const traffic = (more, total = log.length + more) => until("traffic", () => log.length > total);
+  await traffic(200);
+  await leader.restart();
+  await leader.ready();
+  await traffic(1000);
+  // The steps of the nodes differ by up to half a step, so no traffic is to be at the edge.
+  await stop();
+
+  const query = { window_ms: "60000" };
+  const { window, acquire } = await node.get("/v1/performance", query);
+  const steps = [...acquire.points.keys()].filter((step) => !window.lost_ms[step]);
+  const inSteps = log.filter(({ at }) => steps.includes(Math.floor((at - Date.parse(window.from)) / window.step_ms)));
+  const granted = inSteps.filter(({ status }) => status === 200).length;
+  const counted = steps.reduce((sum, step) => sum + acquire.points[step].count, 0);
+  assert(granted > 100 && Math.abs(counted / granted - 1) < 0.05, `${counted} for ${granted}`);
+
+  const page = await open(t, node.ui(), { js: false });
+  for (const name of ["", "performance", "shedding"]) {
+    await page.goto(node.ui(name, name ? query : {}));
+    for (const words of [/Incomplete: the figures of/, "Figures lost", `Node ${leader.id} started`, /became the leader/]) {
+      await shows(page, words);
+    }
+    assert.doesNotMatch(await page.innerText("main"), /No traffic/);
+  }
+  const denied = await page.locator(".tile", { hasText: "Denied by policy" }).innerText();
+  const atLeast = Number(/≥\s*(\d+)/.exec(denied)?.[1]);
+  // One answer may be on its way.
+  assert(atLeast > 0 && atLeast <= log.filter(({ status }) => status === 403).length + 1, denied);
+});
+
+test("the refusals that a follower has lost are marked", async (t) => {
+  const cluster = await startCluster(3);
+  t.after(cluster.stop);
+  const [leader, [follower]] = [await cluster.leader(), await cluster.followers()];
+  await until("the start is long past", async () => {
+    const { window } = await leader.get("/v1/refusals");
+    const times = window.changes.map((/** @type {{at: string}} */ it) => Date.parse(it.at));
+    return Date.now() - Math.max(...times) > 5000;
+  });
+  const page = await open(t, leader.ui("shedding"));
+  assert.doesNotMatch(await page.innerText("main"), /Incomplete|≥/);
+  await follower.restart();
+  await follower.ready();
+  await shows(page, "3 nodes");
+  await shows(page, `figures of node ${follower.id} are missing`);
+});

@@ -1,0 +1,82 @@
+//! Where each concern leads.
+
+use super::prelude::*;
+
+/// A sentence, and the pages that tell more.
+pub(super) struct Concern {
+    pub(super) text: String,
+    pub(super) links: Vec<(String, Link)>,
+}
+
+impl Concern {
+    pub(super) fn of_cluster(cx: &Context<'_>, text: String) -> Self {
+        let links = cx.may("cluster").then(|| ("Cluster".to_owned(), link("cluster")));
+        Self { text, links: links.into_iter().collect() }
+    }
+
+    /// The concerns that the cluster's own warnings and its title do not say better.
+    pub(super) fn all(
+        cx: &Context<'_>,
+        attention: &wire::Attention<'_>,
+        cluster: Option<&wire::ClusterStatus<'_>>,
+    ) -> Vec<Self> {
+        let is_said = |code: &str| {
+            cluster.is_some_and(|cluster| match code {
+                "no_leader" => cluster.leader.is_none(),
+                _ => code.starts_with("members_") && !super::cluster::warnings(cluster).is_empty(),
+            })
+        };
+        attention
+            .items
+            .iter()
+            .filter(|item| !is_said(&item.code))
+            .map(|item| Self::of(cx, item))
+            .collect()
+    }
+
+    fn of(cx: &Context<'_>, concern: &wire::Concern<'_>) -> Self {
+        let wire::About { node, resource, client_id, domain, binding } = &concern.about;
+        let named = |noun, page, key, name: &Option<String>| {
+            name.as_ref().map(|name| (format!("{noun} {name:.40}"), link(page).with(key, name)))
+        };
+        let page = |label: &str, to| Some((label.to_owned(), to));
+        let by_code = match &*concern.code {
+            "expiries" => page("Expired grants", link("history").with("how", "expired")),
+            "old_waiter" => page(
+                "Oldest waiters",
+                link("locks").with("state", "contended").with("sort", "waiting"),
+            ),
+            "fsync_slow" => page("Fsync times", link("performance").with("chart", "fsync")),
+            "shedding" | "connections_refused" | "answers_refused" => {
+                page("Shedding", link("shedding"))
+            }
+            "node_open" | "reload_failed" | "issuer_unreachable" | "certificate_expires" => {
+                page("Access", link("access"))
+            }
+            code if code.starts_with("policy_") => page("Policies", link("policies")),
+            code if code.contains("_max") || code == "tokens" => page("Bounds", link("cluster")),
+            _ => None,
+        };
+        let of_node = by_code.is_none() || concern.code == "fsync_slow";
+        let text = match node.filter(|_| of_node && !concern.message.starts_with("Node ")) {
+            Some(id) => format!("Node {id} reports: {}", concern.message),
+            None => concern.message.to_string(),
+        };
+        let label = node.map_or("Cluster".to_owned(), |id| format!("Node {id}"));
+        let links = [
+            named("Lock", "lock", "resource", resource),
+            named(
+                "Client",
+                if cx.may("client") { "client" } else { "locks" },
+                "client_id",
+                client_id,
+            ),
+            named("Domain", "shedding", "domain", domain),
+            named("Binding", "binding", "name", binding),
+            of_node.then(|| (label, link("cluster"))),
+            by_code,
+        ];
+        let links = links.into_iter().flatten().filter(|(_, to)| cx.may(&to.page));
+        Self { text, links: links.collect() }
+    }
+}

@@ -1,0 +1,62 @@
+//! One search for locks, clients and tokens.
+
+use super::grants::Grant;
+use super::prelude::*;
+use wire::{GrantRecord, Page};
+
+const SHOWN: usize = 10;
+/// The history has no index of parts of names, so the page looks through this many grants.
+const GRANTS_SEARCHED: usize = 1_000;
+
+#[derive(Template)]
+#[template(path = "search.html")]
+struct Search<'a> {
+    cx: &'a Context<'a>,
+    text: &'a str,
+    locks: Block<Page<'a, wire::LockSummary<'a>>>,
+    clients: Block<Page<'a, wire::ClientSummary<'a>>>,
+    grants: Block<Vec<GrantRecord<'a>>>,
+}
+
+pub(super) async fn page(cx: &Context<'_>) -> Reply {
+    let text = cx.value("q");
+    let live = |path| cx.get(path).query("search", text).query("limit", SHOWN);
+    let (locks, clients, grants) =
+        join!(live("/v1/locks").send(), live("/v1/clients").send(), grants(cx, text));
+    cx.page(Search { cx, text, locks, clients, grants })
+}
+
+/// The newest grant of each lock and client that match: of any time for a whole name or token.
+async fn grants<'a>(cx: &Context<'_>, text: &str) -> Block<Vec<GrantRecord<'a>>> {
+    let get = |key, value: &str, limit| {
+        cx.get("/v1/grants")
+            .query(key, value)
+            .query("limit", limit)
+            .send::<Page<'a, GrantRecord<'a>>>()
+    };
+    let token = cx.number("q").ok().flatten().map(|it| it.to_string()).unwrap_or_default();
+    let (by_token, by_resource, by_client, newest) = join!(
+        get("token", &token, 1),
+        get("resource", text, 1),
+        get("client_id", text, 1),
+        get("resource", "", GRANTS_SEARCHED)
+    );
+    // The text may be no valid name, or a token that was never issued.
+    let whole =
+        [by_token, by_resource, by_client].into_iter().flatten().flat_map(|page| page.items);
+    let part = if token.is_empty() { text.to_lowercase() } else { token };
+    let mut found: Vec<GrantRecord<'_>> = Vec::new();
+    for grant in whole.chain(newest?.items) {
+        let names = [&*grant.resource, &grant.client_id, &grant.token.to_string()];
+        let is_new = found
+            .iter()
+            .all(|it| (&it.resource, &it.client_id) != (&grant.resource, &grant.client_id));
+        if found.len() < SHOWN
+            && is_new
+            && names.iter().any(|name| name.to_lowercase().contains(&part))
+        {
+            found.push(grant);
+        }
+    }
+    Ok(found)
+}
