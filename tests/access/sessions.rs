@@ -62,6 +62,16 @@ fn a_cookie_works_on_every_node_until_the_sign_out_and_cannot_be_forged() {
 }
 
 #[test]
+fn a_stranger_learns_no_address_of_another_node() {
+    let files = Files::new();
+    let cluster = files.nodes().start(3);
+    let (leader, other) = (cluster.node(cluster.leader()), cluster.node(cluster.follower()).url());
+    let cookie = sign_in(leader, &files.read("admin"));
+    eventually("an admin sees it", || text(&open(leader, &cookie, "/ui/").body).contains(&other));
+    assert!(!text(&open(leader, "a=b", "/ui/sign-in").body).contains(&other));
+}
+
+#[test]
 fn a_form_of_another_site_does_nothing_and_a_sign_in_leads_only_to_our_pages() {
     let files = Files::new();
     let server = files.node().start();

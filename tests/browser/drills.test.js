@@ -60,7 +60,7 @@ async function investigate(t, node, sign, cause) {
   const page = await open(t, node.ui());
   /** @param {number} step */
   const shoot = async (step) => {
-    await page.getByRole("button", { name: "Live" }).click();
+    await page.evaluate(() => document.getElementById("live")?.click());
     await assertAccessible(page);
     const path = SHOTS && join(SHOTS, `${t.name.replaceAll(" ", "-")}-${step}.png`);
     if (path) await page.screenshot({ path, fullPage: true });

@@ -245,11 +245,13 @@ impl Step<'_> {
 }
 
 impl Lock {
-    /// Tickets are numbered in their order of arrival.
+    /// Tickets are numbered in their order of arrival, so it is the first of some priority.
     pub(crate) fn oldest_ticket(&self) -> Option<TicketId> {
-        let queue = self.queue.as_ref()?;
-        let mut ids = queue.all.keys().map(|(_, id)| *id);
-        if queue.mixed { ids.min() } else { ids.next() }
+        let all = &self.queue.as_ref()?.all;
+        let firsts = std::iter::successors(all.keys().next(), |(Reverse(priority), _)| {
+            Some(all.range((Reverse(priority.checked_sub(1)?), TicketId(0))..).next()?.0)
+        });
+        firsts.map(|(_, id)| *id).min()
     }
 }
 

@@ -215,9 +215,11 @@ pub(crate) async fn serve(request: &Request, api: &dyn Api) -> Response {
         cx.live = false;
         return access::ask_to_sign_in(&cx).unwrap_or_else(|failure| error_page(&cx, failure));
     }
-    if cx.may("cluster") {
+    if cx.who.is_ok() && cx.may("cluster") {
         cx.other_nodes = api.other_nodes();
     }
+    // No index has the outcome, so each update could read the whole history.
+    cx.live &= !cx.has_any(&["how"]);
     let route = find(name);
     let kind = route.map(|route| route.kind);
     let allowed = if kind == Some(Kind::Form) { "GET, HEAD, POST" } else { "GET, HEAD" };
