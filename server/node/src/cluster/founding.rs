@@ -156,7 +156,7 @@ impl Founding<'_> {
                         | Unwelcome::Protocol(..),
                     ..
                 },
-            ) => Err(StartError::Unwelcome(Box::new(cause))),
+            ) => Err(StartError::Unwelcome { id: self.replica.id, cause: cause.to_string() }),
             Err(cause) => {
                 tracing::debug!(%cause, "a founder does not answer");
                 Ok(None)

@@ -52,7 +52,7 @@ pub enum StartError {
     /// Its peers know this id with another incarnation.
     #[error(
         "node {id} was a member of this cluster and has lost its data: what it had promised is \
-         gone, so it can never come back under this id. Remove node {id} from the cluster, and \
+         gone, so it can never come back under this id. Run `leasehold cluster remove {id}`, and \
          join under a new id"
     )]
     LostData {
@@ -71,8 +71,16 @@ pub enum StartError {
         cluster: String,
     },
     /// Peers refuse the handshake for a permanent reason.
-    #[error(transparent)]
-    Unwelcome(Box<dyn std::error::Error + Send + Sync>),
+    #[error(
+        "{cause}. This node is empty. If it is to found a cluster, check `--peers` on each founder. If \
+         it was a member and has lost its data, run `leasehold cluster remove {id}`, and join under a new id"
+    )]
+    Unwelcome {
+        /// Its id.
+        id: u64,
+        /// What the peer said.
+        cause: String,
+    },
     /// The log could not be applied.
     #[error("the log was not applied: {cause}")]
     Recovery {
