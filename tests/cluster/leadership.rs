@@ -7,6 +7,17 @@ use leasehold_harness::{ask, eventually, json, with, within};
 use crate::nodes;
 
 #[test]
+fn a_leader_without_a_quorum_renews_nothing() {
+    let cluster = nodes().start(3);
+    let leader = cluster.leader();
+    let mut client = cluster.client(leader);
+    let token = client.acquire(&ask("r", "a", 600_000)).token();
+    cluster.others(leader).into_iter().for_each(|id| cluster.node(id).freeze());
+    let answer = client.renew("r", token);
+    assert_eq!(answer.status, 503, "{answer}");
+}
+
+#[test]
 fn a_follower_without_a_quorum_says_so_in_its_log_and_to_probes() {
     let mut cluster = nodes().flag("--token-floor", 700).start(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());

@@ -11,6 +11,7 @@ mod lifetime;
 mod membership;
 mod metrics;
 mod policies;
+mod proof;
 mod restore;
 mod silence;
 mod storm;

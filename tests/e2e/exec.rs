@@ -352,8 +352,11 @@ fn a_killed_exec_takes_its_job_with_it_and_the_lock_lasts_its_ttl() {
     let flags = ["--resource", "r", "--ttl", "2s"];
     let (mut child, dir) = start_job(&server, &flags, "sleep 600 & wait");
     let job = job(&dir);
+    // The kernel ends the job's first process, and only the guardian its child.
+    eventually("the job has a child", || !children(job).is_empty());
+    let step = children(job)[0];
     child.kill().expect("the process is ours");
-    eventually("the job is gone", || !lives(job));
+    eventually("the job is gone", || !lives(job) && !lives(step));
     assert_eq!(server.client().lock("r")["state"], "held", "nobody gave it back");
     assert_eq!(child.wait().expect("the process is ours").signal(), Some(9));
     assert_eq!(run(exec(&server, &flags, "echo $FENCING_TOKEN")).status.code(), Some(0));

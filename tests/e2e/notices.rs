@@ -69,6 +69,26 @@ fn a_renewal_shows_what_is_left() {
 }
 
 #[test]
+fn a_job_ends_when_the_service_says_that_its_grant_has_ended() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (script, mark) = (dir.path().join("job"), dir.path().join("mark"));
+    std::fs::write(&script, format!(": > {}; exec /bin/sleep 3600", mark.display()))
+        .expect("written");
+    // A renewal is due in seconds, and the validity outlasts the patience of `finish`.
+    let (_runtime, fake) = fake(move |received| match received.path() {
+        "/v1/acquire-lock" => Reply::grant(received, 1, 87_000),
+        _ if mark.exists() => Reply::code(410, Code::GrantEnded),
+        _ => Reply::renewed(87_000),
+    });
+    let mut command = clean_command(LEASEHOLD);
+    command
+        .args(["exec", "-r", "r", "--ttl", "2m", "--server", &fake.url(), "--", "sh"])
+        .arg(script);
+    let output = finish(command.stderr(Stdio::piped()).spawn().expect("the binary is there"));
+    assert_eq!(output.status.code(), Some(76), "{}", text(&output.stderr));
+}
+
+#[test]
 fn a_service_that_is_not_there_is_named() {
     let closed = Closed::new().expect("a port");
     let url = closed.url().expect("a port");

@@ -147,3 +147,14 @@ fn each_result_of_a_keep_alive_stands_at_the_place_of_its_lease() {
     let codes: Vec<_> = results.iter().map(|item| item["code"].as_str().unwrap_or("")).collect();
     assert_eq!(codes, ["forbidden", "", "lease_ended", "", "forbidden"]);
 }
+
+#[test]
+fn validity_leaves_a_margin_for_the_drift_of_clocks() {
+    let server = server();
+    let mut client = server.client();
+    let grant = client.acquire(&ask("r", "a", 3_600_000));
+    let renewal = client.renew("r", grant.token());
+    for answer in [grant, renewal] {
+        assert!(answer.valid_for().as_secs() <= 3_600 - 36, "{answer}");
+    }
+}

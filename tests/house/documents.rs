@@ -144,3 +144,16 @@ fn every_source_file_says_what_it_is_for() {
         assert!(first.starts_with("//!"), "{} does not start with `//!`", path.display());
     }
 }
+
+#[test]
+fn each_guarantee_names_tests_that_exist() {
+    let sources = all().into_iter().filter(|path| path.extension() == Some("rs".as_ref()));
+    let sources: String = sources.map(|path| text(&path)).collect();
+    let page = text(Path::new("docs/guarantees.md"));
+    let cells = page.lines().filter_map(|row| row.strip_suffix("` |")?.rsplit_once("| `"));
+    let tests: Vec<_> = cells.flat_map(|(_, cell)| cell.split("`, `")).collect();
+    assert!(tests.len() > 10, "{tests:?}");
+    for test in tests {
+        assert!(sources.contains(&format!("fn {test}(")), "there is no test {test}");
+    }
+}

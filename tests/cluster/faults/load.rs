@@ -19,6 +19,8 @@ const SILENCE: Duration = Duration::from_secs(1);
 pub(super) struct Worker<'a> {
     scene: &'a Scene,
     who: String,
+    /// It holds its locks for milliseconds.
+    is_hasty: bool,
     random: Random,
     roaming: Roaming,
 }
@@ -40,10 +42,10 @@ struct Held {
 }
 
 impl<'a> Worker<'a> {
-    pub(super) fn new(scene: &'a Scene, id: u64, seed: u64) -> Self {
+    pub(super) fn new(scene: &'a Scene, id: u64, is_hasty: bool, seed: u64) -> Self {
         let random = Random::new(seed.wrapping_mul(1_000).wrapping_add(id));
         let roaming = Roaming::by(scene.book.clone()).from_node(id as usize);
-        Self { scene, who: format!("w{id}"), random, roaming }
+        Self { scene, who: format!("w{id}"), is_hasty, random, roaming }
     }
 
     /// Works until the trial ends. Failed requests are retried on other nodes with the same id.
@@ -66,6 +68,7 @@ impl<'a> Worker<'a> {
     fn draw(&mut self, request: u64) -> Request {
         let random = &mut self.random;
         let (resource, shared) = match random.below(10) {
+            _ if self.is_hasty => (format!("{PREFIX}hasty/{}", random.below(3)), false),
             0..6 => (format!("{PREFIX}x/{}", random.below(5)), false),
             6..8 => (format!("{PREFIX}m/{}", random.below(2)), random.chance(70)),
             _ => (format!("{PREFIX}own/{}", self.who), false),
@@ -102,6 +105,7 @@ impl<'a> Worker<'a> {
         let now = Instant::now();
         let ms = |bound| Duration::from_millis(bound);
         match self.random.below(100) {
+            _ if self.is_hasty => self.pass(ms(40)),
             0..6 => return,
             6..14 => {
                 let over = now + ms(self.random.below(6_000)) + ttl;

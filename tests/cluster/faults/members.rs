@@ -39,7 +39,12 @@ fn newcomer(id: u64, cluster: &Cluster) -> Server {
 
 /// Repeats a membership change until it is visible, because responses may be lost.
 #[track_caller]
-fn change(cluster: &Cluster, what: &str, id: u64, is_done: impl Fn(Option<&str>) -> bool) {
+pub(super) fn change(
+    cluster: &Cluster,
+    what: &str,
+    id: u64,
+    is_done: impl Fn(Option<&str>) -> bool,
+) {
     within(PATIENCE, &format!("{what} {id} is done"), || {
         let mut client = cluster.client(cluster.leader());
         client.try_post(&format!("/v1/cluster/{what}"), &json!({ "id": id })).ok()?;

@@ -4,6 +4,7 @@
 //! `LEASEHOLD_FAULT_SECONDS` sets how long a trial repeats its fault, `LEASEHOLD_FAULT_SEEDS` the
 //! number of trials per fault, and `LEASEHOLD_SEED` the first seed.
 
+mod chaos;
 mod clocks;
 mod disks;
 mod frozen;
@@ -15,3 +16,4 @@ mod trial;
 mod verdict;
 
 pub(crate) use partitions::wires;
+pub(crate) use verdict::records;

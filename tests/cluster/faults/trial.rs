@@ -1,5 +1,7 @@
 //! One trial: start the load, inject faults, heal, check.
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -20,6 +22,7 @@ const GRANTS_MIN: usize = 50;
 pub(super) struct Scene {
     pub(super) book: AddressBook,
     pub(super) history: History,
+    hasty: u64,
     acknowledged: AtomicU64,
     over: OnceLock<Instant>,
     abandoned: AtomicBool,
@@ -68,6 +71,11 @@ impl Trial<'_> {
         now <= *self.ends_at.get_or_init(|| now + Duration::from_secs(seconds()))
     }
 
+    /// The grants that clients have received.
+    pub(super) fn grants(&self) -> u64 {
+        self.scene.acknowledged.load(Ordering::Relaxed)
+    }
+
     /// Lets the load run against the current fault.
     pub(super) fn stay(&self, time: Duration) {
         std::thread::sleep(time);
@@ -82,10 +90,9 @@ impl Trial<'_> {
     /// Waits until clients have received new grants.
     #[track_caller]
     pub(super) fn progress(&self, when: &str) {
-        let before = self.scene.acknowledged.load(Ordering::Relaxed);
+        let before = self.grants();
         within(PATIENCE, &format!("locks are granted {when}"), || {
-            let now = self.scene.acknowledged.load(Ordering::Relaxed);
-            (now >= before + PROGRESS).then_some(())
+            (self.grants() >= before + PROGRESS).then_some(())
         });
     }
 }
@@ -106,48 +113,83 @@ fn seconds() -> u64 {
 }
 
 /// Runs each seed on a new three-node cluster. `harm` must undo its faults before it returns.
-#[allow(clippy::print_stderr)]
 pub(super) fn trial(nodes: &Nodes, harm: impl Fn(&mut Trial<'_>)) {
+    busy_trial(nodes, 0, harm);
+}
+
+/// Like `trial`, with more workers who hurry, so that each fault meets entries in flight.
+#[allow(clippy::print_stderr)]
+pub(super) fn busy_trial(nodes: &Nodes, hasty: u64, harm: impl Fn(&mut Trial<'_>)) {
     let first = Random::seed_from_environment();
     for nth in 0..rounds("LEASEHOLD_FAULT_SEEDS", 1, 1) {
         let seed = first.wrapping_add(nth);
         eprintln!("LEASEHOLD_SEED={seed}");
-        let grants = run_seed(nodes.clone(), seed, &harm);
+        let grants = run_seed(nodes.clone(), hasty, seed, &harm);
         eprintln!("{grants} grants, and no promise was broken");
     }
 }
 
-fn run_seed(nodes: Nodes, seed: u64, harm: &impl Fn(&mut Trial<'_>)) -> usize {
+fn run_seed(nodes: Nodes, hasty: u64, seed: u64, harm: &impl Fn(&mut Trial<'_>)) -> usize {
     let mut cluster = nodes.start(3);
     let scene = Scene {
         book: cluster.book(),
+        hasty,
         history: History::default(),
         acknowledged: AtomicU64::new(0),
         over: OnceLock::new(),
         abandoned: AtomicBool::new(false),
     };
+    let played = catch_unwind(AssertUnwindSafe(|| play(&mut cluster, &scene, seed, harm)));
+    if let Err(panic) = played {
+        keep_evidence(&cluster, &scene.history, seed);
+        resume_unwind(panic);
+    }
+    scene.history.grants()
+}
+
+/// Keeps the history and the logs of a failed trial, and prints the command that repeats it.
+#[allow(clippy::print_stderr)]
+fn keep_evidence(cluster: &Cluster, history: &History, seed: u64) {
+    let test = std::thread::current().name().unwrap_or_default().to_owned();
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("trial-{seed}"));
+    let logs =
+        cluster.ids().into_iter().map(|id| (format!("{id}.log"), cluster.node(id).read_log()));
+    std::fs::create_dir_all(&dir).expect("a directory can be made");
+    for (name, text) in logs.chain([("history.txt".to_owned(), history.table())]) {
+        std::fs::write(dir.join(name), text).expect("the file can be written");
+    }
+    let released = std::env::var("LEASEHOLD_RELEASED_BIN");
+    let released = released.map_or(String::new(), |it| format!("LEASEHOLD_RELEASED_BIN={it} "));
+    eprintln!(
+        "The history and the logs are in {}. To repeat the faults:\n  {released}LEASEHOLD_SEED={seed} \
+         LEASEHOLD_FAULT_SECONDS={} cargo test --workspace --test cluster -- --nocapture {test}",
+        dir.display(),
+        seconds()
+    );
+}
+
+fn play(cluster: &mut Cluster, scene: &Scene, seed: u64, harm: &impl Fn(&mut Trial<'_>)) {
     let events = std::thread::scope(|scope| {
-        let ending = Ending(&scene);
-        let watching = scope.spawn(|| watch(&scene));
-        let working: Vec<_> = (0..WORKERS)
-            .map(|id| Worker::new(&scene, id, seed))
+        let ending = Ending(scene);
+        let watching = scope.spawn(|| watch(scene));
+        let working: Vec<_> = (0..WORKERS + scene.hasty)
+            .map(|id| Worker::new(scene, id, id >= WORKERS, seed))
             .map(|worker| scope.spawn(move || worker.run()))
             .collect();
         let ends_at = OnceLock::new();
         let random = Random::new(seed);
-        let mut trial = Trial { cluster: &mut cluster, random, scene: &scene, ends_at };
+        let mut trial = Trial { cluster: &mut *cluster, random, scene, ends_at };
         trial.progress("before anything goes wrong");
         harm(&mut trial);
         trial.progress("when all is healed");
         within(PATIENCE, "enough grants", || (scene.history.grants() >= GRANTS_MIN).then_some(()));
         scene.over.get_or_init(Instant::now);
         working.into_iter().for_each(|worker| worker.join().expect("a worker ends"));
-        verdict::everything_ends(&cluster);
+        verdict::everything_ends(cluster);
         verdict::mark_the_end(&scene.book);
         let events = watching.join().expect("the watcher ends");
         drop(ending);
         events
     });
-    verdict::judge(&cluster, &scene.history, &events);
-    scene.history.grants()
+    verdict::judge(cluster, &scene.history, &events);
 }

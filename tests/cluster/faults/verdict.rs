@@ -145,7 +145,7 @@ fn state(client: &mut Client, resources: &[String]) -> Option<Vec<Value>> {
 }
 
 /// All grants that a node has on record.
-fn records(client: &mut Client) -> Option<Vec<Value>> {
+pub(crate) fn records(client: &mut Client) -> Option<Vec<Value>> {
     let mut records = Vec::new();
     let mut path = "/v1/grants?limit=1000".to_owned();
     loop {

@@ -3,18 +3,17 @@
 //! In a cluster, the last grant is known only to the victim and to one witness. The victim first
 //! meets the node that lacks it, so those two can grant it again unless the victim knows better.
 
-mod harms;
 mod judge;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use leasehold_harness::harms::{self, Harm};
 use leasehold_harness::{
     Client, Cluster, Files, Nodes, Random, Server, ask, by_tier, eventually, json, with,
 };
 
 use crate::LEASEHOLD;
-use harms::Harm;
 
 const PATIENCE: Duration = Duration::from_secs(90);
 /// No lock expires during a case.

@@ -4,8 +4,11 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
+use rustls::pki_types::{CertificateDer, pem::PemObject as _};
+use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use serde_json::Value;
 
 use crate::Response;
@@ -17,6 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(90);
 #[derive(Debug)]
 pub struct Client {
     stream: TcpStream,
+    tls: Option<Box<ClientConnection>>,
     unread: Vec<u8>,
     sent: Instant,
     authorization: Option<String>,
@@ -35,13 +39,31 @@ impl Client {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(PATIENCE))?;
         stream.set_write_timeout(Some(PATIENCE))?;
-        Ok(Self { stream, unread: Vec::new(), sent: Instant::now(), authorization: None })
+        Ok(Self {
+            stream,
+            tls: None,
+            unread: Vec::new(),
+            sent: Instant::now(),
+            authorization: None,
+        })
     }
 
     /// Sends this credential with every request, or none.
     #[must_use]
     pub fn bearing(self, credential: Option<&str>) -> Self {
         Self { authorization: credential.map(|it| format!("Bearer {it}")), ..self }
+    }
+
+    /// Speaks TLS with a `localhost` whom this authority has signed. Without one, it stays plain.
+    #[must_use]
+    #[track_caller]
+    pub fn trusting(self, authority: Option<&Path>) -> Self {
+        let Some(authority) = authority else { return self };
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(CertificateDer::from_pem_file(authority));
+        let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let tls = ClientConnection::new(config.into(), "localhost".try_into().expect("a name"));
+        Self { tls: Some(Box::new(tls.expect("the settings are sound"))), ..self }
     }
 
     fn request(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Vec<u8> {
@@ -139,7 +161,10 @@ impl Client {
     /// Sends bytes as they are.
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.sent = Instant::now();
-        self.stream.write_all(bytes)
+        match &mut self.tls {
+            Some(tls) => rustls::Stream::new(&mut **tls, &mut self.stream).write_all(bytes),
+            None => self.stream.write_all(bytes),
+        }
     }
 
     /// Reads one response.
@@ -154,7 +179,11 @@ impl Client {
 
     fn fill(&mut self) -> io::Result<()> {
         let mut chunk = [0; 16 * 1024];
-        match self.stream.read(&mut chunk)? {
+        let read = match &mut self.tls {
+            Some(tls) => rustls::Stream::new(&mut **tls, &mut self.stream).read(&mut chunk),
+            None => self.stream.read(&mut chunk),
+        };
+        match read? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             n => {
                 self.unread.extend_from_slice(&chunk[..n]);

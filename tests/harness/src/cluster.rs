@@ -33,6 +33,7 @@ pub struct Nodes {
     namespaces: BTreeMap<u64, Namespace>,
     root: Option<PathBuf>,
     relays: Vec<(SocketAddr, SocketAddr)>,
+    authority: Option<PathBuf>,
 }
 
 /// A node's addresses in a network namespace, and the command that enters it.
@@ -62,6 +63,14 @@ impl Nodes {
         self.flags.retain(|(known, _)| known != name);
         self.flags.push((name.to_owned(), value.to_string()));
         self
+    }
+
+    /// Serves TLS with the files of `leasehold generate certificates`.
+    #[must_use]
+    pub fn with_tls(self, dir: &Path) -> Self {
+        Self { authority: Some(dir.join("ca.pem")), ..self }
+            .flag("--tls-cert", dir.join("node.pem").display())
+            .flag("--tls-key", dir.join("node.key").display())
     }
 
     /// Sets an environment variable on one node.
@@ -109,7 +118,7 @@ impl Nodes {
         // In parallel, because each founder waits for the others.
         let nodes: BTreeMap<u64, Server> = std::thread::scope(|scope| {
             let start = |id| {
-                let builder = self.builder(id, &peers);
+                let builder = self.builder(id, id).flag("--peers", &peers);
                 scope.spawn(move || builder.start())
             };
             let starting: Vec<_> = (1..=size).map(|id| (id, start(id))).collect();
@@ -123,16 +132,18 @@ impl Nodes {
         cluster
     }
 
-    fn builder(&self, id: u64, peers: &str) -> crate::Builder {
-        let builder = Server::builder(&self.binary).flag("--node-id", id).flag("--peers", peers);
+    /// The node `id` on the machine of the founder `place`: with its variables, disk and network.
+    pub fn builder(&self, place: u64, id: u64) -> crate::Builder {
+        let mut builder = Server::builder(&self.binary).flag("--node-id", id);
+        builder.authority.clone_from(&self.authority);
         let flags = self.flags.iter();
         let builder = flags.fold(builder, |builder, (name, value)| builder.flag(name, value));
-        let ours = self.environment.iter().filter(|(node, ..)| *node == id);
+        let ours = self.environment.iter().filter(|(node, ..)| *node == place);
         let mut builder = ours.fold(builder, |builder, (_, name, value)| builder.env(name, value));
-        if let Some(root) = self.roots.get(&id).or(self.root.as_ref()) {
+        if let Some(root) = self.roots.get(&place).or(self.root.as_ref()) {
             builder = builder.inside(root);
         }
-        match self.namespaces.get(&id) {
+        match self.namespaces.get(&place) {
             Some(namespace) => {
                 builder.flag("--listen", &namespace.listen).through(namespace.through.clone())
             }
@@ -163,6 +174,11 @@ impl Cluster {
     /// The ids of the running nodes.
     pub fn up(&self) -> Vec<u64> {
         self.nodes.keys().copied().filter(|id| !self.down.contains(id)).collect()
+    }
+
+    /// The ids of all nodes, running or down.
+    pub fn ids(&self) -> Vec<u64> {
+        self.nodes.keys().copied().collect()
     }
 
     /// The ids of the running nodes except `id`.
@@ -310,10 +326,7 @@ impl Cluster {
     }
 
     fn leads(&self, id: u64) -> bool {
-        let client = Client::try_new(self.node(id).addr());
-        let client = client.and_then(|it| {
-            it.bearing(self.node(id).admin().as_deref()).patient_for(PROBE_PATIENCE)
-        });
+        let client = self.node(id).try_client().and_then(|it| it.patient_for(PROBE_PATIENCE));
         let answer = client.and_then(|mut client| client.try_call("GET", "/metrics", &[], b""));
         answer.is_ok_and(|answer| {
             String::from_utf8_lossy(&answer.body).contains("\nleasehold_leading 1\n")

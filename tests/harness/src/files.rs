@@ -50,9 +50,10 @@ impl Files {
         self.0.get_mut(name).unwrap_or_else(|| panic!("there is no {name}"))
     }
 
-    /// Takes one file from `others`.
+    /// Takes one file from `others`, or its absence.
     pub fn take(&mut self, name: &str, others: &Self) {
-        self.0.insert(name.to_owned(), others.0[name].clone());
+        self.0.remove(name);
+        self.0.extend(others.0.get_key_value(name).map(|(name, it)| (name.clone(), it.clone())));
     }
 
     /// Where the frames of the log are in its file, oldest first.

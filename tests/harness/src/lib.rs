@@ -10,6 +10,7 @@ mod cluster;
 mod disk;
 mod files;
 pub mod haproxy;
+pub mod harms;
 mod history;
 mod network;
 pub mod nginx;

@@ -1,6 +1,7 @@
 //! A cluster client that retries on the next node after an error or a 503.
 
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 use std::time::{Duration, Instant};
 
@@ -43,6 +44,8 @@ pub struct Roaming {
     client: Option<Client>,
     each: Duration,
     tries: usize,
+    credential: Option<String>,
+    authority: Option<PathBuf>,
 }
 
 impl Roaming {
@@ -55,7 +58,7 @@ impl Roaming {
     pub fn by(book: AddressBook) -> Self {
         // Longer than the longest `wait_ms`.
         let each = Duration::from_secs(90);
-        Self { book, at: 0, client: None, each, tries: 0 }
+        Self { book, at: 0, client: None, each, tries: 0, credential: None, authority: None }
     }
 
     /// Begins with the `n`th node.
@@ -63,6 +66,12 @@ impl Roaming {
     pub fn from_node(mut self, n: usize) -> Self {
         self.at = n;
         self
+    }
+
+    /// Shows this credential, over TLS.
+    #[must_use]
+    pub fn secured(self, credential: &str, authority: &Path) -> Self {
+        Self { credential: Some(credential.into()), authority: Some(authority.into()), ..self }
     }
 
     /// Sets the timeout of each attempt.
@@ -103,7 +112,8 @@ impl Roaming {
             Some(client) => client,
             None => {
                 let address = self.book.nth(self.at).ok_or(std::io::ErrorKind::NotConnected)?;
-                Client::try_new(address)?.patient_for(self.each)?
+                let client = Client::try_new(address)?.patient_for(self.each)?;
+                client.bearing(self.credential.as_deref()).trusting(self.authority.as_deref())
             }
         };
         let answer = client.try_post(path, body)?;

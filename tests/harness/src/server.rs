@@ -23,6 +23,8 @@ pub struct Builder {
     root: Option<PathBuf>,
     /// A wrapper command, or empty.
     through: Vec<String>,
+    /// With one, the clients of the test speak TLS.
+    pub(crate) authority: Option<PathBuf>,
 }
 
 impl Builder {
@@ -124,7 +126,14 @@ impl Server {
     /// A new connection to it, as the admin of its `--admin-credential-file` if it has one.
     #[track_caller]
     pub fn client(&self) -> Client {
-        Client::new(self.addr()).bearing(self.admin().as_deref())
+        self.try_client().unwrap_or_else(|error| panic!("connect to {}: {error}", self.addr()))
+    }
+
+    /// Like `client`, for tests in which the server may be gone.
+    #[track_caller]
+    pub fn try_client(&self) -> std::io::Result<Client> {
+        let client = Client::try_new(self.addr())?.trusting(self.builder.authority.as_deref());
+        Ok(client.bearing(self.admin().as_deref()))
     }
 
     /// The secret in its `--admin-credential-file`.

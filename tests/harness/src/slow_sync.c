@@ -1,8 +1,10 @@
 /* Makes every sync of a process take longer. The file named by SLOW_SYNC_FILE holds how much: the
    milliseconds of a sync, and optionally those of each byte that the log has written since its last.
-   It is read at each sync, so that a test can change it while the process runs. */
+   With a negative time, the sync fails. The file is read at each sync, so that a test can change it
+   while the process runs. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,20 +14,24 @@
 
 static __thread size_t unsynced;
 
-static void delay_sync(void) {
+/* Returns whether the sync fails. */
+static int delay_sync(void) {
     const char *path = getenv("SLOW_SYNC_FILE");
     FILE *file = path ? fopen(path, "r") : NULL;
     double sync_ms = 0, byte_ms = 0;
     size_t bytes = unsynced;
     unsynced = 0;
     if (!file)
-        return;
+        return 0;
     if (fscanf(file, "%lf %lf", &sync_ms, &byte_ms) >= 1 && sync_ms > 0) {
         long long ns = (long long)((sync_ms + byte_ms * (double)bytes) * 1e6);
         struct timespec delay = {ns / 1000000000, ns % 1000000000};
         nanosleep(&delay, NULL);
     }
     fclose(file);
+    if (sync_ms < 0)
+        errno = EIO;
+    return sync_ms < 0;
 }
 
 ssize_t pwrite64(int fd, const void *bytes, size_t length, off64_t at) {
@@ -43,12 +49,10 @@ ssize_t pwrite64(int fd, const void *bytes, size_t length, off64_t at) {
 
 int fsync(int fd) {
     int (*next)(int) = (int (*)(int))dlsym(RTLD_NEXT, "fsync");
-    delay_sync();
-    return next(fd);
+    return delay_sync() ? -1 : next(fd);
 }
 
 int fdatasync(int fd) {
     int (*next)(int) = (int (*)(int))dlsym(RTLD_NEXT, "fdatasync");
-    delay_sync();
-    return next(fd);
+    return delay_sync() ? -1 : next(fd);
 }

@@ -184,6 +184,21 @@ impl History {
         lock(&self.windows).values().map(BTreeMap::len).sum()
     }
 
+    /// A line for each grant, with its instants in milliseconds from the first request.
+    pub fn table(&self) -> String {
+        let windows = lock(&self.windows);
+        let first = windows.values().flat_map(BTreeMap::values).map(|it| it.asked).min();
+        let mut lines = vec!["resource token client asked from until promised released".to_owned()];
+        for (resource, tokens) in windows.iter() {
+            lines.extend(tokens.iter().map(|(token, it)| {
+                let times = [it.asked, it.from, it.until, it.promised]
+                    .map(|at| (at - first.unwrap_or(at)).as_millis().to_string());
+                format!("{resource} {token} {} {} {}", it.client, times.join(" "), it.released)
+            }));
+        }
+        lines.join("\n")
+    }
+
     /// All resources that were granted.
     pub fn resources(&self) -> Vec<String> {
         lock(&self.windows).keys().cloned().collect()

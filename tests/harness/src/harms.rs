@@ -1,37 +1,50 @@
 //! All that is cheap to enumerate of what may happen to a stopped node's directory.
 
-use leasehold_harness::Files;
+use crate::Files;
 
 const FILES: [&str; 5] = ["format", "log.wal", "watermark", "state.redb", "history.redb"];
 const BLOCK: usize = 4 << 10;
 /// The log keeps this many entries below its snapshot.
 const KEPT: usize = 1_000;
 
+/// What happens to a file, or to a frame of the log.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Harm {
+pub enum Harm {
+    /// It is gone.
     Delete(&'static str),
+    /// Its second half is gone.
     Cut(&'static str),
+    /// It is an older one.
     Older(&'static str),
+    /// It is another node's.
     Strangers(&'static str),
-    /// In the first block, where each file has its header.
+    /// A bit flips in the first block, where each file has its header.
     FlipHeader(&'static str),
+    /// A bit flips in its entries.
     FlipBody(Frame),
+    /// A bit flips in its tag.
     FlipTag(Frame),
+    /// The block with its end is zeroed.
     ZeroBlock(Frame),
-    /// The frame and all after it.
+    /// It is zeroed, and all after it.
     ZeroFrom(Frame),
     /// Every file is an older one.
     PutBack,
 }
 
+/// A place in the log.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Frame {
+pub enum Frame {
+    /// The oldest that the log must keep.
     First,
+    /// Half-way.
     Middle,
+    /// The newest.
     Last,
 }
 
-pub(super) fn all() -> Vec<Harm> {
+/// All harms but `PutBack`, which only a member with a witness survives.
+pub fn all() -> Vec<Harm> {
     let of_files = [Harm::Delete, Harm::Cut, Harm::Older, Harm::Strangers, Harm::FlipHeader];
     let of_frames = [Harm::FlipBody, Harm::FlipTag, Harm::ZeroBlock, Harm::ZeroFrom];
     let frames = [Frame::First, Frame::Middle, Frame::Last];
@@ -40,12 +53,13 @@ pub(super) fn all() -> Vec<Harm> {
 }
 
 impl Harm {
-    pub(super) fn inflict(self, files: &mut Files, older: &Files, strangers: &Files) {
+    /// Changes `files`.
+    pub fn inflict(self, files: &mut Files, older: &Files, strangers: &Files) {
         let frames = files.frames();
         let place = |frame| {
             let back = match frame {
                 Frame::First => KEPT.min(frames.len()),
-                Frame::Middle => (KEPT / 2).min(frames.len() / 2),
+                Frame::Middle => (KEPT / 2).min(frames.len().div_ceil(2)),
                 Frame::Last => 1,
             };
             frames[frames.len() - back].clone()

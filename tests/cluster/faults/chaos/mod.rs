@@ -1,0 +1,136 @@
+//! All faults that the service claims to survive, up to three at once.
+//!
+//! A *storm* deals faults from a shuffled deck (`storm`). In the *calm* after it, the machines are well
+//! again (`site`), and an operator does only what a supervisor would or what a node has said (`calm`).
+//! With `LEASEHOLD_RELEASED_BIN`, the cluster begins on that release and is upgraded amid faults.
+
+#![allow(clippy::print_stderr, reason = "the story and the report are what a run shows")]
+
+mod calm;
+mod site;
+mod storm;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use leasehold_harness::{Files, Server};
+
+use super::trial::{Trial, busy_trial};
+use crate::{LEASEHOLD, PATIENCE};
+use site::Site;
+use storm::{Fault, Storm};
+
+#[test]
+fn everything_goes_wrong() {
+    let Some(site) = Site::new() else { return };
+    let released = std::env::var("LEASEHOLD_RELEASED_BIN").ok();
+    let founders = released.as_deref().map_or_else(|| site.keyed(), |it| site.nodes(it));
+    busy_trial(&founders, 4, |trial| {
+        let mut chaos = Chaos {
+            trial,
+            site: &site,
+            places: (1..=3).map(|id| (id, id)).collect(),
+            last_id: 3,
+            older: BTreeMap::new(),
+            clones: Vec::new(),
+            harmed: None,
+            sick_disks: BTreeSet::new(),
+            unfit: BTreeSet::new(),
+            began: Instant::now(),
+            counts: BTreeMap::new(),
+        };
+        if released.is_some() {
+            chaos.upgrade();
+        }
+        while chaos.trial.goes_on() {
+            let mut deck = Fault::ALL.to_vec();
+            while !deck.is_empty() {
+                let hand = (1 + chaos.below(4)).min(3).min(deck.len());
+                let hand: Vec<_> =
+                    (0..hand).map(|_| deck.swap_remove(chaos.below(deck.len()))).collect();
+                chaos.round(&hand);
+            }
+        }
+        chaos.counts.iter().for_each(|(what, count)| eprintln!("{count:>6} {what}"));
+    });
+}
+
+struct Chaos<'a, 'b> {
+    trial: &'a mut Trial<'b>,
+    site: &'a Site,
+    /// The machine of each member.
+    places: BTreeMap<u64, u64>,
+    last_id: u64,
+    /// The files of each member at an earlier time.
+    older: BTreeMap<u64, Files>,
+    /// They run until the next calm, unless they are turned away before.
+    clones: Vec<Server>,
+    /// The member whose files were harmed since the last calm.
+    harmed: Option<u64>,
+    /// The machines whose disk was full or failing since then.
+    sick_disks: BTreeSet<u64>,
+    /// Members that have refused to run, and said that they must be replaced.
+    unfit: BTreeSet<u64>,
+    began: Instant,
+    counts: BTreeMap<String, u64>,
+}
+
+impl Chaos<'_, '_> {
+    fn round(&mut self, hand: &[Fault]) {
+        for id in self.trial.cluster.ids() {
+            if !self.older.contains_key(&id) || self.below(10) == 0 {
+                // As the snapshot of a volume: no write is in between.
+                let node = self.trial.cluster.node(id);
+                node.freeze();
+                self.older.insert(id, Files::read(node.data_dir()));
+                node.thaw();
+            }
+        }
+        let mut storm = Storm::begin(self);
+        for fault in hand {
+            storm.inflict(self, *fault);
+            self.trial.stay_within(0..800);
+        }
+        self.trial.stay_within(1_000..4_000);
+        let put_back = storm.end(self);
+        self.calm(put_back);
+    }
+
+    /// Node by node, with faults while the releases are mixed. Then the peers get their first key.
+    fn upgrade(&mut self) {
+        let key = self.site.key();
+        self.site.write_keys(&["none", &key]);
+        for id in 1..=3 {
+            self.tell("Upgrade", format_args!("node {id}"));
+            let cluster = &mut *self.trial.cluster;
+            assert!(cluster.stop(id, PATIENCE).success());
+            cluster.node_mut(id).run_from(LEASEHOLD);
+            cluster.node_mut(id).set_flag("--cluster-key-file", self.site.key_file().display());
+            self.calm(None);
+            let hand = [[Fault::Kill, Fault::Freeze], [Fault::Isolate, Fault::Cut]];
+            let hand = hand.map(|pair| pair[self.below(2)]);
+            self.round(&hand);
+        }
+        self.roll_keys(&[&[&key, "none"], &[&key]]);
+        self.calm(None);
+    }
+
+    /// A node reads the file once a second.
+    fn roll_keys(&mut self, steps: &[&[&str]]) {
+        for lines in steps {
+            self.site.write_keys(lines);
+            self.trial.stay_within(1_000..2_000);
+        }
+    }
+
+    /// Adds a line to the story, and counts its kind for the report.
+    fn tell(&mut self, kind: &str, detail: std::fmt::Arguments<'_>) {
+        let (at, grants) = (self.began.elapsed().as_secs_f64(), self.trial.grants());
+        eprintln!("{at:7.1} s {grants:>7} grants  {kind}: {detail}");
+        *self.counts.entry(kind.to_owned()).or_default() += 1;
+    }
+
+    fn below(&mut self, bound: usize) -> usize {
+        self.trial.random.below(bound as u64) as usize
+    }
+}

@@ -1,0 +1,102 @@
+//! Three machines, each with its own network, disk and clock.
+
+use std::path::PathBuf;
+
+use leasehold_harness::process::{clean_command, text};
+use leasehold_harness::{Disk, Network, Nodes, WallClock, slow_sync};
+use tempfile::TempDir;
+
+use crate::LEASEHOLD;
+use crate::faults::wires;
+
+/// Enough for the history of an hour.
+const DISK: u64 = 512 << 20;
+
+pub(super) struct Site {
+    pub(super) network: Network,
+    machines: [Machine; 3],
+    home: TempDir,
+    slow_sync: PathBuf,
+}
+
+pub(super) struct Machine {
+    pub(super) disk: Disk,
+    pub(super) clock: WallClock,
+    sync_file: PathBuf,
+}
+
+impl Machine {
+    /// Adds this time to each sync. A negative one makes it fail.
+    pub(super) fn sync_takes(&self, ms: i64) {
+        std::fs::write(&self.sync_file, ms.to_string()).expect("the file can be written");
+    }
+}
+
+impl Site {
+    pub(super) fn new() -> Option<Self> {
+        let home = TempDir::new().expect("a directory");
+        let machines = [1, 2, 3].map(|place| Machine {
+            disk: Disk::mount(DISK),
+            clock: WallClock::default(),
+            sync_file: home.path().join(format!("sync-{place}")),
+        });
+        let site = Self { network: wires(3)?, machines, slow_sync: slow_sync(home.path()), home };
+        site.write_keys(&[&new_key()]);
+        Some(site)
+    }
+
+    pub(super) fn machine(&self, place: u64) -> &Machine {
+        &self.machines[place as usize - 1]
+    }
+
+    /// With the flags that every release knows, and the default gate.
+    pub(super) fn nodes(&self, binary: &str) -> Nodes {
+        let nodes = Nodes::of(binary).on(&self.network).flag("--reserve-bytes", 8 << 20);
+        let mut nodes = nodes.flag("--snapshot-log-bytes", 1 << 20);
+        for (place, machine) in (1..).zip(&self.machines) {
+            for (name, mut value) in machine.clock.environment() {
+                if name == "LD_PRELOAD" {
+                    value = format!("{} {}", self.slow_sync.display(), value.display()).into();
+                }
+                nodes = nodes.with(place, name, &value);
+            }
+            nodes = nodes.with(place, "SLOW_SYNC_FILE", &machine.sync_file);
+            nodes = nodes.inside(place, machine.disk.path());
+        }
+        nodes
+    }
+
+    /// Nodes of this build.
+    pub(super) fn keyed(&self) -> Nodes {
+        self.nodes(LEASEHOLD).flag("--cluster-key-file", self.key_file().display())
+    }
+
+    pub(super) fn key_file(&self) -> PathBuf {
+        self.home.path().join("key")
+    }
+
+    /// The one key, between rotations.
+    pub(super) fn key(&self) -> String {
+        std::fs::read_to_string(self.key_file()).expect("the file is there")
+    }
+
+    pub(super) fn write_keys(&self, lines: &[&str]) {
+        let next = self.home.path().join("next");
+        std::fs::write(&next, lines.join("\n")).expect("the file can be written");
+        std::fs::rename(next, self.key_file()).expect("it can be renamed");
+    }
+
+    /// Clocks stay as they were stepped.
+    pub(super) fn heal(&self) {
+        self.network.heal();
+        for machine in &self.machines {
+            machine.disk.clear();
+            machine.sync_takes(0);
+        }
+    }
+}
+
+pub(super) fn new_key() -> String {
+    let made = clean_command(LEASEHOLD).args(["generate", "cluster-key"]).output();
+    text(&made.expect("it runs").stdout).trim().to_owned()
+}

@@ -1,0 +1,255 @@
+//! The faults. None waits for the cluster, which another may have stopped.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use leasehold_harness::{
+    AddressBook, Files, Flood, Roaming, ask, enforced, harms, json, padded_guest,
+};
+
+use super::Chaos;
+use super::site::new_key;
+use crate::PATIENCE;
+use crate::faults::load::PREFIX;
+
+const FLOODERS: usize = 48;
+/// For a call that may fail.
+const BRIEF: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    Kill,
+    KillAll,
+    Freeze,
+    Isolate,
+    /// One direction of one link.
+    Cut,
+    /// The node hears nobody, or nobody hears it.
+    OneWay,
+    ClockStep,
+    SlowDisk,
+    FullDisk,
+    FailingDisk,
+    Damage,
+    /// The whole directory is an older copy.
+    PutBack,
+    /// The directory is gone, so the member is replaced.
+    LostDisk,
+    Clone,
+    Transfer,
+    KeyRotation,
+    PolicyChange,
+    Flood,
+}
+
+impl Fault {
+    pub(super) const ALL: [Self; 18] = [
+        Self::Kill,
+        Self::KillAll,
+        Self::Freeze,
+        Self::Isolate,
+        Self::Cut,
+        Self::OneWay,
+        Self::ClockStep,
+        Self::SlowDisk,
+        Self::FullDisk,
+        Self::FailingDisk,
+        Self::Damage,
+        Self::PutBack,
+        Self::LostDisk,
+        Self::Clone,
+        Self::Transfer,
+        Self::KeyRotation,
+        Self::PolicyChange,
+        Self::Flood,
+    ];
+}
+
+/// The faults in force.
+pub(super) struct Storm {
+    /// It led when the storm began.
+    leader: u64,
+    /// The one node whose files may suffer, because the promise is for a minority.
+    casualty: u64,
+    is_put_back: bool,
+    frozen: BTreeSet<u64>,
+    full: Vec<Flood>,
+    flood: Flooding,
+}
+
+/// Ends the flood on drop.
+#[derive(Default)]
+struct Flooding(Arc<AtomicBool>);
+
+impl Drop for Flooding {
+    fn drop(&mut self) {
+        self.0.store(true, Relaxed);
+    }
+}
+
+impl Storm {
+    pub(super) fn begin(chaos: &mut Chaos<'_, '_>) -> Self {
+        let leader = chaos.trial.cluster.leader();
+        Self {
+            leader,
+            casualty: choose(chaos, leader),
+            is_put_back: false,
+            frozen: BTreeSet::new(),
+            full: Vec::new(),
+            flood: Flooding::default(),
+        }
+    }
+
+    /// Returns the node that waits for its older files.
+    pub(super) fn end(self, chaos: &mut Chaos<'_, '_>) -> Option<u64> {
+        self.frozen.iter().for_each(|id| chaos.trial.cluster.node(*id).thaw());
+        self.is_put_back.then_some(self.casualty)
+    }
+
+    pub(super) fn inflict(&mut self, chaos: &mut Chaos<'_, '_>, fault: Fault) {
+        let id = match fault {
+            Fault::Damage | Fault::PutBack | Fault::LostDisk => self.casualty,
+            _ => choose(chaos, self.leader),
+        };
+        let is_void = match fault {
+            Fault::Kill | Fault::Freeze => !chaos.runs(id),
+            Fault::Clone => !chaos.runs(id) || chaos.harmed == Some(id),
+            Fault::Damage | Fault::PutBack | Fault::LostDisk => chaos.harmed.is_some(),
+            _ => false,
+        };
+        if is_void {
+            return;
+        }
+        let role = if id == self.leader { "the leader" } else { "a follower" };
+        chaos.tell(&format!("{fault:?}"), format_args!("node {id}, {role}"));
+        let (site, place) = (chaos.site, chaos.places[&id]);
+        let (machine, network) = (site.machine(place), &site.network);
+        if matches!(fault, Fault::FullDisk | Fault::FailingDisk) {
+            chaos.sick_disks.insert(place);
+        }
+        let mut others = network.ids().filter(|other| *other != place);
+        match fault {
+            Fault::Kill => self.kill(chaos, id),
+            Fault::KillAll => {
+                chaos.trial.cluster.ids().into_iter().for_each(|id| self.kill(chaos, id));
+            }
+            Fault::Freeze => {
+                chaos.trial.cluster.node(id).freeze();
+                self.frozen.insert(id);
+            }
+            Fault::Isolate => network.isolate(place),
+            Fault::Cut => network.cut(place, others.nth(chaos.below(2)).expect("there are two")),
+            Fault::OneWay if chaos.below(2) == 0 => others.for_each(|to| network.cut(place, to)),
+            Fault::OneWay => others.for_each(|from| network.cut(from, place)),
+            Fault::ClockStep => machine.clock.step([-3_600, -5, 5, 3_600][chaos.below(4)]),
+            Fault::SlowDisk => machine.sync_takes([20, 200, 2_000][chaos.below(3)]),
+            Fault::FullDisk => self.full.push(machine.disk.flood()),
+            Fault::FailingDisk => machine.sync_takes(-1),
+            Fault::Damage | Fault::PutBack | Fault::LostDisk => self.harm(chaos, fault),
+            Fault::Clone => clone_node(chaos, id),
+            Fault::Transfer => {
+                brief(chaos.trial.cluster.book()).post(
+                    "/v1/cluster/transfer",
+                    &json!({ "to": id }),
+                    BRIEF,
+                );
+            }
+            Fault::KeyRotation => {
+                let (old, new) = (site.key(), new_key());
+                chaos.roll_keys(&[&[&old, &new], &[&new, &old], &[&new]]);
+            }
+            Fault::PolicyChange => change_policy(chaos, id),
+            Fault::Flood => {
+                for nth in 0..FLOODERS {
+                    let (book, is_over) = (chaos.trial.cluster.book(), Arc::clone(&self.flood.0));
+                    std::thread::spawn(move || flood(book, nth, &is_over));
+                }
+            }
+        }
+    }
+
+    fn kill(&mut self, chaos: &mut Chaos<'_, '_>, id: u64) {
+        self.frozen.remove(&id);
+        if chaos.runs(id) {
+            chaos.trial.cluster.kill9(id);
+        }
+    }
+
+    fn harm(&mut self, chaos: &mut Chaos<'_, '_>, fault: Fault) {
+        let id = self.casualty;
+        chaos.harmed = Some(id);
+        self.kill(chaos, id);
+        // The test itself needs room to write the files.
+        self.full.clear();
+        chaos.site.machine(chaos.places[&id]).disk.clear();
+        let dir = chaos.trial.cluster.node(id).data_dir().to_owned();
+        match fault {
+            Fault::PutBack => self.is_put_back = true,
+            Fault::LostDisk => std::fs::remove_dir_all(dir).expect("it can be removed"),
+            _ => {
+                let harms = harms::all();
+                let (harm, mut files) = (harms[chaos.below(harms.len())], Files::read(&dir));
+                let strangers = chaos.older.iter().find(|(other, _)| **other != id);
+                harm.inflict(&mut files, &chaos.older[&id], strangers.expect("a member").1);
+                files.put(&dir);
+                chaos.tell("Harm", format_args!("{harm:?}"));
+                // It meets the other faults.
+                chaos.start(id);
+            }
+        }
+    }
+}
+
+/// A cloned machine announces the address of its original.
+fn clone_node(chaos: &mut Chaos<'_, '_>, id: u64) {
+    let (network, place) = (&chaos.site.network, chaos.places[&id]);
+    let mut copy = chaos.trial.cluster.node(id).copy();
+    copy.set_flag("--advertise-peer", network.peer(place));
+    copy.set_flag("--listen", format!("{}:7080", network.address(place)));
+    copy.set_flag("--peer-listen", format!("{}:7081", network.address(place)));
+    if copy.try_begin_restart().is_ok() {
+        chaos.clones.push(copy);
+    }
+}
+
+/// The leader in half of the cases.
+fn choose(chaos: &mut Chaos<'_, '_>, leader: u64) -> u64 {
+    let ids = chaos.trial.cluster.ids();
+    ids.get(chaos.below(ids.len() + 1)).copied().unwrap_or(leader)
+}
+
+/// Binds new bytes to the locks of the workers. Their TTLs are within its limit.
+fn change_policy(chaos: &mut Chaos<'_, '_>, id: u64) {
+    let bytes = padded_guest("ttl-limits", chaos.below(4));
+    let settings = json!({"max_ttl_ms": 60_000 + chaos.below(1_000)});
+    let body = enforced("limits", &format!("{PREFIX}**"), settings).to_string();
+    let calls = |cluster: &leasehold_harness::Cluster| -> std::io::Result<bool> {
+        let mut client = cluster.node(id).try_client()?.patient_for(PATIENCE / 10)?;
+        let wasm = [("Content-Type", "application/wasm")];
+        client.try_call("POST", "/v1/policies/limits/versions", &wasm, &bytes)?;
+        let exists = client.try_call("GET", "/v1/bindings/limits", &[], b"")?.status == 200;
+        let condition = if exists { "If-Match" } else { "If-None-Match" };
+        let headers = [("Content-Type", "application/json"), (condition, "*")];
+        Ok(client.try_call("PUT", "/v1/bindings/limits", &headers, body.as_bytes())?.status == 200)
+    };
+    if chaos.runs(id) && calls(chaos.trial.cluster).unwrap_or(false) {
+        chaos.tell("PolicyInForce", format_args!("through node {id}"));
+    }
+}
+
+/// Takes locks of another domain without a pause, and never releases them.
+fn flood(book: AddressBook, nth: usize, is_over: &AtomicBool) {
+    let mut client = brief(book).from_node(nth);
+    for turn in (0_u64..).take_while(|_| !is_over.load(Relaxed)) {
+        let body = ask(&format!("flood/{nth}/{}", turn % 64), "flood", 1_600);
+        client.post("/v1/acquire-lock", &body, Duration::from_millis(100));
+    }
+}
+
+fn brief(book: AddressBook) -> Roaming {
+    let mut client = Roaming::by(book);
+    client.try_for(BRIEF);
+    client
+}
