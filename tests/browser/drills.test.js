@@ -202,4 +202,6 @@ test("the refusals that a follower has lost are marked", async (t) => {
   await follower.ready();
   await shows(page, "3 nodes");
   await shows(page, `figures of node ${follower.id} are missing`);
+  // Its stream must end before the nodes do.
+  await page.goto("about:blank");
 });
