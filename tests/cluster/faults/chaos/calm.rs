@@ -65,7 +65,9 @@ impl Chaos<'_, '_> {
             |line: &&str| line.starts_with("leasehold: ") || line.contains("stopping at once");
         let said = output.lines().rfind(is_reason).unwrap_or_default();
         self.tell(&format!("Exit {}", code.unwrap_or(-1)), format_args!("node {id}: {said}"));
-        if code == Some(DISK_FAILED) {
+        // A start on a disk that still fails asks for a repair, and not for a new member.
+        if code == Some(DISK_FAILED) || (code == Some(REFUSED) && said.ends_with("and start again"))
+        {
             assert!(
                 self.sick_disks.contains(&self.places[&id]),
                 "nothing has happened to its disk"
