@@ -194,6 +194,23 @@ tests:
           - { labels: '{alertname="LeaseholdVersionSkew", job="leasehold"}', value: 1 }
       - { eval_time: 65m, expr: *firing }
 
+  - name: backups stop while the node that knows of the last one restarts, and a new cluster has none
+    interval: 1m
+    input_series:
+      - { series: 'up{job="leasehold", instance="a"}', values: 1x30 }
+      - { series: 'process_start_time_seconds{job="leasehold", instance="a"}', values: -200000x2 180x27 }
+      - { series: 'leasehold_last_backup_timestamp_seconds{job="leasehold", instance="a"}', values: -93000x2 stale }
+      - { series: 'leasehold_last_backup_timestamp_seconds{job="leasehold", instance="b"}', values: -200000x19 1200x10 }
+      - { series: 'process_start_time_seconds{job="leasehold-eu", instance="x"}', values: 0x30 }
+      - { series: 'leasehold_last_backup_timestamp_seconds{job="leasehold-eu", instance="x"}', values: -200000x30 }
+    promql_expr_test:
+      - { eval_time: 15m, expr: *firing }
+      - eval_time: 17m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="LeaseholdBackupOld", job="leasehold"}', value: 1 }
+      - { eval_time: 21m, expr: *firing }
+
   - name: the job has another name, and is renamed
     interval: 1m
     input_series:

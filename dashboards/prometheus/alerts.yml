@@ -120,6 +120,19 @@ groups:
           description: Its nodes run {{ $value | printf "%.0f" }} different releases.
           runbook_url: docs/runbooks.md#leaseholdversionskew
 
+      # Looks back, because a node forgets the time when it restarts. A new cluster gets a day.
+      - alert: LeaseholdBackupOld
+        expr: |
+          time() - max by (job, namespace) (max_over_time(leasehold_last_backup_timestamp_seconds[2d])) > 26 * 3600
+          and time() - min by (job, namespace) (min_over_time(process_start_time_seconds{job=~".*leasehold.*"}[2d])) > 26 * 3600
+          and on (job, namespace) leasehold_last_backup_timestamp_seconds
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Cluster {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} has had no backup for over a day.
+          description: If most nodes were lost, its policies, credentials and history would be.
+          runbook_url: docs/runbooks.md#leaseholdbackupold
+
       - alert: LeaseholdNotMonitored
         expr: |
           absent(up{job=~".*leasehold.*", job!~".*-resources"})

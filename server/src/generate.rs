@@ -1,4 +1,4 @@
-//! `leasehold generate`: cluster keys, secrets, and certificates for development.
+//! `leasehold generate`: cluster keys, secrets, certificates for development, and man pages.
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use leasehold_cli::args::{all, group, option, positional, value};
@@ -35,10 +35,11 @@ pub(crate) fn command() -> Command {
         .value_name("FILE")
         .value_parser(value_parser!(PathBuf))
         .help("A new file that only you can read [default: standard output]");
+    let dir = positional("dir", "DIR", "Where the files go").value_parser(value_parser!(PathBuf));
     let certificates = Command::new("certificates")
         .about("Make an authority and certificates for development")
         .after_help(CERTIFICATES)
-        .arg(positional("dir", "DIR", "Where the files go").value_parser(value_parser!(PathBuf)))
+        .arg(&dir)
         .arg(
             option("host", "NAME", "A name or an IP address of a node; may be given several times")
                 .action(ArgAction::Append)
@@ -48,7 +49,7 @@ pub(crate) fn command() -> Command {
             option("client", "NAME", "Make client-NAME.pem and client-NAME.key instead")
                 .conflicts_with("host"),
         );
-    group("generate", "Make a cluster key, a secret or certificates, without a server")
+    group("generate", "Make a cluster key, a secret, certificates or man pages, without a server")
         .after_help(AFTER)
         .subcommand(
             Command::new("cluster-key").about("Make a key for --cluster-key-file").arg(&file),
@@ -59,15 +60,19 @@ pub(crate) fn command() -> Command {
                 .arg(file),
         )
         .subcommand(certificates)
+        .subcommand(Command::new("man").about("Write a man page for each command").arg(dir))
 }
 
-/// Runs `leasehold generate`.
-pub fn run(given: &ArgMatches) -> Result<(), Failure> {
+/// Runs `leasehold generate`. `whole` is the program's command line, for the man pages.
+pub fn run(given: &ArgMatches, whole: Command) -> Result<(), Failure> {
     let (text, given) = match given.subcommand() {
         Some(("cluster-key", given)) => (ClusterKeys::generate(), given),
         Some(("credential", given)) => (secret::new_bearer(), given),
+        Some(("man", given)) => return man_pages(whole, &value::<PathBuf>(given, "dir")),
         Some((_, given)) => return certificates(given),
-        None => return Err(Failure::Usage("cluster-key, credential or certificates?".to_owned())),
+        None => {
+            return Err(Failure::Usage("cluster-key, credential, certificates or man?".to_owned()));
+        }
     };
     let Some(path) = given.get_one::<PathBuf>("file").filter(|path| *path != "-") else {
         return output::line(&text);
@@ -78,6 +83,11 @@ pub fn run(given: &ArgMatches) -> Result<(), Failure> {
         }
         _ => failed(path, error),
     })
+}
+
+fn man_pages(whole: Command, dir: &Path) -> Result<(), Failure> {
+    let made = std::fs::create_dir_all(dir);
+    made.and_then(|()| clap_mangen::generate_to(whole, dir)).map_err(|error| failed(dir, error))
 }
 
 fn certificates(given: &ArgMatches) -> Result<(), Failure> {

@@ -19,11 +19,12 @@ const PERMANENT: [&str; 2] = ["id_taken", "id_retired"];
 /// Retries while the node is empty, and returns only on a permanent refusal. The caller drops the
 /// future once the node is a member.
 pub(crate) async fn ask(settings: &Settings, node: &Node) -> Error {
-    let Some(peers) = settings.node.peers.as_ref().filter(|_| !settings.join.is_empty()) else {
+    let Some(peers) = settings.node.peers.as_ref().filter(|_| !settings.node.join.is_empty())
+    else {
         return std::future::pending().await;
     };
     let add = AddNode {
-        id: settings.node.id,
+        id: node.id(),
         peer_addr: peers.advertise.as_str().into(),
         reason: Some("the node asked for it".into()),
     };
@@ -52,9 +53,10 @@ pub(crate) async fn ask(settings: &Settings, node: &Node) -> Error {
 
 async fn ask_once(settings: &Settings, add: &AddNode<'_>) -> Result<(), Error> {
     let (urls, peers): (Vec<_>, Vec<_>) =
-        settings.join.iter().partition(|item| item.contains("://"));
+        settings.node.join.iter().partition(|item| item.contains("://"));
     let mut asked = Ok(());
-    for address in peers {
+    // Its own refusal would hide that of the others.
+    for address in peers.into_iter().filter(|address| **address != add.peer_addr) {
         let body = serde_json::to_vec(add).unwrap_or_default().into();
         asked = match leasehold_node::ask_to_join(address, &settings.node.keys, body).await {
             Ok(answer) if serde_json::from_slice::<NodeChanged>(&answer).is_ok() => return Ok(()),

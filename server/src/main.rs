@@ -32,7 +32,7 @@ fn run() -> ExitCode {
         Some((fence_proxy::NAME, given)) => fence_proxy::main(given, telemetry::start),
         Some((policy::NAME, given)) => policy::main(given),
         Some(("backup", given)) => execute(given, |given| call("backup", given, backup::run)),
-        Some(("generate", given)) => execute(given, generate::run),
+        Some(("generate", given)) => execute(given, |given| generate::run(given, args::command())),
         Some(("restore", given)) => execute(given, restore::restore),
         Some(("recover", given)) => execute(given, restore::recover),
         Some((name, given)) => leasehold_cli::main(name, given, args::command()),

@@ -9,7 +9,7 @@ use leasehold_http::{
     AccessSettings, AdminCredential, SURPLUS_CONNECTIONS, Server, Sockets, SpanSink,
 };
 use leasehold_node::{Metrics, Node, OpenError, Outdated, Removed, StartError, StorageFault};
-use leasehold_process::init::stop_signal;
+use leasehold_process::init::{notify, stop_signal};
 use leasehold_process::{exit, log};
 use leasehold_util::{error_chain, file, secret};
 use leasehold_wire::AuthMode;
@@ -18,6 +18,7 @@ use std::error::Error;
 use std::io::Write as _;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Runs a node until a signal or a fault ends it.
 #[must_use]
@@ -65,6 +66,11 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
         return ExitCode::SUCCESS;
     }
     leasehold_process::init::reap_orphans();
+    let (cache_bytes, http_workers) = (settings.node.cache_bytes, settings.http.workers);
+    tracing::info!(cache_bytes, http_workers, "starting");
+    if cache_bytes < 32 << 20 {
+        leasehold_process::memory::avoid_huge_pages();
+    }
     settings.http.connections_max = connections_possible(settings.http.connections_max);
     match tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("node").build() {
         Ok(runtime) => {
@@ -85,7 +91,6 @@ async fn serve(
     registry.register(Box::new(log::DROPPED.clone()))?;
     process_metrics::register(&registry)?;
     let metrics = Metrics::new(&registry)?;
-    let exporter = Exporter::start(settings.collector.as_ref(), settings.node.id, &registry)?;
     // Bind first: the first message to a peer carries the HTTP address.
     let sockets = Sockets::bind(&settings.http)?;
     // Reading a large state takes seconds, and a failed liveness probe would restart the node.
@@ -98,6 +103,7 @@ async fn serve(
         _ = &mut stop => return Ok(ExitCode::SUCCESS),
     };
     settings.node.token_floor = floor;
+    settings.node.floor_doubt = doubt.as_ref().map(|doubt| doubt.why.clone());
     // On a full disk this waits for space.
     let opened = tokio::select! {
         opened = Node::open(&settings.node, metrics) => opened,
@@ -110,8 +116,9 @@ async fn serve(
         }
         opened => opened?,
     };
+    let exporter = Exporter::start(settings.collector.as_ref(), node.id(), &registry)?;
     match doubt {
-        Some(doubt) if node.is_empty() && settings.join.is_empty() => {
+        Some(doubt) if node.is_empty() && settings.node.join.is_empty() => {
             node.shutdown().await;
             complain(&doubt.why);
             return Ok(ExitCode::from(doubt.exit_code));
@@ -164,6 +171,7 @@ async fn serve(
         End::Disk(fault) => return Ok(stopped_by(&fault)),
     };
     tracing::info!("stopping");
+    notify("STOPPING=1");
     let stopped = async {
         // Transfer leadership while still serving, so that clients do not wait for an election.
         server.hand_over().await;
@@ -266,15 +274,29 @@ async fn take_part(settings: &Settings, node: &Node, server: &Server, started: f
     let taken = tokio::select! {
         taken = node.take_part(&settings.node) => taken,
         refused = join::ask(settings, node) => return End::JoinRefused(refused),
+        never = async { until_ready(node).await; std::future::pending().await } => never,
     };
     match taken {
         Ok(()) => {
             started(node.clone());
             server.ready().await;
+            if let Some(what) = node.unready().filter(|_| settings.node.has_auto_id()) {
+                tracing::info!("waiting for {what}");
+                until_ready(node).await;
+            }
             say(&format!("node {} is ready", node.id()));
+            notify(&format!("READY=1\nSTATUS=node {} is ready", node.id()));
             std::future::pending().await
         }
         Err(error) => End::NotAMember(error),
+    }
+}
+
+/// Tells the service manager what the node waits for.
+async fn until_ready(node: &Node) {
+    while let Some(what) = node.unready() {
+        notify(&format!("STATUS=waiting for {what}"));
+        tokio::time::sleep(Duration::from_millis(250)).await;
     }
 }
 

@@ -80,12 +80,12 @@ fn rule(name: &str, team: &Team) -> (&'static str, Reach, String, Value) {
         ),
         "set-binding" => ("operator", Target, none, bound),
         "delete-binding" | "rollback-binding" => ("operator", Target, none, no),
-        "backup" | "cluster" | "config" | "access" | "download-policy" => {
+        "backup" | "backup-saved" | "cluster" | "config" | "access" | "download-policy" => {
             ("operator", Closed, none, no)
         }
         "transfer-leadership" => ("operator", Closed, none, json!({"to": 99})),
-        "add-node" | "promote-node" | "remove-node" | "lift-hold" | "set-domain"
-        | "reset-domain" | "upload-policy" | "delete-policy" | "credentials"
+        "found-cluster" | "add-node" | "promote-node" | "remove-node" | "lift-hold"
+        | "set-domain" | "reset-domain" | "upload-policy" | "delete-policy" | "credentials"
         | "create-credential" | "revoke-credential" => ("admin", Closed, none, json!({"odd": 1})),
         other => panic!("say here who may use the route `{other}`"),
     }

@@ -1,5 +1,6 @@
 //! Clusters of real processes: what clients see when nodes die, freeze and return.
 
+mod auto_ids;
 mod client;
 mod copies;
 mod faults;

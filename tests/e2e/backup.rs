@@ -345,3 +345,32 @@ fn execute(database: &str, sql: &str) {
         client.batch_execute(sql).await.expect("it is right");
     });
 }
+
+#[test]
+fn a_directory_keeps_the_newest_backups_and_the_service_hears_only_of_saved_ones() {
+    const METRIC: &str = "leasehold_last_backup_timestamp_seconds";
+    let (server, dir) = (server(), tempfile::tempdir().expect("a directory"));
+    let back_up = |place: &Path| {
+        let mut command = client_of(LEASEHOLD, &server);
+        command.arg("backup").arg(place).args(["--keep", "2"]).output().expect("it runs")
+    };
+    assert!(expect_exit(&back_up(&dir.path().join("typo")), 64).contains("no such directory"));
+    assert_eq!(server.client().get("/v1/backup").status, 200);
+    assert_eq!(server.client().metric(METRIC), 0, "a download may never reach a disk");
+
+    // The one of the future was made before the clock went back.
+    let stay = ["leasehold-20030101T000000Z.backup", "leasehold-29990101T000000Z.backup"];
+    let others = ["leasehold-monday.backup", "leasehold-20020101T000000Z.backup.part"];
+    let go = ["leasehold-20021231T235959Z.backup", "leasehold-20010101T000000Z.backup.part"];
+    for name in [stay, others, go].concat() {
+        fs::write(dir.path().join(name), "").expect("it is written");
+    }
+    let abandoned = fs::File::open(dir.path().join(go[1])).expect("it is there");
+    abandoned.set_modified(std::time::UNIX_EPOCH).expect("it is ours");
+    let said = text(&back_up(dir.path()).stdout);
+    let new = said.split_once(": ").expect("it names the file").0;
+    assert!(fs::metadata(new).expect("it stays").len() > 0);
+    assert!([stay, others].concat().iter().all(|name| dir.path().join(name).exists()));
+    assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), 5);
+    assert!(server.client().metric(METRIC) > 1_700_000_000);
+}

@@ -14,6 +14,7 @@ export const EMPTY_WHEN_HEALTHY = [
 
 /** Alerts without a drill. Their selectors must find series, and the rule tests fire them. */
 export const NOT_PROVOKED = {
+  BackupOld: "Needs a day without a backup.",
   MemberLagging: "Needs a member that answers and stays 5,000 entries behind.",
   OldWaiter: "Needs a wait of 15 minutes.",
   VersionSkew: "Needs the binary of a second release.",

@@ -10,9 +10,10 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::pages::Pages;
 use crate::wire::{
-    AddNode, ChangeNode, Cluster, CreateCredential, CredentialCreated, CredentialRevoked, Domain,
-    DomainReset, DomainSettings, ForceRelease, ForceReleased, HoldLifted, LeadershipTransferred,
-    LiftHold, NodeChanged, SetDomain, SetDomainSettings, TransferLeadership,
+    AddNode, ChangeNode, Cluster, ClusterFounded, CreateCredential, CredentialCreated,
+    CredentialRevoked, Domain, DomainReset, DomainSettings, Empty, ForceRelease, ForceReleased,
+    HoldLifted, LeadershipTransferred, LiftHold, NodeChanged, SetDomain, SetDomainSettings,
+    TransferLeadership,
 };
 use hyper::Method;
 
@@ -33,6 +34,14 @@ impl Client {
     /// are unfit, [`get`](Client::get) a [`crate::wire::ClusterStatus`].
     pub async fn cluster(&self) -> Result<Answer<Cluster<'static>>, Error> {
         self.get("/v1/cluster", &[]).await
+    }
+
+    /// Founds a cluster of empty nodes that have `--node-id auto`.
+    ///
+    /// # Errors
+    /// [`Error::Problem`] with `conflict`; the reason `founded` means that there is one.
+    pub async fn found_cluster(&self) -> Result<Answer<ClusterFounded>, Error> {
+        self.post_once("/v1/cluster/found", &Empty {}).await
     }
 
     /// Adds an empty node as a learner. An existing member is unchanged.

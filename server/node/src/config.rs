@@ -16,7 +16,7 @@ use std::time::Duration;
 pub struct NodeConfig {
     /// Without them, peers speak plain TCP.
     pub keys: Option<Arc<Reloaded<ClusterKeys>>>,
-    /// The node's id.
+    /// The node's id, or [`NodeConfig::AUTO_ID`].
     pub id: u64,
     /// The data directory.
     pub dir: PathBuf,
@@ -30,6 +30,10 @@ pub struct NodeConfig {
     pub commit: String,
     /// `None` for a single node.
     pub peers: Option<PeerConfig>,
+    /// Where an empty node asks to be added: peer addresses or base URLs.
+    pub join: Vec<String>,
+    /// The memory for the caches of storage, in bytes.
+    pub cache_bytes: usize,
     /// How much is queued and batched.
     pub queue: QueueSettings,
     /// Raft's timing.
@@ -50,6 +54,8 @@ pub struct NodeConfig {
     pub digest_every: u64,
     /// Above which token this node grants when it leads.
     pub token_floor: TokenFloor,
+    /// Why that floor may be too low for a new cluster.
+    pub floor_doubt: Option<String>,
     /// Grants and waiting requests that one client may have while this node leads, and as many
     /// leases. `None` is half of what the service may have, and at least 100.
     pub client_grants_max: Option<u64>,
@@ -131,6 +137,17 @@ impl Timing {
 }
 
 impl NodeConfig {
+    /// Stands for the id in the data directory, which a new directory draws at random.
+    pub const AUTO_ID: u64 = 0;
+    /// Larger caches make a node with the default history no faster.
+    pub const CACHE_BYTES: usize = 176 << 20;
+
+    /// Such a node founds a cluster only on command, and is ready only while it has a vote.
+    #[must_use]
+    pub fn has_auto_id(&self) -> bool {
+        self.id == Self::AUTO_ID
+    }
+
     /// A node with default settings.
     #[must_use]
     pub fn new(id: u64, dir: PathBuf) -> Self {
@@ -142,6 +159,8 @@ impl NodeConfig {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             commit: String::new(),
             peers: None,
+            join: Vec::new(),
+            cache_bytes: Self::CACHE_BYTES,
             keys: None,
             queue: QueueSettings::default(),
             timing: Timing::LAN,
@@ -152,6 +171,7 @@ impl NodeConfig {
             commands: Command::NEWEST,
             digest_every: 16_384,
             token_floor: TokenFloor::default(),
+            floor_doubt: None,
             client_grants_max: None,
         }
     }

@@ -34,6 +34,11 @@ impl TokenFloor {
         Self { least: floor, raise_to: floor }
     }
 
+    /// What it ensures, without the part that depends on the time of the start.
+    pub(crate) fn promise(self) -> (u64, bool) {
+        (self.least, self.raise_to > 0)
+    }
+
     /// Well above what storage has `seen`: the earlier service may have issued tokens that never
     /// reached it. If none reached it, only the time tells this service from that one.
     #[must_use]

@@ -1,7 +1,10 @@
-//! Stop signals, and the duties of process 1 in a container without an init.
+//! Stop signals, messages to systemd, and the duties of process 1 in a container without an init.
 
 use rustix::process::{WaitOptions, getpid, wait};
 use std::future::pending;
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::thread;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
@@ -41,5 +44,23 @@ pub async fn stop_signal() -> SignalKind {
     tokio::select! {
         _ = term.recv() => SignalKind::terminate(),
         _ = int.recv() => SignalKind::interrupt(),
+    }
+}
+
+/// Sends lines of `sd_notify(3)` to the service manager, if there is one. Never waits for it.
+pub fn notify(state: &str) {
+    let Some(name) = std::env::var_os("NOTIFY_SOCKET") else { return };
+    let send = || {
+        let address = match name.as_bytes().strip_prefix(b"@") {
+            Some(name) => SocketAddr::from_abstract_name(name)?,
+            None => SocketAddr::from_pathname(&name)?,
+        };
+        let socket = UnixDatagram::unbound()?;
+        socket.set_nonblocking(true)?;
+        socket.send_to_addr(state.as_bytes(), &address)
+    };
+    // The next status follows soon.
+    if let (Err(error), false) = (send(), state.starts_with("STATUS=")) {
+        tracing::warn!(%error, socket = ?name, state, "the service manager was not told");
     }
 }

@@ -4,7 +4,8 @@
 //! | --- | --- |
 //! | [`settings`], [`duration`], [`data_dir`] | file, environment and flags, and the parsers of values |
 //! | [`log`] | output that never waits for its reader |
-//! | [`init`], [`descriptors`] | signals, orphans, the descriptor limit |
+//! | [`init`] | signals, orphans, messages to systemd |
+//! | [`descriptors`], [`memory`] | the limits of the process |
 //! | [`exit`] | exit codes |
 
 pub mod data_dir;
@@ -13,4 +14,5 @@ pub mod duration;
 pub mod exit;
 pub mod init;
 pub mod log;
+pub mod memory;
 pub mod settings;

@@ -17,7 +17,7 @@ const NEEDS: [(&str, &str); 5] = [
 ];
 
 impl Reader<'_> {
-    pub(super) fn access(&mut self, Settings { node, http, join, .. }: &mut Settings) {
+    pub(super) fn access(&mut self, Settings { node, http, .. }: &mut Settings) {
         let (access, word) = (&mut http.access, self.text("auth"));
         let auth =
             word.parse().map_err(|_| format!("{word:?} is none of {}", AuthMode::WORDS.join(", ")));
@@ -61,8 +61,16 @@ impl Reader<'_> {
             let cure = "give each node the same --cluster-key-file; `leasehold generate cluster-key` makes one";
             self.wrong("auth", &format!("anybody could still speak as a node: {cure}"));
         }
-        if !has_keys && let Some(address) = join.iter().find(|item| !item.contains("://")) {
-            self.wrong("join", &format!("the peer address {address} needs --cluster-key-file; without one give a URL like http://10.0.0.1:7070"));
+        if !has_keys && let Some(address) = node.join.iter().find(|item| !item.contains("://")) {
+            let other = if node.has_auto_id() {
+                "`leasehold generate cluster-key` makes one"
+            } else {
+                "without one give a URL like http://10.0.0.1:7070"
+            };
+            self.wrong(
+                "join",
+                &format!("the peer address {address} needs --cluster-key-file; {other}"),
+            );
         }
         let peers_at = node
             .peers

@@ -67,7 +67,7 @@ impl Key {
     }
 
     pub(super) fn is_number(&self) -> bool {
-        matches!(self.value, "N" | "MS" | "BYTES")
+        matches!(self.value, "N" | "MS" | "BYTES") || self.name == "node_id"
     }
 
     /// A replicated setting seeds a new cluster and has no effect later.
@@ -120,7 +120,8 @@ pub(super) const KEYS: &[Key] = &[
     text("listen", "ADDR", "127.0.0.1:7070",
         "Address of the HTTP API; several with commas; port 0 takes a free one"),
     text("ops_listen", "ADDR", "", "Move health and metrics to an address of their own"),
-    number("node_id", "N", 1, |it| &mut it.node.id, "Which node of the cluster this is"),
+    text("node_id", "N|auto", "1",
+        "Which node of the cluster this is; auto keeps the id in data_dir, and needs join"),
     text("advertise_http", "ADDR", "",
         "HTTP address to advertise [the first of listen]"),
     text("peer_listen", "ADDR", "",
@@ -130,7 +131,7 @@ pub(super) const KEYS: &[Key] = &[
     text("peers", "ID=ADDR,...", "",
         "Founding members and their peer addresses, the same on each node; later only address hints"),
     text("join", "ADDR,...", "",
-        "A cluster for this empty node to join: peer addresses, or URLs without a cluster key; ignored once it has data"),
+        "A cluster for this empty node to join: peer addresses, or URLs without a cluster key; with node_id auto, every node"),
     text("raft_profile", "lan|wan", "lan",
         "Raft timing: lan within one site, wan across sites"),
     text("hosts", "NAMES", "", "Host names under which browsers reach this node, with commas"),
@@ -171,6 +172,8 @@ pub(super) const KEYS: &[Key] = &[
         "Share of the requests without a traceparent that are traced, from 0 to 1"),
     tuning("http_workers", "N", 0, |it| &mut it.http.workers,
         "HTTP threads; 0 is one per core"),
+    number("cache_bytes", "BYTES", 0, |it| &mut it.node.cache_bytes,
+        "Memory for caches; 0 is a sixteenth of the cgroup's limit, and at most 176 MiB"),
     number("connections_max", "N", 1, |it| &mut it.http.connections_max, "Open connections"),
     tuning("body_max_bytes", "BYTES", 1_024, |it| &mut it.http.body_max,
         "Largest body of a single operation"),

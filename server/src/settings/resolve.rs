@@ -17,14 +17,14 @@ use std::time::Duration;
 /// JSON has no larger number that every program reads exactly.
 const NODE_ID_MAX: u64 = leasehold_wire::schema::EXACT_MAX;
 
+const CACHE_BYTES_MIN: usize = 4 << 20;
+
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) node: NodeConfig,
     pub(crate) http: leasehold_http::Settings,
     /// Advertise the first listener's address once its port is known.
     pub(crate) http_as_bound: bool,
-    /// Peer addresses or base URLs of running nodes.
-    pub(crate) join: Vec<String>,
     pub(crate) json_log: bool,
     /// Where traces go.
     pub(crate) collector: Option<Collector>,
@@ -47,10 +47,9 @@ impl Settings {
     /// The defaults of the numeric settings. The node and the HTTP server define their own.
     pub(super) fn defaults() -> Self {
         Self {
-            node: NodeConfig::new(1, PathBuf::new()),
+            node: NodeConfig { cache_bytes: 0, ..NodeConfig::new(1, PathBuf::new()) },
             http: leasehold_http::Settings { workers: 0, ..Default::default() },
             http_as_bound: true,
-            join: Vec::new(),
             json_log: false,
             collector: None,
             drain: Duration::from_secs(10),
@@ -78,7 +77,6 @@ impl Raw {
         read.node(&mut settings.node);
         read.http(&mut settings.http);
         settings.http_as_bound = read.text("advertise_http").is_empty();
-        settings.join = read.join(settings.node.peers.as_ref());
         read.access(&mut settings);
         settings.json_log = read.either("log_format", ("text", false), ("json", true));
         settings.collector = read.collector();
@@ -96,10 +94,8 @@ pub(super) struct Reader<'a> {
 
 impl Reader<'_> {
     fn node(&mut self, node: &mut NodeConfig) {
-        let id = node.id;
-        if id > NODE_ID_MAX {
-            self.wrong("node_id", &format!("{id} is above {NODE_ID_MAX}, where programs round"));
-        }
+        node.id = self.node_id();
+        node.cache_bytes = self.cache_bytes(node.cache_bytes);
         if node.limits.ttl_min_ms > node.limits.ttl_max_ms {
             self.wrong("ttl_min_ms", "it is above ttl_max_ms");
         }
@@ -108,6 +104,7 @@ impl Reader<'_> {
         let listen = self.list("listen").into_iter().next();
         node.http = self.optional("advertise_http").or(listen).unwrap_or_default();
         node.peers = self.peers(node.id);
+        node.join = self.join(node);
         if node.peers.is_none() && !self.text("advertise_peer").is_empty() {
             self.wrong("advertise_peer", "nothing listens there: it needs peer_listen or peers");
         }
@@ -116,6 +113,30 @@ impl Reader<'_> {
         if self.optional("client_grants_max").is_some() {
             self.number("client_grants_max", 1, node.client_grants_max.insert(0));
         }
+    }
+
+    fn node_id(&mut self) -> u64 {
+        let text = self.text("node_id");
+        let what = match text.parse() {
+            Ok(id @ 1..=NODE_ID_MAX) => return id,
+            Ok(0) => "0 is below 1".to_owned(),
+            Ok(id) => format!("{id} is above {NODE_ID_MAX}, where programs round"),
+            _ if text == "auto" => return NodeConfig::AUTO_ID,
+            _ => format!("{text:?} is not a whole number from 1 on, or auto"),
+        };
+        self.wrong("node_id", &what);
+        1
+    }
+
+    fn cache_bytes(&mut self, given: usize) -> usize {
+        if given == 0 {
+            let share = leasehold_process::memory::limit().map_or(usize::MAX, |limit| limit / 16);
+            return share.clamp(CACHE_BYTES_MIN, NodeConfig::CACHE_BYTES);
+        }
+        if given < CACHE_BYTES_MIN {
+            self.wrong("cache_bytes", &format!("{given} is below {CACHE_BYTES_MIN}"));
+        }
+        given
     }
 
     fn token_floor(&mut self) -> Option<Floor> {
@@ -199,7 +220,12 @@ impl Reader<'_> {
     fn peers(&mut self, id: u64) -> Option<PeerConfig> {
         let founders = self.founders();
         let ours = founders.get(&id).cloned();
-        if !founders.is_empty() && ours.is_none() {
+        if !founders.is_empty() && id == NodeConfig::AUTO_ID {
+            self.wrong(
+                "peers",
+                "with node_id auto, give the addresses to join instead, without ids",
+            );
+        } else if !founders.is_empty() && ours.is_none() {
             self.wrong("peers", &format!("node {id}, which this is, is not among them"));
         }
         let listen = self.list("peer_listen").into_iter().next().or_else(|| ours.clone())?;
@@ -220,12 +246,15 @@ impl Reader<'_> {
         }
     }
 
-    fn join(&mut self, peers: Option<&PeerConfig>) -> Vec<String> {
+    fn join(&mut self, node: &NodeConfig) -> Vec<String> {
         let urls = self.list("join");
+        if node.has_auto_id() && (urls.is_empty() || urls.iter().any(|it| it.contains("://"))) {
+            self.wrong("node_id", "auto needs the peer address of every node in join, and no URL");
+        }
         if urls.is_empty() {
             return urls;
         }
-        match peers {
+        match &node.peers {
             None => self.wrong("join", "others have to reach this node: it needs peer_listen"),
             Some(peers) if !peers.founders.is_empty() => {
                 self.wrong("join", "a node joins a cluster or founds one with its peers, not both");

@@ -139,7 +139,7 @@ fn a_node_that_joins_is_reached_by_others_and_founds_nothing() {
     let join = &["--join", "http://10.0.0.1:7070", "--join", "http://10.0.0.2:7070"][..];
     let listen = &["--peer-listen", "10.0.0.4:7071"][..];
     let settings = raw(&[join, listen].concat(), &[]).resolve().expect("no mistakes");
-    assert_eq!(settings.join, ["http://10.0.0.1:7070", "http://10.0.0.2:7070"]);
+    assert_eq!(settings.node.join, ["http://10.0.0.1:7070", "http://10.0.0.2:7070"]);
     let wrong = |args: &[&[&str]]| raw(&args.concat(), &[]).resolve().expect_err("a mistake");
     for (args, expected) in [
         (&[join][..], "it needs peer_listen"),
@@ -212,4 +212,20 @@ fn unusual_values_that_can_be_meant_are_read() {
         (settings.node.limits.queue_max, settings.json_log, settings.node.dir),
         (9, true, dir)
     );
+}
+
+#[test]
+fn an_automatic_id_needs_peer_addresses_to_join_and_takes_no_founders() {
+    for (line, mistake) in [
+        ("--node-id auto", "node_id (flag): auto needs the peer address of every node"),
+        ("--node-id auto --peer-listen 10.0.0.1:1 --join http://a", "and no URL"),
+        ("--node-id auto --peers 1=a:1", "peers (flag): with node_id auto"),
+        ("--node-id auto --peer-listen 10.0.0.1:1 --join a:1", "generate cluster-key"),
+        ("--node-id 0", "0 is below 1"),
+        ("--node-id pod-0", "\"pod-0\" is not a whole number from 1 on, or auto"),
+        ("--cache-bytes 64", "64 is below 4194304"),
+    ] {
+        let mistakes = raw(&line.split(' ').collect::<Vec<_>>(), &[]).resolve().expect_err(line);
+        assert!(mistakes.iter().any(|it| it.contains(mistake)), "{line}: {mistakes:?}");
+    }
 }

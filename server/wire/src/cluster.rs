@@ -209,6 +209,31 @@ pub struct NodeChanged {
     pub standing: NodeStanding,
 }
 
+/// The body of a request that has no fields.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Empty {}
+
+impl Shape<'_> for Empty {
+    const FIELDS: &'static [Field] = &[];
+    /// The typed parse would take an empty list too.
+    const NESTED: bool = true;
+}
+
+/// The answer of `POST /v1/cluster/found`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterFounded {
+    /// The ids of its members.
+    pub voters: Vec<u64>,
+}
+
+/// The answer of `POST /v1/backup/saved`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BackupSaved {
+    /// The node whose metric has the time.
+    pub node: u64,
+}
+
 /// How a node stands in a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]

@@ -1,5 +1,6 @@
 //! `leasehold cluster`: status, membership changes and leadership transfer.
 
+use super::members::{self, Wait, change, given_reason, is_behind};
 use crate::args;
 use crate::duration::human;
 use crate::failure::Failure;
@@ -7,12 +8,10 @@ use crate::output::escape;
 use crate::service::Service;
 use crate::table::Table;
 use clap::{Arg, ArgMatches, Command, value_parser};
-use leasehold_client::{Answer, Error};
 use leasehold_wire::{
-    AddNode, ChangeNode, ClusterStatus, Code, LiftHold, NodeChanged, NodeRole, NodeStanding,
-    NodeStatus, TransferLeadership,
+    AddNode, ClusterStatus, LiftHold, NodeChanged, NodeRole, NodeStanding, NodeStatus,
+    TransferLeadership,
 };
-use std::time::{Duration, Instant};
 
 const AFTER: &str = "\
 A node is added as a learner: it replicates the log and has no vote. Once it has caught up it is
@@ -23,14 +22,55 @@ Examples:
   leasehold cluster status --output json | jq -r '.nodes[] | select(.role == \"unreachable\") | .id'
 
 Replace node 3, which is gone for good, by a new one under an id that was never used:
-  leasehold cluster remove 3 --reason 'its disk died'
   leasehold serve --node-id 4 --peer-listen 10.0.0.4:7171 --join http://10.0.0.1:7070   # over there
-  leasehold cluster promote 4 --wait 5m";
+  leasehold cluster replace 3 --by 4";
+
+const FOUND: &str = "\
+For nodes with --node-id auto, which never found a cluster by themselves. All nodes in their --join
+must answer and be empty. Tokens start at 1: if storage has seen those of an earlier cluster, first
+give the nodes --token-floor.";
+
+const REPLACE: &str = "\
+It removes the voter, and promotes the learner. Without arguments it replaces each voter at whose
+peer address a learner has joined, as a node with --node-id auto does when it has lost its data.";
 
 pub(crate) fn command() -> Command {
     args::group("cluster", "Show node status, change the membership, transfer leadership")
         .after_help(AFTER)
         .subcommand(Command::new("status").about("Show the status of each node"))
+        .subcommand(
+            Command::new("found")
+                .about("Found a cluster of empty nodes, once")
+                .after_help(FOUND)
+                .arg(
+                    args::wait()
+                        .default_value("1m")
+                        .help("How long to wait for all of them to run"),
+                ),
+        )
+        .subcommand(
+            Command::new("replace")
+                .about("Give the vote of a lost node to a new one")
+                .after_help(REPLACE)
+                .arg(
+                    node("The id of the voter that is gone, from `cluster status`").required(false),
+                )
+                .arg(
+                    args::option(
+                        "by",
+                        "NODE",
+                        "The new node [default: the learner at its address]",
+                    )
+                    .value_parser(value_parser!(u64).range(1..))
+                    .requires("id"),
+                )
+                .arg(
+                    args::wait()
+                        .default_value("2m")
+                        .help("How long to wait for it to join and catch up"),
+                )
+                .arg(args::reason()),
+        )
         .subcommand(
             Command::new("add")
                 .about("Add a node that is running and empty, without a vote")
@@ -98,49 +138,23 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
             let peer_addr = args::text(given, "peer-addr").unwrap_or_default().into();
             client.add_node(&AddNode { id, peer_addr, reason }).await?
         }
-        Some(("promote", given)) => promote(given, service).await?,
-        Some(("remove", given)) => client.remove_node(&change(given)).await?,
+        Some(("found", given)) => return members::found(given, service).await,
+        Some(("replace", given)) => return members::replace(given, service).await,
+        Some(("promote", given)) => {
+            let change = change(given, args::value(given, "id"));
+            Wait::new(given).retry(is_behind, async || client.promote_node(&change).await).await?
+        }
+        Some(("remove", given)) => {
+            client.remove_node(&change(given, args::value(given, "id"))).await?
+        }
         Some(("transfer", given)) => return transfer(given, service).await,
         Some(("lift-hold", given)) => return lift_hold(given, service).await,
         _ => {
-            let choice = "status, add, promote, remove, transfer or lift-hold?";
+            let choice = "status, found, replace, add, promote, remove, transfer or lift-hold?";
             return Err(Failure::Usage(choice.to_owned()));
         }
     };
     service.output.show(&changed.value, render_change)
-}
-
-fn given_reason(given: &ArgMatches) -> Option<std::borrow::Cow<'_, str>> {
-    args::text(given, "reason").map(Into::into)
-}
-
-fn change(given: &ArgMatches) -> ChangeNode<'_> {
-    ChangeNode { id: args::value(given, "id"), reason: given_reason(given) }
-}
-
-/// Retries transient refusals. The pause grows, because each attempt leaves an audit record.
-async fn promote(given: &ArgMatches, service: &Service) -> Result<Answer<NodeChanged>, Error> {
-    let (began, wait) = (Instant::now(), args::value::<Duration>(given, "wait"));
-    let passes = |error: &Error| {
-        error.problem().is_some_and(|problem| {
-            problem.retry_after_ms.is_some()
-                || (problem.code == Code::NotFound && problem.reason.is_none())
-        })
-    };
-    let mut announced = crate::notice::is_json();
-    loop {
-        match service.client.promote_node(&change(given)).await {
-            Err(error) if passes(&error) && began.elapsed() < wait => {
-                if !std::mem::replace(&mut announced, true) {
-                    crate::complain(&format!("waiting: {error}"));
-                }
-                let pause =
-                    (began.elapsed() / 2).clamp(Duration::from_secs(1), Duration::from_secs(30));
-                tokio::time::sleep(pause.min(wait.saturating_sub(began.elapsed()))).await;
-            }
-            answer => return answer,
-        }
-    }
 }
 
 async fn transfer(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
@@ -231,6 +245,9 @@ fn notes(node: &NodeStatus<'_>, cluster: &ClusterStatus<'_>, newest: u64) -> Vec
     let mut notes = Vec::new();
     if node.id == cluster.this_node {
         notes.push("gave this answer".to_owned());
+    }
+    if members::pairs(cluster, Some(node.id), None).is_ok() {
+        notes.push("a learner has its address: run `leasehold cluster replace`".to_owned());
     }
     if !node.voter && node.role != NodeRole::Learner {
         notes.push("has no vote".to_owned());

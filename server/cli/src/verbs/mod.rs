@@ -11,9 +11,11 @@ mod credential;
 mod domains;
 mod force_release;
 mod grants;
+mod health;
 mod leases;
 mod lock;
 mod locks;
+mod members;
 mod release;
 mod renew;
 mod stats;
@@ -58,6 +60,7 @@ pub(crate) const VERBS: &[Verb] = verbs![
     force_release,
     domains,
     cluster,
+    health,
     stats,
     attention,
     config,

@@ -87,7 +87,8 @@ async fn every_head_is_checked_on_the_node_of_its_client() {
 async fn every_head_passes_the_gate() {
     let mut unready = starting([Leader::Here]).await;
     unready.handle_all_with(probe);
-    check(&unready, 503, |_, route| !route.is_ops() && !route.is_dashboard()).await;
+    let is_open = |it: &Route| it.is_ops() || it.is_dashboard() || it.name == "found-cluster";
+    check(&unready, 503, |_, route| !is_open(route)).await;
     let is_new_work =
         |_, route: &Route| route.class == Class::Acquire || route.is(Mark::NotWhileDraining);
     check(&probed(|app| app.gate.drain()).await, 503, is_new_work).await;

@@ -11,6 +11,7 @@ use actix_web::http::header::{HeaderValue, USER_AGENT};
 use bytes::Bytes;
 use futures_util::stream;
 use leasehold_node::backup::Backup;
+use leasehold_wire::{BackupSaved, Empty};
 use std::io;
 
 const BACKUP: HeaderValue = HeaderValue::from_static("application/octet-stream");
@@ -32,6 +33,13 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
         Ok(answer),
         first_release.then(|| FIRST_RELEASE.to_owned()).into_iter().collect(),
     )
+}
+
+/// `POST /v1/backup/saved`
+pub(crate) async fn saved(app: &App, request: &Request<'_>) -> Answered {
+    request.body_or_default::<Empty>()?;
+    app.metrics.last_backup.set((app.node.wall_clock_ms() / 1_000).cast_signed());
+    Ok(Answer::json(&BackupSaved { node: app.node.id() }).no_store())
 }
 
 async fn next(mut backup: Backup) -> Option<(io::Result<Bytes>, Backup)> {

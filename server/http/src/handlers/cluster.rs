@@ -21,6 +21,14 @@ pub(crate) async fn get(app: &App, request: &Request<'_>) -> Answered {
     Ok(Answer::json(&to_wire::cluster::cluster(&view)).no_store())
 }
 
+/// `POST /v1/cluster/found`. There is no audit yet to write to.
+pub(crate) async fn found(app: &App, request: &Request<'_>) -> Answered {
+    request.body_or_default::<wire::Empty>()?;
+    let voters = app.node.found().await?;
+    tracing::info!(?voters, by = %request.caller.principal, "a cluster was founded");
+    Ok(Answer::json(&wire::ClusterFounded { voters }).no_store())
+}
+
 /// `POST /v1/cluster/add`
 pub(crate) async fn add(app: &App, request: &Request<'_>) -> Answered {
     let shape: wire::AddNode<'_> = wire::parse(&request.body)?;

@@ -39,6 +39,7 @@ pub(crate) struct Metrics {
     pub(crate) connections: IntGauge,
     pub(crate) over_bound: IntCounterVec,
     pub(crate) unread: IntGauge,
+    pub(crate) last_backup: IntGauge,
     pub(crate) panics: IntCounter,
     forwarded: IntCounterVec,
     pub(crate) forwarded_in: IntCounter,
@@ -93,6 +94,10 @@ impl Metrics {
             )?,
             streams: make
                 .gauge("leasehold_watch_streams", "Open streams of watchers on this node.")?,
+            last_backup: make.gauge(
+                "leasehold_last_backup_timestamp_seconds",
+                "When a saved backup was last reported to this process, in Unix time; else 0.",
+            )?,
             panics: make.counter(
                 "leasehold_http_panics_total",
                 "Handlers that panicked: each is a fault of the service.",

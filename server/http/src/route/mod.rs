@@ -69,6 +69,8 @@ pub(crate) enum Mark {
     OnSurplus,
     /// It explains why a member that has restarted finds no leader, so it needs none.
     Diagnosis,
+    /// It is served before the node has a cluster.
+    Founding,
 }
 
 /// The size limit and the fields of the body.

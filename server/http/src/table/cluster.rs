@@ -18,6 +18,23 @@ pub(super) fn rows() -> Vec<Row> {
             )
             .gives::<wire::ClusterStatus<'_>>()
             .to(cluster::get),
+        Route::new(
+            "POST /v1/cluster/found",
+            "found-cluster",
+            Permission::Administer,
+            Class::Release,
+        )
+        .here()
+        .mark(Mark::Founding)
+        .about(
+            "Found a cluster",
+            "For nodes with `--node-id auto`, once. The answering node and all at the addresses \
+                 of its `--join` become voters. Refused unless each of them answers and is empty.",
+        )
+        .may_take::<wire::Empty>()
+        .gives::<wire::ClusterFounded>()
+        .fails([(409, Code::Conflict)])
+        .to(cluster::found),
         Route::new("POST /v1/cluster/add", "add-node", Permission::Administer, Class::Release)
             .revised(false)
             .about(

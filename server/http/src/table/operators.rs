@@ -101,6 +101,16 @@ pub(super) fn rows() -> Vec<Row> {
             .gives_as(Gives::File, binary)
             .fails([(503, Code::Overloaded)])
             .to(backup::get),
+        Route::new("POST /v1/backup/saved", "backup-saved", Permission::Operate, Class::Release)
+            .here()
+            .about(
+                "Report a saved backup",
+                "Sets `leasehold_last_backup_timestamp_seconds`. Only the caller knows whether a \
+                 download has reached its disk.",
+            )
+            .may_take::<wire::Empty>()
+            .gives::<wire::BackupSaved>()
+            .to(backup::saved),
         Route::new("GET /v1/audit", "audit", Permission::Operate, Class::Read)
             .scoped()
             .mark(Mark::Paged)

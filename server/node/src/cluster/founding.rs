@@ -1,10 +1,11 @@
 //! A starting node founds a cluster, waits to be added to one, or recovers.
 //!
 //! The founder with the lowest id founds the cluster once all founders report that they are empty
-//! and have the same founder list. The membership stores each node's incarnation, so a node that
-//! loses its data is never mistaken for the one that voted.
+//! and have the same founder list. Nodes with automatic ids do so only on command: emptied, they
+//! look like new ones. The membership stores each node's incarnation, so a node that loses its data
+//! is never mistaken for the one that voted.
 
-use crate::cluster::membership::{OwnMembership, stranger};
+use crate::cluster::membership::{MembershipError, OwnMembership, greet, stranger};
 use crate::cluster::peers::{PeerClient, PeerError, member_of};
 use crate::cluster::replica::Replica;
 use crate::cluster::start_error::StartError;
@@ -57,11 +58,35 @@ impl Founding<'_> {
         if !self.is_initialized().await? {
             match &config.peers {
                 None => self.initialize(BTreeMap::new()).await?,
-                Some(peers) if peers.founders.is_empty() => self.wait_to_be_taken_in().await?,
+                Some(peers) if peers.founders.is_empty() => {
+                    self.wait_to_be_taken_in(config).await?
+                }
                 Some(peers) => self.found_together(peers).await?,
             }
         }
-        self.recover().await
+        self.recover().await?;
+        if config.has_auto_id() && self.replica.raft.voter_ids().eq([self.replica.id]) {
+            self.refuse_rival(config).await?;
+        }
+        Ok(())
+    }
+
+    /// A start without peers has made this directory a cluster of one. Under the settings of
+    /// another cluster it would serve that one's clients.
+    async fn refuse_rival(&self, config: &NodeConfig) -> Result<(), StartError> {
+        for answer in self.identify_all(config).await {
+            if let Err(MembershipError::NotEmpty { address, .. }) = answer {
+                return Err(StartError::Rival { address });
+            }
+        }
+        Ok(())
+    }
+
+    async fn identify_all(
+        &self,
+        config: &NodeConfig,
+    ) -> Vec<Result<(u64, Member), MembershipError>> {
+        join_all(config.join.iter().map(|address| self.identify(address))).await
     }
 
     async fn is_initialized(&self) -> Result<bool, StartError> {
@@ -74,11 +99,61 @@ impl Founding<'_> {
         self.replica.raft.initialize(members).await.map_err(raft_failed)
     }
 
-    async fn wait_to_be_taken_in(&self) -> Result<(), StartError> {
-        self.replica.membership.wait_for(
+    /// Founds a cluster of this node and those at its `join` addresses, if all are empty.
+    ///
+    /// Commands that race at two nodes write the same first entry, which Raft allows.
+    pub(crate) async fn found_now(&self, config: &NodeConfig) -> Result<Vec<u64>, MembershipError> {
+        let us = &self.replica.identity;
+        if !us.is_empty() {
+            return Err(MembershipError::Founded { address: us.member().peer });
+        }
+        let unfit = |why: &str| Err(MembershipError::NoFounder { why: why.to_owned() });
+        if !config.has_auto_id() {
+            return unfit("nodes without `--node-id auto` found one by `--peers`");
+        }
+        let (mut members, answers) = (BTreeMap::new(), self.identify_all(config).await);
+        // A cluster that exists is the better reason: waiting does not change it.
+        let exists = answers.iter().find(|it| matches!(it, Err(MembershipError::Founded { .. })));
+        for answer in exists.into_iter().chain(&answers) {
+            let (id, member) = answer.clone()?;
+            if let Some(other) = members.insert(id, member.clone()).filter(|it| *it != member) {
+                return Err(MembershipError::IdTaken { id, address: other.peer });
+            }
+        }
+        if members.len() < 3 || members.get(&us.id()) != Some(&us.member()) {
+            return unfit("its `--join` must lead to three nodes or more, and to itself");
+        }
+        if let Some(doubt) = &config.floor_doubt {
+            return unfit(&format!("{doubt}. Mend that, and restart the nodes"));
+        }
+        let voters = members.keys().copied().collect();
+        let founded = self.initialize(members).await;
+        founded.map(|()| voters).map_err(|why| MembershipError::Refused { cause: why.to_string() })
+    }
+
+    /// The empty node at an address. A node tells its id by refusing a greeting for another.
+    async fn identify(&self, address: &str) -> Result<(u64, Member), MembershipError> {
+        let us = &self.replica.identity;
+        let id = match greet(us, NodeConfig::AUTO_ID, address).await {
+            Err(MembershipError::OtherNode { found, .. }) => found,
+            Err(why) => return Err(why),
+            Ok(_) => NodeConfig::AUTO_ID,
+        };
+        match greet(us, id, address).await? {
+            (info, MembershipView { empty: true, .. }) => Ok((id, member_of(&info))),
+            _ => Err(MembershipError::Founded { address: address.to_owned() }),
+        }
+    }
+
+    async fn wait_to_be_taken_in(&self, config: &NodeConfig) -> Result<(), StartError> {
+        self.replica.membership.wait_for(if config.has_auto_id() {
+            "a cluster at the addresses of `--join` to add it; the log says why none does. If there \
+             has never been one, run `leasehold cluster found` once. If most nodes have lost their \
+             data, see `leasehold recover` and `leasehold restore`"
+        } else {
             "a cluster to take this empty node in: `leasehold cluster add` there, or `--join` \
-             here; to found one, start it with `--peers`",
-        );
+             here; to found one, start it with `--peers`"
+        });
         while !self.is_initialized().await? {
             runtime::sleep(ASK_AGAIN).await;
         }

@@ -5,14 +5,21 @@ use crate::storage::fatal::AnyError;
 use crate::storage::open::OpenError;
 
 /// What helps when a node's own data cannot be used.
-fn way_out(id: u64, dir: &std::path::Path) -> String {
-    let dir = dir.to_string_lossy();
+fn way_out(config: &NodeConfig) -> String {
+    let replace = match config.id {
+        NodeConfig::AUTO_ID => {
+            "start it on an empty directory, and run `leasehold cluster replace`".to_owned()
+        }
+        id => format!(
+            "`leasehold cluster remove {id}`, then start an empty directory under a new id with \
+             `--peer-listen` and `--join`, and promote it"
+        ),
+    };
+    let dir = config.dir.to_string_lossy();
     let is_plain = dir.chars().all(|it| it.is_alphanumeric() || "/._-".contains(it));
     let dir = if is_plain { dir } else { format!("'{}'", dir.replace('\'', r"'\''")).into() };
     format!(
-        "If the other members of its cluster serve, replace this node: `leasehold cluster remove \
-         {id}`, then start an empty directory under a new id with `--peer-listen` and `--join`, and \
-         promote it. If it is the only node, \
+        "If the other members of its cluster serve, replace this node: {replace}. If it is the only node, \
          or the last: `leasehold recover --unsafe-from-one --data-dir {dir} --token-floor auto` keeps \
          what is whole, and ends all leases"
     )
@@ -70,6 +77,16 @@ pub enum StartError {
         /// Its cluster.
         cluster: String,
     },
+    /// It is a cluster of one, and `--join` leads to another.
+    #[error(
+        "this node is a cluster of one, and the node at {address} of `--join` belongs to another \
+         cluster. Both would grant the same locks: empty the data directories of the one that you \
+         do not need"
+    )]
+    Rival {
+        /// Where that node is.
+        address: String,
+    },
     /// Peers refuse the handshake for a permanent reason.
     #[error(
         "{cause}. This node is empty. If it is to found a cluster, check `--peers` on each founder. If \
@@ -94,6 +111,6 @@ pub enum StartError {
 
 impl StartError {
     pub(crate) fn damaged(what: impl Into<AnyError>, config: &NodeConfig) -> Self {
-        Self::Damaged { what: what.into(), way_out: way_out(config.id, &config.dir) }
+        Self::Damaged { what: what.into(), way_out: way_out(config) }
     }
 }

@@ -122,13 +122,25 @@ impl Node {
         self.inner.replica.note_leader();
         let since = self.inner.replica.last_leader.lock().map(|(at, _)| runtime::since(at));
         self.inner.replica.membership.waits_for().or_else(|| match since {
-            Some(since) if since < READY_WITHOUT_LEADER => None,
+            Some(since) if since < READY_WITHOUT_LEADER => self.missing_vote(),
             Some(since) => Some(format!(
                 "a leader: it has had none for {} s, and cannot reach {} of the other members",
                 since.as_secs(),
                 self.inner.metrics.members_unreachable()
             )),
             None => Some("its first leader".to_owned()),
+        })
+    }
+
+    /// A ready learner would let an orchestrator stop a voter that the quorum needs.
+    fn missing_vote(&self) -> Option<String> {
+        let id = self.id();
+        let votes = self.inner.shared.membership().voter_ids().any(|voter| voter == id);
+        (self.inner.cluster.reporter.config.has_auto_id() && !votes).then(|| {
+            format!(
+                "a vote: run `leasehold cluster replace` if it takes the place of a lost node, else \
+                 `leasehold cluster promote {id}`"
+            )
         })
     }
 

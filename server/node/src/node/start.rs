@@ -74,7 +74,7 @@ impl Node {
             sink: hub.clone(),
             observer: Arc::new(metrics.clone()),
             fatal: fatal.clone(),
-            sizes: Sizes::default(),
+            sizes: Sizes::within(config.cache_bytes),
             keep_changes: config.events_max,
             keep_audits: config.audit_max,
             digest_every: config.digest_every,
@@ -124,14 +124,18 @@ impl Node {
         config: &'a NodeConfig,
     ) -> BoxFuture<'a, Result<(), StartError>> {
         Box::pin(async move {
-            let Inner { replica, leader, cluster, .. } = &*self.inner;
-            let (survey, token_floor) = (&cluster.survey, &leader.token_floor);
-            Founding { replica, survey, token_floor }.found_or_recover(config).await?;
+            let replica = &self.inner.replica;
+            self.founding().found_or_recover(config).await?;
             replica.note_membership();
             replica.membership.admit();
             self.log_state(config);
             Ok(())
         })
+    }
+
+    pub(crate) fn founding(&self) -> Founding<'_> {
+        let Inner { replica, leader, cluster, .. } = &*self.inner;
+        Founding { replica, survey: &cluster.survey, token_floor: &leader.token_floor }
     }
 
     fn log_state(&self, config: &NodeConfig) {
@@ -277,7 +281,7 @@ async fn start_raft(
     let replayed = replay(opened.log.clone(), opened.machine.clone()).await;
     replayed.map_err(|cause| StartError::damaged(cause, config))?;
     let raft = crate::Raft::new(
-        config.id,
+        opened.node,
         Arc::new(raft_config),
         Peers::new(identity.clone(), contact.clone()),
         opened.log.clone(),
@@ -293,7 +297,7 @@ async fn start_raft(
     let guard = VoteGuard::new(raft.clone(), opened, fatal.clone(), runtime::now() + alone_for);
     Ok(Arc::new(Replica {
         guard: Arc::new(guard),
-        id: config.id,
+        id: opened.node,
         raft,
         shared: opened.shared.clone(),
         identity,

@@ -136,6 +136,14 @@ impl Node {
         Box::pin(self.inner.cluster.survey.cluster_view(&self.inner.cluster.reporter))
     }
 
+    /// Founds a cluster of the empty nodes at the `join` addresses. Returns its voters.
+    #[inline(never)]
+    pub fn found(&self) -> BoxFuture<'_, Result<Vec<u64>, MembershipError>> {
+        Box::pin(
+            async move { self.founding().found_now(&self.inner.cluster.reporter.config).await },
+        )
+    }
+
     /// Adds a learner, which must be reachable, empty and have this id. A member stays as it is.
     #[inline(never)]
     pub fn add_learner(&self, id: u64, peer: &str) -> BoxFuture<'_, Result<(), MembershipError>> {

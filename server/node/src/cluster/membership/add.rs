@@ -1,7 +1,7 @@
 //! Adds a learner: it receives the log and has no vote.
 
 use super::{MEMBERS_MAX, MembershipError, Reconfigurer};
-use crate::cluster::peers::{PeerClient, PeerError, member_of};
+use crate::cluster::peers::{Identity, PeerClient, PeerError, member_of};
 use crate::codec::{MembershipView, NodeInfo, Unwelcome};
 use crate::runtime;
 use leasehold_core::command::{Action, ClusterChange, Stage};
@@ -21,7 +21,7 @@ impl Reconfigurer {
         address: String,
     ) -> Result<(), MembershipError> {
         let base = self.base()?;
-        let (info, membership_view) = self.greet(id, &address).await?;
+        let (info, membership_view) = greet(&self.replica.identity, id, &address).await?;
         if let Some(known) = base.nodes.get(&id) {
             let same = known.incarnation == info.incarnation;
             let address = known.peer.clone();
@@ -36,15 +36,13 @@ impl Reconfigurer {
         if info.peer != address {
             self.check_advertised(id, &info).await?;
         }
-        let taken = |at: &str| base.nodes.iter().find(|(_, member)| member.peer == at);
-        if let Some((by, member)) = taken(&info.peer) {
-            let (address, by) = (member.peer.clone(), *by);
-            return Err(MembershipError::AddressTaken { address, by });
-        }
-        if base.nodes.len() >= MEMBERS_MAX {
+        // The member that had this address is gone from there. A voter stays until an operator
+        // removes it. A learner goes, or a machine that keeps losing its disk would fill the cluster.
+        let mut nodes = base.nodes.clone();
+        nodes.retain(|id, member| base.voters.contains(id) || member.peer != info.peer);
+        if nodes.len() >= MEMBERS_MAX {
             return Err(MembershipError::TooMany { max: MEMBERS_MAX });
         }
-        let mut nodes = base.nodes.clone();
         nodes.insert(id, member_of(&info));
         self.replace(&base, base.voters.clone(), nodes).await
     }
@@ -74,32 +72,29 @@ impl Reconfigurer {
         }
     }
 
-    async fn greet(
-        &self,
-        id: u64,
-        address: &str,
-    ) -> Result<(NodeInfo, MembershipView), MembershipError> {
-        let us = self.replica.identity.clone();
-        let mut line = PeerClient::by_address(us, id, address.to_owned());
-        let greeting = runtime::timeout_at(runtime::now() + GREETED_WITHIN, line.greet()).await;
-        let silent = || PeerError::Silent { address: address.to_owned(), within: GREETED_WITHIN };
-        greeting
-            .unwrap_or_else(|| Err(silent()))
-            .map_err(|cause| greeting_error(id, address, &cause))
-    }
-
     /// The same node must reply at its advertised address.
     async fn check_advertised(&self, id: u64, info: &NodeInfo) -> Result<(), MembershipError> {
         let advertises = |cause: String| {
             let advertised = info.peer.clone();
             MembershipError::Advertises { id, advertised, cause }
         };
-        match self.greet(id, &info.peer).await {
+        match greet(&self.replica.identity, id, &info.peer).await {
             Ok((other, _)) if other.incarnation == info.incarnation => Ok(()),
             Ok(_) => Err(advertises("another node does".to_owned())),
             Err(cause) => Err(advertises(cause.to_string())),
         }
     }
+}
+
+pub(crate) async fn greet(
+    us: &Arc<Identity>,
+    id: u64,
+    address: &str,
+) -> Result<(NodeInfo, MembershipView), MembershipError> {
+    let mut line = PeerClient::by_address(us.clone(), id, address.to_owned());
+    let greeting = runtime::timeout_at(runtime::now() + GREETED_WITHIN, line.greet()).await;
+    let silent = || PeerError::Silent { address: address.to_owned(), within: GREETED_WITHIN };
+    greeting.unwrap_or_else(|| Err(silent())).map_err(|cause| greeting_error(id, address, &cause))
 }
 
 fn greeting_error(id: u64, address: &str, cause: &PeerError) -> MembershipError {

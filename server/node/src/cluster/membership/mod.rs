@@ -15,6 +15,7 @@ mod remove;
 mod successor;
 mod upkeep;
 
+pub(crate) use add::greet;
 pub use refusal::MembershipError;
 pub(crate) use upkeep::{OwnMembership, Upkeep, stranger};
 

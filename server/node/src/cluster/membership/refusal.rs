@@ -94,13 +94,20 @@ pub enum MembershipError {
         /// Where that member is.
         address: String,
     },
-    /// The address belongs to a member.
-    #[error("{address} is the address of node {by}: remove that node first if it is gone")]
-    AddressTaken {
-        /// The address.
+    /// A cluster is founded once.
+    #[error(
+        "the node at {address} belongs to a cluster already. Empty nodes join that one while it has \
+         a quorum; if that is lost for good, see `leasehold recover`"
+    )]
+    Founded {
+        /// Its address.
         address: String,
-        /// The member that has it.
-        by: u64,
+    },
+    /// The settings of this node do not let it found a cluster on command.
+    #[error("this node founds no cluster: {why}")]
+    NoFounder {
+        /// What is wrong with them.
+        why: String,
     },
     /// The node is not reachable at its advertised address.
     #[error(

@@ -7,7 +7,7 @@ mod addresses;
 
 use super::PROTOCOLS;
 use crate::codec::{Hello, MembershipView, NodeInfo, StatusRequest, Unwelcome};
-use crate::config::{NodeConfig, PeerConfig};
+use crate::config::NodeConfig;
 use crate::runtime;
 use crate::storage::fatal::{Fatal, StorageFault};
 use crate::storage::log::LogStore;
@@ -99,9 +99,9 @@ impl Identity {
             peer: peers.map(|peers| peers.advertise.clone()).unwrap_or_default(),
             run: runtime::random() as u64,
         };
-        let founders = peers.and_then(founders_checksum);
+        let founders = founders_checksum(config);
         Self {
-            id: config.id,
+            id: opened.node,
             keys: config.keys.clone(),
             info: RwLock::new(info),
             founders,
@@ -315,8 +315,14 @@ pub(crate) fn member_of(info: &NodeInfo) -> Member {
 }
 
 /// Equal on nodes that are configured with the same founders.
-fn founders_checksum(peers: &PeerConfig) -> Option<u32> {
-    let text: Vec<String> =
-        peers.founders.iter().map(|(id, address)| format!("{id}={address}")).collect();
+fn founders_checksum(config: &NodeConfig) -> Option<u32> {
+    let founders = config.peers.as_ref()?.founders.iter();
+    let mut text: Vec<String> = founders.map(|(id, address)| format!("{id}={address}")).collect();
+    if config.has_auto_id() {
+        text.clone_from(&config.join);
+        text.sort();
+        // Any founder may be the first leader, and only that one's floor counts.
+        text.push(format!("{:?}", config.token_floor.promise()));
+    }
     (!text.is_empty()).then(|| crc32fast::hash(text.join(",").as_bytes()))
 }

@@ -88,7 +88,9 @@ pub(crate) enum Unwelcome {
     #[error("it knows node {0} from before that node lost its data; let it join under a new id")]
     OtherIncarnation(u64),
     /// Two nodes without a cluster have different founders configured.
-    #[error("it was told of other founders; `peers` must be the same on each of them")]
+    #[error(
+        "it was told of other founders; `peers` must be the same on each of them, or else `join` and the token floor"
+    )]
     OtherFounders,
     /// The nodes belong to different clusters.
     #[error("it belongs to another cluster")]

@@ -37,6 +37,7 @@ pub use error::OpenError;
 pub(crate) use error::io_error;
 
 use crate::codec::SlotHead;
+use crate::config::NodeConfig;
 use crate::storage::backlog::Backlog;
 use crate::storage::fatal::{Fatal, StorageFault};
 use crate::storage::history::{self, History, HistorySetup};
@@ -53,6 +54,7 @@ use std::time::Duration;
 
 pub(crate) struct Setup {
     pub(crate) dir: PathBuf,
+    /// May be [`NodeConfig::AUTO_ID`].
     pub(crate) node: u64,
     /// The highest version of commands that it knows.
     pub(crate) commands: u16,
@@ -85,14 +87,16 @@ pub(crate) struct Sizes {
     pub(crate) history_settle: Duration,
 }
 
-impl Default for Sizes {
-    fn default() -> Self {
+impl Sizes {
+    /// All sizes grow and shrink together.
+    pub(crate) fn within(cache_bytes: usize) -> Self {
+        let part = cache_bytes / 11;
         Self {
-            state_cache_bytes: 16 << 20,
-            history_cache_bytes: 128 << 20,
-            tail_bytes: 32 << 20,
-            pending_max: 524_288,
-            history_batch: 32_768,
+            state_cache_bytes: part,
+            history_cache_bytes: 8 * part,
+            tail_bytes: 2 * part,
+            pending_max: part / 32,
+            history_batch: part / 512,
             history_settle: Duration::from_secs(5),
         }
     }
@@ -101,6 +105,7 @@ impl Default for Sizes {
 /// The storage of a node, ready for Raft.
 #[derive(Clone)]
 pub(crate) struct Opened {
+    pub(crate) node: u64,
     pub(crate) incarnation: u128,
     pub(crate) log: LogStore,
     pub(crate) watermark: Arc<Watermark>,
@@ -140,8 +145,11 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
     log_file::check_level(dir, &found, setup.commands)?;
     let state = StateFile::read(dir, found.contents.node, setup.commands)?;
     let history = HistoryFile::read(dir)?;
-    let marks =
-        Files { dir, node: setup.node, log: &found, marks, state: &state, history }.check()?;
+    let node = match setup.node {
+        NodeConfig::AUTO_ID => found.contents.node.unwrap_or_else(random_id),
+        given => given,
+    };
+    let marks = Files { dir, node, log: &found, marks, state: &state, history }.check()?;
 
     directory::remove_old_reserve(dir);
     let mut found = log_file::migrate(dir, format, found)?;
@@ -171,14 +179,19 @@ pub(crate) fn open(setup: Setup) -> Result<Opened, OpenError> {
         watermark: Some(Arc::clone(&watermark)),
     };
     let last = found.contents.last();
-    let log = LogStore::start(found, setup.node, log_setup)
+    let log = LogStore::start(found, node, log_setup)
         .map_err(|cause| io_error(&path(log::FILE), "could not start its writer", cause))?;
     watermark.save(|marks| (marks.end.last, marks.closed) = (last, false)).map_err(unwritten)?;
     let slots = open_file(state::FILE, sizes.state_cache_bytes)?;
     let (shared, slots) = state_store(&setup, slots, &backlog, state.snapshot);
     let Setup { sink, fatal, .. } = setup;
     let machine = StateMachine::new(Arc::clone(&shared), slots, history.clone(), sink, fatal);
-    Ok(Opened { incarnation, log, watermark, machine, shared, history, backlog, _hold: hold })
+    Ok(Opened { node, incarnation, log, watermark, machine, shared, history, backlog, _hold: hold })
+}
+
+/// Short enough to read and type. A cluster refuses an id that it has had.
+fn random_id() -> u64 {
+    100_000 + (crate::runtime::random() % 900_000) as u64
 }
 
 fn history_store(setup: &Setup, db: Database) -> Result<History, StorageFault> {

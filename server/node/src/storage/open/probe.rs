@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 /// Enough for a sequential scan.
-const CACHE_BYTES: usize = 32 << 20;
+const CACHE_BYTES: usize = 4 << 20;
 
 /// Opens the file through an overlay, verifies every page checksum, and runs `look`.
 pub(crate) fn probe<T, E: Into<AnyError>>(

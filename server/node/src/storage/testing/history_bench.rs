@@ -64,7 +64,7 @@ fn run(label: &str, resources: u64, clients: u64, keep: u64) {
     let path = dir.path().join("history.redb");
     let db = Database::builder().set_cache_size(128 << 20).create(&path).expect("a file");
     tables::create(&db).expect("tables");
-    let sizes = crate::storage::open::Sizes::default();
+    let sizes = crate::storage::open::Sizes::within(crate::NodeConfig::CACHE_BYTES);
     let setup = HistorySetup {
         // Keeps batches at the size that they have at `RATE`.
         pending_max: sizes.history_batch,

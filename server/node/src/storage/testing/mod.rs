@@ -100,7 +100,10 @@ pub(crate) fn setup(dir: &Path) -> Setup {
         sink: Arc::new(Outcomes::default()),
         observer: Arc::new(Syncs::default()),
         fatal: Fatal::new(),
-        sizes: Sizes { history_settle: Duration::from_millis(50), ..Sizes::default() },
+        sizes: Sizes {
+            history_settle: Duration::from_millis(50),
+            ..Sizes::within(crate::NodeConfig::CACHE_BYTES)
+        },
         keep_changes: 1_000,
         keep_audits: 100,
         digest_every: 0,

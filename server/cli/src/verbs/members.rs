@@ -1,0 +1,149 @@
+//! The commands of `leasehold cluster` that wait for nodes.
+
+use crate::args;
+use crate::failure::Failure;
+use crate::service::Service;
+use clap::ArgMatches;
+use leasehold_client::Error;
+use leasehold_wire::{
+    ChangeNode, ClusterFounded, ClusterStatus, Code, NodeRole, NodeStatus, Problem,
+};
+use serde::Serialize;
+use std::borrow::Cow;
+use std::time::{Duration, Instant};
+
+pub(super) fn given_reason(given: &ArgMatches) -> Option<Cow<'_, str>> {
+    args::text(given, "reason").map(Into::into)
+}
+
+pub(super) fn change(given: &ArgMatches, id: u64) -> ChangeNode<'_> {
+    ChangeNode { id, reason: given_reason(given) }
+}
+
+/// The time of `--wait`.
+pub(super) struct Wait {
+    began: Instant,
+    limit: Duration,
+}
+
+impl Wait {
+    pub(super) fn new(given: &ArgMatches) -> Self {
+        Self { began: Instant::now(), limit: args::value(given, "wait") }
+    }
+
+    /// Repeats a call whose refusal `passes`. The pause grows, because a refused change leaves an
+    /// audit record.
+    pub(super) async fn retry<T>(
+        &self,
+        passes: fn(&Problem<'_>) -> bool,
+        call: impl AsyncFn() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let (began, mut announced) = (Instant::now(), crate::notice::is_json());
+        loop {
+            let (answer, left) = (call().await, self.limit.saturating_sub(self.began.elapsed()));
+            match answer {
+                Err(error) if error.problem().is_some_and(passes) && !left.is_zero() => {
+                    if !std::mem::replace(&mut announced, true) {
+                        crate::complain(&format!("waiting: {error}"));
+                    }
+                    let pause = (began.elapsed() / 2)
+                        .clamp(Duration::from_secs(1), Duration::from_secs(30));
+                    tokio::time::sleep(pause.min(left)).await;
+                }
+                answer => return answer,
+            }
+        }
+    }
+}
+
+/// The node has yet to join or catch up, or another change is in progress.
+pub(super) fn is_behind(problem: &Problem<'_>) -> bool {
+    problem.retry_after_ms.is_some() || (problem.code == Code::NotFound && problem.reason.is_none())
+}
+
+pub(super) async fn found(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
+    let wait = Wait::new(given);
+    let client = service.client.with_budget(wait.limit.max(Duration::from_secs(15)));
+    let is_absent = |problem: &Problem<'_>| problem.reason.as_deref() == Some("unreachable");
+    let founded = wait.retry(is_absent, async || client.found_cluster().await).await?;
+    service.output.show(&founded.value, |ClusterFounded { voters }| {
+        format!("the nodes {voters:?} are a cluster")
+    })
+}
+
+/// The JSON output of `replace`.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub(super) struct Replaced {
+    pub(super) removed: u64,
+    pub(super) promoted: u64,
+}
+
+/// Removes first. If the command is cut short, the new node is then still not ready, and the cluster
+/// has no fourth voter that raises its quorum.
+pub(super) async fn replace(given: &ArgMatches, service: &Service) -> Result<(), Failure> {
+    let (client, wait) = (&service.client, Wait::new(given));
+    let (old, new) = (given.get_one("id").copied(), given.get_one("by").copied());
+    let look = async || {
+        let cluster = client.get::<ClusterStatus<'static>>("/v1/cluster", &[]).await?;
+        pairs(&cluster.value, old, new).map_err(|problem| Error::from(*problem))
+    };
+    for pair in wait.retry(is_behind, look).await? {
+        let [remove, promote] = [pair.removed, pair.promoted].map(|id| change(given, id));
+        let is_busy = |problem: &Problem<'_>| problem.retry_after_ms.is_some();
+        wait.retry(is_busy, async || client.remove_node(&remove).await).await?;
+        let promoted = wait.retry(is_behind, async || client.promote_node(&promote).await).await;
+        promoted.inspect_err(|_| {
+            crate::complain(&format!(
+                "node {} is removed; `leasehold cluster promote {}` does the rest",
+                remove.id, promote.id
+            ));
+        })?;
+        service.output.show(&pair, |it| {
+            format!("node {} has the vote of node {}, which is removed", it.promoted, it.removed)
+        })?;
+    }
+    Ok(())
+}
+
+/// Each lost voter with its learner. Not found means that the learner may still come.
+pub(super) fn pairs(
+    ClusterStatus { nodes, leader, .. }: &ClusterStatus<'_>,
+    old: Option<u64>,
+    new: Option<u64>,
+) -> Result<Vec<Replaced>, Box<Problem<'static>>> {
+    let learners = || nodes.iter().filter(|node| node.role == NodeRole::Learner);
+    let is_lost = |node: &&NodeStatus<'_>| node.voter && node.role == NodeRole::Unreachable;
+    let lost = || nodes.iter().filter(is_lost).filter(|node| old.is_none_or(|id| id == node.id));
+    let pairs = lost().filter_map(|lost| {
+        let fits =
+            |it: &&NodeStatus<'_>| new.map_or(it.peer_addr == lost.peer_addr, |id| id == it.id);
+        Some(Replaced { removed: lost.id, promoted: learners().find(fits)?.id })
+    });
+    let pairs: Vec<_> = pairs.collect();
+    let (status, code, detail) = match (lost().next(), old, new) {
+        _ if !pairs.is_empty() => return Ok(pairs),
+        _ if leader.is_none() => {
+            let advice = "if most voters are lost for good, see `leasehold recover`";
+            (404, Code::NotFound, format!("nobody leads, so no member can change; {advice}"))
+        }
+        (Some(_), _, Some(new)) => {
+            (404, Code::NotFound, format!("node {new} is no learner that answers"))
+        }
+        (Some(lost), ..) => {
+            let (id, address) = (lost.id, &lost.peer_addr);
+            let other = format!("for one elsewhere, write `replace {id} --by NODE`");
+            (404, Code::NotFound, format!("no learner has joined at {address}; {other}"))
+        }
+        (None, Some(old), _) => (
+            409,
+            Code::Conflict,
+            format!("node {old} answers, or is no voter: `leasehold cluster status` lists them"),
+        ),
+        (None, ..) => {
+            let advice =
+                learners().map(|it| format!("; `leasehold cluster promote {}` adds one", it.id));
+            (409, Code::Conflict, format!("all voters answer{}", advice.collect::<String>()))
+        }
+    };
+    Err(Box::new(Problem::new(status, code, detail)))
+}
