@@ -1,0 +1,52 @@
+{{/* The alert rules look for jobs with "leasehold" in their names, and a job is named after its Service. */}}
+{{- define "leasehold.name" -}}
+{{- $name := contains "leasehold" .Release.Name | ternary .Release.Name (printf "%s-leasehold" .Release.Name) -}}
+{{- if gt (len $name) 45 }}{{ fail (printf "%s has over 45 characters: choose a shorter release name" $name) }}{{ end -}}
+{{- $name -}}
+{{- end }}
+
+{{- define "leasehold.labels" -}}
+app.kubernetes.io/name: leasehold
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "leasehold.nodes" -}}
+{{ include "leasehold.labels" . }}
+app.kubernetes.io/component: node
+{{- end }}
+
+{{- define "leasehold.scheme" }}{{ ternary "https" "http" .Values.tls.enabled }}{{ end }}
+{{- define "leasehold.host" }}{{ include "leasehold.name" . }}.{{ .Release.Namespace }}.svc{{ end }}
+{{- define "leasehold.keys" }}{{ .Values.keysSecret | default (printf "%s-keys" (include "leasehold.name" .)) }}{{ end }}
+{{- define "leasehold.tls" }}{{ .Values.tls.secret | default (printf "%s-tls" (include "leasehold.name" .)) }}{{ end }}
+
+{{/* What the pods of the nodes and of the backup share. */}}
+{{- define "leasehold.pod" -}}
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  seccompProfile: { type: RuntimeDefault }
+  fsGroupChangePolicy: OnRootMismatch
+  {{- with .Values.podSecurityContext }}{{ toYaml . | nindent 2 }}{{ end }}
+imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+nodeSelector: {{ toJson .Values.nodeSelector }}
+tolerations: {{ toJson .Values.tolerations }}
+{{- end }}
+
+{{- define "leasehold.container" -}}
+image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion | replace "+" "_" }}"
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+{{- end }}
+
+{{- define "leasehold.claim" -}}
+accessModes: [ReadWriteOnce]
+resources: { requests: { storage: {{ quote .size }} } }
+{{- with .className }}
+storageClassName: {{ quote . }}
+{{- end }}
+{{- end }}

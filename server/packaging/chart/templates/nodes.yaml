@@ -1,0 +1,142 @@
+{{- $name := include "leasehold.name" . }}
+{{- $domain := printf "%s-peers.%s.svc.%s" $name .Release.Namespace .Values.clusterDomain }}
+{{- $url := printf "%s://$(POD_NAME).%s:7070" (include "leasehold.scheme" .) $domain }}
+{{- $join := list }}
+{{- range until (int .Values.replicas) }}{{ $join = append $join (printf "%s-%d.%s:7171" $name . $domain) }}{{ end }}
+{{- $own := dict
+  "node_id" "auto"
+  "join" $join
+  "data_dir" "/data/node"
+  "listen" (printf "%s:7070" .Values.listenAddress)
+  "peer_listen" (printf "%s:7171" .Values.listenAddress)
+  "advertise_http" (printf "$(POD_NAME).%s:7070" $domain)
+  "advertise_peer" (printf "$(POD_NAME).%s:7171" $domain)
+  "auth" "required"
+  "admin_credential_file" "/etc/leasehold/keys/admin.secret"
+  "cluster_key_file" "/etc/leasehold/keys/cluster.key" }}
+{{- if .Values.tls.enabled }}
+{{- $own = merge $own (dict "tls_cert" "/etc/leasehold/tls/tls.crt" "tls_key" "/etc/leasehold/tls/tls.key") }}
+{{- end }}
+{{- with .Values.serviceAccountSignIn }}{{ if .enabled }}
+{{- $account := "/var/run/secrets/kubernetes.io/serviceaccount" }}
+{{- $own = merge $own (dict
+  "jwt_issuer" .issuer
+  "jwt_audience" .audience
+  "jwt_keys" "https://kubernetes.default.svc/openid/v1/jwks"
+  "jwt_ca_file" (printf "%s/ca.crt" $account)
+  "jwt_bearer_file" (printf "%s/token" $account)) }}
+{{- end }}{{ end }}
+{{- $settings := dict "cluster_name" (printf "%s/%s" .Release.Namespace $name | trunc 64) }}
+{{- range $key, $value := .Values.settings }}
+{{- $key = replace "-" "_" $key | lower }}
+{{- if or (hasKey $own $key) (has $key (list "peers" "ops_listen")) }}
+{{- fail (printf "settings.%s: the chart decides this" $key) }}
+{{- end }}
+{{- if not (kindIs "invalid" $value) }}{{ $_ := set $settings $key $value }}{{ end }}
+{{- end }}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "status" "readyReplicas" 0 }}
+{{- if gt (int $running) (int .Values.replicas) }}
+{{- fail (printf "replicas: %d nodes are ready. First run `leasehold cluster remove ID` for those that are to go" (int $running)) }}
+{{- end }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{- include "leasehold.nodes" . | nindent 4 }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ $name }}-peers
+  # No node is ready without a second one.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- include "leasehold.nodes" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "leasehold.nodes" . | nindent 8 }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      annotations: {{ toJson .Values.podAnnotations }}
+    spec:
+      {{- include "leasehold.pod" . | nindent 6 }}
+      serviceAccountName: {{ $name }}
+      # The token reads the issuer's keys, and has no role.
+      automountServiceAccountToken: {{ .Values.serviceAccountSignIn.enabled }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
+      affinity: {{ toJson .Values.affinity }}
+      topologySpreadConstraints:
+        {{- range $topology, $otherwise := .Values.spread }}
+        - topologyKey: {{ $topology }}
+          whenUnsatisfiable: {{ $otherwise }}
+          maxSkew: 1
+          {{- if and (eq $topology "kubernetes.io/hostname") (eq $otherwise "DoNotSchedule") }}
+          minDomains: {{ $.Values.replicas }}
+          {{- end }}
+          labelSelector:
+            matchLabels: {{- include "leasehold.nodes" $ | nindent 14 }}
+        {{- end }}
+      containers:
+        - name: leasehold
+          {{- include "leasehold.container" . | nindent 10 }}
+          args: [serve]
+          env:
+            - name: POD_NAME
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            {{- range $key, $value := merge $own $settings }}
+            - name: LEASEHOLD_{{ upper $key }}
+              {{- /* Helm would print a large number with an exponent. */}}
+              value: {{ kindIs "float64" $value | ternary (toJson $value) (join "," $value) | quote }}
+            {{- end }}
+            # For `kubectl exec POD -- leasehold ...`.
+            - { name: LEASEHOLD_SERVER, value: {{ quote $url }} }
+            - { name: LEASEHOLD_CREDENTIAL_FILE, value: /etc/leasehold/keys/admin.secret }
+            {{- if .Values.tls.enabled }}
+            - { name: LEASEHOLD_SERVER_CA, value: /etc/leasehold/tls/ca.crt }
+            {{- end }}
+            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
+          ports:
+            - { name: api, containerPort: 7070 }
+            - { name: peer, containerPort: 7171 }
+          # A node answers both without TLS, and /livez from its first moment.
+          livenessProbe:
+            httpGet: { path: /livez, port: api }
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: api }
+            periodSeconds: 2
+            timeoutSeconds: 2
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - { name: data, mountPath: /data }
+            - { name: keys, mountPath: /etc/leasehold/keys, readOnly: true }
+            {{- if .Values.tls.enabled }}
+            - { name: tls, mountPath: /etc/leasehold/tls, readOnly: true }
+            {{- end }}
+      volumes:
+        - name: keys
+          secret: { secretName: {{ include "leasehold.keys" . | quote }}, defaultMode: 288 }
+        {{- if .Values.tls.enabled }}
+        - name: tls
+          secret: { secretName: {{ include "leasehold.tls" . | quote }}, defaultMode: 288 }
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata: { name: data }
+      spec: {{- include "leasehold.claim" .Values.storage | nindent 8 }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $name }}
+  labels: {{- include "leasehold.labels" . | nindent 4 }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $name }}
+  labels: {{- include "leasehold.labels" . | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "leasehold.nodes" . | nindent 6 }}

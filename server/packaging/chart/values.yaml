@@ -1,0 +1,92 @@
+# docs/kubernetes.md explains the installation. NAME is the name of the release, with "-leasehold"
+# appended unless it has that word.
+
+# 3 or 5.
+replicas: 3
+
+image:
+  # Where you have pushed the image. The default leads nowhere, since a bare name could be anybody's.
+  repository: registry.invalid/leasehold
+  # The chart's version, if empty.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Like [{ name: registry }].
+  pullSecrets: []
+
+# The Secret with cluster.key and admin.secret; NAME-keys if empty. The chart makes no Secret.
+keysSecret: ""
+
+tls:
+  # Turn it off only if a mesh encrypts the API. Peers use the cluster key either way.
+  enabled: true
+  # The Secret with tls.crt, tls.key and ca.crt; NAME-tls if empty.
+  secret: ""
+
+# Lets the token of a service account prove a credential.
+serviceAccountSignIn:
+  enabled: true
+  # `kubectl get --raw /.well-known/openid-configuration` shows it.
+  issuer: https://kubernetes.default.svc.cluster.local
+  audience: leasehold
+
+# Any setting of `leasehold serve` that the chart does not set, by its key.
+settings:
+  # These two keep one client from using up the memory below.
+  client_grants_max: 100000
+  answers_max_bytes: 67108864
+# For settings that come from Secrets, such as LEASEHOLD_FENCE_URL.
+extraEnv: []
+
+# Caches follow the memory limit, and threads the CPU limit. docs/operating.md has a table of sizes.
+# Without a request for memory, Kubernetes takes the limit.
+resources:
+  requests: { cpu: 500m }
+  limits: { memory: 1Gi }
+
+storage:
+  size: 10Gi
+  # The cluster's default, if empty. Each grant waits for a sync of this disk.
+  className: ""
+
+# A CronJob. Its claim stays when the release is removed.
+backup:
+  enabled: true
+  schedule: "0 3 * * *"
+  keep: 14
+  # A claim of your own, in place of the next two.
+  existingClaim: ""
+  size: 20Gi
+  className: ""
+  # A Secret whose key `credential` is an operator's without a scope. If empty, the admin's is used.
+  credentialSecret: ""
+
+serviceMonitor:
+  enabled: false
+  labels: {}
+  # A Secret whose key `credential` is a viewer's without a scope; NAME-metrics if empty.
+  credentialSecret: ""
+prometheusRule:
+  # The rules cover all namespaces, so enable them in one release.
+  enabled: false
+  labels: {}
+dashboards:
+  # A ConfigMap for the sidecar of Grafana.
+  enabled: false
+  labels: { grafana_dashboard: "1" }
+
+clusterDomain: cluster.local
+# "[::]" for IPv6.
+listenAddress: 0.0.0.0
+
+podLabels: {}
+podAnnotations: {}
+priorityClassName: ""
+nodeSelector: {}
+tolerations: []
+affinity: {}
+# The nodes spread evenly over these topologies. As it stands, each needs a machine of its own.
+spread:
+  kubernetes.io/hostname: DoNotSchedule
+  topology.kubernetes.io/zone: ScheduleAnyway
+# On OpenShift, set these to null.
+podSecurityContext: { runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532 }
