@@ -40,6 +40,7 @@ use leasehold_process::{data_dir, descriptors, duration, exit, init, log, settin
 use output::Output;
 use service::Service;
 use std::process::{ExitCode, Termination};
+use std::time::Duration;
 use verbs::VERBS;
 
 /// The commands in help order. `data` are the root package's commands for a node's files.
@@ -108,10 +109,13 @@ pub fn call(
         let line = async {
             (name != "acquire" && !client.was_served()).then(|| waiting::for_service(client))
         };
+        let wait = innermost.try_get_one::<Duration>("wait").ok().flatten();
+        let is_long = name == "watch" || wait.is_some_and(|wait| !wait.is_zero());
+        let work = waiting::report_outages(client, is_long, run(given, &service));
         tokio::select! {
             biased;
             never = init::exit_on_signal() => never,
-            done = waiting::announce(run(given, &service), line) => done,
+            done = waiting::announce(work, line) => done,
         }
     })?
 }

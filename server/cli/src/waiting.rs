@@ -1,4 +1,4 @@
-//! The one line that says what a command is waiting for.
+//! The lines that say what a command is waiting for.
 
 use crate::duration::human;
 use crate::{args, holder, notice};
@@ -31,6 +31,32 @@ pub(crate) async fn announce<T>(
         biased;
         done = work => done,
         never = announce, if !notice::is_json() => never,
+    }
+}
+
+/// Does `work`, and says when the service is gone and when it is back. A command that is not long
+/// ends with the client's budget, and its error says enough.
+pub(crate) async fn report_outages<T>(
+    client: &Client,
+    is_long: bool,
+    work: impl Future<Output = T>,
+) -> T {
+    let report = async {
+        let (mut outage, at) = (client.outage(), client.server_urls().join(", "));
+        while outage.changed().await.is_ok() {
+            match *outage.borrow_and_update() {
+                true => {
+                    notice::coded("gone", &format!("the service at {at} does not serve; trying on"))
+                }
+                false => notice::coded("back", &format!("the service at {at} serves again")),
+            }
+        }
+        pending().await
+    };
+    tokio::select! {
+        biased;
+        never = report, if is_long && !notice::is_json() => never,
+        done = work => done,
     }
 }
 

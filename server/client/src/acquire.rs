@@ -4,10 +4,13 @@ use crate::answer::Answer;
 use crate::backoff;
 use crate::call::Call;
 use crate::client::{Client, SPAN_MAX};
+use crate::clock::BootInstant;
 use crate::encode::ms;
 use crate::error::Error;
 use crate::guard::Guard;
 use crate::lease::{self, Lease};
+use crate::renewal::Linger;
+use crate::validity::Lost;
 use crate::verbs::new_request_id;
 use crate::wire::{self, Code, Grant, Holding, Metadata, Mode};
 use std::future::IntoFuture;
@@ -46,6 +49,7 @@ pub struct Acquire {
     metadata: Vec<(String, String)>,
     holding: Vec<(String, u64)>,
     claim: Option<Duration>,
+    max_hold: Option<Duration>,
     request_id: Option<String>,
     keep_place: bool,
     shed_early: bool,
@@ -71,6 +75,7 @@ impl Client {
             metadata: Vec::new(),
             holding: Vec::new(),
             claim: None,
+            max_hold: None,
             request_id: None,
             keep_place: false,
             shed_early: false,
@@ -145,6 +150,13 @@ impl Acquire {
         self
     }
 
+    /// The guard is lost after this time, and stops renewing. On a [`Lease`] the lock stays until
+    /// the guard is dropped.
+    pub fn max_hold(mut self, max_hold: Duration) -> Self {
+        self.max_hold = Some(max_hold);
+        self
+    }
+
     /// Sets the request id, so that the request can be repeated, also by another process. Default
     /// random. With an explicit id, [`Error::OutcomeUnknown`] leaves the ticket for that repeat.
     pub fn request_id(mut self, request_id: impl Into<String>) -> Self {
@@ -182,12 +194,40 @@ impl Acquire {
     /// [`Error::Unavailable`] and [`Error::OutcomeUnknown`] when the budget is over.
     pub async fn guard(self) -> Result<Guard, Error> {
         let client = self.client.clone();
-        let claimed = self.claim.is_some();
+        let (claimed, max_hold) = (self.claim.is_some(), self.max_hold);
         let lease = match &self.basis {
             Basis::Ttl(_) | Basis::LeaseId(_) => None,
             Basis::Lease(lease) => Some(Arc::clone(lease)),
         };
-        Guard::new(&client, self.grant().await?, lease, claimed)
+        let guard = Guard::new(&client, self.grant().await?, lease, claimed)?;
+        if let Some(max_hold) = max_hold {
+            guard
+                .belief()
+                .change(|validity, now| validity.limit(now, now.saturating_add(max_hold)));
+        }
+        Ok(guard)
+    }
+
+    /// Runs the task unless the lock is held. Nobody gets the lock until `at_least` after its start,
+    /// even if the task panics or this process ends: the TTL is raised to that. Returns the task's value, with the reason if the lock was lost
+    /// before its end.
+    ///
+    /// # Errors
+    /// Like [`Acquire::guard`], but a lock that is held gives `None`.
+    pub async fn run_if_free<T>(
+        mut self,
+        at_least: Duration,
+        task: impl AsyncFnOnce(&Guard) -> T,
+    ) -> Result<Option<(T, Option<Lost>)>, Error> {
+        if let Basis::Ttl(ttl) = &mut self.basis {
+            *ttl = Linger::ttl(*ttl, at_least);
+        }
+        let mut guard = match self.guard().await {
+            Err(Error::Held(_) | Error::WaitTimeout(_)) => return Ok(None),
+            guard => guard?,
+        };
+        guard.kept_until = Some(BootInstant::now().saturating_add(at_least));
+        Ok(Some((task(&guard).await, guard.belief().lost_now())))
     }
 
     /// Acquires the lock. The caller uses [`Client::renew`] and [`Client::release`]. Fails like

@@ -7,7 +7,7 @@ use crate::clock::BootInstant;
 use crate::encode::{ms, with_query};
 use crate::error::Error;
 use crate::failure::Failure;
-use crate::servers::{Choice, Fault};
+use crate::servers::{Choice, Fault, OUTAGE_MIN};
 use crate::transport::{self, FullResponse};
 use bytes::Bytes;
 use http_body_util::Full;
@@ -267,7 +267,7 @@ impl Client {
         match outcome.as_ref().map_err(Failure::server_fault) {
             Ok(_) => self.inner.servers.served(choice),
             Err(Some(fault)) => self.inner.servers.move_on(choice, fault),
-            Err(None) => {}
+            Err(None) => self.inner.servers.end_outage(),
         }
         outcome
     }
@@ -304,7 +304,13 @@ impl Client {
         let request = call.request(self.inner.servers.base(choice), announced)?;
         // Taken before connecting: an earlier start of the validity is safe, a later one is not.
         let sent = BootInstant::now();
+        let in_line = async {
+            sleep(OUTAGE_MIN).await;
+            self.inner.servers.end_outage();
+            std::future::pending().await
+        };
         let answered = tokio::select! {
+            never = in_line, if call.wait_ends.is_some() => never,
             answered = timeout(within, self.inner.transport.send(request)) => answered,
             () = self.silence(choice, patience), if call.wait_ends.is_some() || !call.work.is_zero() => {
                 return Err(Failure::Silent("the server is silent".to_owned()));

@@ -86,6 +86,12 @@ impl Client {
         Self { client_id: client_id.into(), ..self.clone() }
     }
 
+    /// True while calls have found no server that serves for some seconds.
+    #[must_use]
+    pub fn outage(&self) -> tokio::sync::watch::Receiver<bool> {
+        self.inner.servers.outage.subscribe()
+    }
+
     /// The servers that this client asks.
     #[must_use]
     pub fn server_urls(&self) -> &[String] {

@@ -7,7 +7,7 @@ use crate::clock::BootInstant;
 use crate::encode::fencing_resource;
 use crate::error::Error;
 use crate::lease;
-use crate::renewal::Renewer;
+use crate::renewal::{Linger, Renewer};
 use crate::validity::{Lost, State, Validity};
 use crate::wire::{Grant, Mode, Released};
 use std::sync::Arc;
@@ -61,6 +61,8 @@ pub struct Guard {
     runtime: Handle,
     /// The lock was released or handed to the caller.
     settled: bool,
+    /// A drop releases it no earlier.
+    pub(crate) kept_until: Option<BootInstant>,
 }
 
 impl Guard {
@@ -87,7 +89,16 @@ impl Guard {
             let task = renewer.run(belief.clone(), move |renewal| renewal.apply_to(&target));
             Some(runtime.spawn(task).abort_handle())
         };
-        Ok(Self { grant, belief, client: client.clone(), renewals, lease, runtime, settled: false })
+        Ok(Self {
+            grant,
+            belief,
+            client: client.clone(),
+            renewals,
+            lease,
+            runtime,
+            settled: false,
+            kept_until: None,
+        })
     }
 
     /// What is locked.
@@ -213,8 +224,14 @@ impl Drop for Guard {
         }
         // A grant that the service ended needs no release.
         let ended = matches!(self.belief.lost_now(), Some(Lost::Ended { .. }));
+        let (until, lost) = (self.valid_until(), self.belief.lost_now());
         self.detach();
-        if !ended {
+        if let Some(end) = self.kept_until.filter(|end| !end.has_passed()) {
+            // One that is lost ends with its TTL, which covers that time.
+            let rest =
+                Linger { client: self.client.clone(), grant: self.grant.clone(), until, end };
+            drop(lost.is_none().then(|| self.runtime.spawn(rest.release())));
+        } else if !ended {
             let (client, grant) = (self.client.clone(), self.grant.clone());
             drop(self.runtime.spawn(async move {
                 if let Err(error) = client.release(&grant.resource, grant.token).await {

@@ -143,6 +143,47 @@ impl Renewer {
     }
 }
 
+/// A grant whose work is done, and which stays until `end` so that nobody does that work again.
+#[derive(Debug)]
+pub struct Linger {
+    /// Its client.
+    pub client: Client,
+    /// The grant.
+    pub grant: Grant<'static>,
+    /// The end of its validity.
+    pub until: BootInstant,
+    /// When to release it.
+    pub end: BootInstant,
+}
+
+impl Linger {
+    /// The TTL under which a grant lasts `at_least` even if its process dies.
+    #[must_use]
+    pub fn ttl(wanted: Duration, at_least: Duration) -> Duration {
+        // The rest covers the service's margin, so that no renewal is needed.
+        wanted.max(at_least.saturating_add(at_least / 25))
+    }
+
+    /// Keeps it until the end, and releases it.
+    pub async fn release(mut self) {
+        while !self.end.has_passed() && !self.until.has_passed() {
+            let client = self.client.with_budget(self.until.remaining());
+            if self.until < self.end
+                && let Ok(renewed) =
+                    client.renew(&self.grant.resource, self.grant.token, None).await
+            {
+                self.until = self.until.max(renewed.valid_until());
+            }
+            let pause = (self.until.remaining() / 3).max(Duration::from_millis(50));
+            self.end.min(BootInstant::now().saturating_add(pause)).reached().await;
+        }
+        let client = self.client.with_budget(self.until.remaining().min(Duration::from_secs(5)));
+        if let Err(error) = client.release(&self.grant.resource, self.grant.token).await {
+            tracing::debug!(%error, "a grant stays until its TTL is over");
+        }
+    }
+}
+
 fn classify(failure: Failure) -> Renewal {
     if let Failure::Refused(problem) = &failure {
         match (problem.code, problem.reason.as_deref()) {

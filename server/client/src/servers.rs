@@ -6,12 +6,16 @@ use crate::error::Error;
 use hyper::Uri;
 use parking_lot::Mutex;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// How long a silent server is avoided if others remain.
 const SILENT_FOR: Duration = Duration::from_secs(30);
 /// How long leader hints to a failed server are ignored.
 const UNABLE_FOR: Duration = Duration::from_secs(2);
+
+/// Longer than a failover.
+pub(crate) const OUTAGE_MIN: Duration = Duration::from_secs(3);
 
 /// The servers in the order in which they were named, with what is known of each.
 #[derive(Debug)]
@@ -21,6 +25,8 @@ pub(crate) struct Servers {
     known: Mutex<Known>,
     /// One liveness probe per server at a time.
     asking: Vec<tokio::sync::Mutex<()>>,
+    /// Whether attempts have only failed for [`OUTAGE_MIN`].
+    pub(crate) outage: watch::Sender<bool>,
 }
 
 #[derive(Debug)]
@@ -28,6 +34,7 @@ struct Known {
     /// How often another server was chosen.
     switches: u64,
     current: usize,
+    failing_since: Option<Instant>,
     marks: Vec<Mark>,
 }
 
@@ -73,8 +80,8 @@ impl Servers {
         let bases = urls.iter().map(|url| base(url)).collect::<Result<Vec<_>, _>>()?;
         let marks = vec![Mark::default(); bases.len()];
         let asking = bases.iter().map(|_| tokio::sync::Mutex::default()).collect();
-        let known = Mutex::new(Known { switches: 0, current: 0, marks });
-        Ok(Self { bases, known, asking })
+        let known = Mutex::new(Known { switches: 0, current: 0, failing_since: None, marks });
+        Ok(Self { bases, known, asking, outage: watch::Sender::new(false) })
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -94,6 +101,9 @@ impl Servers {
     pub(crate) fn move_on(&self, choice: Choice, fault: Fault) {
         let mut known = self.known.lock();
         known.marks[choice.server].failed = Some((Instant::now(), fault));
+        if known.failing_since.get_or_insert_with(Instant::now).elapsed() >= OUTAGE_MIN {
+            self.outage.send_if_modified(|is_out| !std::mem::replace(is_out, true));
+        }
         if known.switches == choice.number {
             let next = known.after(choice.server);
             known.choose(next);
@@ -107,9 +117,17 @@ impl Servers {
 
     /// Records a success.
     pub(crate) fn served(&self, choice: Choice) {
+        self.end_outage();
         let mark = &mut self.known.lock().marks[choice.server];
         mark.failed = None;
         mark.heard = Some(Instant::now());
+    }
+
+    /// Records that the service works, even if it refuses.
+    pub(crate) fn end_outage(&self) {
+        if self.known.lock().failing_since.take().is_some() {
+            self.outage.send_if_modified(std::mem::take);
+        }
     }
 
     pub(crate) fn last_heard(&self, choice: Choice) -> Option<Instant> {

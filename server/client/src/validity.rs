@@ -40,6 +40,8 @@ pub enum Lost {
     },
     /// This client released it or stopped tracking it.
     Released,
+    /// It was held for [`crate::Acquire::max_hold`].
+    MaxHold,
 }
 
 impl std::fmt::Display for Lost {
@@ -48,6 +50,7 @@ impl std::fmt::Display for Lost {
             Self::ValidityOver => f.write_str("no renewal was confirmed in time"),
             Self::Ended { how: Some(how), .. } => write!(f, "the service ended it: {how}"),
             Self::Ended { code, how: None } => write!(f, "the service ended it: {code}"),
+            Self::MaxHold => f.write_str("it was held for its longest hold"),
             Self::Released => f.write_str("it was given back"),
         }
     }
@@ -60,6 +63,8 @@ pub struct Validity {
     confirmed: bool,
     /// No renewal moves the end any more.
     draining: bool,
+    /// No renewal moves the end beyond this.
+    latest: Option<BootInstant>,
     lost: Option<Lost>,
 }
 
@@ -68,7 +73,7 @@ impl Validity {
     #[must_use]
     pub const fn new(sent: BootInstant, valid_for: Duration) -> Self {
         let until = sent.saturating_add(valid_for);
-        Self { until, confirmed: true, draining: false, lost: None }
+        Self { until, confirmed: true, draining: false, latest: None, lost: None }
     }
 
     /// When the validity ends, unless it is renewed.
@@ -131,6 +136,12 @@ impl Validity {
         self.draining = true;
     }
 
+    /// Ends the validity at `latest` at the latest.
+    pub(crate) fn limit(&mut self, now: BootInstant, latest: BootInstant) {
+        self.latest = Some(latest);
+        self.settle(now);
+    }
+
     /// Ends the validity now. The first reason is kept.
     pub fn end(&mut self, now: BootInstant, why: Lost) {
         self.settle(now);
@@ -139,9 +150,12 @@ impl Validity {
 
     /// Makes a passed deadline final, whatever the clock says later.
     pub fn settle(&mut self, now: BootInstant) {
+        self.latest = self.latest.map(|latest| latest.as_of(now));
         self.until = self.until.as_of(now);
+        self.until = self.latest.map_or(self.until, |latest| latest.min(self.until));
         if self.lost.is_none() && now >= self.until {
-            self.lost = Some(Lost::ValidityOver);
+            let is_limit = self.latest == Some(self.until);
+            self.lost = Some(if is_limit { Lost::MaxHold } else { Lost::ValidityOver });
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::request::LockRequest;
 use super::{GUARDIAN, STARTER, command_of};
-use crate::duration::{Share, share};
+use crate::duration::{Share, duration, share};
 use crate::failure::Failure;
 use crate::{args, output, service};
 use clap::{Arg, ArgMatches, Command, value_parser};
@@ -53,7 +53,7 @@ lost and CMD stopped; 64 wrong use; 70 the job could not be started. With -E, a 
 somebody else holds gives that code and no message; a service that is down still gives 75.
 
 Example, in a crontab on several machines:
-  0 3 * * *  leasehold exec --resource nightly --wait 0s -E 0 -- ./nightly.sh";
+  0 3 * * *  leasehold exec --resource nightly --wait 0s -E 0 --hold-at-least 1m -- ./nightly.sh";
 
 /// `exec` and its hidden parts.
 pub(crate) fn commands() -> [Command; 3] {
@@ -91,6 +91,10 @@ fn exec() -> Command {
         .arg(
             args::option("conflict-exit-code", "CODE", "Wait in silence, and exit with this code (0 to 255) if somebody else still holds the lock").short('E').value_parser(value_parser!(u8)),
         )
+        .arg(
+            args::option("hold-at-least", "TIME", "Keep the lock so long after the start of CMD, also if CMD fails, so that a machine with a late clock does not run it again; raises the TTL to that")
+                .value_parser(duration),
+        )
         .arg(args::mode())
         .arg(args::metadata())
         .arg(
@@ -107,6 +111,7 @@ pub(crate) struct ExecOptions {
     pub(crate) has_own_credential: bool,
     pub(crate) request: LockRequest,
     margin: Option<Share>,
+    pub(crate) hold_at_least: Duration,
     pub(crate) client_id: Option<String>,
     pub(crate) conflict_exit_code: Option<u8>,
     pub(crate) command: Vec<OsString>,
@@ -124,10 +129,11 @@ impl ExecOptions {
         Ok(Self {
             has_own_credential: given.contains_id("credential-file"),
             margin: given.get_one("lease-margin").copied(),
+            hold_at_least: span("hold-at-least"),
             request: LockRequest {
                 resource: args::value::<String>(given, "resource"),
                 mode: args::value::<Mode>(given, "mode"),
-                ttl,
+                ttl: leasehold_client::renewal::Linger::ttl(ttl, span("hold-at-least")),
                 wait: span("wait"),
                 request_id: leasehold_client::new_request_id()?,
                 metadata: args::pairs(given).cloned().collect(),

@@ -44,7 +44,8 @@ use crate::service::{Service, own_label};
 use crate::{exit, nesting, notice, waiting};
 use args::ExecOptions;
 use clap::ArgMatches;
-use leasehold_client::{Client, Error};
+use leasehold_client::renewal::Linger;
+use leasehold_client::{BootInstant, Client, Error};
 use leasehold_wire::Grant;
 use request::{WaitOutcome, release};
 use rustix::process::{Signal, getpid, set_child_subreaper};
@@ -135,7 +136,12 @@ async fn lock_and_run(mut options: ExecOptions, given: &ArgMatches) -> Result<Ex
             Some(_) => None,
         }
     };
-    let grant = match waiting::announce(request.get(&client, &mut signals), line).await {
+    let asking = waiting::report_outages(
+        &client,
+        !request.wait.is_zero(),
+        request.get(&client, &mut signals),
+    );
+    let grant = match waiting::announce(asking, line).await {
         Ok(WaitOutcome::Lock(grant)) => *grant,
         Ok(WaitOutcome::Interrupted) => {
             notice::plain(
@@ -149,11 +155,12 @@ async fn lock_and_run(mut options: ExecOptions, given: &ArgMatches) -> Result<Ex
             return code.map(ExitCode::from).ok_or_else(|| error.into());
         }
     };
-    let verdict = match Supervisor::start(options, &client, &grant, signals) {
+    let end = BootInstant::now().saturating_add(options.hold_at_least);
+    let verdict = match Supervisor::start(options, &client, &grant, &mut signals) {
         Ok(supervisor) => supervisor.run().await,
         Err(error) => Verdict::NotStarted(error.to_string()),
     };
-    Ok(conclude(options, &client, &grant, verdict).await)
+    Ok(conclude(options, &client, &grant, end, &mut signals, verdict).await)
 }
 
 /// Whether the only obstacle is another holder or a full queue.
@@ -169,15 +176,26 @@ fn is_conflict(error: &Error) -> bool {
 async fn conclude(
     options: &ExecOptions,
     client: &Client,
-    grant: &Grant<'_>,
+    grant: &Grant<'static>,
+    end: BootInstant,
+    signals: &mut Signals,
     verdict: Verdict,
 ) -> ExitCode {
     let resource = &options.request.resource;
     match verdict {
         Verdict::Ended { code, until, leftovers, interrupt } => {
             let left = until.remaining().min(Duration::from_secs(5));
-            let client = client.with_budget(left);
-            if let Err(error) = client.release(&grant.resource, grant.token).await {
+            if !end.has_passed() {
+                let rest = Linger { client: client.clone(), grant: grant.clone(), until, end };
+                // After a signal the TTL keeps the lock.
+                tokio::select! {
+                    () = waiting::report_outages(client, true, rest.release()) => {}
+                    () = signals.end() => {}
+                    () = std::future::ready(()), if interrupt.is_some() => {}
+                }
+            } else if let Err(error) =
+                client.with_budget(left).release(&grant.resource, grant.token).await
+            {
                 notice::plain(
                     "not_released",
                     &format!("{resource} could not be given back and ends by itself: {error}"),

@@ -35,6 +35,8 @@ pub(crate) struct Signals {
     passed_on: AsyncFd<SignalFd>,
     /// A handler, because it also undoes an inherited "ignore", under which no child can be awaited.
     children: unix::Signal,
+    /// One of them has asked this process to end.
+    is_end: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -61,14 +63,23 @@ impl Signals {
         caught.thread_block()?;
         let flags = SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK;
         let passed_on = register(SignalFd::with_flags(&caught, flags)?)?;
-        Ok(Self { passed_on, children: signal(SignalKind::child())? })
+        Ok(Self { passed_on, children: signal(SignalKind::child())?, is_end: false })
     }
 
     /// The next signal that `exec` did not send itself. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Caught {
-        tokio::select! {
+        let caught = tokio::select! {
             caught = read(&self.passed_on) => caught,
             _ = self.children.recv() => Caught { signal: Signal::CHILD, from_terminal: false },
+        };
+        self.is_end |= ends(caught.signal);
+        caught
+    }
+
+    /// Returns once a signal has asked this process to end, also an earlier one.
+    pub(crate) async fn end(&mut self) {
+        while !self.is_end {
+            self.next().await;
         }
     }
 }

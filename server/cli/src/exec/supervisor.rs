@@ -69,7 +69,7 @@ enum Event {
     Overdue,
 }
 
-pub(crate) struct Supervisor {
+pub(crate) struct Supervisor<'a> {
     resource: String,
     margin: Duration,
     line: AsyncFd<Link>,
@@ -82,7 +82,7 @@ pub(crate) struct Supervisor {
     renewals: AbortHandle,
     news: mpsc::Receiver<News>,
     paused: watch::Sender<bool>,
-    signals: Signals,
+    signals: &'a mut Signals,
     terminal: Option<Terminal>,
     /// Known as soon as the guardian has prepared it.
     group: Option<Group>,
@@ -102,13 +102,13 @@ pub(crate) struct Supervisor {
     leftovers: Option<String>,
 }
 
-impl Supervisor {
+impl<'a> Supervisor<'a> {
     /// Starts the guardian and lets it start the job.
     pub(crate) fn start(
         options: &ExecOptions,
         client: &Client,
         grant: &Answer<Grant<'static>>,
-        signals: Signals,
+        signals: &'a mut Signals,
     ) -> io::Result<Self> {
         let until = grant.valid_until();
         let mut renewer = Renewer::for_grant(client, grant).map_err(io::Error::other)?;
@@ -301,7 +301,10 @@ impl Supervisor {
             Renewal::Confirmed(_) if self.until.has_passed() => {}
             Renewal::Confirmed(reply) => {
                 self.until = self.until.max(reply.valid_until());
-                (self.reason, self.warned) = (None, false);
+                self.reason = None;
+                if std::mem::take(&mut self.warned) {
+                    notice::coded("back", &format!("{}: it is renewed again", self.resource));
+                }
                 let schedule = Schedule::new(self.until, self.margin);
                 let _ = self.line.get_ref().send(&Order::Until(schedule), &[]);
                 self.unacknowledged += 1;
