@@ -1,0 +1,69 @@
+#!/usr/bin/env python3
+"""Drives clients through the scenarios. README.md says how to write a driver.
+
+run.py [--binary PATH] [--full] [--only PART] NAME=COMMAND...
+"""
+
+import argparse
+import asyncio
+import shlex
+import sys
+import tempfile
+import traceback
+from pathlib import Path
+
+from scenarios import ALONE, SCENARIOS, Scene
+from stage import Node
+
+# Most scenarios wait. With more at once, two cores miss the renewals of a short TTL.
+AT_ONCE = 8
+
+
+async def play(node: Node, name: str, client: str, command: str, is_full: bool) -> bool:
+    scene = Scene(node, shlex.split(command), is_full)
+    try:
+        async with scene.exits:
+            await SCENARIOS[name](scene)
+    except Exception as error:
+        frames = [it for it in traceback.extract_tb(error.__traceback__) if it.name == name]
+        print(f"FAILED {client:7} {name}, line {frames[-1].lineno}: {frames[-1].line}")
+        print(f"  {error!r} {scene.note}")
+        return False
+    print(f"ok     {client:7} {name}{scene.note and ': '}{scene.note}")
+    return True
+
+
+async def main(options: argparse.Namespace, home: Path) -> list[bool]:
+    node = await Node(options.binary, home).start()
+    seats, clients = asyncio.Semaphore(AT_ONCE), [it.split("=", 1) for it in options.clients]
+
+    async def seated(name: str, client: str, command: str) -> bool:
+        async with seats:
+            return await play(node, name, client, command, options.full)
+
+    plays = [(name, *client) for name in SCENARIOS if options.only in name for client in clients]
+    try:
+        await node.ready()
+        # Compiles the policy while the machine is idle.
+        await node.command(
+            "policy", "bind", "first", "--pattern", "first", "--policy", "ttl-limits"
+        )
+        results = await asyncio.gather(*(seated(*it) for it in plays if it[0] not in ALONE))
+        return results + [await seated(*it) for it in plays if it[0] in ALONE]
+    finally:
+        await node.kill()
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("--binary", default="leasehold", help="the server")
+    parser.add_argument("--full", action="store_true", help="hold for a minute, and cycle longer")
+    parser.add_argument("--only", default="", help="a part of the names of scenarios")
+    parser.add_argument("clients", nargs="+", help="a name, and the command that starts its driver")
+    arguments = parser.parse_args()
+    if wrong := [it for it in arguments.clients if "=" not in it]:
+        parser.error(f"{wrong[0]!r} is not NAME=COMMAND")
+    with tempfile.TemporaryDirectory() as directory:
+        passed = asyncio.run(main(arguments, Path(directory)))
+    print(f"conformance: {passed.count(True)} passed, {passed.count(False)} failed")
+    sys.exit(0 if passed and all(passed) else 1)

@@ -1,0 +1,154 @@
+//! Lets the conformance runner in `plugins/clients/conformance` drive this client.
+
+#![allow(clippy::print_stdout, reason = "the runner reads it")]
+
+use leasehold_client::{Acquire, Belief, BootInstant, Client, Error, Guard, Lease, Lost, State};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use std::collections::HashMap;
+use std::env::var;
+use std::time::{Duration, Instant};
+use tokio::sync::OnceCell;
+
+struct Driver {
+    client: Client,
+    /// Many locks share a lease, and so one renewal.
+    lease: OnceCell<Lease>,
+    guards: Mutex<HashMap<String, (Belief, Option<Guard>)>>,
+}
+
+fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let runtime = tokio::runtime::Runtime::new()?;
+    let mut builder = Client::builder()
+        .servers(var("LEASEHOLD_SERVER")?.split(','))
+        .budget(Duration::from_millis(var("TIMEOUT_MS")?.parse()?));
+    builder = var("LEASEHOLD_CREDENTIAL").into_iter().fold(builder, |it, text| it.credential(text));
+    builder = var("LEASEHOLD_CREDENTIAL_FILE")
+        .into_iter()
+        .fold(builder, |it, file| it.credential_file(file));
+    builder = var("LEASEHOLD_SERVER_CA").into_iter().fold(builder, |it, file| it.ca_file(file));
+    let driver =
+        Driver { client: builder.build()?, lease: OnceCell::new(), guards: Mutex::default() };
+    let (driver, mut running): (&'static Driver, _) = (Box::leak(Box::new(driver)), HashMap::new());
+    for line in std::io::stdin().lines() {
+        let order: Value = serde_json::from_str(&line?)?;
+        let id = order["id"].to_string();
+        if order["op"] == "cancel" {
+            running.get(&id).map(tokio::task::JoinHandle::abort);
+            say(&order, json!({"event": "failed", "kind": "cancelled"}));
+        } else {
+            let answer = async move {
+                say(&order, driver.obey(&order).await.unwrap_or_else(|it| failed(&it)))
+            };
+            running.insert(id, runtime.spawn(answer));
+        }
+    }
+    std::process::exit(0)
+}
+
+fn say(order: &Value, mut event: Value) {
+    event["id"] = order["id"].clone();
+    println!("{event}");
+}
+
+fn failed(error: &Error) -> Value {
+    let kind = match error {
+        Error::Held(_) | Error::WaitTimeout(_) | Error::WouldDeadlock(_) | Error::Shed(_) => {
+            "not_acquired"
+        }
+        Error::Denied(_) => "denied",
+        Error::Ended(_) => "lost",
+        Error::Invalid(_) => "invalid",
+        _ => "unavailable",
+    };
+    let problem = json!(error.problem());
+    let holders: Vec<_> =
+        problem["holders"].as_array().into_iter().flatten().map(|it| &it["client_id"]).collect();
+    json!({"event": "failed", "kind": kind, "code": problem["code"], "holders": holders, "detail": error.to_string()})
+}
+
+fn time(order: &Value, name: &str) -> Duration {
+    Duration::from_millis(order[name].as_u64().unwrap_or_default())
+}
+
+impl Driver {
+    async fn request(&self, order: &Value) -> Result<Acquire, Error> {
+        let (resource, ttl) =
+            (order["resource"].as_str().unwrap_or_default(), time(order, "ttl_ms"));
+        let request = match order["many"] == true {
+            true => {
+                self.lease.get_or_try_init(|| self.client.open_lease(ttl)).await?.acquire(resource)
+            }
+            false => self.client.acquire(resource).ttl(ttl),
+        };
+        let fields = order.as_object().into_iter().flatten();
+        Ok(fields.fold(request, |request, (name, _)| match name.as_str() {
+            "wait_ms" => request.wait(time(order, name)),
+            "max_hold_ms" => request.max_hold(time(order, name)),
+            "shared" => request.shared(),
+            "shed_early" => request.shed_early(),
+            _ => request,
+        }))
+    }
+
+    async fn obey(&'static self, order: &Value) -> Result<Value, Error> {
+        let id = order["id"].to_string();
+        let belief = self.guards.lock().get(&id).map(|it| it.0.clone());
+        Ok(match (order["op"].as_str().unwrap_or_default(), belief) {
+            ("acquire", _) => {
+                let guard = self.request(order).await?.await?;
+                let (belief, order) = (guard.belief(), order.clone());
+                let headers = HashMap::from(guard.fencing_headers());
+                let event =
+                    json!({"event": "acquired", "token": guard.token(), "headers": headers});
+                self.guards.lock().insert(id, (guard.belief(), Some(guard)));
+                tokio::spawn(async move {
+                    match belief.lost().await {
+                        Lost::Released => {}
+                        why => say(&order, json!({"event": "lost", "detail": why.to_string()})),
+                    }
+                });
+                event
+            }
+            ("release", _) => {
+                let guard = self.guards.lock().get_mut(&id).and_then(|it| it.1.take());
+                if let Some(guard) = guard {
+                    guard.release().await?;
+                }
+                json!({"event": "released"})
+            }
+            ("state", Some(belief)) => {
+                let end = Instant::now() + time(order, "spin_ms");
+                while Instant::now() < end {}
+                let state = match belief.state() {
+                    State::Held => "held",
+                    State::Uncertain => "uncertain",
+                    State::Lost => "lost",
+                };
+                json!({"event": "state", "state": state, "remaining_ms": belief.remaining().as_millis()})
+            }
+            ("once", _) => {
+                let ran = self
+                    .request(order)
+                    .await?
+                    .run_if_free(time(order, "at_least_ms"), async |_| ());
+                json!({"event": "ran", "ran": ran.await?.is_some()})
+            }
+            ("clock", _) => {
+                json!({"event": "clock", "boot_ms": BootInstant::now().since_start().as_millis()})
+            }
+            ("cycles", _) => {
+                let count = |name: &str| 0..order[name].as_u64().unwrap_or_default();
+                let workers = count("workers").map(|worker| async move {
+                    for _ in count("cycles") {
+                        self.client.acquire(format!("rust/{worker}")).await?.release().await?;
+                    }
+                    Ok::<_, Error>(())
+                });
+                futures_util::future::try_join_all(workers).await?;
+                json!({"event": "cycled"})
+            }
+            _ => json!({"event": "unsupported"}),
+        })
+    }
+}
