@@ -1,0 +1,47 @@
+"""The four ways in which a lock fails. A wrong argument is a ValueError."""
+
+from typing import Any
+
+Json = dict[str, Any]
+
+
+class LeaseholdError(Exception):
+    """`code` is the service's, if it has answered, and `problem` its whole answer."""
+
+    def __init__(self, message: str, problem: Json | None = None) -> None:
+        super().__init__(message)
+        self.problem: Json = problem or {}
+        self.code: str | None = self.problem.get("code")
+        self.retry_after: float = self.problem.get("retry_after_ms", 0) / 1000
+
+
+class NotAcquired(LeaseholdError):
+    """The lock is held, the wait is over, or the service shed the request."""
+
+    @property
+    def holders(self) -> list[str]:
+        """The client ids of the first holders."""
+        return [holder["client_id"] for holder in self.problem.get("holders", [])]
+
+
+class Denied(LeaseholdError):
+    """A policy, a role or a missing credential refuses it. A retry does not help."""
+
+
+class Unavailable(LeaseholdError):
+    """No server could serve the call in time."""
+
+
+class LockLost(LeaseholdError):
+    """The lock may be somebody else's. Work under it may be half done."""
+
+
+def refusal(problem: Json) -> Exception:
+    status, detail = problem["status"], problem["detail"]
+    if status in (401, 403):
+        return Denied(detail, problem)
+    if status in (409, 410, 429):
+        return NotAcquired(detail, problem)
+    if status in (400, 413, 422):
+        return ValueError(detail)
+    return Unavailable(detail, problem)
