@@ -1,0 +1,3 @@
+module leasehold.invalid/leasehold.git/plugins/clients/go
+
+go 1.22
