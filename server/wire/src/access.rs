@@ -53,9 +53,11 @@ pub struct CreateCredential {
     pub role: Role,
     /// Where: each ends with a slash, or names one resource. Left out: everywhere. An admin has none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = CreateCredential::SCOPES_MAX))]
     pub scopes: Vec<String>,
     /// Where it may read and check tokens in addition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = CreateCredential::SCOPES_MAX))]
     pub read_scopes: Vec<String>,
     /// Whose grants are its own. Left out: the subject, or else the credential's id.
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
@@ -77,6 +79,11 @@ pub struct CreateCredential {
     #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schema::reason")]
     pub reason: Option<String>,
+}
+
+impl CreateCredential {
+    /// The longest list in `scopes`, and in `read_scopes`.
+    pub const SCOPES_MAX: usize = 16;
 }
 
 impl Shape<'_> for CreateCredential {

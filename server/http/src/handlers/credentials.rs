@@ -18,7 +18,6 @@ use leasehold_wire::{
 use std::time::{Duration, Instant};
 
 const CREDENTIALS_MAX: usize = 4_096;
-const SCOPES_MAX: usize = 16;
 /// A hundred years.
 const LIFE_MAX_MS: u64 = 3_155_760_000_000;
 /// How long a change waits for members that answer and lag.
@@ -274,7 +273,7 @@ fn has_slip(text: &str) -> bool {
 fn checked_scopes(field: &'static str, scopes: &[String]) -> Result<Vec<String>, Invalid> {
     const ALLOWED: &str =
         "up to 16 of: a prefix that ends with a slash, or the name of one resource";
-    from_wire::bounded(field, scopes.len(), SCOPES_MAX)?;
+    from_wire::bounded(field, scopes.len(), CreateCredential::SCOPES_MAX)?;
     for scope in scopes {
         let why = match from_wire::resource(scope) {
             Err(invalid) => invalid.problem,
