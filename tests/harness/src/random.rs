@@ -13,8 +13,12 @@ impl Random {
     /// Returns `LEASEHOLD_SEED` or a new seed, and prints it for the failure report.
     #[allow(clippy::print_stderr)]
     pub fn seed_from_environment() -> u64 {
-        let seed = std::env::var("LEASEHOLD_SEED").ok().and_then(|text| text.parse().ok());
-        let seed = seed.unwrap_or_else(|| fastrand::u32(..).into());
+        let seed = match std::env::var("LEASEHOLD_SEED") {
+            Ok(text) => {
+                text.parse().unwrap_or_else(|_| panic!("LEASEHOLD_SEED={text} is not a number"))
+            }
+            Err(_) => fastrand::u32(..).into(),
+        };
         eprintln!("reproduce with LEASEHOLD_SEED={seed}");
         seed
     }

@@ -8,5 +8,6 @@ pub fn by_tier<T>(quick: T, full: T) -> T {
 /// Like [`by_tier`], but a number in the environment `variable` takes precedence.
 pub fn rounds(variable: &str, quick: u64, full: u64) -> u64 {
     let Ok(text) = std::env::var(variable) else { return by_tier(quick, full) };
-    text.parse().unwrap_or_else(|_| panic!("{variable}={text} is not a number"))
+    let count = text.parse().ok().filter(|count| *count > 0);
+    count.unwrap_or_else(|| panic!("{variable}={text} is not a number above 0"))
 }

@@ -1,5 +1,7 @@
 //! After a storm, the service must grant again by itself, or have said what to do.
 
+use std::process::ExitStatus;
+
 use leasehold_harness::{Value, within};
 
 use super::Chaos;
@@ -25,9 +27,18 @@ impl Chaos<'_, '_> {
             self.replace(id);
         }
         self.sick_disks.clear();
-        self.clones.clear();
+        for mut clone in std::mem::take(&mut self.clones) {
+            if clone.has_ended() {
+                self.tell_end_of_clone(clone.finish_stop(PATIENCE));
+            }
+        }
         self.harmed = None;
         self.tell("Calm", format_args!("members {:?}", self.trial.cluster.ids()));
+    }
+
+    pub(super) fn tell_end_of_clone(&mut self, status: ExitStatus) {
+        let kind = if status.code() == Some(BARRED) { "CloneBarred" } else { "CloneEnded" };
+        self.tell(kind, format_args!("{status}"));
     }
 
     /// Starts the nodes that have ended, as systemd would, until clients get locks.

@@ -13,9 +13,9 @@ mod storm;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use leasehold_harness::{Files, Server};
+use leasehold_harness::{Files, Random, Server};
 
-use super::trial::{Trial, busy_trial};
+use super::trial::{Trial, busy_trial, is_long};
 use crate::{LEASEHOLD, PATIENCE};
 use site::Site;
 use storm::{Fault, Storm};
@@ -39,12 +39,15 @@ fn everything_goes_wrong() {
             began: Instant::now(),
             counts: BTreeMap::new(),
         };
+        // What happens in a round draws numbers too, and must not change the later rounds.
+        let mut dealer = Random::new(chaos.trial.random.below(u64::MAX));
         if released.is_some() {
             chaos.upgrade();
         }
         while chaos.trial.goes_on() {
             let mut deck = Fault::ALL.to_vec();
             while !deck.is_empty() {
+                chaos.trial.random = Random::new(dealer.below(u64::MAX));
                 let hand = (1 + chaos.below(4)).min(3).min(deck.len());
                 let hand: Vec<_> =
                     (0..hand).map(|_| deck.swap_remove(chaos.below(deck.len()))).collect();
@@ -52,6 +55,14 @@ fn everything_goes_wrong() {
             }
         }
         chaos.counts.iter().for_each(|(what, count)| eprintln!("{count:>6} {what}"));
+        for effect in ["CloneBarred", "PolicyInForce", "Removed", "Transferred"] {
+            assert!(
+                !is_long() || chaos.counts.contains_key(effect),
+                "no fault has led to {effect}"
+            );
+        }
+        // The next seed begins as it would alone.
+        (1..=3).for_each(|place| site.machine(place).clock.step(0));
     });
 }
 
@@ -69,7 +80,7 @@ struct Chaos<'a, 'b> {
     harmed: Option<u64>,
     /// The machines whose disk was full or failing since then.
     sick_disks: BTreeSet<u64>,
-    /// Members that have refused to run, and said that they must be replaced.
+    /// Members that are being removed, or have refused to run and said that they must be replaced.
     unfit: BTreeSet<u64>,
     began: Instant,
     counts: BTreeMap<String, u64>,

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use leasehold_harness::{
-    AddressBook, Files, Flood, Roaming, ask, enforced, harms, json, padded_guest,
+    AddressBook, Files, Flood, Roaming, Value, ask, enforced, harms, json, padded_guest,
 };
 
 use super::Chaos;
@@ -37,6 +37,8 @@ pub(super) enum Fault {
     PutBack,
     /// The directory is gone, so the member is replaced.
     LostDisk,
+    /// The cluster is told to drop the member, whose machine then dies.
+    Remove,
     Clone,
     Transfer,
     KeyRotation,
@@ -45,7 +47,7 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 18] = [
+    pub(super) const ALL: [Self; 19] = [
         Self::Kill,
         Self::KillAll,
         Self::Freeze,
@@ -59,6 +61,7 @@ impl Fault {
         Self::Damage,
         Self::PutBack,
         Self::LostDisk,
+        Self::Remove,
         Self::Clone,
         Self::Transfer,
         Self::KeyRotation,
@@ -109,15 +112,13 @@ impl Storm {
     }
 
     pub(super) fn inflict(&mut self, chaos: &mut Chaos<'_, '_>, fault: Fault) {
-        let id = match fault {
-            Fault::Damage | Fault::PutBack | Fault::LostDisk => self.casualty,
-            _ => choose(chaos, self.leader),
-        };
+        let is_harm =
+            matches!(fault, Fault::Damage | Fault::PutBack | Fault::LostDisk | Fault::Remove);
+        let id = if is_harm { self.casualty } else { choose(chaos, self.leader) };
         let is_void = match fault {
             Fault::Kill | Fault::Freeze => !chaos.runs(id),
             Fault::Clone => !chaos.runs(id) || chaos.harmed == Some(id),
-            Fault::Damage | Fault::PutBack | Fault::LostDisk => chaos.harmed.is_some(),
-            _ => false,
+            _ => is_harm && chaos.harmed.is_some(),
         };
         if is_void {
             return;
@@ -148,14 +149,18 @@ impl Storm {
             Fault::FullDisk => self.full.push(machine.disk.flood()),
             Fault::FailingDisk => machine.sync_takes(-1),
             Fault::Damage | Fault::PutBack | Fault::LostDisk => self.harm(chaos, fault),
-            Fault::Clone => clone_node(chaos, id),
-            Fault::Transfer => {
-                brief(chaos.trial.cluster.book()).post(
-                    "/v1/cluster/transfer",
-                    &json!({ "to": id }),
-                    BRIEF,
-                );
+            Fault::Remove => {
+                let has_run = chaos.runs(id);
+                command(chaos, "remove", &json!({ "id": id }), "Removed");
+                if has_run {
+                    self.frozen.remove(&id);
+                    chaos.trial.cluster.kill9(id);
+                }
+                chaos.harmed = Some(id);
+                chaos.unfit.insert(id);
             }
+            Fault::Clone => clone_node(chaos, id, self.frozen.contains(&id)),
+            Fault::Transfer => command(chaos, "transfer", &json!({ "to": id }), "Transferred"),
             Fault::KeyRotation => {
                 let (old, new) = (site.key(), new_key());
                 chaos.roll_keys(&[&[&old, &new], &[&new, &old], &[&new]]);
@@ -202,15 +207,30 @@ impl Storm {
     }
 }
 
+/// Other faults may keep the command from its effect.
+fn command(chaos: &mut Chaos<'_, '_>, verb: &str, body: &Value, effect: &str) {
+    let answer =
+        brief(chaos.trial.cluster.book()).post(&format!("/v1/cluster/{verb}"), body, BRIEF);
+    if answer.is_some_and(|it| it.status == 200) {
+        chaos.tell(effect, format_args!("{body}"));
+    }
+}
+
 /// A cloned machine announces the address of its original.
-fn clone_node(chaos: &mut Chaos<'_, '_>, id: u64) {
+fn clone_node(chaos: &mut Chaos<'_, '_>, id: u64, is_frozen: bool) {
     let (network, place) = (&chaos.site.network, chaos.places[&id]);
-    let mut copy = chaos.trial.cluster.node(id).copy();
+    let original = chaos.trial.cluster.node(id);
+    original.freeze();
+    let mut copy = original.copy();
+    if !is_frozen {
+        original.thaw();
+    }
     copy.set_flag("--advertise-peer", network.peer(place));
     copy.set_flag("--listen", format!("{}:7080", network.address(place)));
     copy.set_flag("--peer-listen", format!("{}:7081", network.address(place)));
-    if copy.try_begin_restart().is_ok() {
-        chaos.clones.push(copy);
+    match copy.try_begin_restart() {
+        Ok(()) => chaos.clones.push(copy),
+        Err(refused) => chaos.tell_end_of_clone(refused.status),
     }
 }
 
