@@ -111,9 +111,15 @@ def main() -> None:
         sys.exit(f"faults.toml has no {', '.join(sorted(unknown))}")
     texts = changed_sources(faults)
     if options.check:
+        for fault in faults:
+            search = ["git", "grep", "-qw", fault["test"].split("::")[-1], "--", "*.rs"]
+            if subprocess.run(search, cwd=ROOT, check=False).returncode:
+                sys.exit(f"{fault['name']}: there is no test {fault['test']}")
         print(f"{len(faults)} faults fit the sources")
         return
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    # The sources must be put back whatever ends the build.
+    for ending in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(ending, lambda number, _: sys.exit(128 + number))
     with in_place(texts):
         binaries = build()
     verdicts = []

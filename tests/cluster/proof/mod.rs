@@ -30,6 +30,7 @@ fn with_the_fence_no_money_is_lost() {
     assert_eq!(tally.stale_accepted.into_inner(), 0);
     assert!(audit.writes >= tally.grants.into_inner() * 9 / 10, "the fence refused good writes");
     assert!(tally.stale_refused.into_inner() > 0, "the fence had nothing to do");
+    assert!(tally.seals_refused.into_inner() > 0, "no seal turned a stale reader away");
 }
 
 #[test]

@@ -43,6 +43,7 @@ fn storage_keeps_what_the_newer_holder_wrote() {
     {
         client.send(&put("/invoices/42", "invoice/42", token, body)).expect("sent");
         assert_eq!(client.finish().status, status, "{token}");
+        assert_ne!(nginx.stored("invoices/42").as_deref(), Some(&b"late"[..]));
     }
     assert_eq!(nginx.stored("invoices/42").as_deref(), Some(&b"third"[..]));
     assert_eq!(client.get("/invoices/42").body, b"third");
