@@ -178,13 +178,16 @@ describe("no layout shift", { concurrency: 5 }, () => {
       });
       // A row that comes, goes or changes its rank has to move others.
       const rows = () => page.$$eval("main tr:visible", (all) => String(all.map(({ id }) => id)));
-      await until("updates keep the same rows", async () => {
-        const before = await rows();
-        await shifts.evaluate((seen) => seen.splice(0));
-        await updates(page, FULL ? 10 : 2);
-        return (await rows()) === before;
-      });
-      assert.deepEqual(await shifts.jsonValue(), []);
+      // In a longer span, a row could come and go unseen.
+      for (let span = 0; span < (FULL ? 5 : 1); span++) {
+        await until("updates keep the same rows", async () => {
+          const before = await rows();
+          await shifts.evaluate((seen) => seen.splice(0));
+          await updates(page, 2);
+          return (await rows()) === before;
+        });
+        assert.deepEqual(await shifts.jsonValue(), []);
+      }
     });
   }
 });

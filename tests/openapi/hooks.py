@@ -8,6 +8,7 @@ invented ids never reach the successful responses.
 import itertools
 import json
 import os
+import re
 from pathlib import Path
 
 import requests
@@ -71,7 +72,9 @@ def fit_field(name, value):
     if name == "pattern" and isinstance(value, str):
         # One star is valid wherever it stands.
         before, star, after = cut(value, NAME_BYTES["resource"]).partition("*")
-        return before + star + after.replace("*", "")
+        pattern = before + star + after.replace("*", "")
+        # The service refuses what looks like a slip: spaces around it, a mark, a last slash.
+        return re.sub(r"\A\s|\ufeff|[\s/]\Z", "x", pattern)
     if name == "settings" and isinstance(value, dict):
         fits = len(value) <= SETTINGS_KEYS and len(json.dumps(value)) <= SETTINGS_BYTES
         return fit(value) if fits else {}
@@ -176,11 +179,16 @@ def make_binding():
     """Uploads the policy `real` and makes a new revision of the binding `real`."""
     uploaded = session.post(f"{SERVICE}/v1/policies/real/versions", data=POLICY, timeout=60)
     uploaded.raise_for_status()
+    # The bindings of earlier cases would add up to a limit.
+    for other in session.get(f"{SERVICE}/v1/bindings", timeout=30).json()["items"]:
+        if other["name"] != "real":
+            url = f"{SERVICE}/v1/bindings/{other['name']}"
+            session.delete(url, headers={"If-Match": "*"}, timeout=30).raise_for_status()
     url = f"{SERVICE}/v1/bindings/real"
     condition = "If-Match" if session.get(url, timeout=30).ok else "If-None-Match"
     body = {"pattern": "real/**", "except": [], "policy": "real", "order": next(orders)}
     bound = session.put(url, json=body, headers={condition: "*"}, timeout=30)
-    bound.raise_for_status()
+    assert bound.ok, bound.text
     return bound.json()
 
 

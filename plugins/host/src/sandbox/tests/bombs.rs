@@ -17,7 +17,7 @@ fn branches(count: usize) -> String {
 /// Passes every structural limit, and keeps the register allocator busy.
 fn live_values() -> Vec<u8> {
     let loads: String = (0..8_000).map(|n| format!("local.get 0 i32.load offset={n} ")).collect();
-    functions(count(6, 14), &(loads + &"i32.store ".repeat(4_000)))
+    functions(14, &(loads + &"i32.store ".repeat(4_000)))
 }
 
 /// A few kilobytes that stand for 2^40 instances.
@@ -44,7 +44,7 @@ fn stopped(bomb: &[u8], limits: Limits, says: &str) -> Rejection {
 }
 
 fn patient() -> Limits {
-    Limits { compile_wall: PATIENCE, compile_cpu_seconds: count(1, 5), ..STANDARD }
+    Limits { compile_wall: PATIENCE, compile_cpu_seconds: 1, ..STANDARD }
 }
 
 #[test]
