@@ -5,11 +5,13 @@ mod clients;
 mod false_alarms;
 mod herd;
 mod neighbours;
+mod pauses;
 mod site;
 mod slow_holders;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::ensure;
 use clap::ValueEnum;
@@ -17,6 +19,11 @@ use clap::ValueEnum;
 use crate::figures::Spread;
 use crate::requirement::{self, Ratio, Requirement};
 use site::{Setup, Way};
+
+/// The worst run is judged, and a pause of the machine looks like a slow refusal or a high P99.
+/// So a scene with a longer pause is run again, whatever its figures are. The last try counts.
+const PAUSE_MAX: Duration = Duration::from_millis(50);
+const TRIES: u32 = 3;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -70,7 +77,19 @@ impl Report<'_> {
     ) -> anyhow::Result<()> {
         let (args, way) = (self.args, self.way);
         let on = async |binary: &Path, has_gate| {
-            run(Setup { binary, dir: &args.dir, way, has_gate }).await
+            let (setup, mut tries) = (Setup { binary, dir: &args.dir, way, has_gate }, 1);
+            loop {
+                let (figures, pause) = pauses::longest_during(run(setup)).await?;
+                let mut figures = figures?;
+                figures.push(("machine-pause-ms", pause.as_millis() as f64));
+                if pause <= PAUSE_MAX || tries == TRIES {
+                    return anyhow::Ok(figures);
+                }
+                println!(
+                    "\nThe machine paused, so \"{title}, {way}\" runs again. It gave {figures:.2?}"
+                );
+                tries += 1;
+            }
         };
         let now = on(&args.leasehold_bin, true).await?;
         let before = match &args.before {
