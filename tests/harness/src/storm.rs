@@ -58,6 +58,7 @@ struct Kept {
     lease: String,
     resource: String,
     token: u64,
+    opened: Instant,
 }
 
 /// A completed acquire.
@@ -120,9 +121,10 @@ impl Storm {
             let mut client = Client::new(addresses[worker % addresses.len()]);
             let open = |i: usize| {
                 let resource = format!("kept/{i}");
+                let opened = Instant::now();
                 let lease = client.open_lease("kept", ttl_ms);
                 let token = client.acquire(&ask_on(&resource, "kept", &lease)).token();
-                Kept { lease, resource, token }
+                Kept { lease, resource, token, opened }
             };
             (worker..self.kept).step_by(KEEPERS).map(open).collect::<Vec<_>>()
         };
@@ -163,11 +165,18 @@ impl Storm {
     fn keep(&self, addr: SocketAddr, share: &[Kept], stop: &Stop) -> Duration {
         let mut client = Client::new(addr);
         let mut longest = Duration::ZERO;
+        let mut renewed: Vec<Instant> = share.iter().map(|one| one.opened).collect();
         loop {
             let begun = Instant::now();
-            for one in share {
+            for (one, renewed) in share.iter().zip(&mut renewed) {
                 let answer = client.keep_alive(&one.lease);
-                assert_eq!(answer.status, 200, "a kept lease was lost: {answer}");
+                // The age tells a lease that ended early from a round that took too long.
+                let (age, ttl) = (answer.received - *renewed, self.kept_ttl);
+                assert_eq!(
+                    answer.status, 200,
+                    "a lease of {ttl:?} was lost {age:.1?} after its last renewal: {answer}"
+                );
+                *renewed = answer.sent;
             }
             longest = longest.max(begun.elapsed());
             if stop.wait((self.kept_ttl / 3).saturating_sub(begun.elapsed())) {
