@@ -62,7 +62,10 @@ fn random_bytes_are_an_answer_or_a_bad_value() {
         )
     };
     let evaluate = (0..64).map(byte).collect::<String>() + ANSWER;
-    let policy = load(&Guest { evaluate, ..Guest::with("") }.build());
+    let guest = Guest { evaluate, ..Guest::with("") }.build();
+    // Among millions of calls, a stall of a virtual machine can exceed the usual CPU limit.
+    let evaluate = Budget { cpu: PATIENCE, wall: PATIENCE, ..STANDARD.evaluate };
+    let policy = load_apart(&guest, Limits { evaluate, ..STANDARD });
     let (mut rng, mut input, mut ends) = (seeded(), PolicyInput::default(), BTreeSet::new());
     for _ in 0..count(10_000, 2_000_000) {
         // Mostly small words, or hardly any would be a case or an address.
