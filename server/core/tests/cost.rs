@@ -35,7 +35,8 @@ fn table(locks: u64) -> LockTable {
         );
         table.apply(HEADER, &[command(&text)]);
     }
-    assert_eq!(table.counts().grants as u64, locks);
+    let counts = table.counts();
+    assert_eq!((counts.grants as u64, counts.clients as u64), (locks, locks.div_ceil(10)));
     table
 }
 

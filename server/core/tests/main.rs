@@ -8,14 +8,16 @@
 //! | `replay` | the same log gives the same state, also through a snapshot at any index |
 //! | `restored` | a restored state holds nothing and issues no token twice |
 //! | `catalog` | the catalog keeps its bounds, and its rows their order |
+//! | `ids`, `scope` | how ids and scopes are written; a log shows no whole lease id |
 //! | `cost` | the work of a command does not grow with the table |
 //!
-//! All use the scenario language: `line` parses commands, `print` writes them and `show` writes
+//! Most use the scenario language: `line` parses commands, `print` writes them and `show` writes
 //! results. Any failure can thus be pasted as a scenario.
 
 mod catalog;
 mod cost;
 mod draw;
+mod ids;
 mod line;
 mod model;
 mod naive;
@@ -24,6 +26,7 @@ mod print;
 mod replay;
 mod restored;
 mod scenarios;
+mod scope;
 mod show;
 
 /// Whether to run the long form of a test.

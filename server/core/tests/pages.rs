@@ -448,3 +448,14 @@ fn a_page_over_very_many_foreign_domains_ends_early_and_the_list_does_not() {
     assert!((2..100).contains(&pages.len()), "{} pages", pages.len());
     assert_eq!(pages.iter().flatten().count(), 1);
 }
+
+#[test]
+fn a_page_of_holders_starts_below_the_given_token() {
+    let mut table = LockTable::new(Limits::default());
+    let take = crate::line::parse("acquire x by=a lease=1", 1, table.limits());
+    table.apply(leasehold_core::Header { term: 1, at_ms: 0 }, &[take]);
+    let resource = ResourceName::parse("x").expect("legal name");
+    let below =
+        |token| table.newest_grants_on(&resource, Some(leasehold_core::Token(token)), 9, |_| true);
+    assert_eq!([1, 2].map(|token| below(token).items.len()), [0, 1]);
+}

@@ -4,7 +4,7 @@ use crate::draw::{Drawer, histories, limits};
 use crate::line;
 use leasehold_core::command::EndedHow;
 use leasehold_core::outcome::EventKind;
-use leasehold_core::restore::RestoreError;
+use leasehold_core::restore::{RestoreError, UsedFloor};
 use leasehold_core::{ClusterId, Event, Header, Limits, LockTable, Outcome, Restore, Token};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
@@ -92,6 +92,25 @@ fn the_same_state_brought_back_twice_gives_other_tokens() {
     assert!(second - first >= 1_000_000, "a million tokens fit into that second");
     // A wrong clock cannot exhaust the tokens.
     assert!(auto(u64::MAX) < Token::LIMIT / 16);
+}
+
+#[test]
+fn a_second_restore_passes_the_floor_of_the_first_whatever_the_clock_says() {
+    let used = UsedFloor { floor: 7, at_ms: 5_000 };
+    let least = 7 + (1 << 36);
+    assert_eq!(
+        [0, 5_000, 6_000].map(|now_ms| used.next(now_ms)),
+        [least, least, least + 1_000_000]
+    );
+}
+
+#[test]
+fn a_hold_lasts_a_year_at_most() {
+    let mut table = LockTable::new(Limits::default());
+    let restore =
+        Restore { cluster: ClusterId(2), token_floor: 1, now_ms: 9, hold_ms: Some(u64::MAX) };
+    table.restore(&restore).expect("the floor is high enough").for_each(drop);
+    assert_eq!(table.hold_ms(), 366 * 86_400_000);
 }
 
 #[test]
