@@ -27,6 +27,8 @@ fn a_wait_is_the_holds_ahead_less_what_the_first_has_lasted() {
 fn nothing_is_predicted_without_a_history_or_behind_a_stuck_holder() {
     assert_eq!(wait_ms(&after(&[200; 2]), 5, 0), None);
     assert_eq!(wait_ms(&after(&[200; 9]), 5, 1_100), None);
+    let stuck_after = [2_000, 2_001].map(|held_ms| wait_ms(&after(&[500; 9]), 5, held_ms));
+    assert_eq!(stuck_after, [Some(2_000), None]);
 }
 
 #[test]
@@ -47,4 +49,14 @@ fn only_resources_with_waiters_are_followed_and_the_oldest_are_forgotten() {
     assert!(holds.predict(&0, 1, second).is_some());
     (5_000..9_000).for_each(|resource| holds.record(&resource, second, || true));
     assert!(holds.predict(&0, 1, second).is_none());
+}
+
+#[test]
+fn the_margin_grows_with_the_spread_of_the_holds() {
+    let at_most = |holds: &[u64]| {
+        let prediction = after(holds).predict(&0, 9, Duration::ZERO).expect("there is a history");
+        (prediction.at_most.as_secs_f64() * 1e3).round()
+    };
+    assert_eq!(at_most(&[200; 6]), 1_890.0);
+    assert_eq!(at_most(&[300, 300, 300, 100, 100, 100]), 1_890.0 + 450.0);
 }

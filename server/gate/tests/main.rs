@@ -2,6 +2,7 @@
 
 mod experiments;
 mod holds;
+mod measured;
 mod model;
 mod order;
 mod seats;
