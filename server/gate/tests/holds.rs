@@ -40,6 +40,12 @@ fn one_long_hold_is_ignored_and_two_are_followed() {
 }
 
 #[test]
+fn the_last_sixteen_holds_count() {
+    let wait = |fast: usize| wait_ms(&after(&[&[900, 900], &[100; 16][..fast]].concat()), 1, 0);
+    assert_eq!([wait(14), wait(15)], [Some(200), Some(100)]);
+}
+
+#[test]
 fn only_resources_with_waiters_are_followed_and_the_oldest_are_forgotten() {
     let (mut holds, second) = (after(&[200; 2]), Duration::from_secs(1));
     holds.record(&0, second, || false);

@@ -1,7 +1,9 @@
 //! The gate in virtual time.
 
 mod experiments;
+mod floods;
 mod holds;
+mod log;
 mod measured;
 mod model;
 mod order;

@@ -1,102 +1,9 @@
 //! What the gate learns from batches of known times, and what it then tells and refuses.
 
+use crate::log::{DISK, Log};
 use crate::model::Disk;
-use crate::order::Command;
-use leasehold_gate::{Budget, Class, Gate, Refusal, Request, Settings, State, Status};
-use std::time::{Duration, Instant};
-
-/// At the limit, a batch has 100 requests and takes 220 ms. With a whole millisecond a command,
-/// rounding would decide between 99 and 100.
-const DISK: Disk = Disk(0.020, 0.000_999);
-
-struct Log {
-    gate: Gate<Command>,
-    now: Instant,
-    disk: Disk,
-}
-
-impl Log {
-    /// Has seen batches of two sizes, which tell the two costs apart.
-    fn on(disk: Disk) -> Self {
-        let now = crate::start();
-        let mut log = Self { gate: Gate::new(Settings::default(), now), now, disk };
-        [2, 10, 2, 10, 2, 10].into_iter().for_each(|requests| log.serve(requests));
-        log
-    }
-
-    /// Has left requests of the domain `a` behind until the limit applies.
-    fn at_its_limit(disk: Disk) -> Self {
-        let mut log = Self::on(disk);
-        log.offer(Request::of("a"), 3_000);
-        for _ in 0..2 {
-            assert_eq!(log.status().capacity, None);
-            log.apply();
-        }
-        log
-    }
-
-    fn pass(&mut self, seconds: f64) {
-        self.now += Duration::from_secs_f64(seconds);
-    }
-
-    /// Returns how many were admitted.
-    fn offer(&mut self, request: Request<'_>, count: usize) -> usize {
-        (0..count).filter(|_| self.gate.offer(&request, Command(1, 1), self.now).is_ok()).count()
-    }
-
-    fn end(&mut self, count: usize) {
-        for _ in 0..count {
-            self.gate.push(Class::End, Command(0, 1), self.now).expect("there is room");
-        }
-    }
-
-    /// Applies one batch. Returns its requests and its ends.
-    fn apply(&mut self) -> (usize, usize) {
-        let cut = self.gate.cut(self.now);
-        let requests = cut.commands.iter().filter(|command| command.0 == 1).count();
-        let ends = cut.commands.len() - requests;
-        self.pass(self.disk.0 + self.disk.1 * (1.4 * requests as f64 + 0.6 * ends as f64));
-        self.gate.settle(cut.number, true, self.now);
-        (requests, ends)
-    }
-
-    fn serve(&mut self, requests: usize) {
-        self.offer(Request::of("a"), requests);
-        self.end(requests);
-        self.apply();
-    }
-
-    fn status(&mut self) -> Status {
-        self.gate.status(self.now)
-    }
-
-    /// Of a batch and of a command, in milliseconds.
-    fn costs(&mut self) -> [f64; 2] {
-        let status = self.status();
-        [status.batch_cost, status.command_cost]
-            .map(|cost| (cost.as_secs_f64() * 1e5).round() / 1e2)
-    }
-
-    /// After a change, the errors of the last batches add a little.
-    #[track_caller]
-    fn assert_costs_near(&mut self, wanted: [f64; 2]) {
-        let costs = self.costs();
-        assert!((0..2).all(|at| (1.0..1.05).contains(&(costs[at] / wanted[at]))), "{costs:?}");
-    }
-
-    fn refusal(&mut self, request: Request<'_>) -> Option<Refusal> {
-        self.gate.check(&request, self.now).err()
-    }
-
-    /// The least deadline that passes, in whole milliseconds.
-    fn least_deadline(&mut self, domain: &str) -> u64 {
-        let fits = |ms: &u64| {
-            let deadline = self.now + Duration::from_micros(ms * 1_000 + 500);
-            self.gate.check_known(domain, Some(deadline), self.now).is_ok()
-        };
-        (0..5_000).find(fits).expect("it has a seat")
-    }
-}
+use leasehold_gate::{Budget, Gate, Refusal, Request, Settings, State};
+use std::time::Duration;
 
 #[test]
 fn the_cost_follows_two_slow_batches_and_one_fast_one() {
@@ -113,11 +20,67 @@ fn the_cost_follows_two_slow_batches_and_one_fast_one() {
 }
 
 #[test]
+fn of_single_slow_batches_all_but_the_worst_of_the_last_twelve_count() {
+    let mut log = Log::on(DISK);
+    for times in
+        [[1.0; 12], [1.0, 1.0, 1.0, 1.0, 1.0, 1.0, 1.0, 1.0, 10.0, 1.0, 10.0, 1.0]].concat()
+    {
+        log.disk = Disk(times * DISK.0, times * DISK.1);
+        log.serve(2);
+    }
+    // The worst counts as a healthy one, so twelve batches take the time of about 21.
+    assert!((33.5..=35.0).contains(&log.costs()[0]), "{:?}", log.costs());
+}
+
+#[test]
 fn a_small_change_is_followed_after_two_batches() {
     let mut log = Log::on(Disk(0.100, 0.001));
     log.disk = Disk(0.150, 0.001_5);
     [10, 10].into_iter().for_each(|requests| log.serve(requests));
     assert_eq!(log.costs(), [150.0, 1.5]);
+}
+
+#[test]
+fn batches_of_like_sizes_say_nothing_of_a_command() {
+    let mut log = Log::new(DISK);
+    [10, 12, 10, 12].into_iter().for_each(|requests| log.serve(requests));
+    assert_eq!(log.costs()[1], 0.0);
+}
+
+#[test]
+fn a_command_costs_no_more_than_its_part_of_a_batch() {
+    let mut log = Log::new(DISK);
+    for (requests, each) in [(10, 0.001), (20, 0.001_4)].repeat(4) {
+        log.disk = Disk(0.0, each);
+        log.serve(requests);
+    }
+    assert!((1.0..=1.4).contains(&log.costs()[1]), "{:?}", log.costs());
+}
+
+/// The sizes of `count` batches, before each of which the queue is filled up to `size`.
+fn sizes(log: &mut Log, size: usize, count: usize) -> Vec<usize> {
+    let batch = |_| {
+        log.offer(Request::of("a"), size - log.gate.queued());
+        log.apply().0
+    };
+    (0..count).map(batch).collect()
+}
+
+#[test]
+fn a_slow_log_is_probed_before_it_forgets_its_last_small_batch() {
+    let sizes = sizes(&mut Log::new(Disk(0.3, 0.000_1)), 10, 60);
+    assert_eq!((0..60).filter(|at| sizes[*at] == 1).collect::<Vec<_>>(), [1, 26, 51]);
+}
+
+#[test]
+fn only_a_slow_or_backlogged_log_with_like_batches_is_probed() {
+    // Ten requests take just under half of the delay, and more take longer.
+    for (second, third) in [(10, 10), (14, 1), (16, 10)] {
+        let mut log = Log::new(Disk(0.235, 0.001));
+        let sizes = [10, second, 10].map(|size| sizes(&mut log, size, 1)[0]);
+        assert_eq!(sizes, [10, second, third]);
+    }
+    assert_eq!(sizes(&mut Log::new(Disk(0.020, 0.0)), 600, 3), [512, 1, 512]);
 }
 
 #[test]
@@ -156,6 +119,25 @@ fn a_queue_far_above_the_limit_loses_its_newest_requests() {
     let refused = log.gate.cut(log.now).refused;
     assert_eq!((refused.len(), log.gate.seats(log.now)), (2_800 - 228, (228, 228)));
     assert!(refused.iter().all(|(_, refusal)| refusal.was_queued && refusal.max == 228));
+}
+
+#[test]
+fn only_a_domain_far_above_its_room_in_a_queue_far_above_the_limit_is_trimmed() {
+    // The first two batches take 100 of each.
+    let behind = |a: usize, b: usize| Log::behind(DISK, &[("a", 100 + a), ("b", 100 + b)]);
+    let mut log = behind(400, 56);
+    assert_eq!(log.gate.cut(log.now).refused.len(), 0);
+    let mut log = behind(228, 400);
+    let refused = log.gate.cut(log.now).refused;
+    assert_eq!(refused.len(), 400 - 114);
+    assert_eq!(refused[0].1.queue_length, 2 * 114, "the other domain has every second turn");
+}
+
+#[test]
+fn a_known_domain_is_checked_with_its_share() {
+    let mut log = Log::at_its_limit(DISK);
+    assert_eq!(log.offer(Request { share: 3, ..Request::of("b") }, 150), 150);
+    assert_eq!(log.gate.check_known("b", None, log.now), Ok(()));
 }
 
 #[test]
@@ -209,13 +191,22 @@ fn the_cost_of_an_idle_log_refuses_nothing() {
 }
 
 #[test]
+fn the_limit_holds_while_requests_wait() {
+    let mut log = Log::at_its_limit(DISK);
+    log.pass(1.0);
+    assert_eq!(log.status().limit, 228);
+}
+
+#[test]
 fn a_request_that_its_batch_would_outlast_is_refused_at_the_cut() {
     let mut log = Log::on(DISK);
     let deadline = Some(log.now + Duration::from_millis(100));
     assert_eq!(log.offer(Request { deadline, ..Request::of("a") }, 1), 1);
+    log.offer(Request::of("a"), 1);
     log.pass(0.080);
     let cut = log.gate.cut(log.now);
-    assert_eq!((cut.commands.len(), cut.refused.len()), (0, 1));
+    assert_eq!((cut.commands.len(), cut.refused.len()), (1, 1));
+    assert_eq!(cut.refused[0].1.max, log.gate.seats(log.now).1);
 }
 
 #[test]
@@ -267,56 +258,5 @@ fn no_batch_is_due_while_the_most_are_in_flight() {
         assert_eq!(log.gate.batches_in_flight(), in_flight);
         assert_eq!(log.gate.ready_at().is_some(), in_flight < 2);
         log.gate.cut(now);
-    }
-}
-
-#[test]
-fn a_flood_is_named_only_beside_a_calm_domain() {
-    for (calm, flood, budget) in [
-        ("calm", "a", Budget::Share("a".into())),
-        (Request::NO_DOMAIN, "a", Budget::Limit),
-        ("calm", Request::NO_DOMAIN, Budget::Limit),
-    ] {
-        let mut log = Log::on(DISK);
-        for _ in 0..20 {
-            log.offer(Request::of(calm), 1);
-            log.offer(Request::of(flood), 300);
-            log.apply();
-        }
-        log.offer(Request::of(flood), 300);
-        assert_eq!(log.refusal(Request::of(flood)).map(|it| it.budget), Some(budget));
-        let domains = log.status().domains;
-        let floods: Vec<_> = domains.iter().take(2).map(|it| (&*it.domain, it.floods)).collect();
-        assert_eq!(floods, [(flood, true), (calm, false)]);
-    }
-}
-
-#[test]
-fn demand_counts_refusals_and_halves_in_a_quarter_of_a_second() {
-    let now = crate::start();
-    let mut log = Log { gate: Gate::new(Settings::default(), now), now, disk: DISK };
-    assert_eq!(log.offer(Request { deadline: Some(now), ..Request::of("a") }, 100), 0);
-    for (seconds, demand) in [(0.25, &[200.0][..]), (0.5, &[50.0]), (1.25, &[])] {
-        log.pass(seconds);
-        assert_eq!(log.status().domains.iter().map(|it| it.demand).collect::<Vec<_>>(), demand);
-    }
-}
-
-#[test]
-fn only_so_many_domains_without_a_seat_are_remembered() {
-    for is_served in [false, true] {
-        let now = crate::start();
-        let mut log = Log { gate: Gate::new(Settings::default(), now), now, disk: Disk(0.0, 0.0) };
-        log.offer(Request::of("seated"), 1);
-        log.gate.cut(now);
-        let names: Vec<_> = (0..1_000).map(|number| number.to_string()).collect();
-        for name in &names {
-            log.offer(Request { deadline: (!is_served).then_some(now), ..Request::of(name) }, 1);
-            if is_served {
-                log.apply();
-            }
-        }
-        let is_known = |name: &&String| log.gate.check_known(name, Some(now), now).is_err();
-        assert_eq!(names.iter().filter(is_known).count(), 256);
     }
 }

@@ -1,0 +1,134 @@
+//! Which domains flood, and what a flood gets beside the others.
+
+use crate::log::{DISK, Log};
+use crate::model::Disk;
+use leasehold_gate::{Budget, Request};
+
+/// A domain, its share, and its requests a second.
+type Demand<'a> = (&'a str, u32, usize);
+
+/// Asks for five seconds with deadlines that have passed, so that no seat changes. Returns the floods.
+fn floods(log: &mut Log, demands: &[Demand<'_>]) -> Vec<String> {
+    for _ in 0..20 {
+        for &(domain, share, rate) in demands {
+            log.offer(Request { share, deadline: Some(log.now), ..Request::of(domain) }, rate / 4);
+        }
+        log.pass(0.25);
+    }
+    let domains = log.status().domains.into_iter();
+    domains.filter(|it| it.floods).map(|it| it.domain.to_string()).collect()
+}
+
+#[test]
+fn an_overload_begins_above_the_capacity_and_ends_below_four_fifths_of_it() {
+    let mut log = Log::at_its_limit(DISK);
+    let rates = [0, 440, 480, 380, 340, 440];
+    assert_eq!(rates.map(|rate| floods(&mut log, &[("a", 1, rate)]).len()), [0, 0, 1, 1, 0, 0]);
+}
+
+#[test]
+fn a_domain_floods_above_its_share_of_what_smaller_ones_leave() {
+    // Four fifths of the capacity are 364. The two smallest leave 86 for each of the others.
+    for (rate, wanted) in [(84, &["a"][..]), (88, &["a", "b"])] {
+        let demands = [("a", 1, 400), ("b", 1, rate), ("c", 2, 152), ("d", 1, 40)];
+        assert_eq!(floods(&mut Log::at_its_limit(DISK), &demands), wanted);
+    }
+}
+
+#[test]
+fn short_batches_beside_a_calm_domain_are_trusted_only_within_a_factor_of_two() {
+    for (calm, wanted) in [(&[][..], 1), (&[("calm", 1, 4)], 0)] {
+        let demands = |rate| [&[("a", 1, rate)], calm].concat();
+        let mut log = Log::at_its_limit(DISK);
+        // The capacity falls from 455 to 142.
+        log.disk = Disk(0.060, 0.003);
+        for _ in 0..4 {
+            assert_eq!(floods(&mut log, &demands(4_000)), ["a"]);
+            log.serve(10);
+        }
+        log.gate.drain();
+        assert_eq!(floods(&mut log, &demands(180)).len(), wanted);
+    }
+}
+
+/// One batch with `calm` requests of a strict domain beside a flood. Returns the flood's part.
+fn beside_strict(log: &mut Log, calm: usize) -> usize {
+    assert_eq!(log.offer(Request { strict: true, ..Request::of("calm") }, calm), calm);
+    // An early refusal must not change the settings of the domain.
+    assert!(log.gate.check_known("calm", Some(log.now), log.now).is_err());
+    log.offer(Request::of("a"), 100);
+    log.apply().0.saturating_sub(calm)
+}
+
+#[test]
+fn beside_calm_domains_at_most_two_batches_in_a_row_are_probes() {
+    // The flood has credit for one and a half requests a batch, and a probe takes one.
+    let mut log = Log::at_its_limit(DISK);
+    let parts: Vec<_> = (0..120).map(|_| beside_strict(&mut log, 3)).collect();
+    assert!(parts[60..].windows(3).all(|three| three.iter().sum::<usize>() == 4), "{parts:?}");
+}
+
+#[test]
+fn the_log_rests_until_the_next_request_of_a_flood_is_due() {
+    // Beside a strict domain, the flood gets one request in every second batch of 23 ms.
+    let mut log = Log::at_its_limit(Disk(0.020, 0.003));
+    (0..20).for_each(|_| _ = beside_strict(&mut log, 1));
+    assert!((0..3).any(|_| log.apply().0 == 1));
+    let rest = |log: &Log| (log.gate.ready_at().expect("requests wait") - log.now).as_secs_f64();
+    let before = rest(&log);
+    log.pass(before / 2.0);
+    assert_eq!(log.gate.cut(log.now).commands.len(), 0);
+    assert!((rest(&log) - before / 2.0).abs() < 0.001, "{before} {}", rest(&log));
+    log.pass(rest(&log) + 0.001);
+    assert_eq!(log.gate.cut(log.now).commands.len(), 1);
+}
+
+#[test]
+fn a_flood_is_named_only_beside_a_calm_domain() {
+    for (calm, flood, budget) in [
+        ("calm", "a", Budget::Share("a".into())),
+        (Request::NO_DOMAIN, "a", Budget::Limit),
+        ("calm", Request::NO_DOMAIN, Budget::Limit),
+    ] {
+        let mut log = Log::on(DISK);
+        for _ in 0..20 {
+            log.offer(Request::of(calm), 1);
+            log.offer(Request::of(flood), 300);
+            log.apply();
+        }
+        log.offer(Request::of(flood), 300);
+        assert_eq!(log.refusal(Request::of(flood)).map(|it| it.budget), Some(budget));
+        let domains = log.status().domains;
+        let floods: Vec<_> = domains.iter().take(2).map(|it| (&*it.domain, it.floods)).collect();
+        assert_eq!(floods, [(flood, true), (calm, false)]);
+    }
+}
+
+#[test]
+fn demand_counts_refusals_and_halves_in_a_quarter_of_a_second() {
+    let mut log = Log::new(DISK);
+    assert_eq!(log.offer(Request { deadline: Some(log.now), ..Request::of("a") }, 100), 0);
+    for (seconds, demand) in [(0.25, &[200.0][..]), (0.5, &[50.0]), (1.25, &[])] {
+        log.pass(seconds);
+        assert_eq!(log.status().domains.iter().map(|it| it.demand).collect::<Vec<_>>(), demand);
+    }
+}
+
+#[test]
+fn only_so_many_domains_without_a_seat_are_remembered() {
+    for is_served in [false, true] {
+        let mut log = Log::new(Disk(0.0, 0.0));
+        let now = log.now;
+        log.offer(Request::of("seated"), 1);
+        log.gate.cut(now);
+        let names: Vec<_> = (0..1_000).map(|number| number.to_string()).collect();
+        for name in &names {
+            log.offer(Request { deadline: (!is_served).then_some(now), ..Request::of(name) }, 1);
+            if is_served {
+                log.apply();
+            }
+        }
+        let is_known = |name: &&String| log.gate.check_known(name, Some(now), now).is_err();
+        assert_eq!(names.iter().filter(is_known).count(), 256);
+    }
+}
