@@ -449,13 +449,49 @@ fn a_page_over_very_many_foreign_domains_ends_early_and_the_list_does_not() {
     assert_eq!(pages.iter().flatten().count(), 1);
 }
 
+fn after(lines: &[&str]) -> LockTable {
+    let mut table = LockTable::new(Limits::default());
+    for text in lines {
+        let command = crate::line::parse(text, 1, table.limits());
+        table.apply(leasehold_core::Header { term: 1, at_ms: 0 }, &[command]);
+    }
+    table
+}
+
 #[test]
 fn a_page_of_holders_starts_below_the_given_token() {
-    let mut table = LockTable::new(Limits::default());
-    let take = crate::line::parse("acquire x by=a lease=1", 1, table.limits());
-    table.apply(leasehold_core::Header { term: 1, at_ms: 0 }, &[take]);
-    let resource = ResourceName::parse("x").expect("legal name");
-    let below =
-        |token| table.newest_grants_on(&resource, Some(leasehold_core::Token(token)), 9, |_| true);
+    let (table, x) =
+        (after(&["acquire x by=a lease=1"]), ResourceName::parse("x").expect("legal name"));
+    let below = |token| table.newest_grants_on(&x, Some(leasehold_core::Token(token)), 9, |_| true);
     assert_eq!([1, 2].map(|token| below(token).items.len()), [0, 1]);
+}
+
+#[test]
+fn a_position_shows_a_cycle_through_a_lease_that_holds_and_none_through_one_that_waits() {
+    let y = ResourceName::parse("y").expect("legal name");
+    for (first, wanted) in [("acquire z by=c lease=1", Some(2)), ("acquire x by=c lease=1", None)] {
+        let table = after(&[
+            first,
+            "open a by=a ttl=5000",
+            "open b by=b ttl=5000",
+            "acquire x by=a on=a wait",
+            "acquire y by=b on=b",
+            "acquire x by=b on=b wait",
+        ]);
+        let position =
+            table.client_position(&y, &Subject { client: Some(client("a")), request: None });
+        assert_eq!(position.cycle.map(|cycle| cycle.len()), wanted, "{first}");
+    }
+}
+
+#[test]
+fn a_search_by_request_is_complete_whether_it_finds_one_or_not() {
+    let (table, x) =
+        (after(&["acquire x by=a lease=1 req=r1"]), ResourceName::parse("x").expect("legal name"));
+    for (request, grants) in [("r1", 1), ("r2", 0)] {
+        let subject =
+            Subject { client: Some(client("a")), request: RequestId::parse(request).ok() };
+        let position = table.client_position(&x, &subject);
+        assert_eq!((position.grants.len(), position.complete), (grants, true));
+    }
 }
