@@ -24,6 +24,8 @@ use site::{Setup, Way};
 /// So a scene with a longer pause is run again, whatever its figures are. The last try counts.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 const TRIES: u32 = 3;
+/// A pause is no excuse for these, so every try counts.
+const FAULTS: [&str; 3] = ["holders-lost", "closed-by-refusal", "herd-unanswered"];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -78,16 +80,18 @@ impl Report<'_> {
         let (args, way) = (self.args, self.way);
         let on = async |binary: &Path, has_gate| {
             let (setup, mut tries) = (Setup { binary, dir: &args.dir, way, has_gate }, 1);
+            let mut faults = Figures::new();
             loop {
                 let (figures, pause) = pauses::longest_during(run(setup)).await?;
                 let mut figures = figures?;
                 figures.push(("machine-pause-ms", pause.as_millis() as f64));
                 if pause <= PAUSE_MAX || tries == TRIES {
-                    return anyhow::Ok(figures);
+                    return anyhow::Ok([figures, faults].concat());
                 }
                 println!(
                     "\nThe machine paused, so \"{title}, {way}\" runs again. It gave {figures:.2?}"
                 );
+                faults.extend(figures.into_iter().filter(|(name, _)| FAULTS.contains(name)));
                 tries += 1;
             }
         };
