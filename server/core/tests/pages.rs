@@ -485,6 +485,23 @@ fn a_position_shows_a_cycle_through_a_lease_that_holds_and_none_through_one_that
 }
 
 #[test]
+fn a_wait_is_not_behind_itself() {
+    let table = after(&[
+        "open a by=a ttl=5000",
+        "open b by=b ttl=5000",
+        "acquire x by=d lease=1 shared",
+        "acquire y by=c lease=2",
+        "acquire x by=a on=a wait",
+        "acquire y by=a on=a wait",
+        "acquire y by=b on=b wait",
+        "acquire x by=b on=b shared prio=1",
+    ]);
+    let x = ResourceName::parse("x").expect("legal name");
+    let position = table.client_position(&x, &Subject { client: Some(client("a")), request: None });
+    assert_eq!((position.holders_total, position.cycle), (2, None));
+}
+
+#[test]
 fn a_search_by_request_is_complete_whether_it_finds_one_or_not() {
     let (table, x) =
         (after(&["acquire x by=a lease=1 req=r1"]), ResourceName::parse("x").expect("legal name"));
