@@ -51,7 +51,7 @@ pub(super) fn store(runtime: &Runtime, budget: Budget) -> Result<Store<Meter>> {
 impl Meter {
     fn tick(&mut self) -> Result<(), Failure> {
         self.ticks += 1;
-        // One stall never ends a short call. Even CPU time jumps when a hypervisor takes the core.
+        // Even CPU time jumps when a hypervisor takes the core, so the first tick ends no call.
         if self.ticks == 1 {
             return Ok(());
         }
