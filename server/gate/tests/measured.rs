@@ -114,7 +114,7 @@ fn the_limit_is_what_the_log_applies_within_the_delay_or_in_two_batches() {
 }
 
 #[test]
-fn a_queue_far_above_the_limit_loses_its_newest_requests() {
+fn a_queue_far_above_the_limit_is_trimmed_to_it() {
     let mut log = Log::at_its_limit(DISK);
     let refused = log.gate.cut(log.now).refused;
     assert_eq!((refused.len(), log.gate.seats(log.now)), (2_800 - 228, (228, 228)));
