@@ -2,17 +2,28 @@ name: CI
 on:
   push: { branches: [main] }
   pull_request:
+  workflow_call:
 permissions: { contents: read }
 
 jobs:
   tests:
     runs-on: ubuntu-24.04
-    # The tests make network namespaces and mount file systems.
-    container: { image: "rust:1.95-bookworm", options: --privileged --init }
+    container:
+      # Every workflow uses the `rust-version` of Cargo.toml.
+      image: rust:1.95-bookworm
+      # The tests make network namespaces and mount file systems.
+      options: --privileged --init
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with: { fetch-depth: 0, persist-credentials: false }
-      - run: git config --global safe.directory "$PWD" && rustup component add clippy rustfmt
-      - uses: mamba-org/setup-micromamba@4b9113af4fba0e9e1124b252dd6497a419e7396d
+      # The checkout belongs to the runner's user, and the container runs as root.
+      - run: git config --system safe.directory '*'
+      - run: rustup component add clippy rustfmt
+      - uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
+        with:
+          save-if: ${{ github.ref == 'refs/heads/main' }}
       - run: .ci/run
+      # The cache would keep the directories of the tools without their files.
+      - name: Keep only Cargo's build for the cache
+        run: find target -mindepth 1 -maxdepth 1 -type d ! -name debug -exec rm -rf {} +
