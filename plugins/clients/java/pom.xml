@@ -10,13 +10,14 @@
     <license><name>Apache-2.0</name></license>
   </licenses>
 
-  <!-- The versions are those of Debian 12. -->
+  <!-- Each Maven release has other defaults, so every plugin of `mvn install` is pinned. -->
   <properties>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <resources.version>3.3.0</resources.version>
-    <compiler.version>3.10.1</compiler.version>
-    <surefire.version>2.22.3</surefire.version>
-    <jar.version>3.3.0</jar.version>
+    <resources.version>3.3.1</resources.version>
+    <compiler.version>3.14.1</compiler.version>
+    <surefire.version>3.5.4</surefire.version>
+    <jar.version>3.4.2</jar.version>
+    <install.version>3.1.4</install.version>
   </properties>
 
   <build>
@@ -52,6 +53,10 @@
             <manifestEntries><Automatic-Module-Name>leasehold</Automatic-Module-Name></manifestEntries>
           </archive>
         </configuration>
+      </plugin>
+      <plugin>
+        <artifactId>maven-install-plugin</artifactId>
+        <version>${install.version}</version>
       </plugin>
     </plugins>
   </build>
