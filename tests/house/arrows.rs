@@ -26,6 +26,10 @@ fn arrows() -> Arrows {
 }
 
 fn packages() -> Vec<Value> {
+    metadata()["packages"].as_array().expect("a list of packages").clone()
+}
+
+fn metadata() -> Value {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
         .args(["metadata", "--no-deps", "--offline", "--format-version", "1"])
@@ -33,8 +37,7 @@ fn packages() -> Vec<Value> {
         .output()
         .expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let metadata: Value = serde_json::from_slice(&output.stdout).expect("metadata is JSON");
-    metadata["packages"].as_array().expect("a list of packages").clone()
+    serde_json::from_slice(&output.stdout).expect("metadata is JSON")
 }
 
 /// The first file of each library and program of the workspace, relative to the root.
@@ -128,4 +131,13 @@ fn the_pure_packages_depend_on_nothing_that_has_effects() {
     // Of tokio it uses only `join!`.
     let web = "askama bytes futures-util jiff leasehold-wire multer percent-encoding serde serde_json tokio";
     assert_eq!(arrows["web"], web.split(' ').map(str::to_owned).collect());
+}
+
+#[test]
+fn plain_cargo_test_covers_every_crate() {
+    let metadata = metadata();
+    let tested = metadata["workspace_default_members"].as_array().expect("a list");
+    for member in metadata["workspace_members"].as_array().expect("a list") {
+        assert!(tested.contains(member), "add {member} to `default-members` in Cargo.toml");
+    }
 }
