@@ -1,25 +1,29 @@
 //! A cluster of the last release upgrades node by node.
 
-use leasehold_harness::process::client_of;
-use leasehold_harness::{Nodes, Roaming, ask, eventually};
+use std::path::Path;
+use std::process::Command;
+
+use leasehold_harness::process::{clean_command, client_of};
+use leasehold_harness::{Cluster, Nodes, Roaming, ask, eventually, json};
 
 use crate::{LEASEHOLD, PATIENCE};
+
+/// A binding shortens every TTL to this, which no test outlasts.
+const TTL_CAP_MS: u64 = 1_800_000;
 
 #[test]
 #[ignore = "needs the binary of the last release, which the full tier builds"]
 fn a_cluster_of_the_last_release_upgrades_node_by_node() {
     let released = std::env::var("LEASEHOLD_RELEASED_BIN").expect("it names that binary");
     for kills in [false, true] {
-        let mut cluster = Nodes::of(&released).start(3);
-        let (mut client, mut tokens) = (Roaming::by(cluster.book()), Vec::new());
-        let mut grant = || {
-            let asked = ask(&format!("r/{}", tokens.len()), "a", 600_000);
-            tokens.push(
-                client.post("/v1/acquire-lock", &asked, PATIENCE).expect("it serves").token(),
-            );
-        };
+        let home = tempfile::tempdir().expect("a directory");
+        let mut cluster = start_with_key(&released, home.path());
+        let secret = create_credential(&cluster);
+        bind_ttl_cap(&released, &cluster);
+
+        let mut tokens = Vec::new();
         for id in 1..=3 {
-            grant();
+            tokens.push(acquire_capped(&cluster, tokens.len()));
             match kills {
                 true => cluster.kill9(id),
                 false => assert!(cluster.stop(id, PATIENCE).success()),
@@ -29,22 +33,72 @@ fn a_cluster_of_the_last_release_upgrades_node_by_node() {
             // Each release leads the other.
             for leader in [id, 3] {
                 cluster.hand_over(Some(leader));
-                grant();
+                tokens.push(acquire_capped(&cluster, tokens.len()));
+                assert_all_authenticate(&cluster, &secret);
             }
         }
-        assert_eq!(tokens, (1..=9).collect::<Vec<_>>());
+
+        assert_eq!(tokens, (1..=9).collect::<Vec<u64>>());
         for id in cluster.up() {
             let mut client = cluster.client(id);
             assert_eq!(client.holders("r/0"), [1]);
-            eventually("it has the new commands", || {
+            eventually("it has the newest commands", || {
                 client.metric("leasehold_command_level")
                     == client.metric("leasehold_command_version")
             });
         }
-        let home = tempfile::tempdir().expect("a directory");
-        let mut backup = client_of(&released, cluster.node(1));
-        let output =
-            backup.arg("backup").arg(home.path().join("backup")).output().expect("it runs");
-        assert!(output.status.success(), "{output:?}");
+        let backup = home.path().join("backup");
+        run(client_of(&released, cluster.node(1)).arg("backup").arg(backup));
     }
+}
+
+/// The nodes take credentials, and also the anonymous calls of the harness.
+fn start_with_key(binary: &str, home: &Path) -> Cluster {
+    let key = home.join("cluster.key");
+    let admin = home.join("admin.secret");
+    run(clean_command(binary).args(["generate", "cluster-key"]).arg(&key));
+    run(clean_command(binary).args(["generate", "credential"]).arg(&admin));
+    Nodes::of(binary)
+        .flag("--auth", "transitional")
+        .flag("--cluster-key-file", key.display())
+        .flag("--admin-credential-file", admin.display())
+        .start(3)
+}
+
+/// Returns the secret of the principal `worker`.
+fn create_credential(cluster: &Cluster) -> String {
+    let request = json!({"role": "client", "principal": "worker"});
+    let created = cluster.client(cluster.leader()).post("/v1/credentials", &request).ok();
+    created["secret"].as_str().expect("a secret").to_owned()
+}
+
+fn bind_ttl_cap(binary: &str, cluster: &Cluster) {
+    let mut bind = client_of(binary, cluster.node(cluster.leader()));
+    bind.args(["policy", "bind", "cap", "--pattern", "r/**", "--mode", "enforce"]);
+    bind.args(["--policy", "ttl-limits", "--set"]).arg(format!("max_ttl_ms={TTL_CAP_MS}"));
+    run(&mut bind);
+}
+
+/// Takes a new lock, asserts that the binding has judged it, and returns its token.
+fn acquire_capped(cluster: &Cluster, nth: usize) -> u64 {
+    let request = ask(&format!("r/{nth}"), "a", 2 * TTL_CAP_MS);
+    let mut client = Roaming::by(cluster.book());
+    let grant = client.post("/v1/acquire-lock", &request, PATIENCE).expect("it serves");
+    assert_eq!(grant.ok()["ttl_ms"], TTL_CAP_MS);
+    grant.token()
+}
+
+fn assert_all_authenticate(cluster: &Cluster, secret: &str) {
+    for id in cluster.up() {
+        let mut worker = cluster.client(id).bearing(Some(secret));
+        eventually("the node knows the credential", || {
+            worker.get("/v1/whoami").json()["principal"] == "worker"
+        });
+    }
+}
+
+#[track_caller]
+fn run(command: &mut Command) {
+    let output = command.output().expect("it runs");
+    assert!(output.status.success(), "{output:?}");
 }
