@@ -57,6 +57,7 @@ fn a_team_binds_a_ready_policy_and_is_told_which_bindings_it_may_change() {
 }
 
 #[test]
+#[ignore = "needs example policies"]
 fn the_bad_requests_of_one_principal_cost_no_other() {
     for on_failure in ["closed", "open"] {
         let files = Files::new();

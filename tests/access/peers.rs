@@ -116,7 +116,7 @@ fn an_open_cluster_is_closed_and_every_secret_rotated_without_one_lost_lock() {
     let (first, next) = (files.read("key"), files.read("next"));
     let mut cluster = Nodes::of(LEASEHOLD).start(3);
     // Clients must find a node again after its restart.
-    let addresses = cluster.addresses();
+    let addresses = free_ports(3);
     (1..).zip(&addresses).for_each(|(id, at)| cluster.node_mut(id).set_flag("--listen", at));
     let anonymous = cluster.client(1).acquire(&ask("pay/old", "w", HOUR_MS)).token();
 

@@ -141,6 +141,7 @@ fn a_session_ends_when_it_is_idle_and_at_its_latest() {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn a_node_says_that_it_is_open_unless_it_listens_on_loopback() {
     for (listen, is_open) in [("0.0.0.0:0", true), ("127.0.0.1:0", false)] {
         // A namespace of its own keeps other machines away from the wildcard address.

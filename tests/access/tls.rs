@@ -18,6 +18,7 @@ fn url(server: &Server) -> String {
 }
 
 #[test]
+#[ignore = "needs curl, Python"]
 fn curl_python_and_the_commands_accept_the_development_authority() {
     let files = Files::new();
     let server = secured(&files, Server::builder(LEASEHOLD)).start();
@@ -48,6 +49,7 @@ fn curl_python_and_the_commands_accept_the_development_authority() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_wrong_file_is_named_with_its_cure() {
     let files = Files::new();
     files.ok("generate certificates other");
@@ -146,6 +148,7 @@ async fn a_client_certificate_proves_a_credential_while_its_authority_is_trusted
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_node_that_starts_speaks_tls_to_probes() {
     let files = Files::new();
     // It takes connections and never answers, so the node waits for its token floor.
@@ -167,6 +170,7 @@ fn a_node_that_starts_speaks_tls_to_probes() {
 }
 
 #[test]
+#[ignore = "needs curl, Prometheus"]
 fn the_shipped_prometheus_configuration_scrapes_a_closed_node() {
     let (files, free) = (Files::new(), leasehold_harness::free_ports(2));
     let server = secured(&files, files.node()).flag("--ops-listen", free[1]).begin();

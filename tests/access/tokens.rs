@@ -111,6 +111,7 @@ fn only_a_token_of_the_issuer_for_us_and_of_now_counts() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn an_rsa_key_of_openssl_signs_tokens() {
     let files = Files::new();
     files.run("openssl", "genrsa -out rsa 2048");

@@ -194,9 +194,7 @@ fn an_operator_changes_who_belongs_to_the_cluster_and_who_leads() {
     let (code, _, error) = outcome(&run(&cluster, &["promote", "9"]));
     assert_eq!(code, Some(1), "{error}");
     assert!(error.contains("not_found: node 9 is not a member"), "{error}");
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = listener.local_addr().expect("it is bound").to_string();
-    drop(listener);
+    let address = leasehold_harness::free_ports(1)[0].to_string();
     let (code, _, error) = outcome(&run(&cluster, &["add", "4", &address]));
     assert_eq!(code, Some(1), "{error}");
     assert!(error.contains("conflict: no node answers at"), "{error}");

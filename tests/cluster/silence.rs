@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use leasehold_harness::{Client, Cluster, Response, ask, by_tier, eventually, json, with, within};
+use leasehold_harness::{
+    Client, Cluster, Network, Response, ask, by_tier, eventually, json, with, within,
+};
 
-use crate::faults::wires;
 use crate::{PATIENCE, nodes};
 
 /// The leader lease of the `wan` profile, which is longer than scheduling delays.
@@ -89,8 +90,9 @@ fn a_node_that_stood_still_is_not_younger_than_what_it_lacks() {
 
 /// A deposed leader sends heartbeats until it notices that it has no quorum.
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
 fn who_hears_a_leader_of_the_past_is_not_younger_than_what_it_lacks() {
-    let Some(network) = wires(5) else { return };
+    let network = Network::between(5);
     let cluster = nodes().on(&network).start(5);
     let (past, beside) = (cluster.leader(), cluster.follower());
     let others: Vec<u64> =

@@ -145,6 +145,7 @@ fn a_service_made_of_a_backup_taken_under_load_issues_no_token_twice() {
 }
 
 #[test]
+#[ignore = "needs libfaketime"]
 fn a_second_restore_starts_higher_on_a_clock_that_is_behind() {
     let home = tempfile::tempdir().expect("a directory");
     let (_server, file) = small(home.path());
@@ -271,6 +272,7 @@ fn nothing_is_restored_that_could_issue_a_token_twice_or_is_not_whole() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL, Redis"]
 fn the_floor_is_above_what_storage_has_seen() {
     let home = tempfile::tempdir().expect("a directory");
     let (server, file) = small(home.path());

@@ -39,6 +39,7 @@ fn with_old_grant(clock: &WallClock) -> Server {
 }
 
 #[test]
+#[ignore = "needs libfaketime"]
 fn a_jump_that_is_reverted_is_reported_and_leaves_the_record_alone() {
     let clock = WallClock::default();
     let mut server = with_old_grant(&clock);
@@ -53,6 +54,7 @@ fn a_jump_that_is_reverted_is_reported_and_leaves_the_record_alone() {
 }
 
 #[test]
+#[ignore = "needs libfaketime"]
 fn a_start_in_the_future_keeps_the_history_and_its_stamps_are_reported() {
     let clock = WallClock::default();
     let mut server = with_old_grant(&clock);

@@ -314,6 +314,7 @@ fn joined_by_root(server: &Server, ttl: &str, script: &str) -> (Child, u32, Chil
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_process_that_may_not_be_signalled_does_not_keep_the_lock() {
     let server = server();
     let script = "trap 'exit 7' USR1; while :; do sleep 0.05; done";
@@ -332,6 +333,7 @@ fn a_process_that_may_not_be_signalled_does_not_keep_the_lock() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_lost_lock_is_reported_in_time_although_a_process_may_not_be_signalled() {
     let server = server();
     let (child, job, mut foreign, _dir) = joined_by_root(&server, "1s", "exec sleep 600");

@@ -133,6 +133,7 @@ fn a_job_may_name_the_lock_of_its_exec_as_held() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_backup_has_addresses_unless_the_first_release_asks_for_it() {
     let (server, dir) = (server(), tempfile::tempdir().expect("a directory"));
     let mut client = server.client();

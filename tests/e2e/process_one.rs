@@ -36,6 +36,7 @@ fn assert_reaps(init: u32) {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn exec_passes_signals_on_and_reaps_orphans() {
     let server = server();
     for (number, code) in [(Signal::TERM, 143), (Signal::INT, 130)] {
@@ -50,6 +51,7 @@ fn exec_passes_signals_on_and_reaps_orphans() {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn commands_that_wait_end_on_sigterm() {
     let server = server();
     let mut client = server.client();
@@ -66,6 +68,7 @@ fn commands_that_wait_end_on_sigterm() {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn serve_stops_cleanly_on_signals() {
     for number in [Signal::TERM, Signal::INT] {
         let mut server = configured().through(UNSHARE.map(str::to_owned).into()).start();

@@ -66,6 +66,7 @@ fn a_waiter_that_hangs_up_leaves(server: &Server, proxy: SocketAddr) {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn nginx_works_with_its_defaults() {
     let server = server();
     // The default of nginx 1.22, spelled out so that the test keeps its meaning with later ones.
@@ -75,6 +76,7 @@ fn nginx_works_with_its_defaults() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn haproxy_works_with_its_defaults() {
     let server = server();
     let proxy = haproxy(&server, "");
@@ -82,6 +84,7 @@ fn haproxy_works_with_its_defaults() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn nginx_works_as_documented() {
     let server = server();
     let proxy = Nginx::serving(|at| documented("nginx", &server, at));
@@ -90,6 +93,7 @@ fn nginx_works_as_documented() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn haproxy_works_as_documented() {
     let server = server();
     let proxy = Haproxy::start(|at| documented("haproxy", &server, at));
@@ -98,6 +102,7 @@ fn haproxy_works_as_documented() {
 }
 
 #[test]
+#[ignore = "needs nginx, HAProxy"]
 fn a_wait_in_parts_keeps_its_place_also_when_the_proxy_cuts_one() {
     let server = server();
     let nginx = nginx(&server, "proxy_read_timeout 2s;");

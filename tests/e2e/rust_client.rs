@@ -4,9 +4,9 @@ use std::future::IntoFuture as _;
 use std::time::Duration;
 
 use leasehold_client::{Client, Error, GrantsFilter, LocksFilter, State, WatchFilter, WatchItem};
-use leasehold_harness::{Server, eventually};
+use leasehold_harness::{Server, eventually, free_ports};
 
-use crate::server;
+use crate::{configured, server};
 
 // Newer formats and lints must not ask for an edit.
 #[rustfmt::skip]
@@ -19,16 +19,23 @@ fn client(server: &Server, id: &str) -> Client {
     Client::builder().server(url).client_id(id).build().expect("the address is right")
 }
 
-const TTL: Duration = Duration::from_millis(1_500);
+/// For the tests that wait a TTL out. A renewal is due after a third of it, so the machine may
+/// stall for six seconds. The client's own tests cover short TTLs.
+const TTL: Duration = Duration::from_secs(9);
+
+/// A server that keeps its address through restarts.
+fn server_on_a_fixed_port() -> Server {
+    configured().flag("--listen", free_ports(1)[0]).start()
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_guard_holds_for_longer_than_its_ttl_and_hands_over_at_once() {
     let server = server();
     let (first, second) = (client(&server, "a"), client(&server, "b"));
     let guard = first.acquire("r").ttl(TTL).await.expect("a grant");
-    let waiting = tokio::spawn(async move { second.acquire("r").ttl(TTL).wait(TTL * 20).await });
+    let waiting = tokio::spawn(async move { second.acquire("r").ttl(TTL).wait(TTL * 6).await });
     // It is renewed in the background, so nobody else gets it.
-    tokio::time::sleep(TTL * 2).await;
+    tokio::time::sleep(TTL + TTL / 6).await;
     assert!(!waiting.is_finished());
     assert_eq!(guard.state(), State::Held);
     let token = guard.token();
@@ -50,18 +57,16 @@ async fn belief_ends_before_a_silent_service_could_grant_to_another_client() {
     assert_eq!((guard.state(), guard.remaining()), (State::Lost, Duration::ZERO));
     server.thaw();
     // A loss is final, even after the server returns.
-    tokio::time::sleep(TTL / 2).await;
+    client.lock("r").await.expect("the server answers");
     assert_eq!(guard.state(), State::Lost);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_survives_a_crash_of_the_service() {
-    let mut server = server();
+    let mut server = server_on_a_fixed_port();
     let id = client(&server, "a");
     let guard = id.acquire("r").ttl(Duration::from_secs(60)).await.expect("a grant");
-    let address = server.addr();
     server.kill9();
-    server.set_flag("--listen", address);
     // The client retries while the server is down.
     let status = tokio::spawn(async move { id.lock("r").await });
     server.restart();
@@ -91,8 +96,7 @@ async fn a_dropped_acquire_leaves_neither_place_nor_lock_behind() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_goes_on_over_restarts_and_tells_each_change_once() {
-    let mut server = server();
-    let address = server.addr();
+    let mut server = server_on_a_fixed_port();
     let client = client(&server, "a");
     let mut watch = client.watch(WatchFilter::Prefix("r/".to_owned()), Some("0".to_owned()));
     let mut events = Vec::new();
@@ -111,7 +115,6 @@ async fn a_watch_goes_on_over_restarts_and_tells_each_change_once() {
         }
         if round < 3 {
             server.kill9();
-            server.set_flag("--listen", address);
             server.restart();
         }
     }

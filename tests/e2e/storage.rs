@@ -14,6 +14,7 @@ use crate::{LEASEHOLD, configured};
 const MIB: u64 = 1 << 20;
 
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
 fn below_the_reserve_nothing_is_granted_and_everything_that_ends_something_goes_on() {
     let disk = Disk::mount(64 * MIB);
     let server = configured().flag("--reserve-bytes", 8 * MIB).inside(disk.path()).start();
@@ -57,6 +58,7 @@ fn below_the_reserve_nothing_is_granted_and_everything_that_ends_something_goes_
 
 /// A retry takes no new lock, and the client needs it to learn an unknown outcome.
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
 fn below_the_reserve_a_repeated_request_still_finds_its_grant() {
     let disk = Disk::mount(64 * MIB);
     let server = configured().flag("--reserve-bytes", 8 * MIB).inside(disk.path()).start();
@@ -106,6 +108,7 @@ impl Known {
 }
 
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
 fn a_reserve_that_is_used_up_ends_the_process_and_takes_back_nothing_that_was_answered() {
     let disk = Disk::mount(32 * MIB);
     let mut server = configured().flag("--reserve-bytes", MIB / 8).inside(disk.path()).start();
@@ -149,6 +152,7 @@ fn a_reserve_that_is_used_up_ends_the_process_and_takes_back_nothing_that_was_an
 }
 
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN, loop devices"]
 fn beside_a_writer_that_does_not_stop_a_node_releases_expires_and_restarts() {
     outlast_a_flood(&Disk::mount(64 * MIB));
     if by_tier(false, true) {
@@ -186,6 +190,7 @@ fn outlast_a_flood(disk: &Disk) {
 }
 
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
 fn a_disk_of_twice_the_reserve_is_enough_and_too_large_a_reserve_is_fitted_to_it() {
     let disk = Disk::mount(32 * MIB);
     let mut server = configured().flag("--reserve-bytes", 16 * MIB).inside(disk.path()).start();
@@ -198,6 +203,7 @@ fn a_disk_of_twice_the_reserve_is_enough_and_too_large_a_reserve_is_fitted_to_it
 }
 
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
 fn sigterm_stops_a_node_that_waits_for_space() {
     let disk = Disk::mount(MIB);
     disk.fill(0);

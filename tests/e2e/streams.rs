@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use leasehold_harness::{Server, ask, by_tier, json, with};
+use leasehold_harness::{Server, ask, json, with};
 
 use crate::proxies::nginx;
 use crate::{configured, server};
@@ -48,9 +48,8 @@ fn a_reader_may_pause_for_longer_than_a_dead_client_is_waited_for() {
     let server = configured().flag("--write-timeout-ms", 120_000).start();
     fill(&server);
     let socket = begin(server.addr(), "/v1/backup HTTP/1.1", "close");
-    // The pause is the input: the kernel gives a dead client 10 s. The quick tier leaves it out,
-    // since a unit test of `Connection` reads that time-out from the socket.
-    std::thread::sleep(Duration::from_secs(by_tier(0, 12)));
+    // The pause is the input: the kernel gives a dead client 10 s.
+    std::thread::sleep(Duration::from_secs(12));
     assert!(rest(socket).expect("it is not cut").ends_with(LAST_CHUNK));
 }
 
@@ -66,6 +65,7 @@ fn with_http_1_0_a_whole_backup_ends_in_a_close_and_a_cut_one_in_a_reset() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn nginx_does_not_pass_a_cut_stream_off_as_whole() {
     let mut server = server();
     let proxy = nginx(&server, "proxy_http_version 1.0;");

@@ -28,6 +28,7 @@ fn a_floor_counts_from_the_first_grant_and_never_lowers_anything() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn auto_goes_above_the_storage_once_and_a_restart_does_not_need_the_storage() {
     let (mut redis, mut server) = (Redis::start(), server());
     let url = redis.url();

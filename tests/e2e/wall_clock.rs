@@ -28,6 +28,7 @@ fn holding(server: &Server, clock: &WallClock, resource: &str) -> (Child, u32) {
 }
 
 #[test]
+#[ignore = "needs libfaketime"]
 fn exec_and_its_guardian_each_end_the_job_after_a_jump_past_the_validity() {
     let server = server();
     for frozen in ["exec", "guardian"] {
@@ -46,6 +47,7 @@ fn exec_and_its_guardian_each_end_the_job_after_a_jump_past_the_validity() {
 }
 
 #[test]
+#[ignore = "needs libfaketime"]
 fn a_jump_within_the_validity_brings_the_renewal_forward() {
     let (server, clock) = (server(), WallClock::default());
     let (child, _) = holding(&server, &clock, "r");
@@ -63,6 +65,7 @@ fn a_jump_within_the_validity_brings_the_renewal_forward() {
 }
 
 #[test]
+#[ignore = "needs libfaketime"]
 fn a_guard_is_lost_after_a_jump_past_its_validity() {
     let (server, clock) = (server(), WallClock::default());
     let program = std::env::current_exe().expect("a test knows itself");

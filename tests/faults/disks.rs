@@ -61,6 +61,7 @@ fn an_idle_node_whose_directory_is_moved_stops_and_does_not_begin_at_token_one()
 }
 
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN, loop devices"]
 fn a_restart_after_a_failed_sync_leaves_files_that_survive_a_reboot() {
     let pool = Disk::mount(96 * MIB);
     let volume = pool.thin_volume(256 * MIB);
@@ -90,11 +91,8 @@ fn a_restart_after_a_failed_sync_leaves_files_that_survive_a_reboot() {
 }
 
 #[test]
-#[allow(clippy::print_stderr)]
+#[ignore = "needs CAP_SYS_ADMIN, Btrfs"]
 fn the_reserve_holds_on_btrfs_also_after_a_plain_copy() {
-    if std::env::var_os("LEASEHOLD_WITHOUT_BTRFS").is_some() {
-        return eprintln!("SKIPPED, as LEASEHOLD_WITHOUT_BTRFS is set");
-    }
     let disk = Disk::btrfs(300 * MIB);
     let node = Server::builder(LEASEHOLD).flag("--reserve-bytes", 8 * MIB);
     let mut server = node.inside(disk.path()).start();
@@ -119,6 +117,7 @@ fn the_reserve_holds_on_btrfs_also_after_a_plain_copy() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn the_name_of_a_new_directory_is_synced() {
     let calls = tempfile::NamedTempFile::new().expect("a file");
     let strace =
@@ -131,6 +130,7 @@ fn the_name_of_a_new_directory_is_synced() {
 }
 
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
 fn an_empty_small_volume_is_not_full() {
     for size in [16, 64, 70] {
         let disk = Disk::mount(size * MIB);

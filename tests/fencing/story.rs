@@ -92,6 +92,7 @@ fn check((b, a): (String, String), balance: &str) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL, pgrep"]
 fn postgres_refuses_the_worker_that_was_paused() {
     let server = Server::builder(LEASEHOLD).start();
     let postgres = Postgres::start();
@@ -113,6 +114,7 @@ fn postgres_refuses_the_worker_that_was_paused() {
 }
 
 #[test]
+#[ignore = "needs Redis, pgrep"]
 fn redis_refuses_the_worker_that_was_paused() {
     let server = Server::builder(LEASEHOLD).start();
     let redis = Redis::start();
@@ -125,6 +127,7 @@ fn redis_refuses_the_worker_that_was_paused() {
 }
 
 #[test]
+#[ignore = "needs nginx, curl, pgrep"]
 fn a_proxy_refuses_the_worker_that_was_paused() {
     let server = Server::builder(LEASEHOLD).start();
     let nginx = Nginx::start();

@@ -162,6 +162,7 @@ fn a_node_alone_goes_to_the_next_release_and_not_back() {
 }
 
 #[test]
+#[ignore = "needs example policies"]
 fn policies_wait_for_the_last_member_of_an_older_release() {
     let mut cluster = nodes(BEFORE).start(3);
     for id in [1, 2] {

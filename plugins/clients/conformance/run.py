@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Drives clients through the scenarios. README.md says how to write a driver.
 
-run.py [--binary PATH] [--full] [--only PART] NAME=COMMAND...
+run.py [--binary PATH] [--full] [--only PART] [--skip SCENARIO] NAME=COMMAND...
 """
 
 import argparse
@@ -41,7 +41,8 @@ async def main(options: argparse.Namespace, home: Path) -> list[bool]:
         async with seats:
             return await play(node, name, client, command, options.full)
 
-    plays = [(name, *client) for name in SCENARIOS if options.only in name for client in clients]
+    names = [name for name in SCENARIOS if options.only in name and name != options.skip]
+    plays = [(name, *client) for name in names for client in clients]
     try:
         await node.ready()
         # Compiles the policy while the machine is idle.
@@ -59,6 +60,7 @@ if __name__ == "__main__":
     parser.add_argument("--binary", default="leasehold", help="the server")
     parser.add_argument("--full", action="store_true", help="hold for a minute, and cycle longer")
     parser.add_argument("--only", default="", help="a part of the names of scenarios")
+    parser.add_argument("--skip", choices=SCENARIOS, metavar="SCENARIO", help="one to leave out")
     parser.add_argument("clients", nargs="+", help="a name, and the command that starts its driver")
     arguments = parser.parse_args()
     if wrong := [it for it in arguments.clients if "=" not in it]:

@@ -160,13 +160,18 @@ async def a_lock_is_renewed_and_released_once(s: Scene) -> None:
     await client.ask("acquire", **s.ask())
     await asyncio.sleep(3 * TTL)
     assert await client.state() != "lost" and (await s.rival())["code"] == "held"
+    # Just after a renewal, no other is under way that could arrive behind the release.
+    earlier = len(proxy.seen("renew"))
+    await until("the next renewal", lambda: len(proxy.seen("renew")) > earlier)
     await client.ask("release")
     await client.ask("release")
-    released = time.monotonic()
+    assert await s.ends() == ["released"]
+    renewals = len(proxy.seen("renew"))
     await asyncio.sleep(TTL / 2)
     assert await client.state() == "lost" and not client.losses
-    assert await s.ends() == ["released"] and len(proxy.seen("release")) == 1
-    assert 3 <= len(proxy.seen("renew")) <= 20 and proxy.seen("renew")[-1].at < released + 0.5
+    assert len(proxy.seen("release")) == 1
+    assert len(proxy.seen("renew")) == renewals, "it renews after the release"
+    assert 3 <= renewals <= 20
     assert all(header(call.head, "leasehold-timeout-ms") for call in proxy.calls), (
         "the gate needs a deadline"
     )

@@ -37,14 +37,16 @@ async def run(*words: object, **options: Any) -> str:
     return output.decode()
 
 
-def free_port(taken: set[int] = set()) -> int:  # noqa: B006
-    """Below the ports of outgoing connections, which could take it before its node does."""
-    for port in range(10_000 + os.getpid() % 100 * 200, 32_000):
-        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
-            if port not in taken:
-                taken.add(port)
-                return port
-    raise OSError("no port is free")
+_reserved_ports: list[socket.socket] = []
+
+
+def free_port() -> int:
+    """A bound socket keeps other processes off the port. A node can still listen on it."""
+    reservation = socket.socket()
+    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    reservation.bind(("127.0.0.1", 0))
+    _reserved_ports.append(reservation)
+    return int(reservation.getsockname()[1])
 
 
 async def read_message(reader: asyncio.StreamReader) -> tuple[str, bytes]:

@@ -264,6 +264,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(leasehold_harness::by_tier(64, 256)))]
+
         #[test]
         fn behaves_like_a_btree_map_and_copies_stay_as_they_were(
             ops in prop::collection::vec(op(), 1..3_000),

@@ -63,14 +63,17 @@ export function startProcess(program, args, env) {
   };
 }
 
-const portsUsed = new Set();
+/** Keeps other tests off a port until this process ends. @param {number} port */
+async function reserve(port) {
+  const reservation = createServer().listen(`\0leasehold-test-port-${port}`).unref();
+  return Boolean(await once(reservation, "listening").catch(() => null));
+}
 
 /** Stays below the ports of outgoing connections, so that a node can restart on its port. */
 export function freePort() {
   return until("a port is free", async () => {
     const port = randomInt(20_000, 32_000);
-    if (portsUsed.has(port)) return null;
-    portsUsed.add(port);
+    if (!(await reserve(port))) return null;
     const server = createServer().listen(port, "127.0.0.1");
     if (!(await once(server, "listening").catch(() => null))) return null;
     await once(server.close(), "close");

@@ -15,6 +15,7 @@ const CLOSE: Duration = Duration::from_secs(600);
 const TTL: Duration = Duration::from_secs(1_800);
 
 #[test]
+#[ignore = "needs libfaketime"]
 fn the_wall_clock_of_each_node_jumps_by_an_hour() {
     let clocks: [WallClock; 3] = Default::default();
     let mut nodes = nodes();

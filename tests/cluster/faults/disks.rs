@@ -28,6 +28,7 @@ fn on_small_disks(reserve: u64) -> (Vec<Disk>, Nodes) {
 }
 
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
 fn a_majority_with_writers_that_do_not_stop_releases_restarts_and_elects() {
     let (disks, nodes) = on_small_disks(RESERVE);
     let mut cluster = nodes.start(3);
@@ -59,6 +60,7 @@ fn a_majority_with_writers_that_do_not_stop_releases_restarts_and_elects() {
 }
 
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
 fn a_full_follower_outlasts_more_entries_than_its_reserve_holds_and_catches_up() {
     let (disks, nodes) = on_small_disks(MIB);
     let mut cluster = nodes.start(3);
@@ -78,6 +80,7 @@ fn a_full_follower_outlasts_more_entries_than_its_reserve_holds_and_catches_up()
 }
 
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
 fn the_disk_of_the_leader_and_then_of_a_majority_is_full() {
     let (disks, nodes) = on_small_disks(RESERVE);
     trial(&nodes, |trial| {

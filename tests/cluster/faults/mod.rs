@@ -15,5 +15,4 @@ mod partitions;
 mod trial;
 mod verdict;
 
-pub(crate) use partitions::wires;
 pub(crate) use verdict::records;

@@ -6,12 +6,9 @@ use leasehold_harness::Network;
 
 use super::trial::{Trial, is_long, nodes, trial};
 
-/// Allows skipping on a kernel without namespaces. Tests never skip silently.
-const WITHOUT: &str = "LEASEHOLD_WITHOUT_NAMESPACES";
-
 /// Runs a trial on a private network and heals it after each round.
 fn on_wires(harm: impl Fn(&mut Trial<'_>, &Network)) {
-    let Some(network) = wires(3) else { return };
+    let network = Network::between(3);
     trial(&nodes().on(&network), |trial| {
         while trial.goes_on() {
             harm(trial, &network);
@@ -21,28 +18,13 @@ fn on_wires(harm: impl Fn(&mut Trial<'_>, &Network)) {
     });
 }
 
-/// A network of `size` nodes, or `None` if the test is skipped.
-#[allow(clippy::print_stderr)]
-pub(crate) fn wires(size: u64) -> Option<Network> {
-    match Network::between(size) {
-        Ok(network) => Some(network),
-        Err(error) if std::env::var_os(WITHOUT).is_some() => {
-            eprintln!("SKIPPED, as the kernel has no network namespaces for this test: {error}");
-            None
-        }
-        Err(error) => panic!(
-            "the kernel has no network namespaces for this test ({error}); with {WITHOUT}=1 it is \
-             passed over"
-        ),
-    }
-}
-
 /// Longer than two elections and than the workers' TTLs.
 fn cut_off() -> Duration {
     Duration::from_secs(if is_long() { 20 } else { 6 })
 }
 
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
 fn a_follower_is_cut_off() {
     on_wires(|trial, network| {
         network.isolate(trial.cluster.follower());
@@ -52,6 +34,7 @@ fn a_follower_is_cut_off() {
 }
 
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
 fn the_leader_is_cut_off() {
     on_wires(|trial, network| {
         network.isolate(trial.cluster.leader());
@@ -61,6 +44,7 @@ fn the_leader_is_cut_off() {
 }
 
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
 fn the_leader_is_heard_and_does_not_hear_or_the_other_way_round() {
     on_wires(|trial, network| {
         for deaf in [true, false] {
@@ -79,6 +63,7 @@ fn the_leader_is_heard_and_does_not_hear_or_the_other_way_round() {
 }
 
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
 fn the_leader_loses_one_follower_of_two() {
     on_wires(|trial, network| {
         let (leader, follower) = (trial.cluster.leader(), trial.cluster.follower());
@@ -92,6 +77,7 @@ fn the_leader_loses_one_follower_of_two() {
 }
 
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
 fn wires_come_and_go() {
     on_wires(|trial, network| {
         for _ in 0..10 {
@@ -105,6 +91,7 @@ fn wires_come_and_go() {
 }
 
 #[test]
+#[ignore = "needs CAP_SYS_ADMIN"]
 fn no_node_hears_another() {
     on_wires(|trial, network| {
         network.ids().for_each(|id| network.isolate(id));

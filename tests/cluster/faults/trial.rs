@@ -151,7 +151,8 @@ fn run_seed(nodes: Nodes, hasty: u64, seed: u64, harm: &impl Fn(&mut Trial<'_>))
 #[allow(clippy::print_stderr)]
 fn keep_evidence(cluster: &Cluster, history: &History, seed: u64) {
     let test = std::thread::current().name().unwrap_or_default().to_owned();
-    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("trial-{seed}"));
+    let name = format!("{}-{seed}", test.replace("::", "-"));
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let logs =
         cluster.ids().into_iter().map(|id| (format!("{id}.log"), cluster.node(id).read_log()));
     std::fs::create_dir_all(&dir).expect("a directory can be made");
@@ -162,7 +163,8 @@ fn keep_evidence(cluster: &Cluster, history: &History, seed: u64) {
     let released = released.map_or(String::new(), |it| format!("LEASEHOLD_RELEASED_BIN={it} "));
     eprintln!(
         "The history and the logs are in {}. To repeat the faults:\n  {released}LEASEHOLD_SEED={seed} \
-         LEASEHOLD_FAULT_SECONDS={} cargo test --workspace --test cluster -- --nocapture {test}",
+         LEASEHOLD_FAULT_SECONDS={} cargo test --workspace --test cluster -- --include-ignored \
+         --nocapture {test}",
         dir.display(),
         seconds()
     );

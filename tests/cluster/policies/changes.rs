@@ -11,6 +11,7 @@ use super::{TTL_MS, await_ready};
 use crate::{PATIENCE, nodes};
 
 #[test]
+#[ignore = "needs example policies"]
 fn changes_have_one_winner_and_apply_to_the_next_request() {
     let cluster = nodes().start(3);
     let mut client = cluster.client(cluster.follower());

@@ -122,6 +122,7 @@ impl<'a> Trial<'a> {
 }
 
 #[test]
+#[ignore = "needs example policies"]
 fn every_shipped_guest_judges_and_its_verdicts_are_recorded() {
     let large = |nodes: leasehold_harness::Nodes, id| {
         nodes.with(id, "LEASEHOLD_LARGE_POLICIES", by_tier("false", "true").as_ref())

@@ -12,7 +12,7 @@ use leasehold_harness::{
 use tempfile::TempDir;
 
 use super::TTL_MS;
-use crate::faults::{records, wires};
+use crate::faults::records;
 use crate::{LEASEHOLD, PATIENCE};
 
 const WAIT: Duration = Duration::from_secs(5);
@@ -49,8 +49,9 @@ pub(super) struct Leasehold {
 }
 
 impl Leasehold {
-    pub(super) fn start() -> Option<Self> {
-        let (network, home) = (wires(3)?, TempDir::new().expect("a directory"));
+    pub(super) fn start() -> Self {
+        let network = Network::between(3);
+        let home = TempDir::new().expect("a directory");
         for made in [["credential", "admin"], ["cluster-key", "key"], ["certificates", "tls"]] {
             let mut generate = clean_command(LEASEHOLD);
             let made = generate.current_dir(home.path()).arg("generate").args(made).output();
@@ -73,7 +74,7 @@ impl Leasehold {
             (admin.bind("short", &rule).status == 200).then_some(())
         });
         let secret = made.ok()["secret"].as_str().expect("a secret").to_owned();
-        Some(Self { cluster, network, home, secret, history: Arc::default() })
+        Self { cluster, network, home, secret, history: Arc::default() }
     }
 }
 

@@ -23,8 +23,9 @@ const ACCOUNTS: usize = 8;
 const TTL_MS: u64 = 1_600;
 
 #[test]
+#[ignore = "needs PostgreSQL, CAP_SYS_ADMIN"]
 fn with_the_fence_no_money_is_lost() {
-    let Some(service) = Leasehold::start() else { return };
+    let service = Leasehold::start();
     let (audit, tally) = compete(service, true);
     assert_eq!((audit.lost, audit.duplicates, audit.out_of_order), (0, 0, 0));
     assert_eq!(tally.stale_accepted.into_inner(), 0);
@@ -34,12 +35,14 @@ fn with_the_fence_no_money_is_lost() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL, CAP_SYS_ADMIN"]
 fn without_the_fence_money_is_lost() {
-    let Some(service) = Leasehold::start() else { return };
+    let service = Leasehold::start();
     assert!(compete(service, false).0.lost > 0);
 }
 
 #[test]
+#[ignore = "needs PostgreSQL, Redis"]
 fn with_a_plain_redis_lock_money_is_lost() {
     assert!(compete(PlainRedis::start(), false).0.lost > 0);
 }

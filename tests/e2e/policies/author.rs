@@ -76,6 +76,7 @@ fn a_rule_that_guards_nothing_is_named_and_a_refused_change_is_audited() {
 }
 
 #[test]
+#[ignore = "needs example policies"]
 fn a_test_runs_now_and_takes_dates_and_files() {
     let (server, dir) = (crate::server(), TempDir::new().expect("a directory"));
     let file = dir.path().join("request.json").display().to_string();
@@ -115,6 +116,7 @@ fn a_test_runs_now_and_takes_dates_and_files() {
 
 /// Only the full tier builds the languages beside C, which fetch their tools.
 #[test]
+#[ignore = "needs clang"]
 fn a_new_project_builds_far_from_the_repository() {
     let (server, dir) = (crate::server(), TempDir::new().expect("a directory"));
     for language in ["c", "rust", "assemblyscript", "javascript", "python"] {

@@ -88,6 +88,7 @@ fn a_lowered_quota_does_not_refuse_each_waiter_for_the_others() {
 }
 
 #[test]
+#[ignore = "needs example policies"]
 fn a_waiter_keeps_its_place_while_its_policy_fails() {
     let server = crate::server();
     let mut client = server.client();

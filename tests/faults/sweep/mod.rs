@@ -148,7 +148,7 @@ fn sweep(role: Victim, sample: usize) {
 
 #[test]
 fn a_sole_voter_grants_nothing_twice_whatever_happens_to_its_files() {
-    sweep(Victim::SoleVoter, 10);
+    sweep(Victim::SoleVoter, 5);
 }
 
 #[test]

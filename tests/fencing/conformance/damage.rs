@@ -9,6 +9,7 @@ use crate::postgres::fixture::{number, run, session, session_as};
 
 /// One repairable case and one that is not. `postgres::gone` has the full list.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn what_the_kit_made_and_is_gone_is_a_hole() {
     let server = with_kit();
     let url = server.url();
@@ -34,6 +35,7 @@ fn what_the_kit_made_and_is_gone_is_a_hole() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_call_that_is_gone_is_a_hole_and_installing_closes_it() {
     let server = with_kit();
     let url = server.url();
@@ -44,6 +46,7 @@ fn a_call_that_is_gone_is_a_hole_and_installing_closes_it() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_column_that_took_the_name_of_the_guarded_one_is_a_hole() {
     let server = with_kit();
     let url = server.url();
@@ -64,6 +67,7 @@ fn a_column_that_took_the_name_of_the_guarded_one_is_a_hole() {
 
 /// A trigger is committed while the installer waits. An older snapshot would hide it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn what_is_committed_while_a_command_waits_is_seen_at_every_level() {
     let server = with_kit();
     let (url, admin) = (server.url(), session(&server).await);
@@ -101,6 +105,7 @@ async fn what_is_committed_while_a_command_waits_is_seen_at_every_level() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_locked_table_is_reported_and_not_waited_for() {
     let server = with_kit();
     let admin = session(&server).await;

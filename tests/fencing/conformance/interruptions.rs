@@ -54,6 +54,7 @@ impl Running {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_test_that_is_interrupted_tidies_up() {
     let server = with_kit();
     let running = Running::start(&server.url(), &["--isolation", "all"]);
@@ -66,6 +67,7 @@ fn a_test_that_is_interrupted_tidies_up() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_test_that_takes_too_long_ends_with_what_it_has() {
     let server = with_kit();
     let (report, code) = run_json(&[
@@ -84,6 +86,7 @@ fn a_test_that_takes_too_long_ends_with_what_it_has() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_server_that_dies_is_reported_and_the_next_test_tidies_up() {
     let mut server = with_kit();
     let running = Running::start(&server.url(), &["--isolation", "all"]);
@@ -101,6 +104,7 @@ fn a_server_that_dies_is_reported_and_the_next_test_tidies_up() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn two_tests_in_one_database_do_not_disturb_each_other() {
     let server = with_kit();
     let running = Running::start(&server.url(), &["--isolation", "all"]);
@@ -112,6 +116,7 @@ fn two_tests_in_one_database_do_not_disturb_each_other() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn a_store_that_hangs_does_not_hang_the_test() {
     let server = Redis::start();
     run_json(&["install", "--redis", &server.url()]);
@@ -128,6 +133,7 @@ fn a_store_that_hangs_does_not_hang_the_test() {
 
 /// A finished test's session can briefly outlive its process.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_test_waits_a_moment_for_the_one_before() {
     let server = with_kit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();

@@ -33,6 +33,7 @@ fn race_at(server: &Postgres, level: &str) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn up_to_ten_thousand_rounds_lose_nothing_at_any_isolation_level() {
     let server = with_kit();
     for level in ["read-committed", "repeatable-read", "serializable"] {
@@ -41,6 +42,7 @@ fn up_to_ten_thousand_rounds_lose_nothing_at_any_isolation_level() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn every_part_of_the_kit_holds_in_every_race() {
     let server = with_kit();
     let url = server.url();
@@ -71,6 +73,7 @@ fn every_part_of_the_kit_holds_in_every_race() {
 
 /// Replica sessions skip triggers that are not `ENABLE ALWAYS`.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_role_that_can_write_as_a_replica_is_named() {
     let server = with_kit();
     let url = server.url();
@@ -102,6 +105,7 @@ fn a_role_that_can_write_as_a_replica_is_named() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_part_alone_is_shown_by_the_control_that_runs_along() {
     let server = with_kit();
     let url = server.url();
@@ -115,6 +119,7 @@ fn a_part_alone_is_shown_by_the_control_that_runs_along() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn the_library_for_redis_holds_in_every_race() {
     let server = Redis::start();
     let url = server.url();
@@ -139,6 +144,7 @@ fn the_library_for_redis_holds_in_every_race() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn a_user_of_redis_with_the_rights_of_the_guide_looks_and_tests() {
     let server = super::volatile_redis();
     let url = server.url();
@@ -171,6 +177,7 @@ fn a_user_of_redis_with_the_rights_of_the_guide_looks_and_tests() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_role_without_rights_learns_what_it_lacks() {
     let server = with_kit();
     sql(&server, "CREATE ROLE app LOGIN");
@@ -195,6 +202,7 @@ fn a_role_without_rights_learns_what_it_lacks() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn without_the_kit_there_is_nothing_to_test() {
     let server = Postgres::start();
     let (code, detail, exit) = refused(&["test", "--postgres", &server.url()]);
@@ -208,6 +216,7 @@ fn without_the_kit_there_is_nothing_to_test() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_kit_is_installed_shown_and_removed() {
     let server = Postgres::start();
     let url = server.url();
@@ -257,6 +266,7 @@ fn is_given_up_only_on_request(url: &str) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_removal_claims_nothing_that_did_not_happen() {
     for (statement, kept) in [
         ("DROP TABLE leasehold.kit, leasehold.fence", false),
@@ -287,6 +297,7 @@ fn a_removal_claims_nothing_that_did_not_happen() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_disabled_trigger_is_a_hole_and_the_advice_takes_nothing_away() {
     let server = with_kit();
     let url = server.url();

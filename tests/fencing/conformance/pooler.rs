@@ -26,6 +26,7 @@ fn inherited(pooler: &PgBouncer) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL, PgBouncer"]
 fn no_command_leaves_anything_on_a_pooled_connection() {
     let server = Postgres::start();
     sql(&server, "ALTER ROLE postgres SET default_transaction_isolation = serializable");
@@ -45,6 +46,7 @@ fn no_command_leaves_anything_on_a_pooled_connection() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL, PgBouncer"]
 fn a_token_is_sealed_and_the_floor_is_read_through_a_pooler() {
     let (server, service) = (with_kit(), Server::builder(BINARY).start());
     let pooler = PgBouncer::start(&server, &["pool_mode = transaction", "default_pool_size = 1"]);
@@ -67,6 +69,7 @@ fn a_token_is_sealed_and_the_floor_is_read_through_a_pooler() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL, PgBouncer"]
 fn a_setting_that_another_client_left_does_not_forget_the_tokens() {
     let server = with_kit();
     let pooler = PgBouncer::start(&server, &["pool_mode = transaction", "default_pool_size = 1"]);
@@ -76,6 +79,7 @@ fn a_setting_that_another_client_left_does_not_forget_the_tokens() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL, PgBouncer"]
 fn the_races_run_in_session_mode_and_refuse_a_pool_that_rotates() {
     let server = with_kit();
     let pooler = PgBouncer::start(&server, &["pool_mode = session"]);

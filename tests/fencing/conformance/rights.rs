@@ -23,6 +23,7 @@ pub(super) fn is_closed_by_the_advice(server: &Postgres, code: &str) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn rights_that_go_round_the_calls_are_holes_and_the_advice_is_sql() {
     let server = with_kit();
     sql(&server, "CREATE ROLE \"the app\" LOGIN");
@@ -53,6 +54,7 @@ fn rights_that_go_round_the_calls_are_holes_and_the_advice_is_sql() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn what_others_have_in_the_schema_or_hung_on_its_tables_is_a_hole() {
     let server = with_kit();
     let url = server.url();
@@ -86,6 +88,7 @@ fn what_others_have_in_the_schema_or_hung_on_its_tables_is_a_hole() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn no_command_runs_what_others_put_into_the_path() {
     let server = Postgres::start();
     let url = server.url();
@@ -109,6 +112,7 @@ fn no_command_runs_what_others_put_into_the_path() {
 
 /// The schema's creator may have faked the kit.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn no_command_runs_a_call_of_another_roles_kit() {
     let server = Postgres::start();
     let url = server.url();
@@ -131,6 +135,7 @@ fn no_command_runs_a_call_of_another_roles_kit() {
 
 /// Reading a table runs the condition of an index on it.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn no_command_reads_another_roles_table() {
     let server = Postgres::start();
     let url = server.url();
@@ -148,6 +153,7 @@ fn no_command_reads_another_roles_table() {
 
 /// Foreign code survives a change of the table's owner.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn no_command_reads_a_table_with_what_others_left_on_it() {
     let server = Postgres::start();
     sql(&server, &taken_over(BAIT));
@@ -175,6 +181,7 @@ fn no_command_reads_a_table_with_what_others_left_on_it() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_advice_for_a_table_is_caught_by_no_overload() {
     let server = with_kit();
     let url = server.url();
@@ -193,6 +200,7 @@ fn the_advice_for_a_table_is_caught_by_no_overload() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_tokens_that_a_removed_kit_left_are_looked_after() {
     let server = with_kit();
     let url = server.url();
@@ -206,6 +214,7 @@ fn the_tokens_that_a_removed_kit_left_are_looked_after() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn who_owns_the_kit_and_who_reaches_it_as_a_member_is_reported() {
     let server = Postgres::start();
     let url = server.url();
@@ -242,6 +251,7 @@ fn who_owns_the_kit_and_who_reaches_it_as_a_member_is_reported() {
 
 /// The lock's holder ends after 25 s: later than the role's time-out, earlier than the command's.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_installer_waits_no_longer_than_its_role() {
     let server = Postgres::start();
     let (admin, connection) =
@@ -259,6 +269,7 @@ async fn an_installer_waits_no_longer_than_its_role() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_role_that_there_is_not_leaves_nothing_installed() {
     let server = Postgres::start();
     let url = server.url();
@@ -271,6 +282,7 @@ fn a_role_that_there_is_not_leaves_nothing_installed() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn who_may_not_remove_the_kit_learns_who_may() {
     let server = with_kit();
     sql(&server, "CREATE ROLE app LOGIN");

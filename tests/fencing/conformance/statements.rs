@@ -22,6 +22,9 @@ const SINKING_SEAL: &str = "UPDATE invoice SET last_token = :token WHERE name = 
 const TOO_STRICT: &str = "UPDATE invoice SET total = :value, last_token = :token \
      WHERE name = :resource AND last_token < :token";
 
+/// For the tests that are about what surrounds the races.
+const ONE_RACE: [&str; 4] = ["--rounds", "20", "--race", "paused-holder"];
+
 /// Statements of a user: the seal, the write, and whether each commits by itself.
 struct Case<'a> {
     seal: &'a [&'a str],
@@ -57,6 +60,7 @@ const INVOICE: &str = "CREATE TABLE invoice \
      (name text PRIMARY KEY, total integer NOT NULL, last_token bigint NOT NULL DEFAULT 0)";
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn sound_statements_of_a_user_are_found_sound() {
     let server = with_kit();
     sql(&server, INVOICE);
@@ -70,6 +74,7 @@ fn sound_statements_of_a_user_are_found_sound() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_hole_is_found_and_named() {
     let server = with_kit();
     sql(&server, INVOICE);
@@ -110,6 +115,7 @@ fn a_hole_is_found_and_named() {
 
 /// These triggers read the token without a lock. Only a pause before the commit exposes that.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_trigger_that_looks_without_a_lock_is_found() {
     let look = "CREATE FUNCTION look() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
          IF EXISTS (SELECT FROM seen WHERE seen.name = NEW.name AND token > NEW.last_token) THEN \
@@ -139,6 +145,7 @@ fn a_trigger_that_looks_without_a_lock_is_found() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn statements_that_are_wrong_are_named_and_leave_nothing() {
     let server = with_kit();
     sql(&server, INVOICE);
@@ -157,6 +164,7 @@ fn statements_that_are_wrong_are_named_and_leave_nothing() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn statements_for_a_table_in_trigger_mode_share_their_transaction() {
     let server = with_kit();
     let url = server.url();
@@ -184,6 +192,7 @@ fn statements_for_a_table_in_trigger_mode_share_their_transaction() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn what_is_wrong_with_a_test_is_named() {
     let server = with_kit();
     let url = server.url();
@@ -208,6 +217,7 @@ fn what_is_wrong_with_a_test_is_named() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_resource_in_use_is_spared() {
     let server = with_kit();
     let url = server.url();
@@ -224,19 +234,21 @@ fn a_resource_in_use_is_spared() {
     }
     assert_eq!(sql(&server, "SELECT total, last_token FROM invoice"), ["9"]);
     assert_eq!(sql(&server, "SELECT leasehold.highest_token('invoice/2')"), ["34"]);
-    let mut args = vec!["test", "--postgres", &url, "--resource", "invoice/1", "--rounds", "300"];
-    args.push("--overwrite");
+    let mut args = vec!["test", "--postgres", &url, "--resource", "invoice/1", "--overwrite"];
+    args.extend(ONE_RACE);
     args.extend(statements);
     let (report, code) = run_json(&args);
     assert_eq!(code, Some(0), "{report}");
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn fences_and_resources_in_redis_are_named_and_spared() {
     let server = super::volatile_redis();
     let url = server.url();
     run_json(&["install", "--redis", &url]);
-    let mut args = vec!["test", "--redis", &url, "--rounds", "200"];
+    let mut args = vec!["test", "--redis", &url];
+    args.extend(ONE_RACE);
     args.extend(["--read", "GET n:{:resource}"]);
     args.extend(["--seal", "FCALL leasehold_seal 1 fence:{:resource} :token"]);
     args.extend(["--write", "FCALL leasehold_set 2 fence:{:resource} n:{:resource} :token :value"]);
@@ -257,12 +269,13 @@ fn fences_and_resources_in_redis_are_named_and_spared() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn what_a_test_leaves_is_reported() {
     let server = with_kit();
     let url = server.url();
     sql(&server, INVOICE);
-    let rounds = by_tier("120", "200");
-    let args = ["test", "--postgres", &url, "--rounds", rounds, "--setup", SETUP, "--read", READ];
+    let args = ["test", "--postgres", &url, "--setup", SETUP, "--read", READ];
+    let args = [&args[..], &ONE_RACE].concat();
     let own = ["--seal", OWN_SEAL, "--write", OWN_WRITE];
     let (report, _) = run_json(&[&args[..], &own].concat());
     assert!(report["left"].to_string().contains("leasehold-fence-test/4"), "{report}");
@@ -278,6 +291,7 @@ fn what_a_test_leaves_is_reported() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn a_redis_with_a_hole_is_found_out() {
     let server = Redis::builder()
         .setting("appendfsync", "everysec")

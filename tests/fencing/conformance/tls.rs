@@ -36,6 +36,7 @@ fn distrusted(args: &[&str]) {
 const RACE: [&str; 4] = ["--rounds", "4", "--race", "paused-holder"];
 
 #[test]
+#[ignore = "needs PostgreSQL, openssl"]
 fn a_database_is_the_one_that_its_authority_vouches_for() {
     let server = Postgres::start_with_tls("IP:127.0.0.1");
     let (authority, (_home, stranger)) = (text(&server.authority()), stranger());
@@ -57,6 +58,7 @@ fn a_database_is_the_one_that_its_authority_vouches_for() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL, Redis, openssl"]
 fn a_certificate_for_another_name_is_no_proof() {
     let server = Postgres::start_with_tls("DNS:db.example");
     let authority = text(&server.authority());
@@ -69,6 +71,7 @@ fn a_certificate_for_another_name_is_no_proof() {
 }
 
 #[test]
+#[ignore = "needs Redis, openssl"]
 fn a_redis_is_the_one_that_its_authority_vouches_for() {
     let server = Redis::builder().tls("IP:127.0.0.1").start();
     let (authority, (_home, stranger)) = (text(&server.authority()), stranger());
@@ -86,6 +89,7 @@ fn a_redis_is_the_one_that_its_authority_vouches_for() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL, Redis"]
 fn a_store_that_does_not_speak_tls_is_not_spoken_to_without() {
     let server = Postgres::start();
     let url = format!("{}?sslmode=require", server.url());
@@ -106,6 +110,7 @@ fn shell(dir: &Path, script: &str) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL, openssl"]
 fn prefer_accepts_any_certificate() {
     let mut server = Postgres::start_with_tls("DNS:db.example");
     let data = server.authority().with_file_name("");
@@ -122,6 +127,7 @@ fn prefer_accepts_any_certificate() {
 }
 
 #[test]
+#[ignore = "needs Redis, openssl"]
 fn a_ca_file_in_another_form_is_read_or_named() {
     let server = Redis::builder().tls("IP:127.0.0.1").start();
     let ((home, _), url) = (stranger(), server.tls_url());

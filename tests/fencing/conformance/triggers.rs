@@ -5,6 +5,7 @@ use leasehold_harness::postgres::Postgres;
 use super::{codes, run_json, sql, with_kit};
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_child_that_a_table_was_given_later_is_a_hole_and_is_not_written_through_it() {
     let server = with_kit();
     let url = server.url();
@@ -42,6 +43,7 @@ fn a_child_that_a_table_was_given_later_is_a_hole_and_is_not_written_through_it(
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_trigger_that_was_dropped_is_a_hole_and_protecting_anew_closes_it() {
     let server = with_kit();
     let url = server.url();
@@ -86,6 +88,7 @@ pub(super) fn is_mended_by_installing(server: &Postgres, code: &str) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_fence_without_its_keeper_or_with_another_gets_it() {
     let server = with_kit();
     let other = "DROP TRIGGER keep ON leasehold.fence;
@@ -108,6 +111,7 @@ const BILL: &str = "CREATE TABLE bill (id int, r text, s text) PARTITION BY RANG
 pub(super) const PROTECTED_VIEW: &str = "SELECT concat_ws(' ', target, resource_column, strict, enabled, remade) FROM leasehold.protected";
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_trigger_that_was_made_anew_with_a_condition_or_for_another_function_is_a_hole() {
     let server = with_kit();
     let url = server.url();
@@ -161,6 +165,7 @@ fn a_trigger_that_was_made_anew_with_a_condition_or_for_another_function_is_a_ho
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn installing_leaves_alone_what_it_cannot_know_or_may_not_touch() {
     let server = with_kit();
     let url = server.url();
@@ -187,6 +192,7 @@ fn installing_leaves_alone_what_it_cannot_know_or_may_not_touch() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn triggers_are_known_again_from_a_dump_and_under_any_path() {
     let server = with_kit();
     sql(

@@ -20,6 +20,7 @@ fn warning(store: &str, url: &str, code: &str) -> Option<String> {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn kit_2_still_works_and_its_roles_without_an_idle_limit_are_named() {
     let server = Postgres::start();
     let url = server.url();
@@ -57,6 +58,7 @@ fn kit_2_still_works_and_its_roles_without_an_idle_limit_are_named() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_holder_that_stands_still_in_its_transaction_is_named() {
     let server = with_kit();
     let (reader, holder) = (session(&server).await, session(&server).await);
@@ -71,6 +73,7 @@ async fn a_holder_that_stands_still_in_its_transaction_is_named() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_commit_that_skips_the_synchronous_standby_is_found() {
     let server = Postgres::start_with(&[
         ("synchronous_standby_names", "other"),
@@ -81,6 +84,7 @@ fn a_commit_that_skips_the_synchronous_standby_is_found() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn a_redis_that_does_not_sync_during_a_rewrite_is_found() {
     let server = Redis::builder().setting("no-appendfsync-on-rewrite", "yes").start();
     let detail = warning("--redis", &server.url(), "not_durable").expect("a warning");
@@ -88,6 +92,7 @@ fn a_redis_that_does_not_sync_during_a_rewrite_is_found() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn a_redis_replica_is_found_even_where_config_is_hidden() {
     let (server, primary) = (Redis::start(), TcpListener::bind("127.0.0.1:0").expect("a port"));
     let port = primary.local_addr().expect("it is bound").port();
@@ -101,6 +106,7 @@ fn a_redis_replica_is_found_even_where_config_is_hidden() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL, openssl"]
 fn a_flag_takes_effect_or_is_named() {
     let output = |args: &[&str]| fence(args).output().expect("the binary is there");
     let script = text(&output(&["install", "--print", "--grant-to", "the app"]).stdout);

@@ -26,6 +26,7 @@ fn write(kind: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_column_that_is_too_narrow_or_compares_text_is_found() {
     let server = with_kit();
     let url = server.url();
@@ -64,6 +65,7 @@ fn a_column_that_is_too_narrow_or_compares_text_is_found() {
 
 /// The fence keeps its tokens, so each test needs a new resource.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn each_test_through_the_kit_takes_all_widths_and_leaves_those_of_others_alone() {
     let server = with_kit();
     let url = server.url();
@@ -97,6 +99,7 @@ fn each_test_through_the_kit_takes_all_widths_and_leaves_those_of_others_alone()
 
 /// Lua prints numbers with fourteen digits, and compares unconverted arguments as text.
 #[test]
+#[ignore = "needs Redis"]
 fn a_script_that_compares_text_or_prints_numbers_is_found() {
     let server = super::volatile_redis();
     let url = server.url();

@@ -5,6 +5,7 @@ use leasehold_harness::postgres::Postgres;
 use super::fixture::{INSTALL, number, refused_as, run, session, with_invoices};
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_crash_between_seal_and_write_loses_neither_the_seal_nor_the_order() {
     let (mut server, admin) = with_invoices().await;
     run(&admin, "SELECT leasehold.seal('invoice/1', 34)").await;
@@ -20,6 +21,7 @@ async fn a_crash_between_seal_and_write_loses_neither_the_seal_nor_the_order() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_acknowledged_seal_is_durable_in_a_session_that_does_not_wait_for_the_disk() {
     // Long enough that nothing is written unless a commit asks for it.
     let mut server = Postgres::start_with(&[("fsync", "off"), ("wal_writer_delay", "10000")]);

@@ -112,6 +112,7 @@ async fn undone_by(client: &Client, script: &str) -> Option<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn whatever_the_kit_has_not_made_is_refused_and_the_hint_undoes_it() {
     let (_server, admin) = installed().await;
     run(&admin, "SELECT leasehold.seal('a', 34)").await;
@@ -131,6 +132,7 @@ async fn whatever_the_kit_has_not_made_is_refused_and_the_hint_undoes_it() {
 
 /// Routine maintenance is allowed.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn what_looks_after_the_tables_is_not_strange() {
     let (_server, admin) = installed().await;
     run(
@@ -170,6 +172,7 @@ async fn what_looks_after_the_tables_is_not_strange() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_primary_key_that_is_being_built_anew_is_not_strange() {
     let (server, admin) = installed().await;
     let (old, builder) = (session(&server).await, session(&server).await);
@@ -232,6 +235,7 @@ pub(crate) fn taken_over(fence: &str) -> String {
 pub(crate) const BAIT: &str = LEFT[0];
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn what_was_left_on_a_table_that_was_taken_over_never_runs() {
     let server = Postgres::start();
     for fence in LEFT {
@@ -265,6 +269,7 @@ async fn what_was_left_on_a_table_that_was_taken_over_never_runs() {
 
 /// The kit's internal calls have exact argument types.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_overload_catches_no_call_of_the_kit_itself() {
     let (_server, admin) = installed().await;
     for (name, arguments) in [
@@ -297,6 +302,7 @@ async fn an_overload_catches_no_call_of_the_kit_itself() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_trigger_that_keeps_the_tokens_is_made_anew_by_installing() {
     let (_server, admin) = installed().await;
     run(
@@ -335,6 +341,7 @@ async fn the_trigger_that_keeps_the_tokens_is_made_anew_by_installing() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn nothing_of_an_older_kit_is_strange() {
     let server = Postgres::start();
     let admin = session(&server).await;

@@ -15,6 +15,7 @@ async fn limits(client: &Client) -> [i64; 2] {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn every_call_that_locks_the_row_limits_its_own_transaction() {
     let (server, admin) = with_invoices().await;
     run(
@@ -59,6 +60,7 @@ async fn every_call_that_locks_the_row_limits_its_own_transaction() {
 
 /// The server is not idle while it sends, so the role's idle limit alone would never end this one.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_holder_that_stops_reading_a_result_is_rolled_back() {
     let (server, next) = with_invoices().await;
     let (holder, mut connection) =

@@ -10,6 +10,7 @@ async fn reinstall(admin: &tokio_postgres::Client, kit: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn calls_without_their_tables_get_no_empty_fence() {
     let (_server, admin) = installed().await;
     for kit in [KIT_2, INSTALL] {
@@ -59,6 +60,7 @@ async fn calls_without_their_tables_get_no_empty_fence() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_column_that_is_made_anew_lets_no_used_token_pass_again() {
     let (_server, admin) = installed().await;
     run(&admin, "SELECT leasehold.guard('a', 5, true)").await;
@@ -74,6 +76,7 @@ async fn a_column_that_is_made_anew_lets_no_used_token_pass_again() {
 
 /// As after restoring only that table.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_fence_alone_goes_on_with_its_tokens() {
     let (_server, admin) = installed().await;
     run(&admin, "SELECT leasehold.seal('a', 50)").await;
@@ -89,6 +92,7 @@ async fn a_fence_alone_goes_on_with_its_tokens() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn what_is_gone_without_loss_is_made_anew() {
     let (_server, admin) = installed().await;
     run(&admin, "SELECT leasehold.seal('a', 50)").await;
@@ -110,6 +114,7 @@ async fn what_is_gone_without_loss_is_made_anew() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn removal_takes_what_there_is_and_says_what_is_left() {
     const KEPT: &str = "the leasehold kit is removed; the highest tokens of 1 resources are kept in leasehold.fence";
     const FORGOTTEN: &str =
@@ -153,6 +158,7 @@ async fn removal_takes_what_there_is_and_says_what_is_left() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn removal_without_the_view_still_finds_the_tables_in_trigger_mode() {
     let (_server, admin) = with_invoices().await;
     run(&admin, "SELECT leasehold.protect('invoice'); DROP VIEW leasehold.protected").await;

@@ -7,6 +7,7 @@ use super::fixture::{
 const SNAPSHOTS: [&str; 2] = ["REPEATABLE READ", "SERIALIZABLE"];
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_stale_token_is_refused_at_every_level() {
     let (server, admin) = with_invoices().await;
     run(&admin, "SELECT leasehold.seal('invoice/1', 34)").await;
@@ -24,6 +25,7 @@ async fn a_stale_token_is_refused_at_every_level() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_snapshot_taken_while_an_older_write_was_under_way_is_refused() {
     let (server, admin) = with_invoices().await;
     let mut token = 100;
@@ -65,6 +67,7 @@ async fn a_snapshot_taken_while_an_older_write_was_under_way_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_concurrent_first_use_must_retry() {
     let (server, admin) = with_invoices().await;
     for level in SNAPSHOTS {
@@ -84,6 +87,7 @@ async fn a_concurrent_first_use_must_retry() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_older_writer_with_an_old_snapshot_cannot_slip_behind_a_seal() {
     let (server, admin) = with_invoices().await;
     for level in SNAPSHOTS {
@@ -99,6 +103,7 @@ async fn an_older_writer_with_an_old_snapshot_cannot_slip_behind_a_seal() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn serializable_holders_of_different_resources_are_in_no_conflict() {
     let (server, admin) = with_invoices().await;
     run(&admin, "SELECT leasehold.seal('r/' || n, 1) FROM generate_series(1, 4) AS n").await;
@@ -119,6 +124,7 @@ async fn serializable_holders_of_different_resources_are_in_no_conflict() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_guard_inside_the_writing_statement_protects_nothing() {
     let (server, admin) = with_invoices().await;
     let (old, new) = (session(&server).await, session(&server).await);

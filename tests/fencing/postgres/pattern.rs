@@ -17,6 +17,7 @@ async fn with_accounts() -> (Postgres, tokio_postgres::Client) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_stale_update_changes_no_row_and_an_equal_one_does() {
     let (_server, admin) = with_accounts().await;
     assert_eq!(admin.execute(SEAL, &[&34_i64]).await.expect("it runs"), 1);
@@ -28,6 +29,7 @@ async fn a_stale_update_changes_no_row_and_an_equal_one_does() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_stale_update_that_waited_for_the_seal_changes_no_row() {
     let (server, admin) = with_accounts().await;
     let (old, new) = (session(&server).await, session(&server).await);

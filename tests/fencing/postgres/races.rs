@@ -23,6 +23,7 @@ async fn total(client: &Client) -> i64 {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn what_the_newer_holder_reads_after_its_seal_stays_true() {
     let (server, admin) = with_invoices().await;
     let (old, new) = (session(&server).await, session(&server).await);
@@ -35,6 +36,7 @@ async fn what_the_newer_holder_reads_after_its_seal_stays_true() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn without_a_seal_the_same_read_is_overtaken() {
     let (server, admin) = with_invoices().await;
     let (old, new) = (session(&server).await, session(&server).await);
@@ -47,6 +49,7 @@ async fn without_a_seal_the_same_read_is_overtaken() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_stale_write_that_waits_on_the_wire_while_the_newer_one_seals_is_refused() {
     let (server, admin) = with_invoices().await;
     let (old, new) = (session(&server).await, session(&server).await);
@@ -61,6 +64,7 @@ async fn a_stale_write_that_waits_on_the_wire_while_the_newer_one_seals_is_refus
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_seal_that_is_rolled_back_refuses_no_write() {
     let (server, admin) = with_invoices().await;
     let (old, new) = (session(&server).await, session(&server).await);
@@ -74,6 +78,7 @@ async fn a_seal_that_is_rolled_back_refuses_no_write() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_seal_waits_for_the_older_write_under_way_and_then_reads_it() {
     let (server, admin) = with_invoices().await;
     let (old, new) = (session(&server).await, session(&server).await);
@@ -99,6 +104,7 @@ async fn a_seal_waits_for_the_older_write_under_way_and_then_reads_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn of_two_seals_at_once_the_higher_one_stays() {
     let (server, admin) = with_invoices().await;
     for round in 0..20 {
@@ -121,6 +127,7 @@ async fn of_two_seals_at_once_the_higher_one_stays() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn two_resources_do_not_wait_for_each_other() {
     let (server, _admin) = with_invoices().await;
     let (one, other) = (session(&server).await, session(&server).await);
@@ -133,6 +140,7 @@ async fn two_resources_do_not_wait_for_each_other() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn updates_of_the_fence_do_not_touch_its_index() {
     let (_server, admin) = with_invoices().await;
     run(&admin, "SELECT leasehold.seal('r/' || n, 1) FROM generate_series(1, 100) AS n").await;

@@ -3,6 +3,7 @@
 use super::fixture::{installed, number, refused_as, refused_then_over, run, session, with_token};
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn what_is_not_a_table_of_the_user_is_refused_clearly() {
     let (_server, admin) = installed().await;
     run(
@@ -42,6 +43,7 @@ async fn what_is_not_a_table_of_the_user_is_refused_clearly() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_write_straight_into_a_partition_is_caught_also_into_one_that_came_later() {
     let (_server, admin) = installed().await;
     run(&admin, "CREATE TABLE whole (n int, name text) PARTITION BY RANGE (n);
@@ -81,6 +83,7 @@ async fn a_write_straight_into_a_partition_is_caught_also_into_one_that_came_lat
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_truncate_is_caught_on_partitions_that_the_last_call_has_seen() {
     let (_server, admin) = installed().await;
     run(
@@ -101,6 +104,7 @@ async fn a_truncate_is_caught_on_partitions_that_the_last_call_has_seen() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_cascade_from_another_table_needs_a_token() {
     let (_server, admin) = installed().await;
     run(&admin, "CREATE TABLE customer (id int PRIMARY KEY);
@@ -120,6 +124,7 @@ async fn a_cascade_from_another_table_needs_a_token() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_view_and_a_parent_are_ways_to_the_same_rows() {
     let (_server, admin) = installed().await;
     run(
@@ -147,6 +152,7 @@ async fn a_view_and_a_parent_are_ways_to_the_same_rows() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn what_replication_applies_was_guarded_where_it_came_from() {
     let (server, admin) = installed().await;
     run(&admin, "CREATE TABLE plain (n int); SELECT leasehold.protect('plain')").await;

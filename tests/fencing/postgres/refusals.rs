@@ -7,6 +7,7 @@ use super::fixture::{installed, number, refused, refused_as, run, with_invoices}
 const HIGHEST: i64 = 9_007_199_254_740_991;
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_stale_write_is_refused_and_both_tokens_are_named() {
     let (_server, admin) = with_invoices().await;
     assert_eq!(number(&admin, "SELECT leasehold.seal('invoice/42', 34)").await, None);
@@ -23,6 +24,7 @@ async fn a_stale_write_is_refused_and_both_tokens_are_named() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_write_can_carry_its_guard() {
     let (_server, admin) = with_invoices().await;
     let write = |token: i64| {
@@ -41,6 +43,7 @@ async fn a_write_can_carry_its_guard() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_equal_token_passes_and_a_newer_one_raises_the_highest() {
     let (_server, admin) = installed().await;
     assert_eq!(number(&admin, "SELECT leasehold.guard('a', 34)").await, None);
@@ -52,6 +55,7 @@ async fn an_equal_token_passes_and_a_newer_one_raises_the_highest() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn in_strict_mode_a_token_passes_once_and_a_seal_is_no_use() {
     let (_server, admin) = installed().await;
     run(&admin, "SELECT leasehold.seal('a', 5)").await;
@@ -71,6 +75,7 @@ async fn in_strict_mode_a_token_passes_once_and_a_seal_is_no_use() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_use_that_was_rolled_back_is_no_use() {
     let (_server, admin) = installed().await;
     run(&admin, "BEGIN; SELECT leasehold.guard('a', 5, true); ROLLBACK").await;
@@ -80,6 +85,7 @@ async fn a_use_that_was_rolled_back_is_no_use() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_token_of_a_shared_grant_neither_seals_nor_passes() {
     let (_server, admin) = installed().await;
     for call in [
@@ -108,6 +114,7 @@ async fn the_token_of_a_shared_grant_neither_seals_nor_passes() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_call_without_a_resource_or_a_token_is_refused_and_not_answered_with_null() {
     let (_server, admin) = installed().await;
     for arguments in ["NULL, 5", "'a', NULL", "NULL, NULL"] {
@@ -121,6 +128,7 @@ async fn a_call_without_a_resource_or_a_token_is_refused_and_not_answered_with_n
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_token_lies_between_one_and_the_largest_exact_number() {
     let (_server, admin) = installed().await;
     for token in [i64::MIN, -1, 0, HIGHEST + 1, i64::MAX] {
@@ -143,6 +151,7 @@ async fn a_token_lies_between_one_and_the_largest_exact_number() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn every_name_that_a_lock_can_have_is_a_name_here_and_no_two_are_mixed_up() {
     let (_server, admin) = installed().await;
     let long = "é".repeat(256);
@@ -187,6 +196,7 @@ async fn every_name_that_a_lock_can_have_is_a_name_here_and_no_two_are_mixed_up(
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn what_is_no_name_is_refused_and_leaves_no_trace() {
     let (_server, admin) = installed().await;
     let long = "é".repeat(256) + "x";
@@ -211,6 +221,7 @@ async fn what_is_no_name_is_refused_and_leaves_no_trace() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_name_from_a_column_with_another_collation_is_the_same_name() {
     let (_server, admin) = installed().await;
     run(&admin, "CREATE TABLE named (name text COLLATE \"POSIX\"); INSERT INTO named VALUES ('a')")
@@ -221,6 +232,7 @@ async fn a_name_from_a_column_with_another_collation_is_the_same_name() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_fence_forgets_nothing_by_accident() {
     let (_server, admin) = installed().await;
     run(&admin, "SELECT leasehold.seal('a', 5)").await;
@@ -238,6 +250,7 @@ async fn the_fence_forgets_nothing_by_accident() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_hint_for_a_stale_token_names_a_new_service() {
     let (_server, admin) = installed().await;
     run(&admin, "SELECT leasehold.seal('a', 5000)").await;

@@ -4,6 +4,7 @@ use super::fixture::{INSTALL, installed, number, refused_as, run, session, sessi
 use leasehold_harness::postgres::Postgres;
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn usage_on_the_schema_is_enough_and_gives_no_way_to_the_table() {
     let (server, admin) = installed().await;
     run(&admin, "CREATE ROLE app LOGIN").await;
@@ -27,6 +28,7 @@ async fn usage_on_the_schema_is_enough_and_gives_no_way_to_the_table() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn nothing_that_a_caller_puts_into_its_path_is_called_by_the_kit() {
     let (server, admin) = installed().await;
     run(
@@ -50,6 +52,7 @@ async fn nothing_that_a_caller_puts_into_its_path_is_called_by_the_kit() {
 
 /// `passes` is inlined, so its names resolve on the caller's search path.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_guard_in_the_write_needs_usage_alone_and_falls_into_no_trap() {
     let (server, admin) = installed().await;
     run(
@@ -91,6 +94,7 @@ async fn a_guard_in_the_write_needs_usage_alone_and_falls_into_no_trap() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_role_that_may_create_a_schema_may_install_and_needs_no_superuser() {
     let server = Postgres::start();
     let admin = session(&server).await;
@@ -104,6 +108,7 @@ async fn a_role_that_may_create_a_schema_may_install_and_needs_no_superuser() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn in_trigger_mode_a_writer_needs_no_right_on_the_kit_and_cannot_leave_it() {
     let (server, admin) = installed().await;
     run(
@@ -122,6 +127,7 @@ async fn in_trigger_mode_a_writer_needs_no_right_on_the_kit_and_cannot_leave_it(
 
 /// Another role attaches a trigger function of the kit to a table with its own cast.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn casts_of_a_role_never_run_as_the_owner_of_the_kit() {
     let (server, admin) = installed().await;
     run(&admin, "CREATE ROLE app LOGIN; GRANT USAGE ON SCHEMA leasehold TO app").await;
@@ -170,6 +176,7 @@ pub(crate) const TRAPS: &str = "
     CREATE DOMAIN public.text AS pg_catalog.text CHECK (public.set_config('a', 'b', true) IS NULL)";
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn neither_installer_nor_remover_runs_what_others_put_into_the_path() {
     let server = Postgres::start();
     let admin = session(&server).await;
@@ -202,6 +209,7 @@ async fn neither_installer_nor_remover_runs_what_others_put_into_the_path() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_superuser_removes_the_kit_of_another_role_and_runs_nothing_of_it() {
     let server = Postgres::start();
     let admin = session(&server).await;
@@ -245,6 +253,7 @@ pub(crate) const BAITED: &str = "CREATE SCHEMA leasehold; CREATE SCHEMA lair;
     CREATE INDEX ON leasehold.kit (version) WHERE lair.bait(1)";
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_index_of_another_role_is_not_looked_at() {
     let server = Postgres::start();
     let admin = session(&server).await;
@@ -263,6 +272,7 @@ async fn the_index_of_another_role_is_not_looked_at() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_right_that_was_handed_on_for_a_column_is_taken_back() {
     let (server, admin) = installed().await;
     run(
@@ -284,6 +294,7 @@ async fn a_right_that_was_handed_on_for_a_column_is_taken_back() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_path_and_the_patience_of_a_migration_are_as_they_were() {
     let server = Postgres::start();
     let admin = session(&server).await;
@@ -317,6 +328,7 @@ const DEFAULTS: &str = "CREATE ROLE app LOGIN; CREATE ROLE \"the other\" LOGIN;
     ALTER DEFAULT PRIVILEGES GRANT ALL ON FUNCTIONS TO app";
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn default_privileges_hand_nothing_of_the_kit_over() {
     let server = Postgres::start();
     let admin = session(&server).await;
@@ -337,6 +349,7 @@ async fn default_privileges_hand_nothing_of_the_kit_over() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn installing_takes_back_rights_that_bypass_the_functions() {
     let (_server, admin) = installed().await;
     let grants = "CREATE ROLE app; CREATE ROLE \"the other\";
@@ -351,6 +364,7 @@ async fn installing_takes_back_rights_that_bypass_the_functions() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn what_was_revoked_stays_revoked_and_what_was_granted_stays_granted() {
     let (_server, admin) = installed().await;
     run(

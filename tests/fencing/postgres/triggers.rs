@@ -16,6 +16,7 @@ async fn protected(arguments: &str) -> (Postgres, Client) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn every_kind_of_write_needs_a_token_and_a_read_does_not() {
     let (_server, admin) = protected("").await;
     for write in [
@@ -50,6 +51,7 @@ async fn every_kind_of_write_needs_a_token_and_a_read_does_not() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_refusal_shows_the_two_lines_that_are_missing() {
     let (_server, admin) = protected("").await;
     let error = admin.batch_execute("DELETE FROM invoice").await.expect_err("it is refused");
@@ -61,6 +63,7 @@ async fn the_refusal_shows_the_two_lines_that_are_missing() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_merge_and_a_copy_are_writes() {
     let (_server, admin) = protected("").await;
     let copy = r"COPY invoice FROM PROGRAM 'printf 7\\ta\\t0'";
@@ -77,6 +80,7 @@ async fn a_merge_and_a_copy_are_writes() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_stale_token_is_refused_with_both_tokens() {
     let (_server, admin) = protected("").await;
     run(&admin, "SELECT leasehold.seal('invoice/1', 34)").await;
@@ -97,6 +101,7 @@ async fn a_stale_token_is_refused_with_both_tokens() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_setting_that_is_no_token_is_refused() {
     let (_server, admin) = protected("").await;
     for token in [
@@ -129,6 +134,7 @@ async fn a_setting_that_is_no_token_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_strict_table_takes_a_token_for_one_transaction() {
     let (_server, admin) = protected(", strict => true").await;
     let two = "UPDATE invoice SET total = 1; UPDATE invoice SET total = 2";
@@ -143,6 +149,7 @@ async fn a_strict_table_takes_a_token_for_one_transaction() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn what_a_savepoint_takes_back_is_checked_again() {
     let (server, admin) = protected("").await;
     let other = session(&server).await;
@@ -157,6 +164,7 @@ async fn what_a_savepoint_takes_back_is_checked_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_pass_is_for_one_transaction_one_token_and_one_resource() {
     let (_server, admin) = protected("").await;
     run(
@@ -174,6 +182,7 @@ async fn a_pass_is_for_one_transaction_one_token_and_one_resource() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_statement_that_began_before_an_older_write_ended_must_retry() {
     let (server, admin) = protected("").await;
     let (old, new) = (session(&server).await, session(&server).await);
@@ -200,6 +209,7 @@ async fn a_statement_that_began_before_an_older_write_ended_must_retry() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn two_sessions_of_one_holder_take_turns_and_both_pass() {
     let (server, admin) = protected("").await;
     let (one, other) = (session(&server).await, session(&server).await);
@@ -215,6 +225,7 @@ async fn two_sessions_of_one_holder_take_turns_and_both_pass() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn with_a_column_a_row_of_another_resource_is_out_of_reach() {
     let (_server, admin) = protected(", 'resource'").await;
     for (write, rightful) in [
@@ -250,6 +261,7 @@ async fn with_a_column_a_row_of_another_resource_is_out_of_reach() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_column_may_be_generated_and_renamed_and_ignore_case() {
     let (_server, admin) = with_invoices().await;
     run(
@@ -270,6 +282,7 @@ async fn the_column_may_be_generated_and_renamed_and_ignore_case() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_view_names_what_is_protected_and_a_second_call_replaces_the_first() {
     let (_server, admin) = protected("").await;
     let sql = "SELECT count(*) FROM leasehold.protected
@@ -288,6 +301,7 @@ async fn the_view_names_what_is_protected_and_a_second_call_replaces_the_first()
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn with_a_column_no_statement_reaches_the_rows_of_others() {
     let (_server, admin) = protected(", 'resource'").await;
     let truncate = with_token("invoice/42", 34, "TRUNCATE invoice");
@@ -301,6 +315,7 @@ async fn with_a_column_no_statement_reaches_the_rows_of_others() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_table_that_becomes_a_partition_later_stays_protected() {
     let (_server, admin) = protected("").await;
     run(
@@ -315,6 +330,7 @@ async fn a_table_that_becomes_a_partition_later_stays_protected() {
 
 /// Token `5` with resource `a b` must differ from token `5 a` with resource `b`.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn what_has_passed_passes_for_the_same_resource_alone() {
     let (_server, admin) = protected("").await;
     run(
@@ -332,6 +348,7 @@ async fn what_has_passed_passes_for_the_same_resource_alone() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn protecting_less_than_before_warns_and_a_column_that_is_no_text_is_reported() {
     let (server, admin) = protected(", 'resource', true").await;
     let calls = [

@@ -11,6 +11,7 @@ use super::fixture::{
 };
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn installing_again_changes_nothing_and_does_not_wait() {
     let (server, admin) = installed().await;
     let busy = session(&server).await;
@@ -24,6 +25,7 @@ async fn installing_again_changes_nothing_and_does_not_wait() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn many_installers_at_once_install_it_once() {
     let server = Postgres::start();
     let mut installers = Vec::new();
@@ -39,6 +41,7 @@ async fn many_installers_at_once_install_it_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_older_kit_is_upgraded_under_its_users_and_no_token_is_lost() {
     const HKIT_2S: i64 = 4;
     let server = Postgres::start();
@@ -75,6 +78,7 @@ async fn an_older_kit_is_upgraded_under_its_users_and_no_token_is_lost() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn kit_2_is_upgraded_under_an_open_transaction_and_keeps_tokens_rights_and_triggers() {
     let server = Postgres::start();
     let (admin, holder) = (session(&server).await, session(&server).await);
@@ -101,6 +105,7 @@ async fn kit_2_is_upgraded_under_an_open_transaction_and_keeps_tokens_rights_and
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_newer_kit_is_left_alone() {
     let (_server, admin) = installed().await;
     run(&admin, "INSERT INTO leasehold.kit (version) VALUES (4)").await;
@@ -119,6 +124,7 @@ async fn a_newer_kit_is_left_alone() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_foreign_table_and_a_foreign_encoding_are_refused() {
     let server = Postgres::start();
     let admin = session(&server).await;
@@ -140,6 +146,7 @@ async fn a_foreign_table_and_a_foreign_encoding_are_refused() {
 
 /// A transaction with a snapshot of its own does not see what was committed while it waited.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_scripts_want_to_see_what_is_committed_meanwhile() {
     let server = Postgres::start();
     let admin = session(&server).await;
@@ -164,6 +171,7 @@ async fn the_scripts_want_to_see_what_is_committed_meanwhile() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn removal_keeps_the_tokens_unless_asked_to_forget_them() {
     let (_server, admin) = installed().await;
     run(&admin, "SELECT leasehold.seal('a', 34)").await;
@@ -184,6 +192,7 @@ async fn removal_keeps_the_tokens_unless_asked_to_forget_them() {
 
 /// The guard stays on the renamed column, and the installer warns.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_column_that_took_the_old_name_does_not_get_the_guard() {
     let (server, admin) = with_invoices().await;
     run(
@@ -219,6 +228,7 @@ async fn a_column_that_took_the_old_name_does_not_get_the_guard() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn removal_stops_at_what_still_stands_on_the_kit() {
     let (_server, admin) = with_invoices().await;
     run(&admin, "SELECT leasehold.protect('invoice', 'resource')").await;
@@ -239,6 +249,7 @@ async fn removal_stops_at_what_still_stands_on_the_kit() {
 
 /// A detached partition keeps one of the kit's triggers.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn removal_finds_what_a_partition_took_with_it() {
     let (_server, admin) = installed().await;
     run(

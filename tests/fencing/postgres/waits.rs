@@ -12,6 +12,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 /// An exclusive lock on a protected table is held, or queued behind a reader.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_locked_table_does_not_block_work_on_other_tables() {
     for queued in [false, true] {
         let (server, admin) = installed().await;
@@ -56,6 +57,7 @@ async fn a_locked_table_does_not_block_work_on_other_tables() {
 
 /// A table in use gets a warning instead of a repair.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn installing_leaves_a_table_that_is_in_use() {
     let (server, admin) = installed().await;
     run(
@@ -87,6 +89,7 @@ async fn installing_leaves_a_table_that_is_in_use() {
 
 /// One second per table would exceed the statement time-out.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn installing_waits_once_for_all_tables_that_are_in_use() {
     const TABLES: usize = 60;
     let (server, admin) = installed().await;
@@ -111,6 +114,7 @@ async fn installing_waits_once_for_all_tables_that_are_in_use() {
 
 /// The sessions set no `lock_timeout`, so the kit's default applies.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn protecting_a_table_that_is_in_use_is_given_up() {
     let (server, admin) = with_invoices().await;
     let busy = session(&server).await;
@@ -144,6 +148,7 @@ async fn protecting_a_table_that_is_in_use_is_given_up() {
 
 /// The sessions set no `lock_timeout`, so the kit's default applies.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn installer_and_remover_give_up_waiting_for_another_one() {
     let (server, admin) = installed().await;
     run(&admin, "BEGIN; SELECT pg_advisory_xact_lock(7810758011010182508)").await;

@@ -7,6 +7,7 @@ use leasehold_harness::nginx::Nginx;
 use leasehold_harness::{eventually, json};
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_client_that_does_not_come_to_its_point_is_let_go() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url()).flag("--head-timeout", "300ms").start();
@@ -20,6 +21,7 @@ fn a_client_that_does_not_come_to_its_point_is_let_go() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn tokens_beyond_those_that_are_being_asked_about_wait_for_their_turn_and_not_for_ever() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = Proxy::builder(&service, &nginx.url())
@@ -143,6 +145,7 @@ fn a_full_queue_does_not_block_requests_that_need_not_wait() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn resources_beyond_the_bound_share_a_floor() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url()).flag("--resources-max", "2").start();
@@ -161,6 +164,7 @@ fn resources_beyond_the_bound_share_a_floor() {
 }
 
 #[test]
+#[ignore = "needs nginx, openssl"]
 fn an_upstream_with_a_certificate_is_asked_who_it_is() {
     let (service, nginx) = (service(), Nginx::start_tls());
     let authority = nginx.authority().display().to_string();

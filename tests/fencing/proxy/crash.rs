@@ -73,6 +73,7 @@ fn what_the_upstream_may_take_for_an_answer_is_waited_out_as_well() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn every_acknowledged_write_is_remembered_through_many_kills() {
     let (service, nginx) = (service(), Nginx::start());
     let mut proxy = trusting(&service, &nginx.url())
@@ -93,6 +94,7 @@ fn every_acknowledged_write_is_remembered_through_many_kills() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn after_an_orderly_stop_nothing_has_to_settle() {
     let (service, nginx) = (service(), Nginx::start());
     let mut proxy = trusting(&service, &nginx.url()).flag("--upstream-settle", "1h").start();
@@ -155,6 +157,7 @@ fn a_stop_waits_for_what_settles_within_its_time() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_start_on_a_file_that_cannot_be_opened_says_why() {
     let (service, nginx) = (service(), Nginx::start());
     let mut proxy = trusting(&service, &nginx.url()).start();
@@ -168,6 +171,7 @@ fn a_start_on_a_file_that_cannot_be_opened_says_why() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_write_that_never_settles_is_asked_for_with_a_warning() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url()).flag("--upstream-settle", "0s").start();
@@ -177,6 +181,7 @@ fn a_write_that_never_settles_is_asked_for_with_a_warning() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_start_that_comes_to_nothing_leaves_the_directory_as_it_was() {
     let (service, nginx) = (service(), Nginx::start());
     let mut proxy = trusting(&service, &nginx.url()).flag("--upstream-settle", "1h").start();
@@ -191,6 +196,7 @@ fn a_start_that_comes_to_nothing_leaves_the_directory_as_it_was() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_successor_on_another_directory_trusts_no_earlier_token() {
     let (service, nginx) = (service(), Nginx::start());
     let mut proxy = trusting(&service, &nginx.url())
@@ -220,6 +226,7 @@ fn a_successor_on_another_directory_trusts_no_earlier_token() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_record_that_does_not_reach_back_is_no_proof_of_order() {
     let service = Server::builder(BINARY).flag("--history-max", 20).start();
     let nginx = Nginx::start();
@@ -242,6 +249,7 @@ fn a_record_that_does_not_reach_back_is_no_proof_of_order() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_stop_after_the_lock_was_lost_speaks_of_no_writes() {
     let (mut service, nginx) = (service(), Nginx::start());
     let mut proxy = trusting(&service, &nginx.url()).flag("--lock-ttl", "1s").start();
@@ -253,6 +261,7 @@ fn a_stop_after_the_lock_was_lost_speaks_of_no_writes() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_start_after_a_kill_says_what_it_found_and_raises_no_alarm() {
     let (service, nginx) = (service(), Nginx::start());
     let mut proxy = trusting(&service, &nginx.url()).flag("--lock-ttl", "1h").start();
@@ -289,6 +298,7 @@ fn a_frozen_proxy_passes_nothing_on_when_it_wakes_up_without_its_lock() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_stop_before_all_has_settled_says_so_and_speaks_of_no_writes_of_its_own() {
     let (service, nginx) = (service(), Nginx::start());
     let mut proxy = trusting(&service, &nginx.url()).flag("--upstream-settle", "1h").start();

@@ -18,6 +18,7 @@ fn body_bytes() -> usize {
 const GROWTH_KIB_MAX: u64 = 32 * 1024;
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_large_body_goes_through_and_is_never_held() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url()).start();
@@ -55,6 +56,7 @@ fn a_large_body_goes_through_and_is_never_held() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_thousand_connections_write_at_once() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url()).start();
@@ -83,6 +85,7 @@ fn a_thousand_connections_write_at_once() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn clients_beyond_the_bound_wait_to_be_accepted() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url()).flag("--connections-max", "2").start();

@@ -7,6 +7,7 @@ use leasehold_harness::{Client, eventually};
 use std::time::{Duration, Instant};
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_second_proxy_is_refused_with_the_name_of_the_first() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url()).start();
@@ -40,6 +41,7 @@ fn one_upstream_has_one_lock_however_its_address_is_written() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_program_reads_of_a_refused_start_what_it_reads_of_every_refusal() {
     let (service, nginx) = (service(), Nginx::start());
     let _proxy = trusting(&service, &nginx.url()).start();
@@ -58,6 +60,7 @@ fn a_program_reads_of_a_refused_start_what_it_reads_of_every_refusal() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_second_proxy_on_the_same_directory_is_refused_as_well() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url()).start();
@@ -73,6 +76,7 @@ fn a_second_proxy_on_the_same_directory_is_refused_as_well() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_copy_of_a_directory_in_use_is_another_proxy() {
     let (service, nginx) = (service(), Nginx::start());
     let mut proxy = trusting(&service, &nginx.url()).flag("--lock-ttl", "30m").start();
@@ -90,6 +94,7 @@ fn a_copy_of_a_directory_in_use_is_another_proxy() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_copy_to_the_last_bit_takes_the_lock_over_and_does_not_share_it() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url())
@@ -145,6 +150,7 @@ fn a_write_that_waited_while_the_lock_was_lost_is_not_begun_in_the_next_tenure()
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_directory_stays_with_its_upstream() {
     let (service, first, other) = (service(), Nginx::start(), Nginx::start());
     let mut proxy = trusting(&service, &first.url()).start();
@@ -177,6 +183,7 @@ fn a_name_that_fits_into_no_lock_is_refused_at_once() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_start_that_its_settings_forbid_leaves_nothing_behind() {
     let (service, nginx) = (service(), Nginx::start());
     let long = "x".repeat(495);
@@ -197,6 +204,7 @@ fn a_start_that_its_settings_forbid_leaves_nothing_behind() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_first_start_that_was_refused_binds_its_directory_to_no_upstream() {
     let (service, taken, free) = (service(), Nginx::start(), Nginx::start());
     let _first = trusting(&service, &taken.url()).start();
@@ -210,6 +218,7 @@ fn a_first_start_that_was_refused_binds_its_directory_to_no_upstream() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_restart_gets_the_lock_at_once_and_may_change_its_ttl() {
     let (service, nginx) = (service(), Nginx::start());
     let mut proxy = trusting(&service, &nginx.url()).flag("--lock-ttl", "30m").start();
@@ -257,6 +266,7 @@ fn without_its_lock_it_begins_no_write_and_cuts_those_under_way_and_reads_go_on(
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_lock_that_was_taken_away_is_got_again() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url())

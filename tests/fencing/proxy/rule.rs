@@ -34,6 +34,7 @@ fn a_stale_token_is_refused_before_a_byte_reaches_the_upstream() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn storage_keeps_what_the_newer_holder_wrote() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url()).start();
@@ -50,6 +51,7 @@ fn storage_keeps_what_the_newer_holder_wrote() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_protected_path_wants_both_headers_and_others_want_none() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url())
@@ -85,6 +87,7 @@ fn a_protected_path_wants_both_headers_and_others_want_none() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_path_that_belongs_to_a_holder_cannot_become_a_collection() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy =
@@ -144,6 +147,7 @@ fn new_items_are_made_in_a_collection_where_that_was_allowed() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn settings_come_from_a_file_and_from_the_environment_as_well() {
     let (service, nginx) = (service(), Nginx::start());
     let dir = tempfile::tempdir().expect("a directory");
@@ -162,6 +166,7 @@ fn settings_come_from_a_file_and_from_the_environment_as_well() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_read_under_a_token_seals() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url()).start();
@@ -177,6 +182,7 @@ fn a_read_under_a_token_seals() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_strict_proxy_lets_each_token_pass_once() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url()).switch("--strict").start();

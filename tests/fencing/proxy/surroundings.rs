@@ -66,6 +66,7 @@ fn a_client_with_http_1_0_can_tell_a_cut_answer_from_a_whole_one() {
 }
 
 #[test]
+#[ignore = "needs nginx, openssl"]
 fn a_setting_or_a_token_without_effect_is_a_warning() {
     let (service, nginx) = (service(), Nginx::start());
     let home = tempfile::tempdir().expect("a directory");
@@ -86,6 +87,7 @@ fn a_setting_or_a_token_without_effect_is_a_warning() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn the_refusal_of_a_stale_token_names_a_new_service() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url()).start();

@@ -18,6 +18,7 @@ pub(super) fn release(service: &Server, resource: &str, token: u64) {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn an_invented_token_is_refused_and_leaves_the_resource_as_it_was() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = Proxy::builder(&service, &nginx.url()).start();
@@ -72,6 +73,7 @@ fn after_a_loss(lose: impl FnOnce(&Path, &Path)) {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn an_older_directory_that_was_restored_trusts_no_earlier_token() {
     after_a_loss(|data, backup| {
         std::fs::remove_dir_all(data).expect("removed");
@@ -80,11 +82,13 @@ fn an_older_directory_that_was_restored_trusts_no_earlier_token() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_file_system_that_was_turned_back_trusts_no_earlier_token() {
     after_a_loss(|data, backup| copy_files(backup, data));
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_directory_that_was_turned_back_within_its_tenure_asks_about_each_token_once() {
     let (service, nginx) = (service(), Nginx::start());
     let mut proxy = Proxy::builder(&service, &nginx.url())
@@ -112,11 +116,13 @@ fn a_directory_that_was_turned_back_within_its_tenure_asks_about_each_token_once
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_directory_that_lost_its_tokens_trusts_no_earlier_token() {
     after_a_loss(|data, _| std::fs::remove_file(data.join("fence.redb")).expect("removed"));
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_service_that_is_away_stops_new_tokens_and_not_those_that_were_seen() {
     let (mut service, nginx) = (service(), Nginx::start());
     let proxy = Proxy::builder(&service, &nginx.url())

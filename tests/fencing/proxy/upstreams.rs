@@ -150,6 +150,7 @@ fn an_upstream_that_closes_every_connection_gets_one_for_each_request() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn the_errors_of_the_upstream_are_its_own() {
     let (service, nginx) = (service(), Nginx::start());
     let proxy = trusting(&service, &nginx.url()).start();

@@ -17,6 +17,7 @@ async fn everything(redis: &mut Connection) -> Vec<(String, Vec<u8>)> {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn what_is_no_token_is_refused_whatever_it_resembles() {
     let (_redis, mut redis) = fenced().await;
     redis.set(34, "x").await.expect("a fence");
@@ -64,6 +65,7 @@ async fn what_is_no_token_is_refused_whatever_it_resembles() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn what_is_no_resource_is_refused() {
     let (_redis, mut redis) = fenced().await;
     let bytes = |bytes: &[u8]| bytes.to_vec();
@@ -95,6 +97,7 @@ async fn what_is_no_resource_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn too_many_or_too_few_of_anything_is_refused_before_anything_changes() {
     let (_redis, mut redis) = fenced().await;
     redis.set(34, "x").await.expect("a fence");
@@ -133,6 +136,7 @@ async fn too_many_or_too_few_of_anything_is_refused_before_anything_changes() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn as_many_arguments_as_are_allowed_do_get_through() {
     let (_redis, mut redis) = fenced().await;
     let fields: Vec<String> = (0..4094).map(|number| number.to_string()).collect();
@@ -144,6 +148,7 @@ async fn as_many_arguments_as_are_allowed_do_get_through() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn no_data_command_reaches_a_fence() {
     let (_redis, mut redis) = fenced().await;
     redis.seal(34).await.expect("a fence");
@@ -165,6 +170,7 @@ async fn no_data_command_reaches_a_fence() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_key_that_holds_no_fence_is_left_alone() {
     let (_redis, mut redis) = fenced().await;
     let setups: [&[&str]; 10] = [
@@ -194,6 +200,7 @@ async fn a_key_that_holds_no_fence_is_left_alone() {
 /// The command on the data fails after the check: the fence has seen the token, the data is as it
 /// was, the client gets the error of the command, and the token is not used up.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_command_that_fails_on_the_data_says_so_and_uses_nothing_up() {
     let (_redis, mut redis) = fenced().await;
     let list = "{invoice/42}:list";
@@ -218,6 +225,7 @@ async fn a_command_that_fails_on_the_data_says_so_and_uses_nothing_up() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn an_unlisted_command_is_refused() {
     let (_redis, mut redis) = fenced().await;
     let commands = [
@@ -251,6 +259,7 @@ async fn an_unlisted_command_is_refused() {
 
 /// A command with a second key could bypass a fence. `COMMAND INFO` is the reference.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn every_listed_command_writes_to_its_first_argument_and_to_nothing_else() {
     let (_redis, mut redis) = fenced_in_memory().await;
     let list = super::LIBRARY.split_once("COMMANDS = {").expect("a list").1;
@@ -272,6 +281,7 @@ async fn every_listed_command_writes_to_its_first_argument_and_to_nothing_else()
 
 /// Lua has no integers: an answer above 2^53 would be rounded on its way.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn counters_answer_exactly() {
     let (_redis, mut redis) = fenced().await;
     let keys = [FENCE, DATA];

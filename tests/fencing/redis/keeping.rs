@@ -10,6 +10,7 @@ use super::{Connection, FENCE, LIBRARY, assert_outranked, fenced, fenced_in_memo
 
 /// Functions are replaced between two calls, never in the middle of one.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn reloading_under_load_keeps_the_tokens_and_fails_no_write() {
     let (server, mut redis) = fenced_in_memory().await;
     let (done, count) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
@@ -36,6 +37,7 @@ async fn reloading_under_load_keeps_the_tokens_and_fails_no_write() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_removal_keeps_the_tokens_for_a_reinstall() {
     let (mut server, mut redis) = fenced().await;
     redis.set(34, "new").await.expect("a holder");
@@ -53,6 +55,7 @@ async fn a_removal_keeps_the_tokens_for_a_reinstall() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn the_library_itself_survives_a_restart() {
     let (mut server, _) = fenced().await;
     server.kill9();
@@ -63,6 +66,7 @@ async fn the_library_itself_survives_a_restart() {
 
 /// The next holder removes a time to live from its fence.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_fence_that_was_to_expire_stays() {
     let (_server, mut redis) = fenced().await;
     redis.seal(33).await.expect("sealed");
@@ -77,6 +81,7 @@ async fn a_fence_that_was_to_expire_stays() {
 
 /// Without the right to PERSIST, every attempt fails before the fence rises.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_right_that_is_missing_shows_before_the_fence_rises() {
     let (server, mut redis) = fenced().await;
     let user = ["ACL", "SETUSER", "app", "on", "nopass", "~*", "+@all", "-persist"];
@@ -93,6 +98,7 @@ async fn a_right_that_is_missing_shows_before_the_fence_rises() {
 /// A function replicates what it wrote, so a replica knows the tokens, answers for them, and
 /// refuses all writes as long as it is one.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn a_replica_has_the_tokens_and_refuses_writes() {
     let (server, mut redis) = fenced_in_memory().await;
     redis.set(34, "new").await.expect("a holder");

@@ -32,6 +32,7 @@ fn denied<T: std::fmt::Debug>(answer: Reply<T>) {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_limited_user_writes_through_the_library_and_cannot_take_it_or_a_fence_away() {
     let (server, mut admin) = fenced().await;
     let mut app = limited(&server, &mut admin, &RIGHTS).await;
@@ -53,6 +54,7 @@ async fn a_limited_user_writes_through_the_library_and_cannot_take_it_or_a_fence
 
 /// A function has its caller's rights, as the guide says.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn rights_cannot_confine_a_user_to_the_library() {
     let (server, mut admin) = fenced().await;
     let only_functions = ["on", ">secret", "resetkeys", "-@all", "+fcall", "~*"];
@@ -67,6 +69,7 @@ async fn rights_cannot_confine_a_user_to_the_library() {
 
 /// A right that is missing shows before anything was written, never between fence and data.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_user_without_the_right_to_a_fence_changes_nothing() {
     let (server, mut admin) = fenced().await;
     admin.seal(33).await.expect("a fence");
@@ -82,6 +85,7 @@ async fn a_user_without_the_right_to_a_fence_changes_nothing() {
 
 /// The token of a holder that may not write the data is seen nevertheless, and not used up.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_user_without_the_right_to_the_data_raises_the_fence_only() {
     let (server, mut admin) = fenced().await;
     let mut rights = RIGHTS;
@@ -97,6 +101,7 @@ async fn a_user_without_the_right_to_the_data_raises_the_fence_only() {
 
 /// A seal that cannot be stored must fail.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn without_memory_nothing_is_sealed_and_things_can_still_be_deleted() {
     let (_server, mut redis) = fenced_in_memory().await;
     redis.set(33, "old").await.expect("a holder");
@@ -112,6 +117,7 @@ async fn without_memory_nothing_is_sealed_and_things_can_still_be_deleted() {
 
 /// Policies that evict only what has a time to live leave fences alone.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_volatile_eviction_policy_does_not_take_a_fence() {
     let (_server, mut redis) = fenced_in_memory().await;
     redis.seal(34).await.expect("a fence");
@@ -130,6 +136,7 @@ async fn a_volatile_eviction_policy_does_not_take_a_fence() {
 
 /// All keys of a call must live in one slot, and the braces see to that.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn in_a_cluster_fence_and_data_share_the_slot_of_their_braces() {
     let server =
         Redis::builder().setting("appendonly", "no").setting("cluster-enabled", "yes").start();
@@ -149,6 +156,7 @@ async fn in_a_cluster_fence_and_data_share_the_slot_of_their_braces() {
 
 /// RESP3; the other tests use RESP2.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn both_protocols_get_the_same_answers() {
     let (server, _) = fenced().await;
     let url = format!("{}?protocol=resp3", server.url());

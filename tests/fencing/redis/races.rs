@@ -28,6 +28,7 @@ const WRITERS: usize = 8;
 
 /// A write has left the old holder, and its last byte arrives after the new holder has sealed.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_stale_write_that_is_already_on_the_wire_is_refused() {
     let (server, mut redis) = fenced().await;
     redis.set(33, "old").await.expect("the old holder writes");
@@ -55,6 +56,7 @@ async fn a_stale_write_that_is_already_on_the_wire_is_refused() {
 
 /// Both requests reach a frozen server. Either the new holder reads the write, or it is refused.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn a_write_and_a_seal_that_arrive_together_agree_on_who_was_first() {
     let (server, mut redis) = fenced_in_memory().await;
     let mut late = Connection::open(&server).await;
@@ -86,6 +88,7 @@ async fn a_write_and_a_seal_that_arrive_together_agree_on_who_was_first() {
 
 /// Each accepted seal returns the previous token, so the replies must form one chain.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn seals_at_once_from_many_connections_form_one_chain() {
     let (server, mut redis) = fenced_in_memory().await;
     let barrier = Arc::new(Barrier::new(SEALERS as usize));
@@ -128,6 +131,7 @@ async fn seals_at_once_from_many_connections_form_one_chain() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn two_seals_of_one_token_at_once_both_pass() {
     let (server, mut redis) = fenced_in_memory().await;
     let mut other = Connection::open(&server).await;
@@ -141,6 +145,7 @@ async fn two_seals_of_one_token_at_once_both_pass() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn a_token_that_may_write_once_does_so_once_from_many_connections() {
     let (server, mut redis) = fenced_in_memory().await;
     let mut connections = Vec::new();
@@ -187,6 +192,7 @@ enum Manner {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn sealed_before_reading_no_update_is_lost() {
     let race = race(Manner::SealReadWrite).await;
     assert!(race.refused > 0, "nobody was ever overtaken: {race:?}");
@@ -195,11 +201,13 @@ async fn sealed_before_reading_no_update_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn sealed_after_reading_updates_are_lost() {
     assert!(race(Manner::ReadSealWrite).await.lost() > 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn without_the_library_updates_are_lost() {
     assert!(race(Manner::Plain).await.lost() > 0);
 }

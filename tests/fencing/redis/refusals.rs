@@ -5,6 +5,7 @@ use leasehold_harness::json;
 use super::{DATA, FENCE, assert_outranked, fenced, refusal, refused};
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_stale_write_is_refused_and_names_both_tokens() {
     let (_redis, mut redis) = fenced().await;
     redis.set(33, "old").await.expect("the first holder writes");
@@ -17,6 +18,7 @@ async fn a_stale_write_is_refused_and_names_both_tokens() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn every_kind_of_write_refuses_a_stale_token_and_changes_nothing() {
     let (_redis, mut redis) = fenced().await;
     let data = "{invoice/42}:lines";
@@ -37,6 +39,7 @@ async fn every_kind_of_write_refuses_a_stale_token_and_changes_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn every_kind_of_write_answers_what_its_command_answers() {
     let (_redis, mut redis) = fenced().await;
     let keys = [FENCE, "{invoice/42}:lines"];
@@ -58,6 +61,7 @@ async fn every_kind_of_write_answers_what_its_command_answers() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn an_equal_token_passes_again_and_again() {
     let (_redis, mut redis) = fenced().await;
     assert_eq!(redis.seal(34).await, Ok(None));
@@ -69,6 +73,7 @@ async fn an_equal_token_passes_again_and_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_seal_alone_shuts_out_the_older_holder() {
     let (_redis, mut redis) = fenced().await;
     assert_eq!(redis.seal(33).await, Ok(None));
@@ -78,6 +83,7 @@ async fn a_seal_alone_shuts_out_the_older_holder() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_new_holder_is_let_in_without_a_seal_and_shuts_out_the_older_one() {
     let (_redis, mut redis) = fenced().await;
     redis.set(34, "new").await.expect("a guard raises the fence as well");
@@ -85,6 +91,7 @@ async fn a_new_holder_is_let_in_without_a_seal_and_shuts_out_the_older_one() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn once_lets_a_token_through_once() {
     let (_redis, mut redis) = fenced().await;
     let keys = [FENCE, DATA];
@@ -107,6 +114,7 @@ async fn once_lets_a_token_through_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn the_token_of_a_shared_grant_neither_seals_nor_writes() {
     let (_redis, mut redis) = fenced().await;
     let seal = redis.call::<()>("leasehold_seal", &[FENCE], &["shared", "34"]).await;
@@ -119,6 +127,7 @@ async fn the_token_of_a_shared_grant_neither_seals_nor_writes() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn fences_of_different_resources_have_nothing_to_do_with_each_other() {
     let (_redis, mut redis) = fenced().await;
     redis.set(34, "x").await.expect("one resource");
@@ -129,6 +138,7 @@ async fn fences_of_different_resources_have_nothing_to_do_with_each_other() {
 
 /// A name is repeated in the refusal as it is, whatever it is made of.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn the_refusal_names_the_resource_exactly() {
     let (_redis, mut redis) = fenced().await;
     let longest = "é".repeat(256);
@@ -150,6 +160,7 @@ async fn the_refusal_names_the_resource_exactly() {
 
 /// A fence that is called like data could be deleted, or set back, through the library itself.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn only_a_key_that_is_called_like_a_fence_is_one_and_no_such_key_is_data() {
     let (_redis, mut redis) = fenced().await;
     redis.set(34, "x").await.expect("a fence");

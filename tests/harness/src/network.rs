@@ -29,9 +29,9 @@ pub struct Network {
 }
 
 impl Network {
-    /// Links the nodes `1..=size`. Returns an error only if the kernel refuses namespaces.
+    /// Links the nodes `1..=size`.
     #[track_caller]
-    pub fn between(size: u64) -> Result<Self, String> {
+    pub fn between(size: u64) -> Self {
         assert!(
             rustix::process::geteuid().is_root(),
             "this test makes network namespaces, for which it needs to run as root"
@@ -42,11 +42,9 @@ impl Network {
         let number = process.wrapping_add(nth << 10);
         let network = Self { name, number, size, cut: Mutex::default() };
         let named = |id| run(&["netns", "add", &network.namespace(id)], "");
-        match network.ids().try_for_each(named).and_then(|()| network.wire()) {
-            Ok(()) => Ok(network),
-            Err(stderr) if is_refusal(&stderr) => Err(stderr),
-            Err(stderr) => panic!("the wires cannot be laid: {stderr}"),
-        }
+        let made = network.ids().try_for_each(named).and_then(|()| network.wire());
+        made.unwrap_or_else(|stderr| panic!("the network cannot be set up: {stderr}"));
+        network
     }
 
     /// The node ids.
@@ -210,11 +208,4 @@ fn run(args: &[&str], lines: &str) -> Result<(), String> {
     let output = child.wait_with_output().expect("the process is ours");
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     if output.status.success() { Ok(()) } else { Err(format!("ip {args:?}: {stderr}\n{lines}")) }
-}
-
-/// Whether the error means that the kernel or sandbox offers no namespaces.
-fn is_refusal(stderr: &str) -> bool {
-    ["Operation not permitted", "Unknown device type", "not supported"]
-        .iter()
-        .any(|reason| stderr.contains(reason))
 }

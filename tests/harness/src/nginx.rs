@@ -53,13 +53,7 @@ impl Nginx {
 
     #[track_caller]
     fn start_as(scheme: &'static str, site: Site<'_>) -> Self {
-        // Another process may take a free port first.
-        for _ in 0..10 {
-            if let Some(nginx) = Self::try_start(free_port(), scheme, site) {
-                return nginx;
-            }
-        }
-        panic!("nginx did not start on any of ten free ports");
+        Self::try_start(free_port(), scheme, site).expect("nginx starts")
     }
 
     fn try_start(port: u16, scheme: &'static str, site: Site<'_>) -> Option<Self> {

@@ -1,14 +1,19 @@
-//! The guests that `plugins/build` makes, and shorthands for the policy API.
+//! The files of policies, and shorthands for the policy API.
 
 use std::path::{Path, PathBuf};
 
 use crate::{Client, Response, Value, json};
 
-/// The file of a built guest.
+/// The file of a built-in policy, or of an example that `plugins/build` has made.
 #[track_caller]
 pub fn guest_path(name: &str) -> PathBuf {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let built_in = root.join(format!("plugins/ready/built/{name}.wasm"));
+    if built_in.is_file() {
+        return built_in;
+    }
     let file = format!("target/policies/{name}.wasm");
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(&file);
+    let path = root.join(&file);
     assert!(
         path.is_file(),
         "{file} is missing: run plugins/build, with --large for JavaScript and Python"

@@ -23,9 +23,6 @@ const START_PATIENCE: Duration = Duration::from_secs(60);
 /// The log line of a ready server.
 const READY: &str = "database system is ready to accept connections";
 
-/// Another process may take a free port first.
-const START_ATTEMPTS: usize = 5;
-
 /// A server, running or dead, together with its data. The superuser is `postgres`, without a password.
 #[derive(Debug)]
 pub struct Postgres {
@@ -73,10 +70,10 @@ impl Postgres {
     #[track_caller]
     fn prepare(settings: &[(&str, &str)]) -> Self {
         let home = TempDir::new().expect("a temporary directory can be made");
-        give_away(home.path());
         copy(&template(), &home.path().join("data"));
+        give_away(home.path());
         let settings = settings.iter().map(|&(name, value)| (name.to_owned(), value.to_owned()));
-        Self { home, settings: settings.collect(), port: 0, child: None }
+        Self { home, settings: settings.collect(), port: free_port(), child: None }
     }
 
     /// The certificate of one that was started with TLS.
@@ -89,7 +86,7 @@ impl Postgres {
         format!("postgres://postgres@127.0.0.1:{}/postgres", self.port)
     }
 
-    /// Its loopback port, kept across restarts if still free.
+    /// Its loopback port, kept across restarts.
     pub fn port(&self) -> u16 {
         self.port
     }
@@ -118,20 +115,11 @@ impl Postgres {
     #[track_caller]
     pub fn restart(&mut self) {
         assert!(self.child.is_none(), "the server still runs");
-        for _ in 0..START_ATTEMPTS {
-            if self.try_start() {
-                return;
-            }
-            self.port = 0;
-        }
-        panic!("PostgreSQL does not start:\n{}", self.output());
+        assert!(self.try_start(), "PostgreSQL does not start:\n{}", self.output());
     }
 
     /// Returns whether it became ready.
     fn try_start(&mut self) -> bool {
-        if self.port == 0 {
-            self.port = free_port();
-        }
         let logged_before = self.output().len();
         let mut child = self.command().spawn().expect("PostgreSQL can be started");
         let ready = within(START_PATIENCE, "PostgreSQL is ready or exits", || {
@@ -203,7 +191,9 @@ fn template() -> PathBuf {
     let here = std::env::current_exe().expect("a test knows where it is");
     // Tests lie one directory deeper than programs.
     let mut above = here.ancestors().skip(1).filter(|dir| !dir.ends_with("deps"));
-    let kept = above.nth(1).expect("it lies in a target directory").join("tmp");
+    let target = above.nth(1).expect("it lies in a target directory");
+    // Some tests run through sudo, and others could not read what those have made.
+    let kept = target.join(format!("tmp/postgres-{}", geteuid().as_raw()));
     let template = kept.join(format!("template-{}", version.trim_matches('-')));
     fs::create_dir_all(&kept).expect("the target directory can be written");
     // Tests that start together run initdb once.
@@ -246,11 +236,11 @@ pub(crate) fn as_its_user(program: &Path) -> Command {
 
 pub(crate) fn give_away(dir: &Path) {
     if geteuid().is_root() {
-        run(Command::new("chown").arg("postgres:postgres").arg(dir));
+        run(Command::new("chown").args(["-R", "postgres:postgres"]).arg(dir));
     }
 }
 
-/// Preserves owners and modes, which PostgreSQL checks.
+/// Preserves the modes, which PostgreSQL checks.
 fn copy(from: &Path, to: &Path) {
     run(Command::new("cp").arg("-a").args([from, to]));
 }

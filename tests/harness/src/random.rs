@@ -1,5 +1,10 @@
 //! Repeatable randomness, so that the seed printed by a failing test reproduces it.
 
+use crate::by_tier;
+
+/// Any number would do. It is fixed so that an unchanged commit gets the same input in each run.
+const CI_SEED: u64 = 1;
+
 /// A seeded generator.
 #[derive(Debug, Clone)]
 pub struct Random(fastrand::Rng);
@@ -10,14 +15,15 @@ impl Random {
         Self(fastrand::Rng::with_seed(seed))
     }
 
-    /// Returns `LEASEHOLD_SEED` or a new seed, and prints it for the failure report.
+    /// Returns `LEASEHOLD_SEED`, and prints it for the failure report. The default is a fixed seed,
+    /// or a new one in the full tier.
     #[allow(clippy::print_stderr)]
     pub fn seed_from_environment() -> u64 {
         let seed = match std::env::var("LEASEHOLD_SEED") {
             Ok(text) => {
                 text.parse().unwrap_or_else(|_| panic!("LEASEHOLD_SEED={text} is not a number"))
             }
-            Err(_) => fastrand::u32(..).into(),
+            Err(_) => by_tier(CI_SEED, fastrand::u32(..).into()),
         };
         eprintln!("reproduce with LEASEHOLD_SEED={seed}");
         seed

@@ -18,9 +18,6 @@ use crate::within;
 /// A loaded machine may take seconds for a start that takes a tenth of one when it is idle.
 const START_PATIENCE: Duration = Duration::from_secs(60);
 
-/// Another process may take a free port first.
-const PORTS_TRIED: usize = 10;
-
 /// Names the server to run when it is not the `redis-server` of the machine.
 const BINARY: &str = "LEASEHOLD_REDIS_BIN";
 
@@ -159,19 +156,13 @@ struct Process {
 }
 
 impl Process {
-    /// Redis cannot bind port 0, so this picks a free port and retries on a collision.
     #[track_caller]
     fn start(builder: &Builder, home: &Path) -> Self {
         let output = home.join("output.log");
-        for _ in 0..PORTS_TRIED {
-            let mut process = Self::spawn(builder, home, &output);
-            if within(START_PATIENCE, "Redis answers or exits", || process.settled()) {
-                return process;
-            }
-            let output = process.output();
-            assert!(output.contains("Address already in use"), "Redis did not start:\n{output}");
-        }
-        panic!("no port was free in {PORTS_TRIED} tries");
+        let mut process = Self::spawn(builder, home, &output);
+        let is_ready = within(START_PATIENCE, "Redis answers or exits", || process.settled());
+        assert!(is_ready, "Redis did not start:\n{}", process.output());
+        process
     }
 
     fn spawn(builder: &Builder, home: &Path, output: &Path) -> Self {
@@ -206,7 +197,6 @@ impl Process {
         if self.child.try_wait().expect("the process is ours").is_some() {
             return Some(false);
         }
-        // Check the log too, since another server could have taken the port.
         let announced = self.output().contains("eady to accept connections");
         (announced && answers(self.addr)).then_some(true)
     }

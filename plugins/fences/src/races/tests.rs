@@ -120,6 +120,8 @@ impl Session for Memory {
 }
 
 fn lanes(schema: Schema) -> [Lane<Memory>; 2] {
+    // The races run on the thread of their test, and draw from its generator.
+    fastrand::seed(1);
     ["a", "b"].map(|resource| {
         let one = Memory { schema, state: Arc::default() };
         Lane {

@@ -67,11 +67,14 @@ mod tests {
             |(name, file)| (name, Sandbox::new(false).load(file).expect(name).about().clone());
         let all: BTreeMap<_, _> = leasehold_ready_policies::ALL.map(described).into();
         let text = serde_json::to_string_pretty(&all).expect("JSON") + "\n";
-        if std::env::var_os("UPDATE_GOLDEN").is_some() {
+        if std::env::var_os("LEASEHOLD_REWRITE_GOLDEN").is_some() {
             let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../ready/built/about.json");
             return std::fs::write(path, text).expect("it is written");
         }
-        assert!(text == leasehold_ready_policies::ABOUT, "run this test with UPDATE_GOLDEN=1");
+        assert!(
+            text == leasehold_ready_policies::ABOUT,
+            "run this test with LEASEHOLD_REWRITE_GOLDEN=1"
+        );
     }
 
     #[test]

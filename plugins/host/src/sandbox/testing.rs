@@ -8,7 +8,7 @@ use wit_component::{StringEncoding, embed_component_metadata};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[test]
-#[ignore = "the test binary starts itself with this name to compile a policy"]
+#[ignore = "the process that compiles a policy for the tests, not a test"]
 fn compile_child() {
     let _ = super::compile_main();
 }

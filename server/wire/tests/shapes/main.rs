@@ -1,5 +1,5 @@
 //! Every shape has a file that shows it. A change of a shape is a change of its file, which a
-//! reviewer sees. `LEASEHOLD_REWRITE=1 cargo test -p leasehold-wire` writes the files anew.
+//! reviewer sees. `LEASEHOLD_REWRITE_GOLDEN=1 cargo test --test shapes` rewrites the files.
 
 mod operators;
 mod policies;
@@ -21,13 +21,13 @@ const LEASE: HexId = HexId(0x0123_4567_89ab_cdef_0123_4567_89ab_cdef);
 fn check<T: Serialize + Deserialize<'static> + PartialEq + Debug>(name: &str, shape: &T) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/{name}.json"));
     let written = serde_json::to_string_pretty(shape).expect("shapes can be written") + "\n";
-    if std::env::var_os("LEASEHOLD_REWRITE").is_some() {
+    if std::env::var_os("LEASEHOLD_REWRITE_GOLDEN").is_some() {
         std::fs::write(&path, &written).expect("the golden file can be written");
     }
     let golden: &'static str = std::fs::read_to_string(&path)
-        .expect("the golden file is there; LEASEHOLD_REWRITE=1 writes it")
+        .expect("the golden file is there; LEASEHOLD_REWRITE_GOLDEN=1 writes it")
         .leak(); // Requests borrow from the text that they were read from.
-    assert_eq!(written, golden, "{name} changed; LEASEHOLD_REWRITE=1 accepts the change");
+    assert_eq!(written, golden, "{name} changed; LEASEHOLD_REWRITE_GOLDEN=1 accepts the change");
     let read: T = serde_json::from_str(golden).expect("the golden file can be read");
     assert_eq!(&read, shape, "{name} is read as it was written");
 }

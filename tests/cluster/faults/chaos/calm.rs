@@ -5,8 +5,8 @@ use std::process::ExitStatus;
 use leasehold_harness::{Value, within};
 
 use super::Chaos;
-use crate::PATIENCE;
 use crate::faults::members::change;
+use crate::{LEASEHOLD, PATIENCE};
 
 const REFUSED: i32 = 70;
 const DISK_FAILED: i32 = 74;
@@ -99,7 +99,8 @@ impl Chaos<'_, '_> {
         let (network, is_crashed) = (&self.site.network, self.below(3) == 0);
         let cluster = &mut *self.trial.cluster;
         change(cluster, "remove", gone, |role| role.is_none());
-        let new = self.site.keyed().builder(place, id).flag("--peer-listen", network.peer(place));
+        let new = self.site.nodes(LEASEHOLD).builder(place, id);
+        let new = new.flag("--peer-listen", network.peer(place));
         let new = new.flag("--join", network.peer(self.places[&cluster.leader()])).start();
         if is_crashed {
             let leader = cluster.leader();

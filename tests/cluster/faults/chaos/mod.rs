@@ -21,10 +21,11 @@ use site::Site;
 use storm::{Fault, Storm};
 
 #[test]
+#[ignore = "needs libfaketime, CAP_SYS_ADMIN"]
 fn everything_goes_wrong() {
-    let Some(site) = Site::new() else { return };
+    let site = Site::new();
     let released = std::env::var("LEASEHOLD_RELEASED_BIN").ok();
-    let founders = released.as_deref().map_or_else(|| site.keyed(), |it| site.nodes(it));
+    let founders = site.nodes(released.as_deref().unwrap_or(LEASEHOLD));
     busy_trial(&founders, 4, |trial| {
         let mut chaos = Chaos {
             trial,
@@ -107,23 +108,22 @@ impl Chaos<'_, '_> {
         self.calm(put_back);
     }
 
-    /// Node by node, with faults while the releases are mixed. Then the peers get their first key.
+    /// Upgrades node by node, with faults while the releases are mixed.
     fn upgrade(&mut self) {
-        let key = self.site.key();
-        self.site.write_keys(&["none", &key]);
         for id in 1..=3 {
             self.tell("Upgrade", format_args!("node {id}"));
             let cluster = &mut *self.trial.cluster;
             assert!(cluster.stop(id, PATIENCE).success());
             cluster.node_mut(id).run_from(LEASEHOLD);
-            cluster.node_mut(id).set_flag("--cluster-key-file", self.site.key_file().display());
             self.calm(None);
-            let hand = [[Fault::Kill, Fault::Freeze], [Fault::Isolate, Fault::Cut]];
-            let hand = hand.map(|pair| pair[self.below(2)]);
+            let choices = [
+                [Fault::KeyRotation, Fault::PolicyChange],
+                [Fault::Kill, Fault::Freeze],
+                [Fault::Isolate, Fault::Cut],
+            ];
+            let hand = choices.map(|pair| pair[self.below(2)]);
             self.round(&hand);
         }
-        self.roll_keys(&[&[&key, "none"], &[&key]]);
-        self.calm(None);
     }
 
     /// A node reads the file once a second.

@@ -7,7 +7,6 @@ use leasehold_harness::{Disk, Network, Nodes, WallClock, slow_sync};
 use tempfile::TempDir;
 
 use crate::LEASEHOLD;
-use crate::faults::wires;
 
 /// Enough for the history of an hour.
 const DISK: u64 = 512 << 20;
@@ -33,25 +32,27 @@ impl Machine {
 }
 
 impl Site {
-    pub(super) fn new() -> Option<Self> {
+    pub(super) fn new() -> Self {
         let home = TempDir::new().expect("a directory");
         let machines = [1, 2, 3].map(|place| Machine {
             disk: Disk::mount(DISK),
             clock: WallClock::default(),
             sync_file: home.path().join(format!("sync-{place}")),
         });
-        let site = Self { network: wires(3)?, machines, slow_sync: slow_sync(home.path()), home };
+        let network = Network::between(3);
+        let site = Self { network, machines, slow_sync: slow_sync(home.path()), home };
         site.write_keys(&[&new_key()]);
-        Some(site)
+        site
     }
 
     pub(super) fn machine(&self, place: u64) -> &Machine {
         &self.machines[place as usize - 1]
     }
 
-    /// With the flags that every release knows, and the default gate.
+    /// The nodes have the default gate, and only flags that the last release knows too.
     pub(super) fn nodes(&self, binary: &str) -> Nodes {
         let nodes = Nodes::of(binary).on(&self.network).flag("--reserve-bytes", 8 << 20);
+        let nodes = nodes.flag("--cluster-key-file", self.key_file().display());
         let mut nodes = nodes.flag("--snapshot-log-bytes", 1 << 20);
         for (place, machine) in (1..).zip(&self.machines) {
             for (name, mut value) in machine.clock.environment() {
@@ -66,12 +67,7 @@ impl Site {
         nodes
     }
 
-    /// Nodes of this build.
-    pub(super) fn keyed(&self) -> Nodes {
-        self.nodes(LEASEHOLD).flag("--cluster-key-file", self.key_file().display())
-    }
-
-    pub(super) fn key_file(&self) -> PathBuf {
+    fn key_file(&self) -> PathBuf {
         self.home.path().join("key")
     }
 

@@ -1,14 +1,13 @@
 //! Nodes in one process that join, get a vote, move and leave.
 
 use super::MembershipError;
-use crate::cluster::peers::tests::{Cluster, caught_up, free_port, open, start, token};
+use crate::cluster::peers::tests::{Cluster, caught_up, free_address, open, start, token};
 use crate::cluster::status::{NodeRole, NodeView};
 use crate::config::{NodeConfig, Timing};
 use crate::node::Node;
 use crate::runtime;
 use openraft::async_runtime::WatchReceiver as _;
 use std::future::Future;
-use std::net::TcpListener;
 use std::time::Duration;
 
 /// Generous: a loaded machine takes seconds for what takes a tenth of one.
@@ -92,9 +91,7 @@ async fn an_unfit_member_is_refused_with_the_reason() {
     let (new, at) = (open(&config).await, cluster.founders[&4].clone());
     let node = &cluster.nodes[&leader];
     let other_at = cluster.founders[&other].clone();
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let nowhere = listener.local_addr().expect("it is bound").to_string();
-    drop(listener);
+    let nowhere = free_address();
 
     let refused = node.add_learner(5, &at).await.expect_err("it is node 4");
     assert!(matches!(refused, MembershipError::OtherNode { id: 5, found: 4, .. }), "{refused}");
@@ -218,9 +215,7 @@ async fn a_member_that_moves_is_found_again() {
     let node = cluster.nodes.remove(&moving).expect("it is one of them");
     node.shutdown().await;
     drop(node);
-    let port = free_port();
-    let elsewhere = port.local_addr().expect("it is bound").to_string();
-    drop(port);
+    let elsewhere = free_address();
     let mut config: NodeConfig = cluster.config(moving);
     let peers = config.peers.as_mut().expect("it has peers");
     (peers.listen, peers.advertise) = (elsewhere.clone(), elsewhere.clone());

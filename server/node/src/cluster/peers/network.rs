@@ -332,7 +332,6 @@ mod tests {
     use crate::types::{Entry, Payload};
     use bytes::Bytes;
     use futures_util::SinkExt as _;
-    use std::net::TcpListener;
 
     /// Accepts a handshake as an empty node.
     async fn greet(listener: tokio::net::TcpListener) -> Frames {
@@ -405,9 +404,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_peer_that_stays_away_is_not_connected_to_in_a_loop() {
         let (_dir, node) = lone_node().await;
-        let port = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let peer = port.local_addr().expect("bound").to_string();
-        drop(port);
+        let peer = crate::cluster::peers::tests::free_address();
         let away = Member { peer, ..Member::default() };
         let mut peer =
             Peers::new(node.inner.replica.identity.clone(), node.inner.replica.contact.clone())

@@ -11,7 +11,6 @@ use crate::verbs::administer::Operator;
 use futures_util::FutureExt as _;
 use leasehold_core::{Principal, ResourceName, Token, command};
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
@@ -47,11 +46,9 @@ pub(crate) async fn token(node: &Node, resource: &str) -> u64 {
     node.acquire(Call::now(), acquire(node, resource), 0).await.expect("a grant").grant.token.0
 }
 
-/// A free port below the ephemeral range, so that no outgoing connection takes it before the node.
-pub(crate) fn free_port() -> TcpListener {
-    let tried = (0..1_000).map(|_| 20_000 + (runtime::random() % 12_000) as u16);
-    let mut bound = tried.filter_map(|port| TcpListener::bind(("127.0.0.1", port)).ok());
-    bound.next().expect("a free port")
+/// An address that is reserved for this test. Nobody listens on it.
+pub(crate) fn free_address() -> String {
+    leasehold_harness::free_ports(1)[0].to_string()
 }
 
 pub(crate) struct Cluster {
@@ -76,12 +73,7 @@ impl Cluster {
         events_max: u64,
         adjust: impl Fn(&mut NodeConfig),
     ) -> Self {
-        let ports: Vec<TcpListener> = (0..size).map(|_| free_port()).collect();
-        let founders = (1..)
-            .zip(&ports)
-            .map(|(id, port)| (id, port.local_addr().expect("bound").to_string()))
-            .collect();
-        drop(ports);
+        let founders = (1..=size).map(|id| (id, free_address())).collect();
         let dirs = (0..size).map(|_| TempDir::new().expect("a directory")).collect();
         let mut cluster = Self { dirs, founders, events_max, nodes: BTreeMap::new() };
         let configs = (1..=size).map(|id| {
@@ -129,8 +121,7 @@ impl Cluster {
     /// The configuration of an additional, empty node.
     pub(crate) fn newcomer(&mut self) -> NodeConfig {
         let id = self.founders.len() as u64 + 1;
-        let port = free_port();
-        self.founders.insert(id, port.local_addr().expect("bound").to_string());
+        self.founders.insert(id, free_address());
         self.dirs.push(TempDir::new().expect("a directory"));
         let mut config = self.config(id);
         if let Some(peers) = &mut config.peers {

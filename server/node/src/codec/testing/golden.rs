@@ -9,6 +9,20 @@ use std::path::PathBuf;
 
 const REWRITE: &str = "LEASEHOLD_REWRITE_GOLDEN";
 
+/// Releases store and send these bytes, so they are never rewritten.
+const RELEASED: [&str; 10] = [
+    "backup.hex",
+    "changes.hex",
+    "entry.hex",
+    "fourth.hex",
+    "peer.hex",
+    "raft.hex",
+    "record.hex",
+    "row.hex",
+    "second.hex",
+    "third.hex",
+];
+
 /// Compares named encodings with the golden file, one line each.
 fn check(file: &str, encodings: &[(String, Vec<u8>)]) {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("golden").join(file);
@@ -18,14 +32,17 @@ fn check(file: &str, encodings: &[(String, Vec<u8>)]) {
         bytes.iter().for_each(|byte| write!(text, "{byte:02x}").expect("a string grows"));
         text.push('\n');
     }
-    if std::env::var_os(REWRITE).is_some() {
+    let is_released = RELEASED.contains(&file);
+    if !is_released && std::env::var_os(REWRITE).is_some() {
         std::fs::write(&path, &text).expect("the golden file is writable");
     }
     let golden = std::fs::read_to_string(&path).expect("the golden file is there");
-    assert!(
-        golden == text,
-        "the bytes of {file} changed; if that is meant, run the test once with {REWRITE}=1"
-    );
+    let advice = if is_released {
+        "they are released, so a new format needs a new file".to_owned()
+    } else {
+        format!("if that is meant, run the test once with {REWRITE}=1")
+    };
+    assert!(golden == text, "the bytes of {file} changed; {advice}");
 }
 
 fn each<T>(
