@@ -11,6 +11,7 @@
 //! | [`backup`], [`restore`] | the commands that work on a node's files |
 //! | [`policy`] | tries a policy without a node |
 //! | [`telemetry`] | logging |
+//! | `platform` | says what `serve` lacks on other systems than Linux |
 //! | `otlp`, `process_metrics` | the export of traces; the release and the resources of the process |
 
 pub mod args;
@@ -18,6 +19,7 @@ pub mod backup;
 pub mod generate;
 mod join;
 mod otlp;
+mod platform;
 pub mod policy;
 mod process_metrics;
 pub mod restore;

@@ -2,7 +2,7 @@
 
 use crate::otlp::Exporter;
 use crate::settings::{Raw, Settings, is_local};
-use crate::{join, process_metrics, telemetry, token_floor};
+use crate::{join, platform, process_metrics, telemetry, token_floor};
 use clap::ArgMatches;
 use leasehold_core::{Command, Limits};
 use leasehold_http::{
@@ -68,6 +68,7 @@ pub fn main_knowing(given: &ArgMatches, commands: u16, started: fn(Node)) -> Exi
     leasehold_process::init::reap_orphans();
     let (cache_bytes, http_workers) = (settings.node.cache_bytes, settings.http.workers);
     tracing::info!(cache_bytes, http_workers, "starting");
+    platform::warn_of_missing_limits();
     if cache_bytes < 32 << 20 {
         leasehold_process::memory::avoid_huge_pages();
     }

@@ -5,6 +5,7 @@
 //! | `engine` | [`Policies`]: what one node has compiled, quarantined and recorded |
 //! | `catalog` | [`Catalog`]: the replicated versions and bindings, and pure rules that change them |
 //! | [`sandbox`] | one policy, compiled and called within its limits |
+//! | `platform` | the start and the limits of the compiler, on Linux and elsewhere |
 //!
 //! Invariants:
 //!
@@ -17,6 +18,7 @@
 
 mod catalog;
 mod engine;
+mod platform;
 mod refusal;
 pub mod sandbox;
 

@@ -3,7 +3,8 @@
 //! | file | does |
 //! | --- | --- |
 //! | `verbs` | the commands that call the HTTP API |
-//! | [`exec`], `nesting` | runs a command under a lock, also inside another `exec` |
+//! | `exec`, `exec_args`, `nesting` | runs a command under a lock, also inside another `exec` |
+//! | `platform` | refuses `exec` on other systems than Linux |
 //! | [`policy`] | uploads and binds policies |
 //! | `fence`, [`fence_proxy`], [`highest_token`] | the storage side |
 //! | `completions` | shell completions |
@@ -17,7 +18,9 @@
 
 pub mod args;
 mod completions;
+#[cfg(all(target_os = "linux", not(leasehold_portable)))]
 pub mod exec;
+mod exec_args;
 mod failure;
 mod fence;
 pub mod fence_proxy;
@@ -27,6 +30,7 @@ mod nesting;
 mod notice;
 pub mod output;
 mod pages;
+mod platform;
 pub mod policy;
 pub mod service;
 mod table;
@@ -52,15 +56,15 @@ pub fn commands(data: [Command; 4]) -> impl Iterator<Item = Command> {
     });
     let others =
         [policy::command(), fence::command(), fence_proxy::command(), completions::command()];
-    exec::commands().into_iter().chain(verbs).chain(data).chain(others)
+    exec_args::commands().into_iter().chain(verbs).chain(data).chain(others)
 }
 
 /// Runs the client command `name`. `whole` is the program's command line, for completions.
 #[must_use]
 pub fn main(name: &str, given: &ArgMatches, whole: Command) -> ExitCode {
-    if exec::is_part(name) {
+    if exec_args::is_part(name) {
         notice::set_output(output::format(given));
-        return exec::main(name, given);
+        return platform::exec(name, given);
     }
     if name == fence::NAME {
         return execute(given, |given| block_on(fence::run(given))?);

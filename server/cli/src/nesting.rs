@@ -62,6 +62,10 @@ impl Outer {
 }
 
 /// The value of [`VARIABLE`] for a job that runs under `grant`.
+#[cfg_attr(
+    any(not(target_os = "linux"), leasehold_portable),
+    allow(dead_code, reason = "only `exec` starts jobs")
+)]
 pub(crate) fn for_job(grant: &Grant<'_>) -> serde_json::Result<String> {
     let mut all = inherited();
     all.push(Outer {

@@ -1,6 +1,6 @@
 //! The clock that validity is counted on.
 
-use rustix::time::{ClockId, clock_gettime};
+use crate::platform::boottime;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
@@ -12,7 +12,8 @@ const READINGS_MAX: usize = 8;
 /// A smaller difference between the clocks is noise. The service's margin of 20 ms covers it.
 const JUMP_MIN: Duration = Duration::from_millis(10);
 
-/// An instant on `CLOCK_BOOTTIME`: time since the machine started, suspends included.
+/// An instant on `CLOCK_BOOTTIME`: time since the machine started, suspends included. On macOS,
+/// `CLOCK_MONOTONIC` is that clock.
 ///
 /// [`std::time::Instant`] stands still while the machine sleeps, and a holder that counts on it
 /// wakes up believing in a lock that somebody else has had for hours.
@@ -140,12 +141,6 @@ impl Hash for BootInstant {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.boot.hash(state);
     }
-}
-
-fn boottime() -> Duration {
-    let time = clock_gettime(ClockId::Boottime);
-    let seconds = u64::try_from(time.tv_sec).unwrap_or_default();
-    Duration::new(seconds, u32::try_from(time.tv_nsec).unwrap_or_default())
 }
 
 fn micros(span: Duration) -> i64 {

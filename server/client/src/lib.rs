@@ -49,6 +49,7 @@
 //! | [`Answer`], [`Error`], `encode` | what calls take and return |
 //! | [`Belief`], [`validity`] | held, uncertain, lost |
 //! | `timer`, [`Alarm`], [`BootInstant`] (`clock`) | the clock that runs through a suspend |
+//! | `platform` | that clock and its timers, on Linux and elsewhere |
 //! | [`fence`] | fencing for storage written in Rust |
 //!
 //! Invariants:
@@ -61,7 +62,8 @@
 //! - No call outlives its budget, but one that may wait for a policy to compile gets three minutes
 //!   more. An abandoned acquire leaves no ticket and no grant, if the service is reachable.
 //!
-//! Linux only: the clock and its timers are the kernel's.
+//! It is for Linux, and for development on macOS, where a waiting task notices a suspend up to
+//! 50 ms after the machine wakes up. The code for macOS is tested only on Linux.
 
 mod acquire;
 mod alarm;
@@ -85,6 +87,7 @@ mod lease;
 mod liveness;
 mod operator;
 mod pages;
+mod platform;
 mod policies;
 mod readers;
 #[doc(hidden)]

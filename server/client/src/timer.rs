@@ -1,13 +1,11 @@
 //! Sleeping until an instant on the clock that runs through a suspend.
 
-use crate::alarm::Alarm;
 use crate::clock::BootInstant;
+use crate::platform;
 use std::io;
 use std::sync::LazyLock;
 use std::thread;
 use std::time::Duration;
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
 
 /// The polling step when no timer descriptor is available.
@@ -16,8 +14,7 @@ const STEP_MAX: Duration = Duration::from_millis(100);
 /// Resolves at `instant` or soon after, never before.
 ///
 /// Not `tokio::time::sleep_until`: that counts on `CLOCK_MONOTONIC`, which stands still while the
-/// machine sleeps, so it would wake its task hours late after a suspend. A timer descriptor on
-/// `CLOCK_BOOTTIME` is due the moment the machine wakes up.
+/// machine sleeps, so it would wake its task hours late after a suspend.
 pub(crate) async fn sleep_until(instant: BootInstant) {
     let mut jumps = JUMPS.subscribe();
     while !instant.has_passed() {
@@ -51,11 +48,10 @@ static JUMPS: LazyLock<watch::Sender<()>> = LazyLock::new(|| {
     watch::Sender::new(())
 });
 
-#[allow(deprecated, reason = "sound here: what is registered owns its descriptor")]
+/// May return before `instant`.
 async fn wait(instant: BootInstant) -> io::Result<()> {
-    let alarm = Alarm::new()?;
-    alarm.set(Some(instant))?;
-    AsyncFd::with_interest(alarm, Interest::READABLE)?.readable().await.map(drop)
+    let due = instant.as_of(BootInstant::now()).since_start();
+    platform::sleep_towards(due).await
 }
 
 #[cfg(test)]

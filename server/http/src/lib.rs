@@ -15,6 +15,7 @@
 //! | `request`, `route`, `caller`, `from_wire` | reads and validates what comes in |
 //! | `answer`, `failure`, `to_wire` | turns results and failures into answers |
 //! | `span`, `trace`, `telemetry`, `metrics`, `watchdog` | logs, traces, figures, stuck threads |
+//! | `platform` | sets the socket options that only Linux has |
 //!
 //! Invariants:
 //!
@@ -42,6 +43,7 @@ mod judge;
 mod metrics;
 mod openapi;
 mod origins;
+mod platform;
 mod policies;
 mod request;
 mod route;

@@ -10,6 +10,7 @@
 //! | `leader`, `cluster` | proposals, deadlines, waiters; founding, membership, peers, staleness |
 //! | `storage` | the Raft log, snapshots, the history |
 //! | `codec` | every byte that is stored or sent to a peer |
+//! | `platform` | the calls that differ between Linux and other systems |
 //! | other root files | shared types, settings, the cluster keys, metrics, the seam to clock and tasks |
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests drive the real clock"))]
@@ -27,6 +28,7 @@ mod leader;
 mod log_end;
 mod metrics;
 mod node;
+mod platform;
 mod runtime;
 mod status;
 mod storage;

@@ -1,13 +1,15 @@
 //! How many files and connections the process may have open.
 
+use crate::platform;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Raises the soft limit to the hard limit and returns it; `None` if unlimited. A server calls this
+/// Raises the soft limit as far as it goes and returns it; `None` if unlimited. A server calls this
 /// before it accepts connections.
 pub fn raise_limit() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    if setrlimit(Resource::Nofile, raised).is_ok() { limit.maximum } else { limit.current }
+    let wanted = platform::descriptors_max(&limit);
+    let raised = Rlimit { current: wanted, maximum: limit.maximum };
+    if setrlimit(Resource::Nofile, raised).is_ok() { wanted } else { limit.current }
 }
 
 #[cfg(test)]

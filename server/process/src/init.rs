@@ -1,8 +1,8 @@
 //! Stop signals, messages to systemd, and the duties of process 1 in a container without an init.
 
+use crate::platform;
 use rustix::process::{WaitOptions, getpid, wait};
 use std::future::pending;
-use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::thread;
@@ -52,7 +52,7 @@ pub fn notify(state: &str) {
     let Some(name) = std::env::var_os("NOTIFY_SOCKET") else { return };
     let send = || {
         let address = match name.as_bytes().strip_prefix(b"@") {
-            Some(name) => SocketAddr::from_abstract_name(name)?,
+            Some(name) => platform::abstract_address(name)?,
             None => SocketAddr::from_pathname(&name)?,
         };
         let socket = UnixDatagram::unbound()?;

@@ -7,6 +7,7 @@
 //! | [`init`] | signals, orphans, messages to systemd |
 //! | [`descriptors`], [`memory`] | the limits of the process |
 //! | [`exit`] | exit codes |
+//! | `platform` | the calls that differ between Linux and other systems |
 
 pub mod data_dir;
 pub mod descriptors;
@@ -15,4 +16,5 @@ pub mod exit;
 pub mod init;
 pub mod log;
 pub mod memory;
+mod platform;
 pub mod settings;

@@ -11,8 +11,7 @@ pub fn limit() -> Option<usize> {
 
 /// The allocator asks for huge pages, of which each thread then fills several: 30 MiB in all.
 pub fn avoid_huge_pages() {
-    // A kernel that refuses has none.
-    let _ = nix::sys::prctl::set_thp_disable(true);
+    crate::platform::avoid_huge_pages();
 }
 
 /// A container may see its own group as the root, under the name that the host has for it. Then

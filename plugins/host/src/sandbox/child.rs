@@ -6,7 +6,8 @@
 use super::errors::{Problem, Rejection, Step};
 use super::limits::Limits;
 use super::{checkpoints, inspect, runtime};
-use rustix::process::{self, DumpableBehavior, Resource, Rlimit, Signal};
+use crate::platform;
+use rustix::process::Resource;
 use std::error::Error;
 use std::io::{self, Read, Write};
 use std::os::{fd::AsFd, unix::net::UnixStream};
@@ -28,7 +29,7 @@ fn serve() -> Result<(), Box<dyn Error>> {
     parent
         .peer_addr()
         .map_err(|_| "this command is internal; run `leasehold policy check FILE`")?;
-    process::set_parent_process_death_signal(Some(Signal::KILL))?;
+    platform::die_with_parent()?;
     // Work comes only in reply to this byte, so from a parent that outlived the line above.
     // The parent's id would not tell: a node in a container is process 1.
     parent.write_all(&[0])?;
@@ -41,28 +42,12 @@ fn serve() -> Result<(), Box<dyn Error>> {
     Ok(parent.write_all(&artifact.unwrap_or_default())?)
 }
 
-fn confine(limits: &Limits) -> Result<(), Box<dyn Error>> {
-    // If the machine runs out of memory first, the kernel should pick this process, not the node.
-    let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
-    // The program's own mappings do not count against the upload.
-    let status = std::fs::read_to_string("/proc/self/status")?;
-    let mapped_kib = status.split_whitespace().skip_while(|word| *word != "VmSize:").nth(1);
-    let bytes = mapped_kib.unwrap_or("0").parse::<u64>()? * 1024 + limits.compile_bytes as u64;
+fn confine(limits: &Limits) -> io::Result<()> {
+    platform::limit_memory(limits.compile_bytes as u64)?;
     let seconds = limits.compile_cpu_seconds;
     // The soft CPU limit comes first, because its signal tells the parent the cause.
-    for (resource, soft, hard) in [
-        (Resource::As, bytes, bytes),
-        (Resource::Cpu, seconds, seconds + 1),
-        (Resource::Core, 0, 0),
-    ] {
-        let hard = hard.min(process::getrlimit(resource).maximum.unwrap_or(u64::MAX));
-        process::setrlimit(
-            resource,
-            Rlimit { current: Some(soft.min(hard)), maximum: Some(hard) },
-        )?;
-    }
-    // A core dump into a pipe would ignore the limit.
-    Ok(process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?)
+    platform::set_limit(Resource::Cpu, seconds, seconds + 1)?;
+    platform::forbid_core_dumps()
 }
 
 fn compile(upload: &[u8], limits: &Limits) -> Result<Vec<u8>, Rejection> {

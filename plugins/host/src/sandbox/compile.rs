@@ -2,7 +2,7 @@
 
 use super::errors::{Problem, Rejection, Step};
 use super::limits::Limits;
-use super::program;
+use crate::platform;
 use rustix::process::Signal;
 use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
@@ -44,10 +44,10 @@ pub(super) fn in_child(upload: &[u8], limits: &Limits) -> Result<Artifact, Rejec
     })
 }
 
-/// The child dies with the calling thread.
+/// On Linux, the child dies with the calling thread.
 pub(super) fn spawn() -> io::Result<(Child, UnixStream)> {
     let (ours, theirs) = UnixStream::pair()?;
-    let child = program::again()?
+    let child = platform::own_program()?
         .args(ARGUMENTS)
         .env_clear()
         .envs(std::env::var_os(LIBRARIES).map(|path| (LIBRARIES, path)))

@@ -11,7 +11,6 @@ mod inspect;
 mod limits;
 mod meter;
 mod policy;
-mod program;
 mod runtime;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -44,7 +43,7 @@ impl Sandbox {
     /// `large` admits the large tier too.
     #[must_use]
     pub fn new(large: bool) -> Self {
-        program::keep();
+        crate::platform::keep_program();
         Self { large }
     }
 

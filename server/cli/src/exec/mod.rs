@@ -10,7 +10,7 @@
 //!
 //! | file | does |
 //! | --- | --- |
-//! | `args` | the command line |
+//! | `args` | what the command line asks for |
 //! | `request`, `renewal` | acquire and renew the lock |
 //! | `supervisor` | watches job, lock and signals, and decides the outcome |
 //! | `guardian`, `starter` | the other two processes |
@@ -37,8 +37,7 @@ mod starter;
 mod supervisor;
 mod terminal;
 
-pub(crate) use args::{commands, is_part};
-
+use crate::exec_args::{GUARDIAN, STARTER};
 use crate::failure::Failure;
 use crate::service::{Service, own_label};
 use crate::{exit, nesting, notice, waiting};
@@ -59,9 +58,6 @@ use std::time::Duration;
 use supervisor::{OTHERS_RUN, Supervisor, Verdict};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-
-const GUARDIAN: &str = "exec-guardian";
-const STARTER: &str = "exec-starter";
 
 /// Runs `exec` or one of its parts.
 pub(crate) fn main(name: &str, given: &ArgMatches) -> ExitCode {

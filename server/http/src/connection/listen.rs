@@ -1,5 +1,6 @@
 //! Listening sockets, and the options of accepted ones.
 
+use crate::platform;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -48,6 +49,7 @@ impl Bound {
 }
 
 /// Ends after the listener is dropped. Nothing else shows that actix's accepting thread has died.
+/// Without `/proc` it never ends.
 pub(crate) fn closed(listener: &TcpListener) -> impl Future<Output = ()> + use<> {
     let path = format!("/proc/self/fd/{}", listener.as_raw_fd());
     let socket = std::fs::read_link(&path).ok();
@@ -66,8 +68,7 @@ pub(crate) fn tune<'s>(accepted: impl Into<SockRef<'s>>) -> io::Result<()> {
         .with_interval(KEEPALIVE_INTERVAL)
         .with_retries(KEEPALIVE_PROBES);
     socket.set_tcp_keepalive(&keepalive)?;
-    #[cfg(target_os = "linux")]
-    socket.set_tcp_notsent_lowat(UNSENT_MAX)?;
+    platform::limit_unsent(&socket, UNSENT_MAX)?;
     allow_pause(&socket, Duration::ZERO)?;
     // Answers are single writes; holding them back to fill a packet only adds latency.
     socket.set_tcp_nodelay(true)
@@ -78,9 +79,7 @@ pub(crate) fn tune<'s>(accepted: impl Into<SockRef<'s>>) -> io::Result<()> {
 /// `TCP_USER_TIMEOUT` also runs while a live client's window is full, and it overrides the number
 /// of keepalive probes. So it has to be long during a large answer, and short during a wait.
 pub(crate) fn allow_pause(socket: &Socket, pause: Duration) -> io::Result<()> {
-    #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(pause.clamp(UNACKNOWLEDGED_MAX, USER_TIMEOUT_MAX)))?;
-    Ok(())
+    platform::set_user_timeout(socket, pause.clamp(UNACKNOWLEDGED_MAX, USER_TIMEOUT_MAX))
 }
 
 #[cfg(test)]

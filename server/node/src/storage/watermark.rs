@@ -11,6 +11,7 @@
 
 use crate::codec::{self, MARKS_BYTES, Marks};
 use crate::log_end::LogEnd;
+use crate::platform::{boot_id, inode};
 use crate::runtime;
 use crate::storage::fatal::{Fatal, LastWill};
 use crate::storage::state::Shared;
@@ -19,10 +20,9 @@ use leasehold_core::Command;
 use leasehold_core::command::{Action, Basis};
 use leasehold_util::durable;
 use parking_lot::Mutex;
-use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -63,7 +63,7 @@ pub(crate) fn read(dir: &Path) -> Option<Marks> {
 
 /// Names this boot of the machine; 0 if it has no name.
 pub(crate) fn boot() -> u32 {
-    fs::read("/proc/sys/kernel/random/boot_id").map_or(0, |id| crc32fast::hash(&id))
+    boot_id().map_or(0, |id| crc32fast::hash(&id))
 }
 
 impl Marks {
@@ -203,16 +203,6 @@ impl LastWill for Watermark {
             marks.failed = true;
             let _ = self.file.write_all_at(&codec::encode_marks(&marks), COPIES[0]);
         }
-    }
-}
-
-/// Asks for no time stamp: the kernel would then store a fresh one with the next commit, which
-/// makes its sync take half as long again.
-fn inode(path: &Path) -> io::Result<(u64, u64)> {
-    match statx(CWD, path, AtFlags::empty(), StatxFlags::INO) {
-        Ok(file) => Ok((makedev(file.stx_dev_major, file.stx_dev_minor), file.stx_ino)),
-        // Also where the kernel or a sandbox has no `statx`.
-        Err(_) => path.metadata().map(|file| (file.dev(), file.ino())),
     }
 }
 

@@ -1,15 +1,13 @@
 //! Writes a file again with the same bytes, where the file system would not keep its promises.
 
 use super::{OpenError, directory, io_error};
-use rustix::fs::{IFlags, SeekFrom, fstatfs, ioctl_getflags, ioctl_setflags, seek};
-use rustix::io::Errno;
+use crate::platform;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 const PIECE_BYTES: u64 = 1 << 20;
-const BTRFS: u32 = 0x9123_683e;
 
 /// Makes durable what a read of the file returns.
 ///
@@ -26,36 +24,31 @@ pub(super) fn flush_cache(path: &Path, failed: bool) -> Result<(), OpenError> {
     rewrite(&file).map_err(|cause| io_error(path, "could not write it again after a fault", cause))
 }
 
-/// Holes stay, so that it takes no more space.
+/// Holes that the system reports stay, so that it takes no more space.
 fn rewrite(file: &File) -> io::Result<()> {
     let mut at = 0;
-    loop {
-        at = match seek(file, SeekFrom::Data(at)) {
-            Err(Errno::NXIO) => return file.sync_data(),
-            data => data?,
-        };
-        let hole = seek(file, SeekFrom::Hole(at))?;
-        while at < hole {
-            let mut piece = vec![0; (hole - at).min(PIECE_BYTES) as usize];
+    while let Some(data) = platform::next_data(file, at)? {
+        at = data.start;
+        while at < data.end {
+            let mut piece = vec![0; (data.end - at).min(PIECE_BYTES) as usize];
             file.read_exact_at(&mut piece, at)?;
             file.write_all_at(&piece, at)?;
             at += piece.len() as u64;
         }
     }
+    file.sync_data()
 }
 
 /// Makes a file that Btrfs overwrites in place, which needs no free space. Only an empty file takes
 /// that flag, so the content is copied. Returns whether the path leads to a new file.
 pub(super) fn stop_copy_on_write(dir: &Path, name: &str) -> bool {
     let old = File::open(dir.join(name));
-    let flags = old.as_ref().ok().and_then(|old| ioctl_getflags(old).ok());
-    let kind = File::open(dir).ok().and_then(|dir| fstatfs(dir).ok()).map(|fs| fs.f_type as u32);
-    if kind != Some(BTRFS) || flags.is_some_and(|flags| flags.contains(IFlags::NOCOW)) {
+    if !platform::can_stop_copy_on_write(dir, old.as_ref().ok()) {
         return false;
     }
     let copied = directory::make(dir, name, |path| {
         let mut new = File::create(path)?;
-        ioctl_setflags(&new, IFlags::NOCOW)?;
+        platform::stop_copy_on_write(&new)?;
         match old {
             Err(cause) if cause.kind() == io::ErrorKind::NotFound => {}
             old => drop(io::copy(&mut old?, &mut new)?),

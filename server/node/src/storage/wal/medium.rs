@@ -1,8 +1,8 @@
 //! Where the bytes of a log are: in a file, in memory, or on a simulated disk.
 
+use crate::platform;
 use parking_lot::Mutex;
-use rustix::fs::{FallocateFlags, fallocate};
-use rustix::io::{Errno, retry_on_intr};
+use rustix::io::Errno;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
@@ -45,8 +45,7 @@ impl Medium for File {
 
     fn allocate(&self, part: Range<u64>) -> io::Result<()> {
         let before = self.size()?;
-        let (flags, len) = (FallocateFlags::empty(), part.end - part.start);
-        let allocated = match retry_on_intr(|| fallocate(self, flags, part.start, len)) {
+        let allocated = match platform::preallocate(self, &part) {
             Err(Errno::OPNOTSUPP) => self.store_zeros(before.min(part.end)..part.end),
             other => other.map_err(Into::into),
         };

@@ -1,0 +1,25 @@
+//! What differs between systems: how the compile child is started and confined.
+
+#[cfg(all(target_os = "linux", not(leasehold_portable)))]
+mod linux;
+#[cfg(any(not(target_os = "linux"), leasehold_portable))]
+mod portable;
+
+#[cfg(all(target_os = "linux", not(leasehold_portable)))]
+pub(crate) use linux::{
+    die_with_parent, forbid_core_dumps, keep_program, limit_memory, own_program,
+};
+#[cfg(any(not(target_os = "linux"), leasehold_portable))]
+pub(crate) use portable::{
+    die_with_parent, forbid_core_dumps, keep_program, limit_memory, own_program,
+};
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::io;
+
+/// Sets a limit of this process. A lower hard limit that it has inherited stays.
+pub(crate) fn set_limit(resource: Resource, soft: u64, hard: u64) -> io::Result<()> {
+    let hard = hard.min(getrlimit(resource).maximum.unwrap_or(u64::MAX));
+    let limit = Rlimit { current: Some(soft.min(hard)), maximum: Some(hard) };
+    Ok(setrlimit(resource, limit)?)
+}

@@ -1,0 +1,82 @@
+//! Other systems limit the time of the compile child, but not its memory. `serve` warns of that.
+
+use super::set_limit;
+use rustix::process::Resource;
+use std::io;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
+use std::time::SystemTime;
+
+static RUNNING: LazyLock<io::Result<Program>> =
+    LazyLock::new(|| Program::at(&std::env::current_exe()?));
+
+/// The file of a program, with enough to tell it from a later build at the same path.
+#[derive(PartialEq)]
+struct Program {
+    path: PathBuf,
+    bytes: u64,
+    modified: SystemTime,
+}
+
+impl Program {
+    fn at(path: &Path) -> io::Result<Self> {
+        let path = path.canonicalize()?;
+        let file = path.metadata()?;
+        Ok(Self { path, bytes: file.len(), modified: file.modified()? })
+    }
+
+    /// Refuses another build, because the parent runs the native code that the child makes.
+    fn command(&self) -> io::Result<Command> {
+        if Self::at(&self.path)? != *self {
+            let path = self.path.display();
+            return Err(io::Error::other(format!("{path} was replaced: start it again")));
+        }
+        let mut command = Command::new(&self.path);
+        command.arg0("leasehold").stdout(Stdio::null());
+        Ok(command)
+    }
+}
+
+/// Call it early, while the program's path still leads to the program.
+pub(crate) fn keep_program() {
+    LazyLock::force(&RUNNING);
+}
+
+/// Starts the running program once more, unless its file has been replaced.
+pub(crate) fn own_program() -> io::Result<Command> {
+    match &*RUNNING {
+        Ok(program) => program.command(),
+        Err(cause) => Err(io::Error::other(format!("the program's file is unknown: {cause}"))),
+    }
+}
+
+/// There is no signal for that. An orphan ends at its CPU limit, or when it uses its socket.
+pub(crate) fn die_with_parent() -> io::Result<()> {
+    Ok(())
+}
+
+/// A limit would have to start from what is mapped already, which takes `/proc` to find out.
+pub(crate) fn limit_memory(_bytes: u64) -> io::Result<()> {
+    Ok(())
+}
+
+pub(crate) fn forbid_core_dumps() -> io::Result<()> {
+    set_limit(Resource::Core, 0, 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_build_at_the_same_path_is_not_started() -> io::Result<()> {
+        let running = Program::at(&std::env::current_exe()?)?;
+        assert!(running.command().is_ok());
+        let older = Program { modified: SystemTime::UNIX_EPOCH, ..running };
+        let error = older.command().expect_err("the file is newer");
+        assert!(error.to_string().contains("was replaced"), "{error}");
+        Ok(())
+    }
+}

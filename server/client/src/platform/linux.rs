@@ -1,0 +1,55 @@
+//! Linux has both the clock and timers on it.
+
+use rustix::time::{
+    ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
+    timerfd_settime,
+};
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::time::Duration;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+
+pub(crate) const CLOCK: ClockId = ClockId::Boottime;
+
+/// A non-blocking descriptor that can be read once after it is due.
+#[derive(Debug)]
+pub(crate) struct Timer(OwnedFd);
+
+impl Timer {
+    pub(crate) fn new() -> io::Result<Self> {
+        let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
+        Ok(Self(timerfd_create(TimerfdClockId::Boottime, flags)?))
+    }
+
+    /// Replaces the setting with `due`, which counts from the start of the machine.
+    pub(crate) fn set(&self, due: Option<Duration>) -> io::Result<()> {
+        let never = Timespec { tv_sec: 0, tv_nsec: 0 };
+        let setting = Itimerspec { it_interval: never, it_value: due.map_or(never, timespec) };
+        timerfd_settime(&self.0, TimerfdTimerFlags::ABSTIME, &setting)?;
+        Ok(())
+    }
+}
+
+impl AsFd for Timer {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
+    }
+}
+
+/// Zero would disarm the timer instead of firing at once.
+fn timespec(due: Duration) -> Timespec {
+    let due = due.max(Duration::from_nanos(1));
+    Timespec {
+        tv_sec: i64::try_from(due.as_secs()).unwrap_or(i64::MAX),
+        tv_nsec: due.subsec_nanos().into(),
+    }
+}
+
+/// Sleeps all the way to `due`. If that passes in a suspend, it ends as the machine wakes up.
+#[allow(deprecated, reason = "sound here: what is registered owns its descriptor")]
+pub(crate) async fn sleep_towards(due: Duration) -> io::Result<()> {
+    let timer = Timer::new()?;
+    timer.set(Some(due))?;
+    AsyncFd::with_interest(timer.0, Interest::READABLE)?.readable().await.map(drop)
+}

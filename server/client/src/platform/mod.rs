@@ -1,0 +1,23 @@
+//! What differs between systems: the clock that runs through a suspend, and timers on it.
+
+#[cfg(all(target_os = "linux", not(leasehold_portable)))]
+mod linux;
+#[cfg(any(not(target_os = "linux"), leasehold_portable, test))]
+mod portable;
+
+#[cfg(all(target_os = "linux", not(leasehold_portable)))]
+pub(crate) use linux::{CLOCK, Timer, sleep_towards};
+#[cfg(any(not(target_os = "linux"), leasehold_portable))]
+pub(crate) use portable::{CLOCK, Timer, sleep_towards};
+
+use rustix::time::{ClockId, clock_gettime};
+use std::time::Duration;
+
+/// The time since the machine started, suspends included.
+pub(crate) fn boottime() -> Duration {
+    read_clock(CLOCK)
+}
+
+fn read_clock(clock: ClockId) -> Duration {
+    clock_gettime(clock).try_into().unwrap_or_default()
+}
