@@ -72,7 +72,7 @@ def build() -> dict[str, Binary]:
 def passes(binary: Binary, test: str, fault: str) -> bool:
     with tempfile.TemporaryFile() as output:
         process = subprocess.Popen(
-            [binary[0], "--exact", test],
+            [ROOT / "tests/runner/launch", binary[0], "--exact", test, "--include-ignored"],
             cwd=binary[1],
             env={**os.environ, SWITCH: fault},
             stdin=subprocess.DEVNULL,
@@ -85,7 +85,7 @@ def passes(binary: Binary, test: str, fault: str) -> bool:
                 process.wait(PATIENCE_S)
         finally:
             # A failed test may leave its nodes behind.
-            with contextlib.suppress(ProcessLookupError):
+            with contextlib.suppress(ProcessLookupError, PermissionError):
                 os.killpg(process.pid, signal.SIGKILL)
         output.seek(0)
         said = output.read().decode(errors="replace")

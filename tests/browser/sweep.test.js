@@ -122,6 +122,9 @@ async function assertLinks(page) {
   }
 }
 
+/** The rules that depend on colours and sizes. The short form checks the others only once. */
+const VISUAL_RULES = ["color-contrast", "target-size", "scrollable-region-focusable"];
+
 test("every page", async (t) => {
   const page = await open(t, "about:blank");
   const plain = await open(t, "about:blank", { js: false });
@@ -153,7 +156,7 @@ test("every page", async (t) => {
           // The short form pairs dark with narrow, and light with wide.
           if (!FULL && (colorScheme === "dark") !== (width === 360)) continue;
           await page.emulateMedia({ colorScheme });
-          await assertAccessible(page);
+          await assertAccessible(page, FULL || width === 1440 ? [] : VISUAL_RULES);
         }
       }
       await assertKeyboard(page);
@@ -161,8 +164,12 @@ test("every page", async (t) => {
   }
 });
 
+/** Between them they have tiles, charts, tables and a timeline. The long form takes all views. */
+const BUSIEST_VIEWS = ["overview", "locks", "lock", "performance", "cluster"];
+
 describe("no layout shift", { concurrency: 5 }, () => {
   for (const { name } of routes.filter(({ kind }) => kind === "View")) {
+    if (!FULL && !BUSIEST_VIEWS.includes(name)) continue;
     test(name, async (t) => {
       const page = await open(t, pages[name]);
       const shifts = await page.evaluateHandle(() => {

@@ -125,11 +125,12 @@ class Workers(unittest.TestCase):
 
     def test_postgresql_refuses_the_late_write_over_jdbc(self):
         programs = max(Path("/usr/lib/postgresql").glob("*/bin"))
-        owner, data = (
-            ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"],
-            HOME / "db",
-        )
-        run(*owner, programs / "initdb", "-N", "-A", "trust", "-E", "UTF8", data, cwd="/")
+        data = HOME / "db"
+        owner = []
+        if os.geteuid() == 0:
+            owner = ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"]
+        options = ["-N", "-A", "trust", "-E", "UTF8", "-U", "postgres"]
+        run(*owner, programs / "initdb", *options, data, cwd="/")
         serve(*owner, programs / "postgres", "-D", data, "-k", HOME)
         url = "postgres://postgres@127.0.0.1/postgres"
         until(

@@ -1,0 +1,84 @@
+# The CI tier.
+
+QUICK_PARTS=(tests clients browser monitoring openapi packaging lints)
+
+CLIENT_NEEDS="Python tools, Node.js, Go, Java, openssl"
+BROWSER_NEEDS="Node.js, npm packages, Chromium, nginx, curl"
+MONITORING_NEEDS="Node.js, npm packages, Prometheus"
+PACKAGING_NEEDS="Python, packaging tools, strace, pgrep"
+
+client_suites() {
+    local options=()
+    suite client-builds "$CLIENT_NEEDS" tests/clients/run build
+    if ! can_run "the scenario the_clock_counts_a_suspend" "user namespaces"; then
+        options=(--skip the_clock_counts_a_suspend)
+    fi
+    suite conformance "$CLIENT_NEEDS" tests/clients/run conformance "${options[@]}"
+    suite client-packages "$CLIENT_NEEDS, PostgreSQL, CAP_SYS_ADMIN, user namespaces" tests/clients/run packages
+}
+
+browser_suite() {
+    CHROMIUM=$(find_chromium) suite browser "$BROWSER_NEEDS, example policies" npm --prefix tests run -s browser
+}
+
+python_lints() {
+    "$python_tools/bin/ruff" check -q &&
+        "$python_tools/bin/ruff" format --check -q &&
+        "$python_tools/bin/mypy" --strict --cache-dir target/mypy server/packaging tests/runner/conda_install.py \
+            plugins/clients/conformance plugins/clients/python/{leasehold_client,examples} \
+            tests/golden/clients-0.3.0/main.py
+}
+
+shell_lints() {
+    "$python_tools/bin/shellcheck" --external-sources --check-sourced \
+        .ci/run tests/run tests/*/run tests/runner/{apt-install,as-root,isolated,launch} tests/fencing/*/versions \
+        plugins/build plugins/examples/*/build plugins/fences/examples/*.sh \
+        tests/portable/{rustc-wrapper,zig-cc} server/packaging/build server/packaging/debian/p*
+}
+
+lints() {
+    suite format "Rust linters" cargo fmt --all --check
+    suite shellcheck "Python tools" shell_lints
+    suite python-lints "Python tools" python_lints
+    suite runner Python python3 -B -m unittest discover -s tests/runner
+    suite bite-list Python tests/bite/run.py --check
+    suite js-lints "npm packages" npm --prefix tests run -s lint
+    suite clippy "Rust linters" cargo clippy --all-targets --locked -q -- -D warnings
+    suite docs "" env RUSTDOCFLAGS="-D warnings" cargo doc --no-deps --locked -q
+    # Without advisories: a new one must not turn an unchanged commit red.
+    suite deny "Python tools" "$python_tools/bin/cargo-deny" --all-features check bans licenses sources
+    suite policy-lints "Rust linters, Rust for Wasm, Node.js" plugins/build --lint
+}
+
+# These have TTLs and elections to keep, and leave the CPUs idle while they wait.
+suites_with_deadlines() {
+    if runs tests; then
+        suite tests "" rust_tests "all()"
+    fi
+    if runs clients; then
+        client_suites
+    fi
+    if runs browser; then
+        browser_suite
+    fi
+    if runs monitoring; then
+        suite alert-rules "$MONITORING_NEEDS" npm --prefix tests run -s alert-rules
+        suite alert-drills "$MONITORING_NEEDS, example policies, CAP_SYS_ADMIN" \
+            tests/runner/isolated npm --prefix tests run -s alert-drills
+    fi
+    if runs openapi; then
+        suite openapi Python tests/openapi/run --binary "$PWD/target/debug/leasehold"
+    fi
+    if runs packaging; then
+        suite packaging "$PACKAGING_NEEDS, CAP_SYS_ADMIN" tests/packaging/run
+    fi
+}
+
+suites_without_deadlines() {
+    if runs tests; then
+        suite doc-tests "" cargo test --doc --locked -q
+    fi
+    if runs lints; then
+        lints
+    fi
+}

@@ -1,0 +1,75 @@
+# Runs suites, and reports what passed, failed or was skipped.
+
+# is_among WORD WORD...
+is_among() {
+    local word
+    for word in "${@:2}"; do
+        [ "$word" != "$1" ] || return 0
+    done
+    return 1
+}
+
+# record NAME OUTCOME SECONDS
+record() {
+    printf '%-17s %-7s %3d min %02d s\n' "$1" "$2" $(($3 / 60)) $(($3 % 60)) >>"$scratch/summary"
+}
+
+# can_run WHAT NEEDS: whether all needs of a list are met. If not, WHAT is listed as skipped.
+can_run() {
+    local unmet
+    unmet=$(first_unmet "$2") || return 0
+    printf '%s\t%s\n' "$unmet" "$1" >>"$scratch/skipped"
+    return 1
+}
+
+# suite NAME NEEDS COMMAND...: the run goes on after a failure, so that it shows all that is wrong.
+suite() {
+    local name=$1 start=$SECONDS outcome=skipped
+    if can_run "the suite $name" "$2"; then
+        echo "=== $name"
+        outcome=passed
+        "${@:3}" || outcome=FAILED
+    fi
+    record "$name" "$outcome" $((SECONDS - start))
+}
+
+has_passed() {
+    grep -q "^$1  *passed" "$scratch/summary"
+}
+
+# Runs the first function, which mostly waits, and the second on the CPU time that it leaves.
+together() {
+    (
+        chrt --idle --pid 0 "$BASHPID" || renice -n 19 -p "$BASHPID"
+        "$2"
+    ) >"$scratch/$2.log" 2>&1 &
+    local beside=$!
+    "$1"
+    wait "$beside" || record "$2" FAILED 0
+    cat "$scratch/$2.log"
+}
+
+print_skipped() {
+    local unmet what previous=
+    echo "=== skipped"
+    while IFS=$'\t' read -r unmet what; do
+        [ "$unmet" = "$previous" ] || echo "For lack of $unmet:"
+        echo "  $what"
+        previous=$unmet
+    done < <(LC_ALL=C sort -u "$scratch/skipped")
+}
+
+# Takes whether a skip is allowed. Its status is that of the run.
+report() {
+    record total "" $SECONDS
+    echo "=== summary"
+    cat "$scratch/summary"
+    if [ -s "$scratch/skipped" ]; then
+        print_skipped
+        if [ "$1" = false ]; then
+            echo "FAILED, because --no-skips was given."
+            return 1
+        fi
+    fi
+    ! grep -q FAILED "$scratch/summary"
+}
