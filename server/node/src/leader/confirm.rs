@@ -5,7 +5,7 @@
 
 use crate::answer::Failure;
 use crate::coalesce::{Round, Rounds};
-use crate::runtime;
+use crate::runtime::{self, Latch};
 use openraft::ReadPolicy;
 use openraft::errors::{ForwardReason, LinearizableReadError, RaftError};
 use std::time::Duration;
@@ -22,8 +22,8 @@ pub(crate) struct Confirmer(Rounds<(), Confirmed>);
 
 impl Confirmer {
     /// Starts the task; it ends with the last `Confirmer`.
-    pub(crate) fn start(raft: crate::Raft) -> Self {
-        Self(Rounds::start(ByQuorum(raft)))
+    pub(crate) fn start(raft: crate::Raft, stopped: Latch) -> Self {
+        Self(Rounds::start(ByQuorum { raft, stopped }))
     }
 
     /// Waits until a quorum acknowledged a round that began after this call, and its read index is
@@ -33,14 +33,29 @@ impl Confirmer {
     }
 }
 
-struct ByQuorum(crate::Raft);
+struct ByQuorum {
+    raft: crate::Raft,
+    stopped: Latch,
+}
 
 impl Round<()> for ByQuorum {
     type Output = Confirmed;
 
     async fn run(&mut self, (): ()) -> Confirmed {
+        // A request that reaches Raft while it shuts down may never be answered. The lease timer
+        // would then wait for ever, and keep the node's files open.
+        tokio::select! {
+            biased;
+            confirmed = self.ask_quorum() => confirmed,
+            () = self.stopped.wait() => Err(Failure::ShuttingDown),
+        }
+    }
+}
+
+impl ByQuorum {
+    async fn ask_quorum(&self) -> Confirmed {
         for _ in 0..TRIES {
-            match self.0.ensure_linearizable(ReadPolicy::ReadIndex).await {
+            match self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
                 Ok(read) => return Ok(read.committed_leader_id().term),
                 Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))
                     if forward.reason == ForwardReason::LeaseExpired =>

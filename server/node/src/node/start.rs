@@ -323,7 +323,7 @@ impl LeaderParts {
             batcher: Batcher::new(config.queue, hub.clone(), replica, metrics.clone()),
             quota: Quota::new(config.client_grants_max, Arc::clone(&hub.groups)),
             hub,
-            confirmer: Confirmer::start(replica.raft.clone()),
+            confirmer: Confirmer::start(replica.raft.clone(), replica.stopped.clone()),
             reserve,
             token_floor: FloorWatch::new(config.token_floor),
         }
