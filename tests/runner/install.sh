@@ -77,8 +77,10 @@ apt_install() {
     [ ${#packages[@]} = 0 ] || tests/runner/as-root tests/runner/apt-install "$scratch/dpkg" "${packages[@]}"
 }
 
+# Fails if apt does. A package that it does not have, or may not install, only causes skips.
 install_packages() {
-    local need reason="apt could not install a version that works here"
+    local need is_updated=true outcome=0
+    local reason="apt could not install a version that works here"
     if [ ${#missing_packages[@]} = 0 ]; then
         return
     elif ! on_path apt-get; then
@@ -87,17 +89,21 @@ install_packages() {
         reason="it is not installed, and apt needs root"
     else
         # One unreachable source must not keep the packages of the others away.
-        tests/runner/as-root apt-get update -qq || true
+        tests/runner/as-root apt-get update -qq --error-on=any || is_updated=false
         if ! apt_install "${missing_packages[@]}"; then
             echo "apt could not install all packages together, so it tries each program alone."
             for need in "${missing_packages[@]}"; do
-                apt_install "$need" || true
+                apt_install "$need" || outcome=1
             done
         fi
     fi
     for need in "${missing_packages[@]}"; do
-        probe "$need" || lacks "$need" "$reason"
+        if ! probe "$need"; then
+            lacks "$need" "$reason"
+            "$is_updated" || outcome=1
+        fi
     done
+    return "$outcome"
 }
 
 # conda_tool NEED DIRECTORY [PROGRAM...]: only the named programs go on the PATH, because a package
@@ -156,9 +162,19 @@ install_tools() {
     return "$outcome"
 }
 
+uses_root() {
+    [ ${#missing_packages[@]} != 0 ] || is_needed mount
+}
+
 set_up() {
-    probe root || lacks root "${PRIVILEGES[root]}"
-    install_packages
-    check_privileges
-    install_tools
+    local outcome=0
+    if uses_root; then
+        probe root || lacks root "${PRIVILEGES[root]}"
+        install_packages || outcome=1
+    fi
+    if is_needed mount; then
+        check_privileges
+    fi
+    install_tools || outcome=1
+    return "$outcome"
 }

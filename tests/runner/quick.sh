@@ -75,6 +75,7 @@ suites_with_deadlines() {
 }
 
 suites_without_deadlines() {
+    lower_priority
     if runs tests; then
         suite doc-tests "" cargo test --doc --locked -q
     fi

@@ -36,6 +36,12 @@ descendants() {
     done
 }
 
+# Also finds a server whose parent has died: it still has the temporary directory of this run.
+processes_of_the_run() {
+    descendants
+    grep -lszxF "TMPDIR=$scratch/tmp" /proc/[0-9]*/environ | cut -d/ -f3
+}
+
 # What has run through sudo may have left processes and files of root.
 with_root_if_needed() {
     "$@" 2>/dev/null || tests/runner/as-root "$@" 2>/dev/null
@@ -53,9 +59,9 @@ still_running() {
     done
 }
 
-stop_descendants() {
+stop_processes() {
     local pids tick
-    mapfile -t pids < <(descendants)
+    mapfile -t pids < <(processes_of_the_run)
     [ ${#pids[@]} = 0 ] || signal TERM "${pids[@]}"
     for ((tick = 0; tick < STOP_PATIENCE; tick++)); do
         mapfile -t pids < <(still_running "${pids[@]}")
@@ -73,7 +79,7 @@ clean_up() {
         echo "Waiting for dpkg to finish, so that no package stays half installed." >&2
         flock 9
     fi
-    stop_descendants 2>/dev/null
+    stop_processes 2>/dev/null
     if [ -d target/tmp ]; then
         with_root_if_needed chown -R --reference=target target/tmp
     fi

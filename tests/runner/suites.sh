@@ -37,12 +37,14 @@ has_passed() {
     grep -q "^$1  *passed" "$scratch/summary"
 }
 
-# Runs the first function, which mostly waits, and the second on the CPU time that it leaves.
+# From here on, the calling subshell gets only the CPU time that others leave.
+lower_priority() {
+    chrt --idle --pid 0 "$BASHPID" || renice -n 19 -p "$BASHPID"
+}
+
+# Runs two functions at once. The output of the second follows that of the first.
 together() {
-    (
-        chrt --idle --pid 0 "$BASHPID" || renice -n 19 -p "$BASHPID"
-        "$2"
-    ) >"$scratch/$2.log" 2>&1 &
+    "$2" >"$scratch/$2.log" 2>&1 &
     local beside=$!
     "$1"
     wait "$beside" || record "$2" FAILED 0

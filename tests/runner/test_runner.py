@@ -76,12 +76,15 @@ class Runner(unittest.TestCase):
         lines = ["nginx", "redis-server", "Chromium (apt has no package chromium-headless-shell)"]
         self.assertEqual(output.splitlines(), lines)
 
-    def test_an_interrupt_ends_a_server_that_ignores_it_and_removes_the_files(self):
+    def test_an_interrupt_ends_an_orphan_that_ignores_it_and_removes_the_files(self):
         shell = start("""
-            (setsid sh -c 'trap "" TERM; mktemp; exec sleep 3600'; true) &
+            (setsid sh -c 'trap "" TERM; mktemp; exec sleep 3600' &)
+            env -i sleep 3600 &
+            echo started
             wait
         """)
-        file = Path(shell.stdout.readline().strip())
+        lines = {shell.stdout.readline().strip() for _ in range(2)}
+        (file,) = map(Path, lines - {"started"})
         self.assertTrue(file.is_file())
         shell.send_signal(signal.SIGTERM)
         # The server keeps the pipe open for as long as it lives.
