@@ -1,6 +1,7 @@
 //! Watches over connections that are cut anywhere.
 
 use crate::client;
+use futures_util::StreamExt as _;
 use leasehold_client::wire::{Code, Event, EventKind, Gap, Problem, Time};
 use leasehold_client::{Client, Error, Watch, WatchFilter, WatchItem};
 use leasehold_client_fake::{Closed, Fake, Received, Reply};
@@ -11,6 +12,8 @@ use tokio::time::timeout;
 
 /// The revision of the last event in every stream.
 const LAST: u64 = 30;
+/// Each watch takes up to five sockets, and a process may usually open 1,024 files.
+const WATCHES_AT_ONCE: usize = 100;
 
 fn event(revision: u64) -> Event<'static> {
     Event {
@@ -115,8 +118,8 @@ async fn watch_cut_once(cut: usize, end: &'static str) {
 async fn a_cut_at_every_byte_changes_nothing() {
     for end in ["\n", "\r\n", "\r"] {
         let length = stream_after(8, end).len();
-        let cuts = (0..=length).map(|cut| watch_cut_once(cut, end));
-        futures_util::future::join_all(cuts).await;
+        let cuts = futures_util::stream::iter(0..=length);
+        cuts.for_each_concurrent(WATCHES_AT_ONCE, |cut| watch_cut_once(cut, end)).await;
     }
 }
 
