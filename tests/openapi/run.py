@@ -4,7 +4,7 @@
 
 First a generated Python client drives the service. Then schemathesis sends valid and invalid
 requests to every operation and checks each response: all boundary cases, and --cases random ones
-(10, or 1000 if LEASEHOLD_FULL is set). Generating cases is CPU-bound Python, so the operations are
+(25, or 1000 if LEASEHOLD_FULL is set). Generating cases is CPU-bound Python, so the operations are
 split between one process per core, each with its own server.
 """
 
@@ -145,7 +145,7 @@ def schemathesis(options):
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--binary", required=True)
-    parser.add_argument("--cases", type=int, default=1000 if "LEASEHOLD_FULL" in os.environ else 10)
+    parser.add_argument("--cases", type=int, default=1000 if "LEASEHOLD_FULL" in os.environ else 25)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--only", choices=["client", "schemathesis"])
     options = parser.parse_args()
