@@ -25,7 +25,9 @@ pub(crate) fn exec(server: &Server, flags: &[&str], script: &str) -> Command {
 }
 
 fn exec_from(binary: &str, server: &Server, flags: &[&str], script: &str) -> Command {
-    let mut command = client_of(binary, server);
+    // A test runner in the background ignores SIGINT and SIGQUIT, and its children would too.
+    let mut command = client_of("env", server);
+    command.args(["--default-signal=INT,QUIT", binary]);
     command.arg("exec").args(flags).args(["--", "sh", "-c", script]);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
