@@ -6,11 +6,18 @@ use crate::caller::Permission;
 use crate::handlers::{access, credentials};
 use crate::route::{Class, Mark, Parameter, Route, Where};
 use leasehold_wire::{self as wire, Code};
-use serde_json::json;
+use schemars::SchemaGenerator;
+use serde_json::{Value, json};
+
+/// An id is spelt like the name of a policy. A secret in its place is refused.
+fn credential_id() -> Value {
+    let mut id = wire::schema::policy_name(&mut SchemaGenerator::default()).to_value();
+    id["not"] = json!({ "pattern": "^lhs_" });
+    id
+}
 
 pub(super) fn rows() -> Vec<Row> {
-    let id =
-        Parameter::new(Where::Path, "id", "The id of the credential.", json!({ "type": "string" }));
+    let id = Parameter::new(Where::Path, "id", "The id of the credential.", credential_id());
     vec![
         Route::new("GET /v1/whoami", "whoami", Permission::Read, Class::Read)
             .here()
