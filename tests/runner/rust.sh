@@ -35,7 +35,7 @@ check_reason() {
     done <<<"$(split_needs "${2#needs }")"
 }
 
-# Prints the ignored tests that this run leaves out. Takes a need that all of them have.
+# Reads ignored tests, and prints those that this run leaves out. Takes a need that all of them have.
 tests_left_out() {
     local test reason
     while read -r test reason; do
@@ -47,24 +47,35 @@ tests_left_out() {
                 can_run "$test" "$1, ${reason#needs }" || echo "$test"
                 ;;
         esac
-    done <"$OPT_IN_TESTS"
+    done
+}
+
+# nextest COMMAND [OPTION...]
+nextest() {
+    cargo-nextest nextest "$@" --run-ignored all \
+        --cargo-metadata "$scratch/workspace.json" --binaries-metadata "$scratch/binaries.json"
+}
+
+# Takes a filterset. A test outside of it must not be listed as skipped.
+opt_in_tests_within() {
+    nextest list --message-format oneline -E "$1" |
+        awk 'FILENAME == "-" { is_selected[$2]; next } $1 in is_selected' - "$OPT_IN_TESTS"
 }
 
 # rust_tests FILTER [OPTION...]: takes a filterset and options of nextest.
 rust_tests() {
     local left_out test excluded="none()" host
-    left_out=$(tests_left_out nextest) || return
     if ! has nextest; then
+        tests_left_out nextest <"$OPT_IN_TESTS" >/dev/null || return
         cargo test --locked --tests --no-fail-fast
         return
     fi
+    left_out=$(opt_in_tests_within "$1" | tests_left_out nextest) || return
     for test in $left_out; do
         excluded+=" | test(=$test)"
     done
     host=$(rustc --print host-tuple)
-    cargo-nextest nextest run --run-ignored all -E "($1) - ($excluded)" \
-        --config "target.$host.runner = ['$PWD/tests/runner/launch']" \
-        --cargo-metadata "$scratch/workspace.json" --binaries-metadata "$scratch/binaries.json" "${@:2}"
+    nextest run -E "($1) - ($excluded)" --config "target.$host.runner = ['$PWD/tests/runner/launch']" "${@:2}"
 }
 
 # With these lists nextest does not call cargo, which would wait for the lints that run beside it.

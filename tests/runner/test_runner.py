@@ -52,14 +52,14 @@ class Runner(unittest.TestCase):
         output = self.output("""
             lacks Redis gone
             printf '%s\n' "a needs nginx" "b needs nginx, Redis" "c not a test" >"$OPT_IN_TESTS"
-            tests_left_out nextest
+            tests_left_out nextest <"$OPT_IN_TESTS"
             print_skipped
         """)
         self.assertEqual(output, "b\nc\n=== skipped\nFor lack of Redis (gone):\n  b\n")
 
     def test_a_test_cannot_be_ignored_without_a_known_need(self):
         for reason in ["", "flaky", "needs Rediss", "needs nginx and Redis"]:
-            script = f'echo "a {reason}" >"$OPT_IN_TESTS"; tests_left_out nextest'
+            script = f'echo "a {reason}" | tests_left_out nextest'
             self.assertIn(f'a is ignored with "{reason}"', self.output(script, code=1))
 
     def test_a_package_that_apt_lacks_costs_no_other(self):
