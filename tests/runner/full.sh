@@ -5,7 +5,7 @@ FULL_PARTS=(long-tests long-node long-cluster long-fencing long-kills
     faults-killed faults-frozen faults-leader faults-network faults-other
     upgrade proof proof-controls chaos
     long-openapi long-browser long-clients kubernetes postgres
-    bite portable advisories packages comparisons benchmarks overload)
+    bite portable rustdoc advisories packages comparisons benchmarks overload)
 
 # Release 0.3.0.
 LAST_RELEASE=f674709
@@ -134,6 +134,7 @@ run_full_part() {
             suite apple-check "Python tools, Rust linters" tests/portable/run check
             suite portable-tests nextest tests/portable/run test
             ;;
+        rustdoc) suite "$1" "" env RUSTDOCFLAGS="-D warnings" cargo doc --no-deps --locked -q ;;
         advisories) suite "$1" "Python tools" "$python_tools/bin/cargo-deny" --all-features check advisories ;;
         packages)
             suite dist "" cargo build --profile dist --locked -q -p leasehold

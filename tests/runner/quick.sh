@@ -44,7 +44,6 @@ lints() {
     suite bite-list Python tests/bite/run.py --check
     suite js-lints "npm packages" npm --prefix tests run -s lint
     suite clippy "Rust linters" cargo clippy --all-targets --locked -q -- -D warnings
-    suite docs "" env RUSTDOCFLAGS="-D warnings" cargo doc --no-deps --locked -q
     # Without advisories: a new one must not turn an unchanged commit red.
     suite deny "Python tools" "$python_tools/bin/cargo-deny" --all-features check bans licenses sources
     suite policy-lints "Rust linters, Rust for Wasm, Node.js" plugins/build --lint
