@@ -35,7 +35,7 @@ fn scenarios_come_out_as_written() {
     let mut files: Vec<PathBuf> = files.map(|file| file.expect("readable folder").path()).collect();
     files.sort();
     assert!(files.len() > 10, "the scenarios were not found");
-    let rewrite = std::env::var_os("LEASEHOLD_REWRITE_GOLDEN").is_some();
+    let rewrite = std::env::var_os("LEASEHOLD_REWRITE_GOLDEN").is_some_and(|it| it == "1");
     let mut wrong = String::new();
     for file in files {
         let written = std::fs::read_to_string(&file).expect("readable scenario");

@@ -67,7 +67,7 @@ mod tests {
             |(name, file)| (name, Sandbox::new(false).load(file).expect(name).about().clone());
         let all: BTreeMap<_, _> = leasehold_ready_policies::ALL.map(described).into();
         let text = serde_json::to_string_pretty(&all).expect("JSON") + "\n";
-        if std::env::var_os("LEASEHOLD_REWRITE_GOLDEN").is_some() {
+        if std::env::var_os("LEASEHOLD_REWRITE_GOLDEN").is_some_and(|it| it == "1") {
             let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../ready/built/about.json");
             return std::fs::write(path, text).expect("it is written");
         }

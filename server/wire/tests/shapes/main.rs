@@ -21,7 +21,7 @@ const LEASE: HexId = HexId(0x0123_4567_89ab_cdef_0123_4567_89ab_cdef);
 fn check<T: Serialize + Deserialize<'static> + PartialEq + Debug>(name: &str, shape: &T) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/{name}.json"));
     let written = serde_json::to_string_pretty(shape).expect("shapes can be written") + "\n";
-    if std::env::var_os("LEASEHOLD_REWRITE_GOLDEN").is_some() {
+    if std::env::var_os("LEASEHOLD_REWRITE_GOLDEN").is_some_and(|it| it == "1") {
         std::fs::write(&path, &written).expect("the golden file can be written");
     }
     let golden: &'static str = std::fs::read_to_string(&path)

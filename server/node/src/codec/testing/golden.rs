@@ -33,7 +33,7 @@ fn check(file: &str, encodings: &[(String, Vec<u8>)]) {
         text.push('\n');
     }
     let is_released = RELEASED.contains(&file);
-    if !is_released && std::env::var_os(REWRITE).is_some() {
+    if !is_released && std::env::var_os(REWRITE).is_some_and(|it| it == "1") {
         std::fs::write(&path, &text).expect("the golden file is writable");
     }
     let golden = std::fs::read_to_string(&path).expect("the golden file is there");
