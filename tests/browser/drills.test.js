@@ -3,7 +3,7 @@
 // LEASEHOLD_DRILL_SHOTS names a directory for a screenshot of each page on the way.
 
 import assert from "node:assert/strict";
-import { randomInt } from "node:crypto";
+import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -16,6 +16,15 @@ import { slowSyncs } from "./harness/process.js";
 const SHOTS = process.env.LEASEHOLD_DRILL_SHOTS;
 const DOMAINS = ["orders", "payments", "stock", "reports"];
 const CLIENTS = ["billing-1", "billing-2", "mailer", "importer"];
+
+const SEED = process.env.LEASEHOLD_SEED ?? "1";
+let draws = 0;
+
+/** @param {number} below */
+function randomInt(below) {
+  draws += 1;
+  return createHash("sha256").update(`${SEED} ${draws}`).digest().readUInt32BE() % below;
+}
 
 /** @template T @param {T[]} all */
 const anyOf = (all) => all[randomInt(all.length)];
