@@ -16,4 +16,4 @@ jobs:
         with: { persist-credentials: false }
       # The checkout belongs to the runner's user, and the container runs as root.
       - run: git config --system safe.directory '*'
-      - run: tests/run --tier full advisories
+      - run: tests/run --no-skips --tier full advisories
