@@ -124,7 +124,7 @@ run_long_tests() {
 
 run_full_part() {
     case "$1" in
-        long-openapi) LEASEHOLD_FULL=1 suite "$1" Python tests/openapi/run ;;
+        long-openapi) LEASEHOLD_FULL=1 suite "$1" Python tests/openapi/run --seed "${LEASEHOLD_SEED:-$RANDOM}" ;;
         long-browser) LEASEHOLD_FULL=1 browser_suite ;;
         long-clients) LEASEHOLD_FULL=1 client_suites ;;
         kubernetes) suite "$1" "Python tools, $PACKAGING_NEEDS, CAP_SYS_ADMIN" tests/kubernetes/run ;;

@@ -72,6 +72,10 @@ report() {
             echo "FAILED, because --no-skips was given."
             return 1
         fi
+        if ! grep -Ev '^(set-up|build|policies) ' "$scratch/summary" | grep ' passed ' >/dev/null; then
+            echo "FAILED, because no suite has passed."
+            return 1
+        fi
     fi
     ! grep -q FAILED "$scratch/summary"
 }

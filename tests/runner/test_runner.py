@@ -44,6 +44,10 @@ class Runner(unittest.TestCase):
         self.assertRegex(output, "second +passed")
         self.output(script + "report false", code=1)
 
+    def test_a_run_that_skips_everything_fails(self):
+        script = 'lacks root gone; suite set-up "" true; suite only root true; report true'
+        self.assertIn("no suite has passed", self.output(script, code=1))
+
     def test_a_failure_in_the_background_fails_the_run(self):
         for failure in ['suite lint "" false', "false"]:
             self.output(f"beside() {{ {failure}; }}; together true beside; report true", code=1)
