@@ -13,8 +13,8 @@ use leasehold_harness::{Random, Server, rounds, within};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
+use crate::LEASEHOLD;
 use crate::exec_job::{Record, now, read, record};
-use crate::{LEASEHOLD, server};
 use Fault::*;
 
 const TTL: Duration = Duration::from_millis(1_200);
@@ -62,6 +62,11 @@ const FAULTS: [Fault; 11] = [
     ServerShort,
     ServerLong,
 ];
+
+/// Its data is in memory: on a busy disk, the sync of a grant can outlast the short TTL.
+fn server() -> Server {
+    Server::builder(LEASEHOLD).inside(Path::new("/dev/shm")).flag("--reserve-bytes", 0).start()
+}
 
 struct Exec {
     child: Child,
@@ -132,9 +137,11 @@ impl<'a> Round<'a> {
     fn begin(server: &'a Server, number: u64, fault: Fault, random: &mut Random) -> Self {
         let resource = format!("round/{number}");
         let dir = TempDir::new().expect("a directory");
-        let first = Exec::start(server, &resource, dir.path(), "first", ENDLESS);
-        let records =
-            within(PATIENCE, "the first job runs", || some(read(&dir.path().join("record"))));
+        let mut first = Exec::start(server, &resource, dir.path(), "first", ENDLESS);
+        let records = within(PATIENCE, "the first job runs", || {
+            assert_eq!(first.ended(), None, "{}", first.read_log());
+            some(read(&dir.path().join("record")))
+        });
         let second =
             Exec::start(server, &resource, dir.path(), "second", Duration::from_millis(40));
         let mut client = server.client();

@@ -18,6 +18,8 @@ use crate::LEASEHOLD;
 const PATIENCE: Duration = Duration::from_secs(90);
 /// No lock expires during a case.
 const TTL_MS: u64 = 3_600_000;
+/// Nearly enough for a snapshot. They have no deadline, since a slow disk needs minutes for them.
+const CYCLES_TO_SNAPSHOT: u64 = 800;
 /// Small, because every case writes the whole log.
 const RESERVE_BYTES: u64 = 1 << 20;
 
@@ -77,7 +79,7 @@ impl Scene {
         let leader = if role == Victim::Follower { 2 } else { victim };
         cluster.hand_over(Some(leader));
         let mut client = cluster.client(leader);
-        churn(&mut client, 800);
+        churn(&mut client, CYCLES_TO_SNAPSHOT);
         eventually("the victim has purged its log", || {
             churn(&mut client, 10);
             cluster.client(victim).metric("leasehold_snapshot_index") > 1_550
@@ -123,6 +125,7 @@ fn strangers() -> Files {
         .flag("--snapshot-log-bytes", 1 << 20)
         .start();
     let mut client = server.client();
+    churn(&mut client, CYCLES_TO_SNAPSHOT);
     eventually("it has a snapshot", || {
         churn(&mut client, 50);
         client.metric("leasehold_snapshot_index") > 0
