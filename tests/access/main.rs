@@ -79,12 +79,14 @@ impl Files {
 
     fn node(&self) -> Builder {
         Server::builder(LEASEHOLD)
+            .flag("--propose-delay-max-ms", HOUR_MS)
             .flag("--auth", "required")
             .flag("--admin-credential-file", self.flag("admin"))
     }
 
     fn nodes(&self) -> Nodes {
         Nodes::of(LEASEHOLD)
+            .flag("--propose-delay-max-ms", HOUR_MS)
             .flag("--auth", "required")
             .flag("--admin-credential-file", self.flag("admin"))
             .flag("--cluster-key-file", self.flag("key"))

@@ -253,7 +253,7 @@ fn a_lock_is_got_on_a_lease_and_with_what_is_held_named() {
 fn a_place_is_kept_and_an_unclaimed_lock_passes_on() {
     let server = server();
     let mut client = server.client();
-    let claimed = document(&server, &["acquire", "r", "--ttl", "10m", "--claim", "100ms"]);
+    let claimed = document(&server, &["acquire", "r", "--ttl", "10m", "--claim", "3s"]);
     eventually("nobody claimed it", || client.lock("r")["state"] == "free");
     let token = client.acquire(&ask("r", "other", 60_000)).token();
     assert!(claimed["token"].as_u64() < Some(token));

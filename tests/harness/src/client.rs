@@ -16,10 +16,15 @@ use crate::Response;
 /// Longer than the longest `wait_ms`, so only a hang exceeds it.
 const PATIENCE: Duration = Duration::from_secs(90);
 
+/// A node closes a connection that sends nothing in its first 5 s, and a busy test may take longer.
+const UNUSED_MAX: Duration = Duration::from_secs(3);
+
 /// One connection to one server.
 #[derive(Debug)]
 pub struct Client {
     stream: TcpStream,
+    addr: SocketAddr,
+    is_unused: bool,
     tls: Option<Box<ClientConnection>>,
     unread: Vec<u8>,
     sent: Instant,
@@ -41,6 +46,8 @@ impl Client {
         stream.set_write_timeout(Some(PATIENCE))?;
         Ok(Self {
             stream,
+            addr,
+            is_unused: true,
             tls: None,
             unread: Vec::new(),
             sent: Instant::now(),
@@ -127,7 +134,7 @@ impl Client {
         headers: &[(&str, &str)],
         body: &[u8],
     ) -> io::Result<Response> {
-        self.send(&self.request(method, path, headers, body))?;
+        self.send_request(&self.request(method, path, headers, body))?;
         self.read()
     }
 
@@ -136,7 +143,7 @@ impl Client {
     pub fn begin(&mut self, path: &str, body: &Value) {
         let headers = [("Content-Type", "application/json")];
         let bytes = self.request("POST", path, &headers, body.to_string().as_bytes());
-        self.send(&bytes).unwrap_or_else(|error| panic!("POST {path}: {error}"));
+        self.send_request(&bytes).unwrap_or_else(|error| panic!("POST {path}: {error}"));
     }
 
     /// Reads the response to `begin`.
@@ -158,8 +165,17 @@ impl Client {
         seen.is_ok()
     }
 
+    fn send_request(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if self.is_unused && self.sent.elapsed() > UNUSED_MAX {
+            let patience = self.stream.read_timeout()?.unwrap_or(PATIENCE);
+            self.stream = Self::try_new(self.addr)?.patient_for(patience)?.stream;
+        }
+        self.send(bytes)
+    }
+
     /// Sends bytes as they are.
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.is_unused = false;
         self.sent = Instant::now();
         match &mut self.tls {
             Some(tls) => rustls::Stream::new(&mut **tls, &mut self.stream).write_all(bytes),
