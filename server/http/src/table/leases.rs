@@ -29,6 +29,7 @@ pub(super) fn rows() -> Vec<Row> {
             .fails([
                 (403, Code::PolicyDenied),
                 (404, Code::NotFound),
+                (409, Code::Conflict),
                 (410, Code::LeaseEnded),
                 (429, Code::Shed),
             ])
