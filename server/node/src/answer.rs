@@ -80,6 +80,14 @@ impl Validity {
             remaining_ms: left(promised).saturating_sub(margin),
         }
     }
+
+    /// Takes off the time for which the answer has waited.
+    pub(crate) fn bring_up_to_date(&mut self, call: Call) {
+        let left = self.valid_for_ms.saturating_sub(runtime::ms(runtime::since(call.received)));
+        let waited = self.remaining_ms.saturating_sub(left);
+        self.remaining_ms -= waited;
+        self.expires_in_ms = self.expires_in_ms.saturating_sub(waited);
+    }
 }
 
 /// A lock that was granted.

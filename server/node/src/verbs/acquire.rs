@@ -12,7 +12,7 @@ use crate::runtime;
 use leasehold_core::command::{Acquire, LeftHow};
 use leasehold_core::outcome::{Blockers, Outcome, Refusal};
 use leasehold_core::row::Ticket;
-use leasehold_core::{Command, LockTable, TicketId};
+use leasehold_core::{Command, LockTable, TicketId, Token};
 use leasehold_gate::Request;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -265,16 +265,26 @@ impl Node {
     /// Refuses a `holding` entry that deadlock detection would ignore. An ended grant of the caller
     /// passes: the caller may not know of the end yet.
     pub(crate) async fn check_holding(&self, request: &Acquire) -> Result<(), Failure> {
+        let highest = request.holding.iter().map(|named| named.token).max();
+        self.confirm_if_unknown(highest).await?;
+        self.check_confirmed_holding(request).await
+    }
+
+    /// A deposed leader does not know the newest tokens, and must not call one of them unissued.
+    pub(crate) async fn confirm_if_unknown(&self, token: Option<Token>) -> Result<(), Failure> {
+        if token.is_some_and(|token| token > self.table().last_token()) {
+            self.inner.leader.confirmer.confirm().await?;
+        }
+        Ok(())
+    }
+
+    /// [`Node::check_holding`], for a caller that has called [`Node::confirm_if_unknown`].
+    pub(crate) async fn check_confirmed_holding(&self, request: &Acquire) -> Result<(), Failure> {
         for named in &request.holding {
-            let look = || {
+            let (mut grant, issued) = {
                 let table = self.table();
                 (table.grant(named.token).cloned(), named.token <= table.last_token())
             };
-            if let (_, false) = look() {
-                // A deposed leader does not know the newest tokens.
-                self.inner.leader.confirmer.confirm().await?;
-            }
-            let (mut grant, issued) = look();
             if grant.is_none() {
                 grant = self.record(named.token).await?.map(|record| record.grant.clone());
             }

@@ -8,10 +8,11 @@ use crate::leader::quota::Demand;
 use crate::node::Node;
 use crate::runtime;
 use crate::verbs::acquire::{PendingAcquire, gate_request};
+use futures_util::future::join_all;
 use leasehold_core::Command;
 use leasehold_core::command::{Acquire, GrantRef};
 use leasehold_gate::Request;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::oneshot;
 
 /// One operation of a batch.
@@ -36,11 +37,28 @@ pub enum Operated {
     Released(Released),
 }
 
-/// An operation that is in the queue of proposals.
+impl Operated {
+    /// A result waits for the slowest operation of its batch.
+    fn bring_up_to_date(&mut self, call: Call) {
+        match self {
+            Self::Granted(granted) => granted.validity.bring_up_to_date(call),
+            Self::Renewed(renewed) => {
+                renewed.validity.bring_up_to_date(call);
+                renewed.draining.iter_mut().for_each(|it| it.validity.bring_up_to_date(call));
+            }
+            Self::Released(_) => {}
+        }
+    }
+}
+
+/// Grants and their new TTLs, by position in the batch.
+type Renewals = BTreeMap<usize, (GrantRef, Option<u64>)>;
+
+/// An operation that is in the queue of proposals, or done.
 enum Pending<'a> {
     Acquire(PendingAcquire<'a>),
     Release(GrantRef, oneshot::Receiver<Resolution>),
-    Renew(GrantRef, Option<u64>),
+    Renewed(Renewed),
     Failed(Failure),
 }
 
@@ -57,6 +75,15 @@ impl Node {
         turn: impl Send,
     ) -> Result<AtRevision<Vec<Result<Operated, Failure>>>, Failure> {
         self.inner.replica.check_open()?;
+        let holding = operations.iter().flat_map(|operation| match operation {
+            Operation::Acquire(request) => &request.holding[..],
+            _ => &[],
+        });
+        let highest_held = holding.map(|named| named.token).max();
+        self.confirm_if_unknown(highest_held).await?;
+        // Renewals share their quorum rounds before or after the rest, unless their place matters.
+        let (early, late) = self.movable_renewals(&operations);
+        let mut renewed = self.renew_together(call, early).await;
         let mut results = Vec::with_capacity(operations.len());
         let mut pending = Vec::new();
         // There is one response: a client that leaves before it has received no grant.
@@ -65,6 +92,9 @@ impl Node {
         let (mut turn, last_acquire) =
             (Some(turn), operations.iter().rposition(|it| matches!(it, Operation::Acquire(_))));
         for (index, operation) in operations.into_iter().enumerate() {
+            if renewed.contains_key(&index) || late.contains_key(&index) {
+                continue;
+            }
             let settle_first = match &operation {
                 // A renewal takes no entry, so the log does not keep its order.
                 Operation::Renew(..) => true,
@@ -91,18 +121,80 @@ impl Node {
                 }
                 Operation::Release(grant) => self.begin_release(call, &grant, None),
                 Operation::Acquire(request) => self.begin_acquire(call, request, &domain).await,
-                Operation::Renew(grant, ttl_ms) => Ok(Pending::Renew(grant, ttl_ms)),
+                Operation::Renew(grant, ttl_ms) => {
+                    self.renew(call, grant, ttl_ms).await.map(Pending::Renewed)
+                }
             };
             pending.push(begun.unwrap_or_else(Pending::Failed));
             drop(turn.take_if(|_| Some(index) >= last_acquire));
-            if matches!(pending.last(), Some(Pending::Renew(..))) {
-                self.settle_all(call, &mut pending, &mut results, &mut undelivered).await;
-            }
         }
         self.settle_all(call, &mut pending, &mut results, &mut undelivered).await;
+        renewed.extend(self.renew_together(call, late).await);
+        for (index, result) in renewed {
+            results.insert(index, result.map(Operated::Renewed));
+        }
         undelivered.iter_mut().for_each(PendingAcquire::mark_answered);
+        results.iter_mut().flatten().for_each(|it| it.bring_up_to_date(call));
         let revision = self.table().revision();
         Ok(AtRevision { value: results, revision })
+    }
+
+    /// The renewals that can go first, and those of the others that can go last.
+    fn movable_renewals(&self, operations: &[Operation]) -> (Renewals, Renewals) {
+        if !operations.iter().any(|it| matches!(it, Operation::Renew(..))) {
+            return Default::default();
+        }
+        let early = self.independent_renewals(operations.iter().enumerate());
+        let others = operations.iter().enumerate().filter(|(index, _)| !early.contains_key(index));
+        let late = self.independent_renewals(others.rev());
+        (early, late)
+    }
+
+    /// The renewals that have nothing to do with any operation before them.
+    fn independent_renewals<'a>(
+        &self,
+        operations: impl Iterator<Item = (usize, &'a Operation)>,
+    ) -> Renewals {
+        let mut acquired = BTreeSet::new();
+        let mut released = BTreeSet::new();
+        // The order of a lease's renewals matters only if they differ in their TTL.
+        let mut ttls_by_lease: BTreeMap<_, BTreeSet<Option<u64>>> = BTreeMap::new();
+        let mut renewals = Renewals::new();
+        for (index, operation) in operations {
+            let (grant, ttl_ms) = match operation {
+                Operation::Renew(grant, ttl_ms) => (grant, *ttl_ms),
+                Operation::Acquire(request) => {
+                    acquired.insert(&request.resource);
+                    continue;
+                }
+                Operation::Release(grant) => {
+                    released.insert(grant.token);
+                    continue;
+                }
+            };
+            let mut is_dependent =
+                acquired.contains(&grant.resource) || released.contains(&grant.token);
+            if let Some(live) = self.live_grant(grant.token) {
+                let ttls = ttls_by_lease.entry(live.lease).or_default();
+                ttls.insert(ttl_ms);
+                is_dependent |= ttls.len() > 1;
+            }
+            if !is_dependent {
+                renewals.insert(index, (grant.clone(), ttl_ms));
+            }
+        }
+        renewals
+    }
+
+    async fn renew_together(
+        &self,
+        call: Call,
+        renewals: Renewals,
+    ) -> BTreeMap<usize, Result<Renewed, Failure>> {
+        let running = renewals.into_iter().map(|(index, (grant, ttl_ms))| async move {
+            (index, self.renew(call, grant, ttl_ms).await)
+        });
+        join_all(running).await.into_iter().collect()
     }
 
     async fn begin_acquire(
@@ -112,7 +204,7 @@ impl Node {
         domain: &str,
     ) -> Result<Pending<'_>, Failure> {
         request.wait = false;
-        self.check_holding(&request).await?;
+        self.check_confirmed_holding(&request).await?;
         self.check_storage_for(&request)?;
         Ok(Pending::Acquire(self.queue_acquire(call, request, domain, None).await?))
     }
@@ -167,9 +259,7 @@ impl Node {
                 let entry = await_commit(answer, call.deadline).await?;
                 self.finish_release(&grant, entry).await.map(Operated::Released)
             }
-            Pending::Renew(grant, ttl_ms) => {
-                self.renew(call, grant, ttl_ms).await.map(Operated::Renewed)
-            }
+            Pending::Renewed(renewed) => Ok(Operated::Renewed(renewed)),
             Pending::Failed(failure) => Err(failure),
         }
     }
