@@ -191,6 +191,8 @@ impl Client {
             failures += 1;
             absent = match failure {
                 Failure::Refused(_) => 0,
+                // A resolver asks its second name server after 5 s.
+                Failure::Unresolved(_) => 0,
                 // It may only be slow, and gets more time in the next round.
                 Failure::Silent(_) if patience < self.inner.times.attempt => 0,
                 _ => absent + 1,
@@ -264,6 +266,7 @@ impl Client {
     ) -> Result<Done, Failure> {
         let choice = self.inner.servers.choice();
         let outcome = self.attempt(call, choice, patience, limit).await;
+        let outcome = outcome.map_err(|failure| self.blame_dns(choice, failure));
         match outcome.as_ref().map_err(Failure::server_fault) {
             Ok(_) => self.inner.servers.served(choice),
             Err(Some(fault)) => self.inner.servers.move_on(choice, fault),
@@ -281,8 +284,13 @@ impl Client {
     ) -> Result<(HeaderMap, Incoming), Failure> {
         let opened = timeout(patience, self.inner.transport.stream(request)).await;
         opened
-            .unwrap_or_else(|_| Err(Failure::Silent(format!("no answer within {patience:?}"))))
+            .unwrap_or_else(|_| Err(Failure::Silent(format!("no answer within {patience:.1?}"))))
+            .map_err(|failure| self.blame_dns(choice, failure))
             .inspect_err(|failure| self.fail_over(choice, failure))
+    }
+
+    fn blame_dns(&self, choice: Choice, failure: Failure) -> Failure {
+        self.inner.transport.blame_dns(self.inner.servers.base(choice), failure)
     }
 
     /// Leaves the server of a stream that failed.
@@ -305,7 +313,11 @@ impl Client {
         // Taken before connecting: an earlier start of the validity is safe, a later one is not.
         let sent = BootInstant::now();
         let in_line = async {
-            sleep(OUTAGE_MIN).await;
+            // A frozen server does not refuse the request either, but it answers no probe.
+            let begun = Instant::now();
+            while self.inner.servers.last_heard(choice) <= Some(begun) {
+                sleep(OUTAGE_MIN).await;
+            }
             self.inner.servers.end_outage();
             std::future::pending().await
         };
@@ -326,9 +338,9 @@ impl Client {
             Ok(Err(failure)) => Err(failure),
             // The caller's limit cut the attempt short, so the server does not count as silent.
             Err(_) if within < patience => {
-                Err(Failure::Unanswered(format!("no answer within {within:?}")))
+                Err(Failure::Unanswered(format!("no answer within {within:.1?}")))
             }
-            Err(_) => Err(Failure::Silent(format!("no answer within {within:?}"))),
+            Err(_) => Err(Failure::Silent(format!("no answer within {within:.1?}"))),
         }
     }
 }

@@ -10,6 +10,8 @@ use std::time::Duration;
 pub(crate) enum Failure {
     /// Nothing left this machine.
     NotSent(String),
+    /// Like `NotSent`, and the lookup of the server's name is still running.
+    Unresolved(String),
     /// The request may have taken effect.
     Unanswered(String),
     /// Like `Unanswered`, and the server was silent for its whole timeout.
@@ -37,7 +39,7 @@ impl Failure {
     /// The attempt cannot have changed anything.
     pub(crate) fn nothing_was_done(&self) -> bool {
         match self {
-            Self::NotSent(_) => true,
+            Self::NotSent(_) | Self::Unresolved(_) => true,
             Self::Refused(problem) => problem.code != Code::OutcomeUnknown,
             Self::Unanswered(_) | Self::Silent(_) | Self::Malformed(_) => false,
         }
@@ -45,7 +47,7 @@ impl Failure {
 
     pub(crate) fn is_transient(&self) -> bool {
         match self {
-            Self::NotSent(_) | Self::Unanswered(_) | Self::Silent(_) => true,
+            Self::NotSent(_) | Self::Unresolved(_) | Self::Unanswered(_) | Self::Silent(_) => true,
             Self::Refused(problem) => problem.status == 503 && !policy_failed(problem),
             Self::Malformed(_) => false,
         }
@@ -59,7 +61,7 @@ impl Failure {
     pub(crate) fn server_fault(&self) -> Option<Fault> {
         match self {
             Self::Silent(_) => Some(Fault::Silent),
-            Self::NotSent(_) | Self::Unanswered(_) => Some(Fault::Unable),
+            Self::NotSent(_) | Self::Unresolved(_) | Self::Unanswered(_) => Some(Fault::Unable),
             Self::Refused(problem) => matches!(
                 problem.code,
                 Code::NoLeader
@@ -83,7 +85,9 @@ impl Failure {
     /// Prefers an earlier refusal to a connection failure, because it explains more.
     pub(crate) fn or_refusal(self, earlier: Option<Self>) -> Self {
         match self {
-            Self::NotSent(_) | Self::Unanswered(_) | Self::Silent(_) => earlier.unwrap_or(self),
+            Self::NotSent(_) | Self::Unresolved(_) | Self::Unanswered(_) | Self::Silent(_) => {
+                earlier.unwrap_or(self)
+            }
             Self::Refused(_) | Self::Malformed(_) => self,
         }
     }
@@ -91,6 +95,7 @@ impl Failure {
     pub(crate) fn into_parts(self) -> (String, Option<Box<Problem<'static>>>) {
         match self {
             Self::NotSent(detail)
+            | Self::Unresolved(detail)
             | Self::Unanswered(detail)
             | Self::Silent(detail)
             | Self::Malformed(detail) => (detail, None),

@@ -1,13 +1,12 @@
 //! Probes a server during a queued request or an idle watch.
 //!
 //! Both are silent for long, and so is a frozen server, whose kernel keeps its connections alive.
-//! Probes run only if there is another server to fail over to.
+//! An only server is probed too: its address may lead to several nodes, and its user wants to know.
 
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::servers::{Choice, Fault};
 use crate::transport;
-use std::future::pending;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -19,9 +18,6 @@ impl Client {
     /// Resolves when a probe gets no response within `patience`, and marks the server as silent.
     pub(crate) async fn silence(&self, choice: Choice, patience: Duration) {
         let servers = &self.inner.servers;
-        if servers.count() == 1 {
-            return pending().await;
-        }
         let begun = Instant::now();
         let every = self.inner.times.attempt.mul_f64(EVERY_SHARE);
         loop {
@@ -35,9 +31,11 @@ impl Client {
             if servers.last_heard(choice).is_some_and(|heard| heard.elapsed() < every) {
                 continue;
             }
+            let asked = Instant::now();
             if timeout(patience, self.probe(choice)).await.unwrap_or(false) {
                 servers.heard(choice);
             } else {
+                servers.fails_since(asked);
                 servers.move_on(choice, Fault::Silent);
                 return;
             }

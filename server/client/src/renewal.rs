@@ -5,19 +5,29 @@
 
 use crate::answer::Answer;
 use crate::belief::Belief;
-use crate::call::Call;
+use crate::call::{Call, Done};
 use crate::client::Client;
 use crate::clock::BootInstant;
 use crate::error::Error;
 use crate::failure::Failure;
+use crate::servers::Fault;
 use crate::validity::Lost;
 use crate::wire::{Code, Grant, LeaseOpened};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
 
 pub use crate::answer::Extension;
 
 /// The longest pause while no server responds, so that a restarted service is found quickly.
 const UNREACHABLE_PAUSE_MAX: Duration = Duration::from_millis(400);
+
+/// A renewal is hedged after this share of the TTL, so that each of three servers is asked
+/// between the end of a slow failover and the end of the lock.
+const HEDGE_SHARE: f64 = 0.05;
+/// An ordinary renewal through a distant follower is answered sooner.
+const HEDGE_MIN: Duration = Duration::from_millis(400);
 
 /// The result of one attempt to renew.
 #[derive(Debug)]
@@ -91,8 +101,7 @@ impl Renewer {
 
     /// Makes one attempt and schedules the next.
     pub async fn renew(&mut self) -> Renewal {
-        let patience = self.client.patience(&self.call, self.failures);
-        let done = self.client.once(&self.call, patience, self.timeout).await;
+        let done = self.hedged().await;
         let malformed = |error: Error| Failure::Malformed(error.to_string());
         match done.and_then(|done| done.read::<Extension>().map_err(malformed)) {
             Ok(reply) if reply.draining_grants.iter().any(|it| Some(it.token) == self.token) => {
@@ -112,6 +121,36 @@ impl Renewer {
                 self.due = BootInstant::now().saturating_add(pause);
                 classify(failure)
             }
+        }
+    }
+
+    /// While there is no answer, it also asks the next server, or the only one over a new
+    /// connection. The earlier requests go on, since the whole service may be slow.
+    async fn hedged(&self) -> Result<Done, Failure> {
+        let (client, servers) = (&self.client, &self.client.inner.servers);
+        let patience = client.inner.times.attempt;
+        let every = self.ttl.mul_f64(HEDGE_SHARE).max(HEDGE_MIN).min(client.brief(0));
+        let end = Instant::now() + self.timeout.min(patience);
+        let first = servers.choice();
+        let mut is_hedged = false;
+        let mut running = FuturesUnordered::new();
+        loop {
+            let (choice, now) = (servers.choice(), Instant::now());
+            if running.is_empty() || now < end {
+                running.push(async move {
+                    (choice, client.once(&self.call, patience, end - now).await)
+                });
+            }
+            while let Ok(Some((asked, outcome))) = timeout_at(now + every, running.next()).await {
+                if is_hedged && outcome.is_ok() {
+                    servers.end_hedge(first, asked);
+                }
+                if running.is_empty() || outcome.as_ref().err().is_none_or(is_about_the_lock) {
+                    return outcome;
+                }
+            }
+            is_hedged = true;
+            servers.move_on(choice, Fault::Unable);
         }
     }
 
@@ -182,6 +221,11 @@ impl Linger {
             tracing::debug!(%error, "a grant stays until its TTL is over");
         }
     }
+}
+
+/// Every server would give the same refusal.
+fn is_about_the_lock(failure: &Failure) -> bool {
+    matches!(failure, Failure::Refused(problem) if matches!(problem.status, 404 | 409 | 410))
 }
 
 fn classify(failure: Failure) -> Renewal {

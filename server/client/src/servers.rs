@@ -110,6 +110,20 @@ impl Servers {
         }
     }
 
+    /// Counts the time that it took to notice a failure as a part of the outage.
+    pub(crate) fn fails_since(&self, since: Instant) {
+        self.known.lock().failing_since.get_or_insert(since);
+    }
+
+    /// Stays with the server that has answered a hedged request, and avoids one that it overtook.
+    pub(crate) fn end_hedge(&self, first: Choice, winner: Choice) {
+        let mut known = self.known.lock();
+        if winner.server != first.server {
+            known.marks[first.server].failed = Some((Instant::now(), Fault::Silent));
+        }
+        known.choose(winner.server);
+    }
+
     /// Records any response.
     pub(crate) fn heard(&self, choice: Choice) {
         self.known.lock().marks[choice.server].heard = Some(Instant::now());

@@ -9,6 +9,7 @@ use hyper::header::{AUTHORIZATION, HeaderMap};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::client::legacy::Client as Pool;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use leasehold_util::dns::Resolver;
 use leasehold_util::tls;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,6 +34,7 @@ pub(crate) type OnWarning = fn(&str);
 /// Connections to all servers.
 pub(crate) struct Transport {
     pool: Pool<tls::Connector, Full<Bytes>>,
+    resolver: Resolver,
     credential: Option<Credential>,
     on_warning: OnWarning,
     warned: Mutex<Vec<String>>,
@@ -53,7 +55,8 @@ impl Transport {
         credential: Option<Credential>,
         on_warning: OnWarning,
     ) -> Self {
-        let connector = tls::connector(tls, connect, |connector| {
+        let resolver = Resolver::default();
+        let connector = tls::connector_with(resolver.clone(), tls, connect, |connector| {
             // A queued request is silent for long, so TCP keep-alive detects a dead server.
             connector.set_keepalive(Some(PROBE_AFTER));
             connector.set_keepalive_interval(Some(PROBE_EVERY));
@@ -63,7 +66,26 @@ impl Transport {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_MAX)
             .build(connector);
-        Self { pool, credential, on_warning, warned: Mutex::default(), served: false.into() }
+        Self {
+            pool,
+            resolver,
+            credential,
+            on_warning,
+            warned: Mutex::default(),
+            served: false.into(),
+        }
+    }
+
+    /// Replaces the time-out of an attempt that is still waiting for the server's first address.
+    pub(crate) fn blame_dns(&self, base: &str, failure: Failure) -> Failure {
+        let url = base.parse::<hyper::Uri>().unwrap_or_default();
+        let unresolved = url.host().filter(|host| self.resolver.awaits_first_answer(host));
+        match (unresolved, failure) {
+            (Some(host), Failure::Silent(_) | Failure::Unanswered(_)) => {
+                Failure::Unresolved(format!("the DNS lookup of {host} gets no answer"))
+            }
+            (_, failure) => failure,
+        }
     }
 
     pub(crate) fn was_served(&self) -> bool {

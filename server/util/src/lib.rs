@@ -1,5 +1,9 @@
 //! What several crates need and none of them owns. Nothing here knows about locks.
 
+#[cfg(feature = "tls")]
+pub mod dial;
+#[cfg(feature = "tls")]
+pub mod dns;
 pub mod durable;
 pub mod file;
 pub mod group;

@@ -1,5 +1,7 @@
 //! The TLS of every client and server.
 
+use crate::dial::Dialer;
+use crate::dns::Resolver;
 use crate::reload::Reloaded;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -77,10 +79,20 @@ fn of_the_machine() -> RootCertStore {
 }
 
 /// Connects to `http` and `https` URLs.
-pub type Connector = HttpsConnector<HttpConnector>;
+pub type Connector = HttpsConnector<Dialer>;
 
 /// A connector that waits `patience` for a socket. `tune` sets further options of it.
 pub fn connector(
+    tls: ClientConfig,
+    patience: Duration,
+    tune: impl FnOnce(&mut HttpConnector),
+) -> Connector {
+    connector_with(Resolver::default(), tls, patience, tune)
+}
+
+/// The same for a caller that asks its resolver why a connection takes long.
+pub fn connector_with(
+    resolver: Resolver,
     tls: ClientConfig,
     patience: Duration,
     tune: impl FnOnce(&mut HttpConnector),
@@ -91,7 +103,7 @@ pub fn connector(
     http.set_connect_timeout(Some(patience));
     tune(&mut http);
     let builder = HttpsConnectorBuilder::new().with_tls_config(tls);
-    builder.https_or_http().enable_http1().wrap_connector(http)
+    builder.https_or_http().enable_http1().wrap_connector(Dialer { sockets: http, resolver })
 }
 
 /// The error of rustls inside another one. An I/O error does not list it among its sources.

@@ -11,6 +11,7 @@ use hyper::client::conn::http1::Builder;
 use hyper::service::Service as _;
 use hyper::{Request, Response};
 use hyper_util::service::TowerToHyperService;
+use leasehold_util::dns::Resolver;
 use leasehold_util::error_chain;
 use leasehold_util::tls;
 use parking_lot::Mutex;
@@ -24,6 +25,7 @@ const IDLE_MAX: usize = 256;
 pub(crate) struct Upstream {
     target: Target,
     connector: TowerToHyperService<tls::Connector>,
+    resolver: Resolver,
     http: Builder,
     limits: Limits,
     idle: Mutex<Vec<UpstreamConnection>>,
@@ -59,9 +61,18 @@ impl Upstream {
         let mut http = Builder::new();
         // hyper panics below its minimum buffer size.
         http.max_header_size(limits.head_max).max_buf_size(limits.head_max.max(8 * 1024));
-        let connector =
-            TowerToHyperService::new(tls::connector(tls, limits.connect_timeout, |_| {}));
-        Self { target, connector, http, limits: limits.clone(), idle: Mutex::default(), cut }
+        let resolver = Resolver::default();
+        let connector = tls::connector_with(resolver.clone(), tls, limits.connect_timeout, |_| {});
+        let connector = TowerToHyperService::new(connector);
+        Self {
+            target,
+            connector,
+            resolver,
+            http,
+            limits: limits.clone(),
+            idle: Mutex::default(),
+            cut,
+        }
     }
 
     /// Sends a request while the gate is open. If a pooled connection closes before the request is
@@ -139,7 +150,11 @@ impl Upstream {
         });
         match made.await {
             Ok(made) => made.map_err(Failure::Unreachable),
-            Err(_) => Err(Failure::Unreachable("no connection in time".to_owned())),
+            Err(_) => {
+                let of_dns = self.target.uri().host().and_then(|host| self.resolver.fault(host));
+                let of_dns = of_dns.map(|fault| format!(", and {fault}")).unwrap_or_default();
+                Err(Failure::Unreachable(format!("no connection in time{of_dns}")))
+            }
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Several servers of which some fail: frozen, cut off, leaderless, stopping, or not the leader.
 
 use crate::{acquires, requests_to};
+use leasehold_client::renewal::{Renewal, Renewer};
 use leasehold_client::wire::{Code, Event, EventKind, Time};
 use leasehold_client::{Client, Error, WatchFilter, WatchItem};
 use leasehold_client_fake::{Closed, Fake, Received, Reply};
@@ -270,4 +271,35 @@ async fn a_watch_is_not_delayed_by_servers_that_cannot_tell() {
     let mut watch = client.watch(WatchFilter::All, None);
     let seen = timeout(PATIENCE, watch.next()).await.expect("no pause in between");
     assert!(matches!(seen, Some(Ok(WatchItem::Event(_)))), "{seen:?}");
+}
+
+#[tokio::test]
+async fn a_slow_renewal_is_hedged_and_outlasts_the_refusal_of_another_server() {
+    let (hedge, hedged) = watch::channel(false);
+    let slow = fake(move |received| {
+        if received.path() == "/v1/acquire-lock" {
+            return Reply::grant(received, 7, 60_000);
+        }
+        let mut hedged = hedged.clone();
+        Reply::Later(Box::pin(async move {
+            hedged.wait_for(|it| *it).await.expect("the third server runs");
+            Reply::renewed(60_000)
+        }))
+    });
+    let refusing = fake(|_| Reply::code(403, Code::Forbidden)).await;
+    let third = fake(move |_| {
+        hedge.send_replace(true);
+        Reply::Silence
+    });
+    let (slow, third) = (slow.await, third.await);
+    let client = Client::builder().servers([slow.url(), refusing.url(), third.url()]);
+    let client = client.attempt_timeout(PATIENCE).build().expect("legal settings");
+    let grant = client.acquire("r").grant().await.expect("a grant");
+    let mut renewer = Renewer::for_grant(&client, &grant).expect("it can be encoded");
+    renewer.timeout = PATIENCE;
+
+    let renewal = renewer.renew().await;
+    assert!(matches!(renewal, Renewal::Confirmed(_)), "{renewal:?}");
+    client.acquire("next").grant().await.expect("a grant");
+    assert_eq!(acquires(&third).len(), 0, "it stays with the server that has answered");
 }
