@@ -1,9 +1,9 @@
 //! Admits a command to its queue, or refuses it.
 
-use crate::Gate;
 use crate::cost::size;
 use crate::domains::Standing;
 use crate::types::{Budget, Class, Place, Refusal, Request};
+use crate::{Gate, STRETCH};
 use std::time::{Duration, Instant};
 
 /// How long a patient request waits for a batch to join.
@@ -84,6 +84,11 @@ impl<T> Gate<T> {
     pub(crate) fn room(&self, standing: Standing, now: Instant) -> usize {
         let limit = self.limit(self.pace(standing.floods), now);
         let share = limit as f64 * standing.part;
+        if standing.is_calm && self.domains.has_neighbours() && self.is_limiting(now) {
+            // The seats of floods do not count against a calm domain.
+            let others = self.domains.calm_seats() - standing.seats;
+            return (STRETCH * limit).saturating_sub(others).max(share.ceil() as usize);
+        }
         // A flood may have a new domain in each request, so only a known one gets a seat for a fraction.
         let share = if standing.is_calm { share.ceil() } else { share } as usize;
         share.max(limit.saturating_sub(self.domains.seats() - standing.seats))
@@ -131,7 +136,7 @@ impl<T> Gate<T> {
         } else {
             running + next
         };
-        now + Duration::from_secs_f64(seconds.min(86_400.0))
+        now + self.round_trip + Duration::from_secs_f64(seconds.min(86_400.0))
     }
 
     fn wake_by(&mut self, at: Instant) {

@@ -1,9 +1,9 @@
 //! Cuts batches, and learns from those that are applied.
 
-use crate::cost::{Pace, size};
+use crate::cost::{Beside, Pace, size};
 use crate::domains::{Pick, Queued, Standing};
 use crate::types::{Budget, Cut, Refusal, Work};
-use crate::{Flight, Gate, Settled};
+use crate::{Flight, Gate, STRETCH, Settled};
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,9 @@ const BYTES_MAX: usize = 192 << 10;
 const BACKGROUND_MAX: usize = 8;
 /// The second probe in a row also lacks the ends of the batch before the first.
 const PROBES_MAX: u32 = 2;
+
+/// Fewer requests at once may be chance.
+const ONSET_MIN: usize = 8;
 
 /// What a batch holds so far, and may still take. The first command always fits.
 struct Room {
@@ -42,15 +45,10 @@ impl Room {
 }
 
 impl<T: Work> Gate<T> {
-    /// When to call [`Gate::cut`]; `None` while nothing is queued, or there is no room in flight.
-    #[must_use]
-    pub fn ready_at(&self) -> Option<Instant> {
-        self.ready_at.filter(|_| self.flights.len() < self.settings.in_flight_max)
-    }
-
     /// Cuts the next batch: ends, expiries, then requests by turns.
     pub fn cut(&mut self, now: Instant) -> Cut<T> {
         self.review(now);
+        self.notice_onset(now);
         let mut refused = self.trim(now);
         let is_probe = self.is_probe_due();
         let mut room = self.room_in_batch(is_probe, now);
@@ -66,7 +64,8 @@ impl<T: Work> Gate<T> {
         }
 
         let requests = self.domains.queued().min(room.requests).min(room.floods.max(1));
-        let takes = self.cost.trusted().at_least(size(requests, others));
+        let takes =
+            self.cost.trusted().at_least(size(requests, others)) + self.round_trip.as_secs_f64();
         let applied_by =
             now + Duration::from_secs_f64(if self.is_recent(now) { takes } else { 0.0 });
         let (ends_cut, floods_max, mut waited) = (self.ends_cut, room.floods, 0.0);
@@ -121,6 +120,14 @@ impl<T: Work> Gate<T> {
         Cut { number: self.batches, commands, refused }
     }
 
+    /// A review would find a new flood only after its first long batches.
+    fn notice_onset(&mut self, now: Instant) {
+        let line = self.cost.trusted();
+        let short = Pace::new(line, &self.settings, Some(Beside::Calm)).allowed;
+        let harmless = (short.min(line.largest) as usize).max(ONSET_MIN);
+        self.domains.notice_onset(harmless, self.pace(false).rate(), now);
+    }
+
     /// A small batch tells the fixed cost from that of a command, as in BBR's ProbeRTT. That matters
     /// only while the log is slow.
     fn is_probe_due(&self) -> bool {
@@ -140,13 +147,17 @@ impl<T: Work> Gate<T> {
         let (requests, part) = if is_at_limit { (pace.requests, 2) } else { (pace.allowed, 4) };
         // An end costs nothing to send, so ends must never take all.
         let kept = self.domains.queued().min(commands_max / part);
+        let requests = (requests as usize).max(1);
+        let stretch = if self.domains.has_neighbours() { STRETCH } else { 1 };
         Room {
             commands: 0,
             commands_max,
             bytes: 0,
-            ends: ((2.0 * pace.allowed) as usize).clamp(1, commands_max - kept),
-            requests: (requests as usize).max(1),
-            floods: self.credit_floods(now),
+            ends: ((2.0 * pace.allowed) as usize)
+                .saturating_mul(stretch)
+                .clamp(1, commands_max - kept),
+            requests: requests.saturating_mul(stretch),
+            floods: self.credit_floods(now).min(requests),
         }
     }
 
@@ -158,8 +169,14 @@ impl<T: Work> Gate<T> {
         if !applied {
             return;
         }
-        // With several batches in flight, the time behind the one before is not its own.
-        let took = now.saturating_duration_since(flight.cut.max(self.last.at)).as_secs_f64();
+        let resolution = self.spacing() / 2;
+        if now < self.last.at + resolution {
+            // It shared the sync of the batch before it, so its own cost is unknown.
+            return;
+        }
+        // Neither the way nor the time behind the batch before it is a part of its cost.
+        let began = (flight.cut + self.round_trip).max(self.last.at);
+        let took = now.saturating_duration_since(began).max(resolution).as_secs_f64();
         let is_trusted = self.cost.record(flight.size, took);
         self.backlog = match flight.left_behind {
             true => self.backlog.saturating_add(u32::from(is_trusted && !flight.is_probe)),
@@ -185,7 +202,9 @@ impl<T: Work> Gate<T> {
         }
         let pace = self.pace(true);
         let earned = now.saturating_duration_since(since).as_secs_f64() * pace.rate();
-        self.credit.0 += earned.min(pace.requests.max(1.0));
+        // Small batches say little about the cost of large ones, so the size grows in steps.
+        let proven = self.cost.trusted().largest.max(ONSET_MIN as f64);
+        self.credit.0 += earned.min(pace.requests.clamp(1.0, proven));
         self.credit.0 as usize
     }
 

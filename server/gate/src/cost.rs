@@ -39,12 +39,18 @@ pub(crate) struct Line {
     pub(crate) fixed: f64,
     pub(crate) per_command: f64,
     /// The largest batch that it rests on.
-    largest: f64,
+    pub(crate) largest: f64,
 }
 
 impl Line {
     pub(crate) fn of(self, commands: f64) -> f64 {
         self.fixed + self.per_command * commands
+    }
+
+    /// Requests a second in the largest batches, however long those take.
+    pub(crate) fn peak_rate(self, settings: &Settings) -> f64 {
+        let commands = settings.batch_max as f64;
+        commands / COMMANDS_A_REQUEST / self.of(commands).max(1e-6)
     }
 
     fn times(self, factor: f64) -> Self {
@@ -209,7 +215,8 @@ impl Pace {
     }
 
     /// Little's law: with this many seats, a request takes `delay`.
-    pub(crate) fn seats(self, delay: Duration) -> usize {
-        (self.rate() * delay.as_secs_f64().max(BATCHES_SEATED * self.seconds)).ceil() as usize
+    pub(crate) fn seats(self, delay: Duration, round_trip: Duration) -> usize {
+        let least = BATCHES_SEATED * self.seconds + round_trip.as_secs_f64();
+        (self.rate() * delay.as_secs_f64().max(least)).ceil() as usize
     }
 }

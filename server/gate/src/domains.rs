@@ -1,5 +1,9 @@
 //! The requests by domain: their seats, their turns, and which domains flood.
 
+mod floods;
+
+pub(crate) use floods::Capacity;
+
 use crate::cost::Beside;
 use crate::types::{DomainStatus, Place, Request};
 use std::collections::{BTreeMap, VecDeque};
@@ -12,11 +16,6 @@ const REVIEW_EVERY: Duration = Duration::from_millis(250);
 const IDLE_AFTER: Duration = Duration::from_secs(2);
 /// Domains that are remembered without a seat.
 const IDLE_MAX: usize = 256;
-/// Overload ends below this part of the capacity, so that it does not flap.
-const RELIEF: f64 = 0.8;
-/// If the neighbours ask for more of the capacity, short batches would leave a flood less than a
-/// third. The domains then only take turns.
-const CALM_MAX: f64 = 0.25;
 const SHOWN_MAX: usize = 32;
 
 /// The seats of one batch, by domain.
@@ -95,6 +94,8 @@ pub(crate) struct Domains<T> {
     reviewed: Instant,
     /// The capacity at which the overload began, while it lasts.
     overloaded: Option<f64>,
+    /// The domain whose queue has last jumped, and when.
+    onset: Option<(Arc<str>, Instant)>,
     has_neighbours: bool,
     beside: Option<Beside>,
 }
@@ -103,6 +104,8 @@ pub(crate) struct Domains<T> {
 struct Totals {
     queued: usize,
     seats: usize,
+    /// Those of floods among them.
+    flood_seats: usize,
     /// The domains that have a seat, and their shares.
     seated: usize,
     shares: u64,
@@ -112,6 +115,9 @@ impl Totals {
     fn set_seats<T>(&mut self, domain: &mut Domain<T>, seats: usize, share: u32) {
         let (was, is) = (domain.seats > 0, seats > 0);
         self.seats = self.seats + seats - domain.seats;
+        if domain.floods {
+            self.flood_seats = self.flood_seats + seats - domain.seats;
+        }
         self.seated = self.seated + usize::from(is) - usize::from(was);
         self.shares += u64::from(is) * u64::from(share);
         self.shares -= u64::from(was) * u64::from(domain.share);
@@ -136,6 +142,7 @@ impl<T> Domains<T> {
             demand: Demand::default(),
             reviewed: now,
             overloaded: None,
+            onset: None,
             has_neighbours: false,
             beside: None,
         }
@@ -147,6 +154,15 @@ impl<T> Domains<T> {
 
     pub(crate) fn seats(&self) -> usize {
         self.totals.seats
+    }
+
+    pub(crate) fn calm_seats(&self) -> usize {
+        self.totals.seats - self.totals.flood_seats
+    }
+
+    /// Whether the log is overloaded while some domain is calm.
+    pub(crate) fn has_neighbours(&self) -> bool {
+        self.has_neighbours
     }
 
     /// Requests a second, refused ones included.
@@ -180,7 +196,8 @@ impl<T> Domains<T> {
             seats,
             queued: known.map_or(0, |domain| domain.queue.len()),
             part: f64::from(share) / (others as f64 + f64::from(share)),
-            floods: known.is_some_and(|domain| domain.floods),
+            // An onset may be a mere burst, and costs no seats.
+            floods: self.overloaded.is_some() && known.is_some_and(|domain| domain.floods),
             is_calm: known.is_some_and(|domain| !domain.floods),
         }
     }
@@ -316,54 +333,6 @@ impl<T> Domains<T> {
         let mut all = Vec::new();
         self.cut(|_, _| Pick::Refuse, &mut Vec::new(), &mut all);
         all
-    }
-
-    pub(crate) fn is_due(&self, now: Instant) -> bool {
-        now >= self.reviewed + REVIEW_EVERY
-    }
-
-    /// Measures demand, and finds the floods: while more is asked than `capacity`, those domains
-    /// that max-min fairness would not serve in full.
-    pub(crate) fn review(&mut self, capacity: f64, has_backlog: bool, now: Instant) {
-        let seconds = (now - std::mem::replace(&mut self.reviewed, now)).as_secs_f64();
-        self.demand.review(seconds);
-        self.all.retain(|_, domain| {
-            domain.demand.review(seconds);
-            domain.floods = false;
-            domain.seats > 0 || domain.turn.is_some() || now < domain.seen + IDLE_AFTER
-        });
-        let demand = self.demand.per_second;
-        // Beside a flood all batches are short, and say less about the capacity than the long ones did.
-        let known = self.overloaded.filter(|known| self.beside.is_some() && capacity < 2.0 * known);
-        let capacity = known.map_or(capacity, |known| known.min(2.0 * capacity));
-        let is_overloaded = match self.overloaded {
-            Some(_) => demand > RELIEF * capacity,
-            None => demand > capacity && has_backlog,
-        };
-        self.overloaded = is_overloaded.then_some(capacity);
-        (self.has_neighbours, self.beside) = (false, None);
-        if !is_overloaded {
-            return;
-        }
-        let by_share = |domain: &Domain<T>| domain.demand.per_second / f64::from(domain.share);
-        let mut domains: Vec<_> = self.all.values_mut().collect();
-        domains.sort_by(|a, b| by_share(a).total_cmp(&by_share(b)));
-        let mut shares: f64 = domains.iter().map(|domain| f64::from(domain.share)).sum();
-        let (mut calm, mut beside) = (0.0, None);
-        for domain in domains {
-            domain.floods = by_share(domain) > (RELIEF * capacity - calm) / shares;
-            if !domain.floods {
-                (calm, shares) =
-                    (calm + domain.demand.per_second, shares - f64::from(domain.share));
-                // A flood may open leases too.
-                if &*domain.name != Request::NO_DOMAIN {
-                    beside =
-                        beside.max(Some(if domain.strict { Beside::Strict } else { Beside::Calm }));
-                }
-            }
-        }
-        self.has_neighbours = beside.is_some();
-        self.beside = beside.filter(|it| *it == Beside::Strict || calm <= CALM_MAX * capacity);
     }
 
     pub(crate) fn status(&self) -> Vec<DomainStatus> {

@@ -8,6 +8,7 @@
 //! | `domains` | whose turn it is, and which domains flood |
 //! | `admit` | whether a request gets a seat |
 //! | `batch` | what the next batch holds |
+//! | `pipeline` | when it follows those in flight |
 //! | `holds` | how long a waiter will wait for a lock |
 //!
 //! A *request* is a command that asks for something new: an acquire, or a new lease. It has a *seat*
@@ -18,19 +19,22 @@ mod batch;
 mod cost;
 mod domains;
 mod holds;
+mod pipeline;
 mod types;
 
 pub use holds::{Holds, Prediction};
 pub use types::*;
 
-use cost::{Cost, Pace};
-use domains::{Domains, Seats};
+use cost::{Beside, Cost, Pace};
+use domains::{Capacity, Domains, Seats};
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 /// The limit applies once this many batches in a row have left requests behind. Until then the cost
 /// is known only from small batches, and a burst must not be refused on a guess.
 const BACKLOG_BATCHES: u32 = 2;
+/// A flood makes batches up to twice as long, so its neighbours need that much more room in each.
+const STRETCH: usize = 2;
 /// The state is `Shedding` for this long after a refusal.
 const SHEDDING_FOR: Duration = Duration::from_secs(1);
 
@@ -39,6 +43,8 @@ const SHEDDING_FOR: Duration = Duration::from_secs(1);
 pub struct Gate<T> {
     settings: Settings,
     cost: Cost,
+    /// What a batch takes beyond its cost. It is zero unless batches are pipelined.
+    round_trip: Duration,
     ends: VecDeque<T>,
     /// The ends that have left their queue.
     ends_cut: u64,
@@ -94,6 +100,7 @@ impl<T> Gate<T> {
         Self {
             settings: Settings { queue_max, batch_max, ..settings },
             cost: Cost::default(),
+            round_trip: Duration::ZERO,
             ends: VecDeque::new(),
             ends_cut: 0,
             background: VecDeque::new(),
@@ -155,7 +162,7 @@ impl<T> Gate<T> {
             } else {
                 1.0
             },
-            batch_cost: Duration::from_secs_f64(line.fixed),
+            batch_cost: Duration::from_secs_f64(line.fixed) + self.round_trip,
             command_cost: Duration::from_secs_f64(line.per_command),
             capacity: self.is_limiting(now).then(|| self.pace(false).rate()),
             domains: self.domains.status(),
@@ -167,9 +174,18 @@ impl<T> Gate<T> {
         Pace::new(self.cost.trusted(), &self.settings, self.domains.beside().filter(|_| floods))
     }
 
+    fn capacity(&self) -> Capacity {
+        let line = self.cost.trusted();
+        Capacity {
+            paced: self.pace(false).rate(),
+            short: Pace::new(line, &self.settings, Some(Beside::Calm)).rate(),
+            peak: line.peak_rate(&self.settings),
+        }
+    }
+
     fn limit(&self, pace: Pace, now: Instant) -> usize {
         let ceiling = self.settings.queue_max + (self.domains.seats() - self.domains.queued());
-        let measured = pace.seats(self.settings.delay_max);
+        let measured = pace.seats(self.settings.delay_max, self.round_trip);
         let limit = if self.is_limiting(now) {
             measured
         } else if self.is_stalled(now) {
@@ -194,7 +210,7 @@ impl<T> Gate<T> {
 
     fn is_stalled(&self, now: Instant) -> bool {
         self.flights.front().is_some_and(|flight| {
-            let age = now.saturating_duration_since(flight.cut);
+            let age = now.saturating_duration_since(flight.cut + self.round_trip);
             age > self.settings.delay_max
                 && age.as_secs_f64() > 2.0 * self.cost.trusted().of(flight.size)
         })
@@ -202,7 +218,7 @@ impl<T> Gate<T> {
 
     fn review(&mut self, now: Instant) {
         if self.domains.is_due(now) {
-            self.domains.review(self.pace(false).rate(), self.is_limiting(now), now);
+            self.domains.review(self.capacity(), self.is_limiting(now), now);
         }
     }
 }

@@ -12,15 +12,15 @@ pub struct Settings {
     pub queue_max: usize,
     /// The commands in one batch.
     pub batch_max: usize,
-    /// The batches that are cut and not applied. More than one helps if a round trip takes longer
-    /// than a sync.
+    /// The batches that are cut and not applied. There are several only between distant nodes, and a
+    /// request then waits for one such part of the round trip at most.
     pub in_flight_max: usize,
 }
 
 impl Default for Settings {
     fn default() -> Self {
         let delay_max = Duration::from_millis(500);
-        Self { delay_max, queue_max: 8_192, batch_max: 512, in_flight_max: 1 }
+        Self { delay_max, queue_max: 8_192, batch_max: 512, in_flight_max: 64 }
     }
 }
 

@@ -28,9 +28,18 @@ fn an_overload_begins_above_the_capacity_and_ends_below_four_fifths_of_it() {
 
 #[test]
 fn a_domain_floods_above_its_share_of_what_smaller_ones_leave() {
-    // Four fifths of the capacity are 364. The two smallest leave 86 for each of the others.
+    // Four fifths of the capacity are 364. The two smallest leave 86 for each other share.
     for (rate, wanted) in [(84, &["a"][..]), (88, &["a", "b"])] {
-        let demands = [("a", 1, 400), ("b", 1, rate), ("c", 2, 152), ("d", 1, 40)];
+        let demands = [("a", 3, 400), ("b", 1, rate), ("c", 2, 8), ("d", 1, 12)];
+        assert_eq!(floods(&mut Log::at_its_limit(DISK), &demands), wanted);
+    }
+}
+
+#[test]
+fn beside_a_far_larger_domain_a_share_of_the_peak_rate_is_calm() {
+    // Half of the peak rate is 241, and chance may add 70.
+    for (rate, wanted) in [(300, &["a"][..]), (320, &["a", "b"])] {
+        let demands = [("a", 1, 4_000), ("b", 1, rate)];
         assert_eq!(floods(&mut Log::at_its_limit(DISK), &demands), wanted);
     }
 }

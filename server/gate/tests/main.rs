@@ -1,5 +1,7 @@
 //! The gate in virtual time.
 
+mod calm;
+mod distance;
 mod experiments;
 mod floods;
 mod holds;

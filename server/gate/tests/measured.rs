@@ -253,6 +253,7 @@ fn no_batch_is_due_while_the_most_are_in_flight() {
     let now = crate::start();
     let settings = Settings { in_flight_max: 2, ..Settings::default() };
     let mut log = Log { gate: Gate::new(settings, now), now, disk: DISK };
+    log.gate.set_round_trip(std::time::Duration::from_millis(30));
     for in_flight in 0..=2 {
         log.end(1);
         assert_eq!(log.gate.batches_in_flight(), in_flight);

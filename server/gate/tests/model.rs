@@ -2,7 +2,7 @@
 
 use leasehold_gate::{Class, Gate, Place, Request, Settings, Work};
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BinaryHeap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -106,12 +106,14 @@ pub(crate) struct Model<'a> {
     pub(crate) disk: &'a dyn Fn(f64) -> Disk,
     /// Each sync takes up to this part more or less.
     pub(crate) jitter: f64,
+    /// The seconds that a batch travels, while the disk is free for the next.
+    pub(crate) round_trip: f64,
     pub(crate) rival: Option<Box<dyn Limiter>>,
 }
 
 impl<'a> Model<'a> {
     pub(crate) fn new(disk: &'a dyn Fn(f64) -> Disk) -> Self {
-        Self { disk, jitter: 0.1, rival: None }
+        Self { disk, jitter: 0.1, round_trip: 0.0, rival: None }
     }
 
     pub(crate) fn run(mut self, loads: &[Load]) -> Vec<Fates> {
@@ -121,6 +123,7 @@ impl<'a> Model<'a> {
             settings.delay_max = Duration::from_secs(3_600);
         }
         let (mut gate, mut random) = (Gate::new(settings, start), fastrand::Rng::with_seed(7));
+        gate.set_round_trip(Duration::from_secs_f64(self.round_trip));
         let nanos = |seconds: f64| (seconds * 1e9) as u64;
         let mut events = BinaryHeap::new();
         let mut fates: Vec<Vec<(f64, Fate)>> = Vec::new();
@@ -132,7 +135,8 @@ impl<'a> Model<'a> {
         }
         let mut places: Vec<Vec<Option<Place>>> =
             fates.iter().map(|it| vec![None; it.len()]).collect();
-        let (mut flight, mut alarm) = (None, None);
+        let (mut flights, mut alarm) = (VecDeque::new(), None);
+        let mut disk_free = 0;
         while let Some(Reverse((ns, event))) = events.pop() {
             let (now, at) = (start + Duration::from_nanos(ns), ns as f64 / 1e9);
             match event {
@@ -164,7 +168,7 @@ impl<'a> Model<'a> {
                 Event::Release => gate.push(Class::End, Command(None), now).expect("it has room"),
                 Event::Applied => {
                     let (number, cut, commands): (u64, f64, Vec<Command>) =
-                        flight.take().expect("one is");
+                        flights.pop_front().expect("one is");
                     let (mut requests, mut waits) = (0, 0.0);
                     for (load, nth) in commands.into_iter().filter_map(|command| command.0) {
                         let (arrived, fate) = &mut fates[load][nth];
@@ -197,8 +201,9 @@ impl<'a> Model<'a> {
                     // Not quite the ratio that the gate assumes.
                     let size = |command: &Command| if command.0.is_some() { 1.3 } else { 0.7 };
                     let takes = sync + each * cut.commands.iter().map(size).sum::<f64>();
-                    events.push(Reverse((ns + nanos(takes), Event::Applied)));
-                    flight = Some((cut.number, at, cut.commands));
+                    disk_free = ns.max(disk_free) + nanos(takes);
+                    events.push(Reverse((disk_free + nanos(self.round_trip), Event::Applied)));
+                    flights.push_back((cut.number, at, cut.commands));
                 }
             }
         }

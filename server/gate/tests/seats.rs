@@ -20,6 +20,7 @@ fn run(seed: u64) {
     };
     let (domains, mut now) = (random.choice([2, 5, 2_000]).expect("three"), crate::start());
     let mut gate = Gate::new(settings, now);
+    gate.set_round_trip(Duration::from_millis(random.choice([0, 30, 900]).expect("three")));
     let (mut requests, mut others) = (BTreeSet::new(), BTreeSet::new());
     let (mut places, mut flights) = (Vec::new(), BTreeMap::new());
     for number in 0..3_000 {
@@ -79,7 +80,7 @@ fn run(seed: u64) {
             "seed {seed}"
         );
         assert!(requests.len() <= 2 * settings.queue_max, "seed {seed}");
-        let waits = gate.queued() > 0 && flights.len() < settings.in_flight_max;
+        let waits = gate.queued() > 0 && flights.is_empty();
         assert!(
             !waits || gate.ready_at().is_some(),
             "seed {seed}: nothing would cut the next batch"

@@ -209,7 +209,7 @@ pub(super) const KEYS: &[Key] = &[
         "Acquires that wait for a log entry, however fast the disk is"),
     tuning("batch_max", "N", 1, |it| &mut it.node.queue.batch_max, "Commands in one log entry"),
     number("batches_in_flight_max", "N", 1, |it| &mut it.node.queue.in_flight_max,
-        "Log entries handed to Raft and not applied; more suit nodes that are far from each other"),
+        "Log entries handed to Raft and not applied; the leader uses as many as the distance calls for"),
     number("reserve_bytes", "BYTES", 0, |it| &mut it.node.reserve_bytes,
         "Disk space kept for releases and expiries; at least what is written in two seconds"),
     number("digest_every", "N", 0, |it| &mut it.node.digest_every,

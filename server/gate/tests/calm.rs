@@ -1,0 +1,45 @@
+//! A calm domain beside a flood, from the flood's first moment on.
+
+use crate::model::{Disk, Fates, Load, Model};
+use std::ops::Range;
+
+/// Syncs of 200 ms plus 10 ms a cycle, and a disk ten times faster.
+const DISKS: [Disk; 2] = [Disk(0.2, 0.005), Disk(0.02, 0.000_5)];
+const ALL: Range<f64> = 0.0..30.0;
+const ONSETS: [f64; 4] = [8.0, 9.06, 10.13, 11.19];
+
+/// The fates of the calm domain and of the flood.
+fn run(disk: Disk, calm: f64, flood: f64, onset: f64) -> Vec<Fates> {
+    let loads = [Load::steady("calm", calm, ALL), Load::steady("flood", flood, onset..ALL.end)];
+    Model::new(&|_| disk).run(&loads)
+}
+
+#[test]
+fn it_is_served_in_full_up_to_its_fair_share() {
+    for disk in DISKS {
+        for part in [0.05, 0.15, 0.25, 0.33, 0.4, 0.45] {
+            for onset in ONSETS {
+                let fates = run(disk, part * disk.capacity(), 6.5 * disk.capacity(), onset);
+                let during = onset..ALL.end;
+                let flood = fates[1].goodput(&during, 5.0) / disk.capacity();
+                let case = format!("{} s a sync, {part} of it, from {onset}: {flood:.2}", disk.0);
+                assert_eq!(fates[0].unserved(&during), 0.0, "{case}");
+                assert!(flood >= 0.15, "{case}");
+            }
+        }
+    }
+}
+
+#[test]
+fn its_latency_triples_at_most_in_the_first_second_and_doubles_at_most_later() {
+    for (disk, flood) in [(DISKS[0], 600.0), (DISKS[1], 1_200.0), (DISKS[1], 6_000.0)] {
+        let alone = run(disk, 30.0, flood, ALL.end)[0].p99(&ALL);
+        for onset in ONSETS {
+            let calm = &run(disk, 30.0, flood, onset)[0];
+            let first = calm.p99(&(onset..onset + 1.0)) / alone;
+            let later = calm.p99(&(onset + 1.0..ALL.end)) / alone;
+            let case = format!("{} s a sync, {flood}/s from {onset}", disk.0);
+            assert!(first <= 3.0 && later <= 2.0, "{case}: {first:.2} {later:.2}");
+        }
+    }
+}
