@@ -80,6 +80,10 @@ impl Forwarder for FakePeers {
         }
     }
 
+    fn election(&self) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
+
     fn other_leader(&self) -> Option<u64> {
         self.leader().filter(|leader| *leader != 1)
     }

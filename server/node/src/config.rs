@@ -120,6 +120,12 @@ impl Timing {
         Duration::from_millis(2 * self.election_max_ms)
     }
 
+    /// A heartbeat that is not answered before the next one is due counts as lost. A third of that
+    /// time leaves room for jitter.
+    pub(crate) fn round_trip_max(&self) -> Duration {
+        Duration::from_millis(self.heartbeat_ms / 3)
+    }
+
     /// The time that a thawed process needs to receive pending messages.
     pub(crate) fn awake(&self) -> Duration {
         Duration::from_millis(2 * self.heartbeat_ms)

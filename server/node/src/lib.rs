@@ -52,7 +52,7 @@ pub use leader::transfer::TransferError;
 pub use metrics::{Ending, LogStage, Metrics};
 pub use node::Node;
 pub use runtime::record_clock::{ClockJump, JumpEffect};
-pub use status::{NodeStatus, RaftState};
+pub use status::{NetworkStatus, NodeStatus, RaftState};
 pub use storage::fatal::StorageFault;
 pub use storage::open::{DATA_FORMAT, OpenError};
 pub use token_floor::TokenFloor;

@@ -47,6 +47,31 @@ pub struct NodeStatus {
     /// Its Raft timing; `None` from a release that does not report it.
     #[serde(skip)]
     pub timing: Option<Timing>,
+    /// `None` from a release that does not report it.
+    #[serde(skip)]
+    pub network: Option<NetworkStatus>,
+}
+
+/// What a node measures of the network between the members.
+/// The order of fields is the encoded format.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NetworkStatus {
+    /// The round trip to the nearest quorum, in microseconds; `None` while none answers.
+    pub round_trip_us: Option<u64>,
+    /// The longest round trip that suits its timing.
+    pub round_trip_max_us: u64,
+    /// What is wrong with the name of another member.
+    pub dns_fault: Option<String>,
+    /// For how long it has led with entries to commit, and has committed none.
+    pub stalled_ms: u64,
+    /// Its disk is busy, so the network need not be the reason why its log stands still.
+    pub is_syncing: bool,
+}
+
+impl NetworkStatus {
+    /// Longer than the worst sync of a healthy disk, and than three retransmissions of TCP.
+    pub const STALLED_MS: u64 = 2_000;
 }
 
 /// The node's role in Raft.

@@ -87,6 +87,55 @@ pub struct ClusterNode<'a> {
 /// `GET /v1/cluster`: the cluster as the answering node sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Cluster")]
+#[non_exhaustive]
+pub struct ClusterReport<'a> {
+    /// The leader and the members.
+    #[serde(flatten)]
+    pub status: ClusterStatus<'a>,
+    /// What each member that answered measures of the network.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub network: Vec<MemberNetwork>,
+}
+
+impl<'a> ClusterReport<'a> {
+    /// A report of these parts.
+    #[must_use]
+    pub fn new(status: ClusterStatus<'a>, network: Vec<MemberNetwork>) -> Self {
+        Self { status, network }
+    }
+
+    /// A member's round trip to the nearest quorum, in milliseconds.
+    #[must_use]
+    pub fn round_trip_ms(&self, id: u64) -> Option<f64> {
+        let member = self.network.iter().find(|member| member.id == id)?;
+        Some(member.round_trip_us? as f64 / 1_000.0)
+    }
+}
+
+/// The network between the members, as one of them measures it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct MemberNetwork {
+    /// The member's id.
+    pub id: u64,
+    /// Its round trip to the nearest quorum, in microseconds. Absent while none answers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub round_trip_us: Option<u64>,
+    /// What is wrong, in sentences for an operator.
+    pub warnings: Vec<String>,
+}
+
+impl MemberNetwork {
+    /// The measurements of one member.
+    #[must_use]
+    pub fn new(id: u64, round_trip_us: Option<u64>, warnings: Vec<String>) -> Self {
+        Self { id, round_trip_us, warnings }
+    }
+}
+
+/// A [`ClusterReport`] with only the fields of release 0.3.0.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Cluster")]
 pub struct ClusterStatus<'a> {
     /// Its id: 32 hexadecimal digits. Absent before it is founded.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -79,9 +79,9 @@ pub use binding::{
 pub use cancel_wait::{CancelWait, WaitCancelled};
 pub use client::ClientSummary;
 pub use cluster::{
-    AddNode, BackupSaved, ChangeNode, Cluster, ClusterFounded, ClusterNode, ClusterStatus, Empty,
-    HoldLifted, LeadershipTransferred, LiftHold, NodeChanged, NodeRole, NodeStanding, NodeStatus,
-    TransferLeadership,
+    AddNode, BackupSaved, ChangeNode, Cluster, ClusterFounded, ClusterNode, ClusterReport,
+    ClusterStatus, Empty, HoldLifted, LeadershipTransferred, LiftHold, MemberNetwork, NodeChanged,
+    NodeRole, NodeStanding, NodeStatus, TransferLeadership,
 };
 pub use code::Code;
 pub use domain::{Domain, DomainReset, DomainSettings, SetDomain, SetDomainSettings};

@@ -2,7 +2,7 @@
 
 use super::concerns::Concern;
 use super::prelude::*;
-use wire::{ClusterStatus, NodeRole, NodeStatus};
+use wire::{ClusterReport, ClusterStatus, NodeRole, NodeStatus};
 
 /// How many voters there are, and how many of them answer.
 #[derive(Clone, Copy)]
@@ -47,13 +47,18 @@ impl Quorum {
 #[template(path = "cluster.html")]
 struct Page<'a> {
     cx: &'a Context<'a>,
-    cluster: ClusterStatus<'a>,
+    report: &'a ClusterReport<'a>,
+    cluster: &'a ClusterStatus<'a>,
     quorum: Quorum,
     /// Those that lead here.
     concerns: Vec<Concern>,
 }
 
 impl Page<'_> {
+    fn round_trip(&self, node: &NodeStatus<'_>) -> Option<String> {
+        self.report.round_trip_ms(node.id).map(|ms| format!("{ms:.1} ms"))
+    }
+
     /// Committed entries that the node has not applied yet.
     fn lag(&self, node: &NodeStatus<'_>) -> Option<u64> {
         let committed = self.cluster.nodes.iter().filter_map(|node| node.committed_index).max()?;
@@ -89,11 +94,11 @@ pub(super) fn warnings(cluster: &ClusterStatus<'_>) -> Vec<String> {
 
 pub(super) async fn page(cx: &Context<'_>) -> Reply {
     let (cluster, attention) = join!(cx.get("/v1/cluster").send(), cx.get("/v1/attention").send());
-    let cluster = cluster?;
-    let mut concerns =
-        attention.map(|it| Concern::all(cx, &it, Some(&cluster))).unwrap_or_default();
+    let report: &ClusterReport<'_> = &cluster?;
+    let cluster = &report.status;
+    let mut concerns = attention.map(|it| Concern::all(cx, &it, Some(cluster))).unwrap_or_default();
     concerns.retain(|concern| concern.links.iter().any(|(_, to)| to.page == cx.name));
-    cx.page(Page { cx, concerns, quorum: Quorum::of(&cluster, |node| node.voter), cluster })
+    cx.page(Page { cx, concerns, quorum: Quorum::of(cluster, |node| node.voter), report, cluster })
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ static SCHEMAS: LazyLock<Map<String, Value>> = LazyLock::new(|| {
         ("bindings", of.answer::<Page<'_, wire::Binding>>()),
         ("bindings/*", of.answer::<wire::Binding>()),
         ("clients", of.answer::<Page<'_, wire::ClientSummary<'_>>>()),
-        ("cluster", of.answer::<wire::ClusterStatus<'_>>()),
+        ("cluster", of.answer::<wire::ClusterReport<'_>>()),
         ("credentials", of.answer::<Page<'_, wire::Credential>>()),
         ("domains", of.answer::<Page<'_, wire::DomainSettings<'_>>>()),
         ("domains/*", of.answer::<wire::DomainSettings<'_>>()),

@@ -9,8 +9,8 @@ use crate::service::Service;
 use crate::table::Table;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use leasehold_wire::{
-    AddNode, ClusterStatus, LiftHold, NodeChanged, NodeRole, NodeStanding, NodeStatus,
-    TransferLeadership,
+    AddNode, ClusterReport, ClusterStatus, LiftHold, NodeChanged, NodeRole, NodeStanding,
+    NodeStatus, TransferLeadership,
 };
 
 const AFTER: &str = "\
@@ -129,8 +129,8 @@ pub(crate) async fn run(given: &ArgMatches, service: &Service) -> Result<(), Fai
     let changed = match given.subcommand() {
         Some(("status", _)) => {
             return service.show(
-                &service.get::<ClusterStatus<'static>>("/v1/cluster", &[]).await?,
-                |cluster| format!("{}\n\n{}", render(cluster), details(cluster)),
+                &service.get::<ClusterReport<'static>>("/v1/cluster", &[]).await?,
+                render_report,
             );
         }
         Some(("add", given)) => {
@@ -182,6 +182,16 @@ fn render_change(changed: &NodeChanged) -> String {
     }
 }
 
+fn render_report(report: &ClusterReport<'_>) -> String {
+    let mut paragraphs = vec![render(&report.status)];
+    for member in &report.network {
+        let named = |warning: &String| format!("Node {}: {}", member.id, escape(warning));
+        paragraphs.extend(member.warnings.iter().map(named));
+    }
+    paragraphs.push(details(report).to_string());
+    paragraphs.join("\n\n")
+}
+
 fn render(cluster: &ClusterStatus<'_>) -> String {
     let id = cluster.cluster_id.as_deref().map_or_else(|| "none yet".to_owned(), escape);
     let leads = match cluster.leader {
@@ -201,8 +211,8 @@ fn render(cluster: &ClusterStatus<'_>) -> String {
     format!("Cluster {id}: {leads}, {}.\n\n{table}", majority(cluster))
 }
 
-fn details(cluster: &ClusterStatus<'_>) -> Table {
-    Table::of(cluster.nodes.iter().filter(|node| node.role != NodeRole::Unreachable))
+fn details(report: &ClusterReport<'_>) -> Table {
+    Table::of(report.status.nodes.iter().filter(|node| node.role != NodeRole::Unreachable))
         .column("NODE", |node| node.id)
         .optional("LOG", |node| node.log_index)
         .optional("COMMITTED", |node| node.committed_index)
@@ -215,6 +225,9 @@ fn details(cluster: &ClusterStatus<'_>) -> Table {
         .optional("PROFILE", |node| node.raft_profile.as_deref())
         .optional("COMMANDS", |node| node.commands_version)
         .optional("COMMIT", |node| node.commit.as_deref())
+        .optional("ROUND TRIP", |node| {
+            report.round_trip_ms(node.id).map(|ms| format!("{ms:.1} ms"))
+        })
         .table()
 }
 

@@ -14,7 +14,7 @@ use crate::request::deadline::overdue;
 use crate::request::head::{self, TRACE_PARENT};
 use actix_web::http::header::{HeaderName, HeaderValue, VIA};
 use futures_util::future::BoxFuture;
-use leasehold_node::{Failure, Forwarded, ForwardedAnswer, Node, Priority};
+use leasehold_node::{Call, Failure, Forwarded, ForwardedAnswer, Node, Priority};
 use std::time::{Duration, Instant};
 
 /// The node's view of the leader. Tests replace it.
@@ -34,6 +34,8 @@ pub(crate) trait Forwarder: Send + Sync {
     ) -> BoxFuture<'static, Result<ForwardedAnswer, Failure>>;
     /// Waits until a leader, new or `before` again, can be tried. False on time-out.
     fn led_again(&self, before: u64, within: Duration) -> BoxFuture<'static, bool>;
+    /// The end of the election, if the leader was lost a moment ago.
+    fn election(&self) -> Option<BoxFuture<'static, ()>>;
 }
 
 impl Forwarder for Node {
@@ -66,12 +68,29 @@ impl Forwarder for Node {
         let node = self.clone();
         Box::pin(async move { Self::led_again(&node, before, within).await })
     }
+
+    fn election(&self) -> Option<BoxFuture<'static, ()>> {
+        Self::election(self)
+    }
 }
 
 /// How long a draining node waits for the answers to forwarded requests.
 const STOP_PATIENCE: Duration = Duration::from_secs(1);
 /// How long a request waits for the next leader: above most elections, below client time-outs.
 const NEXT_LEADER_WITHIN: Duration = Duration::from_secs(3);
+
+/// How long a request that was not sent waits for an election. The clients' first attempt takes longer.
+const ELECTION_WITHIN: Duration = Duration::from_secs(1);
+
+/// Keeps a request until a running election ends, which is sooner than its client would be back.
+/// Half of its time is left for the work, or for another node.
+pub(crate) async fn await_election(forwarder: &dyn Forwarder, call: Call) {
+    let Some(election) = forwarder.election() else { return };
+    let half = call.deadline.map(|at| at.saturating_duration_since(call.received) / 2);
+    let until = call.received + half.unwrap_or(Duration::MAX).min(ELECTION_WITHIN);
+    // Afterwards the request fares as it would have without the wait.
+    let _ = tokio::time::timeout_at(until.into(), election).await;
+}
 
 /// The result of forwarding.
 pub(crate) enum Relayed {
@@ -90,6 +109,7 @@ pub(crate) async fn to_leader(
     gate: &Gate,
     request: &Request<'_>,
 ) -> Result<Relayed, Fault> {
+    await_election(forwarder, request.call).await;
     let Some(leader) = forwarder.other_leader() else { return Ok(Relayed::Here { doubt: false }) };
     let mut counted = metrics.count_forward();
     let stopped = async {
@@ -122,6 +142,9 @@ async fn send(
     let mut doubt_ends: Option<Instant> = None;
     loop {
         let result = forwarder.forward(forwarded(request), priority).await;
+        if matches!(result, Err(Failure::NoLeader)) {
+            await_election(forwarder, request.call).await;
+        }
         match result {
             // These say nothing about the earlier attempt.
             Ok(answer) if doubt_ends.is_some() && matches!(answer.status, 429 | 503) => {}

@@ -5,7 +5,8 @@ use leasehold_util::metrics::Maker;
 use leasehold_wire::{Concern, Severity};
 use prometheus::IntGaugeVec;
 
-const CRITICAL: &[&str] = &["no_leader", "duplicate_node", "storage_full", "policy_unreadable"];
+const CRITICAL: &[&str] =
+    &["no_leader", "commit_stalled", "duplicate_node", "storage_full", "policy_unreadable"];
 const WARNING: &[&str] = &[
     "storage_low",
     "fsync_slow",
@@ -13,6 +14,8 @@ const WARNING: &[&str] = &[
     "old_waiter",
     "members_unreachable",
     "members_unfit",
+    "dns_failing",
+    "round_trip_long",
     "on_hold",
     "tokens_behind",
     "clock_jumped",

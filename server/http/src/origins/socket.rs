@@ -132,7 +132,12 @@ impl Listener {
         if let Some(pause) = pause.flatten() {
             Box::pin(tokio::time::sleep(pause)).await;
         }
-        Ok(respond(answer, head.version, progress, charge))
+        let mut response = respond(answer, head.version, progress, charge);
+        if problem == Some(leasehold_wire::Code::NoLeader) {
+            // Behind one address for all nodes, only a new connection leads to another.
+            response.head_mut().set_connection_type(ConnectionType::Close);
+        }
+        Ok(response)
     }
 }
 

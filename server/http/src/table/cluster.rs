@@ -16,7 +16,7 @@ pub(super) fn rows() -> Vec<Row> {
                 "The answering node asks all others at once; one that does not answer within a \
                  second is `unreachable`. Needs no leader.",
             )
-            .gives::<wire::ClusterStatus<'_>>()
+            .gives::<wire::ClusterReport<'_>>()
             .to(cluster::get),
         Route::new(
             "POST /v1/cluster/found",

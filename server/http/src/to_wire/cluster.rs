@@ -3,14 +3,21 @@
 use leasehold_node::{ClusterView, NodeRole, NodeView};
 use leasehold_wire as wire;
 
-pub(crate) fn cluster(view: &ClusterView) -> wire::ClusterStatus<'_> {
-    wire::ClusterStatus {
+pub(crate) fn cluster(view: &ClusterView) -> wire::ClusterReport<'_> {
+    let status = wire::ClusterStatus {
         cluster_id: view.cluster.map(|id| id.to_string().into()),
         leader: view.leader,
         term: view.term,
         this_node: view.this_node,
         nodes: view.nodes.iter().map(node).collect(),
-    }
+    };
+    wire::ClusterReport::new(status, view.nodes.iter().filter_map(network).collect())
+}
+
+fn network(view: &NodeView) -> Option<wire::MemberNetwork> {
+    let network = view.status.as_ref()?.network.as_ref()?;
+    let warnings = super::network::concerns(network).into_iter().map(|it| it.message.into_owned());
+    Some(wire::MemberNetwork::new(view.id, network.round_trip_us, warnings.collect()))
 }
 
 fn node(view: &NodeView) -> wire::NodeStatus<'_> {

@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster;
 pub(crate) mod history;
+pub(crate) mod network;
 
 use leasehold_core::LeaseId;
 use leasehold_core::command::{EndedHow, LeftHow, Metadata, Mode, PolicyVerdict};

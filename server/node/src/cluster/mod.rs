@@ -2,10 +2,12 @@
 
 pub(crate) mod command_level;
 pub(crate) mod digests;
+pub(crate) mod failover;
 pub(crate) mod follower_reads;
 pub(crate) mod founding;
 pub(crate) mod membership;
 pub(crate) mod membership_state;
+pub(crate) mod network_state;
 pub(crate) mod peers;
 pub(crate) mod replica;
 pub(crate) mod reporter;

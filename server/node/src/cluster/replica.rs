@@ -2,6 +2,7 @@
 
 use crate::answer::Failure;
 use crate::cluster::membership_state::MembershipState;
+use crate::cluster::network_state::SharedNetworkState;
 use crate::cluster::peers::Identity;
 use crate::cluster::staleness::Contact;
 use crate::cluster::vote_guard::VoteGuard;
@@ -26,6 +27,7 @@ pub(crate) struct Replica {
     pub(crate) identity: Arc<Identity>,
     pub(crate) contact: Arc<Contact>,
     pub(crate) guard: Arc<VoteGuard>,
+    pub(crate) network: SharedNetworkState,
     pub(crate) timing: Timing,
     pub(crate) membership: MembershipState,
     /// The term in which this node serves as the leader.
@@ -83,6 +85,48 @@ impl Replica {
             self.contact.hears(runtime::now(), leader, self.timing.election_begins())
         };
         known.then_some(leader)
+    }
+
+    /// Whether the leader's process or its machine seems to have stopped. Its next message undoes that.
+    pub(crate) fn sees_gone(&self, leader: u64) -> bool {
+        /// Under `wan`, Raft waits for 5 s, which a lock with the default TTL does not survive.
+        /// Pings need no disk, so they can tell sooner. This is four times their own time-out.
+        const SILENCE_MAX: Duration = Duration::from_millis(1_600);
+
+        let pools = &self.identity.pools;
+        let is_long_ago = |at| runtime::since(at) >= SILENCE_MAX;
+        let has_ended = self.contact.is_disconnected() && pools.is_refusing(leader);
+        let is_silent = self.contact.last_heartbeat().is_some_and(is_long_ago)
+            && pools.lost_at(leader).is_some_and(is_long_ago);
+        has_ended || is_silent
+    }
+
+    /// Whether a leader was there a moment ago, and its successor does not serve yet.
+    pub(crate) fn is_between_leaders(&self) -> bool {
+        let is_recent = |at| runtime::since(at) < self.timing.election_begins();
+        !self.is_leading()
+            && self.contact.last_heartbeat().is_some_and(is_recent)
+            && self.leader().is_none_or(|leader| self.sees_gone(leader))
+    }
+
+    /// Returns when this node is no longer between leaders.
+    pub(crate) async fn election_ends(&self) {
+        let mut metrics = self.raft.server_metrics();
+        let mut leading = self.leading.clone();
+        while self.is_between_leaders() {
+            tokio::select! {
+                Ok(()) = metrics.changed() => {}
+                Ok(()) = leading.changed() => {}
+                () = runtime::sleep(ASK_AGAIN) => {}
+            }
+        }
+    }
+
+    /// Returns when another node than `before` leads.
+    pub(crate) async fn replaces(&self, before: u64) {
+        while self.leader().is_none_or(|leader| leader == before) {
+            runtime::sleep(ASK_AGAIN).await;
+        }
     }
 
     /// The leader, if it is known and another node.

@@ -1,13 +1,14 @@
 //! Builds this node's reports for its peers.
 
 use crate::cluster::membership_state::MembershipState;
+use crate::cluster::network_state::SharedNetworkState;
 use crate::cluster::staleness::Contact;
 use crate::cluster::vote_guard::VoteGuard;
 use crate::codec::{Health, Report};
 use crate::config::NodeConfig;
 use crate::metrics::Metrics;
 use crate::runtime;
-use crate::status::{Members, NodeStatus};
+use crate::status::{Members, NetworkStatus, NodeStatus};
 use crate::storage::log::LogStore;
 use crate::storage::reserve::Reserve;
 use crate::storage::state::Shared;
@@ -28,11 +29,24 @@ pub(crate) struct Reporter {
     pub(crate) guard: Arc<VoteGuard>,
     pub(crate) metrics: Metrics,
     pub(crate) membership: MembershipState,
+    pub(crate) network: SharedNetworkState,
     pub(crate) started: Instant,
     pub(crate) config: Arc<NodeConfig>,
 }
 
 impl Reporter {
+    pub(crate) fn network(&self) -> NetworkStatus {
+        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        let state = self.network.lock().clone();
+        NetworkStatus {
+            round_trip_us: state.round_trip.map(micros),
+            round_trip_max_us: micros(self.config.timing.round_trip_max()),
+            dns_fault: state.dns_fault,
+            stalled_ms: state.stalled_ms,
+            is_syncing: !self.log.busy_for().is_zero(),
+        }
+    }
+
     pub(crate) fn report(&self) -> Report {
         let raft = self.raft.metrics().borrow_watched().clone();
         let status = NodeStatus {
@@ -54,6 +68,7 @@ impl Reporter {
             wall_clock_ms: runtime::system_clock_ms(),
             waits_for: self.membership.waits_for(),
             timing: Some(self.config.timing),
+            network: Some(self.network()),
         };
         let settled = raft.membership_config.log_id() == raft.committed_membership_config.log_id();
         // An uncommitted membership is not reported.

@@ -12,7 +12,7 @@ use crate::types::{DataMetrics, LeaderId};
 use openraft::async_runtime::{Instant as _, WatchReceiver as _};
 use parking_lot::Mutex;
 use std::fmt;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 /// This node's last contact with a leader or a quorum.
@@ -26,6 +26,8 @@ pub(crate) struct Contact {
 struct Heard {
     /// The sender and the arrival of the newest heartbeat.
     leader: Option<(LeaderId, Instant)>,
+    /// Lives as long as the connection that brought it.
+    connection: Weak<()>,
     /// The last contact with a quorum or its leader.
     touched: Instant,
     /// The state holds everything that was committed at this instant.
@@ -43,7 +45,8 @@ impl fmt::Debug for Contact {
 impl Contact {
     pub(crate) fn new() -> Self {
         let touched = runtime::now();
-        let heard = Heard { leader: None, touched, fresh: None, awaited: None };
+        let heard =
+            Heard { leader: None, connection: Weak::new(), touched, fresh: None, awaited: None };
         Self { heard: Mutex::new(heard), raft: OnceLock::new() }
     }
 
@@ -82,6 +85,20 @@ impl Contact {
             Some(_) if heard.awaited.is_none() => heard.awaited = committed,
             _ => {}
         }
+    }
+
+    pub(crate) fn note_connection(&self, open: &Arc<()>) {
+        self.heard.lock().connection = Arc::downgrade(open);
+    }
+
+    /// Whether the connection that brought the leader's newest message is closed.
+    pub(crate) fn is_disconnected(&self) -> bool {
+        self.heard.lock().connection.strong_count() == 0
+    }
+
+    /// When the newest message of any leader arrived.
+    pub(crate) fn last_heartbeat(&self) -> Option<Instant> {
+        self.heard.lock().leader.map(|(_, at)| at)
     }
 
     /// Records that a quorum acknowledged a message sent at `at`.

@@ -70,6 +70,8 @@ pub(crate) struct VoteGuard {
     /// A sole voter that peers can reach waits until then: it may be a copy from before its cluster
     /// grew, and the leader will call.
     alone_until: Instant,
+    /// This node stands for no election, although its log would allow it.
+    sits_out: Mutex<bool>,
     /// The voters whose term is adopted.
     heard: Mutex<BTreeSet<u64>>,
     /// An entry that the leader has committed in its own term. It covers all earlier commits.
@@ -93,6 +95,7 @@ impl VoteGuard {
             fatal,
             stance: watch::Sender::new(Stance::Starting),
             alone_until,
+            sits_out: Mutex::default(),
             heard: Mutex::default(),
             confirming: Mutex::default(),
         };
@@ -142,6 +145,18 @@ impl VoteGuard {
 
     pub(crate) async fn may_stand(&self) {
         let _ = self.stance.subscribe().wait_for(|it| it.supports(self.log_end().last)).await;
+    }
+
+    pub(crate) fn lets_stand(&self) -> bool {
+        let sits_out = *self.sits_out.lock();
+        !sits_out && self.stance.borrow().supports(self.log_end().last)
+    }
+
+    pub(crate) fn sit_out(&self, is_wanted: bool) {
+        let mut sits_out = self.sits_out.lock();
+        *sits_out = is_wanted;
+        let stance = *self.stance.borrow();
+        self.raft.runtime_config().elect(!is_wanted && stance.supports(self.log_end().last));
     }
 
     /// Takes what the other voters have just reported; `None` for one that does not answer.
@@ -227,7 +242,8 @@ impl VoteGuard {
     }
 
     fn take(&self, stance: Stance) {
-        self.raft.runtime_config().elect(stance.supports(self.log_end().last));
+        let sits_out = self.sits_out.lock();
+        self.raft.runtime_config().elect(!*sits_out && stance.supports(self.log_end().last));
         self.stance.send_replace(stance);
     }
 

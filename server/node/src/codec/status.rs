@@ -55,14 +55,22 @@ impl Report {
             (health.log.doubt.is_some(), "the end of its log is in doubt"),
             (health.spent, "its disk has no room for entries"),
             (health.stalled, "its disk does not finish a write"),
+            (self.is_too_far(), "it is too far from the others for its --raft-profile"),
             (has_leader && !health.led, "it does not hear the leader"),
             (has_leader && self.status.waits_for.is_some(), "it has not caught up"),
         ];
         reasons.into_iter().find_map(|(holds, why)| holds.then_some(why))
     }
+
+    /// Whether every heartbeat between this node and a quorum would time out.
+    fn is_too_far(&self) -> bool {
+        let round_trip_us = self.status.network.as_ref().and_then(|it| it.round_trip_us);
+        let known = round_trip_us.zip(self.status.timing);
+        known.is_some_and(|(us, timing)| us / 1_000 >= timing.heartbeat_ms)
+    }
 }
 
-/// `status.timing` and then `health` follow this. Older releases do not send them.
+/// `status.timing`, `health` and `status.network` follow this. Older releases do not send them.
 #[derive(Serialize, Deserialize)]
 struct SentReport {
     status: NodeStatus,
@@ -83,6 +91,9 @@ pub(super) fn status_out(report: &Report) -> Vec<u8> {
         write_bare(timing, &mut out);
         if let Some(health) = report.health {
             write_bare(&(health, log_end_out(health.log)), &mut out);
+            if let Some(network) = &sent.status.network {
+                write_bare(network, &mut out);
+            }
         }
     }
     out
@@ -99,6 +110,9 @@ pub(super) fn status_in(bytes: &[u8]) -> Result<Report, DecodeError> {
         let (known, log) = reader.read()?;
         health = Some(Health { log: log_end_in(log), ..known });
     }
+    if !reader.rest.is_empty() {
+        sent.status.network = Some(reader.read()?);
+    }
     let incarnations = sent.members.into_iter().map(|(id, bits)| (id, u128::from_be_bytes(bits)));
     let members =
         Members { at: sent.members_at.map(log_id_in), incarnations: incarnations.collect() };
@@ -110,7 +124,9 @@ pub(crate) fn encode_status_request(ask: &StatusRequest) -> Vec<u8> {
 }
 
 fn truncate_texts(mut status: NodeStatus) -> NodeStatus {
-    for text in [&mut status.version, &mut status.commit].into_iter().chain(&mut status.waits_for) {
+    let dns_fault = status.network.as_mut().and_then(|it| it.dns_fault.as_mut());
+    let optional = status.waits_for.iter_mut().chain(dns_fault);
+    for text in [&mut status.version, &mut status.commit].into_iter().chain(optional) {
         text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
     }
     status
@@ -124,11 +140,15 @@ mod tests {
     #[test]
     fn what_a_later_version_says_beyond_this_one_is_passed_over() {
         let mut report = Report { health: Some(samples::health()), ..samples::report() };
+        report.status.network = Some(Default::default());
         let known = status_out(&report);
         let bytes = [&known[..], b"of a later version"].concat();
         assert_eq!(status_in(&bytes).expect("the known part is whole"), report);
-        let earlier =
-            [|it: &mut Report| it.health = None, |it: &mut Report| it.status.timing = None];
+        let earlier = [
+            |it: &mut Report| it.status.network = None,
+            |it: &mut Report| it.health = None,
+            |it: &mut Report| it.status.timing = None,
+        ];
         let ends = earlier.map(|forget: fn(&mut Report)| {
             forget(&mut report);
             let end = status_out(&report).len();

@@ -4,9 +4,11 @@
 //! request, a large part of the cost beside the sync.
 //!
 //! The next batch gathers in the gate while one is synced, so the disk sets the pace without a timer.
+//! Between distant nodes the gate lets several batches travel at once.
 //! Nothing queues inside Raft, whose large channel would hide seconds of latency from the gate.
 
 use crate::answer::{ANSWER_WITHIN, Failure};
+use crate::cluster::network_state::SharedNetworkState;
 use crate::cluster::replica::Replica;
 use crate::leader::hub::cell::{Committed, ReplyTo, Resolution};
 use crate::leader::hub::{Hub, InFlight, SILENT};
@@ -45,6 +47,7 @@ pub(crate) struct Batcher {
     raft: crate::Raft,
     metrics: Metrics,
     shared: Arc<Shared>,
+    network: SharedNetworkState,
     /// A lower bound of the command level, which never falls. It saves a read of the table.
     level: AtomicU16,
     /// The leadership to propose under, if there is one.
@@ -60,10 +63,13 @@ pub(crate) struct Batcher {
 
 #[derive(Debug, Default)]
 struct Flight {
-    /// Raft did not take the last batch at once; nothing may overtake it.
+    /// Raft has not yet taken the last batch, or may still refuse it; nothing may overtake it.
     blocked: bool,
+    /// The batch that Raft has refused and gets again; nothing may overtake that either.
+    retried: Option<u64>,
     /// Nothing is handed over while leadership changes hands.
     held: bool,
+    last_commit: Option<Instant>,
     /// When the task looks for commands that had to wait.
     alarm: Option<Instant>,
 }
@@ -142,6 +148,7 @@ impl Batcher {
             raft: replica.raft.clone(),
             metrics,
             shared: replica.shared.clone(),
+            network: replica.network.clone(),
             level: AtomicU16::new(0),
             leading: replica.leading.clone(),
             flight: Mutex::default(),
@@ -300,7 +307,7 @@ impl Batcher {
             let Some(leader) = *self.leading.borrow() else {
                 return self.fail_queued(&Failure::NoLeader);
             };
-            if flight.blocked || flight.held {
+            if flight.blocked || flight.retried.is_some() || flight.held {
                 return;
             }
             let (now, mut gate) = (runtime::now(), self.gate.lock());
@@ -352,9 +359,16 @@ impl Batcher {
         // The anchor of every validity in this batch: read before Raft can have it.
         self.hub.memory().batches.insert(seq, InFlight { handed: runtime::now(), replies });
         let mut write = self.write(Handed { batch, leader, cut });
+        if self.gate.lock().pipelines() {
+            let raft = self.raft.clone();
+            write = Box::pin(async move {
+                write.await;
+                // Raft works in order. When it answers this, it has appended the batch or refused it.
+                let _ = raft.with_raft_state(|_| ()).await;
+            });
+        }
         if write.as_mut().now_or_never().is_none() {
-            // Raft's channel is full, or tokio's task budget is used up. The calling request may be
-            // dropped at any time, so a task of its own finishes the write.
+            // The calling request may be dropped at any time, so a task finishes the write.
             flight.blocked = true;
             let this = self.clone();
             self.spawner.spawn(async move {
@@ -387,8 +401,11 @@ impl Batcher {
             Ok(_) => {
                 let took = now - handed.cut;
                 self.metrics.committed.observe(took.as_secs_f64());
-                if took > SILENT {
-                    self.metrics.outage_seconds.inc_by(took.as_secs_f64());
+                // The batches in flight have waited through the same outage.
+                let before = self.flight.lock().last_commit.replace(now);
+                let silence = before.map_or(took, |before| took.min(now - before));
+                if silence > SILENT {
+                    self.metrics.outage_seconds.inc_by(silence.as_secs_f64());
                 }
             }
             // The leader is unchanged, but its last quorum is too old: retry.
@@ -396,6 +413,7 @@ impl Batcher {
                 if forward.reason == ForwardReason::LeaseExpired
                     && now < handed.cut + RETRY_FOR =>
             {
+                self.flight.lock().retried = Some(seq);
                 return self.offer_again(handed);
             }
             Err(ClientWriteError::ForwardToLeader(_)) => {
@@ -405,9 +423,21 @@ impl Batcher {
                 self.give_up(handed.batch.seq, &Failure::UNKNOWN);
             }
         }
-        self.gate.lock().settle(seq, applied, now);
+        self.make_room(seq, applied, now);
         self.settled.notify_one();
         self.kick();
+    }
+
+    fn make_room(&self, seq: u64, applied: bool, now: Instant) {
+        let round_trip = self.network.lock().round_trip;
+        let mut flight = self.flight.lock();
+        flight.retried.take_if(|retried| *retried == seq);
+        let mut gate = self.gate.lock();
+        gate.settle(seq, applied, now);
+        // Only here, so that pipelining never begins behind a batch that Raft may still refuse.
+        if let Some(round_trip) = round_trip {
+            gate.set_round_trip(round_trip);
+        }
     }
 
     fn offer_again(self: &Arc<Self>, handed: Handed) {

@@ -8,5 +8,6 @@ pub(crate) mod leadership;
 pub(crate) mod lease_timer;
 pub(crate) mod propose;
 pub(crate) mod quota;
+pub(crate) mod stall;
 pub(crate) mod takeover;
 pub(crate) mod transfer;

@@ -2,11 +2,12 @@
 
 use super::{ClusterParts, Inner, LeaderParts, Node};
 use crate::cluster::digests::DigestCheck;
+use crate::cluster::failover::Failover;
 use crate::cluster::follower_reads::FollowerReads;
 use crate::cluster::founding::Founding;
 use crate::cluster::membership::{Reconfigurer, Upkeep};
 use crate::cluster::membership_state::MembershipState;
-use crate::cluster::peers::{Forwarder, Host, Identity, PeerListener, Peers};
+use crate::cluster::peers::{Forwarder, Host, Identity, PeerListener, Peers, monitor_members};
 use crate::cluster::replica::Replica;
 use crate::cluster::reporter::Reporter;
 use crate::cluster::staleness::Contact;
@@ -21,6 +22,7 @@ use crate::leader::hub::Hub;
 use crate::leader::leadership::Leadership;
 use crate::leader::lease_timer::LeaseTimer;
 use crate::leader::quota::Quota;
+use crate::leader::stall::StallWatch;
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::storage::fatal::{Fatal, StorageFault};
@@ -180,6 +182,8 @@ impl Node {
         metrics.command_version.set(i64::from(config.commands));
         let mut stop = cluster.stop_peers.subscribe();
         if let Some(listener) = listener {
+            let failover = Arc::new(Failover::new(replica.clone()));
+            self.watch_network(failover.clone());
             let host = Host {
                 us: replica.identity.clone(),
                 raft: replica.raft.clone(),
@@ -189,6 +193,7 @@ impl Node {
                 contact: replica.contact.clone(),
                 guard: replica.guard.clone(),
                 metrics: metrics.clone(),
+                early_pre_vote: Arc::new(move |ask| failover.grant(ask)),
                 answers: cluster.answers.clone(),
                 reporter: cluster.reporter.clone(),
                 sources: cluster.reports.sources.clone(),
@@ -207,6 +212,29 @@ impl Node {
                 () = upkeep.run() => {}
                 () = disk => {}
                 () = marks => {}
+                _ = stop.wait_for(|stop| *stop) => {}
+            }
+        });
+    }
+
+    fn watch_network(&self, failover: Arc<Failover>) {
+        let Inner { replica, cluster, metrics, .. } = &*self.inner;
+        let monitors = monitor_members(
+            replica.identity.clone(),
+            replica.raft.clone(),
+            replica.network.clone(),
+        );
+        let stalls = StallWatch {
+            replica: replica.clone(),
+            survey: cluster.survey.clone(),
+            metrics: metrics.clone(),
+        };
+        let mut stop = cluster.stop_peers.subscribe();
+        self.spawn_vital("network", async move {
+            tokio::select! {
+                () = monitors => {}
+                () = failover.run() => {}
+                () = stalls.run() => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }
         });
@@ -302,6 +330,7 @@ async fn start_raft(
         shared: opened.shared.clone(),
         identity,
         contact,
+        network: Default::default(),
         timing: config.timing,
         membership: MembershipState::new(),
         leading,
@@ -354,6 +383,7 @@ impl ClusterParts {
                 guard: replica.guard.clone(),
                 metrics: metrics.clone(),
                 membership: replica.membership.clone(),
+                network: replica.network.clone(),
                 started: runtime::now(),
                 config: Arc::new(config.clone()),
             },

@@ -8,6 +8,7 @@ use crate::forwarded::{AnswerForwarded, Forwarded, ForwardedAnswer, Priority};
 use crate::leader::propose::Class;
 use crate::leader::transfer::{Transfer, TransferError};
 use crate::node::Node;
+use crate::status::NetworkStatus;
 use crate::types::Outdated;
 use futures_util::future::BoxFuture;
 use leasehold_core::{ClusterId, Command};
@@ -106,7 +107,7 @@ impl Node {
     /// [`Failure::NoLeader`] if nothing was sent, [`Failure::OutcomeUnknown`] if no response came.
     pub async fn forward(
         &self,
-        request: Forwarded,
+        mut request: Forwarded,
         priority: Priority,
     ) -> Result<ForwardedAnswer, Failure> {
         let (leader, member) = self.inner.replica.leader_elsewhere().ok_or(Failure::NoLeader)?;
@@ -116,6 +117,12 @@ impl Node {
             Priority::First => &cluster.first_forwarder,
             Priority::Ordinary => &cluster.forwarder,
         };
+        // Nothing is sent yet, so the request need not wait for a leader that has been replaced.
+        tokio::select! {
+            biased;
+            waited = forwarder.connect(leader, &member) => request.elapsed += waited?,
+            () = self.inner.replica.replaces(leader) => return Err(Failure::NoLeader),
+        }
         forwarder.forward(leader, &member, request).await
     }
 
@@ -128,6 +135,20 @@ impl Node {
     #[inline(never)]
     pub fn led_again(&self, before: u64, within: Duration) -> BoxFuture<'_, bool> {
         Box::pin(self.inner.replica.led_again(before, within))
+    }
+
+    /// The end of the election, if the leader was lost a moment ago.
+    #[inline(never)]
+    pub fn election(&self) -> Option<BoxFuture<'static, ()>> {
+        let replica =
+            self.inner.replica.is_between_leaders().then(|| self.inner.replica.clone())?;
+        Some(Box::pin(async move { replica.election_ends().await }))
+    }
+
+    /// What this node measures of the network between the members.
+    #[must_use]
+    pub fn network(&self) -> NetworkStatus {
+        self.inner.cluster.reporter.network()
     }
 
     /// Asks all members for their status. One that takes over a second counts as unreachable.

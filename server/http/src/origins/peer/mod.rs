@@ -66,6 +66,8 @@ async fn answer(app: Arc<App>, forwarded: Forwarded) -> ForwardedAnswer {
         received: now.checked_sub(*elapsed).unwrap_or(now),
         deadline: remaining.and_then(|remaining| now.checked_add(remaining)),
     };
+    // The followers know a new leader a moment before it serves.
+    crate::forward::await_election(&*app.forwarder, call).await;
     let found = app.find(Serves::Calls, &head);
     let row = found.index.map(|index| &app.table[index]);
     let mut span = app.spans.begin(now, &head, row.as_ref().ok().map(|row| &row.route), true);

@@ -17,6 +17,7 @@ mod upkeep;
 
 pub(crate) use add::greet;
 pub use refusal::MembershipError;
+pub(crate) use successor::Successors;
 pub(crate) use upkeep::{OwnMembership, Upkeep, stranger};
 
 use crate::answer::ANSWER_WITHIN;

@@ -1,24 +1,24 @@
-//! Decides when a leader whose disk is full hands over, and to whom.
+//! Decides when a leader that cannot serve hands over, and to whom.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// How long a voter must have had space while the leader had none. Nodes that share a disk see it
+/// How long a voter must have been better off than the leader. Nodes that share a disk see it
 /// fill a moment apart.
 const STEADY: Duration = Duration::from_secs(1);
 /// The pause after an attempt. Each one interrupts all clients.
 const PAUSE: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
-pub(super) struct Successors {
+pub(crate) struct Successors {
     since: BTreeMap<u64, Instant>,
     paused_until: Option<Instant>,
 }
 
 impl Successors {
-    /// Takes the voters that could relieve this node now, with their free bytes. Returns the one
+    /// Takes the voters that could relieve this node now, each with a score. Returns the one
     /// to hand over to, if it is time.
-    pub(super) fn choose(&mut self, able: &BTreeMap<u64, u64>, now: Instant) -> Option<u64> {
+    pub(crate) fn choose(&mut self, able: &BTreeMap<u64, u64>, now: Instant) -> Option<u64> {
         self.since = able.keys().map(|id| (*id, *self.since.get(id).unwrap_or(&now))).collect();
         if self.paused_until.is_some_and(|until| now < until) {
             return None;

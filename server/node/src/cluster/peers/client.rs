@@ -1,77 +1,28 @@
-//! The calling end of a peer connection. It connects on first use and again after a failure.
+//! Calls a peer. It takes an idle connection or dials, on first use and again after a failure.
 
-use super::append_age::LeaderSide;
+use super::connection::{Connection, PeerError};
+use super::pool::{Pool, Reach};
 use super::{Frames, HANDSHAKE_WITHIN, Identity, Link, PROTOCOLS, framed};
-use crate::codec::{
-    self, AppendTiming, DecodeError, Hello, MembershipView, NodeInfo, Reply, SessionMessage,
-    Unwelcome, Welcome,
-};
+use crate::codec::{self, Hello, MembershipView, NodeInfo, Reply, Unwelcome, Welcome};
 use crate::runtime;
-use crate::types::{AppendRequest, Member};
-use bytes::Bytes;
-use futures_util::stream::FuturesUnordered;
-use futures_util::{SinkExt as _, StreamExt as _};
+use crate::types::Member;
+use futures_util::FutureExt as _;
+use leasehold_util::dial::{host_and_port, race};
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The delay between attempts at successive addresses of a peer.
-const HEAD_START: Duration = Duration::from_millis(100);
+use tokio::net::TcpStream;
 
 /// An address that accepts no connection for this long has no node behind it.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
-
-/// A peer that reads nothing for this long counts as gone, even if TCP keeps retrying.
-const SENT_WITHIN: Duration = Duration::from_secs(10);
+/// The probe of a lost member counts the time for which it has been dialled in vain, because that
+/// member, back under a new address, waits for it. TCP sends a lost SYN again after 1 s.
+const PROBE_LOST_WITHIN: Duration = Duration::from_millis(1_200);
+/// The longest round trip that any profile allows.
+const PROBE_MIN: Duration = Duration::from_millis(500);
 
 type Greeted = (Connection, NodeInfo, MembershipView);
-
-/// Why a call to a peer failed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum PeerError {
-    #[error("no connection to {address}")]
-    Connect {
-        address: String,
-        #[source]
-        cause: io::Error,
-    },
-    #[error("no answer from {address} within {} ms", within.as_millis())]
-    Silent { address: String, within: Duration },
-    #[error("the connection to {address} broke")]
-    Broken {
-        address: String,
-        #[source]
-        cause: io::Error,
-    },
-    #[error("{address} sent what has no meaning here")]
-    Decode {
-        address: String,
-        #[source]
-        cause: DecodeError,
-    },
-    #[error("{address} and this node do not talk: {why}")]
-    Unwelcome { address: String, why: Unwelcome },
-    #[error("{address} could not: {why}")]
-    Unable { address: String, why: String },
-    #[error("{address} answered another question")]
-    OtherAnswer { address: String },
-}
-
-impl PeerError {
-    /// Callers take any failure for a node that is down, so a wrong key is logged here.
-    fn noted(self) -> Self {
-        let is_of_key = match &self {
-            Self::Connect { cause, .. } | Self::Broken { cause, .. } => {
-                cause.kind() == io::ErrorKind::PermissionDenied
-            }
-            other => matches!(other, Self::Unwelcome { why: Unwelcome::NoKey, .. }),
-        };
-        if is_of_key {
-            super::link::warn(format_args!("{}", leasehold_util::error_chain(&self)));
-        }
-        self
-    }
-}
 
 /// Calls one peer over at most one connection.
 #[derive(Debug)]
@@ -116,11 +67,27 @@ impl PeerClient {
     /// Takes the connection, and connects if needed. Call [`Self::put_back`] only when every
     /// request has its response; otherwise drop the connection.
     pub(super) async fn take(&mut self, within: Duration) -> Result<Connection, PeerError> {
-        if let Some(connection) = self.connection.take() {
+        if let Some(connection) = self.connection.take().and_then(Connection::if_usable) {
             return Ok(connection);
         }
-        let opened = runtime::timeout_at(runtime::now() + within, self.connect()).await;
-        Ok(opened.ok_or_else(|| self.silent(within))??.0)
+        let pool = self.pool().unwrap_or_default();
+        tokio::select! {
+            biased;
+            idle = pool.take() => Ok(idle),
+            opened = self.connect().boxed() => Ok(opened?.0),
+            () = runtime::sleep(within) => Err(self.silent(within)),
+        }
+    }
+
+    /// Gives the connection to the member's pool.
+    pub(crate) fn release(&mut self) {
+        if let Some((pool, connection)) = self.pool().zip(self.connection.take()) {
+            pool.put(connection);
+        }
+    }
+
+    fn pool(&self) -> Option<Arc<Pool>> {
+        self.us.pools.of_member(self.peer, self.incarnation?)
     }
 
     pub(super) fn put_back(&mut self, connection: Connection) {
@@ -161,30 +128,14 @@ impl PeerClient {
     }
 
     /// Races the peer's addresses. If all fail, returns the error of the likeliest.
-    async fn connect(&mut self) -> Result<Greeted, PeerError> {
-        let (us, peer) = (Arc::clone(&self.us), self.peer);
-        let trying = self.addresses().into_iter().zip(0_u32..).map(async |(address, nth)| {
-            if nth > 0 {
-                runtime::sleep(nth * HEAD_START).await;
-            }
-            (nth, self.connect_at(address).await)
-        });
-        let mut trying: FuturesUnordered<_> = trying.collect();
-        let mut failed: Option<(u32, PeerError)> = None;
-        let opened = loop {
-            match trying.next().await {
-                Some((_, Ok(opened))) => break opened,
-                Some((nth, Err(cause))) if failed.as_ref().is_none_or(|(of, _)| nth < *of) => {
-                    failed = Some((nth, cause));
-                }
-                Some(_) => {}
-                None => {
-                    return Err(failed.map_or_else(|| self.nowhere(), |(_, cause)| cause.noted()));
-                }
-            }
-        };
-        drop(trying);
-        us.note_address(peer, &opened.1);
+    pub(super) async fn connect(&mut self) -> Result<Greeted, PeerError> {
+        let addresses = self.addresses();
+        let attempts = addresses.iter().map(|address| self.connect_to(address).boxed()).collect();
+        let mut opened = race(attempts).await.map_err(|failures| {
+            failures.into_iter().next().map_or_else(|| self.nowhere(), PeerError::noted)
+        })?;
+        self.us.note_address(self.peer, &opened.1);
+        opened.0.abandoned = self.pool().unwrap_or_default().abandoned();
         self.address.clone_from(&opened.0.address);
         Ok(opened)
     }
@@ -201,15 +152,131 @@ impl PeerClient {
         PeerError::Connect { address: format!("node {}", self.peer), cause }
     }
 
-    /// Resolves the name at every attempt, because the peer may have moved.
-    async fn connect_at(&self, address: String) -> Result<Greeted, PeerError> {
-        let link = Link::dial(&address, &self.us.keys);
-        let link = runtime::timeout_at(runtime::now() + CONNECT_WITHIN, link).await;
-        let frames = match link.unwrap_or(Err(io::ErrorKind::TimedOut.into())) {
-            Ok(link) => framed(link),
-            Err(cause) => return Err(PeerError::Connect { address, cause }),
+    /// Asks DNS only if the member is not where it was, nor where it last called from.
+    async fn connect_to(&self, address: &str) -> Result<Greeted, PeerError> {
+        let Some((host, port)) = host_and_port(address) else {
+            let socket =
+                address.parse().map_err(|why| unreached(address, io::Error::other(why)))?;
+            return self.connect_at(address, socket).await;
         };
-        let mut connection = Connection { frames, address, appends: LeaderSide::default() };
+        let pool = self.pool().unwrap_or_default();
+        let last = pool.reached_at(address);
+        let attempt_at = |socket: SocketAddr| self.connect_at(address, socket).boxed();
+        let without_dns = async {
+            let source = pool.caller().map(|(ip, process)| (SocketAddr::new(ip, port), process));
+            let at_source = source
+                .filter(|(socket, _)| Some(*socket) != last)
+                .map(|(socket, process)| self.connect_if_same(address, socket, process).boxed());
+            let attempts = last.map(attempt_at).into_iter().chain(at_source).collect();
+            race(attempts).await
+        };
+        let by_dns = async {
+            let resolved = self.resolve(host, port).await;
+            let sockets = resolved.map_err(|cause| vec![unreached(address, cause)])?;
+            let attempts =
+                sockets.into_iter().filter(|it| Some(*it) != last).map(attempt_at).collect();
+            race(attempts).await
+        };
+        let raced = race(vec![without_dns.boxed(), by_dns.boxed()]).await;
+        raced.map_err(|failures| {
+            let telling = failures.into_iter().flatten().min_by_key(|it| !it.peer_may_run());
+            telling.unwrap_or_else(|| self.nowhere())
+        })
+    }
+
+    /// Behind NAT, the source address of a member may lead to the original that it is a copy of,
+    /// which a handshake would accept. So a probe must first find the process that has called.
+    async fn connect_if_same(
+        &self,
+        address: &str,
+        socket: SocketAddr,
+        process: u64,
+    ) -> Result<Greeted, PeerError> {
+        if self.node_at(address, socket).await?.process() != process {
+            return Err(unreached(address, io::Error::other(format!("it is not at {socket}"))));
+        }
+        self.connect_at(address, socket).await
+    }
+
+    async fn node_at(&self, address: &str, socket: SocketAddr) -> Result<NodeInfo, PeerError> {
+        let anybody = Self::by_address(Arc::clone(&self.us), self.peer, address.to_owned());
+        let probe = Self { probe: true, ..anybody };
+        let (_, there, _) = probe.shake_hands(probe.open(address, socket).await?).await?;
+        Ok(there)
+    }
+
+    /// A name may lead to a copy of the member. So a new process at a new IP address counts only
+    /// if no other one is at the `last`.
+    async fn check_moved(
+        &self,
+        address: &str,
+        last: SocketAddr,
+        new: &NodeInfo,
+    ) -> Result<(), PeerError> {
+        if !self.us.is_new_process(self.peer, new) {
+            return Ok(());
+        }
+        match self.node_at(address, last).await {
+            Ok(old) if old.incarnation == new.incarnation && old.process() != new.process() => {
+                Err(PeerError::Copy { address: address.to_owned(), original: last })
+            }
+            Err(cause) if cause.peer_may_run() => Err(cause),
+            _ => Ok(()),
+        }
+    }
+
+    async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+        let lookup = self.us.pools.resolver.resolve(host);
+        let resolved = runtime::timeout_at(runtime::now() + self.connect_within(), lookup).await;
+        let silent = || io::Error::new(io::ErrorKind::TimedOut, "its DNS lookup gets no answer");
+        let mut sockets = resolved.ok_or_else(silent)??;
+        sockets.iter_mut().for_each(|socket| socket.set_port(port));
+        Ok(sockets)
+    }
+
+    fn connect_within(&self) -> Duration {
+        match self.us.pools.lost_at(self.peer) {
+            Some(at) if self.probe => {
+                PROBE_LOST_WITHIN.saturating_sub(runtime::since(at)).max(PROBE_MIN)
+            }
+            _ => CONNECT_WITHIN,
+        }
+    }
+
+    /// Tells the pool what came of it.
+    async fn connect_at(&self, address: &str, socket: SocketAddr) -> Result<Greeted, PeerError> {
+        let greeted = async { self.shake_hands(self.open(address, socket).await?).await }.await;
+        let Some(pool) = self.pool() else { return greeted };
+        match &greeted {
+            Ok((_, info, _)) => {
+                if let Some(last) = pool.reached_at(address).filter(|last| *last != socket) {
+                    self.check_moved(address, last, info).boxed().await?;
+                }
+                pool.note_reached(address, socket);
+            }
+            Err(cause) if cause.is_refusal() && pool.reached_at(address) == Some(socket) => {
+                pool.note_failure(Reach::Refusing);
+                self.us.pools.refused.notify_one();
+            }
+            Err(_) => {}
+        }
+        greeted
+    }
+
+    async fn open(&self, address: &str, socket: SocketAddr) -> Result<Connection, PeerError> {
+        let connecting = TcpStream::connect(socket);
+        let stream = runtime::timeout_at(runtime::now() + self.connect_within(), connecting).await;
+        let stream = stream.unwrap_or(Err(io::ErrorKind::TimedOut.into()));
+        let stream = stream.map_err(|cause| unreached(address, cause))?;
+
+        let securing = Link::secure(stream, &self.us.keys);
+        let link = runtime::timeout_at(runtime::now() + CONNECT_WITHIN, securing).await;
+        let link = link.ok_or_else(|| self.silent(CONNECT_WITHIN))?;
+        let link = link.map_err(|cause| unreached(address, cause))?;
+        Ok(Connection::new(framed(link), address.to_owned()))
+    }
+
+    async fn shake_hands(&self, mut connection: Connection) -> Result<Greeted, PeerError> {
         let greeting = async {
             let hello = Hello { probe: self.probe, ..self.us.hello(self.peer) };
             connection.send(codec::encode_hello(&hello)).await?;
@@ -264,88 +331,6 @@ impl PeerClient {
     }
 }
 
-#[derive(Debug)]
-pub(super) struct Connection {
-    frames: Frames,
-    address: String,
-    appends: LeaderSide,
-}
-
-impl Connection {
-    pub(super) async fn send(&mut self, message: Vec<u8>) -> Result<(), PeerError> {
-        let sending = self.frames.send(Bytes::from(message));
-        match runtime::timeout_at(runtime::now() + SENT_WITHIN, sending).await {
-            Some(sent) => sent.map_err(|cause| self.broken(cause)),
-            None => Err(self.silent(SENT_WITHIN)),
-        }
-    }
-
-    /// Dates the next append; see `append_age`.
-    pub(super) fn date(&mut self, quorum_age: Option<Duration>) -> AppendTiming {
-        self.appends.date_append(quorum_age)
-    }
-
-    /// Sends as many entries as fit into a frame, and returns their number.
-    pub(super) async fn append(
-        &mut self,
-        ask: &AppendRequest,
-        timing: AppendTiming,
-    ) -> Result<usize, PeerError> {
-        let (message, count) = codec::encode_append(ask, timing);
-        self.send(message).await?;
-        Ok(count)
-    }
-
-    pub(super) async fn receive(&mut self) -> Result<Reply, PeerError> {
-        let bytes = self.next().await?;
-        match codec::decode_reply(&bytes).map_err(|cause| self.undecodable(cause))? {
-            Reply::Unable(why) => Err(PeerError::Unable { address: self.address.clone(), why }),
-            response => {
-                if matches!(response, Reply::Append(_)) {
-                    self.appends.count_response();
-                }
-                Ok(response)
-            }
-        }
-    }
-
-    /// A peer accepts a session with a heartbeat, and refuses it with a response.
-    async fn receive_heartbeat(&mut self) -> Result<(), PeerError> {
-        let bytes = self.next().await?.freeze();
-        match (codec::decode_session_message(&bytes), codec::decode_reply(&bytes)) {
-            (Ok(SessionMessage::Beat), _) => Ok(()),
-            (_, Ok(Reply::Unable(why))) => {
-                Err(PeerError::Unable { address: self.address.clone(), why })
-            }
-            _ => Err(self.other_answer()),
-        }
-    }
-
-    pub(super) fn other_answer(&self) -> PeerError {
-        PeerError::OtherAnswer { address: self.address.clone() }
-    }
-
-    pub(super) fn silent(&self, within: Duration) -> PeerError {
-        PeerError::Silent { address: self.address.clone(), within }
-    }
-
-    async fn next(&mut self) -> Result<bytes::BytesMut, PeerError> {
-        match self.frames.next().await {
-            Some(Ok(bytes)) => Ok(bytes),
-            Some(Err(cause)) => Err(self.broken(cause)),
-            None => Err(self.broken(io::ErrorKind::UnexpectedEof.into())),
-        }
-    }
-
-    fn undecodable(&self, cause: DecodeError) -> PeerError {
-        PeerError::Decode { address: self.address.clone(), cause }
-    }
-
-    fn unwelcome(&self, why: Unwelcome) -> PeerError {
-        PeerError::Unwelcome { address: self.address.clone(), why }
-    }
-
-    fn broken(&self, cause: io::Error) -> PeerError {
-        PeerError::Broken { address: self.address.clone(), cause }
-    }
+fn unreached(address: &str, cause: io::Error) -> PeerError {
+    PeerError::Connect { address: address.to_owned(), cause }
 }

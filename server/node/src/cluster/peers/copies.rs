@@ -11,9 +11,8 @@
 //!   comes back looks like such a move, from addresses that the original never had: it is barred too.
 
 use super::Identity;
-use super::client::{PeerClient, PeerError};
+use super::client::PeerClient;
 use crate::codec::{Hello, Unwelcome};
-use rustix::io::Errno;
 use std::io;
 use std::sync::Arc;
 
@@ -25,7 +24,7 @@ pub(super) async fn find_twin(us: &Arc<Identity>, hello: &Hello) -> io::Result<O
             us.note_twin(hello.from, &hello.caller.peer);
             Ok(Some(Unwelcome::Twin(there.peer)))
         }
-        Err(cause) if proves_nothing(&cause) => {
+        Err(cause) if cause.peer_may_run() => {
             tracing::warn!(
                 node = hello.from,
                 %cause,
@@ -35,16 +34,5 @@ pub(super) async fn find_twin(us: &Arc<Identity>, hello: &Hello) -> io::Result<O
             Err(io::ErrorKind::TimedOut.into())
         }
         _ => Ok(None),
-    }
-}
-
-/// A frozen or crowded process is still there, and a node without descriptors cannot look.
-fn proves_nothing(failure: &PeerError) -> bool {
-    match failure {
-        PeerError::Silent { .. } | PeerError::Unwelcome { why: Unwelcome::Full, .. } => true,
-        PeerError::Connect { cause, .. } => {
-            matches!(Errno::from_io_error(cause), Some(Errno::MFILE | Errno::NFILE))
-        }
-        _ => false,
     }
 }

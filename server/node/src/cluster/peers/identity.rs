@@ -6,6 +6,7 @@
 mod addresses;
 
 use super::PROTOCOLS;
+use super::pool::Pools;
 use crate::codec::{Hello, MembershipView, NodeInfo, StatusRequest, Unwelcome};
 use crate::config::NodeConfig;
 use crate::runtime;
@@ -30,12 +31,13 @@ type RaftMetrics = WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
 pub(crate) struct Identity {
     id: u64,
     pub(super) keys: super::link::Keys,
+    pub(crate) pools: Pools,
     info: RwLock<NodeInfo>,
     founders: Option<u32>,
     /// The addresses from `--peers`, by id.
     addresses: BTreeMap<u64, String>,
     shared: Arc<Shared>,
-    log: LogStore,
+    pub(crate) log: LogStore,
     /// The addresses that members have announced, by id.
     announced: Mutex<BTreeMap<u64, Member>>,
     /// The process that speaks for each member.
@@ -103,6 +105,7 @@ impl Identity {
         Self {
             id: opened.node,
             keys: config.keys.clone(),
+            pools: Pools::default(),
             info: RwLock::new(info),
             founders,
             addresses: peers.map(|peers| peers.founders.clone()).unwrap_or_default(),
@@ -216,6 +219,13 @@ impl Identity {
 
     fn member_incarnation(&self, id: u64) -> Option<u128> {
         self.known(id).map(|member| member.incarnation)
+    }
+
+    pub(super) fn is_voter(&self, id: u64) -> bool {
+        let votes = |raft: &RaftMetrics| {
+            raft.borrow_watched().membership_config.voter_ids().any(|it| it == id)
+        };
+        self.raft.get().is_some_and(votes)
     }
 
     /// Looks a node up in the newest membership.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::{SinkExt as _, StreamExt as _};
 use leasehold_util::reload::Reloaded;
 use leasehold_util::tls::{self, Stream};
+use rustix::net::sockopt;
 use rustls::ClientConfig;
 use std::io;
 use std::pin::Pin;
@@ -18,6 +19,9 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 pub(crate) type Keys = Option<Arc<Reloaded<ClusterKeys>>>;
+
+/// TCP keepalive frees the slot of a caller that has vanished, within a minute.
+const KEEPALIVE: Duration = Duration::from_secs(5);
 
 const OTHER_KEY: &str = "the first key in one node's --cluster-key-file is not in the other's";
 
@@ -36,17 +40,16 @@ impl From<TcpStream> for Link {
 }
 
 impl Link {
-    pub(super) async fn dial(address: &str, keys: &Keys) -> io::Result<Self> {
-        Self::dial_with(address, keys, keys.as_ref().and_then(|keys| keys.get().client.clone()))
-            .await
+    pub(super) async fn secure(socket: TcpStream, keys: &Keys) -> io::Result<Self> {
+        let config = keys.as_ref().and_then(|keys| keys.get().client.clone());
+        Self::secure_with(socket, keys, config).await
     }
 
-    async fn dial_with(
-        address: &str,
+    async fn secure_with(
+        socket: TcpStream,
         keys: &Keys,
         config: Option<Arc<ClientConfig>>,
     ) -> io::Result<Self> {
-        let socket = TcpStream::connect(address).await?;
         socket.set_nodelay(true)?;
         let Some(config) = config else { return Ok(Self { keys: keys.clone(), ..socket.into() }) };
         let name = socket.peer_addr()?.ip().into();
@@ -55,7 +58,7 @@ impl Link {
             Some(_) => explain(error),
             None => io::Error::new(
                 io::ErrorKind::PermissionDenied,
-                format!("it did not answer TLS ({error}): does it have a --cluster-key-file?"),
+                format!("it did not answer TLS ({error}): if it runs, does it have a --cluster-key-file?"),
             ),
         })?;
         Ok(Self { stream: Stream::Tls(Box::new(stream.into())), keys: keys.clone(), checked: None })
@@ -64,6 +67,9 @@ impl Link {
     /// A caller without a key gets a link too, so that it can be told: ask [`Link::is_accepted`].
     pub(super) async fn accept(socket: TcpStream, keys: &Keys) -> io::Result<Self> {
         socket.set_nodelay(true)?;
+        sockopt::set_socket_keepalive(&socket, true)?;
+        sockopt::set_tcp_keepidle(&socket, KEEPALIVE)?;
+        sockopt::set_tcp_keepintvl(&socket, KEEPALIVE)?;
         let Some(current) = keys else { return Ok(socket.into()) };
         let (checked, now) = (Some(current.version()), current.get());
         let stream = Stream::accept(socket, Arc::clone(&now.server)).await.map_err(explain)?;
@@ -147,7 +153,8 @@ pub async fn ask_to_join(address: &str, keys: &Keys, body: Bytes) -> io::Result<
     let mut config = ClientConfig::clone(&config);
     config.alpn_protocols = vec![JOIN.to_vec()];
     let exchange = async {
-        let mut frames = framed(Link::dial_with(address, keys, Some(Arc::new(config))).await?);
+        let socket = TcpStream::connect(address).await?;
+        let mut frames = framed(Link::secure_with(socket, keys, Some(Arc::new(config))).await?);
         frames.send(body).await?;
         Ok(frames.next().await.ok_or(io::ErrorKind::UnexpectedEof)??.freeze())
     };

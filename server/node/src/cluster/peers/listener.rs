@@ -13,6 +13,7 @@ use crate::leader::confirm::Confirmer;
 use crate::metrics::Metrics;
 use crate::runtime;
 use crate::storage::state::Shared;
+use crate::types::{VoteRequest, VoteResponse};
 use bytes::Bytes;
 use futures_util::{SinkExt as _, StreamExt as _};
 use std::io;
@@ -23,8 +24,11 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
-/// The limit for all peers together. Each has up to nine, and reconnects at times.
+/// The limit for all peers together. A voter has up to fourteen, and reconnects at times.
 const CONNECTIONS_MAX: usize = 256;
+/// Only its kernel shows that a frozen node is still there (`copies`), and only until this many
+/// connections wait. The others would fill the usual 128 within five seconds.
+const BACKLOG: i32 = 1_024;
 /// The pause after a failed accept, for example when descriptors run out.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
@@ -33,6 +37,9 @@ const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 pub(crate) struct PeerListener {
     listener: TcpListener,
 }
+
+/// Grants a pre-vote that Raft would refuse for the lease of a leader that is gone.
+type EarlyPreVote = Arc<dyn Fn(&VoteRequest) -> Option<VoteResponse> + Send + Sync>;
 
 /// The parts of the node that serve peers.
 #[derive(Clone)]
@@ -45,6 +52,7 @@ pub(crate) struct Host {
     pub(crate) shared: Arc<Shared>,
     pub(crate) contact: Arc<Contact>,
     pub(crate) guard: Arc<VoteGuard>,
+    pub(crate) early_pre_vote: EarlyPreVote,
     pub(crate) metrics: Metrics,
     pub(crate) answers: Answers,
     pub(crate) reporter: Reporter,
@@ -53,7 +61,9 @@ pub(crate) struct Host {
 
 impl PeerListener {
     pub(crate) async fn bind(address: &str) -> io::Result<Self> {
-        Ok(Self { listener: TcpListener::bind(address).await? })
+        let listener = TcpListener::bind(address).await?;
+        rustix::net::listen(&listener, BACKLOG)?;
+        Ok(Self { listener })
     }
 
     /// Serves peers until `stop` is set.
@@ -131,7 +141,12 @@ async fn connection(
     if judged.is_ok() && !hello.probe {
         match find_twin(&host.us, &hello).await? {
             Some(twin) => judged = Err(twin),
-            None => host.us.note_address(hello.from, &hello.caller),
+            None => {
+                host.us.note_address(hello.from, &hello.caller);
+                if let Some(pool) = host.us.pools.of(hello.from) {
+                    pool.note_call(from.ip(), hello.caller.process());
+                }
+            }
         }
     }
     let welcome = match &judged {

@@ -5,7 +5,8 @@
 //! | `identity` | this node's identity; which callers it trusts |
 //! | `link` | the TLS below the frames |
 //! | `copies` | two processes under one identity |
-//! | `client` | the calling end: dialling, handshake, requests |
+//! | `client`, `dial`, `connection` | the calling end: addresses, handshake, requests |
+//! | `pool`, `monitor` | idle connections to each member; round trips |
 //! | `listener`, `serve` | the serving end |
 //! | `network` | openraft's network traits; pipelined appends |
 //! | `append_age` | the upper bound on a follower's staleness |
@@ -24,19 +25,24 @@
 mod append_age;
 mod bodies;
 mod client;
+mod connection;
 mod copies;
 mod identity;
 mod link;
 mod listener;
+mod monitor;
 mod network;
+mod pool;
 mod serve;
 mod session;
 mod snapshot;
 
-pub(crate) use client::{PeerClient, PeerError};
+pub(crate) use client::PeerClient;
+pub(crate) use connection::PeerError;
 pub(crate) use identity::{Identity, member_of};
 pub use link::ask_to_join;
 pub(crate) use listener::{Host, PeerListener};
+pub(crate) use monitor::monitor_members;
 pub(crate) use network::Peers;
 pub(crate) use session::Forwarder;
 

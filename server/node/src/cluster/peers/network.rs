@@ -1,11 +1,13 @@
 //! Implements openraft's network traits.
 
 use super::Identity;
-use super::client::{Connection, PeerClient, PeerError};
+use super::client::PeerClient;
+use super::connection::{Connection, PeerError};
 use super::snapshot;
 use crate::cluster::staleness::Contact;
 use crate::codec::{self, AppendTiming, Reply};
 use crate::runtime;
+use crate::storage::log::LogStore;
 use crate::storage::state::{Snapshot, SnapshotData};
 use crate::types::{
     AppendRequest, AppendResponse, LogId, Member, TransferRequest, TransferResponse, TypeConfig,
@@ -17,12 +19,13 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{SnapshotResponse, StreamAppendResult};
 use std::collections::VecDeque;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 /// Appends in flight to one follower.
-const WINDOW: usize = 32;
+const WINDOW: usize = 64;
 /// A follower responds after its sync, which a slow disk delays. openraft's own time-out, the
 /// heartbeat interval, would treat every stall as a broken connection.
 const APPENDED_WITHIN: Duration = Duration::from_secs(10);
@@ -50,7 +53,7 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
 
     async fn new_client(&mut self, target: u64, node: &Member) -> Peer {
         let client = PeerClient::new(self.us.clone(), target, node);
-        Peer { client, contact: self.contact.clone(), not_before: None }
+        Peer { client, contact: self.contact.clone(), log: self.us.log.clone(), not_before: None }
     }
 }
 
@@ -59,6 +62,7 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
 pub(crate) struct Peer {
     client: PeerClient,
     contact: Arc<Contact>,
+    log: LogStore,
     /// The back-off after a failed connect. openraft backs off only within an open stream.
     not_before: Option<Instant>,
 }
@@ -107,7 +111,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 }
             };
             let contact = self.contact.clone();
-            let pipeline = Pipeline::new(connection, contact, input);
+            let pipeline = Pipeline::new(connection, contact, self.log.clone(), input);
             let state = Some((pipeline, &mut self.client));
             let response = stream::unfold(state, |state| async move {
                 let (mut pipeline, client) = state?;
@@ -180,7 +184,9 @@ impl Peer {
     ) -> Result<VoteResponse, RpcError> {
         let message = codec::encode_vote_request(rpc, pre);
         // Use the longer time-out: the voter syncs before it responds.
-        match self.client.call(message, option.hard_ttl()).await.map_err(rpc_error)? {
+        let reply = self.client.call(message, option.hard_ttl()).await;
+        self.client.release();
+        match reply.map_err(rpc_error)? {
             Reply::Vote(response) => Ok(response),
             other => Err(unexpected(&other)),
         }
@@ -198,7 +204,10 @@ struct SentAppend {
 struct Pipeline<S> {
     connection: Connection,
     contact: Arc<Contact>,
+    log: LogStore,
     input: S,
+    /// The input has had nothing, and will wake this task for a new entry.
+    is_input_waiting: bool,
     more: bool,
     sent: VecDeque<SentAppend>,
     /// When the wait for the next response began.
@@ -208,9 +217,19 @@ struct Pipeline<S> {
 }
 
 impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
-    fn new(connection: Connection, contact: Arc<Contact>, input: S) -> Self {
+    fn new(connection: Connection, contact: Arc<Contact>, log: LogStore, input: S) -> Self {
         let (sent, silent_since) = (VecDeque::new(), runtime::now());
-        Self { connection, contact, input, more: true, sent, silent_since, rest: None }
+        Self {
+            connection,
+            contact,
+            log,
+            input,
+            is_input_waiting: false,
+            more: true,
+            sent,
+            silent_since,
+            rest: None,
+        }
     }
 
     async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, PeerError>> {
@@ -225,9 +244,21 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
             if self.sent.is_empty() && !self.more {
                 return None;
             }
+            // While the newest entry is unanswered, the input can only have a commit update. That
+            // would cost the entry a second round trip (`is_covered_by_next`), so it has to wait.
+            let unanswered = self.sent.back().filter(|it| it.last > it.prev).and_then(|it| it.last);
+            let next_append = poll_fn(|cx| {
+                let is_newest = |entry: LogId| self.log.last_index() == Some(entry.index);
+                if self.is_input_waiting && unanswered.is_some_and(is_newest) {
+                    return Poll::Pending;
+                }
+                let polled = self.input.poll_next_unpin(cx);
+                self.is_input_waiting = polled.is_pending();
+                polled
+            });
             tokio::select! {
                 biased;
-                ask = self.input.next(), if may_ask && self.more => match ask {
+                ask = next_append, if may_ask && self.more => match ask {
                     Some(ask) => {
                         let timing = self.connection.date(self.contact.quorum_age());
                         self.rest = Some((ask, timing));
@@ -277,8 +308,13 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<S> {
 }
 
 async fn receive(connection: &mut Connection, silent_since: Instant) -> Result<Reply, PeerError> {
-    let response = runtime::timeout_at(silent_since + APPENDED_WITHIN, connection.receive()).await;
-    response.unwrap_or_else(|| Err(connection.silent(APPENDED_WITHIN)))
+    let abandoned = connection.abandoned.clone();
+    tokio::select! {
+        biased;
+        response = connection.receive() => response,
+        () = abandoned.wait() => Err(connection.broken(std::io::ErrorKind::ConnectionAborted.into())),
+        () = runtime::sleep_until(silent_since + APPENDED_WITHIN) => Err(connection.silent(APPENDED_WITHIN)),
+    }
 }
 
 fn interpret(response: Reply, sent: &SentAppend) -> Option<StreamAppendResult<TypeConfig>> {

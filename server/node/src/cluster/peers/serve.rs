@@ -37,6 +37,8 @@ struct Serving {
     appends: Option<Appends>,
     clock: FollowerSide,
     snapshot: Option<Arriving>,
+    /// Lives as long as the connection.
+    open: Arc<()>,
 }
 
 /// The appends that Raft is processing.
@@ -51,8 +53,8 @@ struct Appends {
 
 /// Serves until the peer disconnects or violates the protocol.
 pub(super) async fn serve(mut frames: Frames, host: Host, caller: Caller) -> io::Result<()> {
-    let (appends, clock, snapshot) = Default::default();
-    let mut serving = Serving { host, caller, appends, clock, snapshot };
+    let (appends, clock, snapshot, open) = Default::default();
+    let mut serving = Serving { host, caller, appends, clock, snapshot, open };
     loop {
         let response = tokio::select! {
             biased;
@@ -195,8 +197,17 @@ impl Serving {
                 Some(Reply::Vote(refusal))
             }
             PeerRequest::Vote(ask) => Some(respond(self.host.raft.vote(ask).await, Reply::Vote)),
+            PeerRequest::PreVote(ask) if let Some(grant) = (self.host.early_pre_vote)(&ask) => {
+                Some(Reply::Vote(grant))
+            }
             PeerRequest::PreVote(ask) => {
                 Some(respond(self.host.raft.pre_vote(ask).await, Reply::Vote))
+            }
+            // Raft would stand, whatever the vote guard has told it.
+            PeerRequest::Transfer(ask)
+                if ask.last_log_id().is_none() && !self.host.guard.lets_stand() =>
+            {
+                Some(Reply::Unable("this node cannot stand for election now".to_owned()))
             }
             PeerRequest::Transfer(ask) => {
                 Some(respond(self.host.raft.handle_transfer_leader(ask).await, Reply::Transfer))
@@ -225,7 +236,7 @@ impl Serving {
     /// Opens a new stream after a rejection. The peer knows that its earlier appends are void.
     fn append(&mut self, ask: AppendRequest, timing: AppendTiming) -> Option<Reply> {
         let current_as_of = self.clock.current_as_of(timing);
-        self.host.note_leader(&ask, current_as_of);
+        self.host.note_leader(&ask, current_as_of, &self.open);
         let is_next = self.appends.as_ref().is_none_or(|appends| appends.unanswered == 0);
         if is_next && self.host.can_answer_at_once(&ask) {
             let upto = ask.prev_log_id;
@@ -315,7 +326,7 @@ impl Host {
     /// Records contact with the leader that this node follows, or will follow after this append. It
     /// counts at receipt, because the response may wait for the disk. The leader knows every commit
     /// up to `current_as_of`.
-    fn note_leader(&self, ask: &AppendRequest, current_as_of: Option<Instant>) {
+    fn note_leader(&self, ask: &AppendRequest, current_as_of: Option<Instant>, open: &Arc<()>) {
         let leader = ask.vote.leader_id;
         let ours = self.raft.server_metrics().borrow_watched().vote;
         let later = leader.term > ours.leader_id.term;
@@ -326,6 +337,7 @@ impl Host {
             let own = ask.leader_commit.filter(|id| id.leader_id.term == leader.term);
             let committed = own.zip(current_as_of).map(|(id, at)| (id.index, at));
             self.contact.note_heartbeat(runtime::now(), leader, committed, applied);
+            self.contact.note_connection(open);
         }
     }
 

@@ -70,6 +70,13 @@ impl Forwarder {
         Self { us, session: Mutex::new(None), dialing: Mutex::default() }
     }
 
+    /// Opens the session if there is none, and returns how long that took.
+    pub(crate) async fn connect(&self, leader: u64, member: &Member) -> Result<Duration, Failure> {
+        let began = runtime::now();
+        self.session(leader, member).await?;
+        Ok(runtime::since(began))
+    }
+
     /// Forwards a request. Dropping the future tells the leader that the client is gone.
     pub(crate) async fn forward(
         &self,

@@ -12,7 +12,8 @@
 //!
 //! The receiver keeps the history of a broken transfer, and the next attempt resumes it.
 
-use super::client::{Connection, PeerClient, PeerError};
+use super::client::PeerClient;
+use super::connection::{Connection, PeerError};
 use crate::codec::{self, Reply, SnapshotRequest};
 use crate::runtime;
 use crate::storage::fatal::StorageFault;

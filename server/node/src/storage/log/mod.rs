@@ -173,7 +173,12 @@ impl LogStore {
     }
 
     pub(crate) fn last_index(&self) -> Option<u64> {
-        self.core.view.tail.lock().last().map(|id| id.index)
+        self.last_id().map(|id| id.index)
+    }
+
+    /// The newest entry, synced or not. Raft compares this one in a vote.
+    pub(crate) fn last_id(&self) -> Option<LogId> {
+        self.core.view.tail.lock().last()
     }
 
     /// Whether this entry is in the file, or its index is purged.

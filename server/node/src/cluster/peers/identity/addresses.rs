@@ -56,7 +56,12 @@ impl Identity {
         if self.is_other_member(id, info.incarnation) {
             let mut processes = self.processes.lock();
             processes.retain(|id, _| self.known(*id).is_some());
-            processes.insert(id, info.process());
+            let before = processes.insert(id, info.process());
+            drop(processes);
+            let is_replaced = before.is_some_and(|before| before != info.process());
+            if let Some(pool) = self.pools.of(id).filter(|_| is_replaced) {
+                pool.abandon_connections();
+            }
         }
         let announced = self.announced.lock().get(&id).cloned();
         let Some(Member { http, .. }) = announced.or_else(|| self.known(id)) else { return };
@@ -91,9 +96,14 @@ impl Identity {
         configured.chain(announced).collect()
     }
 
+    /// Whether this is not the process that speaks for the member.
+    pub(in crate::cluster::peers) fn is_new_process(&self, id: u64, info: &NodeInfo) -> bool {
+        self.processes.lock().get(&id) != Some(&info.process())
+    }
+
     /// The member as which a process calls that does not speak for it yet.
     pub(in crate::cluster::peers) fn unverified(&self, hello: &Hello) -> Option<Member> {
-        let is_new = self.processes.lock().get(&hello.from) != Some(&hello.caller.process());
+        let is_new = self.is_new_process(hello.from, &hello.caller);
         let is_member = self.is_other_member(hello.from, hello.caller.incarnation);
         self.known(hello.from).filter(|_| is_new && is_member)
     }

@@ -1,0 +1,49 @@
+//! Words for the faults of the network between the members.
+
+use leasehold_node::NetworkStatus;
+use leasehold_wire::{Concern, Severity};
+
+/// What is wrong with the network, as one member measures it.
+pub(crate) fn concerns(network: &NetworkStatus) -> Vec<Concern<'static>> {
+    let all = [commit_stalled(network), dns_failing(network), round_trip_long(network)];
+    all.into_iter().flatten().map(|it| it.see("leasehold cluster status")).collect()
+}
+
+fn commit_stalled(network: &NetworkStatus) -> Option<Concern<'static>> {
+    let (stalled_ms, max) = (network.stalled_ms, NetworkStatus::STALLED_MS);
+    (stalled_ms >= max).then(|| {
+        let advice = match network.is_syncing {
+            true => "Its disk has not finished a sync.",
+            false => {
+                "Check the disks of the followers, and whether large packets reach them (MTU)."
+            }
+        };
+        let seconds = stalled_ms / 1_000;
+        let message = format!(
+            "The leader has committed nothing for {seconds} seconds, so nothing is granted or \
+             released. {advice}"
+        );
+        Concern::new(Severity::Critical, "commit_stalled", message, stalled_ms, max)
+    })
+}
+
+fn dns_failing(network: &NetworkStatus) -> Option<Concern<'static>> {
+    let fault = network.dns_fault.as_ref()?;
+    let message = format!(
+        "DNS fails or is slow for a member's name: {fault}. The node goes on with the last \
+         address that worked."
+    );
+    Some(Concern::new(Severity::Warning, "dns_failing", message, 1, 0))
+}
+
+fn round_trip_long(network: &NetworkStatus) -> Option<Concern<'static>> {
+    let ms = network.round_trip_us? / 1_000;
+    let max = network.round_trip_max_us / 1_000;
+    (ms > max).then(|| {
+        let message = format!(
+            "A round trip to a quorum takes {ms} ms, and the node's timing suits {max} ms. Give \
+             all nodes `--raft-profile wan`; if they have it, move them closer together."
+        );
+        Concern::new(Severity::Warning, "round_trip_long", message, ms, max)
+    })
+}

@@ -1,0 +1,187 @@
+//! One connection to a peer, from the calling end.
+
+use super::Frames;
+use super::append_age::LeaderSide;
+use crate::codec::{self, AppendTiming, DecodeError, Reply, SessionMessage, Unwelcome};
+use crate::runtime::{self, Latch};
+use crate::types::AppendRequest;
+use bytes::Bytes;
+use futures_util::{FutureExt as _, SinkExt as _, StreamExt as _};
+use rustix::io::Errno;
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// A peer that reads nothing for this long counts as gone, even if TCP keeps retrying.
+const SENT_WITHIN: Duration = Duration::from_secs(10);
+
+/// Why a call to a peer failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PeerError {
+    #[error("no connection to {address}")]
+    Connect {
+        address: String,
+        #[source]
+        cause: io::Error,
+    },
+    #[error("no answer from {address} within {} ms", within.as_millis())]
+    Silent { address: String, within: Duration },
+    #[error("the connection to {address} broke")]
+    Broken {
+        address: String,
+        #[source]
+        cause: io::Error,
+    },
+    #[error("{address} sent what has no meaning here")]
+    Decode {
+        address: String,
+        #[source]
+        cause: DecodeError,
+    },
+    #[error("{address} and this node do not talk: {why}")]
+    Unwelcome { address: String, why: Unwelcome },
+    #[error("{address} could not: {why}")]
+    Unable { address: String, why: String },
+    #[error("{address} leads to a copy of the node that still runs at {original}")]
+    Copy { address: String, original: SocketAddr },
+    #[error("{address} answered another question")]
+    OtherAnswer { address: String },
+}
+
+impl PeerError {
+    /// Whether the address answered without a node behind it. A proxy accepts first and then closes.
+    pub(super) fn is_refusal(&self) -> bool {
+        use io::ErrorKind::{ConnectionRefused, ConnectionReset, UnexpectedEof};
+        match self {
+            Self::Connect { cause, .. } | Self::Broken { cause, .. } => {
+                matches!(cause.kind(), ConnectionRefused | ConnectionReset | UnexpectedEof)
+            }
+            _ => false,
+        }
+    }
+
+    /// A frozen or crowded process is still there, and a node without descriptors cannot look.
+    pub(super) fn peer_may_run(&self) -> bool {
+        match self {
+            Self::Silent { .. }
+            | Self::Copy { .. }
+            | Self::Unwelcome { why: Unwelcome::Full, .. } => true,
+            Self::Connect { cause, .. } => {
+                matches!(Errno::from_io_error(cause), Some(Errno::MFILE | Errno::NFILE))
+            }
+            _ => false,
+        }
+    }
+
+    /// Callers take any failure for a node that is down, so a wrong key is logged here.
+    pub(super) fn noted(self) -> Self {
+        let is_of_key = match &self {
+            Self::Connect { cause, .. } | Self::Broken { cause, .. } => {
+                cause.kind() == io::ErrorKind::PermissionDenied
+            }
+            other => matches!(other, Self::Unwelcome { why: Unwelcome::NoKey, .. }),
+        };
+        if is_of_key {
+            super::link::warn(format_args!("{}", leasehold_util::error_chain(&self)));
+        }
+        self
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub(super) frames: Frames,
+    pub(super) address: String,
+    appends: LeaderSide,
+    /// Set when the connections of its age were found to be dead.
+    pub(super) abandoned: Latch,
+}
+
+impl Connection {
+    pub(super) fn new(frames: Frames, address: String) -> Self {
+        Self { frames, address, appends: LeaderSide::default(), abandoned: Latch::default() }
+    }
+
+    /// For an idle connection, on which nothing can arrive but its end.
+    pub(super) fn if_usable(mut self) -> Option<Self> {
+        let is_dead = self.abandoned.is_set() || self.frames.next().now_or_never().is_some();
+        (!is_dead).then_some(self)
+    }
+
+    pub(super) async fn send(&mut self, message: Vec<u8>) -> Result<(), PeerError> {
+        let sending = self.frames.send(Bytes::from(message));
+        match runtime::timeout_at(runtime::now() + SENT_WITHIN, sending).await {
+            Some(sent) => sent.map_err(|cause| self.broken(cause)),
+            None => Err(self.silent(SENT_WITHIN)),
+        }
+    }
+
+    /// Dates the next append; see `append_age`.
+    pub(super) fn date(&mut self, quorum_age: Option<Duration>) -> AppendTiming {
+        self.appends.date_append(quorum_age)
+    }
+
+    /// Sends as many entries as fit into a frame, and returns their number.
+    pub(super) async fn append(
+        &mut self,
+        ask: &AppendRequest,
+        timing: AppendTiming,
+    ) -> Result<usize, PeerError> {
+        let (message, count) = codec::encode_append(ask, timing);
+        self.send(message).await?;
+        Ok(count)
+    }
+
+    pub(super) async fn receive(&mut self) -> Result<Reply, PeerError> {
+        let bytes = self.next().await?;
+        match codec::decode_reply(&bytes).map_err(|cause| self.undecodable(cause))? {
+            Reply::Unable(why) => Err(PeerError::Unable { address: self.address.clone(), why }),
+            response => {
+                if matches!(response, Reply::Append(_)) {
+                    self.appends.count_response();
+                }
+                Ok(response)
+            }
+        }
+    }
+
+    /// A peer accepts a session with a heartbeat, and refuses it with a response.
+    pub(super) async fn receive_heartbeat(&mut self) -> Result<(), PeerError> {
+        let bytes = self.next().await?.freeze();
+        match (codec::decode_session_message(&bytes), codec::decode_reply(&bytes)) {
+            (Ok(SessionMessage::Beat), _) => Ok(()),
+            (_, Ok(Reply::Unable(why))) => {
+                Err(PeerError::Unable { address: self.address.clone(), why })
+            }
+            _ => Err(self.other_answer()),
+        }
+    }
+
+    pub(super) fn other_answer(&self) -> PeerError {
+        PeerError::OtherAnswer { address: self.address.clone() }
+    }
+
+    pub(super) fn silent(&self, within: Duration) -> PeerError {
+        PeerError::Silent { address: self.address.clone(), within }
+    }
+
+    pub(super) async fn next(&mut self) -> Result<bytes::BytesMut, PeerError> {
+        match self.frames.next().await {
+            Some(Ok(bytes)) => Ok(bytes),
+            Some(Err(cause)) => Err(self.broken(cause)),
+            None => Err(self.broken(io::ErrorKind::UnexpectedEof.into())),
+        }
+    }
+
+    pub(super) fn undecodable(&self, cause: DecodeError) -> PeerError {
+        PeerError::Decode { address: self.address.clone(), cause }
+    }
+
+    pub(super) fn unwelcome(&self, why: Unwelcome) -> PeerError {
+        PeerError::Unwelcome { address: self.address.clone(), why }
+    }
+
+    pub(super) fn broken(&self, cause: io::Error) -> PeerError {
+        PeerError::Broken { address: self.address.clone(), cause }
+    }
+}

@@ -1,0 +1,198 @@
+//! Keeps the pool of each member filled, measures the round trip, and notices dead connections.
+
+use super::client::PeerClient;
+use super::connection::{Connection, PeerError};
+use super::identity::Identity;
+use super::pool::{Pool, Reach};
+use crate::cluster::network_state::SharedNetworkState;
+use crate::codec;
+use crate::runtime::{self, Task};
+use crate::types::{Member, StoredMembership};
+use leasehold_util::dial::host_and_port;
+use openraft::async_runtime::WatchReceiver as _;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// This and [`OVERDUE`] together find forgotten connections before an election begins.
+const PING_EVERY: Duration = Duration::from_millis(250);
+/// Longer than TCP's first retransmission.
+const OVERDUE: Duration = Duration::from_millis(400);
+/// The pause after the first failed dial. It doubles up to [`PING_EVERY`].
+const DIAL_AGAIN: Duration = Duration::from_millis(10);
+/// A member that turns this node away logs each attempt.
+const DIAL_AGAIN_IF_UNWELCOME: Duration = Duration::from_secs(2);
+/// Connections need no lookups, so only these show a fault of DNS before a restart depends on it.
+const RESOLVE_EVERY: Duration = Duration::from_secs(5);
+
+/// Runs a monitor for each other member, until it is dropped.
+pub(crate) async fn monitor_members(
+    us: Arc<Identity>,
+    raft: crate::Raft,
+    state: SharedNetworkState,
+) {
+    let mut monitors: BTreeMap<(u64, u128), Task> = BTreeMap::new();
+    loop {
+        let members = raft.server_metrics().borrow_watched().membership_config.clone();
+        // The log of a node that is not a member yet may end in addresses of long ago.
+        let is_member = members.get_node(&us.id()).is_some();
+        let is_wanted = |id: u64, incarnation: u128| {
+            let is_listed = members.get_node(&id).is_some_and(|it| it.incarnation == incarnation);
+            is_member && is_listed && id != us.id()
+        };
+        monitors.retain(|(id, incarnation), _| is_wanted(*id, *incarnation));
+        us.pools.members.lock().retain(|id, pool| is_wanted(*id, pool.incarnation));
+        for (id, member) in members.nodes().filter(|(id, it)| is_wanted(**id, it.incarnation)) {
+            let start = || Monitor::start(&us, *id, member);
+            monitors.entry((*id, member.incarnation)).or_insert_with(start);
+        }
+        publish(&us, &members, &state);
+        runtime::sleep(PING_EVERY).await;
+    }
+}
+
+fn publish(us: &Identity, members: &StoredMembership, state: &SharedNetworkState) {
+    let round_trip = quorum_round_trip(us, members);
+    let dns_fault = us.pools.dns_fault();
+    let mut state = state.lock();
+    state.round_trip = round_trip;
+    let fault_before = std::mem::replace(&mut state.dns_fault, dns_fault.clone());
+    drop(state);
+    if let (None, Some(fault)) = (fault_before, dns_fault) {
+        tracing::warn!(fault, "DNS fails or is slow for a member's name");
+    }
+}
+
+fn quorum_round_trip(us: &Identity, members: &StoredMembership) -> Option<Duration> {
+    let to_voter = |id| match id == us.id() {
+        true => Some(Duration::ZERO),
+        false => us.pools.of(id)?.round_trip(),
+    };
+    let mut round_trips: Vec<Duration> = members.voter_ids().filter_map(to_voter).collect();
+    round_trips.sort_unstable();
+    round_trips.get(members.voter_ids().count() / 2).copied()
+}
+
+struct Monitor {
+    us: Arc<Identity>,
+    id: u64,
+    member: Member,
+    pool: Arc<Pool>,
+}
+
+impl Monitor {
+    fn start(us: &Arc<Identity>, id: u64, member: &Member) -> Task {
+        let known = us.pools.of_member(id, member.incarnation);
+        let pool = known.unwrap_or_else(|| Arc::new(Pool::new(member.incarnation)));
+        us.pools.members.lock().insert(id, Arc::clone(&pool));
+        let monitor = Self { us: Arc::clone(us), id, member: member.clone(), pool };
+        Task::spawn(async move {
+            tokio::join!(monitor.keep_checking(), monitor.keep_filling(), monitor.keep_resolving());
+        })
+    }
+
+    async fn keep_checking(&self) {
+        let mut connection = self.dial_until_reached().await;
+        loop {
+            let abandoned = connection.abandoned.clone();
+            connection = match self.check(connection).await {
+                Some(old) if old.abandoned.is_set() => self.dial_until_reached().await,
+                None if abandoned.is_set() => self.dial_until_reached().await,
+                Some(alive) => self.pool.exchange(alive),
+                None => {
+                    self.pool.abandon_connections();
+                    self.pool.note_failure(Reach::Silent);
+                    self.dial_until_reached().await
+                }
+            };
+        }
+    }
+
+    /// Returns a connection that works, or `None` as soon as the member closes this one.
+    async fn check(&self, mut connection: Connection) -> Option<Connection> {
+        let replacement = async {
+            runtime::sleep(OVERDUE).await;
+            self.pool.note_failure(Reach::Silent);
+            self.dial_until_reached().await
+        };
+        tokio::select! {
+            biased;
+            answered = self.ping(&mut connection) => {
+                if answered.is_err() {
+                    // A member that accepts connections and fails each ping must not cause a storm.
+                    runtime::sleep(DIAL_AGAIN).await;
+                    return None;
+                }
+            }
+            mut fresh = replacement => {
+                // A whole handshake has overtaken the ping, so the old connections lead nowhere.
+                self.pool.abandon_connections();
+                fresh.abandoned = self.pool.abandoned();
+                return Some(fresh);
+            }
+        }
+        let closed = runtime::timeout_at(runtime::now() + PING_EVERY, connection.receive()).await;
+        closed.is_none().then_some(connection)
+    }
+
+    /// Every release answers a status request, and needs no disk for it.
+    async fn ping(&self, connection: &mut Connection) -> Result<(), PeerError> {
+        let sent = runtime::now();
+        connection.send(codec::encode_status_request(&self.us.status_request())).await?;
+        connection.receive().await?;
+        self.pool.note_round_trip(runtime::since(sent));
+        Ok(())
+    }
+
+    async fn dial_until_reached(&self) -> Connection {
+        let mut pause = DIAL_AGAIN;
+        loop {
+            let attempt = async {
+                match self.dial().await {
+                    Ok(connection) => return Some(connection),
+                    Err(PeerError::Unwelcome { .. }) => {
+                        runtime::sleep(DIAL_AGAIN_IF_UNWELCOME).await
+                    }
+                    Err(_) => runtime::sleep(pause).await,
+                }
+                None
+            };
+            tokio::select! {
+                reached = attempt => if let Some(connection) = reached { return connection },
+                // The attempt may be waiting at an address that the member has left.
+                () = self.pool.returned.notified() => {}
+            }
+            pause = (2 * pause).min(PING_EVERY);
+        }
+    }
+
+    async fn dial(&self) -> Result<Connection, PeerError> {
+        let mut client = PeerClient::new(Arc::clone(&self.us), self.id, &self.member);
+        Ok(client.connect().await?.0)
+    }
+
+    async fn keep_filling(&self) {
+        loop {
+            // No election waits for a learner, and many learners would use up the listener's slots.
+            let are_voters = self.us.is_voter(self.id) && self.us.is_voter(self.us.id());
+            while are_voters && self.pool.needs_more() {
+                let Ok(connection) = self.dial().await else { break };
+                self.pool.put(connection);
+            }
+            runtime::sleep(PING_EVERY).await;
+        }
+    }
+
+    async fn keep_resolving(&self) {
+        loop {
+            let addresses = self.us.addresses(self.id, self.member.incarnation, &self.member.peer);
+            let host = addresses.first().and_then(|it| host_and_port(it)).map(|(host, _)| host);
+            self.pool.note_host(host);
+            if let Some(host) = host {
+                // The resolver keeps the fault.
+                let _ = self.us.pools.resolver.resolve(host).await;
+            }
+            runtime::sleep(RESOLVE_EVERY).await;
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Idle connections to the other members, and what is known of the way to each.
+//!
+//! With these, no vote, heartbeat or forwarded request waits for DNS or a handshake. `monitor`
+//! fills the pools and checks them.
+
+use super::connection::Connection;
+use crate::runtime::{self, Latch};
+use leasehold_util::dns::Resolver;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::Notify;
+
+/// A new leader needs one each for its vote, its entries, its heartbeats and a question.
+const IDLE_MAX: usize = 4;
+/// The round trip is the least of this many samples, so that a busy CPU is not taken for distance.
+const SAMPLES_MAX: usize = 16;
+/// Fewer samples may all be of a node that is busy with its start.
+const SAMPLES_MIN: usize = 4;
+
+/// A pool for each other member.
+#[derive(Debug, Default)]
+pub(crate) struct Pools {
+    pub(super) members: Mutex<BTreeMap<u64, Arc<Pool>>>,
+    pub(super) resolver: Resolver,
+    /// Some member's address has refused a connection.
+    pub(crate) refused: Notify,
+}
+
+impl Pools {
+    pub(super) fn of(&self, id: u64) -> Option<Arc<Pool>> {
+        self.members.lock().get(&id).cloned()
+    }
+
+    /// Raft may dial a new member before its monitor runs, so the first to ask creates the pool.
+    pub(super) fn of_member(&self, id: u64, incarnation: u128) -> Option<Arc<Pool>> {
+        let mut members = self.members.lock();
+        let pool = members.entry(id).or_insert_with(|| Arc::new(Pool::new(incarnation)));
+        (pool.incarnation == incarnation).then(|| Arc::clone(pool))
+    }
+
+    pub(crate) fn is_refusing(&self, id: u64) -> bool {
+        self.of(id).is_some_and(|pool| pool.reach() == Reach::Refusing)
+    }
+
+    /// Since when all attempts to reach a member have failed, if it was reached before.
+    pub(crate) fn lost_at(&self, id: u64) -> Option<Instant> {
+        self.of(id)?.state.lock().lost_at
+    }
+
+    /// What is wrong with the name of some member.
+    pub(crate) fn dns_fault(&self) -> Option<String> {
+        let members = self.members.lock();
+        members.values().find_map(|pool| self.resolver.fault(pool.state.lock().host.as_ref()?))
+    }
+}
+
+/// What came of the last attempt to reach a member.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Reach {
+    #[default]
+    NotYet,
+    Connected,
+    /// It was reached before, and does not answer now.
+    Silent,
+    /// It was reached before, and its address now refuses connections.
+    Refusing,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Pool {
+    pub(super) incarnation: u128,
+    state: Mutex<State>,
+    filled: Notify,
+    /// The member has called from a new address, or as a new process.
+    pub(super) returned: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The one that was checked longest ago comes first.
+    idle: VecDeque<Connection>,
+    reach: Reach,
+    lost_at: Option<Instant>,
+    host: Option<String>,
+    /// The address that worked last, and what it resolved to.
+    reached_at: Option<(String, SocketAddr)>,
+    /// The source address and the process of its last admitted call.
+    caller: Option<(IpAddr, u64)>,
+    round_trips: VecDeque<Duration>,
+    abandoned: Latch,
+}
+
+impl Pool {
+    pub(super) fn new(incarnation: u128) -> Self {
+        Self { incarnation, ..Self::default() }
+    }
+
+    /// Waits for an idle connection.
+    pub(super) async fn take(&self) -> Connection {
+        loop {
+            let filled = self.filled.notified();
+            let idle = self.state.lock().idle.pop_back();
+            match idle.map(Connection::if_usable) {
+                Some(Some(connection)) => return connection,
+                Some(None) => {}
+                None => filled.await,
+            }
+        }
+    }
+
+    pub(super) fn put(&self, connection: Connection) {
+        let mut state = self.state.lock();
+        state.idle.push_back(connection);
+        state.idle.truncate(IDLE_MAX);
+        drop(state);
+        self.filled.notify_waiters();
+    }
+
+    /// Trades a connection that was just checked for the one whose turn it is.
+    pub(super) fn exchange(&self, checked: Connection) -> Connection {
+        let mut state = self.state.lock();
+        let Some(next) = state.idle.pop_front() else { return checked };
+        state.idle.push_back(checked);
+        next
+    }
+
+    pub(super) fn needs_more(&self) -> bool {
+        let state = self.state.lock();
+        state.reach == Reach::Connected && state.idle.len() < IDLE_MAX
+    }
+
+    /// Is set when the connections that exist now are given up.
+    pub(super) fn abandoned(&self) -> Latch {
+        self.state.lock().abandoned.clone()
+    }
+
+    pub(super) fn abandon_connections(&self) {
+        let mut state = self.state.lock();
+        state.idle.clear();
+        let abandoned = std::mem::take(&mut state.abandoned);
+        drop(state);
+        abandoned.set();
+    }
+
+    pub(super) fn reach(&self) -> Reach {
+        self.state.lock().reach
+    }
+
+    pub(super) fn note_failure(&self, reach: Reach) {
+        let mut state = self.state.lock();
+        if state.reach != Reach::NotYet {
+            state.reach = reach;
+            state.lost_at.get_or_insert_with(runtime::now);
+        }
+    }
+
+    pub(super) fn note_reached(&self, address: &str, socket: SocketAddr) {
+        let mut state = self.state.lock();
+        state.reach = Reach::Connected;
+        state.lost_at = None;
+        state.reached_at = Some((address.to_owned(), socket));
+    }
+
+    pub(super) fn reached_at(&self, address: &str) -> Option<SocketAddr> {
+        let state = self.state.lock();
+        state.reached_at.as_ref().filter(|(name, _)| name == address).map(|(_, socket)| *socket)
+    }
+
+    pub(super) fn caller(&self) -> Option<(IpAddr, u64)> {
+        self.state.lock().caller
+    }
+
+    pub(super) fn note_call(&self, source: IpAddr, process: u64) {
+        let caller = (source.to_canonical(), process);
+        let before = self.state.lock().caller.replace(caller);
+        if before != Some(caller) {
+            self.returned.notify_waiters();
+        }
+    }
+
+    pub(super) fn note_host(&self, host: Option<&str>) {
+        self.state.lock().host = host.map(str::to_owned);
+    }
+
+    pub(super) fn note_round_trip(&self, took: Duration) {
+        let mut state = self.state.lock();
+        state.reach = Reach::Connected;
+        state.lost_at = None;
+        state.round_trips.push_front(took);
+        state.round_trips.truncate(SAMPLES_MAX);
+    }
+
+    pub(super) fn round_trip(&self) -> Option<Duration> {
+        let state = self.state.lock();
+        let is_known = state.reach == Reach::Connected && state.round_trips.len() >= SAMPLES_MIN;
+        state.round_trips.iter().copied().min().filter(|_| is_known)
+    }
+}

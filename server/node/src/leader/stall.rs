@@ -1,0 +1,119 @@
+//! Ends the term of a leader whose heartbeats arrive and whose entries do not.
+//!
+//! That happens when its large packets are dropped. It steps down only if the other voters form a
+//! quorum that waits idly for entries: where all disks are slow, no other leader would do better.
+
+use crate::cluster::membership::Successors;
+use crate::cluster::peers::PeerClient;
+use crate::cluster::replica::Replica;
+use crate::cluster::status::Survey;
+use crate::codec::{self, Report};
+use crate::leader::leadership::step_down;
+use crate::metrics::Metrics;
+use crate::runtime;
+use crate::status::NetworkStatus;
+use crate::types::{TransferRequest, Vote};
+use openraft::async_runtime::WatchReceiver as _;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// For this many elections the former leader does not stand. Its log is the longest, and would win.
+const ELECTIONS_SAT_OUT: u32 = 3;
+
+pub(crate) struct StallWatch {
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) survey: Arc<Survey>,
+    pub(crate) metrics: Metrics,
+}
+
+impl StallWatch {
+    /// Runs until it is dropped.
+    pub(crate) async fn run(self) {
+        let mut successors = Successors::default();
+        let mut awaited_before = None;
+        let mut stalled_ms = 0;
+        loop {
+            runtime::sleep(LOOK_EVERY).await;
+            let awaited = self.awaited_index();
+            // Looks are counted, so that the time in which this process was frozen is not.
+            stalled_ms = match awaited.is_some() && awaited == awaited_before {
+                true => stalled_ms + runtime::ms(LOOK_EVERY),
+                false => 0,
+            };
+            awaited_before = awaited;
+            self.replica.network.lock().stalled_ms = stalled_ms;
+
+            let able = match awaited.filter(|_| stalled_ms >= NetworkStatus::STALLED_MS) {
+                Some(index) => self.idle_quorum(index).await,
+                None => BTreeMap::new(),
+            };
+            if let Some(successor) = successors.choose(&able, runtime::now()) {
+                self.resign(successor).await;
+            }
+        }
+    }
+
+    /// The oldest entry that this node, as the leader, has not applied.
+    fn awaited_index(&self) -> Option<u64> {
+        let last = self.replica.raft.data_metrics().borrow_watched().last_log?.index;
+        let next = self.replica.shared.applied()?.index + 1;
+        (self.replica.raft.is_leader() && next <= last).then_some(next)
+    }
+
+    /// The other voters that wait for the entry at `index`, each with its last one. It is empty
+    /// unless they are a quorum.
+    async fn idle_quorum(&self, index: u64) -> BTreeMap<u64, u64> {
+        let round = self.survey.round().await;
+        let voters = round.iter().filter(|(_, one)| one.voter);
+        let mut idle: BTreeMap<u64, u64> = voters
+            .filter_map(|(id, one)| Some((*id, last_if_idle(one.report()?)?)))
+            .filter(|(_, last)| *last < index)
+            .collect();
+        if idle.len() <= self.replica.raft.voter_ids().count() / 2 {
+            idle.clear();
+        }
+        idle
+    }
+
+    async fn resign(&self, successor: u64) {
+        let Ok(leader) = self.replica.raft.as_leader() else { return };
+        tracing::warn!(
+            "heartbeats reach the other voters and log entries do not: stepping down. Check the \
+             MTU of this node's network"
+        );
+        self.metrics.step_downs.inc();
+        let vote = self.replica.raft.server_metrics().borrow_watched().vote;
+        self.replica.guard.sit_out(true);
+        step_down(&self.replica, leader.to_committed_leader_id()).await;
+        self.replica.network.lock().stalled_ms = 0;
+        self.ask_to_stand(successor, vote).await;
+        let until = runtime::now() + ELECTIONS_SAT_OUT * self.replica.timing.election();
+        while runtime::now() < until && self.others_are_quorum().await {
+            runtime::sleep(LOOK_EVERY).await;
+        }
+        self.replica.guard.sit_out(false);
+    }
+
+    /// Unlike an ordinary transfer, this does not wait for the successor to have all entries.
+    async fn ask_to_stand(&self, successor: u64, vote: Vote) {
+        let Some(member) = self.replica.members().get_node(&successor).cloned() else { return };
+        let mut client = PeerClient::new(self.replica.identity.clone(), successor, &member);
+        let message = codec::encode_transfer(&TransferRequest::new(vote, successor, None));
+        // If it is lost, the election begins after Raft's time-out.
+        let _ = client.call(message, self.replica.timing.awake()).await;
+    }
+
+    async fn others_are_quorum(&self) -> bool {
+        let round = self.survey.round().await;
+        let others = round.iter().filter(|(id, _)| **id != self.replica.id);
+        let answering = others.filter(|(_, one)| one.voter && one.report().is_some());
+        answering.count() > self.replica.raft.voter_ids().count() / 2
+    }
+}
+
+fn last_if_idle(report: &Report) -> Option<u64> {
+    let is_idle = !report.status.network.as_ref()?.is_syncing && report.unfit(true).is_none();
+    report.status.log_index.filter(|_| is_idle)
+}
