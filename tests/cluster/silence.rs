@@ -29,8 +29,10 @@ const ASK_STALE: &str = "GET /v1/locks?prefix=late&limit=1000&consistency=stale 
 /// The follower forwards the request again, and the leader recognises its id.
 #[test]
 fn a_wait_through_another_node_outlives_a_moment_without_its_leader() {
-    let cluster = nodes().flag("--raft-profile", "wan").start(3);
+    let mut cluster = nodes().flag("--raft-profile", "wan").start(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
+    // Without the third node, no other leader is elected.
+    cluster.kill9(6 - leader - follower);
     let mut client = cluster.client(leader);
     let held = client.acquire(&ask("q", "a", 60_000)).token();
     let waits = with(ask("q", "b", 60_000), json!({"wait_ms": 60_000, "request_id": "b"}));

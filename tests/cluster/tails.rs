@@ -1,8 +1,10 @@
 //! Members that have lost the end of their log, or cannot tell whether they have.
 
+use std::time::Duration;
+
 use leasehold_harness::process::client_of;
 use leasehold_harness::{
-    Cluster, Files, Roaming, Server, Value, ask, eventually, json, slow_sync, within,
+    Cluster, Files, Relays, Roaming, Server, Value, ask, eventually, json, slow_sync, within,
 };
 
 use crate::membership::empty;
@@ -114,6 +116,33 @@ fn a_member_in_doubt_is_not_counted_and_waits_for_the_node_that_has_the_grant() 
         assert!(cluster.up().into_iter().all(|id| stale_holder(cluster.node(id), "lost") == lost));
         eventually("it counts again", || status(cluster.node(3)).contains("1 more may fail"));
     }
+}
+
+#[test]
+fn a_member_in_doubt_does_not_stand_when_it_sees_the_leader_die() {
+    let relays = Relays::start(3, Duration::ZERO);
+    let nodes = nodes().flag("--reserve-bytes", 0).flag("--raft-profile", "wan");
+    let mut cluster = nodes.behind(&relays).start(3);
+    cluster.hand_over(Some(1));
+    grant(&cluster, "kept");
+    relays.refuse(3);
+    let lost = cluster.client(1).acquire(&ask("lost", "a", TTL_MS)).token();
+    damage(&mut cluster, 2, None);
+    relays.refuse(2);
+    cluster.try_begin(2).expect("it starts");
+    let has_round_trip = |cluster: &Cluster, id: u64| {
+        let status = cluster.client(id).get("/v1/cluster").ok();
+        let members = status["network"].as_array().expect("a list");
+        members.iter().any(|it| it["id"] == id && it["round_trip_us"].is_u64())
+    };
+    eventually("it reaches the leader, which cannot refill it", || has_round_trip(&cluster, 2));
+
+    cluster.kill9(1);
+    [2, 3].into_iter().for_each(|id| relays.admit(id));
+    // An election that must not happen has no event. It would be tried four times a second.
+    std::thread::sleep(Duration::from_secs(2));
+    cluster.restart(1);
+    assert_eq!(grant(&cluster, "next"), lost + 1);
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 
-use leasehold_harness::process::client_of;
-use leasehold_harness::{Server, ask, free_ports};
+use leasehold_harness::process::{clean_command, client_of, text};
+use leasehold_harness::{Server, ask, fake_dns, free_ports};
 
 use crate::LEASEHOLD;
 
@@ -29,7 +29,25 @@ fn a_watch_and_both_kinds_of_wait_say_so() {
     all_say("leasehold: gone: the service at http://");
     server.restart();
     all_say("leasehold: back: ");
+    server.freeze();
+    all_say("leasehold: gone: ");
+    server.thaw();
+    all_say("leasehold: back: ");
     for mut child in children {
         child.kill().and_then(|()| child.wait()).expect("it is ours");
     }
+}
+
+#[test]
+fn a_command_that_waits_for_dns_says_so_and_is_not_in_doubt() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let output = clean_command(LEASEHOLD)
+        .env("LD_PRELOAD", fake_dns(dir.path()))
+        .env("DEAD_DNS_FILE", dir.path())
+        .args(["acquire", "r", "--server", "http://127.0.0.1.test:7070"])
+        .output()
+        .expect("it runs");
+    let said = text(&output.stderr);
+    assert!(said.contains("DNS lookup of 127.0.0.1.test"), "{said}");
+    assert!(!said.contains("outcome_unknown"), "{said}");
 }

@@ -5,7 +5,7 @@ FULL_PARTS=(long-tests long-node long-cluster long-fencing long-kills
     faults-killed faults-frozen faults-leader faults-network faults-other
     upgrade proof proof-controls chaos
     long-openapi long-browser long-clients kubernetes postgres
-    bite portable rustdoc advisories packages comparisons benchmarks overload)
+    bite portable rustdoc advisories packages comparisons distance benchmarks overload endurance)
 
 # Release 0.3.0.
 LAST_RELEASE=f674709
@@ -64,7 +64,7 @@ binary=(--leasehold-bin target/dist/leasehold)
 # A threshold is the figure of docs/benchmarks.md less the noise, so that a failure means a regression.
 comparisons() {
     suite etcd-lints "Rust linters" cargo clippy -p leasehold-load --features etcd --all-targets --locked -q -- -D warnings
-    benchmark compare "${binary[@]}" \
+    benchmark compare "${binary[@]}" --only renewals,floor,cycles,hot,batch,three \
         --require etcd@1=1.1 --require redis@1=0.55 --at-most floor=2.8 \
         --require etcd@64=3.4 --require zookeeper@64=0.8 --require redis@64=0.5 \
         --require constant@64=0.3 --require hot=2.2 --require hot-zookeeper=1.6 \
@@ -74,8 +74,17 @@ comparisons() {
         --require renewals=2 --require renewals-many=22 --at-most idle-writes=0
 }
 
+distance() {
+    benchmark compare "${binary[@]}" --only distance,failover \
+        --require 2ms@16=1.4 --require 2ms@64=2.4 --require 30ms@16=0.97 --require 30ms@64=1 \
+        --require 80ms@16=0.97 --require 80ms@64=0.97 \
+        --require failover-etcd=10 --require failover-zookeeper=4
+    benchmark failover "${binary[@]}" --at-most 0.2
+    benchmark failover "${binary[@]}" --freeze --at-most 3
+    benchmark failover "${binary[@]}" --freeze --round-trip-ms 80 --raft-profile wan --at-most 5
+}
+
 benchmarks() {
-    benchmark failover "${binary[@]}" --at-most 3
     benchmark storm "${binary[@]}"
     benchmark million "${binary[@]}" \
         --ready-within 4 --memory-below 1536 --slower-at-most 1.6 --reads-at-most 2
@@ -90,7 +99,7 @@ benchmarks() {
 
 # The figures of docs/overload.md, less the noise.
 overload() {
-    benchmark overload "${binary[@]}" \
+    benchmark overload "${binary[@]}" --only brownout,neighbours,herd,slow-holders,false-alarms \
         --require goodput=0.85 --require refused-at-once=0.95 --require goodput-after=0.9 \
         --require refusals-in-0.1-ms=0.98 --require flood-keeps=0.3 --require lock-in-use=0.95 \
         --at-most holders-lost=0 --at-most grants-for-nobody=0.03 --at-most closed-by-refusal=0 \
@@ -98,6 +107,11 @@ overload() {
         --at-most herd-unanswered=0 --at-most commands-a-waiter=2.5 --at-most waited-in-vain=0.1 \
         --at-most cold-start=0 --at-most burst=0 --at-most slow-sync=0 --at-most snapshot=0 \
         --at-most failover=0
+}
+
+endurance() {
+    benchmark overload "${binary[@]}" --only onset,endurance --minutes 8 \
+        --at-most calm-unserved=0 --at-most onset-p99-times=3 --at-most calm-p99-times=2.2 --at-most elections=0
 }
 
 # The parts that consist of Rust tests.
@@ -141,12 +155,13 @@ run_full_part() {
             LEASEHOLD_FULL=1 suite "$1" "$PACKAGING_NEEDS, CAP_SYS_ADMIN" \
                 tests/packaging/run --binary target/dist/leasehold
             ;;
-        comparisons | benchmarks | overload)
+        comparisons | distance | benchmarks | overload | endurance)
             can_run "the part $1" "$(needs_of "$1")" || return 0
             suite dist "" build_for_benchmarks
             "$1"
             ;;
-        proof | proof-controls | chaos | faults-leader | faults-network)
+        chaos) suite "$1" "nextest, CAP_SYS_ADMIN, TUN" run_long_tests "$1" ;;
+        proof | proof-controls | faults-leader | faults-network)
             suite "$1" "nextest, CAP_SYS_ADMIN" run_long_tests "$1"
             ;;
         *) suite "$1" nextest run_long_tests "$1" ;;

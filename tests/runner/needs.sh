@@ -47,6 +47,7 @@ declare -A PRIVILEGES=(
     [CAP_SYS_ADMIN]="mounts and network namespaces are not permitted; a container needs --privileged"
     [user namespaces]="this user may not create them, or mount /proc in them"
     [loop devices]="an ext4 image cannot be mounted"
+    [TUN]="a TUN device cannot be created"
     [Btrfs]="a Btrfs image cannot be mounted"
 )
 
@@ -114,6 +115,7 @@ probe() {
         CAP_SYS_ADMIN) tests/runner/isolated ip link add near type veth peer name far ;;
         "user namespaces") unshare --map-root-user --net --time --pid --fork --mount-proc true ;;
         "loop devices") can_mount_image mkfs.ext4 ;;
+        TUN) tests/runner/isolated ip tuntap add probe mode tun ;;
         Btrfs) can_mount_image mkfs.btrfs ;;
         *) false ;;
     esac >/dev/null 2>&1

@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from urllib.parse import quote
 
+from relay import start_relay
 from stage import (
     Call,
     Driver,
@@ -69,9 +70,16 @@ class Scene:
         return node
 
     async def cluster(self) -> list[Node]:
-        """The leader is last."""
-        peers = ",".join(f"{id}=127.0.0.1:{free_port()}" for id in (1, 2, 3))
-        nodes = [await self.own_node("--node-id", id, "--peers", peers) for id in (1, 2, 3)]
+        """Its nodes are 30 ms apart. The leader is last."""
+        ports = {id: free_port() for id in (1, 2, 3)}
+        peers = ",".join(f"{id}=127.0.0.1:{port}" for id, port in ports.items())
+        nodes = []
+        for id, port in ports.items():
+            own_port = free_port()
+            relay = await start_relay(port, own_port)
+            self.exits.callback(relay.close)
+            listen = ["--peer-listen", f"127.0.0.1:{own_port}"]
+            nodes.append(await self.own_node("--node-id", id, "--peers", peers, *listen))
         for node in nodes:
             await node.ready()
         leader = (await nodes[0].call("/v1/cluster"))["leader"]

@@ -4,7 +4,7 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
@@ -24,6 +24,9 @@ const UNUSED_MAX: Duration = Duration::from_secs(3);
 pub struct Client {
     stream: TcpStream,
     addr: SocketAddr,
+    /// A node without a leader has closed the connection.
+    must_dial_again: bool,
+    authority: Option<PathBuf>,
     is_unused: bool,
     tls: Option<Box<ClientConnection>>,
     unread: Vec<u8>,
@@ -47,6 +50,8 @@ impl Client {
         Ok(Self {
             stream,
             addr,
+            must_dial_again: false,
+            authority: None,
             is_unused: true,
             tls: None,
             unread: Vec::new(),
@@ -70,7 +75,11 @@ impl Client {
         roots.add_parsable_certificates(CertificateDer::from_pem_file(authority));
         let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
         let tls = ClientConnection::new(config.into(), "localhost".try_into().expect("a name"));
-        Self { tls: Some(Box::new(tls.expect("the settings are sound"))), ..self }
+        Self {
+            tls: Some(Box::new(tls.expect("the settings are sound"))),
+            authority: Some(authority.to_owned()),
+            ..self
+        }
     }
 
     fn request(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Vec<u8> {
@@ -175,6 +184,12 @@ impl Client {
 
     /// Sends bytes as they are.
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if self.must_dial_again {
+            let patience = self.stream.read_timeout()?.unwrap_or(PATIENCE);
+            let new = Self::try_new(self.addr)?.patient_for(patience)?;
+            let authorization = self.authorization.take();
+            *self = Self { authorization, ..new.trusting(self.authority.as_deref()) };
+        }
         self.is_unused = false;
         self.sent = Instant::now();
         match &mut self.tls {
@@ -187,6 +202,8 @@ impl Client {
     pub fn read(&mut self) -> io::Result<Response> {
         loop {
             if let Some(answer) = self.parse()? {
+                self.must_dial_again =
+                    answer.status == 503 && answer.header("connection") == Some("close");
                 return Ok(answer);
             }
             self.fill()?;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use crate::{AddressBook, Client, Network, Refused, Server, free_ports, json, within};
+use crate::{AddressBook, Client, Network, Refused, Relays, Server, free_ports, json, within};
 
 /// An election takes two seconds at most on an idle machine.
 const LEADER_PATIENCE: Duration = Duration::from_secs(60);
@@ -32,7 +32,7 @@ pub struct Nodes {
     roots: BTreeMap<u64, PathBuf>,
     namespaces: BTreeMap<u64, Namespace>,
     root: Option<PathBuf>,
-    relays: Vec<(SocketAddr, SocketAddr)>,
+    dialled_at: BTreeMap<u64, String>,
     authority: Option<PathBuf>,
 }
 
@@ -87,13 +87,20 @@ impl Nodes {
         self
     }
 
-    /// The peers dial each node at the first of its addresses, and it listens at the second.
+    /// The peers reach each node through its relay.
     #[must_use]
-    pub fn behind(mut self, relays: Vec<(SocketAddr, SocketAddr)>) -> Self {
-        for (id, (_, own)) in (1..).zip(&relays) {
-            self = self.with(id, "LEASEHOLD_PEER_LISTEN", Path::new(&own.to_string()));
+    pub fn behind(mut self, relays: &Relays) -> Self {
+        for (id, (outside, inside)) in (1..).zip(relays.addresses()) {
+            self = self.dialled_at(id, outside.to_string(), inside);
         }
-        Self { relays, ..self }
+        self
+    }
+
+    /// The peers dial this node at `address`, and it listens at `own`.
+    #[must_use]
+    pub fn dialled_at(mut self, id: u64, address: String, own: SocketAddr) -> Self {
+        self.dialled_at.insert(id, address);
+        self.with(id, "LEASEHOLD_PEER_LISTEN", Path::new(&own.to_string()))
     }
 
     /// Runs the nodes in the namespaces of `network`.
@@ -109,9 +116,9 @@ impl Nodes {
     /// Starts `size` founders and waits until one of them leads.
     #[track_caller]
     pub fn start(self, size: u64) -> Cluster {
-        let peer = |(id, free): (u64, SocketAddr)| match self.namespaces.get(&id) {
-            Some(namespace) => format!("{id}={}", namespace.peer),
-            None => format!("{id}={}", self.relays.get(id as usize - 1).map_or(free, |it| it.0)),
+        let peer = |(id, free): (u64, SocketAddr)| {
+            let own = self.namespaces.get(&id).map_or(free.to_string(), |it| it.peer.clone());
+            format!("{id}={}", self.dialled_at.get(&id).unwrap_or(&own))
         };
         let peers: Vec<String> = (1..=size).zip(free_ports(size)).map(peer).collect();
         let peers = peers.join(",");
@@ -336,15 +343,24 @@ impl Cluster {
 
 /// Builds an `LD_PRELOAD` library that delays every sync as `$SLOW_SYNC_FILE` says.
 pub fn slow_sync(dir: &Path) -> PathBuf {
-    const SOURCE: &str = include_str!("slow_sync.c");
-    let (source, library) = (dir.join("slow_sync.c"), dir.join("slow_sync.so"));
-    std::fs::write(&source, SOURCE).expect("the source can be written");
-    let built = std::process::Command::new("cc")
-        .args(["-shared", "-fPIC", "-O1", "-o"])
-        .arg(&library)
-        .arg(&source)
-        .arg("-ldl")
-        .status();
-    assert!(built.is_ok_and(|status| status.success()), "the C compiler builds the library");
+    build_library(&dir.join("slow_sync"), include_str!("slow_sync.c"))
+}
+
+/// Builds an `LD_PRELOAD` library that resolves `ADDRESS.test`, unless `$DEAD_DNS_FILE` exists.
+pub fn fake_dns(dir: &Path) -> PathBuf {
+    build_library(&dir.join("fake_dns"), include_str!("fake_dns.c"))
+}
+
+fn build_library(stem: &Path, code: &str) -> PathBuf {
+    let library = stem.with_extension("so");
+    compile(code, &library, &["-shared", "-fPIC", "-ldl"]);
     library
+}
+
+pub(crate) fn compile(code: &str, output: &Path, options: &[&str]) {
+    let source = output.with_extension("c");
+    std::fs::write(&source, code).expect("the source can be written");
+    let mut cc = std::process::Command::new("cc");
+    cc.args(["-O1", "-Wall", "-o"]).arg(output).arg(&source).args(options);
+    assert!(cc.status().is_ok_and(|status| status.success()), "the C compiler builds {source:?}");
 }

@@ -105,6 +105,23 @@ impl Network {
         }
     }
 
+    /// Routes what a node sends to the other nodes into a new TUN device.
+    #[track_caller]
+    pub(crate) fn route_through_tun(&self, id: u64, device: &str) {
+        let mut lines = format!("tuntap add {device} mode tun\nlink set {device} up\n");
+        for other in self.ids().filter(|other| *other != id) {
+            let (ours, theirs) = (self.address(id), self.address(other));
+            let _ = writeln!(lines, "route add {theirs}/32 dev {device} src {ours} metric 1");
+        }
+        let namespace = self.namespace(id);
+        // Answers arrive on another device, which strict reverse path filtering would refuse.
+        let loosen = "filter=/proc/sys/net/ipv4/conf; \
+                      ! grep -qx 1 $filter/*/rp_filter || echo 2 >$filter/all/rp_filter";
+        run(&["-n", &namespace, "-batch", "-"], &lines)
+            .and_then(|()| run(&["netns", "exec", &namespace, "sh", "-c", loosen], ""))
+            .unwrap_or_else(|stderr| panic!("the TUN device of node {id}: {stderr}"));
+    }
+
     fn cuts(&self) -> MutexGuard<'_, BTreeSet<(u64, u64)>> {
         self.cut.lock().expect("no test thread panicked")
     }
@@ -155,7 +172,7 @@ impl Network {
     fn reach(&self, lines: &mut String, (from, to): (u64, u64), device: &str) {
         let (ours, theirs) = (self.address(from), self.address(to).to_string());
         let _ = writeln!(lines, "link set {device} up");
-        let _ = writeln!(lines, "route add {theirs}/32 dev {device} src {ours}");
+        let _ = writeln!(lines, "route add {theirs}/32 dev {device} src {ours} metric 2");
         lines.push_str(&neighbour(&theirs, device, &mac(to, from)));
     }
 }

@@ -1,6 +1,8 @@
 //! Compares Leasehold with etcd, ZooKeeper, Redis and the machine's own limits in one run.
 
 mod batch;
+mod distance;
+mod failover;
 mod field;
 mod floor;
 mod renewals;
@@ -36,6 +38,10 @@ enum Part {
     Batch,
     /// `three-spread`, `three-leader`, `three-followers`
     Three,
+    /// `30ms@16` and so on, by round trip and workers
+    Distance,
+    /// `failover-etcd`, `failover-zookeeper`
+    Failover,
 }
 
 #[derive(Debug, clap::Args)]
@@ -61,6 +67,9 @@ pub(crate) struct Args {
     dir: PathBuf,
     #[arg(long, value_delimiter = ',', default_values_t = [1, 64])]
     connections: Vec<usize>,
+    /// The round trips between the nodes in the part `distance`.
+    #[arg(long, value_delimiter = ',', default_values_t = [2, 30, 80])]
+    round_trips_ms: Vec<u64>,
     /// Runs per contender.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
@@ -89,12 +98,22 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     std::fs::create_dir_all(&args.dir)?;
 
     let mut ratios = Vec::new();
-    if args.only != [Part::Three] {
+    let needs_one_node =
+        |part: &Part| !matches!(part, Part::Three | Part::Distance | Part::Failover);
+    if args.only.is_empty() || args.only.iter().any(needs_one_node) {
         ratios.extend(one_node(args, time).await?);
         println!();
     }
     if args.runs(Part::Three) {
         ratios.extend(three::ratios(args, time).await?);
+    }
+    if args.runs(Part::Distance) {
+        for &ms in &args.round_trips_ms {
+            ratios.extend(distance::ratios(args, ms, time).await?);
+        }
+    }
+    if args.runs(Part::Failover) {
+        ratios.extend(failover::ratios(args).await?);
     }
     println!("\nLeasehold relative to each peer (floor, idle-writes: low is good)");
     requirement::print(&ratios);

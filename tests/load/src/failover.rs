@@ -6,12 +6,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use leasehold_client::Client;
-use leasehold_harness::{Cluster, Nodes, Roaming, Watcher, ask};
+use leasehold_harness::{Cluster, Nodes, Relays, Roaming, Watcher, ask};
 
 use crate::figures::Spread;
 
 /// The default maximum election timeout.
 const ELECTION_MAX: Duration = Duration::from_millis(800);
+/// The time between two faults, in which a restarted node opens its idle connections.
+const CALM: Duration = Duration::from_secs(1);
 const NODES: u64 = 3;
 /// Far above what is measured, so that a hang ends as an error.
 const BUDGET: Duration = Duration::from_secs(60);
@@ -27,6 +29,14 @@ pub(crate) struct Args {
     /// How often the leader is killed.
     #[arg(long, default_value_t = 20)]
     kills: usize,
+    /// The delay between the nodes.
+    #[arg(long, default_value_t = 0)]
+    round_trip_ms: u64,
+    #[arg(long, default_value = "lan", value_parser = ["lan", "wan"])]
+    raft_profile: String,
+    /// Freeze the leader instead, so that it falls silent as a dead machine does.
+    #[arg(long)]
+    freeze: bool,
     /// Fail unless the median is within this many times the upper bound of an election time-out.
     #[arg(long)]
     at_most: Option<f64>,
@@ -35,11 +45,19 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     ensure!(args.kills > 0, "without a kill there is nothing to measure");
     std::fs::create_dir_all(&args.dir)?;
-    let mut cluster = Nodes::of(&args.leasehold_bin).all_inside(&args.dir).start(NODES);
+    let relays = Relays::start(NODES, Duration::from_millis(args.round_trip_ms));
+    let mut nodes = Nodes::of(&args.leasehold_bin).all_inside(&args.dir);
+    if args.round_trip_ms > 0 {
+        nodes = nodes.behind(&relays);
+    }
+    let mut cluster = nodes.flag("--raft-profile", &args.raft_profile).start(NODES);
     let mut gaps = Vec::new();
     for kill in 1..=args.kills {
         let leader = cluster.leader();
-        let gap = fail_over(&mut cluster, leader, kill).await?;
+        let gap = fail_over(&mut cluster, leader, kill, args.freeze).await?;
+        if args.freeze {
+            cluster.kill9(leader);
+        }
         let (client, service) = (gap.client.as_millis(), gap.service.as_millis());
         println!("kill {kill:>2}, of node {leader}: {client:>5} ms, the service {service:>5} ms");
         gaps.push(gap);
@@ -59,7 +77,12 @@ struct Gap {
 }
 
 /// Kills the leader, and takes the next lock.
-async fn fail_over(cluster: &mut Cluster, leader: u64, kill: usize) -> anyhow::Result<Gap> {
+async fn fail_over(
+    cluster: &mut Cluster,
+    leader: u64,
+    kill: usize,
+    freezes: bool,
+) -> anyhow::Result<Gap> {
     let others = cluster.up().into_iter().filter(|id| *id != leader);
     let others: Vec<_> = others.map(|id| cluster.node(id).addr()).collect();
     // The worst case: the client is connected to the node that dies.
@@ -67,8 +90,13 @@ async fn fail_over(cluster: &mut Cluster, leader: u64, kill: usize) -> anyhow::R
     let urls = all.map(|addr| format!("http://{addr}"));
     let client = Client::builder().servers(urls).client_id("failover").budget(BUDGET).build()?;
     client.acquire(format!("failover/{kill}/before")).grant().await?;
+    tokio::time::sleep(CALM).await;
     let begun = Instant::now();
-    cluster.kill9(leader);
+    if freezes {
+        cluster.node(leader).freeze();
+    } else {
+        cluster.kill9(leader);
+    }
     let asking = std::thread::spawn(move || {
         let body = ask(&format!("failover/{kill}/beside"), "asks", 10_000);
         let answer = Roaming::new(others).post("/v1/acquire-lock", &body, BUDGET)?;

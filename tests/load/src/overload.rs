@@ -2,9 +2,11 @@
 
 mod brownout;
 mod clients;
+mod endurance;
 mod false_alarms;
 mod herd;
 mod neighbours;
+mod onset;
 mod pauses;
 mod site;
 mod slow_holders;
@@ -44,6 +46,9 @@ pub(crate) struct Args {
     /// Where the clients connect [default: all].
     #[arg(long, value_enum, value_delimiter = ',')]
     way: Vec<Way>,
+    /// The length of the experiment `endurance`.
+    #[arg(long, default_value_t = 2)]
+    minutes: u32,
     /// The least value of a figure in any run: `goodput=0.85`.
     #[arg(long)]
     require: Vec<Requirement>,
@@ -56,9 +61,11 @@ pub(crate) struct Args {
 enum Experiment {
     Brownout,
     Neighbours,
+    Onset,
     Herd,
     SlowHolders,
     FalseAlarms,
+    Endurance,
 }
 
 /// The figures of one run, by name.
@@ -125,9 +132,11 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
             match experiment {
                 Experiment::Brownout => brownout::run(&mut report).await?,
                 Experiment::Neighbours => neighbours::run(&mut report).await?,
+                Experiment::Onset => onset::run(&mut report).await?,
                 Experiment::Herd => herd::run(&mut report).await?,
                 Experiment::SlowHolders => slow_holders::run(&mut report).await?,
                 Experiment::FalseAlarms => false_alarms::run(&mut report).await?,
+                Experiment::Endurance => endurance::run(&mut report).await?,
             }
         }
     }

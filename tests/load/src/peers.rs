@@ -34,15 +34,22 @@ pub(crate) struct Peer {
 impl Peer {
     /// Members of one etcd cluster with their data below `dir`, syncing as they do by default.
     pub(crate) fn etcd(binary: &Path, dir: &Path, size: usize) -> anyhow::Result<Vec<Self>> {
-        let ports = free_ports(2 * size as u64);
-        let places: Vec<_> =
-            (0..size).map(|n| (format!("m{n}"), ports[n], ports[size + n])).collect();
-        let named = places.iter().map(|(name, _, peer)| format!("{name}=http://{peer}"));
+        let peers: Vec<_> = free_ports(size as u64).into_iter().map(|it| (it, it)).collect();
+        Self::etcd_at(binary, dir, &peers)
+    }
+
+    /// The same for members that are dialled at the first of their addresses and listen at the second.
+    pub(crate) fn etcd_at(
+        binary: &Path,
+        dir: &Path,
+        peers: &[(SocketAddr, SocketAddr)],
+    ) -> anyhow::Result<Vec<Self>> {
+        let named =
+            peers.iter().enumerate().map(|(n, (dialled, _))| format!("m{n}=http://{dialled}"));
         let cluster = named.collect::<Vec<_>>().join(",");
-        let start = |(name, addr, peer): &(String, SocketAddr, SocketAddr)| {
-            Self::etcd_member(binary, dir, name, (*addr, *peer), &cluster)
-        };
-        let members = places.iter().map(start).collect::<anyhow::Result<Vec<_>>>()?;
+        let start = |(n, peer)| Self::etcd_member(binary, dir, &format!("m{n}"), peer, &cluster);
+        let members =
+            peers.iter().copied().enumerate().map(start).collect::<anyhow::Result<Vec<_>>>()?;
         members.iter().for_each(|member| member.ready("/health"));
         Ok(members)
     }
@@ -51,17 +58,19 @@ impl Peer {
         binary: &Path,
         dir: &Path,
         name: &str,
-        (addr, peer): (SocketAddr, SocketAddr),
+        (dialled, peer): (SocketAddr, SocketAddr),
         cluster: &str,
     ) -> anyhow::Result<Self> {
         let data = TempDir::with_prefix_in("etcd-", dir)?;
+        let addr = free_ports(1)[0];
         let (client_url, peer_url) = (format!("http://{addr}"), format!("http://{peer}"));
         let child = Command::new(binary)
             .arg("--data-dir")
             .arg(data.path().join("data"))
             .args(["--name", name, "--logger", "zap", "--log-level", "error"])
             .args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url])
-            .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url])
+            .args(["--listen-peer-urls", &peer_url])
+            .args(["--initial-advertise-peer-urls", &format!("http://{dialled}")])
             .args(["--initial-cluster", cluster])
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -102,6 +111,42 @@ impl Peer {
         Ok(peer)
     }
 
+    /// The servers of one ZooKeeper ensemble, with the timing of its sample configuration.
+    pub(crate) fn zookeeper_ensemble(
+        jar: &Path,
+        dir: &Path,
+        size: u64,
+    ) -> anyhow::Result<Vec<Self>> {
+        let mut settings = "tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir=./data\n".to_owned();
+        settings += "maxClientCnxns=0\nadmin.enableServer=false\nclientPortAddress=127.0.0.1\n";
+        for (id, ports) in (1..).zip(free_ports(2 * size).chunks(2)) {
+            settings += &format!("server.{id}={}:{}\n", ports[0], ports[1].port());
+        }
+        let start = |(id, addr): (u64, SocketAddr)| {
+            let data = TempDir::with_prefix_in("zookeeper-", dir)?;
+            std::fs::create_dir(data.path().join("data"))?;
+            std::fs::write(data.path().join("data/myid"), id.to_string())?;
+            std::fs::write(
+                data.path().join("zoo.cfg"),
+                format!("{settings}clientPort={}", addr.port()),
+            )?;
+            let mut command = Command::new("java");
+            command.arg("-cp").arg(std::path::absolute(jar)?);
+            command.args(["org.apache.zookeeper.server.quorum.QuorumPeerMain", "./zoo.cfg"]);
+            Self::start_in(data, addr, &mut command)
+        };
+        let servers = (1..).zip(free_ports(size)).map(start).collect::<anyhow::Result<Vec<_>>>()?;
+        for server in &servers {
+            server.zookeeper_mode();
+        }
+        Ok(servers)
+    }
+
+    /// Waits until the server has a role.
+    pub(crate) fn zookeeper_mode(&self) -> String {
+        self.answers("srvr", "Mode: ")
+    }
+
     fn start_in(data: TempDir, addr: SocketAddr, command: &mut Command) -> anyhow::Result<Self> {
         command.current_dir(&data).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let child =
@@ -109,13 +154,14 @@ impl Peer {
         Ok(Self { child, addr, _data: Some(data) })
     }
 
-    /// Asks until the answer begins with `start`, and returns the rest of that line.
+    /// Asks until a line of the answer begins with `start`, and returns the rest of that line.
     fn answers(&self, question: &str, start: &str) -> String {
         within(PATIENCE, &format!("the peer answers {start:?}"), || {
             let mut stream = TcpStream::connect(self.addr).ok()?;
             stream.set_read_timeout(Some(Duration::from_secs(2))).ok()?;
             stream.write_all(question.as_bytes()).ok()?;
-            BufReader::new(stream).lines().next()?.ok()?.strip_prefix(start).map(str::to_owned)
+            let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
+            lines.find_map(|line| line.strip_prefix(start).map(str::to_owned))
         })
     }
 

@@ -5,16 +5,25 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use leasehold_harness::Server;
+use leasehold_harness::{Nodes, Server};
 
 use crate::drive::{self, Service};
 use crate::figures::{Spread, alternate, median};
 
-/// The title, the number of connections, and whether they share one lock.
-const WORKLOADS: [(&str, usize, bool); 3] = [
-    ("1 connection", 1, false),
-    ("64 connections", 64, false),
-    ("one hot lock, 64 waiters", 64, true),
+#[derive(Clone, Copy)]
+enum Workload {
+    OwnLocks,
+    HotLock,
+    ThreeNodes,
+}
+
+/// Each with its title and its number of connections.
+const WORKLOADS: [(&str, usize, Workload); 5] = [
+    ("1 connection", 1, Workload::OwnLocks),
+    ("64 connections", 64, Workload::OwnLocks),
+    ("one hot lock, 64 waiters", 64, Workload::HotLock),
+    ("three nodes, 1 connection to the leader", 1, Workload::ThreeNodes),
+    ("three nodes, 64 connections to the leader", 64, Workload::ThreeNodes),
 ];
 const FIGURES: [&str; 4] = ["cycles/s", "CPU µs/cycle", "P50 µs", "P99 µs"];
 
@@ -38,8 +47,8 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     std::fs::create_dir_all(&args.dir)?;
-    for (title, connections, hot) in WORKLOADS {
-        let once = async |binary: &&PathBuf| measure(args, binary, connections, hot).await;
+    for (title, connections, workload) in WORKLOADS {
+        let once = async |binary: &&PathBuf| measure(args, binary, connections, workload).await;
         let runs = alternate(&[&args.before, &args.after], args.rounds.get(), once).await?;
         println!("\nacquire + release, {title}, median of {} pairs", args.rounds);
         println!("{:>24} {:>10}   after/before (range)", "before", "after");
@@ -58,14 +67,20 @@ async fn measure(
     args: &Args,
     binary: &Path,
     connections: usize,
-    hot: bool,
+    workload: Workload,
 ) -> anyhow::Result<[f64; 4]> {
     ensure!(binary.is_file(), "{} is not a file", binary.display());
     let time = Duration::try_from_secs_f64(args.seconds).context("--seconds")?;
-    let server = Server::builder(binary).inside(&args.dir).start();
-    let figures = match hot {
-        true => Service::of(&server).hot(connections, time).await?,
-        false => Service::of(&server).cycles(connections, time).await?,
+    let start_one = || Server::builder(binary).inside(&args.dir).start();
+    let figures = match workload {
+        Workload::OwnLocks => Service::of(&start_one()).cycles(connections, time).await?,
+        Workload::HotLock => Service::of(&start_one()).hot(connections, time).await?,
+        Workload::ThreeNodes => {
+            let cluster = Nodes::of(binary).all_inside(&args.dir).start(3);
+            let pids = cluster.up().into_iter().map(|id| cluster.node(id).pid()).collect();
+            let service = Service { pids, ..Service::of(cluster.node(cluster.leader())) };
+            service.cycles(connections, time).await?
+        }
     };
     let [p50, p99] = [figures.p50, figures.p99].map(|latency| latency.as_secs_f64() * 1e6);
     Ok([figures.per_second, figures.server_us(), p50, p99])

@@ -100,7 +100,7 @@ impl Chaos<'_, '_> {
         let cluster = &mut *self.trial.cluster;
         change(cluster, "remove", gone, |role| role.is_none());
         let new = self.site.nodes(LEASEHOLD).builder(place, id);
-        let new = new.flag("--peer-listen", network.peer(place));
+        let new = new.flag("--advertise-peer", self.site.name(place));
         let new = new.flag("--join", network.peer(self.places[&cluster.leader()])).start();
         if is_crashed {
             let leader = cluster.leader();

@@ -7,21 +7,24 @@
 #![allow(clippy::print_stderr, reason = "the story and the report are what a run shows")]
 
 mod calm;
+mod holder;
 mod site;
 mod storm;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use leasehold_harness::{Files, Random, Server};
 
 use super::trial::{Trial, busy_trial, is_long};
+use crate::job::Job;
 use crate::{LEASEHOLD, PATIENCE};
+use holder::{assert_served, leaves_a_quorum};
 use site::Site;
 use storm::{Fault, Storm};
 
 #[test]
-#[ignore = "needs libfaketime, CAP_SYS_ADMIN"]
+#[ignore = "needs libfaketime, CAP_SYS_ADMIN, TUN"]
 fn everything_goes_wrong() {
     let site = Site::new();
     let released = std::env::var("LEASEHOLD_RELEASED_BIN").ok();
@@ -45,6 +48,7 @@ fn everything_goes_wrong() {
         if released.is_some() {
             chaos.upgrade();
         }
+        chaos.round(&[Fault::DeadDns, Fault::Kill], true);
         while chaos.trial.goes_on() {
             let mut deck = Fault::ALL.to_vec();
             while !deck.is_empty() {
@@ -52,7 +56,8 @@ fn everything_goes_wrong() {
                 let hand = (1 + chaos.below(4)).min(3).min(deck.len());
                 let hand: Vec<_> =
                     (0..hand).map(|_| deck.swap_remove(chaos.below(deck.len()))).collect();
-                chaos.round(&hand);
+                // A holder makes a round last for its TTL, which is too long for CI.
+                chaos.round(&hand, is_long() && leaves_a_quorum(&hand));
             }
         }
         chaos.counts.iter().for_each(|(what, count)| eprintln!("{count:>6} {what}"));
@@ -88,7 +93,10 @@ struct Chaos<'a, 'b> {
 }
 
 impl Chaos<'_, '_> {
-    fn round(&mut self, hand: &[Fault]) {
+    fn round(&mut self, hand: &[Fault], has_holder: bool) {
+        let round_trip = Duration::from_millis([0, 2, 30][self.below(3)]);
+        self.tell("RoundTrip", format_args!("{round_trip:?}"));
+        (1..=3).for_each(|place| self.site.machine(place).uplink.set_round_trip(round_trip));
         for id in self.trial.cluster.ids() {
             if !self.older.contains_key(&id) || self.below(10) == 0 {
                 // As the snapshot of a volume: no write is in between.
@@ -98,12 +106,19 @@ impl Chaos<'_, '_> {
                 node.thaw();
             }
         }
+        let holder = has_holder.then(|| Job::start("holder/job", &self.trial.cluster.addresses()));
         let mut storm = Storm::begin(self);
         for fault in hand {
             storm.inflict(self, *fault);
             self.trial.stay_within(0..800);
         }
-        self.trial.stay_within(1_000..4_000);
+        match holder {
+            Some(holder) => {
+                assert_served(holder, self.trial);
+                self.tell("LockKept", format_args!("through {hand:?}"));
+            }
+            None => self.trial.stay_within(1_000..4_000),
+        }
         let put_back = storm.end(self);
         self.calm(put_back);
     }
@@ -122,7 +137,7 @@ impl Chaos<'_, '_> {
                 [Fault::Isolate, Fault::Cut],
             ];
             let hand = choices.map(|pair| pair[self.below(2)]);
-            self.round(&hand);
+            self.round(&hand, false);
         }
     }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use leasehold_harness::process::{clean_command, text};
-use leasehold_harness::{Disk, Network, Nodes, WallClock, slow_sync};
+use leasehold_harness::{Disk, Network, Nodes, Uplink, WallClock, fake_dns, slow_sync};
 use tempfile::TempDir;
 
 use crate::LEASEHOLD;
@@ -15,12 +15,14 @@ pub(super) struct Site {
     pub(super) network: Network,
     machines: [Machine; 3],
     home: TempDir,
-    slow_sync: PathBuf,
+    /// For `LD_PRELOAD`.
+    libraries: String,
 }
 
 pub(super) struct Machine {
     pub(super) disk: Disk,
     pub(super) clock: WallClock,
+    pub(super) uplink: Uplink,
     sync_file: PathBuf,
 }
 
@@ -34,13 +36,15 @@ impl Machine {
 impl Site {
     pub(super) fn new() -> Self {
         let home = TempDir::new().expect("a directory");
+        let network = Network::between(3);
         let machines = [1, 2, 3].map(|place| Machine {
             disk: Disk::mount(DISK),
             clock: WallClock::default(),
+            uplink: Uplink::of(&network, place, home.path()),
             sync_file: home.path().join(format!("sync-{place}")),
         });
-        let network = Network::between(3);
-        let site = Self { network, machines, slow_sync: slow_sync(home.path()), home };
+        let libraries = [slow_sync, fake_dns].map(|build| build(home.path()).display().to_string());
+        let site = Self { network, machines, libraries: libraries.join(" "), home };
         site.write_keys(&[&new_key()]);
         site
     }
@@ -57,14 +61,30 @@ impl Site {
         for (place, machine) in (1..).zip(&self.machines) {
             for (name, mut value) in machine.clock.environment() {
                 if name == "LD_PRELOAD" {
-                    value = format!("{} {}", self.slow_sync.display(), value.display()).into();
+                    value = format!("{} {}", self.libraries, value.display()).into();
                 }
                 nodes = nodes.with(place, name, &value);
             }
             nodes = nodes.with(place, "SLOW_SYNC_FILE", &machine.sync_file);
+            nodes = nodes.with(place, "DEAD_DNS_FILE", &self.dead_dns_file());
+            let own = self.network.peer(place).parse().expect("an address");
+            nodes = nodes.dialled_at(place, self.name(place), own);
             nodes = nodes.inside(place, machine.disk.path());
         }
         nodes
+    }
+
+    /// The peer address of a machine, which needs DNS.
+    pub(super) fn name(&self, place: u64) -> String {
+        self.network.peer(place).replace(':', ".test:")
+    }
+
+    pub(super) fn stop_dns(&self) {
+        std::fs::write(self.dead_dns_file(), "").expect("the file can be written");
+    }
+
+    fn dead_dns_file(&self) -> PathBuf {
+        self.home.path().join("dead-dns")
     }
 
     fn key_file(&self) -> PathBuf {
@@ -85,9 +105,12 @@ impl Site {
     /// Clocks stay as they were stepped.
     pub(super) fn heal(&self) {
         self.network.heal();
+        // It is missing if DNS is well.
+        let _ = std::fs::remove_file(self.dead_dns_file());
         for machine in &self.machines {
             machine.disk.clear();
             machine.sync_takes(0);
+            machine.uplink.heal();
         }
     }
 }

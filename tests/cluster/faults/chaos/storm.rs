@@ -28,6 +28,12 @@ pub(super) enum Fault {
     Cut,
     /// The node hears nobody, or nobody hears it.
     OneWay,
+    PacketLoss,
+    /// The node's large packets are dropped.
+    SmallMtu,
+    /// A firewall in front of the node forgets all open connections.
+    Forgotten,
+    DeadDns,
     ClockStep,
     SlowDisk,
     FullDisk,
@@ -47,13 +53,17 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 19] = [
+    pub(super) const ALL: [Self; 23] = [
         Self::Kill,
         Self::KillAll,
         Self::Freeze,
         Self::Isolate,
         Self::Cut,
         Self::OneWay,
+        Self::PacketLoss,
+        Self::SmallMtu,
+        Self::Forgotten,
+        Self::DeadDns,
         Self::ClockStep,
         Self::SlowDisk,
         Self::FullDisk,
@@ -144,6 +154,10 @@ impl Storm {
             Fault::Cut => network.cut(place, others.nth(chaos.below(2)).expect("there are two")),
             Fault::OneWay if chaos.below(2) == 0 => others.for_each(|to| network.cut(place, to)),
             Fault::OneWay => others.for_each(|from| network.cut(from, place)),
+            Fault::PacketLoss => machine.uplink.lose([1, 3][chaos.below(2)]),
+            Fault::SmallMtu => machine.uplink.drop_above(1_000),
+            Fault::Forgotten => machine.uplink.forget_connections(),
+            Fault::DeadDns => site.stop_dns(),
             Fault::ClockStep => machine.clock.step([-3_600, -5, 5, 3_600][chaos.below(4)]),
             Fault::SlowDisk => machine.sync_takes([20, 200, 2_000][chaos.below(3)]),
             Fault::FullDisk => self.full.push(machine.disk.flood()),
@@ -225,7 +239,7 @@ fn clone_node(chaos: &mut Chaos<'_, '_>, id: u64, is_frozen: bool) {
     if !is_frozen {
         original.thaw();
     }
-    copy.set_flag("--advertise-peer", network.peer(place));
+    copy.set_flag("--advertise-peer", chaos.site.name(place));
     copy.set_flag("--listen", format!("{}:7080", network.address(place)));
     copy.set_flag("--peer-listen", format!("{}:7081", network.address(place)));
     match copy.try_begin_restart() {

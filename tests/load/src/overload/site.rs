@@ -2,17 +2,10 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use leasehold_harness::{Client, Cluster, Nodes, Response, Server, free_ports, slow_sync};
+use leasehold_harness::{Client, Cluster, Nodes, Relays, Response, Server, slow_sync};
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::runtime::Runtime;
-use tokio::time::{Instant, sleep_until};
 
 use super::clients::{Clients, Plan};
 
@@ -73,8 +66,7 @@ pub(super) struct Site {
     leader: u64,
     speed_file: PathBuf,
     cycle_bytes: f64,
-    one_way_us: Arc<AtomicU64>,
-    relays: Option<Runtime>,
+    relays: Option<Relays>,
     _tools: TempDir,
 }
 
@@ -101,7 +93,7 @@ impl Setup<'_> {
         let tools = TempDir::new()?;
         let (library, speed_file) = (slow_sync(tools.path()), tools.path().join("speed"));
         let variables = [("LD_PRELOAD", &library), ("SLOW_SYNC_FILE", &speed_file)];
-        let (one_way_us, mut relays) = (Arc::new(AtomicU64::new(0)), None);
+        let relays = has_relays.then(|| Relays::start(3, Duration::ZERO));
         let (service, leader, addr) = if self.way == Way::One {
             let builder = Server::builder(self.binary).inside(self.dir);
             let builder = variables.iter().fold(builder, |it, (name, value)| it.env(name, value));
@@ -115,17 +107,8 @@ impl Setup<'_> {
             for (id, (name, value)) in (1..=3).flat_map(|id| variables.map(|it| (id, it))) {
                 nodes = nodes.with(id, name, value);
             }
-            if has_relays {
-                let runtime = tokio::runtime::Builder::new_multi_thread()
-                    .worker_threads(1)
-                    .enable_all()
-                    .build()?;
-                let ports = free_ports(6);
-                let pairs: Vec<_> = ports.chunks(2).map(|pair| (pair[0], pair[1])).collect();
-                for (outside, inside) in &pairs {
-                    runtime.spawn(relay(*outside, *inside, Arc::clone(&one_way_us)));
-                }
-                (nodes, relays) = (nodes.behind(pairs), Some(runtime));
+            if let Some(relays) = &relays {
+                nodes = nodes.behind(relays);
             }
             let cluster = nodes.start(3);
             let leader = cluster.leader();
@@ -134,22 +117,15 @@ impl Setup<'_> {
                 .addr();
             (Service::Three(cluster), leader, addr)
         };
-        Ok(Site {
-            service,
-            addr,
-            leader,
-            speed_file,
-            cycle_bytes: 100.0,
-            one_way_us,
-            relays,
-            _tools: tools,
-        })
+        Ok(Site { service, addr, leader, speed_file, cycle_bytes: 100.0, relays, _tools: tools })
     }
 }
 
 impl Site {
     pub(super) fn set(&self, speed: Speed) -> anyhow::Result<()> {
-        self.one_way_us.store((speed.round_trip * 500.0) as u64, Relaxed);
+        if let Some(relays) = &self.relays {
+            relays.set_round_trip(Duration::from_secs_f64(speed.round_trip / 1_000.0));
+        }
         let next = self.speed_file.with_extension("next");
         std::fs::write(&next, format!("{} {}", speed.sync, speed.cycle / self.cycle_bytes))?;
         Ok(std::fs::rename(next, &self.speed_file)?)
@@ -185,50 +161,4 @@ impl Site {
             cluster.kill9(self.leader);
         }
     }
-}
-
-impl Drop for Site {
-    fn drop(&mut self) {
-        if let Some(relays) = self.relays.take() {
-            relays.shutdown_background();
-        }
-    }
-}
-
-async fn relay(
-    outside: SocketAddr,
-    inside: SocketAddr,
-    one_way_us: Arc<AtomicU64>,
-) -> anyhow::Result<()> {
-    let listener = TcpListener::bind(outside).await?;
-    loop {
-        let (near, _) = listener.accept().await?;
-        let Ok(far) = TcpStream::connect(inside).await else { continue };
-        near.set_nodelay(true).and(far.set_nodelay(true))?;
-        let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
-        delay(near_in, far_out, Arc::clone(&one_way_us));
-        delay(far_in, near_out, Arc::clone(&one_way_us));
-    }
-}
-
-/// Passes bytes on late, without slowing those behind them.
-fn delay(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, one_way_us: Arc<AtomicU64>) {
-    let (send, mut on_the_way) = tokio::sync::mpsc::channel::<(Instant, Vec<u8>)>(4_096);
-    tokio::spawn(async move {
-        let mut buffer = vec![0; 64 << 10];
-        while let Ok(count @ 1..) = from.read(&mut buffer).await {
-            let due = Instant::now() + Duration::from_micros(one_way_us.load(Relaxed));
-            if send.send((due, buffer[..count].to_vec())).await.is_err() {
-                return;
-            }
-        }
-    });
-    tokio::spawn(async move {
-        while let Some((due, bytes)) = on_the_way.recv().await {
-            sleep_until(due).await;
-            if to.write_all(&bytes).await.is_err() {
-                return;
-            }
-        }
-    });
 }

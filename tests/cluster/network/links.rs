@@ -1,0 +1,88 @@
+//! Connections that end, are refused, are forgotten, or drop what is large.
+
+use std::time::Duration;
+
+use leasehold_harness::{Relays, ask, eventually, json, slow_sync, with};
+
+use super::{EARLY_ELECTION, apart, assert_grants, has_logged, status, wait_until_measured};
+use crate::nodes;
+
+#[test]
+fn a_killed_leader_is_replaced_without_a_time_out() {
+    let (mut cluster, _relays) = apart(30);
+    wait_until_measured(&cluster);
+    cluster.kill9(cluster.leader());
+    assert_grants(&cluster);
+    assert!(has_logged(&cluster, EARLY_ELECTION));
+}
+
+#[test]
+fn a_leader_that_refuses_connections_and_is_heard_stays() {
+    let (cluster, relays) = apart(0);
+    wait_until_measured(&cluster);
+    let leader = cluster.leader();
+    let term = status(&cluster, leader)["term"].clone();
+    relays.refuse(leader);
+    for id in cluster.others(leader) {
+        eventually("it is refused", || cluster.client(id).concern("members_unreachable").is_some());
+    }
+    cluster.client(leader).acquire(&ask("r", "a", 60_000)).token();
+    assert_eq!(status(&cluster, leader)["term"], term);
+    assert!(!has_logged(&cluster, EARLY_ELECTION));
+}
+
+#[test]
+fn forgotten_connections_are_replaced_before_they_time_out() {
+    let (cluster, relays) = apart(0);
+    wait_until_measured(&cluster);
+    let mut client = cluster.client(cluster.leader());
+    relays.forget_connections();
+    // Their time-out is 10 s, and no validity would be left after it.
+    let grant = client.acquire(&ask("r", "a", 9_000));
+    assert_eq!(client.renew("r", grant.token()).status, 200);
+}
+
+#[test]
+fn a_leader_whose_entries_do_not_arrive_steps_down() {
+    let relays = Relays::start(3, Duration::ZERO);
+    let cluster = nodes().behind(&relays).start(3);
+    wait_until_measured(&cluster);
+    let leader = cluster.leader();
+    cluster.others(leader).into_iter().for_each(|id| relays.drop_above(id, 1_450));
+    let metadata = json!({"metadata": {"a": "x".repeat(800), "b": "x".repeat(800)}});
+    let answer = cluster.client(leader).acquire(&with(ask("large", "a", 60_000), metadata));
+    assert_eq!(answer.status, 503, "{answer}");
+    cluster.leader_among(&cluster.others(leader));
+    assert_grants(&cluster);
+    assert!(has_logged(&cluster, "Check the MTU"));
+}
+
+#[test]
+fn where_all_disks_are_slow_the_leader_says_so_and_stays() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (library, delay) = (slow_sync(dir.path()), dir.path().join("delay"));
+    let slow = (1..=3).fold(nodes().flag("--raft-profile", "wan"), |nodes, id| {
+        nodes.with(id, "LD_PRELOAD", &library).with(id, "SLOW_SYNC_FILE", &delay)
+    });
+    let cluster = slow.start(3);
+    wait_until_measured(&cluster);
+    let leader = cluster.leader();
+    std::fs::write(&delay, "5000").expect("a file");
+    let mut client = cluster.client(leader);
+    client.begin_acquire(&ask("r", "a", 60_000));
+    eventually("it is reported", || cluster.client(leader).concern("commit_stalled").is_some());
+    std::fs::remove_file(&delay).expect("it is there");
+    client.finish().token();
+    assert!(!has_logged(&cluster, "stepping down"));
+}
+
+#[test]
+fn a_node_without_a_leader_makes_its_client_dial_again() {
+    let mut cluster = nodes().start(3);
+    let follower = cluster.follower();
+    cluster.others(follower).into_iter().for_each(|id| cluster.kill9(id));
+    eventually("it has no leader", || cluster.client(follower).concern("no_leader").is_some());
+    let answer = cluster.client(follower).acquire(&ask("r", "a", 60_000));
+    answer.problem(503, "no_leader");
+    assert_eq!(answer.header("connection"), Some("close"));
+}

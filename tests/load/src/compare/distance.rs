@@ -1,0 +1,47 @@
+//! Compares three nodes with three etcd members behind the same delay, with clients at the leader.
+
+use std::time::Duration;
+
+use leasehold_harness::{Nodes, Relays};
+
+use super::Args;
+use crate::drive::Service;
+use crate::etcd;
+use crate::figures::{Figures, alternate};
+use crate::peers::Peer;
+use crate::requirement::Ratio;
+use crate::session::Target;
+
+const NODES: u64 = 3;
+const WORKERS: [usize; 2] = [16, 64];
+/// Beyond this round trip, a node asks for `--raft-profile wan`.
+const LAN_MAX_MS: u64 = 50;
+
+pub(super) async fn ratios(args: &Args, ms: u64, time: Duration) -> anyhow::Result<Vec<Ratio>> {
+    let profile = if ms > LAN_MAX_MS { "wan" } else { "lan" };
+    let our_relays = Relays::start(NODES, Duration::from_millis(ms));
+    let their_relays = Relays::start(NODES, Duration::from_millis(ms));
+    let nodes = Nodes::of(&args.leasehold_bin).all_inside(&args.dir).behind(&our_relays);
+    let ours = nodes.flag("--raft-profile", profile).start(NODES);
+    let theirs = Peer::etcd_at(&args.etcd_bin, &args.dir, &their_relays.addresses())?;
+    let their_addrs: Vec<_> = theirs.iter().map(|member| member.addr).collect();
+
+    let targets = [Target::Leasehold, Target::Etcd];
+    let mut ratios = Vec::new();
+    for workers in WORKERS {
+        println!("\nacquire + release, round trip {ms} ms, profile {profile}, {workers} workers");
+        let once = async |&target: &Target| {
+            let leader = match target {
+                Target::Leasehold => ours.node(ours.leader()).addr(),
+                _ => etcd::leader(&their_addrs).await?,
+            };
+            Service { target, addrs: vec![leader], pids: Vec::new() }.cycles(workers, time).await
+        };
+        let runs = alternate(&targets, args.rounds, once).await?;
+        for (target, runs) in targets.iter().zip(&runs) {
+            println!("{:<10} {}", target.name(), Figures::middle(runs));
+        }
+        ratios.push(Ratio::of_rates(format!("{ms}ms@{workers}"), &runs[0], &runs[1]));
+    }
+    Ok(ratios)
+}
