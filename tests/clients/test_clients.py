@@ -106,6 +106,10 @@ class Workers(unittest.TestCase):
         self.assertNotEqual(first.wait(PATIENCE_S), 0)
         return said
 
+    def test_python_notices_a_fork_that_runs_no_hooks(self):
+        said = run(sys.executable, TOP / "tests/clients/forked_worker.py", env=PYTHON)
+        self.assertEqual(said, "inherited: lost\nown outlives its TTL: True\n")
+
     def test_the_fence_proxy_refuses_the_late_write_of_each(self):
         upstream = f"http://127.0.0.1:{STORAGE}"
         serve(BINARY, "fence-proxy", "--upstream", upstream, "--data-dir", HOME / "fence")

@@ -1,6 +1,7 @@
 """A held lock, and the one thread that renews all locks of a client."""
 
 import contextlib
+import os
 import random
 import threading
 import time
@@ -70,6 +71,7 @@ class Guard:
 
     def wait_lost(self, timeout: float | None = None) -> bool:
         """Sleeps until the lock is lost or released. Returns whether it is."""
+        self._keeper.notice_fork()
         self._over.wait(timeout)
         return not self.remaining
 
@@ -161,10 +163,33 @@ class Keeper:
     """Its thread never waits for the network, so a loss is reported on time."""
 
     def __init__(self, transport: Transport) -> None:
+        self._transport = transport
         # Reentrant, since a signal handler may release a lock.
-        self.transport, self.mutex = transport, threading.RLock()
+        self._mutex = threading.RLock()
+        self._pid = os.getpid()
+        # By process, since a child may inherit a mutex that is held.
+        self._fork_mutexes: dict[int, threading.RLock] = {}
         self.guards: set[Guard] = set()
         self._is_running, self._senders = False, 0
+
+    @property
+    def transport(self) -> Transport:
+        self.notice_fork()
+        return self._transport
+
+    @property
+    def mutex(self) -> "threading.RLock":
+        self.notice_fork()
+        return self._mutex
+
+    def notice_fork(self) -> None:
+        """uWSGI forks without Python's hooks. Its workers would read each other's answers."""
+        pid = os.getpid()
+        if pid == self._pid:
+            return
+        with self._fork_mutexes.setdefault(pid, threading.RLock()):
+            if pid != self._pid:
+                self.after_fork()
 
     def keep(self, guard: Guard) -> None:
         with self.mutex:
@@ -175,12 +200,15 @@ class Keeper:
 
     def after_fork(self) -> None:
         """The locks and the connections are the parent's."""
-        self.transport, self.mutex = self.transport.copy(), threading.RLock()
+        self._transport = self._transport.copy()
+        self._mutex = threading.RLock()
         for guard in self.guards:
             guard._loss = LockLost(f"{guard.resource} belongs to the parent process")
             guard._is_closed, guard._callbacks, guard._over = True, [], threading.Event()
             guard._over.set()
         self.guards, self._is_running, self._senders = set(), False, 0
+        # Last, so that no other thread goes on with a part of the parent's state.
+        self._pid = os.getpid()
 
     def _run(self) -> None:
         while True:
