@@ -1,8 +1,9 @@
 // Lets the conformance runner drive this client.
 
+import { Console } from "node:console";
 import { createInterface } from "node:readline";
-import { now } from "./dist/clock.js";
-import { Client } from "./dist/index.js";
+import { Client } from "leasehold-client";
+import { now } from "./dist/cjs/clock.js";
 
 const KINDS = {
   NotAcquired: "not_acquired",
@@ -11,41 +12,81 @@ const KINDS = {
   LockLost: "lost",
   RangeError: "invalid",
   AbortError: "cancelled",
+  TimeoutError: "cancelled",
 };
-const client = new Client({ timeoutMs: Number(process.env.TIMEOUT_MS) });
-const [guards, cancels] = [new Map(), new Map()];
 
-const say = (id, event, more) => console.log(JSON.stringify({ id, event, ...more }));
-const options = (order) => ({
-  ttlMs: order.ttl_ms,
-  waitMs: order.wait_ms,
-  maxHoldMs: order.max_hold_ms,
-  shared: order.shared,
-  shedEarly: order.shed_early,
+const client = new Client({
+  timeoutMs: Number(process.env.TIMEOUT_MS),
+  proxy: process.env.PROXY,
+  logger: process.env.LOG === "1" ? new Console(process.stderr) : undefined,
 });
+const guards = new Map();
+const cancels = new Map();
+/** The releases that a loss has caused, by guard. The order `release` reports their outcome. */
+const earlyReleases = new Map();
+
+function say(id, event, fields) {
+  console.log(JSON.stringify({ id, event, ...fields }));
+}
+
+function lockOptions(order) {
+  const cancel = new AbortController();
+  cancels.set(order.id, cancel);
+  if (order.deadline_ms !== undefined) {
+    const deadline = AbortSignal.timeout(order.deadline_ms);
+    deadline.addEventListener("abort", () => cancel.abort(deadline.reason));
+  }
+  return {
+    ttlMs: order.ttl_ms,
+    waitMs: order.wait_ms,
+    maxHoldMs: order.max_hold_ms,
+    shared: order.shared,
+    shedEarly: order.shed_early,
+    holding: order.holding?.map((id) => guards.get(id)),
+    signal: cancel.signal,
+  };
+}
+
+function onLoss(order, guard) {
+  say(order.id, "lost", { detail: guard.signal.reason.message });
+  if (order.hangs) return;
+  const release = guard.release();
+  release.catch(() => {});
+  earlyReleases.set(guard, release);
+}
 
 const operations = {
-  async acquire({ id, resource, ...order }) {
-    const { signal } = cancels.set(id, new AbortController()).get(id);
-    const guard = await client.acquire(resource, { ...options(order), signal });
-    guards.set(id, guard);
-    guard.signal.addEventListener("abort", () => say(id, "lost", { detail: guard.signal.reason.message }));
-    say(id, "acquired", { token: guard.token, headers: guard.headers });
+  async acquire(order) {
+    const guard = await client.acquire(order.resource, lockOptions(order));
+    guards.set(order.id, guard);
+    guard.signal.addEventListener("abort", () => onLoss(order, guard));
+    say(order.id, "acquired", { token: guard.token, headers: guard.headers });
   },
-  cancel: ({ id }) => cancels.get(id).abort(),
+  cancel({ id }) {
+    cancels.get(id).abort();
+  },
   async release({ id }) {
-    await guards.get(id)[Symbol.asyncDispose]();
+    const guard = guards.get(id);
+    await guard[Symbol.asyncDispose]();
+    await earlyReleases.get(guard);
     say(id, "released");
   },
   state({ id, spin_ms = 0 }) {
-    for (const end = performance.now() + spin_ms; performance.now() < end; );
-    say(id, "state", { state: guards.get(id).state, remaining_ms: guards.get(id).remainingMs });
+    const end = performance.now() + spin_ms;
+    while (performance.now() < end);
+    const { state, remainingMs } = guards.get(id);
+    say(id, "state", { state, remaining_ms: remainingMs });
   },
-  async once({ id, resource, ...order }) {
-    const ran = await client.runIfFree(resource, { ...options(order), atLeastMs: order.at_least_ms }, () => {});
-    say(id, "ran", { ran });
+  async once(order) {
+    const options = { ...lockOptions(order), atLeastMs: order.at_least_ms };
+    say(order.id, "ran", { ran: await client.runIfFree(order.resource, options, () => {}) });
   },
-  clock: ({ id }) => say(id, "clock", { boot_ms: now().boot }),
+  async close({ id, timeout_ms }) {
+    say(id, "closed", { freed: await client.close({ timeoutMs: timeout_ms }) });
+  },
+  clock({ id }) {
+    say(id, "clock", { boot_ms: now().boot });
+  },
   async cycles({ id, resource, workers, cycles }) {
     const work = async (_, worker) => {
       for (let n = 0; n < cycles; n++) await client.request(`${resource}/${worker}`, {}, () => {});
@@ -55,15 +96,16 @@ const operations = {
   },
 };
 
+async function carryOut(order) {
+  try {
+    if (order.op in operations) await operations[order.op](order);
+    else say(order.id, "unsupported");
+  } catch (error) {
+    const { code, holders, message: detail } = error;
+    say(order.id, "failed", { kind: KINDS[error.name] ?? error.stack, code, holders, detail });
+  }
+}
+
 createInterface({ input: process.stdin })
-  .on("close", () => process.exit(0))
-  .on("line", async (line) => {
-    const order = JSON.parse(line);
-    try {
-      if (order.op in operations) await operations[order.op](order);
-      else say(order.id, "unsupported");
-    } catch (error) {
-      const { code, holders, message: detail } = error;
-      say(order.id, "failed", { kind: KINDS[error.name] ?? error.stack, code, holders, detail });
-    }
-  });
+  .on("line", (line) => carryOut(JSON.parse(line)))
+  .on("close", () => process.exit(0));

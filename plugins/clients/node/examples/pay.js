@@ -2,7 +2,8 @@
 
 import { Client } from "leasehold-client";
 
-const [url, amount] = [`${process.argv[2]}/account/42`, Number(process.argv[3])];
+const url = `${process.argv[2]}/account/42`;
+const amount = Number(process.argv[3]);
 
 await new Client().request("account/42", { ttlMs: 3000, waitMs: 60_000 }, async (guard) => {
   const call = async (method, body) => {

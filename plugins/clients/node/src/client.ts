@@ -1,74 +1,38 @@
-// The client, and the requests for locks.
+// The client: the ways to take a lock, and the shutdown.
 
-import { randomUUID } from "node:crypto";
-import { readFileSync } from "node:fs";
-import { hostname } from "node:os";
-import type { SecureContextOptions } from "node:tls";
-import { Denied, NotAcquired, Unavailable } from "./errors.js";
-import { type Grant, Guard, Keeper } from "./guard.js";
-import { type Body, Credential, sleep, Transport } from "./transport.js";
-
-/** Proxies cut a request that is silent for 30 s or more. */
-const PART_MAX = 25_000;
-/** Long enough to pass over a frozen server. */
-const CLEAN_UP = 2500;
-const CLIENT_OPTIONS = ["servers", "clientId", "credential", "credentialFile", "caFile", "tls", "timeoutMs"];
-const LOCK_OPTIONS = ["ttlMs", "waitMs", "shared", "maxHoldMs", "shedEarly", "metadata", "signal"];
-
-/** What is left out comes from the LEASEHOLD_* variables. */
-export interface ClientOptions {
-  servers?: string | readonly string[];
-  /** Others see it as the holder. HOST/PID by default. */
-  clientId?: string;
-  credential?: string;
-  /** It is read again every few seconds. */
-  credentialFile?: string;
-  caFile?: string;
-  /** For a client certificate. */
-  tls?: SecureContextOptions;
-  /** Limits a call with its retries, beyond its wait for the lock. 15 s by default. */
-  timeoutMs?: number;
-}
-
-export interface LockOptions {
-  /** Others get the lock this long after this process has died. 10 s by default. */
-  ttlMs?: number;
-  /** How long to stand in line. 0 by default. */
-  waitMs?: number;
-  shared?: boolean;
-  /** The lock is lost after this time. */
-  maxHoldMs?: number;
-  /** Refuses a wait at once that the service expects to be in vain. */
-  shedEarly?: boolean;
-  metadata?: Readonly<Record<string, string>>;
-  /** Ends the wait. It has no effect on a held lock. */
-  signal?: AbortSignal;
-}
+import { NotAcquired, Unavailable } from "./errors.js";
+import { type Guard, LockGuard } from "./guard.js";
+import type { Hold } from "./hold.js";
+import { HttpService } from "./http/service.js";
+import { createLog, quote } from "./log.js";
+import {
+  checkClientOptions,
+  type ClientOptions,
+  type CloseOptions,
+  closeTimeoutMs,
+  jobRequest,
+  type LockOptions,
+  lockRequest,
+} from "./options.js";
+import { Scheduler } from "./scheduler.js";
+import { type Grant, type LockRequest, saysNotFree, type Service } from "./service.js";
+import { startTimer, stopTimer } from "./timers.js";
 
 type Task<T> = (guard: Guard) => T | Promise<T>;
 
 /** Make one for a process. */
-export class Client {
-  #keeper: Keeper;
-  #clientId: string;
-  #timeout: number;
+export class Client implements AsyncDisposable {
+  readonly #scheduler: Scheduler;
+  readonly #service: Service;
+  readonly #acquires = new Map<AbortController, Promise<Grant>>();
+  #closing: Promise<boolean> | undefined;
 
-  constructor(options: ClientOptions = {}) {
-    refuseOthers(options, CLIENT_OPTIONS);
-    const { env } = process;
-    const servers = options.servers ?? (env.LEASEHOLD_SERVER || "http://127.0.0.1:7070");
-    const urls = [servers].flat().join().split(",").map((url) => url.trim()).filter(Boolean);
-    const credential = options.credential ?? options.credentialFile
-      ? new Credential(options.credential, options.credentialFile)
-      : new Credential(env.LEASEHOLD_CREDENTIAL, env.LEASEHOLD_CREDENTIAL_FILE);
-    const caFile = options.caFile ?? env.LEASEHOLD_SERVER_CA;
-    const tls = { ...(caFile && { ca: readFileSync(caFile, "utf8").trim() }), ...options.tls };
-    // An empty text would mean the machine's authorities.
-    if (tls.ca === "") throw new RangeError(`${caFile} is empty`);
-    this.#keeper = new Keeper(new Transport(urls, credential, tls));
-    this.#clientId = options.clientId ?? `${hostname()}/${process.pid}`;
-    this.#timeout = options.timeoutMs ?? 15_000;
-    if (!(this.#timeout >= 1)) throw new RangeError(`timeoutMs is ${this.#timeout}`);
+  constructor(options?: ClientOptions);
+  /** @internal The fake brings its own service. */
+  constructor(scheduler: Scheduler);
+  constructor(source: ClientOptions | Scheduler = {}) {
+    this.#scheduler = source instanceof Scheduler ? source : httpScheduler(source);
+    this.#service = this.#scheduler.service;
   }
 
   /**
@@ -77,101 +41,156 @@ export class Client {
    */
   async request<T>(resource: string, options: LockOptions, task: Task<T>): Promise<T> {
     if (typeof task !== "function") throw new TypeError("write request(resource, options, task)");
-    return run(await this.acquire(resource, options), task, 0);
+    const hold = await this.#take(lockRequest(resource, options), options.signal);
+    return await this.#run(hold, task);
   }
 
   /**
    * Runs the task unless the lock is held, and returns whether it did. Nobody gets the lock until
-   * `atLeastMs` after its start, even if the task fails or this process dies: the TTL is raised to that.
+   * `atLeastMs` after its start, even if the task fails or this process dies: the TTL is raised to
+   * that.
    */
-  async runIfFree(resource: string, options: LockOptions & { atLeastMs: number }, task: Task<unknown>): Promise<boolean> {
-    const { atLeastMs, ...rest } = options;
-    if (!(atLeastMs >= 0)) throw new RangeError(`atLeastMs is ${atLeastMs}`);
-    const ttlMs = Math.max(rest.ttlMs ?? 10_000, atLeastMs * 1.04);
-    const guard = await this.acquire(resource, { ...rest, ttlMs }).catch((error: unknown) => {
-      if (!(error instanceof NotAcquired) || error.code === "shed") throw error;
-    });
-    if (guard) await run(guard, task, atLeastMs);
-    return Boolean(guard);
+  async runIfFree(
+    resource: string,
+    options: LockOptions & { atLeastMs: number },
+    task: Task<unknown>,
+  ): Promise<boolean> {
+    const request = jobRequest(resource, options);
+    if (typeof task !== "function") throw new TypeError("write runIfFree(resource, options, task)");
+    let hold: Hold;
+    try {
+      hold = await this.#take(request, options.signal);
+    } catch (error) {
+      if (error instanceof NotAcquired && saysNotFree(error.problem)) return false;
+      throw error;
+    }
+    await this.#run(hold, task);
+    return true;
   }
 
   /** Takes the lock for `await using`. Without that, the caller must release it. */
   async acquire(resource: string, options: LockOptions = {}): Promise<Guard> {
-    refuseOthers(options, LOCK_OPTIONS);
-    const { ttlMs = 10_000, waitMs = 0, maxHoldMs = Infinity, shedEarly, metadata, signal } = options;
-    if (![ttlMs, waitMs, maxHoldMs].every((ms) => typeof ms === "number" && ms >= 0) || !maxHoldMs) {
-      throw new RangeError(`ttlMs ${ttlMs}, waitMs ${waitMs} and maxHoldMs ${maxHoldMs} must be positive numbers`);
+    const hold = await this.#take(lockRequest(resource, options), options.signal);
+    return new LockGuard(hold, this.#scheduler);
+  }
+
+  /**
+   * Shuts the client down: acquires fail as Unavailable, every guard is lost, and each lock is
+   * freed once its work has ended. Returns whether that was done in time. A lock whose work goes on
+   * ends with its TTL. So does one that is kept for `atLeastMs`, which counts as done. A second
+   * call has the result of the first.
+   */
+  async close(options: CloseOptions = {}): Promise<boolean> {
+    const timeoutMs = closeTimeoutMs(options);
+    if (!this.#closing) {
+      // This comes first, because the abort listeners of the guards may call the client.
+      this.#closing = this.#awaitShutdown(timeoutMs);
+      for (const cancel of this.#acquires.keys()) cancel.abort(closedError());
+      this.#scheduler.beginShutdown();
     }
+    return await this.#closing;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  async #take(request: LockRequest, signal: AbortSignal | undefined): Promise<Hold> {
     signal?.throwIfAborted();
-    const mode = options.shared ? "shared" : "exclusive";
-    const request = { resource, client_id: this.#clientId, ttl_ms: Math.round(ttlMs), mode, metadata, request_id: randomUUID() };
-    const waitEnds = performance.now() + waitMs;
-    const deadline = waitEnds + this.#timeout;
-    let [isLast, attempts] = [true, 0];
-    const body = (): Body => {
-      attempts++;
-      const left = waitEnds - performance.now();
-      isLast = left <= PART_MAX;
-      const part = waitMs && Math.max(1, Math.round(Math.min(left, PART_MAX)));
-      return { ...request, wait_ms: part, keep_place: !isLast, ...(shedEarly && part && isLast && { shed_early: true }) };
-    };
+    if (this.#closing) throw closedError();
+    this.#refuseReentry(request);
+    const cancel = new AbortController();
+    const forwardAbort = () => cancel.abort(signal?.reason);
+    signal?.addEventListener("abort", forwardAbort);
     try {
-      while (performance.now() < deadline) {
-        try {
-          attempts = 0;
-          const granted = await this.#keeper.transport.call<Grant>("/v1/acquire-lock", body, deadline, signal);
-          signal?.throwIfAborted();
-          const guard = new Guard(this.#keeper, granted, maxHoldMs);
-          // If the validity has ended on the way, a repeat renews the grant.
-          if (!guard.remainingMs) continue;
-          this.#keeper.keep(guard);
-          return guard;
-        } catch (error) {
-          if (!(error instanceof NotAcquired)) throw error;
-          const { code, retryAfterMs } = error;
-          if (code === "grant_ended") request.request_id = randomUUID();
-          else if (code === "shed" && !shedEarly && retryAfterMs && performance.now() + retryAfterMs < waitEnds) {
-            await sleep(retryAfterMs + Math.random() * 100, signal);
-            // A policy may have shortened the wait.
-          } else if (code !== "wait_timeout" || isLast || error.problem.policy) throw error;
-        }
+      const granting = this.#service.acquire(request, cancel.signal);
+      this.#acquires.set(cancel, granting);
+      const hold = this.#scheduler.keep(await granting, request);
+      if (cancel.signal.aborted) {
+        this.#scheduler.release(hold, "now").catch(ignoreLoss);
+        throw cancel.signal.reason;
       }
-      throw new Unavailable("the grant came too late to be of use");
+      return hold;
     } catch (error) {
-      const isRefusal = [NotAcquired, Denied, RangeError].some((kind) => error instanceof kind);
-      // An attempt before the refused one may have been granted.
-      if (!isRefusal || attempts > 1 || signal?.aborted) await this.#cleanUp(request).catch(() => {});
-      throw error;
+      throw this.#withReentryHint(error, request);
+    } finally {
+      this.#acquires.delete(cancel);
+      signal?.removeEventListener("abort", forwardAbort);
     }
   }
 
-  /** Leaves the queue. If the request is not there, a repeat finds its grant. */
-  async #cleanUp(request: Body): Promise<void> {
-    const deadline = performance.now() + CLEAN_UP;
-    const post = async <T>(path: string, body: Body) => (await this.#keeper.transport.call<T>(path, () => body, deadline)).value;
-    const { client_id, request_id } = request;
-    if ((await post<{ cancelled: boolean }>("/v1/cancel-wait", { client_id, request_id })).cancelled) return;
-    const { resource, token } = await post<Grant>("/v1/acquire-lock", request);
-    await post("/v1/release-lock", { resource, token });
+  /**
+   * Only the caller's own list counts. AsyncLocalStorage would also reach the promises and timers
+   * that a task starts without awaiting them, and those may well wait for its lock.
+   */
+  #refuseReentry({ resource, mode, waitMs, holding }: LockRequest): void {
+    const admitsRequest = (guard: Guard) =>
+      guard.resource !== resource || (mode === "shared" && guard.headers["Fencing-Mode"] === mode);
+    if (holding.every(admitsRequest)) return;
+    const code = waitMs > 0 ? "would_deadlock" : "held";
+    const detail = `the caller already holds ${quote(resource)}, and locks are not reentrant`;
+    const holders = [{ client_id: this.#service.clientId }];
+    throw new NotAcquired(detail, { code, detail, holders });
+  }
+
+  #withReentryHint(error: unknown, { resource }: LockRequest): unknown {
+    const isOwn =
+      error instanceof NotAcquired &&
+      saysNotFree(error.problem) &&
+      error.holders.includes(this.#service.clientId) &&
+      this.#scheduler.holdsOf(resource).some((hold) => hold.isWorking);
+    if (!isOwn) return error;
+    const hint = `this client already holds ${quote(resource)}, and locks are not reentrant`;
+    return new NotAcquired(`${error.message}; ${hint}`, error.problem);
+  }
+
+  async #run<T>(hold: Hold, task: Task<T>): Promise<T> {
+    let result: T;
+    try {
+      result = await task(new LockGuard(hold, this.#scheduler));
+    } catch (error) {
+      await this.#scheduler.release(hold, "afterAtLeast").catch(ignoreLoss);
+      throw hold.loss && isAbortBy(hold.loss, error) ? hold.loss : error;
+    }
+    await this.#scheduler.release(hold, "afterAtLeast");
+    return result;
+  }
+
+  async #awaitShutdown(timeoutMs: number): Promise<boolean> {
+    // Once these have ended, each has started its clean-up.
+    const drained = Promise.allSettled(this.#acquires.values()).then(() => this.#drain());
+    let timer: NodeJS.Timeout | undefined;
+    const timedOut = new Promise<boolean>((resolve) => {
+      timer = startTimer(timeoutMs, () => resolve(false));
+    });
+    const areAllFreed = await Promise.race([drained, timedOut]);
+    stopTimer(timer);
+    this.#scheduler.stop();
+    this.#service.closeIdleConnections?.();
+    return areAllFreed;
+  }
+
+  async #drain(): Promise<boolean> {
+    const results = await Promise.all([this.#scheduler.drain(), this.#service.finishCleanUps?.()]);
+    return !results.includes(false);
   }
 }
 
-async function run<T>(guard: Guard, task: Task<T>, atLeast: number): Promise<T> {
-  let result: T;
-  try {
-    result = await task(guard);
-  } catch (error) {
-    await guard.close(atLeast).catch(() => {});
-    // What the guard's signal has aborted wraps the loss.
-    const isAbort = error instanceof Error && error.name === "AbortError";
-    throw isAbort && guard.signal.aborted && error.cause === guard.signal.reason ? error.cause : error;
-  }
-  await guard.close(atLeast);
-  return result;
+function httpScheduler(options: ClientOptions): Scheduler {
+  checkClientOptions(options);
+  const log = createLog(options.logger);
+  return new Scheduler(new HttpService(options, log), log);
 }
 
-/** A misspelt `ttl` must not pass for the default. */
-function refuseOthers(options: object, known: string[]): void {
-  const other = Object.keys(options).find((key) => !known.includes(key));
-  if (other) throw new RangeError(`"${other}" is none of ${known.join(", ")}`);
+function closedError(): Unavailable {
+  return new Unavailable("the client is closed");
 }
+
+/** The functions of Node.js wrap the reason of a signal in an AbortError. */
+function isAbortBy(reason: Error, error: unknown): boolean {
+  const { name, cause } = Object(error) as Partial<Error>;
+  return name === "AbortError" && cause === reason;
+}
+
+/** The caller gets another error, and the log has the loss. */
+function ignoreLoss(): void {}

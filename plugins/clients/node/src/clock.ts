@@ -1,6 +1,7 @@
-// The clock that validity is counted on. Times are in milliseconds.
+// The clocks that validity is counted on. Times are in milliseconds.
 
 import { uptime } from "node:os";
+import { performance } from "node:perf_hooks";
 
 export interface Instant {
   readonly steady: number;
@@ -10,10 +11,18 @@ export interface Instant {
   readonly wall: number;
 }
 
+// These are taken at load, so that a test's fake timers do not replace them later.
+export const steadyNow: () => number = performance.now.bind(performance);
+const wallNow = Date.now;
+
 /** Elsewhere the uptime may have steps of a second. */
-const boot = process.platform === "linux" ? () => uptime() * 1000 : () => 0;
+const bootNow = process.platform === "linux" ? () => uptime() * 1000 : () => 0;
 
-export const now = (): Instant => ({ steady: performance.now(), boot: boot(), wall: Date.now() });
+export function now(): Instant {
+  return { steady: steadyNow(), boot: bootNow(), wall: wallNow() };
+}
 
-export const since = (earlier: Instant, at: Instant): number =>
-  Math.max(at.steady - earlier.steady, at.boot - earlier.boot, at.wall - earlier.wall);
+/** The clock that has run furthest counts, so none of them can lengthen a validity. */
+export function since(earlier: Instant, at: Instant): number {
+  return Math.max(at.steady - earlier.steady, at.boot - earlier.boot, at.wall - earlier.wall);
+}

@@ -1,4 +1,4 @@
-// The four ways in which a lock fails. A wrong argument is a RangeError.
+// The four ways in which a lock fails.
 
 /** The service's answer to a request that it refuses. */
 export interface Problem {
@@ -11,7 +11,16 @@ export interface Problem {
   readonly holders?: readonly { readonly client_id: string }[];
 }
 
+/** A minifier renames classes, so each states its name as text. */
+function setName(kind: { prototype: Error }, value: string): void {
+  Object.defineProperty(kind.prototype, "name", { value, writable: true, configurable: true });
+}
+
 export class LeaseholdError extends Error {
+  static {
+    setName(this, "LeaseholdError");
+  }
+
   /** The service's code, if it has answered. */
   readonly code: string | undefined;
   readonly retryAfterMs: number;
@@ -19,39 +28,56 @@ export class LeaseholdError extends Error {
   constructor(
     message: string,
     readonly problem: Problem = {},
+    options?: { cause?: unknown },
   ) {
-    super(message);
-    this.name = new.target.name;
+    super(message, options);
+    // An application's subclass is named after itself.
+    const { prototype } = new.target;
+    this.name = Object.hasOwn(prototype, "name") ? prototype.name : new.target.name;
     this.code = problem.code;
     this.retryAfterMs = problem.retry_after_ms ?? 0;
   }
 }
 
-/** The lock is held, the wait is over, or the service shed the request. */
+/** The lock is held, the wait is over or would deadlock, or the service shed the request. */
 export class NotAcquired extends LeaseholdError {
+  static {
+    setName(this, "NotAcquired");
+  }
+
   /** The client ids of the first holders. */
   readonly holders: string[] = (this.problem.holders ?? []).map((holder) => holder.client_id);
 }
 
 /** A policy, a role or a missing credential refuses it. A retry does not help. */
 export class Denied extends LeaseholdError {
+  static {
+    setName(this, "Denied");
+  }
+
   declare readonly name: "Denied";
 }
 
 /** No server could serve the call in time. */
 export class Unavailable extends LeaseholdError {
+  static {
+    setName(this, "Unavailable");
+  }
+
   declare readonly name: "Unavailable";
 }
 
 /** The lock may be somebody else's. Work under it may be half done. */
 export class LockLost extends LeaseholdError {
+  static {
+    setName(this, "LockLost");
+  }
+
   declare readonly name: "LockLost";
 }
 
-export function refusal(status: number, problem: Problem): Error {
-  const detail = problem.detail ?? `${problem.code}`;
-  if ([401, 403].includes(status)) return new Denied(detail, problem);
-  if ([409, 410, 429].includes(status)) return new NotAcquired(detail, problem);
-  if ([400, 413, 422].includes(status)) return new RangeError(detail);
-  return new Unavailable(detail, problem);
+/** The errors of Node.js fail `instanceof Error` inside Jest, so this goes by their shape. */
+export function messageOf(error: unknown): string {
+  const { message, code } = Object(error) as Partial<NodeJS.ErrnoException>;
+  return message || code || String(error);
 }

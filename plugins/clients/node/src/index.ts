@@ -2,6 +2,15 @@
 
 /// <reference lib="esnext.disposable" preserve="true" />
 
-export { Client, type ClientOptions, type LockOptions } from "./client.js";
-export { Denied, LeaseholdError, LockLost, NotAcquired, type Problem, Unavailable } from "./errors.js";
+export { Client } from "./client.js";
+export {
+  Denied,
+  LeaseholdError,
+  LockLost,
+  NotAcquired,
+  type Problem,
+  Unavailable,
+} from "./errors.js";
 export type { Guard } from "./guard.js";
+export type { Logger } from "./log.js";
+export type { ClientOptions, CloseOptions, LockOptions } from "./options.js";

@@ -1,0 +1,71 @@
+// Measures which stalls of the event loop a lock survives: node scripts/stalls.js
+// It needs the build and a node at LEASEHOLD_SERVER, and takes half a minute.
+
+import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { setImmediate, setTimeout } from "node:timers/promises";
+import { isMainThread, parentPort, Worker, workerData } from "node:worker_threads";
+import { Client, LockLost } from "leasehold-client";
+
+const TTL_MS = 4000;
+/** The locks of a case start their stalls at even steps between two renewals. */
+const LOCKS = 6;
+/** The lengths of the stalls, in percent of the TTL. */
+const PATTERNS = { once: [50, 60, 70, 80], "back to back": [10, 20, 25, 30, 40, 50] };
+
+/** Unlike a loop, this blocks without taking the CPU from the other trials. */
+function stall(ms) {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
+async function work({ pattern, percent, startMs }) {
+  await setTimeout(startMs);
+  const end = performance.now() + 3 * TTL_MS;
+  do {
+    await setImmediate();
+    stall((TTL_MS * percent) / 100);
+  } while (pattern === "back to back" && performance.now() < end);
+  await setTimeout(TTL_MS);
+}
+
+async function survives(trial) {
+  try {
+    await new Client().request(`stalls/${randomUUID()}`, { ttlMs: TTL_MS }, () => work(trial));
+    return true;
+  } catch (error) {
+    if (error instanceof LockLost) return false;
+    throw error;
+  }
+}
+
+/** Each trial has a thread, and so an event loop, of its own. */
+async function startCase(pattern, percent) {
+  const workers = [];
+  for (let lock = 1; lock <= LOCKS; lock++) {
+    const trial = { pattern, percent, startMs: ((lock - 0.5) / LOCKS) * (TTL_MS / 3) };
+    const worker = new Worker(new URL(import.meta.url), { workerData: trial });
+    await once(worker, "message");
+    workers.push(worker);
+  }
+  return { name: `${pattern}, ${percent} % of the TTL`, workers };
+}
+
+async function runCase({ name, workers }) {
+  for (const worker of workers) worker.postMessage("go");
+  const results = await Promise.all(workers.map((worker) => once(worker, "message")));
+  return `${name}: ${results.flat().filter(Boolean).length} of ${LOCKS} kept`;
+}
+
+if (isMainThread) {
+  const cases = [];
+  for (const [pattern, percents] of Object.entries(PATTERNS)) {
+    for (const percent of percents) cases.push(await startCase(pattern, percent));
+  }
+  // The cases start apart, so that their acquires do not slow each other.
+  const lines = cases.map((it, index) => setTimeout(index * 500, it).then(runCase));
+  console.log((await Promise.all(lines)).join("\n"));
+} else {
+  parentPort.postMessage("ready");
+  await once(parentPort, "message");
+  parentPort.postMessage(await survives(workerData));
+}

@@ -1,0 +1,107 @@
+// A grant and the work under it: when the work has lost the lock, and what to send next. It reads
+// no clock.
+
+import { type Instant, since } from "./clock.js";
+import { LockLost } from "./errors.js";
+import { quote } from "./log.js";
+import { type Failure, Renewal } from "./renewal.js";
+import { detailOf, type Grant, type LockRequest, type Operation } from "./service.js";
+
+/** After the longest hold, the work has this long to stop before its lock is freed. */
+const MAX_HOLD_GRACE_MS = 1000;
+
+export type Limits = Pick<LockRequest, "maxHoldMs" | "atLeastMs">;
+
+export interface Step {
+  readonly op: Operation["op"];
+  readonly dueInMs: number;
+}
+
+export class Hold {
+  readonly grant: Grant;
+  readonly renewal: Renewal;
+  readonly #limits: Limits;
+  readonly #began: Instant;
+  readonly #onLoss: (loss: LockLost) => void;
+  readonly #abort = new AbortController();
+  #isWorking = true;
+  #loss: LockLost | undefined;
+
+  constructor(grant: Grant, limits: Limits, at: Instant, onLoss: (loss: LockLost) => void) {
+    this.grant = grant;
+    this.renewal = new Renewal(grant.ttlMs, grant.validity);
+    this.#limits = limits;
+    this.#began = at;
+    this.#onLoss = onLoss;
+  }
+
+  get isWorking(): boolean {
+    return this.#isWorking;
+  }
+
+  get loss(): LockLost | undefined {
+    return this.#loss;
+  }
+
+  get signal(): AbortSignal {
+    return this.#abort.signal;
+  }
+
+  /** How long the work can rely on the lock. */
+  remainingMs(at: Instant): number {
+    if (!this.#isWorking || this.#loss) return 0;
+    return Math.min(this.renewal.remainingMs(at), this.#maxHoldLeftMs(at));
+  }
+
+  /** The time until `advance` has something to do. */
+  changesInMs(at: Instant): number {
+    return this.remainingMs(at) || this.renewal.remainingMs(at);
+  }
+
+  atLeastLeftMs(at: Instant): number {
+    return this.#limits.atLeastMs - since(this.#began, at);
+  }
+
+  nextStep(at: Instant): Step {
+    const atLeastLeftMs = this.atLeastLeftMs(at);
+    const isInUse = this.#isWorking && this.#maxHoldLeftMs(at) > 0;
+    if (isInUse || this.renewal.remainingMs(at) <= atLeastLeftMs) {
+      return { op: "renew", dueInMs: this.renewal.renewalDueInMs(at) };
+    }
+    const graceLeftMs = this.#isWorking ? this.#maxHoldLeftMs(at) + MAX_HOLD_GRACE_MS : 0;
+    const dueInMs = Math.max(graceLeftMs, atLeastLeftMs, this.renewal.releaseAllowedInMs(at));
+    return { op: "release", dueInMs };
+  }
+
+  advance(at: Instant): void {
+    this.renewal.advance(at);
+    const { state, failure } = this.renewal;
+    if (this.#maxHoldLeftMs(at) <= 0) {
+      this.lose("it was held for maxHoldMs");
+    } else if (state === "ended" && failure) {
+      this.lose(detailOf(failure.problem), failure);
+    } else if (state === "expired") {
+      const why = failure
+        ? detailOf(failure.problem)
+        : "the event loop was blocked, or the process paused";
+      this.lose(`no renewal was confirmed in time (${why})`, { cause: failure?.cause });
+    }
+  }
+
+  /** Tells the work to stop. That alone does not end the renewals. */
+  lose(why: string, { problem, cause }: Partial<Failure> = {}): void {
+    if (!this.#isWorking || this.#loss) return;
+    const message = `${quote(this.grant.resource)} is lost: ${why}`;
+    this.#loss = new LockLost(message, problem, cause ? { cause } : {});
+    this.#onLoss(this.#loss);
+    this.#abort.abort(this.#loss);
+  }
+
+  endWork(): void {
+    this.#isWorking = false;
+  }
+
+  #maxHoldLeftMs(at: Instant): number {
+    return this.#limits.maxHoldMs - since(this.#began, at);
+  }
+}

@@ -1,0 +1,144 @@
+// One request for a lock, from its first attempt to its grant or its clean-up.
+
+import { randomUUID } from "node:crypto";
+import { now, steadyNow } from "../clock.js";
+import { Denied, NotAcquired, Unavailable } from "../errors.js";
+import { type Logger, quote } from "../log.js";
+import { validityLeftMs } from "../renewal.js";
+import { type Grant, type LockRequest, saysGrantHasEnded, saysNotFree } from "../service.js";
+import { sleep } from "../timers.js";
+import {
+  type AcquireBody,
+  acquireRequest,
+  type ApiRequest,
+  cancelWaitRequest,
+  releaseRequest,
+} from "./protocol.js";
+import type { Transport } from "./transport.js";
+
+/** A wait is sent in parts, because proxies cut a request that is silent for 30 s or more. */
+const PART_MAX_MS = 25_000;
+/** Long enough to pass over a frozen server. */
+const CLEAN_UP_MS = 2500;
+/** Callers that were shed together should not all return together. */
+const SHED_JITTER_MS = 100;
+
+export class Acquisition {
+  readonly #transport: Transport;
+  readonly #log: Logger;
+  readonly #request: LockRequest;
+  readonly #clientId: string;
+  readonly #waitEnds: number;
+  #requestId = randomUUID();
+  #isLastPart = true;
+  #wasSent = false;
+  #sendsOfPart = 0;
+
+  constructor(transport: Transport, log: Logger, clientId: string, request: LockRequest) {
+    this.#transport = transport;
+    this.#log = log;
+    this.#clientId = clientId;
+    this.#request = request;
+    this.#waitEnds = steadyNow() + request.waitMs;
+  }
+
+  async run(timeoutMs: number, signal: AbortSignal): Promise<Grant> {
+    const deadline = this.#waitEnds + timeoutMs;
+    const request = () => acquireRequest(this.#nextPart());
+    const onSend = () => {
+      this.#wasSent = true;
+      this.#sendsOfPart += 1;
+    };
+    do {
+      this.#sendsOfPart = 0;
+      try {
+        const grant = await this.#transport.call({ request, deadline, signal, onSend });
+        // If the validity has ended on the way, a repeat renews the grant.
+        if (validityLeftMs(grant.validity, now()) > 0) return grant;
+      } catch (error) {
+        if (signal.aborted || !(error instanceof NotAcquired)) throw error;
+        await this.#prepareRepeat(error, signal);
+      }
+    } while (steadyNow() < deadline);
+    throw new Unavailable("the grant came too late to be of use");
+  }
+
+  /** Whether the service may have a place or a grant for it, after `run` has thrown this error. */
+  needsCleanUp(error: unknown, signal: AbortSignal): boolean {
+    const isRefusal = [NotAcquired, Denied, RangeError].some((kind) => error instanceof kind);
+    // An attempt before the refused one may have been granted.
+    return isRefusal && !signal.aborted ? this.#sendsOfPart > 1 : this.#wasSent;
+  }
+
+  /** Leaves the queue. If the request is not there, a repeat finds its grant. */
+  async cleanUp(): Promise<void> {
+    const deadline = steadyNow() + CLEAN_UP_MS;
+    const call = <T>(it: ApiRequest<T>) => this.#transport.call({ request: () => it, deadline });
+    const body = this.#bodyWithoutWait();
+    if (await call(cancelWaitRequest(body))) return;
+    try {
+      const grant = await call(acquireRequest(body));
+      await call(releaseRequest(grant));
+    } catch (error) {
+      const problem = error instanceof NotAcquired ? error.problem : {};
+      if (!saysNotFree(problem) && !saysGrantHasEnded(problem)) throw error;
+    }
+  }
+
+  /** Throws the refusal if it is final. */
+  async #prepareRepeat(refusal: NotAcquired, signal: AbortSignal): Promise<void> {
+    switch (refusal.code) {
+      case "grant_ended":
+        this.#requestId = randomUUID();
+        break;
+      case "wait_timeout":
+        // A policy may have shortened the wait.
+        if (this.#isLastPart || refusal.problem.policy) throw refusal;
+        break;
+      case "shed":
+        await this.#backOff(refusal, signal);
+        break;
+      default:
+        throw refusal;
+    }
+  }
+
+  async #backOff(shed: NotAcquired, signal: AbortSignal): Promise<void> {
+    const { resource, shedEarly } = this.#request;
+    const waitLeftMs = this.#waitEnds - steadyNow();
+    if (shedEarly || shed.retryAfterMs === 0 || waitLeftMs <= 0) throw shed;
+    // The last try comes at the end of the wait, even if the advice is longer.
+    const pauseMs = Math.min(shed.retryAfterMs + Math.random() * SHED_JITTER_MS, waitLeftMs);
+    this.#log.debug(`retry in ${Math.round(pauseMs)} ms: ${quote(resource)} was shed`);
+    await sleep(pauseMs, signal);
+  }
+
+  #nextPart(): AcquireBody {
+    const { waitMs, shedEarly } = this.#request;
+    const body = this.#bodyWithoutWait();
+    if (waitMs === 0) return body;
+    const waitLeftMs = this.#waitEnds - steadyNow();
+    this.#isLastPart = waitLeftMs <= PART_MAX_MS;
+    return {
+      ...body,
+      wait_ms: Math.max(1, Math.round(Math.min(waitLeftMs, PART_MAX_MS))),
+      keep_place: !this.#isLastPart,
+      // The service would take an earlier part for the whole wait.
+      shed_early: shedEarly && this.#isLastPart ? true : undefined,
+    };
+  }
+
+  #bodyWithoutWait(): AcquireBody {
+    const { resource, mode, ttlMs, metadata } = this.#request;
+    const holding = this.#request.holding.map((it) => ({ resource: it.resource, token: it.token }));
+    return {
+      resource,
+      client_id: this.#clientId,
+      request_id: this.#requestId,
+      mode,
+      ttl_ms: ttlMs,
+      metadata,
+      holding: holding.length > 0 ? holding : undefined,
+    };
+  }
+}

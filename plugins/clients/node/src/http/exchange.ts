@@ -1,0 +1,155 @@
+// One HTTP request and its response, within a time-out.
+
+import http from "node:http";
+import https from "node:https";
+import type { Socket } from "node:net";
+import { TLSSocket } from "node:tls";
+import { steadyNow } from "../clock.js";
+import { messageOf } from "../errors.js";
+import { startIoTimeout } from "../timers.js";
+import type { Addresses } from "./addresses.js";
+import { AttemptFailure, type FailureKind } from "./failure.js";
+import type { DialOptions } from "./tunnel.js";
+
+/** In characters. A full batch of refusals is far shorter. */
+const ANSWER_MAX = 4 * 1024 * 1024;
+/** How OpenSSL words the alerts of a server that refuses the client's certificate. */
+const CERTIFICATE_ALERT = /alert (\w+ )?certificate|alert unknown ca/;
+
+export interface HttpRequest {
+  readonly method: "GET" | "POST";
+  readonly path: string;
+  readonly headers?: http.OutgoingHttpHeaders;
+  readonly body?: string;
+  /** The server may be silent so long before the time-out begins. */
+  readonly waitMs: number;
+  readonly timeoutMs: number;
+  /** It does not wait for DNS if an address is known. */
+  readonly isUrgent: boolean;
+  readonly signal?: AbortSignal;
+  /** From this call on, the server may have the request. */
+  readonly onSend?: () => void;
+}
+
+export interface HttpResponse {
+  readonly status: number;
+  readonly headers: http.IncomingHttpHeaders;
+  readonly text: string;
+}
+
+export class Exchange {
+  /** Rejects with an AttemptFailure, or with the reason of the signal. */
+  readonly response: Promise<HttpResponse>;
+  readonly #request: HttpRequest;
+  readonly #addresses: Addresses;
+  readonly #outgoing: http.ClientRequest;
+  readonly #began = steadyNow();
+  readonly #onAbort = () => this.fail(this.#request.signal?.reason);
+  #state: "connecting" | "sent" | "done" = "connecting";
+  #address: string | undefined;
+  #tunnel: http.ClientRequest | undefined;
+  #stopTimeout: () => void;
+  #resolve!: (response: HttpResponse) => void;
+  #reject!: (error: unknown) => void;
+
+  constructor(request: HttpRequest, options: DialOptions, addresses: Addresses) {
+    this.#request = request;
+    this.#addresses = addresses;
+    this.#address = addresses.first;
+    this.response = new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      this.#reject = reject;
+    });
+    options.onTunnel = (connect) => {
+      this.#tunnel = connect;
+    };
+    this.#outgoing = (options.agent instanceof https.Agent ? https : http).request(options);
+    this.#outgoing.on("socket", (socket) => this.#awaitConnection(socket));
+    this.#outgoing.on("response", (incoming) => this.#read(incoming));
+    this.#outgoing.on("error", (error) => this.#onError(error));
+    this.#outgoing.end(request.body);
+    this.#stopTimeout = this.#startTimeout(0);
+    request.signal?.addEventListener("abort", this.#onAbort);
+  }
+
+  fail(error: unknown): void {
+    if (this.#state === "done") return;
+    this.#finish();
+    this.#tunnel?.destroy();
+    this.#outgoing.destroy();
+    this.#reject(error);
+  }
+
+  /** Closes the connection, and lets the next one go to another address of the name. */
+  discardConnection(): void {
+    this.#outgoing.socket?.destroy();
+    this.#addresses.tryLast(this.#address ?? this.#addresses.first);
+  }
+
+  #awaitConnection(socket: Socket): void {
+    if (this.#outgoing.reusedSocket) {
+      this.#onConnected(socket);
+      return;
+    }
+    socket.once(socket instanceof TLSSocket ? "secureConnect" : "connect", () => {
+      this.#addresses.tryFirst(socket.remoteAddress);
+      this.#onConnected(socket);
+    });
+  }
+
+  #onConnected(socket: Socket): void {
+    if (this.#state === "done") return;
+    this.#state = "sent";
+    this.#address = socket.remoteAddress;
+    this.#request.onSend?.();
+    // The wait is no excuse for a server that does not even accept the connection.
+    const waitLeftMs = this.#began + this.#request.waitMs - steadyNow();
+    if (waitLeftMs > 0) {
+      this.#stopTimeout();
+      this.#stopTimeout = this.#startTimeout(waitLeftMs);
+    }
+  }
+
+  #startTimeout(delayMs: number): () => void {
+    return startIoTimeout(delayMs, this.#request.timeoutMs, () => {
+      const missing = this.#state === "sent" ? "answer" : "connection";
+      const elapsedMs = Math.round(steadyNow() - this.#began);
+      this.fail(new AttemptFailure("timeout", `no ${missing} within ${elapsedMs} ms`));
+    });
+  }
+
+  #read(incoming: http.IncomingMessage): void {
+    let text = "";
+    incoming.setEncoding("utf8");
+    incoming.on("error", (error) => this.#onError(error));
+    incoming.on("data", (chunk: string) => {
+      text += chunk;
+      if (text.length > ANSWER_MAX) {
+        this.fail(new AttemptFailure("transient", "the answer is too long"));
+      }
+    });
+    incoming.on("end", () => {
+      this.#finish();
+      this.#resolve({ status: incoming.statusCode ?? 0, headers: incoming.headers, text });
+    });
+  }
+
+  #onError(cause: Error): void {
+    if (cause instanceof AttemptFailure) this.fail(cause);
+    else this.fail(new AttemptFailure(this.#kindOf(cause), messageOf(cause), { cause }));
+  }
+
+  #kindOf({ code, message }: NodeJS.ErrnoException): FailureKind {
+    const { socket, reusedSocket } = this.#outgoing;
+    const isUnverified = socket instanceof TLSSocket && Boolean(socket.authorizationError);
+    if (isUnverified && this.#state === "connecting") return "lasting";
+    if (CERTIFICATE_ALERT.test(message)) return "lasting";
+    return reusedSocket && (code === "ECONNRESET" || code === "EPIPE") ? "stale" : "transient";
+  }
+
+  #finish(): void {
+    this.#state = "done";
+    this.#stopTimeout();
+    this.#request.signal?.removeEventListener("abort", this.#onAbort);
+  }
+}

@@ -1,0 +1,30 @@
+// The ways in which one attempt fails, short of a refusal by the service.
+
+import type { Problem } from "../errors.js";
+
+export type FailureKind =
+  /** A later attempt may succeed. */
+  | "transient"
+  /** The time for the answer is over. */
+  | "timeout"
+  /** A connection from the pool turned out to be closed, which says nothing about its server. */
+  | "stale"
+  /** This server will fail in the same way again, as with a wrong certificate. */
+  | "lasting";
+
+export class AttemptFailure extends Error {
+  override readonly name = "AttemptFailure";
+  readonly kind: FailureKind;
+  readonly problem: Problem;
+
+  constructor(kind: FailureKind, message: string, more: ErrorOptions & { problem?: Problem } = {}) {
+    super(message, more);
+    this.kind = kind;
+    this.problem = more.problem ?? {};
+  }
+}
+
+/** Judges the status of an answer that is not from Leasehold. */
+export function kindOfStatus(status: number): FailureKind {
+  return status === 408 || status === 429 || status >= 500 ? "transient" : "lasting";
+}

@@ -1,0 +1,176 @@
+// The routes of the API, and the checks that an answer is Leasehold's own, to this very request.
+
+import type { Instant } from "../clock.js";
+import { Denied, NotAcquired, type Problem, Unavailable } from "../errors.js";
+import {
+  detailOf,
+  type Grant,
+  type GrantId,
+  type Mode,
+  type Operation,
+  type Outcome,
+} from "../service.js";
+import type { HttpResponse } from "./exchange.js";
+import { AttemptFailure, kindOfStatus } from "./failure.js";
+
+const PROBLEM_TYPE = "urn:leasehold:problem:";
+
+type Json = Readonly<Record<string, unknown>>;
+
+export interface RequestKey {
+  readonly client_id: string;
+  readonly request_id: string;
+}
+
+export interface AcquireBody extends RequestKey {
+  readonly resource: string;
+  readonly mode: Mode;
+  readonly ttl_ms: number;
+  readonly metadata?: Readonly<Record<string, string>>;
+  readonly holding?: readonly GrantId[];
+  readonly wait_ms?: number;
+  readonly keep_place?: boolean;
+  readonly shed_early?: boolean;
+}
+
+export interface ApiRequest<T> {
+  readonly path: string;
+  readonly body: object;
+  readonly waitMs?: number;
+  /** Reads a 200. Returns undefined if that lacks the fields of the route. */
+  read(json: Json, sent: Instant): T | undefined;
+  /** The refusals inside a 200. */
+  problemsIn?(value: T): Problem[];
+}
+
+export type Answer<T> =
+  | { readonly isOk: true; readonly value: T }
+  | { readonly isOk: false; readonly status: number; readonly problem: Problem };
+
+export function acquireRequest(body: AcquireBody): ApiRequest<Grant> {
+  const read = (json: Json, sent: Instant) => readGrant(json, body, sent);
+  return { path: "/v1/acquire-lock", body, waitMs: body.wait_ms, read };
+}
+
+export function releaseRequest({ resource, token }: GrantId): ApiRequest<boolean> {
+  const read = (json: Json) => asBoolean(json.released);
+  return { path: "/v1/release-lock", body: { resource, token }, read };
+}
+
+export function cancelWaitRequest({ client_id, request_id }: RequestKey): ApiRequest<boolean> {
+  const read = (json: Json) => asBoolean(json.cancelled);
+  return { path: "/v1/cancel-wait", body: { client_id, request_id }, read };
+}
+
+export function batchRequest(operations: readonly Operation[]): ApiRequest<Outcome[]> {
+  return {
+    path: "/v1/batch",
+    body: { operations },
+    read({ results }, sent) {
+      if (!Array.isArray(results) || results.length !== operations.length) return undefined;
+      const outcomes = operations.map(({ op }, index) => readOutcome(results[index], op, sent));
+      return outcomes.every((outcome) => outcome !== undefined) ? outcomes : undefined;
+    },
+    problemsIn: (outcomes) => outcomes.flatMap((it) => (it.kind === "failed" ? [it.problem] : [])),
+  };
+}
+
+/** Throws an AttemptFailure for a foreign answer. */
+export function readAnswer<T>(
+  request: ApiRequest<T>,
+  response: HttpResponse,
+  correlationId: string,
+  sent: Instant,
+): Answer<T> {
+  const { status, headers, text } = response;
+  // A node of release 0.3.0 sends no echo.
+  const echo = headers["leasehold-correlation-id"];
+  if (echo !== undefined && echo !== correlationId) {
+    throw new AttemptFailure("transient", "the answer is for another request");
+  }
+  const json = parse(text);
+  if (status === 200) {
+    const value = request.read(json, sent);
+    if (value !== undefined) return { isOk: true, value };
+  } else if (isProblem(json)) {
+    return { isOk: false, status, problem: json };
+  }
+  const message = `the answer, ${status}, is not from Leasehold`;
+  const problem = { retry_after_ms: retryAfterMs(headers["retry-after"], sent) };
+  throw new AttemptFailure(kindOfStatus(status), message, { problem });
+}
+
+export function refusalError(status: number, problem: Problem): Error {
+  const detail = detailOf(problem);
+  if ([401, 403].includes(status)) return new Denied(detail, problem);
+  if ([409, 410, 429].includes(status)) return new NotAcquired(detail, problem);
+  if ([400, 413, 422].includes(status)) return new RangeError(detail);
+  return new Unavailable(detail, problem);
+}
+
+function readGrant(json: Json, asked: AcquireBody, sent: Instant): Grant | undefined {
+  const { token, ttl_ms, valid_for_ms } = json;
+  if (!isCount(token) || !isCount(ttl_ms) || !isCount(valid_for_ms)) return undefined;
+  const echoed = ["resource", "client_id", "mode"] as const;
+  if (!echoed.every((field) => isText(json[field]))) return undefined;
+  const wrong = echoed.find((field) => json[field] !== asked[field]);
+  if (wrong) throw new AttemptFailure("transient", `the answer is a grant for another ${wrong}`);
+  const validity = { from: sent, ms: valid_for_ms };
+  return { resource: asked.resource, token, mode: asked.mode, ttlMs: ttl_ms, validity };
+}
+
+function readOutcome(result: unknown, op: Operation["op"], sent: Instant): Outcome | undefined {
+  const { problem, renewed, released } = asObject(result);
+  if (isProblem(problem)) return { kind: "failed", problem };
+  if (op === "release") {
+    return typeof asObject(released).released === "boolean" ? { kind: "released" } : undefined;
+  }
+  const ms = asObject(renewed).valid_for_ms;
+  return isCount(ms) ? { kind: "renewed", validity: { from: sent, ms } } : undefined;
+}
+
+function isProblem(value: unknown): value is Problem {
+  const json = asObject(value);
+  const holders = json.holders ?? [];
+  return (
+    isText(json.type) &&
+    json.type.startsWith(PROBLEM_TYPE) &&
+    isText(json.code) &&
+    isText(json.detail ?? "") &&
+    isCount(json.retry_after_ms ?? 0) &&
+    Array.isArray(holders) &&
+    holders.every((holder) => isText(asObject(holder).client_id))
+  );
+}
+
+/** The header has either seconds or a date. */
+function retryAfterMs(header: string | undefined, sent: Instant): number {
+  if (header === undefined) return 0;
+  const seconds = Number(header);
+  const ms = Number.isFinite(seconds) ? seconds * 1000 : Date.parse(header) - sent.wall;
+  return ms > 0 ? ms : 0;
+}
+
+function parse(text: string): Json {
+  try {
+    return asObject(JSON.parse(text));
+  } catch {
+    return {};
+  }
+}
+
+function asObject(value: unknown): Json {
+  return typeof value === "object" && value !== null ? (value as Json) : {};
+}
+
+function asBoolean(value: unknown): boolean | undefined {
+  return typeof value === "boolean" ? value : undefined;
+}
+
+function isText(value: unknown): value is string {
+  return typeof value === "string";
+}
+
+function isCount(value: unknown): value is number {
+  return typeof value === "number" && Number.isSafeInteger(value) && value >= 0;
+}

@@ -1,0 +1,103 @@
+// The connections to one server.
+
+import http from "node:http";
+import https from "node:https";
+import type { SecureContextOptions } from "node:tls";
+import { urlToHttpOptions } from "node:url";
+import { startTimer } from "../timers.js";
+import { Addresses } from "./addresses.js";
+import { Exchange, type HttpRequest } from "./exchange.js";
+import { AttemptFailure } from "./failure.js";
+import type { HttpProxy } from "./settings.js";
+import { type DialOptions, TunnelAgent } from "./tunnel.js";
+
+/** Only idle connections are limited, so that waiters cannot take the last one from a renewal. */
+const IDLE_MAX = 64;
+/** A probe's pause and its time-out. Both fit into the 3 s that a place outlives its node. */
+const PROBE_MS = 1000;
+const PROBE: HttpRequest = {
+  method: "GET",
+  path: "/livez",
+  waitMs: 0,
+  timeoutMs: PROBE_MS,
+  isUrgent: true,
+};
+
+export class Server {
+  readonly url: string;
+  readonly #agent: http.Agent;
+  readonly #peer: http.RequestOptions;
+  readonly #pathPrefix: string;
+  readonly #proxyHeaders: http.OutgoingHttpHeaders | undefined;
+  readonly #addresses = new Addresses();
+  readonly #waits = new Set<Exchange>();
+  #isProbing = false;
+
+  constructor(url: URL, tls: SecureContextOptions, proxy: HttpProxy | undefined) {
+    const basePath = url.pathname.replace(/\/+$/, "");
+    this.url = url.origin + basePath;
+    this.#agent = createAgent(url, tls, proxy);
+    if (proxy && url.protocol === "http:") {
+      this.#peer = urlToHttpOptions(proxy.url);
+      this.#pathPrefix = this.url;
+      this.#proxyHeaders = { Host: url.host, ...proxy.headers };
+    } else {
+      this.#peer = urlToHttpOptions(url);
+      this.#pathPrefix = basePath;
+    }
+  }
+
+  send(request: HttpRequest): Exchange {
+    const options: DialOptions = {
+      agent: this.#agent,
+      host: this.#peer.hostname,
+      port: this.#peer.port,
+      method: request.method,
+      path: this.#pathPrefix + request.path,
+      headers: { ...request.headers, ...this.#proxyHeaders },
+      lookup: this.#addresses.lookup(request.isUrgent),
+      autoSelectFamily: true,
+    };
+    return new Exchange(request, options, this.#addresses);
+  }
+
+  closeIdleConnections(): void {
+    for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
+  }
+
+  /** A wait is silent, and so is a frozen server. One probe tells them apart for all waits. */
+  failIfFrozen(wait: Exchange): void {
+    const forget = () => this.#waits.delete(wait);
+    this.#waits.add(wait);
+    wait.response.then(forget, forget);
+    if (!this.#isProbing) this.#scheduleProbe();
+  }
+
+  #scheduleProbe(): void {
+    this.#isProbing = this.#waits.size > 0;
+    if (this.#isProbing) startTimer(PROBE_MS, () => void this.#probe()).unref();
+  }
+
+  async #probe(): Promise<void> {
+    try {
+      if (this.#waits.size > 0) await this.send(PROBE).response;
+    } catch (error) {
+      // A server that fails in another way ends its waits by itself.
+      if (error instanceof AttemptFailure && error.kind === "timeout") {
+        for (const wait of this.#waits) wait.fail(error);
+      }
+    }
+    this.#scheduleProbe();
+  }
+}
+
+function createAgent(
+  url: URL,
+  tls: SecureContextOptions,
+  proxy: HttpProxy | undefined,
+): http.Agent {
+  const pool = { keepAlive: true, maxFreeSockets: IDLE_MAX, noDelay: true };
+  if (url.protocol === "http:") return new http.Agent(pool);
+  const options = { ...tls, ...pool };
+  return proxy ? new TunnelAgent(options, proxy, url) : new https.Agent(options);
+}

@@ -1,0 +1,66 @@
+// Reads the settings of the connections from the options and the LEASEHOLD_* variables.
+
+import { readFileSync } from "node:fs";
+import { unescape } from "node:querystring";
+import type { SecureContextOptions } from "node:tls";
+import { type Logger, quote } from "../log.js";
+import type { ClientOptions } from "../options.js";
+import { Credential } from "./credential.js";
+
+const DEFAULT_SERVER = "http://127.0.0.1:7070";
+
+export interface HttpProxy {
+  /** It has no user and no password. */
+  readonly url: URL;
+  readonly headers: Readonly<Record<string, string>>;
+}
+
+export function readServers(options: ClientOptions): URL[] {
+  const lists = [options.servers ?? (process.env.LEASEHOLD_SERVER || DEFAULT_SERVER)].flat();
+  const urls = lists
+    .join(",")
+    .split(",")
+    .map((url) => url.trim())
+    .filter(Boolean);
+  if (urls.length === 0) throw new RangeError("no server is named");
+  return urls.map(parseServer);
+}
+
+function parseServer(url: string): URL {
+  const hasOneScheme = url.split("://").length === 2;
+  if (hasOneScheme && /^https?:\/\/[^@?#]+$/i.test(url) && URL.canParse(url)) return new URL(url);
+  throw new RangeError(`${redact(url)} is not a URL like ${DEFAULT_SERVER}`);
+}
+
+export function readCredential(options: ClientOptions, log: Logger): Credential {
+  const isInOptions = Boolean(options.credential ?? options.credentialFile);
+  if (isInOptions) return new Credential(options.credential, options.credentialFile, log);
+  const { env } = process;
+  return new Credential(env.LEASEHOLD_CREDENTIAL, env.LEASEHOLD_CREDENTIAL_FILE, log);
+}
+
+export function readTls(options: ClientOptions): SecureContextOptions {
+  const caFile = options.caFile ?? process.env.LEASEHOLD_SERVER_CA;
+  const ca = caFile ? readFileSync(caFile, "utf8").trim() : undefined;
+  const tls = { ca, ...options.tls };
+  // An empty text would mean the machine's CAs.
+  if (tls.ca === "") throw new RangeError(`${ca === "" ? caFile : "tls.ca"} is empty`);
+  return tls;
+}
+
+export function readProxy({ proxy }: ClientOptions): HttpProxy | undefined {
+  if (proxy === undefined || proxy === "") return undefined;
+  if (typeof proxy !== "string") throw new TypeError(`proxy must be a string, not ${typeof proxy}`);
+  if (!/^http:\/\/[^/?#]+\/?$/i.test(proxy) || !URL.canParse(proxy)) {
+    throw new RangeError(`the proxy ${redact(proxy)} is not http://[user:password@]host:port`);
+  }
+  const { origin, username, password } = new URL(proxy);
+  const url = new URL(origin);
+  if (!username && !password) return { url, headers: {} };
+  const login = Buffer.from(unescape(`${username}:${password}`)).toString("base64");
+  return { url, headers: { "Proxy-Authorization": `Basic ${login}` } };
+}
+
+function redact(url: string): string {
+  return quote(url.replace(/^(\w+:\/\/)?.*@/s, "$1...@"));
+}

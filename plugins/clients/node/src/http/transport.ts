@@ -1,0 +1,189 @@
+// Calls to the service: attempts, and their retries across the servers.
+
+import { randomUUID } from "node:crypto";
+import { now, steadyNow } from "../clock.js";
+import { type Problem, Unavailable } from "../errors.js";
+import type { Logger } from "../log.js";
+import { detailOf } from "../service.js";
+import { sleep } from "../timers.js";
+import type { Credential } from "./credential.js";
+import type { Exchange, HttpRequest } from "./exchange.js";
+import { Failover } from "./failover.js";
+import { AttemptFailure } from "./failure.js";
+import { type Answer, type ApiRequest, readAnswer, refusalError } from "./protocol.js";
+import type { Server } from "./server.js";
+
+/** A node that works answers sooner, even through an election. */
+export const ATTEMPT_MAX_MS = 5000;
+/** With several servers the time-out starts short, so that a frozen one leaves time for others. */
+const ATTEMPT_FIRST_MS = 1000;
+/** An attempt just before the deadline still has time for a round trip. */
+const ATTEMPT_MIN_MS = 50;
+/** The backoff doubles with each round over the servers, up to about half a second. */
+const BACKOFF_MS = 30;
+const DOUBLINGS_MAX = 4;
+/** The node has this long after a wait to say that it is over. */
+const AFTER_WAIT_MS = 250;
+/** This node cannot serve now, but another may. */
+const NODE_FAILED = new Set<unknown>([
+  "no_leader",
+  "outcome_unknown",
+  "shutting_down",
+  "not_ready",
+  "storage_full",
+]);
+/** A policy has failed on this very request. Repeats would get the caller held back. */
+const POLICY_FAILED = new Set<unknown>([
+  "trap",
+  "cpu",
+  "memory",
+  "stack",
+  "bad_value",
+  "held_back",
+]);
+
+export interface Call<T> extends Partial<Pick<HttpRequest, "signal" | "onSend" | "isUrgent">> {
+  /** Each attempt makes its own, because a wait gets shorter. It must be safe to repeat. */
+  readonly request: () => ApiRequest<T>;
+  /** On the steady clock. */
+  readonly deadline: number;
+}
+
+interface Attempt {
+  readonly server: Server;
+  readonly credential: string;
+  readonly timeoutMs: number;
+  readonly mayRedial: boolean;
+}
+
+export class Transport {
+  readonly #failover: Failover;
+  readonly #credential: Credential;
+  readonly #log: Logger;
+
+  constructor(servers: readonly Server[], credential: Credential, log: Logger) {
+    this.#failover = new Failover(servers, log);
+    this.#credential = credential;
+    this.#log = log;
+  }
+
+  /** Retries until the deadline, or until every server has a lasting failure. */
+  async call<T>(call: Call<T>): Promise<T> {
+    const count = this.#failover.servers.length;
+    const hopeless = new Set<Server>();
+    for (let attempts = 1; ; attempts += 1) {
+      const factor = 2 ** Math.min(Math.floor((attempts - 1) / count), DOUBLINGS_MAX);
+      const timeoutMs = count === 1 ? ATTEMPT_MAX_MS : ATTEMPT_FIRST_MS * factor;
+      const server = this.#failover.current;
+      try {
+        return await this.#attempt(server, call, timeoutMs);
+      } catch (failure) {
+        if (!(failure instanceof AttemptFailure)) throw failure;
+        if (failure.kind === "lasting") hopeless.add(server);
+        else hopeless.delete(server);
+        const isNextUntried = this.#failover.current !== server && attempts % count !== 0;
+        const advisedMs = failure.problem.retry_after_ms ?? 0;
+        const pauseMs = isNextUntried ? 0 : advisedMs + Math.random() * BACKOFF_MS * factor;
+        if (hopeless.size === count || steadyNow() + pauseMs >= call.deadline) {
+          throw unavailable(`no server could serve: ${server.url}`, failure);
+        }
+        this.#log.debug(`retry in ${Math.round(pauseMs)} ms: ${server.url}: ${failure.message}`);
+        await sleep(pauseMs, call.signal);
+      }
+    }
+  }
+
+  /** For renewals, whose retries the scheduler times. */
+  async callOnce<T>(request: ApiRequest<T>, timeoutMs: number): Promise<T> {
+    const server = this.#failover.current;
+    const call = { request: () => request, deadline: Infinity, isUrgent: true };
+    try {
+      return await this.#attempt(server, call, timeoutMs);
+    } catch (failure) {
+      throw failure instanceof AttemptFailure ? unavailable(server.url, failure) : failure;
+    }
+  }
+
+  closeIdleConnections(): void {
+    for (const server of this.#failover.servers) server.closeIdleConnections();
+  }
+
+  async #attempt<T>(server: Server, call: Call<T>, timeoutMs: number): Promise<T> {
+    const credential = this.#credential.current();
+    const answer = await this.#ask(call, { server, credential, timeoutMs, mayRedial: true });
+    if (answer.isOk) return answer.value;
+    const { status, problem } = answer;
+    const isRotated = status === 401 && (await this.#credential.reload()) !== credential;
+    const isBusy = (status === 408 || status === 503) && !POLICY_FAILED.has(problem.reason);
+    if (isRotated || isBusy) throw new AttemptFailure("transient", detailOf(problem), { problem });
+    throw refusalError(status, problem);
+  }
+
+  /** Gets one checked answer, and notes what it shows about the server. */
+  async #ask<T>(call: Call<T>, attempt: Attempt): Promise<Answer<T>> {
+    call.signal?.throwIfAborted();
+    const { server } = attempt;
+    const request = call.request();
+    const correlationId = randomUUID();
+    // An earlier start of the validity is safe, and a later one is not.
+    const sent = now();
+    const exchange = server.send(toHttp(request, call, attempt, correlationId));
+    if (request.waitMs && this.#failover.servers.length > 1) server.failIfFrozen(exchange);
+    try {
+      const response = await exchange.response;
+      const answer = readAnswer(request, response, correlationId, sent);
+      const nodeFailure = nodeFailureIn(request, answer);
+      const isForwarded = "leasehold-leader" in response.headers;
+      if (nodeFailure) this.#avoid(server, exchange, detailOf(nodeFailure));
+      else this.#failover.noteAnswer(server, !isForwarded);
+      return answer;
+    } catch (failure) {
+      if (!(failure instanceof AttemptFailure)) throw failure;
+      if (failure.kind === "stale" && attempt.mayRedial) {
+        this.#log.debug(`retry on a new connection: ${server.url}: ${failure.message}`);
+        server.closeIdleConnections();
+        return await this.#ask(call, { ...attempt, mayRedial: false });
+      }
+      this.#avoid(server, exchange, failure.message);
+      throw failure;
+    }
+  }
+
+  /** The idle connections may lead to the same dead node, while a new one reaches another. */
+  #avoid(server: Server, exchange: Exchange, why: string): void {
+    exchange.discardConnection();
+    server.closeIdleConnections();
+    this.#failover.noteFailure(server, why);
+  }
+}
+
+function toHttp<T>(
+  request: ApiRequest<T>,
+  call: Call<T>,
+  attempt: Attempt,
+  correlationId: string,
+): HttpRequest {
+  const { path, waitMs = 0 } = request;
+  const { signal, onSend, isUrgent = false } = call;
+  const leftAfterWaitMs = Math.max(call.deadline - steadyNow() - waitMs, ATTEMPT_MIN_MS);
+  const timeoutMs = Math.min(attempt.timeoutMs, leftAfterWaitMs, ATTEMPT_MAX_MS);
+  const headers: HttpRequest["headers"] = {
+    "Content-Type": "application/json",
+    "User-Agent": "leasehold-node",
+    "Leasehold-Correlation-Id": correlationId,
+    "Leasehold-Timeout-Ms": waitMs > 0 ? waitMs + AFTER_WAIT_MS : Math.ceil(timeoutMs),
+  };
+  if (attempt.credential) headers.Authorization = `Bearer ${attempt.credential}`;
+  const body = JSON.stringify(request.body);
+  return { method: "POST", path, headers, body, waitMs, timeoutMs, isUrgent, signal, onSend };
+}
+
+function nodeFailureIn<T>(request: ApiRequest<T>, answer: Answer<T>): Problem | undefined {
+  const problems = answer.isOk ? request.problemsIn?.(answer.value) : [answer.problem];
+  return problems?.find((problem) => NODE_FAILED.has(problem.code));
+}
+
+function unavailable(context: string, failure: AttemptFailure): Unavailable {
+  const cause = failure.cause ?? failure;
+  return new Unavailable(`${context}: ${failure.message}`, failure.problem, { cause });
+}

@@ -1,0 +1,31 @@
+// The client's log. It goes to the application's logger, and to NODE_DEBUG=leasehold.
+
+import { debuglog } from "node:util";
+
+/** `console` has this shape. */
+export interface Logger {
+  debug(message: string): void;
+  info(message: string): void;
+  warn(message: string): void;
+}
+
+const debug = debuglog("leasehold");
+
+export function quote(text: string): string {
+  return JSON.stringify(text);
+}
+
+export function createLog(logger?: Logger): Logger {
+  const writer = (level: keyof Logger) => (message: string) => {
+    // A server's text must not be able to start a line of its own.
+    const line = message.replace(/[\p{Cc}\u2028\u2029]/gu, " ");
+    debug("%s: %s", level, line);
+    try {
+      logger?.[level](`leasehold: ${line}`);
+    } catch (error) {
+      // A broken logger must not stop the renewals.
+      debug("the logger has failed: %s", error);
+    }
+  };
+  return { debug: writer("debug"), info: writer("info"), warn: writer("warn") };
+}

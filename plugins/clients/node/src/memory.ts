@@ -1,0 +1,125 @@
+// The lock service of the fake. Its grants never expire.
+
+import { type Instant, steadyNow } from "./clock.js";
+import { NotAcquired } from "./errors.js";
+import type {
+  Grant,
+  GrantId,
+  LockRequest,
+  Mode,
+  Operation,
+  Outcome,
+  Service,
+  Validity,
+} from "./service.js";
+import { startTimer, stopTimer } from "./timers.js";
+
+interface Waiter {
+  readonly mode: Mode;
+  admit(): void;
+}
+
+interface Lock {
+  /** Their modes by token. */
+  readonly holders: Map<number, Mode>;
+  readonly queue: Set<Waiter>;
+}
+
+export class MemoryService implements Service {
+  readonly clientId = "fake";
+  readonly refusals = new Map<string, Error | "held">();
+  /** Only locks with a holder are here. */
+  readonly #locks = new Map<string, Lock>();
+  #lastToken = 0;
+
+  get held(): string[] {
+    return [...this.#locks.keys()].toSorted();
+  }
+
+  /** Tests shift the wall clock, so it must not count. */
+  now(): Instant {
+    return { steady: steadyNow(), boot: 0, wall: 0 };
+  }
+
+  async acquire(request: LockRequest, signal: AbortSignal): Promise<Grant> {
+    const refusal = this.refusals.get(request.resource);
+    if (refusal) throw refusal === "held" ? notFree(request, "another-client") : refusal;
+    const lock = this.#locks.get(request.resource) ?? { holders: new Map(), queue: new Set() };
+    this.#locks.set(request.resource, lock);
+    if (lock.queue.size === 0 && admits(lock, request.mode)) return this.#grant(lock, request);
+    if (request.waitMs === 0) throw notFree(request, this.clientId);
+    return await this.#wait(lock, request, signal);
+  }
+
+  async release(grant: Grant): Promise<void> {
+    this.free(grant);
+  }
+
+  async batch(operations: readonly Operation[]): Promise<Outcome[]> {
+    return operations.map((operation) => {
+      if (operation.op === "renew") return { kind: "renewed", validity: this.#endlessValidity() };
+      this.free(operation);
+      return { kind: "released" };
+    });
+  }
+
+  free({ resource, token }: GrantId): void {
+    const lock = this.#locks.get(resource);
+    if (!lock) return;
+    lock.holders.delete(token);
+    admitWaiters(lock);
+    if (lock.holders.size === 0) this.#locks.delete(resource);
+  }
+
+  #grant(lock: Lock, { resource, mode, ttlMs }: LockRequest): Grant {
+    this.#lastToken += 1;
+    lock.holders.set(this.#lastToken, mode);
+    return { resource, token: this.#lastToken, mode, ttlMs, validity: this.#endlessValidity() };
+  }
+
+  #endlessValidity(): Validity {
+    return { from: this.now(), ms: Infinity };
+  }
+
+  #wait(lock: Lock, request: LockRequest, signal: AbortSignal): Promise<Grant> {
+    return new Promise((resolve, reject) => {
+      const leaveQueue = () => {
+        stopTimer(timer);
+        lock.queue.delete(waiter);
+      };
+      const giveUp = (error: unknown) => {
+        leaveQueue();
+        // Readers may have stood behind this writer.
+        admitWaiters(lock);
+        reject(error);
+      };
+      const waiter: Waiter = {
+        mode: request.mode,
+        admit: () => {
+          leaveQueue();
+          resolve(this.#grant(lock, request));
+        },
+      };
+      const timer = startTimer(request.waitMs, () => giveUp(notFree(request, this.clientId)));
+      signal.addEventListener("abort", () => giveUp(signal.reason));
+      lock.queue.add(waiter);
+    });
+  }
+}
+
+function admits(lock: Lock, mode: Mode): boolean {
+  return [...lock.holders.values()].every((held) => held === "shared" && mode === "shared");
+}
+
+function admitWaiters(lock: Lock): void {
+  for (const waiter of lock.queue) {
+    if (!admits(lock, waiter.mode)) return;
+    waiter.admit();
+  }
+}
+
+function notFree(request: LockRequest, holder: string): NotAcquired {
+  const code = request.waitMs > 0 ? "wait_timeout" : "held";
+  const detail = `the lock is held by ${holder}`;
+  return new NotAcquired(detail, { code, detail, holders: [{ client_id: holder }] });
+}

@@ -1,0 +1,166 @@
+// The options, and their checks.
+//
+// Programs rely on a RangeError for every wrong name or duration, also one of the wrong type.
+
+import type { SecureContextOptions } from "node:tls";
+import { inspect } from "node:util";
+import type { Guard } from "./guard.js";
+import { type Logger, quote } from "./log.js";
+import type { LockRequest } from "./service.js";
+
+/** What is left out comes from the LEASEHOLD_* variables. */
+export interface ClientOptions {
+  servers?: string | readonly string[];
+  /** Others see it as the holder. HOST/PID by default. */
+  clientId?: string;
+  credential?: string;
+  /** It is read again every few seconds. */
+  credentialFile?: string;
+  caFile?: string;
+  /** For a client certificate. */
+  tls?: SecureContextOptions;
+  /** Limits a call with its retries, beyond its wait for the lock. 15 s by default. */
+  timeoutMs?: number;
+  /** `http://[user:password@]host:port`. HTTP_PROXY and its kin are ignored. */
+  proxy?: string;
+  /** Without one, the client logs only under NODE_DEBUG=leasehold. */
+  logger?: Logger;
+}
+
+export interface LockOptions {
+  /** Others get the lock this long after this process has died. 10 s by default. */
+  ttlMs?: number;
+  /** How long to stand in line. 0 by default. */
+  waitMs?: number;
+  shared?: boolean;
+  /** The lock is lost after this time, and freed a second later even if its work hangs. */
+  maxHoldMs?: number;
+  /** Refuses a wait at once that the service expects to be in vain. */
+  shedEarly?: boolean;
+  metadata?: Readonly<Record<string, string>>;
+  /** Ends the wait. It has no effect on a held lock. */
+  signal?: AbortSignal;
+  /** The locks that the caller keeps while it waits. With them a deadlock fails at once. */
+  holding?: readonly Guard[];
+}
+
+export interface CloseOptions {
+  /** How long the work under the locks may take to end. 5 s by default. */
+  timeoutMs?: number;
+}
+
+const CLIENT_OPTIONS: (keyof ClientOptions)[] = [
+  "servers",
+  "clientId",
+  "credential",
+  "credentialFile",
+  "caFile",
+  "tls",
+  "timeoutMs",
+  "proxy",
+  "logger",
+];
+const LOCK_OPTIONS: (keyof LockOptions)[] = [
+  "ttlMs",
+  "waitMs",
+  "shared",
+  "maxHoldMs",
+  "shedEarly",
+  "metadata",
+  "signal",
+  "holding",
+];
+
+const DEFAULT_TTL_MS = 10_000;
+const DEFAULT_TIMEOUT_MS = 15_000;
+/** Half of the time that Docker leaves between SIGTERM and SIGKILL. */
+const DEFAULT_CLOSE_MS = 5000;
+/** The service's limit. */
+const HOLDING_MAX = 256;
+/** A validity is a little shorter than its TTL, and should still cover `atLeastMs`. */
+const AT_LEAST_MARGIN = 1.04;
+
+/** @internal */
+export function checkClientOptions(options: ClientOptions): void {
+  refuseUnknown(options, CLIENT_OPTIONS);
+  const { logger } = options;
+  const methods = [logger?.debug, logger?.info, logger?.warn];
+  if (logger !== undefined && methods.some((method) => typeof method !== "function")) {
+    throw new TypeError("logger needs the methods debug, info and warn, as console has them");
+  }
+}
+
+/** @internal */
+export function callTimeoutMs(options: ClientOptions): number {
+  return coercedDuration("timeoutMs", options.timeoutMs ?? DEFAULT_TIMEOUT_MS, 1);
+}
+
+/** @internal */
+export function closeTimeoutMs(options: CloseOptions): number {
+  if (typeof options !== "object") {
+    throw new TypeError(`write close({ timeoutMs }), not close(${inspect(options)})`);
+  }
+  refuseUnknown(options, ["timeoutMs"]);
+  return duration("timeoutMs", options.timeoutMs ?? DEFAULT_CLOSE_MS);
+}
+
+/** @internal */
+export function lockRequest(resource: string, options: LockOptions): LockRequest {
+  refuseUnknown(options, LOCK_OPTIONS);
+  const { ttlMs = DEFAULT_TTL_MS, waitMs = 0, maxHoldMs = Infinity, holding = [] } = options;
+  if (typeof resource !== "string" || resource === "") {
+    throw new RangeError(`resource is ${inspect(resource)}, and must be the name of a lock`);
+  }
+  if (maxHoldMs === 0) throw new RangeError("maxHoldMs is 0; leave it out for no limit");
+  return {
+    resource,
+    mode: options.shared ? "shared" : "exclusive",
+    ttlMs: Math.round(duration("ttlMs", ttlMs)),
+    waitMs: duration("waitMs", waitMs),
+    maxHoldMs: duration("maxHoldMs", maxHoldMs),
+    atLeastMs: 0,
+    shedEarly: Boolean(options.shedEarly),
+    metadata: options.metadata,
+    holding: heldGuards(holding),
+  };
+}
+
+/** @internal */
+export function jobRequest(
+  resource: string,
+  options: LockOptions & { atLeastMs: number },
+): LockRequest {
+  const { atLeastMs: askedAtLeastMs, ...lockOptions } = options;
+  const atLeastMs = coercedDuration("atLeastMs", askedAtLeastMs, 0);
+  const ttlMs = Math.max(options.ttlMs ?? DEFAULT_TTL_MS, atLeastMs * AT_LEAST_MARGIN);
+  return { ...lockRequest(resource, { ...lockOptions, ttlMs }), atLeastMs };
+}
+
+function heldGuards(holding: readonly Guard[]): Guard[] {
+  const isGuard = (it?: Guard) => typeof it?.token === "number" && it.headers !== undefined;
+  if (!Array.isArray(holding) || !holding.every(isGuard)) {
+    throw new TypeError(`holding is ${inspect(holding, { depth: 0 })}, not an array of guards`);
+  }
+  const held = holding.filter((guard: Guard) => guard.state !== "lost");
+  if (held.length > HOLDING_MAX) {
+    throw new RangeError(`holding has ${held.length} guards, and the limit is ${HOLDING_MAX}`);
+  }
+  return held;
+}
+
+function duration(name: string, value: unknown, minMs = 0): number {
+  if (typeof value === "number" && value >= minMs) return value;
+  throw new RangeError(`${name} is ${inspect(value)}, and must be a number of at least ${minMs}`);
+}
+
+/** Programs pass some durations as text, straight from a variable. */
+function coercedDuration(name: string, value: unknown, minMs: number): number {
+  const ms = Number(value);
+  return duration(name, Number.isNaN(ms) ? value : ms, minMs);
+}
+
+/** A misspelt `ttl` must not pass for the default. */
+function refuseUnknown(options: object, known: readonly string[]): void {
+  const unknown = Object.keys(options).find((key) => !known.includes(key));
+  if (unknown) throw new RangeError(`${quote(unknown)} is none of ${known.join(", ")}`);
+}

@@ -1,0 +1,133 @@
+// The state machine of one grant: how long it is valid, and when it is renewed. It reads no clock.
+
+import { type Instant, since } from "./clock.js";
+import type { Problem } from "./errors.js";
+import { type Outcome, saysGrantHasEnded, type Validity } from "./service.js";
+
+/** The validity ends this much early, so that the timer that reports it is not late. */
+const LEAD_MS = 50;
+/** A renewal is due with this share of the TTL left, which is room for three time-outs. */
+const RENEW_AT_SHARE = 2 / 3;
+/** Renewals are this share of the TTL apart at least, even if they gain little. */
+const GAP_SHARE = 1 / 10;
+/** The backoff is short, so that a new leader is found soon after its election. */
+const BACKOFF_SHARE = 1 / 20;
+const BACKOFF_MAX_MS = 300;
+
+export type RenewalState =
+  /** The last answer was good, and the next renewal is scheduled. */
+  | "confirmed"
+  /** A renewal or release is on its way. */
+  | "sending"
+  /** The last attempt has failed, and the next is scheduled. */
+  | "backoff"
+  /** An operator is freeing the lock. It stays valid, but cannot be renewed. */
+  | "draining"
+  /** The validity is over, though the service may still have the grant. This is final. */
+  | "expired"
+  /** The service no longer has the grant. This is final. */
+  | "ended";
+
+export interface Failure {
+  readonly problem: Problem;
+  readonly cause?: unknown;
+}
+
+/** It is negative once the validity is over. */
+export function validityLeftMs(validity: Validity, at: Instant): number {
+  return validity.ms - LEAD_MS - since(validity.from, at);
+}
+
+export class Renewal {
+  readonly #ttlMs: number;
+  #state: RenewalState = "confirmed";
+  #validity: Validity;
+  #failure: Failure | undefined;
+  /** The next attempt is due when this much of the validity is left. */
+  #dueAtLeftMs: number;
+
+  constructor(ttlMs: number, validity: Validity) {
+    this.#ttlMs = ttlMs;
+    this.#validity = validity;
+    this.#dueAtLeftMs = ttlMs * RENEW_AT_SHARE;
+  }
+
+  get state(): RenewalState {
+    return this.#state;
+  }
+
+  get isOver(): boolean {
+    return this.#state === "expired" || this.#state === "ended";
+  }
+
+  /** The last failure, until a renewal succeeds. */
+  get failure(): Failure | undefined {
+    return this.#failure;
+  }
+
+  remainingMs(at: Instant): number {
+    return this.isOver ? 0 : Math.max(validityLeftMs(this.#validity, at), 0);
+  }
+
+  renewalDueInMs(at: Instant): number {
+    const isScheduled = this.#state === "confirmed" || this.#state === "backoff";
+    return isScheduled ? this.remainingMs(at) - this.#dueAtLeftMs : Infinity;
+  }
+
+  /** A release need not wait until a renewal is due, but keeps to the backoff. */
+  releaseAllowedInMs(at: Instant): number {
+    return this.#state === "confirmed" ? 0 : this.renewalDueInMs(at);
+  }
+
+  advance(at: Instant): void {
+    if (!this.isOver && this.remainingMs(at) === 0) this.#state = "expired";
+  }
+
+  markSending(): void {
+    if (!this.isOver) this.#state = "sending";
+  }
+
+  /** `jitter` is a random number from 0 to 1. */
+  apply(outcome: Outcome, at: Instant, jitter: number): void {
+    this.advance(at);
+    if (this.isOver) return;
+    switch (outcome.kind) {
+      case "renewed":
+        this.#confirm(outcome.validity, at);
+        break;
+      case "released":
+        this.#state = "ended";
+        break;
+      case "failed":
+        this.#fail(outcome, at, jitter);
+        break;
+    }
+  }
+
+  #confirm(validity: Validity, at: Instant): void {
+    if (validityLeftMs(validity, at) > this.remainingMs(at)) {
+      this.#validity = validity;
+      this.#failure = undefined;
+    }
+    const leftAfterGapMs = this.remainingMs(at) - this.#ttlMs * GAP_SHARE;
+    this.#dueAtLeftMs = Math.min(this.#ttlMs * RENEW_AT_SHARE, leftAfterGapMs);
+    this.#state = "confirmed";
+  }
+
+  #fail(failure: Failure, at: Instant, jitter: number): void {
+    const { problem } = failure;
+    this.#failure = failure;
+    if (saysGrantHasEnded(problem)) {
+      this.#state = "ended";
+    } else if (problem.reason === "draining") {
+      this.#state = "draining";
+    } else {
+      const leftMs = this.remainingMs(at);
+      const backoffMs = Math.min(this.#ttlMs * BACKOFF_SHARE, BACKOFF_MAX_MS) * (0.5 + jitter / 2);
+      // No advice may put the next attempt behind the end of the validity.
+      const advisedMs = Math.min(problem.retry_after_ms ?? 0, leftMs / 2);
+      this.#dueAtLeftMs = leftMs - backoffMs - advisedMs;
+      this.#state = "backoff";
+    }
+  }
+}

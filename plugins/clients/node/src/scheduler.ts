@@ -1,0 +1,260 @@
+// Renews and releases all locks of a client, with one timer.
+
+import { type Instant, steadyNow } from "./clock.js";
+import { LeaseholdError, LockLost, messageOf } from "./errors.js";
+import { Hold, type Limits } from "./hold.js";
+import { type Logger, quote } from "./log.js";
+import {
+  detailOf,
+  type Grant,
+  type Operation,
+  type Outcome,
+  saysGrantHasEnded,
+  type Service,
+} from "./service.js";
+import { startTimer, stopTimer } from "./timers.js";
+
+/** Timers stand still in a suspend, so only a look at the clocks shows one. */
+const SLEEP_MAX_MS = 1000;
+/** The service's limit. */
+const BATCH_MAX = 256;
+/** That is enough to have a thousand renewals under way, on few connections. */
+const BATCHES_AT_ONCE = 4;
+/** A renewal that is due within this share of its TTL joins a batch that is sent anyway. */
+const EARLY_SHARE = 1 / 10;
+/** With this share of the TTL for each, three attempts fit into what is left of a validity. */
+const TIMEOUT_SHARE = 1 / 5;
+
+interface Shutdown {
+  areAllFreed: boolean;
+  onIdle?: () => void;
+}
+
+export class Scheduler {
+  readonly service: Service;
+  readonly #log: Logger;
+  readonly #holds = new Set<Hold>();
+  /** Only a lock whose work depends on the timer keeps the process alive. */
+  readonly #keepingAlive = new Set<Hold>();
+  readonly #unloggedLosses: string[] = [];
+  #alarm: { timer: NodeJS.Timeout; at: number } | undefined;
+  #batchesUnderWay = 0;
+  #releasesUnderWay = 0;
+  #shutdown: Shutdown | undefined;
+
+  constructor(service: Service, log: Logger) {
+    this.service = service;
+    this.#log = log;
+  }
+
+  keep(grant: Grant, limits: Limits): Hold {
+    const at = this.service.now();
+    const hold = new Hold(grant, limits, at, (loss) => this.#logLoss(loss));
+    const sleepMs = this.#sleepMs(hold, at);
+    this.#holds.add(hold);
+    if (Number.isFinite(sleepMs)) this.#keepingAlive.add(hold);
+    this.#wakeWithin(sleepMs);
+    return hold;
+  }
+
+  holdsOf(resource: string): Hold[] {
+    return [...this.#holds].filter((hold) => hold.grant.resource === resource);
+  }
+
+  /** Ends the work, and throws a LockLost if the lock has not lasted through it. */
+  async release(hold: Hold, when: "now" | "afterAtLeast"): Promise<void> {
+    const at = this.service.now();
+    hold.advance(at);
+    if (!hold.isWorking) return;
+    hold.endWork();
+    if (when === "afterAtLeast" && hold.atLeastLeftMs(at) > 0) {
+      this.#keepingAlive.delete(hold);
+      this.#wakeWithin(0);
+    } else if (hold.renewal.state === "ended") {
+      this.#remove(hold);
+    } else {
+      await this.#sendRelease(hold);
+    }
+    if (hold.loss) throw hold.loss;
+  }
+
+  /** Tells all work to stop. Its locks are renewed until it has, or until `stop`. */
+  beginShutdown(): void {
+    this.#shutdown = { areAllFreed: true };
+    for (const hold of this.#holds) hold.lose("the client is closing");
+    this.#wakeWithin(0);
+  }
+
+  /** Waits after `beginShutdown` until no lock is left, and returns whether all were freed. */
+  drain(): Promise<boolean> {
+    const shutdown = this.#shutdown!;
+    return new Promise((resolve) => {
+      shutdown.onIdle = () => resolve(shutdown.areAllFreed);
+      this.#restIfIdle();
+    });
+  }
+
+  /** Leaves the remaining locks to their TTLs. */
+  stop(): void {
+    const holds = [...this.#holds];
+    this.#warnOnce(holds.map(({ grant }) => `${quote(grant.resource)} is left to its TTL`));
+    for (const hold of holds) this.#remove(hold);
+  }
+
+  async #sendRelease(hold: Hold): Promise<void> {
+    this.#releasesUnderWay += 1;
+    this.#remove(hold);
+    try {
+      await this.service.release(hold.grant);
+    } catch (error) {
+      this.#judgeFailedRelease(hold, error);
+    } finally {
+      this.#releasesUnderWay -= 1;
+      this.#restIfIdle();
+    }
+  }
+
+  /** Throws if the failure shows a loss that the work has not been told of. */
+  #judgeFailedRelease(hold: Hold, error: unknown): void {
+    const name = quote(hold.grant.resource);
+    if (!(error instanceof LeaseholdError && saysGrantHasEnded(error.problem))) {
+      this.#log.warn(`the release of ${name} failed, so it ends with its TTL: ${messageOf(error)}`);
+      this.#noteNotFreed();
+      return;
+    }
+    // An expiry after the validity has come after the work too.
+    const isValid = hold.renewal.remainingMs(this.service.now()) > 0;
+    if (hold.loss || (error.problem.how === "expired" && !isValid)) return;
+    const loss = new LockLost(`${name} is lost: ${error.message}`, error.problem, { cause: error });
+    this.#logLoss(loss);
+    throw loss;
+  }
+
+  #wake(): void {
+    this.#stopAlarm();
+    this.#advanceAll(this.service.now());
+    // The application's abort listeners have run, and may have taken long.
+    const at = this.service.now();
+    while (this.#batchesUnderWay < BATCHES_AT_ONCE) {
+      const batch = this.#nextBatch(at);
+      if (batch.length === 0) break;
+      void this.#sendBatch(batch, at);
+    }
+    let sleepMs = Infinity;
+    for (const hold of this.#holds) sleepMs = Math.min(sleepMs, this.#sleepMs(hold, at));
+    this.#wakeWithin(sleepMs);
+  }
+
+  #advanceAll(at: Instant): void {
+    for (const hold of this.#holds) {
+      hold.advance(at);
+      if (hold.renewal.state === "expired") this.#noteNotFreed();
+      const isLeftToTtl = this.#shutdown && !hold.isWorking && hold.atLeastLeftMs(at) > 0;
+      if (hold.renewal.isOver || isLeftToTtl) this.#remove(hold);
+    }
+  }
+
+  #nextBatch(at: Instant): Hold[] {
+    const holds = [...this.#holds];
+    if (!holds.some((hold) => hold.nextStep(at).dueInMs <= 0)) return [];
+    return holds
+      .filter((hold) => mayJoinBatch(hold, at))
+      .toSorted((a, b) => a.renewal.remainingMs(at) - b.renewal.remainingMs(at))
+      .slice(0, BATCH_MAX);
+  }
+
+  async #sendBatch(holds: Hold[], at: Instant): Promise<void> {
+    const operations = holds.map((hold): Operation => {
+      const { resource, token } = hold.grant;
+      return { op: hold.nextStep(at).op, resource, token };
+    });
+    const timeoutMs = Math.min(...holds.map((hold) => hold.grant.ttlMs)) * TIMEOUT_SHARE;
+    for (const hold of holds) hold.renewal.markSending();
+    this.#batchesUnderWay += 1;
+    const outcomes = await this.service.batch(operations, timeoutMs);
+    this.#batchesUnderWay -= 1;
+    this.#applyOutcomes(holds, operations, outcomes);
+    this.#wake();
+  }
+
+  #applyOutcomes(holds: Hold[], operations: Operation[], outcomes: Outcome[]): void {
+    const at = this.service.now();
+    // With the same jitter, the locks of a batch are retried in one batch too.
+    const jitter = Math.random();
+    const warnings: string[] = [];
+    for (const [index, hold] of holds.entries()) {
+      // A release has overtaken this renewal.
+      if (!this.#holds.has(hold)) continue;
+      const { renewal, grant } = hold;
+      const hadFailed = Boolean(renewal.failure);
+      renewal.apply(outcomes[index]!, at, jitter);
+      const { failure } = renewal;
+      if (failure && !hadFailed && !renewal.isOver) {
+        const what = operations[index]!.op === "renew" ? "is uncertain" : "could not be released";
+        warnings.push(`${quote(grant.resource)} ${what}: ${detailOf(failure.problem)}`);
+      }
+    }
+    this.#warnOnce(warnings);
+  }
+
+  #sleepMs(hold: Hold, at: Instant): number {
+    // While no further batch may start, the end of one wakes the scheduler.
+    if (this.#batchesUnderWay === BATCHES_AT_ONCE) return hold.changesInMs(at);
+    return Math.min(hold.changesInMs(at), hold.nextStep(at).dueInMs);
+  }
+
+  #wakeWithin(ms: number): void {
+    if (this.#holds.size === 0) return;
+    const sleepMs = Math.min(ms, SLEEP_MAX_MS);
+    const at = steadyNow() + sleepMs;
+    if (!this.#alarm || at < this.#alarm.at) {
+      this.#stopAlarm();
+      this.#alarm = { timer: startTimer(sleepMs, () => this.#wake()), at };
+    }
+    this.#updateKeepAlive();
+  }
+
+  #updateKeepAlive(): void {
+    if (this.#keepingAlive.size > 0) this.#alarm?.timer.ref();
+    else this.#alarm?.timer.unref();
+  }
+
+  #stopAlarm(): void {
+    stopTimer(this.#alarm?.timer);
+    this.#alarm = undefined;
+  }
+
+  #remove(hold: Hold): void {
+    this.#holds.delete(hold);
+    this.#keepingAlive.delete(hold);
+    this.#restIfIdle();
+    this.#updateKeepAlive();
+  }
+
+  #restIfIdle(): void {
+    if (this.#holds.size > 0) return;
+    this.#stopAlarm();
+    if (this.#releasesUnderWay === 0) this.#shutdown?.onIdle?.();
+  }
+
+  #noteNotFreed(): void {
+    if (this.#shutdown) this.#shutdown.areAllFreed = false;
+  }
+
+  /** Locks that are lost together share a line. */
+  #logLoss(loss: LockLost): void {
+    this.#unloggedLosses.push(loss.message);
+    void Promise.resolve().then(() => this.#warnOnce(this.#unloggedLosses.splice(0)));
+  }
+
+  #warnOnce([first, ...others]: string[]): void {
+    if (first === undefined) return;
+    this.#log.warn(others.length > 0 ? `${first} (and ${others.length} more locks)` : first);
+  }
+}
+
+function mayJoinBatch(hold: Hold, at: Instant): boolean {
+  const { op, dueInMs } = hold.nextStep(at);
+  const mayBeEarly = op === "renew" && hold.renewal.state === "confirmed";
+  return dueInMs <= (mayBeEarly ? hold.grant.ttlMs * EARLY_SHARE : 0);
+}

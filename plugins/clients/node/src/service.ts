@@ -1,0 +1,70 @@
+// What the client needs of the lock service. One implementation speaks HTTP, and one is the fake.
+
+import type { Instant } from "./clock.js";
+import type { Problem } from "./errors.js";
+import type { Guard } from "./guard.js";
+
+export type Mode = "exclusive" | "shared";
+
+export interface LockRequest {
+  readonly resource: string;
+  readonly mode: Mode;
+  readonly ttlMs: number;
+  readonly waitMs: number;
+  readonly maxHoldMs: number;
+  readonly atLeastMs: number;
+  readonly shedEarly: boolean;
+  readonly metadata: Readonly<Record<string, string>> | undefined;
+  readonly holding: readonly Guard[];
+}
+
+export interface GrantId {
+  readonly resource: string;
+  readonly token: number;
+}
+
+export interface Validity {
+  /** A moment before the request was sent. */
+  readonly from: Instant;
+  readonly ms: number;
+}
+
+export interface Grant extends GrantId {
+  readonly mode: Mode;
+  readonly ttlMs: number;
+  readonly validity: Validity;
+}
+
+export interface Operation extends GrantId {
+  readonly op: "renew" | "release";
+}
+
+export type Outcome =
+  | { readonly kind: "renewed"; readonly validity: Validity }
+  | { readonly kind: "released" }
+  | { readonly kind: "failed"; readonly problem: Problem; readonly cause?: unknown };
+
+export interface Service {
+  readonly clientId: string;
+  /** The clock of its validities. */
+  now(): Instant;
+  acquire(request: LockRequest, signal: AbortSignal): Promise<Grant>;
+  release(grant: Grant): Promise<void>;
+  /** Makes one attempt, and returns an outcome for each operation. */
+  batch(operations: readonly Operation[], timeoutMs: number): Promise<Outcome[]>;
+  /** Waits for the clean-ups of failed acquires, and returns whether all have succeeded. */
+  finishCleanUps?(): Promise<boolean>;
+  closeIdleConnections?(): void;
+}
+
+export function saysGrantHasEnded({ code = "" }: Problem): boolean {
+  return ["grant_ended", "lease_ended", "not_holder", "not_found"].includes(code);
+}
+
+export function saysNotFree({ code }: Problem): boolean {
+  return code === "held" || code === "wait_timeout";
+}
+
+export function detailOf(problem: Problem): string {
+  return problem.detail ?? `${problem.code}`;
+}

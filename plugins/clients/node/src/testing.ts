@@ -1,0 +1,53 @@
+// A client for the tests of an application.
+
+/// <reference lib="esnext.disposable" preserve="true" />
+
+import { Client } from "./client.js";
+import { createLog, quote } from "./log.js";
+import { MemoryService } from "./memory.js";
+import { Scheduler } from "./scheduler.js";
+
+/**
+ * A Client with its locks in memory. They exclude, queue and have rising tokens, but never expire.
+ * `waitMs`, `maxHoldMs` and `atLeastMs` run in real time, also under fake timers.
+ */
+export class FakeClient extends Client {
+  readonly #service: MemoryService;
+  readonly #scheduler: Scheduler;
+
+  constructor() {
+    const service = new MemoryService();
+    const scheduler = new Scheduler(service, createLog());
+    super(scheduler);
+    this.#service = service;
+    this.#scheduler = scheduler;
+  }
+
+  /** The names of the locks that are held, sorted. */
+  get held(): string[] {
+    return this.#service.held;
+  }
+
+  /** New requests for the lock fail at once: with the error, or as if another client held it. */
+  refuse(resource: string, error?: Error): void {
+    this.#service.refusals.set(resource, error ?? "held");
+  }
+
+  /** Undoes `refuse`. */
+  allow(resource: string): void {
+    this.#service.refusals.delete(resource);
+  }
+
+  /** Takes the lock from its holders, as a forced release does. Throws if it has none. */
+  lose(resource: string): void {
+    const holds = this.#scheduler.holdsOf(resource).filter((hold) => !hold.renewal.isOver);
+    if (holds.length === 0) throw new RangeError(`${quote(resource)} is not held`);
+    const problem = { code: "grant_ended", how: "forced", detail: "the test has ended the grant" };
+    const at = this.#service.now();
+    for (const hold of holds) {
+      hold.renewal.apply({ kind: "failed", problem }, at, 0);
+      hold.advance(at);
+      this.#service.free(hold.grant);
+    }
+  }
+}

@@ -1,0 +1,61 @@
+// Timers that run in real time, also under a test's fake timers.
+
+import timers from "node:timers";
+
+// Jest replaces the globals. Other tools patch this module too, but after it was loaded.
+const { setTimeout, clearTimeout, setImmediate } = timers;
+
+/** Node.js fires a longer timer at once. This is almost 25 days. */
+const TIMER_MAX_MS = 2 ** 31 - 1;
+/** The turns of the event loop that a request can need: TCP, a proxy, two for TLS, the answer. */
+const TIMEOUT_SLICES = 5;
+
+export function startTimer(ms: number, callback: () => void): NodeJS.Timeout {
+  return setTimeout(callback, Math.min(Math.max(Math.ceil(ms), 1), TIMER_MAX_MS));
+}
+
+export const stopTimer: (timer: NodeJS.Timeout | undefined) => void = clearTimeout;
+
+/** Rejects with the signal's own reason. */
+export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+  return new Promise((resolve, reject) => {
+    signal?.throwIfAborted();
+    const abort = () => {
+      stopTimer(timer);
+      reject(signal?.reason);
+    };
+    const timer = startTimer(ms, () => {
+      signal?.removeEventListener("abort", abort);
+      resolve();
+    });
+    signal?.addEventListener("abort", abort, { once: true });
+  });
+}
+
+/**
+ * Starts a time-out that does not blame the server for a blocked event loop, and returns the
+ * function that stops it. After `delayMs` it runs in slices, and a stall uses up only one.
+ */
+export function startIoTimeout(delayMs: number, ms: number, expire: () => void): () => void {
+  const sliceMs = ms / TIMEOUT_SLICES;
+  let slicesLeft = TIMEOUT_SLICES;
+  let isStopped = false;
+  let timer = startTimer(delayMs + sliceMs, endSlice);
+
+  function endSlice(): void {
+    slicesLeft -= 1;
+    if (slicesLeft > 0) {
+      timer = startTimer(sliceMs, endSlice);
+      return;
+    }
+    // The event loop reads its sockets after the timers and before the immediates.
+    setImmediate(() => {
+      if (!isStopped) expire();
+    });
+  }
+
+  return () => {
+    isStopped = true;
+    stopTimer(timer);
+  };
+}

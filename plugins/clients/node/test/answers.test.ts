@@ -1,0 +1,71 @@
+// Which answers the client believes.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Client } from "../src/index.js";
+import { answer, type Call, HOUR, MockNode, problem } from "./mock-node.js";
+
+const JOB = { atLeastMs: 0, ttlMs: HOUR };
+const grantWith = (fields: object) => (call: Call) => call.reply(200, { ...call.usual, ...fields });
+
+const RETRIED = {
+  "a gateway's 429": answer(429, { code: "held" }),
+  "an HTML 500": answer(500, "<h1>Oops</h1>"),
+  "the answer to another request": answer(409, problem("held"), {
+    "Leasehold-Correlation-Id": "x",
+  }),
+  "a grant of another lock": grantWith({ resource: "other" }),
+  "a grant to another client": grantWith({ client_id: "other" }),
+  "a grant in another mode": grantWith({ mode: "shared" }),
+  "an oversized answer": grantWith({ padding: "x".repeat(5_000_000) }),
+  no_leader: answer(503, problem("no_leader")),
+};
+for (const [name, rule] of Object.entries(RETRIED)) {
+  test(`${name} is retried on a new connection`, async (t) => {
+    const node = await MockNode.start(t);
+    node.next("acquire-lock", rule);
+    assert.ok(await new Client({ servers: node.url }).runIfFree("r", JOB, () => {}));
+    const releases = node.seen("release-lock").map((call) => call.body);
+    assert.deepEqual(releases, [{ resource: "r", token: 2 }]);
+    assert.ok(node.calls[0]!.request.socket !== node.calls[1]!.request.socket);
+  });
+}
+
+const LASTING = {
+  "a health check's 200": answer(200, { status: "ok" }),
+  "a 200 of null": answer(200, "null"),
+  "a token in quotes": grantWith({ token: "7" }),
+  "a token that a number cannot hold": grantWith({ token: 2 ** 53 }),
+  "a gateway's 409": answer(409, { code: "held" }),
+  "a refusal with malformed holders": answer(409, problem("held", { holders: [null] })),
+};
+for (const [name, rule] of Object.entries(LASTING)) {
+  test(`${name} fails the call once every server has given it`, async (t) => {
+    const nodes = [await MockNode.start(t), await MockNode.start(t)];
+    for (const node of nodes) node.next("acquire-lock", rule);
+    const client = new Client({ servers: nodes.map((node) => node.url) });
+    const job = client.runIfFree("r", JOB, () => {});
+    await assert.rejects(job, { name: "Unavailable", message: /is not from Leasehold/ });
+    await client.close();
+    for (const node of nodes) assert.equal(node.seen("acquire-lock").length, 1);
+  });
+}
+
+test("only held and wait_timeout mean that a lock is not free", async (t) => {
+  const node = await MockNode.start(t);
+  const client = new Client({ servers: node.url });
+  const runRefused = (code: string) => {
+    node.next("acquire-lock", answer(409, problem(code)));
+    return client.runIfFree("r", JOB, () => {});
+  };
+  assert.equal(await runRefused("held"), false);
+  assert.equal(await runRefused("wait_timeout"), false);
+  await assert.rejects(runRefused("conflict"), { code: "conflict" });
+});
+
+test("a shed wait has a last try at its end", async (t) => {
+  const node = await MockNode.start(t);
+  node.next("acquire-lock", answer(429, problem("shed", { retry_after_ms: HOUR })));
+  await new Client({ servers: node.url }).request("r", { waitMs: 1500 }, () => {});
+  assert.equal(node.seen("acquire-lock").length, 2);
+});

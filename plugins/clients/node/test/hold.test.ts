@@ -1,0 +1,96 @@
+// The two state machines, with the time as an argument.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Instant } from "../src/clock.js";
+import type { Problem } from "../src/errors.js";
+import { Hold, type Limits } from "../src/hold.js";
+import { Renewal } from "../src/renewal.js";
+import type { Grant, Outcome, Validity } from "../src/service.js";
+
+const TTL = 9000;
+const at = (ms: number): Instant => ({ steady: ms, boot: ms, wall: ms });
+/** The client takes 50 ms off, which leaves exactly the TTL. */
+const validFrom = (ms: number): Validity => ({ from: at(ms), ms: TTL + 50 });
+const renewed = (sentMs: number): Outcome => ({ kind: "renewed", validity: validFrom(sentMs) });
+const failed = (problem: Problem): Outcome => ({ kind: "failed", problem });
+const newRenewal = () => new Renewal(TTL, validFrom(0));
+
+function newHold(limits: Partial<Limits>): Hold {
+  const grant: Grant = {
+    resource: "r",
+    token: 1,
+    mode: "exclusive",
+    ttlMs: TTL,
+    validity: validFrom(0),
+  };
+  return new Hold(grant, { maxHoldMs: Infinity, atLeastMs: 0, ...limits }, at(0), () => {});
+}
+
+test("a renewal is due after a third of the TTL, and counts from its sending", () => {
+  const renewal = newRenewal();
+  assert.equal(renewal.renewalDueInMs(at(0)), 3000);
+  renewal.markSending();
+  assert.equal(renewal.renewalDueInMs(at(3500)), Infinity);
+  renewal.apply(renewed(3000), at(4000), 0);
+  assert.equal(renewal.remainingMs(at(4000)), 8000);
+  assert.equal(renewal.renewalDueInMs(at(4000)), 2000);
+});
+
+test("each clock can shorten a validity, and none can lengthen it", () => {
+  for (const clock of ["steady", "boot", "wall"]) {
+    assert.equal(newRenewal().remainingMs({ ...at(1000), [clock]: 8000 }), 1000);
+    assert.equal(newRenewal().remainingMs({ ...at(1000), [clock]: -8000 }), 8000);
+  }
+});
+
+test("neither a late answer nor a clock that steps back revives a lock", () => {
+  const renewal = newRenewal();
+  renewal.apply(renewed(8000), at(9000), 0);
+  assert.equal(renewal.state, "expired");
+  assert.equal(renewal.remainingMs(at(0)), 0);
+});
+
+test("a failure is retried within the validity, whatever it advises", () => {
+  const renewal = newRenewal();
+  renewal.apply(failed({ retry_after_ms: 1000 }), at(3000), 1);
+  assert.equal(renewal.renewalDueInMs(at(3000)), 1300);
+  renewal.apply(failed({ retry_after_ms: 60_000 }), at(5000), 1);
+  assert.equal(renewal.renewalDueInMs(at(5000)), 2300);
+  renewal.apply(renewed(7300), at(7400), 1);
+  assert.equal(renewal.failure, undefined);
+});
+
+test("a draining grant stays valid without renewals, and an ended one does not", () => {
+  const renewal = newRenewal();
+  renewal.apply(failed({ code: "conflict", reason: "draining" }), at(3000), 0);
+  assert.equal(renewal.renewalDueInMs(at(3000)), Infinity);
+  assert.equal(renewal.remainingMs(at(3000)), 6000);
+  renewal.apply(failed({ code: "grant_ended" }), at(3000), 0);
+  assert.equal(renewal.remainingMs(at(3000)), 0);
+});
+
+test("hanging work is released a second after the longest hold, but not before at-least", () => {
+  const hold = newHold({ maxHoldMs: 500 });
+  assert.equal(hold.changesInMs(at(0)), 500);
+  hold.advance(at(500));
+  assert.ok(hold.signal.aborted);
+  assert.deepEqual(hold.nextStep(at(500)), { op: "release", dueInMs: 1000 });
+  const job = newHold({ maxHoldMs: 500, atLeastMs: 4000 });
+  assert.deepEqual(job.nextStep(at(500)), { op: "release", dueInMs: 3500 });
+});
+
+test("a finished job is renewed only until its validity covers at-least", () => {
+  const job = newHold({ atLeastMs: 10_000 });
+  job.endWork();
+  assert.deepEqual(job.nextStep(at(0)), { op: "renew", dueInMs: 3000 });
+  job.renewal.apply(renewed(3000), at(3000), 0);
+  assert.deepEqual(job.nextStep(at(3000)), { op: "release", dueInMs: 7000 });
+});
+
+test("work that was told to stop is still renewed", () => {
+  const hold = newHold({});
+  hold.lose("the client is closing");
+  assert.equal(hold.remainingMs(at(0)), 0);
+  assert.deepEqual(hold.nextStep(at(0)), { op: "renew", dueInMs: 3000 });
+});

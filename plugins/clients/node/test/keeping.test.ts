@@ -1,0 +1,64 @@
+// What a held lock survives.
+
+import assert from "node:assert/strict";
+import dns, { type LookupAddress } from "node:dns";
+import { once } from "node:events";
+import { describe, test } from "node:test";
+import { Client, type Guard } from "../src/index.js";
+import { answer, MockNode, silence } from "./mock-node.js";
+
+/** It leaves a slow machine seconds for each renewal. */
+const LOCK = { ttlMs: 6000 };
+
+async function assertOutlives(guard: Guard, event: Promise<unknown>): Promise<void> {
+  await Promise.race([event, once(guard.signal, "abort")]);
+  await assert.doesNotReject(guard.release());
+}
+
+describe("a lock", { concurrency: true }, () => {
+  test("outlives a pool of dead connections", async (t) => {
+    const node = await MockNode.start(t);
+    const client = new Client({ servers: node.url });
+    await Promise.all(Array.from({ length: 8 }, (_, n) => client.request(`${n}`, {}, () => {})));
+    const guard = await client.acquire("r", LOCK);
+    node.silenceConnections();
+    await assertOutlives(guard, node.until("batch"));
+  });
+
+  test("outlives foreign answers to its renewals", async (t) => {
+    const node = await MockNode.start(t);
+    const ended = { code: "grant_ended" };
+    node.next(
+      "batch",
+      answer(410, ended),
+      answer(200, { results: [{ problem: ended }] }),
+      answer(200, { results: [] }),
+    );
+    const guard = await new Client({ servers: node.url }).acquire("r", LOCK);
+    await assertOutlives(guard, node.until("batch", 4));
+  });
+
+  test("outlives DNS that has stopped answering", async (t) => {
+    const node = await MockNode.start(t);
+    const { lookup } = dns;
+    let isAnswering = true;
+    type Found = (error: Error | null, addresses: LookupAddress[]) => void;
+    t.mock.method(dns, "lookup", (host: string, options: dns.LookupAllOptions, found: Found) => {
+      if (host !== "locks.test") lookup(host, options, found);
+      else if (isAnswering) setImmediate(found, null, [{ address: "127.0.0.1", family: 4 }]);
+    });
+    const client = new Client({ servers: `http://locks.test:${node.port}` });
+    const guard = await client.acquire("r", LOCK);
+    isAnswering = false;
+    node.server.closeAllConnections();
+    await assertOutlives(guard, node.until("batch"));
+  });
+
+  test("stays certain when a reused connection turns out closed", async (t) => {
+    const node = await MockNode.start(t);
+    node.next("batch", (call) => call.request.socket.destroy(), silence);
+    await using guard = await new Client({ servers: node.url }).acquire("r", LOCK);
+    await node.until("batch", 2);
+    assert.equal(guard.state, "held");
+  });
+});

@@ -1,0 +1,3 @@
+// A CommonJS dependency of mixed.mjs.
+
+module.exports = { ...require("leasehold-client") };

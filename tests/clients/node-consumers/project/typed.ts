@@ -1,0 +1,42 @@
+// The same code takes the client or the fake, and a guard or a stand-in.
+
+import { equal, ok, rejects } from "node:assert/strict";
+import { Client, type Guard, NotAcquired } from "leasehold-client";
+import { FakeClient } from "leasehold-client/testing";
+
+const standIn: Guard = {
+  resource: "typed",
+  token: 7,
+  headers: {},
+  remainingMs: 1000,
+  state: "held",
+  signal: new AbortController().signal,
+  check() {},
+  async release() {},
+  async [Symbol.asyncDispose]() {},
+};
+
+function write(guard: Guard): number {
+  guard.check();
+  return guard.token;
+}
+
+async function pay(locks: Client): Promise<number> {
+  await using guard = await locks.acquire("typed");
+  await rejects(locks.acquire("typed"), NotAcquired);
+  // @ts-expect-error This would compile if the types had not been found.
+  await rejects(locks.acquire("typed", { ttl: 1 }), RangeError);
+  return write(guard);
+}
+
+async function main(): Promise<void> {
+  await using client = new Client({ logger: console });
+  for (const locks of [client, new FakeClient()]) {
+    const first = await pay(locks);
+    ok((await pay(locks)) > first);
+  }
+  equal(write(standIn), 7);
+  console.log("done");
+}
+
+void main();
