@@ -2,119 +2,154 @@
 
 import asyncio
 import json
+import logging
 import os
 import sys
-import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
-from leasehold_client import Client, Denied, LockLost, NotAcquired, Unavailable, _clock
+from leasehold_client import Client, Denied, Guard, LockLost, NotAcquired, Unavailable, _clock
 
-KINDS = {
+Order = dict[str, Any]
+
+KINDS: dict[type[BaseException], str] = {
     NotAcquired: "not_acquired",
     Denied: "denied",
     Unavailable: "unavailable",
     LockLost: "lost",
     ValueError: "invalid",
     asyncio.CancelledError: "cancelled",
+    TimeoutError: "cancelled",
 }
-client = Client(timeout=int(os.environ["TIMEOUT_MS"]) / 1000)
-guards, tasks, ends = {}, {}, {}
 
 
-def say(order, event, **more):
-    os.write(1, json.dumps({"id": order["id"], "event": event, **more}).encode() + b"\n")
+def say(order: Order, event: str, **more: object) -> None:
+    print(json.dumps({"id": order["id"], "event": event, **more}), flush=True)
 
 
-def options(order):
-    times = {key[:-3]: order[key] / 1000 for key in order if key.endswith("_ms")}
-    return times | {key: order[key] for key in ("shared", "shed_early") if key in order}
+class Driver:
+    """Each order is carried out by the method of its name."""
 
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._guards: dict[str, Guard] = {}
+        self._blocks: dict[str, asyncio.Task[LockLost | None]] = {}
+        self._release_orders: dict[str, asyncio.Event] = {}
 
-async def acquire(order):
-    """The block ends with the order to release, or with a loss."""
-    tasks[order["id"]], ends[order["id"]] = asyncio.current_task(), asyncio.Event()
-    try:
-        async with client.lock(order["resource"], **options(order)) as guard:
-            guards[order["id"]] = guard
-            say(order, "acquired", token=guard.token, headers=guard.headers)
+    async def obey(self, order: Order) -> None:
+        try:
+            await getattr(self, order["op"])(order)
+        except tuple(KINDS) as error:
+            kind = next(name for kind, name in KINDS.items() if isinstance(error, kind))
+            code = getattr(error, "code", None)
+            holders = getattr(error, "holders", [])
+            say(order, "failed", kind=kind, code=code, holders=holders, detail=str(error))
+
+    async def acquire(self, order: Order) -> None:
+        self._release_orders[order["id"]] = asyncio.Event()
+        self._blocks[order["id"]] = asyncio.create_task(self._run_block(order))
+        await self._blocks[order["id"]]
+
+    async def _run_block(self, order: Order) -> LockLost | None:
+        lock = self._client.lock(order["resource"], **self._options(order))
+        limit = order["deadline_ms"] / 1000 if "deadline_ms" in order else None
+        try:
+            async with asyncio.timeout(limit) as deadline, lock as guard:
+                deadline.reschedule(None)
+                self._guards[order["id"]] = guard
+                say(order, "acquired", token=guard.token, headers=guard.headers)
+                await self._work(order, guard)
+        except LockLost as loss:
+            return loss
+        return None
+
+    async def _work(self, order: Order, guard: Guard) -> None:
+        """It ends with the order to release, or with a loss unless it hangs."""
+        release_order = self._release_orders[order["id"]]
+        try:
+            await release_order.wait()
+        except asyncio.CancelledError:
             try:
-                await ends[order["id"]].wait()
-            except asyncio.CancelledError:
-                say(order, "lost", detail=str(guard._loss))
-                raise
-    except LockLost as loss:
-        return loss
+                guard.check()
+            except LockLost as loss:
+                say(order, "lost", detail=str(loss))
+            if order.get("hangs"):
+                await release_order.wait()
+            raise
+
+    def _options(self, order: Order) -> dict[str, Any]:
+        options: dict[str, Any] = {name: bool(order.get(name)) for name in ("shared", "shed_early")}
+        for name in ("ttl", "wait", "max_hold", "at_least"):
+            if f"{name}_ms" in order:
+                options[name] = order[f"{name}_ms"] / 1000
+        options["holding"] = [self._guards[earlier] for earlier in order.get("holding", [])]
+        return options
+
+    async def release(self, order: Order) -> None:
+        self._release_orders[order["id"]].set()
+        block = self._blocks.pop(order["id"], None)
+        if block is None:
+            await self._guards[order["id"]].release_async()
+        elif loss := await block:
+            raise loss
+        say(order, "released")
+
+    async def cancel(self, order: Order) -> None:
+        self._blocks[order["id"]].cancel()
+
+    async def state(self, order: Order) -> None:
+        end = time.monotonic() + order.get("spin_ms", 0) / 1000
+        while time.monotonic() < end:
+            pass
+        guard = self._guards[order["id"]]
+        say(order, "state", state=guard.state, remaining_ms=guard.remaining * 1000)
+
+    async def once(self, order: Order) -> None:
+        ran = await self._client.run_if_free_async(
+            order["resource"], lambda _: asyncio.sleep(0), **self._options(order)
+        )
+        say(order, "ran", ran=ran)
+
+    async def close(self, order: Order) -> None:
+        say(order, "closed", freed=await self._client.shutdown_async(order["timeout_ms"] / 1000))
+
+    async def clock(self, order: Order) -> None:
+        say(order, "clock", boot_ms=_clock.boot() * 1000)
+
+    async def fork(self, order: Order) -> None:
+        child = os.fork()
+        if child == 0:
+            inherited = self._guards[order["id"]]
+            with self._client.lock(order["resource"]):
+                seen = inherited.state
+            inherited.release()
+            os._exit(0 if seen == "lost" else 1)
+        _, status = os.waitpid(child, 0)
+        say(order, "forked", is_lost=status == 0)
+
+    async def cycles(self, order: Order) -> None:
+        def work(worker: int) -> None:
+            for _ in range(order["cycles"]):
+                with self._client.lock(f"{order['resource']}/{worker}"):
+                    pass
+
+        with ThreadPoolExecutor(order["workers"]) as pool:
+            list(pool.map(work, range(order["workers"])))
+        say(order, "cycled")
 
 
-async def release(order):
-    ends[order["id"]].set()
-    task = tasks.pop(order["id"], None)
-    if loss := task and await task:
-        raise loss
-    await asyncio.to_thread(guards[order["id"]].release)
-    say(order, "released")
-
-
-async def cancel(order):
-    tasks[order["id"]].cancel()
-
-
-async def state(order):
-    end = time.monotonic() + order.get("spin_ms", 0) / 1000
-    while time.monotonic() < end:
-        pass
-    guard = guards[order["id"]]
-    say(order, "state", state=guard.state, remaining_ms=guard.remaining * 1000)
-
-
-async def once(order):
-    ran = await asyncio.to_thread(client.run_if_free, order["resource"], id, **options(order))
-    say(order, "ran", ran=ran)
-
-
-async def clock(order):
-    say(order, "clock", boot_ms=_clock.now().boot * 1000)
-
-
-async def fork(order):
-    if not (child := os.fork()):
-        guard = guards[order["id"]]
-        with client.lock(order["resource"]):
-            seen = guard.state
-        guard.release()
-        os._exit(seen != "lost")
-    say(order, "forked", is_lost=os.waitpid(child, 0)[1] == 0)
-
-
-async def cycles(order):
-    def work(worker):
-        for _ in range(order["cycles"]):
-            with client.lock(f"{order['resource']}/{worker}"):
-                pass
-
-    threads = [threading.Thread(target=work, args=(n,)) for n in range(order["workers"])]
-    for step in (threading.Thread.start, threading.Thread.join):
-        for thread in threads:
-            step(thread)
-    say(order, "cycled")
-
-
-async def obey(order):
-    try:
-        return await globals()[order["op"]](order)
-    except tuple(KINDS) as error:
-        kind = next(name for kind, name in KINDS.items() if isinstance(error, kind))
-        code, holders = getattr(error, "code", None), getattr(error, "holders", [])
-        say(order, "failed", kind=kind, code=code, holders=holders, detail=str(error))
-
-
-async def main():
-    lines, running = asyncio.StreamReader(), []
+async def main() -> None:
+    logging.basicConfig(level=logging.DEBUG if os.environ.get("LOG") == "1" else logging.ERROR)
+    timeout = int(os.environ["TIMEOUT_MS"]) / 1000
+    driver = Driver(Client(timeout=timeout, proxy=os.environ.get("PROXY")))
+    lines = asyncio.StreamReader()
     protocol = asyncio.StreamReaderProtocol(lines)
     await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, sys.stdin)
-    async for line in lines:
-        running.append(asyncio.create_task(obey(json.loads(line))))
-    os._exit(0)
+    async with asyncio.TaskGroup() as orders:
+        async for line in lines:
+            orders.create_task(driver.obey(json.loads(line)))
+        os._exit(0)
 
 
 asyncio.run(main())

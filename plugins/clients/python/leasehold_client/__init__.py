@@ -1,8 +1,9 @@
-"""Locks with fencing tokens from a Leasehold service. Times are in seconds."""
+"""Locks with fencing tokens from a Leasehold service. Times are seconds or timedeltas."""
 
-from ._client import Client, Lock
+from ._client import Client
 from ._errors import Denied, LeaseholdError, LockLost, NotAcquired, Unavailable
 from ._guard import Guard
+from ._lock import Lock
 
 __all__ = [
     "Client",

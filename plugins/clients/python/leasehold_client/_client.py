@@ -1,49 +1,47 @@
-"""The client, and the requests for locks."""
+"""The client."""
 
-import asyncio
-import concurrent.futures
-import contextlib
 import inspect
-import os
-import random
-import socket
 import ssl
 import sys
-import threading
-import time
-import uuid
-import weakref
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
-from ._errors import Json, LeaseholdError, LockLost, NotAcquired, Unavailable
-from ._guard import Guard, Keeper
-from ._transport import Cancel, Credential, Transport
+from ._blocks import enclosing_guards
+from ._errors import NotAcquired
+from ._guard import Guard
+from ._lock import Lock
+from ._process import Process, current_process
+from ._requests import LockOptions
+from ._runtime import HOLDING_MAX, Runtime
+from ._settings import (
+    FOREVER,
+    Credential,
+    Duration,
+    Settings,
+    parse_proxy,
+    parse_servers,
+    read_ca,
+    seconds,
+)
+from ._steps import run_blocking
+from ._transport import Service, Transport
+from ._worker import run_async
 
-# Proxies cut a request that is silent for 30 s or more.
-PART_MAX = 25.0
-# Long enough to pass over a frozen server.
-CLEAN_UP = 2.5
+Self = TypeVar("Self", bound="Client")
 
-T = TypeVar("T")
-
-_keepers: "weakref.WeakSet[Keeper]" = weakref.WeakSet()
-
-
-def _after_fork() -> None:
-    for keeper in _keepers:
-        keeper.after_fork()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)
+NOT_FREE = ("held", "wait_timeout")
+# A validity is a little shorter than its TTL, and has to cover `at_least`.
+AT_LEAST_MARGIN = 1.04
+# These versions start no thread once the main thread has returned.
+MUST_START_EARLY = (3, 12) <= sys.version_info < (3, 12, 3)
 
 
 class Client:
     """Make one for a process. What is left out comes from the LEASEHOLD_* variables.
 
-    `timeout` limits a call with its retries, beyond its wait for the lock.
+    `timeout` limits a call with its retries, beyond its wait for the lock. `proxy` is a URL like
+    http://user:password@host:3128. `with` and `async with` shut the client down at their end.
     """
 
     def __init__(
@@ -55,237 +53,153 @@ class Client:
         credential_file: str | Path | None = None,
         ca_file: str | Path | None = None,
         tls: ssl.SSLContext | None = None,
-        timeout: float = 15,
+        timeout: Duration = 15,
+        proxy: str | None = None,
     ) -> None:
-        env = os.environ.get
-        if servers is None:
-            servers = env("LEASEHOLD_SERVER") or "http://127.0.0.1:7070"
-        listed = servers if isinstance(servers, str) else ",".join(servers)
-        if not (urls := [url.strip() for url in listed.split(",") if url.strip()]):
-            raise ValueError(f"{servers!r} names no server")
-        if credential is None and credential_file is None:
-            credential, credential_file = (
-                env("LEASEHOLD_CREDENTIAL"),
-                env("LEASEHOLD_CREDENTIAL_FILE"),
-            )
-        if tls is None and (ca_file := ca_file or env("LEASEHOLD_SERVER_CA")):
-            # An empty text would mean the machine's authorities.
-            if not (authorities := Path(ca_file).read_text("utf-8-sig").strip()):
-                raise ValueError(f"{ca_file} is empty")
-            tls = ssl.create_default_context(cadata=authorities)
-        self._client_id, self._timeout = client_id, _seconds("timeout", timeout)
-        self._keeper = Keeper(Transport(urls, Credential(credential, credential_file), tls))
-        _keepers.add(self._keeper)
+        self._settings = Settings(
+            servers=parse_servers(servers),
+            credential=Credential(credential, credential_file),
+            tls=tls,
+            ca=None if tls else read_ca(ca_file),
+            proxy=parse_proxy(proxy) if proxy else None,
+        )
+        self._client_id = client_id
+        self._timeout = seconds("timeout", timeout)
+        self._runtimes: dict[Process, Runtime] = {}
+        if MUST_START_EARLY:
+            current_process().start()
 
     def lock(
         self,
         resource: str,
         *,
-        ttl: float = 10,
-        wait: float = 0,
+        ttl: Duration = 10,
+        wait: Duration = 0,
         shared: bool = False,
-        max_hold: float | None = None,
+        max_hold: Duration | None = None,
         shed_early: bool = False,
         metadata: Mapping[str, str] | None = None,
-    ) -> "Lock":
+        holding: Iterable[Guard] = (),
+        at_least: Duration = 0,
+    ) -> Lock:
         """A request for `with` or `async with`, which raise NotAcquired, Denied or Unavailable.
 
         Others get the lock `ttl` after this process has died. It is lost after `max_hold`.
         With `shed_early`, a wait that the service expects to be in vain is refused at once.
+        So is a wait that would deadlock with the enclosing blocks or the guards in `holding`.
+        A block that ends sooner keeps the lock until `at_least` after its start.
         """
-        wait, hold = (
-            _seconds("wait", wait, 0),
-            _seconds("max_hold", 1e9 if max_hold is None else max_hold),
+        if not isinstance(resource, str):
+            raise ValueError(f"resource={resource!r} is not a string")
+        at_least = seconds("at_least", at_least, least=0)
+        options = LockOptions(
+            resource=resource,
+            ttl=max(seconds("ttl", ttl), at_least * AT_LEAST_MARGIN),
+            at_least=at_least,
+            wait=seconds("wait", wait, least=0),
+            shared=bool(shared),
+            max_hold=FOREVER if max_hold is None else seconds("max_hold", max_hold),
+            shed_early=shed_early,
+            metadata=dict(metadata or {}),
         )
-        body = {
-            "resource": resource,
-            "client_id": self._client_id or f"{socket.gethostname()}/{os.getpid()}",
-            "ttl_ms": round(_seconds("ttl", ttl) * 1000),
-            "mode": "shared" if shared else "exclusive",
-            **({"metadata": dict(metadata)} if metadata else {}),
-        }
-        return Lock(self._keeper, body, wait, self._timeout, hold, shed_early)
+        return Lock(self._runtime, options, _guards(holding))
 
     def run_if_free(
-        self, resource: str, task: Callable[[Guard], object], *, at_least: float, **options: Any
+        self, resource: str, task: Callable[[Guard], object], *, at_least: Duration, **options: Any
     ) -> bool:
         """Runs the task unless the lock is held, and returns whether it did.
 
         Nobody gets the lock until `at_least` after its start, even if the task fails or this
         process dies: the TTL is raised to that. Takes the options of `lock`.
         """
-        options["ttl"] = max(
-            _seconds("ttl", options.get("ttl", 10)), _seconds("at_least", at_least, 0) * 1.04
-        )
         try:
-            guard = self.lock(resource, **options).acquire()
+            guard = self.lock(resource, at_least=at_least, **options).acquire()
         except NotAcquired as error:
-            if error.code == "shed":
-                raise
-            return False
-        try:
-            if inspect.isawaitable(task(guard)):
-                at_least = 0
-                raise TypeError("the task has not run, since nobody awaits it: use asyncio.run")
-        except BaseException:
-            with contextlib.suppress(LockLost):
-                guard._close(at_least)
+            if error.code in NOT_FREE:
+                return False
             raise
-        guard._close(at_least)
+        with guard:
+            result = task(guard)
+            if inspect.isawaitable(result):
+                if inspect.iscoroutine(result):
+                    result.close()
+                guard.release()
+                raise TypeError("nobody awaits the task, so it has not run: use run_if_free_async")
         return True
 
+    async def run_if_free_async(
+        self,
+        resource: str,
+        task: Callable[[Guard], Awaitable[object]],
+        *,
+        at_least: Duration,
+        **options: Any,
+    ) -> bool:
+        """Like `run_if_free`. A loss cancels the task."""
+        try:
+            guard = await self.lock(resource, at_least=at_least, **options).acquire_async()
+        except NotAcquired as error:
+            if error.code in NOT_FREE:
+                return False
+            raise
+        async with guard:
+            await task(guard)
+        return True
+
+    def current_guard(self) -> Guard:
+        """The guard of the innermost block or decorated function that the caller is inside."""
+        guards = enclosing_guards(self._runtime().keeper)
+        if not guards:
+            raise RuntimeError("this thread or task is not inside a lock of this client")
+        return guards[0]
+
     def close(self) -> None:
-        """Closes the idle connections. Locks stay held."""
-        self._keeper.transport.close()
+        """Waits for clean-ups, and closes the idle connections. Locks stay held."""
+        if runtime := self._runtimes.get(current_process()):
+            runtime.close()
+
+    def shutdown(self, timeout: Duration = 10) -> bool:
+        """Ends all waits, and tells every guard that it is lost. Later acquires fail.
+
+        Each lock is freed when its work has ended. Returns whether all were within `timeout`.
+        The others end with their TTL, since their work may still be running.
+        """
+        return run_blocking(self._runtime().shut_down(seconds("timeout", timeout, least=0)))
+
+    async def shutdown_async(self, timeout: Duration = 10) -> bool:
+        """Like `shutdown`. It cancels the `async with` blocks."""
+        runtime = self._runtime()
+        steps = runtime.shut_down(seconds("timeout", timeout, least=0))
+        return await run_async(steps, runtime.process.calls.spawn)
+
+    def __enter__(self: Self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, error: object, trace: object) -> None:
+        self.shutdown()
+
+    async def __aenter__(self: Self) -> Self:
+        return self
+
+    async def __aexit__(self, kind: object, error: object, trace: object) -> None:
+        await self.shutdown_async()
+
+    def _runtime(self) -> Runtime:
+        process = current_process()
+        if process not in self._runtimes:
+            runtime = Runtime(self._new_service(process), process, self._client_id, self._timeout)
+            # Of two threads that get here, both go on with the first one's.
+            self._runtimes.setdefault(process, runtime)
+        return self._runtimes[process]
+
+    def _new_service(self, process: Process) -> Service:
+        return Transport(self._settings, process)
 
 
-class Lock:
-    """A request for a lock, for one block at a time. Leaving it after a loss raises LockLost."""
-
-    def __init__(
-        self, keeper: Keeper, body: Json, wait: float, timeout: float, hold: float, shed: bool
-    ) -> None:
-        self._keeper, self._body, self._wait, self._timeout = keeper, body, wait, timeout
-        self._max_hold, self._shed_early = hold, shed
-        self._in_use = threading.Lock()
-
-    def acquire(self) -> Guard:
-        """Takes the lock without a block. The caller must release it."""
-        return self._acquire(Cancel())
-
-    def __enter__(self) -> Guard:
-        self._use()
-        try:
-            self._guard = self.acquire()
-        except BaseException:
-            self._in_use.release()
-            raise
-        return self._guard
-
-    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        guard = self._guard
-        self._in_use.release()
-        with contextlib.suppress(*[LockLost] if error else []):
-            guard.release()
-
-    async def __aenter__(self) -> Guard:
-        """A loss cancels the block."""
-        self._use()
-        cancel = Cancel()
-        asked = _in_thread(lambda: self._acquire(cancel))
-        try:
-            guard = self._guard = await asyncio.wrap_future(asked)
-        except BaseException:
-            self._in_use.release()
-            cancel()
-            # The grant may have raced the cancellation.
-            freed = _in_thread(lambda: asked.result().release())
-            with contextlib.suppress(Exception):
-                await asyncio.wrap_future(freed)
-            raise
-        loop, task, self._was_cancelled = asyncio.get_running_loop(), asyncio.current_task(), False
-
-        self._cancels = getattr(task, "cancelling", int)()
-
-        def stop() -> None:
-            if task and not guard._is_closed and self._guard is guard and self._in_use.locked():
-                self._was_cancelled = task.cancel()
-
-        guard.on_lost(lambda _: loop.is_closed() or loop.call_soon_threadsafe(stop))
-        return guard
-
-    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        guard, task, is_ours = self._guard, asyncio.current_task(), self._was_cancelled
-        self._in_use.release()
-        if is_ours and task and sys.version_info >= (3, 11):
-            is_ours = task.uncancel() <= self._cancels
-        if is_ours and isinstance(error, asyncio.CancelledError):
-            error = None
-        with contextlib.suppress(*[LockLost] if error else []):
-            await asyncio.wrap_future(_in_thread(guard.release))
-
-    def _use(self) -> None:
-        if not self._in_use.acquire(blocking=False):
-            raise RuntimeError("this request is in use: call lock() for each block")
-
-    def _acquire(self, cancel: Cancel) -> Guard:
-        request: Json = {"request_id": uuid.uuid4().hex}
-        wait_ends = time.monotonic() + self._wait
-
-        def body() -> Json:
-            left = wait_ends - time.monotonic()
-            part = max(1, round(min(left, PART_MAX) * 1000)) if self._wait else 0
-            request.update(wait_ms=part, keep_place=left > PART_MAX)
-            sheds = {"shed_early": True} if self._shed_early and part and left <= PART_MAX else {}
-            return {**self._body, **request, **sheds}
-
-        try:
-            while time.monotonic() < (deadline := wait_ends + self._timeout):
-                try:
-                    grant, sent = self._keeper.transport.call(
-                        "/v1/acquire-lock", body, deadline, cancel
-                    )
-                except NotAcquired as error:
-                    left = wait_ends - time.monotonic()
-                    if error.code == "grant_ended":
-                        request["request_id"] = uuid.uuid4().hex
-                    elif (
-                        error.code == "shed"
-                        and 0 < error.retry_after < left
-                        and not self._shed_early
-                    ):
-                        cancel.sleep(error.retry_after + random.uniform(0, 0.1))
-                    # A policy may have shortened the wait.
-                    elif (
-                        error.code != "wait_timeout"
-                        or not request["keep_place"]
-                        or "policy" in error.problem
-                    ):
-                        raise
-                    continue
-                guard = Guard(self._keeper, grant, sent, self._max_hold)
-                # If the validity has ended on the way, a repeat renews the grant.
-                if guard.remaining:
-                    self._keeper.keep(guard)
-                    return guard
-            raise Unavailable("the grant came too late to be of use")
-        except BaseException as error:
-            is_refusal = isinstance(error, ValueError | LeaseholdError)
-            if isinstance(error, Unavailable) or not is_refusal or cancel.is_in_doubt:
-                self._clean_up(request["request_id"])
-            raise
-
-    def _clean_up(self, request_id: str) -> None:
-        """Leaves the queue. If the request is not there, a repeat finds its grant."""
-        deadline = time.monotonic() + CLEAN_UP
-
-        def post(path: str, **body: object) -> Json:
-            return self._keeper.transport.call(path, lambda: body, deadline)[0]
-
-        with contextlib.suppress(LeaseholdError, ValueError):
-            left = post("/v1/cancel-wait", client_id=self._body["client_id"], request_id=request_id)
-            if not left["cancelled"]:
-                grant = post("/v1/acquire-lock", **self._body, request_id=request_id)
-                post("/v1/release-lock", resource=grant["resource"], token=grant["token"])
-
-
-def _seconds(name: str, value: object, least: float = 0.001) -> float:
-    if not (isinstance(value, int | float) and value >= least):
-        raise ValueError(f"{name}={value!r} is not a number of seconds from {least} on")
-    return min(value, 1e9)
-
-
-def _in_thread(work: Callable[[], T]) -> "concurrent.futures.Future[T]":
-    """Not in the loop's pool: long waits would fill it, and hold up the releases that end them."""
-    future: concurrent.futures.Future[T] = concurrent.futures.Future()
-    # From now on a cancelled await does not cancel the work.
-    future.set_running_or_notify_cancel()
-
-    def run() -> None:
-        try:
-            future.set_result(work())
-        except BaseException as error:
-            future.set_exception(error)
-
-    threading.Thread(target=run, daemon=True).start()
-    return future
+def _guards(holding: Iterable[Guard]) -> list[Guard]:
+    guards = list(holding) if isinstance(holding, Iterable) else None
+    if guards is None or not all(isinstance(guard, Guard) for guard in guards):
+        raise ValueError(f"holding={holding!r} is not a list of guards")
+    if len(guards) > HOLDING_MAX:
+        raise ValueError(f"holding has {len(guards)} guards, and at most {HOLDING_MAX} are allowed")
+    return guards

@@ -1,9 +1,13 @@
-"""The clock that validity is counted on."""
+"""The clocks that validities and deadlines are counted on."""
 
 import time
+from functools import partial
 from typing import NamedTuple
 
 _BOOTTIME = getattr(time, "CLOCK_BOOTTIME", None)
+# freezegun replaces these functions in every module, but does not look into a partial.
+_monotonic = partial(time.monotonic)
+_wall = partial(time.time)
 
 
 class Instant(NamedTuple):
@@ -15,7 +19,10 @@ class Instant(NamedTuple):
         return max(self.boot - earlier.boot, self.wall - earlier.wall)
 
 
+def boot() -> float:
+    """The clock of every deadline. On Linux it runs through a suspend, unlike `monotonic`."""
+    return _monotonic() if _BOOTTIME is None else time.clock_gettime(_BOOTTIME)
+
+
 def now() -> Instant:
-    # `monotonic` stands still in a suspend.
-    boot = time.monotonic() if _BOOTTIME is None else time.clock_gettime(_BOOTTIME)
-    return Instant(boot, time.time())
+    return Instant(boot(), _wall())

@@ -16,7 +16,7 @@ class LeaseholdError(Exception):
 
 
 class NotAcquired(LeaseholdError):
-    """The lock is held, the wait is over, or the service shed the request."""
+    """The lock is held, the wait is over or would never end, or the service shed the request."""
 
     @property
     def holders(self) -> list[str]:
@@ -29,7 +29,7 @@ class Denied(LeaseholdError):
 
 
 class Unavailable(LeaseholdError):
-    """No server could serve the call in time."""
+    """No server could serve the call in time, or the client is shut down."""
 
 
 class LockLost(LeaseholdError):
@@ -37,7 +37,9 @@ class LockLost(LeaseholdError):
 
 
 def refusal(problem: Json) -> Exception:
-    status, detail = problem["status"], problem["detail"]
+    """The error for a problem that the service has answered with."""
+    status = problem["status"]
+    detail = problem["detail"]
     if status in (401, 403):
         return Denied(detail, problem)
     if status in (409, 410, 429):

@@ -1,46 +1,44 @@
-"""A held lock, and the one thread that renews all locks of a client."""
+"""The handle of a held lock."""
 
-import contextlib
-import os
-import random
-import threading
-import time
+import asyncio
+import math
 from collections.abc import Callable
+from datetime import timedelta
 from typing import Literal
 from urllib.parse import quote
 
-from ._clock import Instant, now
-from ._errors import Json, LeaseholdError, LockLost
-from ._transport import ATTEMPT_MAX, Cancel, Transport
+from ._blocks import Block, current_task
+from ._cancel import CancelOnLoss
+from ._clock import boot
+from ._errors import LockLost
+from ._keeper import Hold, Keeper
+from ._process import current_process
+from ._settings import Duration
+from ._steps import Wait, block, run_blocking
+from ._worker import run_async
 
-TICK = 0.02
-# The validity ends this much early, so that the tick that reports it is not late.
-LEAD = 0.05
-BATCH_MAX = 256
-SENDERS_MAX = 4
-ENDED = {"grant_ended", "lease_ended", "not_holder", "not_found"}
+# A cancelled block waits for a release that goes well, and leaves a slow one to the background.
+RELEASE_WAIT_IF_CANCELLED = 0.1
 
 
 class Guard:
-    """A lock that is renewed until it is released or lost. Any thread may use it."""
+    """A lock that is renewed until it is released or lost. Any thread may use it.
 
-    def __init__(self, keeper: "Keeper", grant: Json, sent: Instant, max_hold: float) -> None:
-        self.resource: str = grant["resource"]
+    `with` and `async with` release it at the end of the block.
+    """
+
+    def __init__(self, keeper: Keeper, hold: Hold) -> None:
+        self.resource: str = hold.grant.id.resource
         #: Give it to the storage before the first read and with every write.
-        self.token: int = grant["token"]
-        self.shared: bool = grant["mode"] == "shared"
-        self._keeper, self._ttl, self._max_hold = keeper, grant["ttl_ms"] / 1000, max_hold
-        self._began = now()
-        self._sent, self._valid = sent, grant["valid_for_ms"] / 1000 - LEAD
-        # Like `_valid`, in seconds from `_sent`.
-        self._due = self._valid - self._ttl * 2 / 3
-        self._doubt: str | None = None
-        self._loss: LockLost | None = None
-        self._is_closed = False
-        # After its task, `run_if_free` leaves the grant to the keeper until this age.
-        self._at_least = 0.0
-        self._over = threading.Event()
-        self._callbacks: list[Callable[[LockLost], object]] = []
+        self.token: int = hold.grant.id.token
+        self.shared: bool = hold.grant.shared
+        self._keeper = keeper
+        self._hold = hold
+        self._block: Block | None = None
+        self._cancel_on_loss: CancelOnLoss | None = None
+
+    def __repr__(self) -> str:
+        return f"<Guard {self.resource!r} token={self.token} {self.state}>"
 
     @property
     def headers(self) -> dict[str, str]:
@@ -54,199 +52,129 @@ class Guard:
     @property
     def remaining(self) -> float:
         """How long the lock is certain to last from now; 0 once it is lost or released."""
-        with self._keeper.mutex:
-            left = self._settle(now())
-            return 0 if self._is_closed else left
+        return 0 if self._is_inherited else self._keeper.remaining(self._hold)
 
     @property
     def state(self) -> Literal["held", "uncertain", "lost"]:
         """It is uncertain while it is valid and its last renewal has failed. Lost is final."""
-        return "lost" if not self.remaining else "uncertain" if self._doubt else "held"
+        if not self.remaining:
+            return "lost"
+        return "uncertain" if self._hold.renewal.failure else "held"
 
     def check(self) -> None:
-        """Raises LockLost unless the lock is valid now."""
+        """Raises LockLost unless the lock is valid now. Pauses for 2 ms if a renewal is late."""
+        if self._is_inherited:
+            raise self._inherited_loss()
+        self._keeper.yield_if_late(self._hold)
         if not self.remaining:
-            loss = self._loss or LockLost(f"{self.resource} was released")
-            raise LockLost(str(loss), loss.problem)
+            self._raise_loss()
+            raise LockLost(f"{self.resource} was released")
 
-    def wait_lost(self, timeout: float | None = None) -> bool:
+    def wait_lost(self, timeout: Duration | None = None) -> bool:
         """Sleeps until the lock is lost or released. Returns whether it is."""
-        self._keeper.notice_fork()
-        self._over.wait(timeout)
+        if isinstance(timeout, timedelta):
+            timeout = timeout.total_seconds()
+        if self.remaining:
+            block(Wait(math.inf if timeout is None else boot() + timeout, (self._hold.over,)))
         return not self.remaining
 
     def on_lost(self, callback: Callable[[LockLost], object]) -> None:
         """Calls back once, on a new thread, if the lock is lost before its release."""
-        with self._keeper.mutex:
-            self._callbacks.append(callback)
-            self._notify()
+        if self._is_inherited:
+            current_process().run_in_thread(lambda: callback(self._inherited_loss()))
+        else:
+            self._keeper.on_lost(self._hold, callback)
 
     def release(self) -> None:
         """Frees the lock, and raises LockLost if it was lost first. A second call does nothing.
 
         If the service cannot be reached, the lock ends with its TTL.
         """
-        self._close(at_least=0)
+        if self._release(keeps_at_least=False):
+            self._raise_loss()
 
-    def _close(self, at_least: float) -> None:
-        with self._keeper.mutex:
-            if self._is_closed:
-                return
-            self._settle(at := now())
-            self._is_closed, self._at_least = True, at_least
-            self._over.set()
-            if is_over := at.since(self._began) >= at_least:
-                self._keeper.guards.discard(self)
-        if is_over and not (self._loss and self._loss.code in ENDED):
-            body = {"resource": self.resource, "token": self.token}
-            deadline = time.monotonic() + min(self._ttl, ATTEMPT_MAX)
-            try:
-                self._keeper.transport.call("/v1/release-lock", lambda: body, deadline)
-            except LeaseholdError as error:
-                # An expiry after the validity has come after the work too.
-                is_late = error.problem.get("how") == "expired" and not self._settle(now())
-                if error.code in ENDED and not is_late:
-                    self._loss = self._loss or LockLost(f"{self.resource}: {error}", error.problem)
-        if self._loss:
-            raise LockLost(str(self._loss), self._loss.problem)
+    async def release_async(self) -> None:
+        """Like `release`. If it is cancelled, the release goes on in the background."""
+        if await self._release_async(keeps_at_least=False):
+            self._raise_loss()
 
-    # The keeper's mutex is held for all below.
+    def __enter__(self) -> "Guard":
+        if self._block:
+            raise RuntimeError(f"the guard of {self.resource!r} is in a block already")
+        if not self.remaining:
+            if not self._is_inherited:
+                self._release_in_background(keeps_at_least=False)
+            self.check()
+        self._block = Block(self, self._keeper)
+        return self
 
-    def _settle(self, at: Instant) -> float:
-        """Returns the time left. None left is final, whatever the clocks and answers say later."""
-        left = self._valid - at.since(self._sent)
-        hold = float("inf") if self._is_closed else self._max_hold - at.since(self._began)
-        if hold <= 0:
-            self._lose("it was held for max_hold")
-        elif left <= 0:
-            self._lose(f"no renewal was confirmed in time ({self._doubt or 'none could be sent'})")
-        return max(0, min(left, hold)) if self._valid else 0
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        self._leave_block()
+        if self._release(keeps_at_least=True) and error is None:
+            self._raise_loss()
 
-    def _lose(self, why: str, problem: Json | None = None) -> None:
-        self._valid = 0
-        if not self._is_closed and not self._loss:
-            self._loss = LockLost(f"{self.resource} is lost: {why}", problem)
-            self._over.set()
-            self._notify()
+    async def __aenter__(self) -> "Guard":
+        """A loss cancels the block, which then raises LockLost."""
+        self.__enter__()
+        self._cancel_on_loss = CancelOnLoss(self._hold)
+        return self
 
-    def _notify(self) -> None:
-        while self._loss and self._callbacks:
-            threading.Thread(target=self._callbacks.pop(0), args=(self._loss,), daemon=True).start()
-
-    def _confirm(self, renewed: Json, sent: Instant) -> None:
-        at, valid = now(), renewed.get("valid_for_ms", 0) / 1000 - LEAD
-        if self._settle(at) and valid - at.since(sent) > self._valid - at.since(self._sent):
-            self._sent, self._valid, self._doubt = sent, valid, None
-        soonest = at.since(self._sent) + self._ttl / 10
-        self._due = max(self._valid - self._ttl * 2 / 3, soonest)
-
-    def _fail(self, problem: Json) -> None:
-        self._doubt = problem["detail"]
-        if problem.get("code") in ENDED:
-            self._lose(problem["detail"], problem)
-        elif problem.get("reason") != "draining":
-            pause = random.uniform(0.5, 1) * min(self._ttl / 20, 0.3)
-            pause += min(problem.get("retry_after_ms", 0) / 1000, self._ttl / 3)
-            self._due = now().since(self._sent) + pause
-
-    def _next(self, at: Instant, early: float) -> str | None:
-        """The operation that is due, or will be within this share of the TTL."""
-        age, rest = at.since(self._sent), self._at_least - at.since(self._began)
-        if self._is_closed and rest <= 0:
-            return "release" if self._due < (age if self._doubt else float("inf")) else None
-        if self._is_closed and self._valid - age > rest:
-            return None
-        return "renew" if age + (0 if self._doubt else early * self._ttl) >= self._due else None
-
-
-class Keeper:
-    """Its thread never waits for the network, so a loss is reported on time."""
-
-    def __init__(self, transport: Transport) -> None:
-        self._transport = transport
-        # Reentrant, since a signal handler may release a lock.
-        self._mutex = threading.RLock()
-        self._pid = os.getpid()
-        # By process, since a child may inherit a mutex that is held.
-        self._fork_mutexes: dict[int, threading.RLock] = {}
-        self.guards: set[Guard] = set()
-        self._is_running, self._senders = False, 0
-
-    @property
-    def transport(self) -> Transport:
-        self.notice_fork()
-        return self._transport
-
-    @property
-    def mutex(self) -> "threading.RLock":
-        self.notice_fork()
-        return self._mutex
-
-    def notice_fork(self) -> None:
-        """uWSGI forks without Python's hooks. Its workers would read each other's answers."""
-        pid = os.getpid()
-        if pid == self._pid:
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        self._leave_block()
+        was_cancelled = isinstance(error, asyncio.CancelledError)
+        was_for_loss = self._cancel_on_loss is not None and self._cancel_on_loss.disarm()
+        if isinstance(error, GeneratorExit) and current_task() is None:
+            # The coroutine has outlived its loop and is being collected, so it cannot await.
+            self._release_in_background(keeps_at_least=True)
             return
-        with self._fork_mutexes.setdefault(pid, threading.RLock()):
-            if pid != self._pid:
-                self.after_fork()
+        timeout = RELEASE_WAIT_IF_CANCELLED if was_cancelled and not was_for_loss else None
+        has_released = await self._release_async(keeps_at_least=True, timeout=timeout)
+        if (has_released and error is None) or (was_cancelled and was_for_loss):
+            self._raise_loss()
 
-    def keep(self, guard: Guard) -> None:
-        with self.mutex:
-            self.guards.add(guard)
-            if not self._is_running:
-                threading.Thread(target=self._run, name="leasehold", daemon=True).start()
-                self._is_running = True
+    @property
+    def _is_inherited(self) -> bool:
+        """A child must not touch the keeper, whose mutex and connections are its parent's."""
+        return not self._keeper.process.is_current
 
-    def after_fork(self) -> None:
-        """The locks and the connections are the parent's."""
-        self._transport = self._transport.copy()
-        self._mutex = threading.RLock()
-        for guard in self.guards:
-            guard._loss = LockLost(f"{guard.resource} belongs to the parent process")
-            guard._is_closed, guard._callbacks, guard._over = True, [], threading.Event()
-            guard._over.set()
-        self.guards, self._is_running, self._senders = set(), False, 0
-        # Last, so that no other thread goes on with a part of the parent's state.
-        self._pid = os.getpid()
+    def _inherited_loss(self) -> LockLost:
+        return LockLost(f"{self.resource} belongs to the parent process")
 
-    def _run(self) -> None:
-        while True:
-            time.sleep(TICK)
-            # If no thread can be started now, the next tick tries again.
-            with self.mutex, contextlib.suppress(RuntimeError):
-                at = now()
-                self.guards = {guard for guard in self.guards if guard._settle(at)}
-                if not self.guards:
-                    self._is_running = False
-                    return
-                if self._senders < SENDERS_MAX and any(it._next(at, 0) for it in self.guards):
-                    due = [(it, op) for it in self.guards if (op := it._next(at, 0.1))]
-                    due.sort(key=lambda it: it[0]._settle(at))
-                    del due[BATCH_MAX:]
-                    threading.Thread(target=self._send, args=(due,), daemon=True).start()
-                    for guard, _ in due:
-                        guard._due = float("inf")
-                    self._senders += 1
+    def _raise_loss(self) -> None:
+        # Each raise gets an error of its own, since a traceback is written into it.
+        if loss := self._hold.renewal.loss:
+            raise LockLost(str(loss), loss.problem) from loss.__cause__
 
-    def _send(self, due: list[tuple[Guard, str]]) -> None:
-        body = {
-            "operations": [{"op": op, "resource": it.resource, "token": it.token} for it, op in due]
-        }
-        patience = min(ATTEMPT_MAX, *(guard._ttl / 5 for guard, _ in due))
+    def _leave_block(self) -> None:
+        if self._block:
+            self._block.leave()
+            self._block = None
+
+    def _end_work(self, keeps_at_least: bool) -> bool:
+        return not self._is_inherited and self._keeper.end_work(self._hold, keeps_at_least)
+
+    def _release(self, keeps_at_least: bool) -> bool:
+        """Returns whether it was the first release."""
         try:
-            answer, sent = self.transport.attempt("/v1/batch", body, patience, Cancel())
-            results = [answer["results"][at] for at in range(len(due))]
-        except Exception as error:
-            # A refusal of the whole request says nothing about a grant.
-            after = getattr(error, "retry_after", 0) * 1000
-            results = [{"problem": {"detail": str(error), "retry_after_ms": after}}] * len(due)
-        with self.mutex:
-            self._senders -= 1
-            for (guard, _), result in zip(due, results, strict=True):
-                if "renewed" in result:
-                    guard._confirm(result["renewed"], sent)
-                elif "problem" in result:
-                    guard._fail(result["problem"])
-                else:
-                    self.guards.discard(guard)
+            if not self._end_work(keeps_at_least):
+                return False
+            run_blocking(self._keeper.release(self._hold))
+        except BaseException:
+            self._release_in_background(keeps_at_least)
+            raise
+        return True
+
+    async def _release_async(self, keeps_at_least: bool, timeout: float | None = None) -> bool:
+        if not self._end_work(keeps_at_least):
+            return False
+        release = run_async(self._keeper.release(self._hold), self._keeper.clean_ups.spawn)
+        if timeout is None:
+            await release
+        else:
+            await asyncio.wait([release], timeout=timeout)
+            release.cancel()
+        return True
+
+    def _release_in_background(self, keeps_at_least: bool) -> None:
+        self._end_work(keeps_at_least)
+        self._keeper.clean_ups.spawn(self._keeper.release(self._hold))

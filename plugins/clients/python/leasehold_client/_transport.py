@@ -1,268 +1,277 @@
-"""Calls to the servers: connections, the credential, failover and retries."""
+"""Calls to the service: whose answer it is, failover and retries."""
 
-import contextlib
-import http.client
 import json
-import random
 import re
-import socket
-import ssl
-import threading
-import time
-from collections.abc import Callable, Iterator
-from pathlib import Path
-from urllib.parse import urlsplit
+from typing import NamedTuple, Protocol, TypeVar
 
-from ._clock import Instant, now
-from ._errors import Json, Unavailable, refusal
+from ._call import Call
+from ._clock import Instant, boot, now
+from ._connection import Connection, NetworkError, Response, TimedOut
+from ._errors import Json, LeaseholdError, Unavailable, refusal
+from ._log import log
+from ._process import Process
+from ._requests import ForeignAnswer, MisdirectedAnswer, Request, read_problem
+from ._server import Server, TunnelRefused
+from ._settings import Settings
+from ._steps import Steps
 
+T = TypeVar("T")
+
+# The default time-out of a call has room for three attempts.
 ATTEMPT_MAX = 5.0
-# A probe's pause and its time-out. Both fit into the 3 s that a place in line outlives its node.
-PROBE = 1.0
+# The backoff doubles with each round of the servers, up to about the length of an election.
+BACKOFF = 0.03
+DOUBLINGS_MAX = 4
 # How long the search for the leader passes over a server that has failed.
 AVOID = 30.0
-IDLE_MAX = 64
+# The node needs a moment after a wait to say that it is over.
+WAIT_MARGIN_MS = 250
 OTHER_SERVER = {"no_leader", "outcome_unknown", "shutting_down", "not_ready", "storage_full"}
 # A policy has failed on this very request. Repeats would get the caller held back.
-POLICY_FAILED = {"trap", "cpu", "memory", "stack", "bad_value", "held_back"}
+POLICY_FAILED = ("trap", "cpu", "memory", "stack", "bad_value", "held_back")
 
 
-class Transient(Unavailable):
-    """An attempt that is worth repeating."""
+class Service(Protocol):
+    """What a client needs of Leasehold. `Transport` is the real one, and `testing` has a fake."""
+
+    def now(self) -> Instant:
+        """The clock that its validities are counted on."""
+
+    def call(self, request: Request[T], call: Call) -> Steps[T]:
+        """Repeats the request until it is answered or the deadline has come."""
+
+    def attempt(self, request: Request[T], call: Call, timeout: float) -> Steps[T]:
+        """Asks one server. The time-out is in addition to the request's wait."""
+
+    def close_idle(self) -> None: ...
 
 
-class Cancelled(Exception):
-    pass
+class Retryable(Unavailable):
+    """An attempt has failed, and another may succeed."""
 
 
-class Cancel:
-    """Lets another thread end a call."""
-
-    def __init__(self) -> None:
-        self.event = threading.Event()
-        self.socket: socket.socket | None = None
-        # An attempt of the call may have taken effect.
-        self.is_in_doubt = False
-
-    def __call__(self) -> None:
-        self.event.set()
-        self.hang_up()
-
-    def hang_up(self) -> None:
-        if (open_socket := self.socket) is not None:
-            with contextlib.suppress(OSError):
-                # That of SSLSocket would take the TLS state from under the reader.
-                socket.socket.shutdown(open_socket, socket.SHUT_RDWR)
-
-    def sleep(self, seconds: float) -> None:
-        if self.event.wait(seconds):
-            raise Cancelled
+class ServerFailure(Retryable):
+    """The next attempt should go to another server, or at least over a new connection."""
 
 
-class Server:
-    def __init__(self, url: str) -> None:
-        parts = urlsplit(url)
-        odd = parts.query or parts.fragment or "@" in parts.netloc or "://" in parts.path
-        if odd or parts.scheme not in ("http", "https") or not parts.hostname:
-            shown = re.sub("//.*@", "//...@", url)
-            raise ValueError(f"{shown!r} is not a URL like http://127.0.0.1:7070")
-        self.url, self.is_tls, self.prefix = url, parts.scheme == "https", parts.path.rstrip("/")
-        self.address = (parts.hostname, parts.port or (443 if self.is_tls else 80))
-        self.failed = -float("inf")
-        self.idle: list[http.client.HTTPConnection] = []
-        self.waits: set[Cancel] = set()
-        self.is_probed = False
+class LastingFailure(ServerFailure):
+    """This server will fail in the same way again."""
 
 
-class Credential:
-    def __init__(self, text: str | None, file: str | Path | None) -> None:
-        self._file, self._read_at = None if text or not file else Path(file), time.monotonic()
-        self._text = self._clean(self._file.read_text("utf-8") if self._file else text or "")
-        if self._file and not self._text:
-            raise ValueError(f"{file} is empty")
-
-    @staticmethod
-    def _clean(text: str) -> str:
-        text = text.lstrip("\ufeff").strip()
-        if not all("!" <= it <= "~" for it in text):
-            raise ValueError("the credential is not one word of ASCII")
-        return text
-
-    def get(self, was_refused: bool = False) -> str:
-        """A file that cannot be read now leaves the last text in use."""
-        if self._file and (was_refused or time.monotonic() - self._read_at > 5):
-            self._read_at = time.monotonic()
-            with contextlib.suppress(OSError, ValueError):
-                if self._file.is_file():
-                    self._text = self._clean(self._file.read_text("utf-8")) or self._text
-        return self._text
+class Exchange(NamedTuple):
+    correlation_id: str
+    credential: str
+    sent: Instant
+    response: Response
 
 
 class Transport:
-    def __init__(self, urls: list[str], credential: Credential, tls: ssl.SSLContext | None) -> None:
-        self._servers = [Server(url) for url in urls]
-        self._current, self._credential, self._tls = self._servers[0], credential, tls
-        self._mutex = threading.Lock()
+    def __init__(self, settings: Settings, process: Process) -> None:
+        process.renewals.enable_sockets()
+        process.calls.enable_sockets()
+        tls = settings.tls_context()
+        self._servers = [Server(url, tls, settings.proxy, process) for url in settings.servers]
+        self._current = self._servers[0]
+        self._credential = settings.credential
+        self._process = process
 
-    def copy(self) -> "Transport":
-        """Without the connections."""
-        return Transport([server.url for server in self._servers], self._credential, self._tls)
+    def now(self) -> Instant:
+        return now()
 
-    def close(self) -> None:
+    def close_idle(self) -> None:
         for server in self._servers:
-            idle, server.idle = server.idle, []
-            for connection in idle:
-                connection.close()
+            server.close_idle()
 
-    def call(
-        self, path: str, body: Callable[[], Json], deadline: float, cancel: Cancel | None = None
-    ) -> tuple[Json, Instant]:
-        """Repeats a request that is safe to repeat. Returns the answer and when it was asked."""
-        cancel, count, failures = cancel or Cancel(), len(self._servers), 0
+    def call(self, request: Request[T], call: Call) -> Steps[T]:
+        count = len(self._servers)
+        failures = 0
+        hopeless: set[Server] = set()
         while True:
-            # With several servers it starts short, so that a frozen one leaves time for the others.
-            rounds = min(failures // count, 4)
-            patience = ATTEMPT_MAX if count == 1 else min(2**rounds, ATTEMPT_MAX)
-            server, left = self._current, deadline - time.monotonic()
+            server = self._current
+            growth = 2 ** min(failures // count, DOUBLINGS_MAX)
+            # With several servers it starts at 1 s, so that a frozen one leaves time for the rest.
+            timeout = ATTEMPT_MAX if count == 1 else min(growth, ATTEMPT_MAX)
             try:
-                return self.attempt(path, body(), min(patience, max(left, 0.05)), cancel)
-            except Transient as failure:
-                failures, cancel.is_in_doubt = failures + 1, True
-                pause = failure.retry_after + random.uniform(0, 0.03 * 2**rounds)
-                if self._current is not server and failures % count:
-                    pause = 0
-                cancel.sleep(0)
-                if time.monotonic() + pause >= deadline:
-                    raise Unavailable(
-                        f"no server could serve: {failure}", failure.problem
-                    ) from None
-                cancel.sleep(pause)
+                return (yield from self._attempt_at(server, request, call, call.limit(timeout)))
+            except Retryable as error:
+                failure = error
+            failures += 1
+            if isinstance(failure, LastingFailure):
+                hopeless.add(server)
+            else:
+                hopeless.discard(server)
+            pause = 0.0
+            if self._current is server or failures % count == 0:
+                pause = failure.retry_after + self._process.random.uniform(0, BACKOFF * growth)
+            if len(hopeless) == count or boot() + pause >= call.deadline:
+                message = f"no server could serve: {failure}"
+                raise Unavailable(message, failure.problem) from failure.__cause__
+            log.debug("retrying %s in %.3f s: %r", request.path, pause, str(failure))
+            yield from call.sleep_until(boot() + pause)
 
-    def attempt(
-        self, path: str, body: Json, patience: float, cancel: Cancel
-    ) -> tuple[Json, Instant]:
-        server, credential, wait = self._current, self._credential.get(), body.get("wait_ms", 0)
-        headers = {
-            "Content-Type": "application/json",
-            "User-Agent": "leasehold-python",
-            "Leasehold-Timeout-Ms": str(wait + 250 if wait else int(patience * 1000)),
-        }
-        if credential:
-            headers["Authorization"] = f"Bearer {credential}"
-        data, timeout = json.dumps(body, ensure_ascii=False).encode(), wait / 1000 + patience
-        # An earlier start of the validity is safe, and a later one is not.
-        sent = now()
-        try:
-            with self._probed(server, cancel) if wait else contextlib.nullcontext():
-                response, text = self._exchange(server, path, data, headers, timeout, cancel)
-        except (OSError, http.client.HTTPException) as error:
-            cancel.sleep(0)
-            self._leave(server, has_failed=True)
-            raise Transient(f"{server.url}: {error}") from error
-        try:
-            answer = json.loads(text)
-        except ValueError:
-            answer = None
-        status = response.status
-        if not isinstance(answer, dict) or not (status == 200 or "code" in answer):
-            self._leave(server, has_failed=True)
-            after = response.getheader("Retry-After", "")
-            kind = Transient if status in (429, 502, 503, 504) else Unavailable
-            advice = {"retry_after_ms": int(after) * 1000} if after.isdecimal() else {}
-            raise kind(f"{server.url}: the answer, {status}, is not from Leasehold", advice)
-        if answer.get("code") in OTHER_SERVER:
-            self._leave(server, has_failed=True)
-        elif response.getheader("Leasehold-Leader"):
-            self._leave(server, has_failed=False)
-        if status == 200:
-            return answer, sent
-        problem = {"detail": answer["code"], **answer, "status": status}
-        is_new = status == 401 and self._credential.get(was_refused=True) != credential
-        if is_new or (status in (408, 503) and problem.get("reason") not in POLICY_FAILED):
-            raise Transient(problem["detail"], problem)
-        raise refusal(problem)
+    def attempt(self, request: Request[T], call: Call, timeout: float) -> Steps[T]:
+        return self._attempt_at(self._current, request, call, timeout)
 
-    def _leave(self, server: Server, has_failed: bool) -> None:
-        """Goes on to the next server. One that has forwarded a request does not lead."""
-        with self._mutex:
-            if has_failed:
-                server.failed = time.monotonic()
-            if self._current is server:
-                at, long_ago = self._servers.index(server) + 1, time.monotonic() - AVOID
-                ring = self._servers[at:] + self._servers[:at]
-                self._current = min(ring, key=lambda it: max(it.failed, long_ago))
+    def _attempt_at(
+        self, server: Server, request: Request[T], call: Call, timeout: float
+    ) -> Steps[T]:
+        call.check()
+        connection = server.take_idle(request.waits)
+        try:
+            if connection:
+                try:
+                    return (yield from self._ask(server, connection, request, call, timeout))
+                except NetworkError as error:
+                    if isinstance(error, TimedOut) or connection.has_answered:
+                        raise
+                log.debug("retrying %s: %s has closed the connection", request.path, server.url)
+                server.close_idle()
+            connection = yield from server.dial(call, timeout)
+            return (yield from self._ask(server, connection, request, call, timeout))
+        except NetworkError as error:
+            # An abort hangs up, which is not the server's fault.
+            call.check()
+            self._fail_over(server, error, connection)
+            raise _network_failure(server, error) from error.__cause__ or error
+        except ServerFailure as error:
+            self._fail_over(server, error, connection)
+            raise
+
+    def _ask(
+        self,
+        server: Server,
+        connection: Connection,
+        request: Request[T],
+        call: Call,
+        timeout: float,
+    ) -> Steps[T]:
+        """The connection is kept only after our own answer from a server that is well."""
+        was_in_doubt = call.is_in_doubt
+        try:
+            exchange = yield from self._exchange(server, connection, request, call, timeout)
+            return self._read(server, request, exchange)
+        except ServerFailure:
+            connection.close()
+            raise
+        except (LeaseholdError, ValueError) as error:
+            # A refusal shows that this attempt has had no effect.
+            if not isinstance(error, Unavailable):
+                call.is_in_doubt = was_in_doubt
+            raise
+        finally:
+            server.give_back(connection)
 
     def _exchange(
         self,
         server: Server,
-        path: str,
-        data: bytes | None,
-        headers: dict[str, str],
+        connection: Connection,
+        request: Request[T],
+        call: Call,
         timeout: float,
-        cancel: Cancel,
-    ) -> tuple[http.client.HTTPResponse, bytes]:
-        with self._mutex:
-            kept = server.idle.pop() if server.idle else None
-        connection = kept or self._connect(server, min(timeout, PROBE * 2))
+    ) -> Steps[Exchange]:
         try:
-            cancel.socket = connection.sock
-            cancel.sleep(0)
-            connection.sock.settimeout(timeout)
-            connection.request("POST" if data else "GET", server.prefix + path, data, headers)
-            response = connection.getresponse()
-            text = response.read(1 << 22)
+            call.attach(connection)
+            if request.waits and len(self._servers) > 1:
+                server.watch(call)
+            correlation_id = self._process.correlation_id()
+            credential = self._credential.get()
+            body = request.body()
+            wait_ms = body.get("wait_ms", 0)
+            timeout_ms = wait_ms + WAIT_MARGIN_MS if wait_ms else int(timeout * 1000)
+            headers = _headers(correlation_id, credential, timeout_ms)
+            text = json.dumps(body, ensure_ascii=False)
+            data = server.encode("POST", request.path, headers, text.encode())
+            # An earlier start of the validity is safe, and a later one is not.
+            sent = now()
+            call.is_in_doubt = True
+            response = yield from connection.exchange(data, call.limit(wait_ms / 1000 + timeout))
         except BaseException:
             connection.close()
-            # The others are as old as this one, or lead to the same dead server.
-            with self._mutex:
-                idle, server.idle = server.idle, []
-            for other in idle:
-                other.close()
             raise
         finally:
-            cancel.socket = None
-        if connection.sock and response.isclosed() and len(server.idle) < IDLE_MAX:
-            server.idle.append(connection)
-        else:
-            connection.close()
-        return response, text
+            server.unwatch(call)
+            call.detach()
+        return Exchange(correlation_id, credential, sent, response)
 
-    def _connect(self, server: Server, timeout: float) -> http.client.HTTPConnection:
-        connection = http.client.HTTPConnection(*server.address, timeout=timeout)
-        if server.is_tls:
-            self._tls = self._tls or ssl.create_default_context()
-            connection = http.client.HTTPSConnection(
-                *server.address, timeout=timeout, context=self._tls
-            )
-        connection.connect()
-        return connection
-
-    @contextlib.contextmanager
-    def _probed(self, server: Server, wait: Cancel) -> Iterator[None]:
-        """A wait is silent, and so is a frozen server. One thread tells them apart for all."""
-        with self._mutex:
-            server.waits.add(wait)
-            if len(self._servers) > 1 and not server.is_probed:
-                server.is_probed = True
-                threading.Thread(target=self._probe, args=(server,), daemon=True).start()
+    def _read(self, server: Server, request: Request[T], exchange: Exchange) -> T:
+        response = exchange.response
         try:
-            yield
-        finally:
-            with self._mutex:
-                server.waits.discard(wait)
+            answer = _decode(exchange)
+            if response.status == 200:
+                result = request.read(answer, exchange.sent)
+                self._note_answer(server, response)
+                return result
+            problem = read_problem(answer, response.status)
+        except MisdirectedAnswer:
+            raise ServerFailure(f"{server.url}: the answer is for another request") from None
+        except ForeignAnswer:
+            message = f"{server.url}: the answer, {response.status}, is not from Leasehold"
+            raise _foreign_failure(message, response) from None
+        if problem["code"] in OTHER_SERVER:
+            raise ServerFailure(problem["detail"], problem)
+        self._note_answer(server, response)
+        if self._is_worth_repeating(problem, exchange.credential):
+            raise Retryable(problem["detail"], problem)
+        raise refusal(problem)
 
-    def _probe(self, server: Server) -> None:
-        while True:
-            time.sleep(PROBE)
-            with self._mutex:
-                if not server.waits:
-                    server.is_probed = False
-                    return
-            try:
-                self._exchange(server, "/livez", None, {}, PROBE, Cancel())
-            except TimeoutError:
-                with self._mutex:
-                    for wait in server.waits:
-                        wait.hang_up()
-            except (OSError, http.client.HTTPException):
-                pass
+    def _is_worth_repeating(self, problem: Json, credential: str) -> bool:
+        if problem["status"] == 401:
+            return self._credential.get(was_refused=True) != credential
+        return problem["status"] in (408, 503) and problem.get("reason") not in POLICY_FAILED
+
+    def _note_answer(self, server: Server, response: Response) -> None:
+        server.note_success()
+        # A node that has forwarded the request does not lead.
+        if "leasehold-leader" in response.headers:
+            self._move_on_from(server)
+
+    def _fail_over(self, server: Server, why: Exception, connection: Connection | None) -> None:
+        server.note_failure(why, connection)
+        self._move_on_from(server)
+
+    def _move_on_from(self, server: Server) -> None:
+        """Goes to the next server that has not failed lately, or else to the first that did."""
+        if self._current is server:
+            after = self._servers.index(server) + 1
+            ring = self._servers[after:] + self._servers[:after]
+            long_ago = boot() - AVOID
+            self._current = min(ring, key=lambda other: max(other.failed_at, long_ago))
+
+
+def _headers(correlation_id: str, credential: str, timeout_ms: int) -> dict[str, str]:
+    headers = {
+        "Accept-Encoding": "identity",
+        "Content-Type": "application/json",
+        "Leasehold-Correlation-Id": correlation_id,
+        "Leasehold-Timeout-Ms": str(timeout_ms),
+    }
+    if credential:
+        headers["Authorization"] = f"Bearer {credential}"
+    return headers
+
+
+def _decode(exchange: Exchange) -> object:
+    # A node of 0.3.0 echoes nothing.
+    echo = exchange.response.headers.get("leasehold-correlation-id")
+    if echo not in (None, exchange.correlation_id):
+        raise MisdirectedAnswer
+    try:
+        return json.loads(exchange.response.body)
+    except (ValueError, RecursionError):
+        raise ForeignAnswer from None
+
+
+def _network_failure(server: Server, error: NetworkError) -> ServerFailure:
+    message = f"{server.url}: {error}"
+    if isinstance(error, TunnelRefused):
+        return _foreign_failure(message, error.response)
+    return LastingFailure(message) if error.is_about_certificate else ServerFailure(message)
+
+
+def _foreign_failure(message: str, response: Response) -> ServerFailure:
+    if response.status < 500 and response.status not in (408, 429):
+        return LastingFailure(message)
+    retry_after = response.headers.get("retry-after", "")
+    if re.fullmatch("[0-9]{1,9}", retry_after):
+        return ServerFailure(message, {"retry_after_ms": int(retry_after) * 1000})
+    return ServerFailure(message)

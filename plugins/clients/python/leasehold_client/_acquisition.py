@@ -1,0 +1,129 @@
+"""The rules of taking a lock, and of leaving nothing behind if that fails."""
+
+import dataclasses
+import uuid
+
+from ._call import Call
+from ._clock import boot
+from ._errors import Denied, NotAcquired, Unavailable
+from ._keeper import Hold, Keeper
+from ._log import log
+from ._renewal import Renewal, time_left
+from ._requests import Acquire, CancelWait, Grant, Release
+from ._steps import Flag, Steps, Wait
+from ._transport import Service
+
+# Long enough to pass over a frozen server.
+CLEAN_UP = 2.5
+# Each takes a connection. Without its clean-up, a place or a grant still ends by itself.
+CLEAN_UPS_MAX = 2048
+# Spreads out callers that were turned away together.
+JITTER = 0.1
+
+
+class Acquisition:
+    def __init__(self, request: Acquire, service: Service, keeper: Keeper, timeout: float) -> None:
+        #: It is set when the steps of `run` are over.
+        self.ended = Flag()
+        self._request = request
+        self._service = service
+        self._keeper = keeper
+        self._wait_ends = request.wait_ends or boot()
+        self._call = Call(self._wait_ends + timeout)
+        self._hold: Hold | None = None
+        self._is_cleaning_up = False
+
+    def run(self) -> Steps[Hold]:
+        try:
+            grant = yield from self._get_grant()
+            options = self._request.options
+            renewal = Renewal(grant, self._service.now(), options.max_hold, options.at_least)
+            self._hold = Hold(grant, renewal)
+            self._keeper.keep(self._hold)
+            return self._hold
+        except BaseException:
+            if self._has_left_something():
+                self._start_clean_up()
+            raise
+        finally:
+            self.ended.set()
+
+    def abort(self) -> None:
+        """Makes `run` fail, unless it has the grant already."""
+        self._call.abort()
+
+    def abandon(self) -> None:
+        """For a caller that is gone. A grant that has raced its cancellation is released."""
+        if not self._keeper.process.is_current:
+            return
+        self.abort()
+        if not self.ended.is_set or self._has_left_something():
+            self._start_clean_up()
+
+    def _get_grant(self) -> Steps[Grant]:
+        while True:
+            try:
+                grant = yield from self._service.call(self._request, self._call)
+            except NotAcquired as error:
+                retry_at = self._prepare_retry(error)
+                if retry_at is None:
+                    raise
+                log.debug("asking again for %r: %r", self._request.options.resource, str(error))
+            else:
+                if time_left(grant.validity, self._service.now()) > 0:
+                    return grant
+                # The validity has ended on the way. A repeat renews the grant.
+                retry_at = boot() + self._jitter()
+            if retry_at >= self._call.deadline:
+                raise Unavailable("the grant came too late to be of use")
+            yield from self._call.sleep_until(retry_at)
+
+    def _prepare_retry(self, refusal: NotAcquired) -> float | None:
+        """Returns when to ask again, or None if the refusal is final."""
+        request = self._request
+        if refusal.code == "grant_ended":
+            request.request_id = uuid.uuid4().hex
+            return boot() + self._jitter()
+        is_cut_by_policy = "policy" in refusal.problem
+        if refusal.code == "wait_timeout" and request.keeps_place and not is_cut_by_policy:
+            # The place in line outlives this part of the wait.
+            self._call.is_in_doubt = True
+            return boot()
+        can_wait = boot() < self._wait_ends and not request.options.shed_early
+        if refusal.code == "shed" and refusal.retry_after and can_wait:
+            return min(boot() + refusal.retry_after + self._jitter(), self._wait_ends)
+        return None
+
+    def _jitter(self) -> float:
+        return self._keeper.process.random.uniform(0, JITTER)
+
+    def _has_left_something(self) -> bool:
+        return self._hold is not None or self._call.is_in_doubt
+
+    def _start_clean_up(self) -> None:
+        if not self._is_cleaning_up:
+            self._is_cleaning_up = True
+            self._keeper.clean_ups.spawn(self._clean_up())
+
+    def _clean_up(self) -> Steps[None]:
+        resource = self._request.options.resource
+        yield Wait(boot() + CLEAN_UP, (self.ended,))
+        if self._hold:
+            self._keeper.end_work(self._hold, keeps_at_least=False)
+            yield from self._keeper.release(self._hold)
+        elif self._call.is_in_doubt and self._keeper.clean_ups.count <= CLEAN_UPS_MAX:
+            try:
+                yield from self._withdraw()
+            except NotAcquired:
+                log.debug("the request for %r has left no grant", resource)
+            except (Denied, Unavailable, ValueError) as error:
+                log.debug("cannot withdraw the request for %r: %r", resource, str(error))
+
+    def _withdraw(self) -> Steps[None]:
+        """Leaves the queue. If the request is not there, a repeat finds its grant."""
+        call = Call(boot() + CLEAN_UP)
+        cancel = CancelWait(self._request.client_id, self._request.request_id)
+        if not (yield from self._service.call(cancel, call)):
+            repeat = dataclasses.replace(self._request, wait_ends=None, holding=())
+            grant = yield from self._service.call(repeat, call)
+            yield from self._service.call(Release(grant.id), Call(boot() + CLEAN_UP))

@@ -1,0 +1,52 @@
+"""What the attempts of one call share."""
+
+import math
+
+from ._clock import boot
+from ._connection import Connection
+from ._errors import Unavailable
+from ._steps import Flag, Steps, Wait
+
+# Even the last attempt before the deadline gets the time for a round trip.
+ATTEMPT_MIN = 0.05
+
+
+class Call:
+    """Another thread may abort it."""
+
+    def __init__(self, deadline: float = math.inf, *, is_renewal: bool = False) -> None:
+        self.deadline = deadline
+        self.is_renewal = is_renewal
+        #: Whether an attempt may have taken effect.
+        self.is_in_doubt = False
+        self._aborted = Flag()
+        self._connection: Connection | None = None
+
+    def limit(self, timeout: float) -> float:
+        """Shortens a time-out to what the deadline leaves."""
+        return min(timeout, max(self.deadline - boot(), ATTEMPT_MIN))
+
+    def abort(self) -> None:
+        self._aborted.set()
+        self.hang_up()
+
+    def check(self) -> None:
+        # A caller that has cancelled is gone, so this error is seen only after a shutdown.
+        if self._aborted.is_set:
+            raise Unavailable("the client is shut down")
+
+    def sleep_until(self, deadline: float, *flags: Flag) -> Steps[None]:
+        yield Wait(deadline, (self._aborted, *flags))
+        self.check()
+
+    def attach(self, connection: Connection) -> None:
+        self._connection = connection
+        self.check()
+
+    def detach(self) -> None:
+        self._connection = None
+
+    def hang_up(self) -> None:
+        """Ends the present attempt."""
+        if connection := self._connection:
+            connection.hang_up()

@@ -1,0 +1,40 @@
+"""How a loss stops an `async with` block."""
+
+import asyncio
+import contextlib
+import sys
+
+from ._keeper import Hold
+
+
+class CancelOnLoss:
+    """Cancels the current task when the lock is lost, and can tell that from other causes."""
+
+    def __init__(self, hold: Hold) -> None:
+        self._hold = hold
+        self._loop = asyncio.get_running_loop()
+        self._task = asyncio.current_task()
+        self._has_cancelled = False
+        self._earlier_cancellations = 0
+        if self._task and sys.version_info >= (3, 11):
+            self._earlier_cancellations = self._task.cancelling()
+        hold.over.listen(self._cancel_soon)
+
+    def _cancel_soon(self) -> None:
+        if not self._hold.renewal.loss:
+            return
+        # A loop that is closed has no task to cancel.
+        with contextlib.suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(self._cancel)
+
+    def _cancel(self) -> None:
+        if self._task and not self._has_cancelled and not self._hold.renewal.has_work_ended:
+            self._has_cancelled = self._task.cancel()
+
+    def disarm(self) -> bool:
+        """Returns whether the task was cancelled for the loss, and for nothing else."""
+        task = self._task
+        self._task = None
+        if task and self._has_cancelled and sys.version_info >= (3, 11):
+            return task.uncancel() <= self._earlier_cancellations
+        return self._has_cancelled

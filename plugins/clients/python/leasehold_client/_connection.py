@@ -1,0 +1,269 @@
+"""One non-blocking connection, with as much of HTTP/1.1 as a call needs."""
+
+import contextlib
+import errno
+import os
+import re
+import socket
+import ssl
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, NamedTuple, TypeVar
+
+from ._clock import boot
+from ._steps import Steps, Wait
+
+T = TypeVar("T")
+
+# Far above a batch of 256 problems, which is the largest answer.
+ANSWER_MAX = 4 << 20
+# Most answers fit into one read, and each read gives up the GIL.
+READ_SIZE = 64 << 10
+# A send that took longer has waited for the GIL, so its answer may be there without a poll.
+SLOW_SEND = 0.004
+STATUS_LINE = re.compile(r"HTTP/1\.([01]) ([0-9]{3})(?: |$)")
+REFUSING_ALERT = re.compile(r"ALERT_\w*(CERTIFICATE|UNKNOWN_CA)")
+LENGTH = re.compile("[0-9]{1,15}")
+CHUNK_SIZE = re.compile(rb"([0-9a-fA-F]{1,15})[ \t]*(?:;|$)")
+
+
+class NetworkError(Exception):
+    """The connection is of no more use. An error of the system is its cause."""
+
+    @property
+    def is_about_certificate(self) -> bool:
+        """Whether we have refused the server's certificate, or it has refused ours."""
+        if isinstance(self.__cause__, ssl.SSLCertVerificationError):
+            return True
+        return isinstance(self.__cause__, ssl.SSLError) and bool(REFUSING_ALERT.search(str(self)))
+
+
+class TimedOut(NetworkError):
+    """The server was silent until the deadline."""
+
+
+def network_error(error: OSError) -> NetworkError:
+    """Raises an error again that is not the system's, such as a signal handler's TimeoutError."""
+    if error.errno is None and not isinstance(error, ssl.SSLError):
+        raise error
+    return NetworkError(str(error))
+
+
+class Address(NamedTuple):
+    family: int
+    sockaddr: tuple[Any, ...]
+
+
+class Response(NamedTuple):
+    status: int
+    #: The names are in lower case.
+    headers: dict[str, str]
+    body: bytes = b""
+
+
+def encode_request(
+    method: str, target: str, headers: Mapping[str, str], body: bytes = b""
+) -> bytes:
+    lines = [f"{method} {target} HTTP/1.1"]
+    lines += [f"{name}: {value}" for name, value in headers.items()]
+    if body:
+        lines.append(f"Content-Length: {len(body)}")
+    return "\r\n".join(lines).encode("ascii") + b"\r\n\r\n" + body
+
+
+class Connection:
+    def __init__(self, address: Address) -> None:
+        self.address = address
+        self.is_reusable = True
+        self._is_hung_up = False
+        self._deadline = 0.0
+        self._buffer = bytearray()
+        self._answer_size = 0
+        try:
+            self._sock = socket.socket(address.family, socket.SOCK_STREAM)
+            self._sock.setblocking(False)
+            self._sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        except OSError as error:
+            raise network_error(error) from error
+
+    @property
+    def has_answered(self) -> bool:
+        """Whether any byte has come since the last request."""
+        return self._answer_size > 0
+
+    def close(self) -> None:
+        self.is_reusable = False
+        self._sock.close()
+
+    def hang_up(self) -> None:
+        """Makes the wait of another thread time out now."""
+        self._is_hung_up = True
+        self.is_reusable = False
+        with contextlib.suppress(OSError, ValueError):
+            # The `shutdown` of an SSLSocket would take the TLS state from under that thread.
+            plain = socket.socket(fileno=self._sock.fileno())
+            try:
+                plain.shutdown(socket.SHUT_RDWR)
+            finally:
+                plain.detach()
+
+    def connect(self, timeout: float) -> Steps[None]:
+        try:
+            self._sock.connect(self.address.sockaddr)
+        except BlockingIOError:
+            self._deadline = boot() + timeout
+        except OSError as error:
+            raise network_error(error) from error
+        yield from self._when_ready(self._check_connected, for_writing=True)
+
+    def _check_connected(self) -> None:
+        if code := self._sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+            raise OSError(code, os.strerror(code))
+        try:
+            self._sock.getpeername()
+        except OSError as error:
+            if error.errno == errno.ENOTCONN:
+                raise BlockingIOError from None
+            raise
+
+    def start_tls(self, context: ssl.SSLContext, host: str, timeout: float) -> Steps[None]:
+        if self._buffer:
+            raise NetworkError("the proxy has sent data before the TLS handshake")
+        try:
+            secured = context.wrap_socket(
+                self._sock, server_hostname=host, do_handshake_on_connect=False
+            )
+        except OSError as error:
+            raise network_error(error) from error
+        self._sock = secured
+        self._deadline = boot() + timeout
+        yield from self._when_ready(secured.do_handshake)
+
+    def open_tunnel(self, request: bytes, timeout: float) -> Steps[Response]:
+        yield from self._send(request, timeout)
+        return (yield from self._read_head())
+
+    def exchange(self, request: bytes, timeout: float) -> Steps[Response]:
+        yield from self._send(request, timeout)
+        head = yield from self._read_head()
+        body = yield from self._read_body(head)
+        # Surplus bytes would pass for the answer to the next request.
+        if self._buffer or "close" in head.headers.get("connection", "").lower():
+            self.is_reusable = False
+        return Response(head.status, head.headers, body)
+
+    def _send(self, data: bytes, timeout: float) -> Steps[None]:
+        began = boot()
+        self._deadline = began + timeout
+        self._answer_size = 0
+        while data:
+            count = yield from self._when_ready(partial(self._write, data), for_writing=True)
+            data = data[count:]
+        if boot() - began < SLOW_SEND:
+            yield Wait(self._deadline, sock=self._sock)
+
+    def _write(self, data: bytes) -> int:
+        try:
+            count = self._sock.send(data)
+        except (ConnectionError, ssl.SSLEOFError):
+            # The read that follows finds out why, such as from an alert about our certificate.
+            self.is_reusable = False
+            return len(data)
+        if not count:
+            # This is how the TLS sockets of gevent say so.
+            raise BlockingIOError
+        return count
+
+    def _read_head(self) -> Steps[Response]:
+        while True:
+            head = yield from self._read_until(b"\r\n\r\n")
+            first, *lines = head.decode("latin-1").split("\r\n")
+            status_line = STATUS_LINE.match(first)
+            if not status_line:
+                raise NetworkError("the answer is not HTTP")
+            headers = {"connection": "close"} if status_line[1] == "0" else {}
+            for line in lines:
+                name, _, value = line.partition(":")
+                headers[name.lower()] = value.strip()
+            status = int(status_line[2])
+            # Interim answers, such as 103, come before the real one.
+            if status >= 200:
+                return Response(status, headers)
+
+    def _read_body(self, head: Response) -> Steps[bytes]:
+        if head.status in (204, 304):
+            return b""
+        if head.headers.get("transfer-encoding", "").lower() == "chunked":
+            return (yield from self._read_chunks())
+        length = head.headers.get("content-length")
+        if length is None:
+            self.is_reusable = False
+            while (yield from self._receive()):
+                pass
+            return self._take(len(self._buffer))
+        if not LENGTH.fullmatch(length):
+            raise NetworkError("the answer has no valid Content-Length")
+        return (yield from self._read_exactly(int(length)))
+
+    def _read_chunks(self) -> Steps[bytes]:
+        body = bytearray()
+        while True:
+            size_line = CHUNK_SIZE.match((yield from self._read_until(b"\r\n")))
+            if not size_line:
+                raise NetworkError("the answer has a chunk without a size")
+            size = int(size_line[1], 16)
+            if not size:
+                break
+            body += yield from self._read_exactly(size)
+            yield from self._read_until(b"\r\n")
+        # Trailers follow, up to an empty line.
+        while (yield from self._read_until(b"\r\n")):
+            pass
+        return bytes(body)
+
+    def _read_until(self, end: bytes) -> Steps[bytes]:
+        while (size := self._buffer.find(end)) < 0:
+            yield from self._receive_more()
+        return self._take(size + len(end))[:size]
+
+    def _read_exactly(self, size: int) -> Steps[bytes]:
+        while len(self._buffer) < size:
+            yield from self._receive_more()
+        return self._take(size)
+
+    def _take(self, size: int) -> bytes:
+        taken = bytes(self._buffer[:size])
+        del self._buffer[:size]
+        return taken
+
+    def _receive_more(self) -> Steps[None]:
+        if not (yield from self._receive()):
+            raise NetworkError("the connection was closed")
+
+    def _receive(self) -> Steps[bool]:
+        """Returns False at the end of the stream."""
+        data = yield from self._when_ready(partial(self._sock.recv, READ_SIZE))
+        self._answer_size += len(data)
+        if self._answer_size > ANSWER_MAX:
+            raise NetworkError(f"the answer is longer than {ANSWER_MAX} bytes")
+        self._buffer += data
+        return bool(data)
+
+    def _when_ready(self, operation: Callable[[], T], for_writing: bool = False) -> Steps[T]:
+        while not self._is_hung_up:
+            # There is a try after the deadline, so what has arrived during a stall is still read.
+            is_last_try = boot() >= self._deadline
+            try:
+                return operation()
+            except ssl.SSLWantReadError:
+                for_writing = False
+            except ssl.SSLWantWriteError:
+                for_writing = True
+            except BlockingIOError:
+                pass
+            except OSError as error:
+                raise network_error(error) from error
+            if is_last_try:
+                break
+            yield Wait(self._deadline, sock=self._sock, for_writing=for_writing)
+        raise TimedOut("timed out")

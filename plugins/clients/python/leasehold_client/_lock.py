@@ -1,0 +1,101 @@
+"""A request for a lock, as a block, a decorator or a plain call."""
+
+import functools
+import inspect
+import threading
+from collections.abc import Callable, Sequence
+from typing import Any, TypeVar, cast
+
+from ._blocks import enclosing_guards
+from ._guard import Guard
+from ._requests import LockOptions
+from ._runtime import Runtime
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+class Lock:
+    """A request for a lock, for one block at a time. Leaving it after a loss raises LockLost."""
+
+    def __init__(
+        self, runtime: Callable[[], Runtime], options: LockOptions, holding: Sequence[Guard]
+    ) -> None:
+        # It is looked up at each use, since a decorator is made before the server forks.
+        self._runtime = runtime
+        self._options = options
+        self._holding = holding
+        self._in_use = threading.Lock()
+        self._guard: Guard | None = None
+
+    def acquire(self) -> Guard:
+        """Takes the lock without a block. The caller must release it."""
+        runtime = self._runtime()
+        return runtime.acquire(self._options, self._all_holding(runtime))
+
+    async def acquire_async(self) -> Guard:
+        """Like `acquire`. A cancellation returns at once, and leaves no place and no grant."""
+        runtime = self._runtime()
+        return await runtime.acquire_async(self._options, self._all_holding(runtime))
+
+    def __enter__(self) -> Guard:
+        self._begin_use()
+        try:
+            self._guard = self.acquire()
+            return self._guard.__enter__()
+        except BaseException as error:
+            self.__exit__(type(error), error, None)
+            raise
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        if guard := self._end_use():
+            guard.__exit__(kind, error, trace)
+
+    async def __aenter__(self) -> Guard:
+        """A loss cancels the block, which then raises LockLost."""
+        self._begin_use()
+        try:
+            self._guard = await self.acquire_async()
+            return await self._guard.__aenter__()
+        except BaseException as error:
+            await self.__aexit__(type(error), error, None)
+            raise
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        if guard := self._end_use():
+            await guard.__aexit__(kind, error, trace)
+
+    def __call__(self, function: F) -> F:
+        """Makes each call of the function a block. `Client.current_guard` has its guard."""
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError(f"{function!r} is a generator, which would run after the release")
+
+        @functools.wraps(function)
+        def locked(*args: Any, **kwargs: Any) -> Any:
+            with self.acquire():
+                result = function(*args, **kwargs)
+            if inspect.iscoroutine(result):
+                result.close()
+                raise TypeError(f"{function!r} returns a coroutine: decorate the `async def`")
+            return result
+
+        @functools.wraps(function)
+        async def locked_async(*args: Any, **kwargs: Any) -> Any:
+            async with await self.acquire_async():
+                return await function(*args, **kwargs)
+
+        return cast(F, locked_async if inspect.iscoroutinefunction(function) else locked)
+
+    def _all_holding(self, runtime: Runtime) -> list[Guard]:
+        return [*self._holding, *enclosing_guards(runtime.keeper)]
+
+    def _begin_use(self) -> None:
+        if not self._in_use.acquire(blocking=False):
+            raise RuntimeError(
+                "this request is in use, and locks are not reentrant: call lock() for each block"
+            )
+
+    def _end_use(self) -> Guard | None:
+        guard = self._guard
+        self._guard = None
+        self._in_use.release()
+        return guard

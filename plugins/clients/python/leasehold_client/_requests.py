@@ -1,0 +1,221 @@
+"""The requests of the HTTP API. Each knows its body, and checks its answer."""
+
+import uuid
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import ClassVar, Generic, Literal, NamedTuple, TypeVar
+
+from ._clock import Instant, boot
+from ._errors import Json, LeaseholdError
+
+T = TypeVar("T")
+Operation = Literal["renew", "release"]
+
+PROBLEM_PREFIX = "urn:leasehold:problem:"
+# Proxies cut a request that is silent for 30 s or more.
+PART_MAX = 25.0
+
+
+class ForeignAnswer(Exception):
+    """The answer does not have the shape that Leasehold gives it."""
+
+
+class MisdirectedAnswer(ForeignAnswer):
+    """The answer is that to another request."""
+
+
+class GrantId(NamedTuple):
+    resource: str
+    token: int
+
+
+@dataclass(frozen=True)
+class Validity:
+    """A grant is ours for `duration` seconds from `sent`."""
+
+    sent: Instant
+    duration: float
+
+
+@dataclass(frozen=True)
+class Grant:
+    id: GrantId
+    shared: bool
+    ttl: float
+    validity: Validity
+
+
+@dataclass(frozen=True)
+class LockOptions:
+    resource: str
+    ttl: float
+    wait: float
+    shared: bool
+    max_hold: float
+    at_least: float
+    shed_early: bool
+    metadata: Mapping[str, str]
+
+    @property
+    def mode(self) -> str:
+        return "shared" if self.shared else "exclusive"
+
+
+class Request(ABC, Generic[T]):
+    path: ClassVar[str]
+
+    @property
+    def waits(self) -> bool:
+        return False
+
+    @abstractmethod
+    def body(self) -> Json:
+        """The body of an attempt that is sent now."""
+
+    @abstractmethod
+    def read(self, answer: object, sent: Instant) -> T:
+        """Reads the JSON of a 200, or raises ForeignAnswer."""
+
+
+@dataclass
+class Acquire(Request[Grant]):
+    path = "/v1/acquire-lock"
+
+    options: LockOptions
+    client_id: str
+    #: It is None for a request that does not join the queue.
+    wait_ends: float | None
+    holding: Sequence[GrantId] = ()
+    request_id: str = field(default_factory=lambda: uuid.uuid4().hex)
+    #: Whether the last body asked only for a part of the wait.
+    keeps_place: bool = False
+
+    @property
+    def waits(self) -> bool:
+        return self.wait_ends is not None
+
+    def body(self) -> Json:
+        body: Json = {
+            "resource": self.options.resource,
+            "client_id": self.client_id,
+            "request_id": self.request_id,
+            "ttl_ms": round(self.options.ttl * 1000),
+            "mode": self.options.mode,
+        }
+        if self.options.metadata:
+            body["metadata"] = self.options.metadata
+        if self.holding:
+            body["holding"] = [grant._asdict() for grant in self.holding]
+        if self.wait_ends is not None:
+            left = self.wait_ends - boot()
+            self.keeps_place = left > PART_MAX
+            body["wait_ms"] = max(1, round(min(left, PART_MAX) * 1000))
+            body["keep_place"] = self.keeps_place
+            # The service would take a part for the whole wait.
+            if self.options.shed_early and not self.keeps_place:
+                body["shed_early"] = True
+        return body
+
+    def read(self, answer: object, sent: Instant) -> Grant:
+        grant = Grant(
+            GrantId(_field(answer, "resource", str), _number(answer, "token", least=1)),
+            self.options.shared,
+            _number(answer, "ttl_ms", least=1) / 1000,
+            _validity(answer, sent),
+        )
+        granted = (grant.id.resource, _field(answer, "client_id", str), _field(answer, "mode", str))
+        if granted != (self.options.resource, self.client_id, self.options.mode):
+            raise MisdirectedAnswer
+        return grant
+
+
+@dataclass
+class CancelWait(Request[bool]):
+    path = "/v1/cancel-wait"
+
+    client_id: str
+    request_id: str
+
+    def body(self) -> Json:
+        return {"client_id": self.client_id, "request_id": self.request_id}
+
+    def read(self, answer: object, sent: Instant) -> bool:
+        return _field(answer, "cancelled", bool)
+
+
+@dataclass
+class Release(Request[bool]):
+    path = "/v1/release-lock"
+
+    grant: GrantId
+
+    def body(self) -> Json:
+        return self.grant._asdict()
+
+    def read(self, answer: object, sent: Instant) -> bool:
+        return _field(answer, "released", bool)
+
+
+#: A renewal gives a validity, a release gives None, and either may be refused.
+Outcome = Validity | LeaseholdError | None
+
+
+@dataclass
+class Batch(Request[list[Outcome]]):
+    path = "/v1/batch"
+
+    operations: Sequence[tuple[Operation, GrantId]]
+
+    def body(self) -> Json:
+        return {"operations": [{"op": op, **grant._asdict()} for op, grant in self.operations]}
+
+    def read(self, answer: object, sent: Instant) -> list[Outcome]:
+        results = _field(answer, "results", list)
+        if len(results) != len(self.operations):
+            raise ForeignAnswer
+        pairs = zip(self.operations, results, strict=True)
+        return [_outcome(operation, result, sent) for (operation, _), result in pairs]
+
+
+def _outcome(operation: Operation, result: object, sent: Instant) -> Outcome:
+    status = _number(result, "status")
+    if status != 200:
+        problem = read_problem(_field(result, "problem", dict), status)
+        return LeaseholdError(problem["detail"], problem)
+    if operation == "renew":
+        return _validity(_field(result, "renewed", dict), sent)
+    _field(result, "released", dict)
+    return None
+
+
+def read_problem(answer: object, status: int) -> Json:
+    if not isinstance(answer, dict) or not _field(answer, "type", str).startswith(PROBLEM_PREFIX):
+        raise ForeignAnswer
+    if "retry_after_ms" in answer:
+        _number(answer, "retry_after_ms")
+    return {"detail": _field(answer, "code", str), **answer, "status": status}
+
+
+def make_problem(status: int, code: str, detail: str, **more: object) -> Json:
+    """A problem in the service's shape, for a refusal that needs no request."""
+    return {"type": PROBLEM_PREFIX + code, "status": status, "code": code, "detail": detail, **more}
+
+
+def _validity(answer: object, sent: Instant) -> Validity:
+    return Validity(sent, _number(answer, "valid_for_ms") / 1000)
+
+
+def _number(answer: object, name: str, least: int = 0) -> int:
+    number = _field(answer, name, int)
+    if not least <= number < 2**64:
+        raise ForeignAnswer
+    return number
+
+
+def _field(answer: object, name: str, kind: type[T]) -> T:
+    value = answer.get(name) if isinstance(answer, dict) else None
+    # For `isinstance`, True would be a token.
+    if type(value) is not kind:
+        raise ForeignAnswer
+    return value

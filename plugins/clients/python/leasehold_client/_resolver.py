@@ -1,0 +1,85 @@
+"""The addresses of a host, looked up in the background."""
+
+import ipaddress
+import math
+import socket
+
+from ._call import Call
+from ._clock import boot
+from ._connection import Address, NetworkError
+from ._log import log
+from ._process import Process
+from ._settings import Url
+from ._steps import Flag, Steps
+
+# A burst of new connections shares one lookup.
+LOOKUP_INTERVAL = 0.25
+# An old address may be somebody else's by now, so all but renewals give a lookup a moment.
+LOOKUP_WAIT = 0.1
+
+
+class Resolver:
+    def __init__(self, url: Url, process: Process) -> None:
+        self._url = url
+        self._process = process
+        self._literal = _literal_address(url)
+        self._addresses: list[Address] = []
+        self._failed_at: dict[Address, float] = {}
+        self._error: OSError | None = None
+        self._lookup_began = -math.inf
+        self._lookup_ended = Flag()
+        self._lookup_ended.set()
+
+    def addresses(self, call: Call, timeout: float) -> Steps[list[Address]]:
+        """Returns the last good addresses, with those that have failed at the end."""
+        if self._literal:
+            return [self._literal]
+        self._refresh()
+        if not self._addresses:
+            yield from call.sleep_until(boot() + timeout, self._lookup_ended)
+        elif not call.is_renewal:
+            yield from call.sleep_until(self._lookup_began + LOOKUP_WAIT, self._lookup_ended)
+        if not self._addresses:
+            why = self._error or "timed out"
+            raise NetworkError(f"cannot resolve {self._url.host}: {why}") from self._error
+        return sorted(self._addresses, key=lambda address: self._failed_at.get(address, 0))
+
+    def note_failure(self, address: Address) -> None:
+        self._failed_at[address] = boot()
+
+    def _refresh(self) -> None:
+        if not self._lookup_ended.is_set or boot() - self._lookup_began < LOOKUP_INTERVAL:
+            return
+        ended = Flag()
+        try:
+            self._lookup_ended = ended
+            self._lookup_began = boot()
+            self._process.run_in_thread(lambda: self._look_up(ended))
+        except BaseException:
+            # Otherwise no lookup would ever follow one that a signal has kept from starting.
+            ended.set()
+            raise
+
+    def _look_up(self, ended: Flag) -> None:
+        try:
+            found = socket.getaddrinfo(self._url.host, self._url.port, type=socket.SOCK_STREAM)
+        except OSError as error:
+            log.debug("cannot resolve %s: %s", self._url.host, error)
+            self._error = error
+        else:
+            addresses = [Address(family, sockaddr) for family, *_, sockaddr in found]
+            self._failed_at = {address: self._failed_at.get(address, 0) for address in addresses}
+            self._addresses = addresses
+        finally:
+            ended.set()
+
+
+def _literal_address(url: Url) -> Address | None:
+    # Only a lookup gives the number of an IPv6 zone.
+    if "%" in url.host:
+        return None
+    try:
+        version = ipaddress.ip_address(url.host).version
+    except ValueError:
+        return None
+    return Address(socket.AF_INET if version == 4 else socket.AF_INET6, (url.host, url.port))

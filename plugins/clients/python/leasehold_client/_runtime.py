@@ -1,0 +1,94 @@
+"""The part of a client that belongs to one process. A forked child gets a new one."""
+
+import contextlib
+import socket
+from collections.abc import Iterator, Sequence
+
+from ._acquisition import Acquisition
+from ._clock import boot
+from ._errors import NotAcquired, Unavailable
+from ._guard import Guard
+from ._keeper import Keeper
+from ._process import CLEAN_UP_WAIT, Process
+from ._requests import Acquire, GrantId, LockOptions, make_problem
+from ._steps import Steps, Wait, run_blocking
+from ._transport import Service
+from ._worker import run_async
+
+# The service takes no longer list.
+HOLDING_MAX = 256
+
+
+class Runtime:
+    def __init__(
+        self, service: Service, process: Process, client_id: str | None, timeout: float
+    ) -> None:
+        process.start()
+        self.process = process
+        self.keeper = Keeper(service, process)
+        self._service = service
+        self._client_id = client_id or f"{socket.gethostname()}/{process.pid}"
+        self._timeout = timeout
+        self._acquisitions: set[Acquisition] = set()
+        self._is_shut_down = False
+
+    def acquire(self, options: LockOptions, holding: Sequence[Guard]) -> Guard:
+        with self._acquiring(options, holding) as acquisition:
+            return Guard(self.keeper, run_blocking(acquisition.run()))
+
+    async def acquire_async(self, options: LockOptions, holding: Sequence[Guard]) -> Guard:
+        with self._acquiring(options, holding) as acquisition:
+            return Guard(self.keeper, await run_async(acquisition.run(), self.process.calls.spawn))
+
+    @contextlib.contextmanager
+    def _acquiring(self, options: LockOptions, holding: Sequence[Guard]) -> Iterator[Acquisition]:
+        held = [guard for guard in dict.fromkeys(holding) if guard.remaining]
+        is_reentry = any(_excludes(guard, options) for guard in held)
+        if is_reentry and options.wait:
+            message = _reentry_message(options)
+            raise NotAcquired(message, make_problem(409, "would_deadlock", message))
+        grants = [GrantId(guard.resource, guard.token) for guard in held[:HOLDING_MAX]]
+        wait_ends = boot() + options.wait if options.wait else None
+        request = Acquire(options, self._client_id, wait_ends, grants)
+        acquisition = Acquisition(request, self._service, self.keeper, self._timeout)
+        # In this order, a shutdown on another thread either is seen or sees the acquisition.
+        self._acquisitions.add(acquisition)
+        try:
+            if self._is_shut_down:
+                acquisition.ended.set()
+                raise Unavailable("the client is shut down")
+            yield acquisition
+        except NotAcquired as error:
+            if is_reentry and error.code == "held":
+                raise NotAcquired(_reentry_message(options), error.problem) from None
+            raise
+        except BaseException:
+            acquisition.abandon()
+            raise
+        finally:
+            self._acquisitions.discard(acquisition)
+
+    def close(self) -> None:
+        run_blocking(self.keeper.clean_ups.wait(boot() + CLEAN_UP_WAIT))
+        self._service.close_idle()
+
+    def shut_down(self, timeout: float) -> Steps[bool]:
+        deadline = boot() + timeout
+        self._is_shut_down = True
+        acquisitions = self._acquisitions.copy()
+        for acquisition in acquisitions:
+            acquisition.abort()
+        is_freed = yield from self.keeper.shut_down(deadline)
+        for acquisition in acquisitions:
+            yield Wait(deadline, (acquisition.ended,))
+        yield from self.keeper.clean_ups.wait(deadline)
+        self._service.close_idle()
+        return is_freed and not self.keeper.clean_ups.count
+
+
+def _excludes(guard: Guard, options: LockOptions) -> bool:
+    return guard.resource == options.resource and not (guard.shared and options.shared)
+
+
+def _reentry_message(options: LockOptions) -> str:
+    return f"the caller already holds the lock {options.resource!r}, and locks are not reentrant"

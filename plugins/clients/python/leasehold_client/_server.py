@@ -1,0 +1,163 @@
+"""One server's URL: its connections, and whether it is well."""
+
+import math
+import ssl
+import threading
+from collections import deque
+
+from ._call import Call
+from ._clock import boot
+from ._connection import Address, Connection, NetworkError, Response, TimedOut, encode_request
+from ._log import log
+from ._process import Process
+from ._resolver import Resolver
+from ._settings import Proxy, Url
+from ._steps import Steps, Wait
+
+# Enough for a large pool of threads, and far below the usual limit of 1,024 descriptors.
+IDLE_MAX = 64
+# TCP sends a lost SYN again after 1 s.
+CONNECT_MAX = 2.0
+# However many addresses a name has, each gets the time for a distant round trip.
+ADDRESS_MIN = 0.25
+# A probe's pause and its time-out. Both fit into the 3 s that a place in line outlives its node.
+PROBE = 1.0
+
+
+class TunnelRefused(NetworkError):
+    def __init__(self, response: Response) -> None:
+        super().__init__(f"the proxy has answered CONNECT with {response.status}")
+        self.response = response
+
+
+class Server:
+    def __init__(
+        self, url: Url, tls: ssl.SSLContext | None, proxy: Proxy | None, process: Process
+    ) -> None:
+        self.url = url
+        self.failed_at = -math.inf
+        self._is_failing = False
+        self._tls = tls if url.is_tls else None
+        self._proxy = proxy
+        self._process = process
+        self._resolver = Resolver(proxy.url if proxy else url, process)
+        self._idle: deque[Connection] = deque()
+        self._waits: set[Call] = set()
+        self._is_probed = False
+        self._probe_mutex = threading.RLock()
+
+    def encode(self, method: str, path: str, headers: dict[str, str], body: bytes = b"") -> bytes:
+        headers = {"Host": self.url.host_header, "User-Agent": "leasehold-python", **headers}
+        if self._proxy and not self._tls:
+            return encode_request(method, f"{self.url}{path}", headers | self._proxy.headers, body)
+        return encode_request(method, self.url.path + path, headers, body)
+
+    def take_idle(self, for_a_wait: bool = False) -> Connection | None:
+        """A wait leaves the last one to renewals, in case waiters use up the descriptors."""
+        if for_a_wait and len(self._idle) <= 1:
+            return None
+        try:
+            return self._idle.pop()
+        except IndexError:
+            return None
+
+    def give_back(self, connection: Connection) -> None:
+        if connection.is_reusable and len(self._idle) < IDLE_MAX:
+            self._idle.append(connection)
+        else:
+            connection.close()
+
+    def close_idle(self) -> None:
+        while connection := self.take_idle():
+            connection.close()
+
+    def dial(self, call: Call, timeout: float) -> Steps[Connection]:
+        """Tries each address, for its share of the time."""
+        timeout = min(timeout, CONNECT_MAX)
+        addresses = yield from self._resolver.addresses(call, call.limit(timeout))
+        share = max(timeout / len(addresses), min(timeout, ADDRESS_MIN))
+        ends = boot() + timeout
+        errors = []
+        for address in addresses:
+            try:
+                return (yield from self._dial(address, call, share))
+            except NetworkError as error:
+                errors.append(error)
+            if boot() >= ends:
+                break
+        # A bad certificate at one address says more than that nothing listens at another.
+        raise max(errors, key=lambda error: error.is_about_certificate)
+
+    def _dial(self, address: Address, call: Call, timeout: float) -> Steps[Connection]:
+        connection = Connection(address)
+        try:
+            call.attach(connection)
+            yield from connection.connect(call.limit(timeout))
+            if self._tls and self._proxy:
+                yield from self._open_tunnel(connection, self._proxy, call.limit(timeout))
+            if self._tls:
+                yield from connection.start_tls(self._tls, self.url.host, call.limit(timeout))
+        except BaseException:
+            connection.close()
+            self._resolver.note_failure(address)
+            raise
+        finally:
+            call.detach()
+        return connection
+
+    def _open_tunnel(self, connection: Connection, proxy: Proxy, timeout: float) -> Steps[None]:
+        authority = self.url.authority
+        request = encode_request("CONNECT", authority, {"Host": authority, **proxy.headers})
+        response = yield from connection.open_tunnel(request, timeout)
+        if response.status >= 300:
+            raise TunnelRefused(response)
+
+    def note_failure(self, why: Exception, connection: Connection | None) -> None:
+        """The idle connections go too, since they may lead to the same dead machine."""
+        self.failed_at = boot()
+        self.close_idle()
+        if connection:
+            self._resolver.note_failure(connection.address)
+        if not self._is_failing:
+            self._is_failing = True
+            log.warning("the server %s fails: %r", self.url, str(why))
+
+    def note_success(self) -> None:
+        if self._is_failing:
+            self._is_failing = False
+            log.info("the server %s is back", self.url)
+
+    def watch(self, wait: Call) -> None:
+        """A wait is silent, and so is a frozen server. One probe tells them apart for all."""
+        with self._probe_mutex:
+            self._waits.add(wait)
+            if not self._is_probed:
+                self._process.calls.spawn(self._probe_during_waits())
+                self._is_probed = True
+
+    def unwatch(self, wait: Call) -> None:
+        self._waits.discard(wait)
+
+    def _probe_during_waits(self) -> Steps[None]:
+        while True:
+            yield Wait(boot() + PROBE)
+            with self._probe_mutex:
+                if not self._waits:
+                    self._is_probed = False
+                    return
+            if (yield from self._is_frozen()):
+                for wait in self._waits.copy():
+                    wait.hang_up()
+
+    def _is_frozen(self) -> Steps[bool]:
+        connection = self.take_idle()
+        try:
+            connection = connection or (yield from self.dial(Call(), PROBE))
+            yield from connection.exchange(self.encode("GET", "/livez", {}), PROBE)
+        except NetworkError as error:
+            if connection:
+                connection.close()
+            self.close_idle()
+            return isinstance(error, TimedOut)
+        self.give_back(connection)
+        return False

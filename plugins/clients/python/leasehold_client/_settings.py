@@ -1,0 +1,181 @@
+"""A client's settings, checked, from its arguments and the LEASEHOLD_* variables."""
+
+import base64
+import os
+import re
+import ssl
+import stat
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from datetime import timedelta
+from pathlib import Path
+from urllib.parse import SplitResult, quote, unquote_to_bytes, urlsplit
+
+from ._clock import boot
+from ._log import log
+
+Duration = float | timedelta
+
+# About 30 years. It stands in for `math.inf`, which cannot be rounded to milliseconds.
+FOREVER = 1e9
+# A rotated credential is picked up this soon, without a look at the file for each request.
+CREDENTIAL_AGE_MAX = 5.0
+
+
+def seconds(name: str, value: object, least: float = 0.001) -> float:
+    number = value.total_seconds() if isinstance(value, timedelta) else value
+    if not (isinstance(number, int | float) and number >= least):
+        raise ValueError(f"{name}={value!r} is not a number of seconds from {least} on")
+    return min(number, FOREVER)
+
+
+@dataclass(frozen=True)
+class Url:
+    is_tls: bool
+    host: str
+    port: int
+    path: str
+
+    @property
+    def authority(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+    @property
+    def host_header(self) -> str:
+        return self.authority.removesuffix(":443" if self.is_tls else ":80")
+
+    def __str__(self) -> str:
+        return f"{'https' if self.is_tls else 'http'}://{self.host_header}{self.path}"
+
+
+@dataclass(frozen=True)
+class Proxy:
+    url: Url
+    headers: dict[str, str] = field(repr=False)
+
+
+def parse_servers(servers: str | Sequence[str] | None) -> list[Url]:
+    if servers is None:
+        servers = os.environ.get("LEASEHOLD_SERVER") or "http://127.0.0.1:7070"
+    listed = servers if isinstance(servers, str) else ",".join(servers)
+    urls = []
+    for text in filter(None, map(str.strip, listed.split(","))):
+        url = _parse_url(text)
+        if url is None or "@" in urlsplit(text).netloc:
+            raise ValueError(f"{_redacted(text)!r} is not a URL like http://127.0.0.1:7070")
+        urls.append(url)
+    if not urls:
+        raise ValueError(f"{servers!r} names no server")
+    return urls
+
+
+def parse_proxy(text: str) -> Proxy:
+    url = _parse_url(text)
+    if url is None or url.is_tls or url.path:
+        raise ValueError(f"proxy={_redacted(text)!r} is not a URL like http://proxy:3128")
+    return Proxy(url, _proxy_headers(urlsplit(text)))
+
+
+def _proxy_headers(parts: SplitResult) -> dict[str, str]:
+    if parts.username is None:
+        return {}
+    login = unquote_to_bytes(f"{parts.username}:{parts.password or ''}")
+    return {"Proxy-Authorization": f"Basic {base64.b64encode(login).decode()}"}
+
+
+def _parse_url(text: str) -> Url | None:
+    try:
+        parts = urlsplit(text)
+        host = (parts.hostname or "").encode("idna").decode()
+        port = parts.port
+    except ValueError:
+        return None
+    if parts.scheme not in ("http", "https") or not re.fullmatch("[!-~]+", host):
+        return None
+    if parts.query or parts.fragment or "://" in parts.path:
+        return None
+    is_tls = parts.scheme == "https"
+    path = quote(parts.path.rstrip("/"), safe="/%:@!$&'()*+;=")
+    return Url(is_tls, host, port or (443 if is_tls else 80), path)
+
+
+def _redacted(url: str) -> str:
+    return re.sub(r"(?s)^(\w+://)?.*@", r"\1...@", url)
+
+
+def read_ca(file: str | Path | None) -> str | None:
+    """Returns the certificates as PEM, or None for those of the machine."""
+    file = file or os.environ.get("LEASEHOLD_SERVER_CA")
+    if not file:
+        return None
+    # PEM is ASCII. Other bytes are a byte order mark or comments, and `ssl` refuses them.
+    pem = Path(file).read_text("ascii", errors="ignore").strip()
+    if not pem:
+        raise ValueError(f"{file} is empty")
+    try:
+        ssl.create_default_context(cadata=pem)
+    except ssl.SSLError as error:
+        raise ssl.SSLError(error.errno, f"{file} holds no valid certificate") from error
+    return pem
+
+
+class Credential:
+    def __init__(self, text: str | None, file: str | Path | None) -> None:
+        if text is None and file is None:
+            text = os.environ.get("LEASEHOLD_CREDENTIAL")
+            file = os.environ.get("LEASEHOLD_CREDENTIAL_FILE")
+        self._file = Path(file) if file and not text else None
+        self._checked_at = boot()
+        self._version = _version(self._file) if self._file else None
+        self._text = _read_secret(self._file) if self._file else _clean_secret(text or "")
+
+    def get(self, was_refused: bool = False) -> str:
+        """A file that cannot be read now leaves the last text in use."""
+        if self._file and (was_refused or boot() - self._checked_at > CREDENTIAL_AGE_MAX):
+            self._checked_at = boot()
+            try:
+                # This gives up the GIL once, and reading the file does so many times.
+                version = _version(self._file)
+                if version and (was_refused or version != self._version):
+                    self._text = _read_secret(self._file)
+                    self._version = version
+            except (OSError, ValueError) as error:
+                log.debug("the credential file cannot be read: %r", str(error))
+        return self._text
+
+
+def _version(file: Path) -> tuple[int, ...] | None:
+    """A pipe has none, since it can be read only once."""
+    status = file.stat()
+    if not stat.S_ISREG(status.st_mode):
+        return None
+    return status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
+
+
+def _read_secret(file: Path) -> str:
+    secret = _clean_secret(file.read_text("utf-8", errors="replace"))
+    if not secret:
+        raise ValueError(f"{file} is empty")
+    return secret
+
+
+def _clean_secret(text: str) -> str:
+    text = text.lstrip("\ufeff").strip()
+    if not re.fullmatch("[!-~]*", text):
+        raise ValueError("the credential is not one word of ASCII")
+    return text
+
+
+@dataclass(frozen=True)
+class Settings:
+    servers: list[Url]
+    credential: Credential
+    tls: ssl.SSLContext | None
+    ca: str | None
+    proxy: Proxy | None
+
+    def tls_context(self) -> ssl.SSLContext | None:
+        """It is made late, since gunicorn lets gevent patch `ssl` after the app has loaded."""
+        if not any(url.is_tls for url in self.servers):
+            return None
+        return self.tls or ssl.create_default_context(cadata=self.ca)

@@ -1,0 +1,154 @@
+"""A client without a server, for the tests of code that takes locks."""
+
+import itertools
+import ssl
+import threading
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+from ._call import Call
+from ._client import Client
+from ._clock import Instant, boot
+from ._errors import Json, LeaseholdError, NotAcquired
+from ._process import Process
+from ._requests import Acquire, Batch, GrantId, Release, Request, make_problem
+from ._settings import FOREVER
+from ._steps import Flag, Steps
+from ._transport import Service
+
+__all__ = ["FakeClient"]
+
+T = TypeVar("T")
+
+# So far beyond any TTL that no renewal is ever due, and a breakpoint loses no lock.
+_VALID_FOR_MS = int(2 * FOREVER * 1000)
+
+
+class FakeClient(Client):
+    """The real client on a service in memory. Its locks exclude and queue, but never expire."""
+
+    def __init__(self, *, client_id: str = "fake") -> None:
+        # With all of these given, no LEASEHOLD_* variable is read.
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        super().__init__("http://fake.invalid", client_id=client_id, credential="", tls=tls)
+        self._memory = _MemoryService()
+
+    def refuse(self, resource: str, error: Exception | None = None) -> None:
+        """Until `allow`, new acquires fail at once: as held by another, or with the error."""
+        self._memory.refusals[resource] = error or _not_free("held", ["another"])
+
+    def allow(self, resource: str) -> None:
+        """Ends a `refuse`."""
+        self._memory.refusals.pop(resource, None)
+
+    def lose(self, resource: str) -> None:
+        """Takes the lock from its holders, as an operator can. They know when this returns."""
+        problem = make_problem(410, "grant_ended", "the grant has ended: forced", how="forced")
+        grants = self._runtime().keeper.revoke(resource, LeaseholdError(problem["detail"], problem))
+        if not grants:
+            raise ValueError(f"{resource!r} is not held")
+        for grant in grants:
+            self._memory.release(grant)
+
+    def held(self) -> set[str]:
+        """The resources that are held now."""
+        return self._memory.held()
+
+    def _new_service(self, process: Process) -> Service:
+        return self._memory
+
+
+@dataclass(eq=False)
+class _Ticket:
+    request: Acquire
+    token: int | None = None
+    granted: Flag = field(default_factory=Flag)
+
+
+class _MemoryService:
+    def __init__(self) -> None:
+        self.refusals: dict[str, Exception] = {}
+        self._mutex = threading.RLock()
+        self._tokens = itertools.count(1)
+        # The holders of a resource come first in its line, and then its waiters.
+        self._lines: dict[str, list[_Ticket]] = {}
+
+    def now(self) -> Instant:
+        """It leaves out the wall clock, which tests shift."""
+        return Instant(boot(), 0)
+
+    def call(self, request: Request[T], call: Call) -> Steps[T]:
+        answer = yield from self._answer(request, call)
+        return request.read(answer, self.now())
+
+    def attempt(self, request: Request[T], call: Call, timeout: float) -> Steps[T]:
+        return self.call(request, call)
+
+    def close_idle(self) -> None:
+        """There are no connections."""
+
+    def held(self) -> set[str]:
+        with self._mutex:
+            return set(self._lines)
+
+    def release(self, grant: GrantId) -> Json:
+        with self._mutex:
+            for ticket in self._lines.get(grant.resource, []):
+                if ticket.token == grant.token:
+                    self._leave(ticket)
+                    return {"released": True}
+        return {"released": False}
+
+    def _answer(self, request: Request[T], call: Call) -> Steps[Json]:
+        if isinstance(request, Acquire):
+            return (yield from self._acquire(request, call))
+        if isinstance(request, Release):
+            return self.release(request.grant)
+        # No request is ever in doubt and no grant needs a renewal, which leaves late releases.
+        assert isinstance(request, Batch)
+        released = [self.release(grant) for _, grant in request.operations]
+        return {"results": [{"status": 200, "released": each} for each in released]}
+
+    def _acquire(self, request: Acquire, call: Call) -> Steps[Json]:
+        call.check()
+        resource = request.options.resource
+        if resource in self.refusals:
+            raise self.refusals[resource].with_traceback(None)
+        ticket = _Ticket(request)
+        with self._mutex:
+            line = self._lines.setdefault(resource, [])
+            line.append(ticket)
+            self._grant_first(line)
+        try:
+            if request.wait_ends is not None:
+                yield from call.sleep_until(request.wait_ends, ticket.granted)
+            if ticket.token is None:
+                holders = [other.request.client_id for other in line if other.token]
+                raise _not_free("wait_timeout" if request.waits else "held", holders)
+        except BaseException:
+            self._leave(ticket)
+            raise
+        return request.body() | {"token": ticket.token, "valid_for_ms": _VALID_FOR_MS}
+
+    def _leave(self, ticket: _Ticket) -> None:
+        resource = ticket.request.options.resource
+        with self._mutex:
+            line = self._lines.get(resource, [])
+            if ticket in line:
+                line.remove(ticket)
+                self._grant_first(line)
+                if not line:
+                    del self._lines[resource]
+
+    def _grant_first(self, line: list[_Ticket]) -> None:
+        readers = list(itertools.takewhile(lambda ticket: ticket.request.options.shared, line))
+        for ticket in readers or line[:1]:
+            if ticket.token is None:
+                ticket.token = next(self._tokens)
+                ticket.granted.set()
+
+
+def _not_free(code: str, holders: list[str]) -> NotAcquired:
+    detail = f"the lock is held by {', '.join(holders)}"
+    listed = [{"client_id": holder} for holder in holders]
+    return NotAcquired(detail, make_problem(409, code, detail, holders=listed))

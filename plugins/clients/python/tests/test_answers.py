@@ -1,0 +1,125 @@
+"""The client acts only on Leasehold's answer to its own request."""
+
+import json
+import logging
+from collections.abc import Callable
+
+import pytest
+from leasehold_client import Client, Guard, NotAcquired, Unavailable
+from scripted import HOUR, Rule, Scripted, Seen, altered, due_soon, problem, reply
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        altered(resource="other"),
+        altered(client_id="other"),
+        altered(mode="shared"),
+        altered("Leasehold-Correlation-Id: other"),
+        altered(padding="x" * (5 << 20)),
+        reply(429, {"code": "held"}),
+        reply(500, "<h1>Oops</h1>"),
+        problem(503, "no_leader"),
+        lambda _: b"SSH-2.0\r\n\r\n",
+        lambda _: b"HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n",
+    ],
+)
+def test_a_wrong_answer_is_retried_on_a_new_connection(
+    server: Scripted, client: Client, rule: Rule
+) -> None:
+    server.script("acquire", rule)
+    assert client.run_if_free("a", Guard.check, at_least=0)
+    first, second = server.seen["acquire"]
+    assert first.port != second.port
+    assert first.body["request_id"] == second.body["request_id"]
+    assert [seen.body["token"] for seen in server.seen["release"]] == [2]
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        reply(200, {"status": "ok"}),
+        reply(200, "[" * 100_000),
+        reply(409, {"code": "held"}),
+        reply(301, ""),
+        altered(token=True),
+        altered(valid_for_ms=10**400),
+    ],
+)
+def test_a_server_that_is_not_leasehold_fails_the_call(
+    server: Scripted, client: Client, rule: Rule
+) -> None:
+    server.script("acquire", rule)
+    with pytest.raises(Unavailable, match="is not from Leasehold") as raised:
+        client.run_if_free("a", Guard.check, at_least=0)
+    assert raised.value.code is None
+
+
+def test_the_next_server_is_tried_first(serve: Callable[..., Scripted]) -> None:
+    wrong = serve()
+    wrong.script("acquire", reply(404, "<h1>Not Found</h1>"))
+    assert Client([wrong.url, serve().url]).run_if_free("a", Guard.check, at_least=0)
+
+
+@pytest.mark.parametrize("code", ["would_deadlock", "conflict", "shed"])
+def test_only_held_means_not_free(server: Scripted, client: Client, code: str) -> None:
+    server.script("acquire", problem(409, "held"), problem(409, "wait_timeout"), problem(409, code))
+    assert not client.run_if_free("a", Guard.check, at_least=0)
+    assert not client.run_if_free("a", Guard.check, at_least=0, wait=1)
+    with pytest.raises(NotAcquired):
+        client.run_if_free("a", Guard.check, at_least=0)
+
+
+def test_failed_batches_end_no_lock_and_are_logged_once(
+    server: Scripted, client: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.INFO)
+    server.script("acquire", due_soon)
+    foreign = [reply(410, {"code": "grant_ended"}), reply(200, {"results": []})]
+    server.script("renew", *foreign, problem(404, "not_found"))
+    with client.lock("two\nlines", ttl=HOUR):
+        server.wait_for("renew", 4)
+    fails, uncertain, back = [line for line in caplog.messages if server.url in line]
+    assert "fails" in fails
+    assert r"uncertain of the lock 'two\nlines'" in uncertain
+    assert "is back" in back
+
+
+def test_a_failed_release_is_logged(
+    server: Scripted, client: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    server.script("release", reply(410, {"code": "grant_ended"}))
+    client.lock("a").acquire().release()
+    assert "the release of the lock 'a' has failed" in caplog.text
+
+
+def test_a_shed_wait_has_a_last_try_at_its_end(server: Scripted, client: Client) -> None:
+    server.script("acquire", problem(429, "shed", retry_after_ms=HOUR * 1000))
+    assert client.run_if_free("a", Guard.check, at_least=0, wait=1.5)
+    assert server.seen["acquire"][1].body["wait_ms"] == 1
+
+
+def chunked(seen: Seen) -> bytes:
+    chunks = "".join(f"1;x=y\r\n{letter}\r\n" for letter in json.dumps(seen.answer))
+    return (
+        f"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n{chunks}0\r\nA: b\r\n\r\n".encode()
+    )
+
+
+@pytest.mark.parametrize(
+    ("rule", "is_reused"),
+    [
+        (chunked, True),
+        (lambda seen: b"HTTP/1.1 103 Early Hints\r\n\r\n" + chunked(seen), True),
+        (lambda seen: chunked(seen) + b"surplus", False),
+        (lambda seen: b"HTTP/1.0 200 OK\r\n\r\n" + json.dumps(seen.answer).encode(), False),
+        (altered("Connection: close"), False),
+    ],
+)
+def test_each_framing_of_http_is_read(
+    server: Scripted, client: Client, rule: Rule, is_reused: bool
+) -> None:
+    server.script("acquire", rule)
+    client.lock("a").acquire().release()
+    (acquire,) = server.seen["acquire"]
+    assert (acquire.port == server.seen["release"][0].port) == is_reused

@@ -1,0 +1,115 @@
+"""Settings, certificates, proxies and names."""
+
+import select
+import socket
+import ssl
+import subprocess
+import threading
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from leasehold_client import Client, Guard, Unavailable
+from scripted import HOUR, PATIENCE, Scripted, due_soon, problem
+
+
+@pytest.fixture
+def tls(tmp_path: Path) -> ssl.SSLContext:
+    command = """openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test
+        -addext subjectAltName=IP:127.0.0.1 -out ca.pem -keyout key.pem"""
+    subprocess.run(command.split(), cwd=tmp_path, check=True, capture_output=True)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "ca.pem", tmp_path / "key.pem")
+    return context
+
+
+def test_a_ca_file_may_have_any_comment(
+    serve: Callable[..., Scripted], tls: ssl.SSLContext, tmp_path: Path
+) -> None:
+    ca_file = tmp_path / "ca.pem"
+    ca_file.write_text(f"\ufeff{ca_file.read_text()}# Zürich\n", "utf-8")
+    assert Client(serve(tls).url, ca_file=ca_file).run_if_free("a", Guard.check, at_least=0)
+
+
+@pytest.mark.parametrize("whose", ["server", "client"])
+def test_a_refused_certificate_is_not_retried(
+    serve: Callable[..., Scripted], tls: ssl.SSLContext, tmp_path: Path, whose: str
+) -> None:
+    handshakes: list[object] = []
+    tls.sni_callback = lambda *hello: handshakes.append(hello)
+    tls.verify_mode = ssl.CERT_REQUIRED
+    client = Client(serve(tls).url, ca_file=tmp_path / "ca.pem" if whose == "client" else None)
+    with pytest.raises(Unavailable, match="CERTIFICATE") as raised:
+        client.lock("a").acquire()
+    client.close()
+    assert isinstance(raised.value.__cause__, ssl.SSLError)
+    # In TLS 1.3 a client learns of its refusal after it has sent, so a clean-up follows.
+    assert len(handshakes) <= 2
+
+
+def test_a_proxy_gets_the_whole_url_and_its_login(server: Scripted, dead_port: int) -> None:
+    url = f"http://127.0.0.1:{dead_port}/base"
+    Client(url, proxy=server.url.replace("//", "//me:p%40ss@")).lock("a").acquire().release()
+    (seen,) = server.seen["acquire"]
+    assert seen.target == f"{url}/v1/acquire-lock"
+    assert seen.headers["Proxy-Authorization"] == "Basic bWU6cEBzcw=="
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        ({"proxy": "me:secret@proxy:3128"}, "proxy='...@proxy:3128'"),
+        ({"proxy": "http://me:secret/x@proxy"}, "http://...@proxy"),
+        ({"servers": "http://me:secret@node"}, "http://...@node"),
+        ({"servers": "http://node:port"}, "http://node:port"),
+        ({"servers": " , "}, "names no server"),
+        ({"credential": "secret\r\nHeader: x"}, "not one word"),
+        ({"timeout": float("nan")}, "timeout=nan"),
+    ],
+)
+def test_a_bad_setting_is_named_without_its_secret(settings: dict[str, Any], message: str) -> None:
+    with pytest.raises(ValueError, match=message) as raised:
+        Client(**settings)
+    assert "secret" not in str(raised.value)
+
+
+def test_a_closed_idle_connection_is_no_failure(
+    server: Scripted, client: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    server.script("release", lambda _: b"")
+    client.lock("a").acquire().release()
+    assert len(server.seen["release"]) == 2
+    assert server.url not in caplog.text
+
+
+def test_renewals_go_on_with_a_dead_first_address_and_silent_dns(
+    server: Scripted, dead_port: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    dns_answers = threading.Event()
+
+    def look_up(*_: object, **__: object) -> list[tuple[object, ...]]:
+        dns_answers.wait(2 * PATIENCE)
+        ports = (dead_port, server.server_port)
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", port)) for port in ports]
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    server.script("acquire", due_soon)
+    server.script("renew", *[problem(503, "no_leader")] * 2)
+    dns_answers.set()
+    with Client("http://locks.invalid").lock("a", ttl=HOUR):
+        dns_answers.clear()
+        try:
+            server.wait_for("renew", 3)
+        finally:
+            dns_answers.set()
+
+
+def test_it_works_without_poll_as_on_windows(
+    server: Scripted, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr(select, "poll")
+    server.script("acquire", due_soon)
+    server.script("renew", problem(503, "no_leader"))
+    with client.lock("a", ttl=HOUR):
+        server.wait_for("renew", 2)

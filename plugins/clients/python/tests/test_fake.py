@@ -1,0 +1,165 @@
+"""The fake, and through it the public interface."""
+
+import asyncio
+import queue
+import subprocess
+import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+from pathlib import Path
+from typing import Any
+
+import freezegun
+import pytest
+import time_machine
+from leasehold_client import Denied, Guard, LockLost, NotAcquired, Unavailable
+from leasehold_client.testing import FakeClient
+from scripted import HOUR, PATIENCE
+
+
+@pytest.fixture
+def fake() -> FakeClient:
+    return FakeClient()
+
+
+def test_a_decorated_function_excludes_itself_with_rising_tokens(fake: FakeClient) -> None:
+    tokens = []
+
+    @fake.lock("a", wait=timedelta(seconds=PATIENCE))
+    def work(_: int) -> None:
+        guard = fake.current_guard()
+        tokens.append(guard.token)
+        guard.wait_lost(timedelta(milliseconds=1))
+        tokens.append(guard.token)
+
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(work, range(20)))
+    assert tokens == sorted([*range(1, 21)] * 2)
+    assert not fake.held()
+
+
+def test_asynchronous_waiters_are_served_in_order(fake: FakeClient) -> None:
+    @fake.lock("a", wait=PATIENCE)
+    async def work() -> int:
+        return fake.current_guard().token
+
+    async def main() -> list[int]:
+        async with fake:
+            return await asyncio.gather(*(work() for _ in range(50)))
+
+    assert asyncio.run(main()) == list(range(1, 51))
+
+
+def test_work_that_would_run_after_the_release_is_refused(fake: FakeClient) -> None:
+    def generator() -> Iterator[None]:
+        yield
+
+    with pytest.raises(TypeError, match="generator"):
+        fake.lock("a")(generator)
+    with pytest.raises(TypeError, match="coroutine"):
+        fake.lock("a")(lambda: asyncio.sleep(0))().close()
+    with pytest.raises(TypeError, match="run_if_free_async"):
+        fake.run_if_free("a", lambda _: asyncio.sleep(0), at_least=HOUR)
+    assert not fake.held()
+
+
+@pytest.mark.parametrize("option", [{"ttl": "1s"}, {"wait": timedelta(-1)}, {"holding": ["a"]}])
+def test_a_bad_option_is_named(fake: FakeClient, option: dict[str, Any]) -> None:
+    with pytest.raises(ValueError, match=f"^{next(iter(option))}="):
+        fake.lock("a", **option)
+
+
+def test_readers_share_and_keep_a_writer_out(fake: FakeClient) -> None:
+    with fake.lock("a", shared=True), fake.lock("a", shared=True):
+        assert not fake.run_if_free("a", Guard.check, at_least=0)
+
+
+def test_it_refuses_until_it_is_told_to_allow(fake: FakeClient) -> None:
+    fake.refuse("a")
+    assert not fake.run_if_free("a", Guard.check, at_least=0)
+    fake.refuse("a", Denied("no"))
+    with pytest.raises(Denied):
+        fake.lock("a").acquire()
+    fake.allow("a")
+    assert fake.run_if_free("a", Guard.check, at_least=0)
+
+
+def test_a_loss_reaches_the_guard_its_callback_and_its_block(fake: FakeClient) -> None:
+    losses: queue.Queue[LockLost] = queue.Queue()
+    with pytest.raises(LockLost), fake.lock("a").acquire() as guard:
+        guard.on_lost(losses.put)
+        fake.lose("a")
+        assert guard.state == "lost"
+        assert not fake.held()
+    assert losses.get(timeout=PATIENCE).code == "grant_ended"
+    with pytest.raises(ValueError, match="'a' is not held"):
+        fake.lose("a")
+
+
+def test_an_error_of_the_block_goes_before_a_loss(fake: FakeClient) -> None:
+    with pytest.raises(KeyError), fake.lock("a"):
+        fake.lose("a")
+        raise KeyError
+
+
+def test_no_block_runs_under_a_guard_that_is_lost(fake: FakeClient) -> None:
+    guard = fake.lock("a", max_hold=0.001).acquire()
+    assert guard.wait_lost(PATIENCE)
+    with pytest.raises(LockLost), guard:
+        pytest.fail("the block has run")
+    fake.close()
+    assert not fake.held()
+
+
+def test_a_loss_cancels_an_asynchronous_task_and_a_release_does_not(fake: FakeClient) -> None:
+    async def loses(_: Guard) -> None:
+        fake.lose("a")
+        await asyncio.sleep(PATIENCE)
+        pytest.fail("it was not cancelled")
+
+    async def main() -> None:
+        with pytest.raises(LockLost):
+            await fake.run_if_free_async("a", loses, at_least=0)
+        assert await fake.run_if_free_async("a", Guard.release_async, at_least=0)
+
+    asyncio.run(main())
+
+
+def test_at_least_keeps_the_lock_and_then_frees_it(fake: FakeClient) -> None:
+    assert fake.run_if_free("long", Guard.check, at_least=HOUR)
+    assert fake.run_if_free("short", Guard.check, at_least=0.05)
+    assert fake.run_if_free("short", Guard.check, at_least=0, wait=PATIENCE)
+    assert fake.shutdown()
+    assert fake.held() == {"long"}
+
+
+def test_a_shutdown_frees_nothing_under_running_work(fake: FakeClient) -> None:
+    with pytest.raises(LockLost, match="shut down"), fake.lock("a"):
+        assert not fake.shutdown(timeout=0)
+        assert fake.held() == {"a"}
+    assert fake.shutdown()
+    with pytest.raises(Unavailable, match="shut down"):
+        fake.lock("b").acquire()
+
+
+@pytest.mark.parametrize("travel", [freezegun.freeze_time, time_machine.travel])
+def test_the_clock_of_a_test_changes_nothing(fake: FakeClient, travel: Any) -> None:
+    guard = fake.lock("a", max_hold=HOUR).acquire()
+    with travel("2100-01-01", tick=False):
+        with pytest.raises(NotAcquired):
+            fake.lock("a", wait=0.01).acquire()
+        assert guard.state == "held"
+
+
+def test_it_opens_no_socket_and_reads_no_variable(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("SERVER", "SERVER_CA", "CREDENTIAL_FILE"):
+        monkeypatch.setenv(f"LEASEHOLD_{name}", "nonsense")
+    lines = [
+        "import socket, leasehold_client.testing",
+        "del socket.socket",
+        "guard = leasehold_client.testing.FakeClient().lock('a', max_hold=0.01).acquire()",
+        "guard.wait_lost()",
+    ]
+    command = [sys.executable, "-B", "-c", "\n".join(lines)]
+    subprocess.run(command, cwd=Path(__file__).parents[1], check=True, timeout=PATIENCE)

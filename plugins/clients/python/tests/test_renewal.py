@@ -1,0 +1,103 @@
+"""The state machine, for a grant of time 0 with a TTL of 9 s."""
+
+import math
+
+import pytest
+from leasehold_client import LeaseholdError, Unavailable
+from leasehold_client._clock import Instant
+from leasehold_client._renewal import LEAD, Renewal, State
+from leasehold_client._requests import Grant, GrantId, Validity
+
+EXPIRED = LeaseholdError("expired", {"code": "grant_ended", "how": "expired"})
+
+
+def at(seconds: float) -> Instant:
+    return Instant(seconds, seconds)
+
+
+def sent_at(seconds: float) -> Validity:
+    return Validity(at(seconds), 9 + LEAD)
+
+
+def granted(max_hold: float = math.inf, at_least: float = 0) -> Renewal:
+    return Renewal(Grant(GrantId("a", 1), False, 9, sent_at(0)), at(0), max_hold, at_least)
+
+
+def test_it_renews_after_a_third_and_counts_from_the_sending() -> None:
+    renewal = granted()
+    assert renewal.until_due(at(0)) == 3
+    assert renewal.begin_operation(at(3)) == "renew"
+    assert renewal.until_due(at(4)) == math.inf
+    renewal.renewed(sent_at(3), at(5))
+    assert renewal.remaining(at(5)) == 7
+    assert renewal.until_due(at(5)) == 1
+
+
+def test_the_wall_clock_only_shortens_and_a_loss_is_final() -> None:
+    renewal = granted()
+    assert renewal.remaining(Instant(boot=2, wall=-100)) == 7
+    assert renewal.remaining(Instant(boot=2, wall=100)) == 0
+    assert renewal.remaining(at(2)) == 0
+
+
+def test_a_late_answer_revives_nothing() -> None:
+    renewal = granted()
+    renewal.renewed(sent_at(8), at(9.5))
+    assert renewal.state is State.EXPIRING
+
+
+def test_advice_leaves_time_for_a_retry_and_the_loss_has_its_cause() -> None:
+    renewal = granted()
+    failure = Unavailable("busy", {"retry_after_ms": 60_000})
+    renewal.failed(failure, at(3), jitter=1)
+    assert renewal.until_due(at(3)) == pytest.approx(3.3)
+    renewal.advance(at(9))
+    assert renewal.loss and renewal.loss.__cause__ is failure
+
+
+def test_a_draining_grant_runs_out_without_renewals() -> None:
+    renewal = granted()
+    renewal.failed(LeaseholdError("forced", {"reason": "draining"}), at(3), jitter=1)
+    assert renewal.until_due(at(3)) == renewal.remaining(at(3)) == 6
+
+
+def test_an_ended_grant_is_lost_and_needs_no_release() -> None:
+    renewal = granted()
+    renewal.failed(EXPIRED, at(3), jitter=1)
+    renewal.end_work(at(4), keeps_at_least=True)
+    assert renewal.state is State.ENDED
+    assert renewal.loss and renewal.loss.code == "grant_ended"
+
+
+@pytest.mark.parametrize(("at_least", "release_at"), [(0, 3), (7, 7)])
+def test_max_hold_releases_after_the_grace_and_at_least(at_least: float, release_at: float) -> None:
+    renewal = granted(max_hold=2, at_least=at_least)
+    assert renewal.remaining(at(2)) == 0
+    assert renewal.until_due(at(2)) == release_at - 2
+    assert renewal.begin_operation(at(release_at)) == "release"
+
+
+def test_at_least_renews_only_until_the_validity_covers_it() -> None:
+    renewal = granted(at_least=11)
+    renewal.end_work(at(1), keeps_at_least=True)
+    assert renewal.until_due(at(1)) == 2
+    renewal.renewed(sent_at(3), at(3))
+    assert renewal.until_due(at(3)) == 8
+    assert renewal.loss is None
+
+
+def test_a_shutdown_renews_for_the_work_but_never_releases_under_it() -> None:
+    renewal = granted()
+    renewal.shut_down(at(1))
+    assert renewal.remaining(at(1)) == 0
+    assert renewal.until_due(at(1)) == 2
+    renewal.stop_renewing()
+    assert renewal.until_due(at(4)) == math.inf
+
+
+@pytest.mark.parametrize(("answered_at", "is_lost"), [(8, True), (10, False)])
+def test_a_release_that_finds_an_early_expiry_is_a_loss(answered_at: float, is_lost: bool) -> None:
+    renewal = granted()
+    renewal.end_work(at(7), keeps_at_least=True)
+    renewal.release_failed(EXPIRED, at(answered_at))
+    assert bool(renewal.loss) == is_lost
