@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import random
 import time
 
@@ -11,12 +12,13 @@ _jitter = random.Random(1)
 
 
 async def start_relay(port: int, node_port: int) -> asyncio.Server:
-    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.CancelledError):
-            node_reader, node_writer = await asyncio.open_connection("127.0.0.1", node_port)
-            await asyncio.gather(_pass_on(reader, node_writer), _pass_on(node_reader, writer))
+    return await asyncio.start_server(functools.partial(relay_to, node_port), "127.0.0.1", port)
 
-    return await asyncio.start_server(serve, "127.0.0.1", port)
+
+async def relay_to(port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.CancelledError):
+        far_reader, far_writer = await asyncio.open_connection("127.0.0.1", port)
+        await asyncio.gather(_pass_on(reader, far_writer), _pass_on(far_reader, writer))
 
 
 async def _pass_on(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -1,26 +1,30 @@
 #!/usr/bin/env python3
 """Drives clients through the scenarios. README.md says how to write a driver.
 
-run.py [--binary PATH] [--full] [--only PART] [--skip SCENARIO] NAME=COMMAND...
+run.py [--binary PATH] [--full] [--only PART]... [--skip SCENARIO] [--no-namespaces]
+       NAME=COMMAND...
 """
 
 import argparse
 import asyncio
+import resource
 import shlex
 import sys
 import tempfile
 import traceback
 from pathlib import Path
 
-from scenarios import ALONE, SCENARIOS, Scene
+import scenarios
+from scene import ALONE, NEED_NAMESPACES, SCENARIOS, Scene
 from stage import Node
 
 # Most scenarios wait. With more at once, two cores miss the renewals of a short TTL.
-AT_ONCE = 8
+AT_ONCE = 12
+LOG_LINES_SHOWN = 15
 
 
 async def play(node: Node, name: str, client: str, command: str, is_full: bool) -> bool:
-    scene = Scene(node, shlex.split(command), is_full)
+    scene = Scene(node, client, shlex.split(command), is_full)
     try:
         async with scene.exits:
             await SCENARIOS[name](scene)
@@ -28,9 +32,25 @@ async def play(node: Node, name: str, client: str, command: str, is_full: bool) 
         frames = [it for it in traceback.extract_tb(error.__traceback__) if it.name == name]
         print(f"FAILED {client:7} {name}, line {frames[-1].lineno}: {frames[-1].line}")
         print(f"  {error!r} {scene.note}")
+        for driver in scene.drivers:
+            for line in driver.log().splitlines()[-LOG_LINES_SHOWN:]:
+                print(f"  | {line}")
         return False
     print(f"ok     {client:7} {name}{scene.note and ': '}{scene.note}")
     return True
+
+
+def is_chosen(name: str, options: argparse.Namespace) -> bool:
+    if name == options.skip or (options.no_namespaces and name in NEED_NAMESPACES):
+        return False
+    subject = SCENARIOS[name].__module__.removeprefix("scenarios.")
+    return not options.only or any(part in f"{subject}/{name}" for part in options.only)
+
+
+def allow_many_sockets() -> None:
+    """A thousand waiters do not fit into the usual soft limit of 1,024 files."""
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
 
 
 async def main(options: argparse.Namespace, home: Path) -> list[bool]:
@@ -41,7 +61,7 @@ async def main(options: argparse.Namespace, home: Path) -> list[bool]:
         async with seats:
             return await play(node, name, client, command, options.full)
 
-    names = [name for name in SCENARIOS if options.only in name and name != options.skip]
+    names = [name for name in SCENARIOS if is_chosen(name, options)]
     plays = [(name, *client) for name in names for client in clients]
     try:
         await node.ready()
@@ -56,15 +76,18 @@ async def main(options: argparse.Namespace, home: Path) -> list[bool]:
 
 
 if __name__ == "__main__":
+    scenarios.load()
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("--binary", default="leasehold", help="the server")
     parser.add_argument("--full", action="store_true", help="hold for a minute, and cycle longer")
-    parser.add_argument("--only", default="", help="a part of the names of scenarios")
+    parser.add_argument("--only", action="append", help="a part of SUBJECT/SCENARIO")
+    parser.add_argument("--no-namespaces", action="store_true", help="skip what needs `unshare`")
     parser.add_argument("--skip", choices=SCENARIOS, metavar="SCENARIO", help="one to leave out")
     parser.add_argument("clients", nargs="+", help="a name, and the command that starts its driver")
     arguments = parser.parse_args()
     if wrong := [it for it in arguments.clients if "=" not in it]:
         parser.error(f"{wrong[0]!r} is not NAME=COMMAND")
+    allow_many_sockets()
     with tempfile.TemporaryDirectory() as directory:
         passed = asyncio.run(main(arguments, Path(directory)))
     print(f"conformance: {passed.count(True)} passed, {passed.count(False)} failed")

@@ -1,4 +1,4 @@
-"""What a scenario plays on: real nodes, a proxy that logs, drops and delays, and a driver."""
+"""What a scenario plays on: real nodes and a driver."""
 
 import asyncio
 import contextlib
@@ -6,26 +6,32 @@ import json
 import os
 import signal
 import socket
-import ssl
 import time
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 Json = dict[str, Any]
 PATIENCE = 60
-CLEAN = {name: value for name, value in os.environ.items() if not name.startswith("LEASEHOLD_")}
+# A client may round, or read a clock as coarse as /proc/uptime.
+CLOCK_STEP = 0.05
+CLEAN = {
+    name: value
+    for name, value in os.environ.items()
+    if not name.startswith("LEASEHOLD_") and name not in ("LOG", "PROXY")
+}
 
 
-async def until(what: str, ask: Callable[[], Any], within: float = PATIENCE) -> Any:
+async def until(
+    what: str, ask: Callable[[], Any], within: float = PATIENCE, pause: float = 0.02
+) -> Any:
     deadline = time.monotonic() + within
     while True:
         found = ask()
         if found := await found if asyncio.iscoroutine(found) else found:
             return found
         assert time.monotonic() < deadline, f"not within {within} s: {what}"
-        await asyncio.sleep(0.02)
+        await asyncio.sleep(pause)
 
 
 async def run(*words: object, **options: Any) -> str:
@@ -108,117 +114,27 @@ class Node:
             return answer
 
 
-@dataclass
-class Call:
-    """A request that the proxy has seen. A rule may change or replace its way."""
-
-    at: float
-    head: str
-    body: Json
-    forward: Callable[[], Awaitable[Json]]
-    answer: Json = field(default_factory=dict)
-
-    @property
-    def verb(self) -> str:
-        """A batch counts as its first operation."""
-        path = self.head.split()[1].removeprefix("/v1").strip("/").removesuffix("-lock")
-        return str(self.body["operations"][0]["op"]) if path == "batch" else path
-
-
-# It returns None to hang up, or an answer. Its keys `status`, `head` and `page` are for HTTP.
-Rule = Callable[[Call], Awaitable[Json | None]]
-
-
-class Proxy:
-    def __init__(self, node: Node) -> None:
-        self.node, self.calls = node, list[Call]()
-        self.rules: dict[str, list[Rule]] = {}
-        self.connections, self.connections_most = set[asyncio.StreamWriter](), 0
-
-    async def start(self, tls: ssl.SSLContext | None = None) -> "Proxy":
-        self.server = await asyncio.start_server(self._serve, "127.0.0.1", 0, ssl=tls, backlog=2048)
-        self.url = f"{'https://localhost' if tls else 'http://127.0.0.1'}:{self.server.sockets[0].getsockname()[1]}"
-        return self
-
-    def next(self, verb: str, rule: Rule, times: int = 1) -> None:
-        self.rules.setdefault(verb, []).extend([rule] * times)
-
-    def seen(self, verb: str) -> list[Call]:
-        return [call for call in self.calls if call.verb == verb]
-
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.connections.add(writer)
-        self.connections_most = max(self.connections_most, len(self.connections))
-        tasks: list[asyncio.Future[Any]] = [asyncio.ensure_future(read_message(reader))]
-        with contextlib.suppress(OSError, EOFError, asyncio.CancelledError):
-            while True:
-                head, data = await tasks[0]
-                # The next read fails if the client hangs up, and the node then sees that too.
-                tasks = [
-                    asyncio.ensure_future(read_message(reader)),
-                    asyncio.ensure_future(self._answer(head, data)),
-                ]
-                await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-                if not tasks[1].done() or not (answer := tasks[1].result()):
-                    break
-                writer.write(answer)
-        self.connections.discard(writer)
-        writer.close()
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
-
-    async def _answer(self, head: str, data: bytes) -> bytes:
-        async def forward() -> Json:
-            reader, writer = await asyncio.open_connection("127.0.0.1", self.node.port)
-            with contextlib.closing(writer):
-                writer.write(head.encode() + data)
-                reply, text = await read_message(reader)
-            leader = header(reply, "leasehold-leader")
-            call.answer = json.loads(text)
-            return dict(call.answer) | {
-                "status": int(reply.split()[1]),
-                "head": leader and f"Leasehold-Leader: {leader}\r\n",
-            }
-
-        call = Call(time.monotonic(), head, json.loads(data or "{}"), forward)
-        self.calls.append(call)
-        rules = self.rules.get(call.verb)
-        if (answer := await (rules.pop(0)(call) if rules else forward())) is None:
-            return b""
-        more, status = answer.pop("head", ""), answer["status"]
-        text = answer.pop("page", "") or json.dumps(answer)
-        return f"HTTP/1.1 {status} X\r\n{more}Content-Length: {len(text)}\r\n\r\n{text}".encode()
-
-
-async def swallow(_: Call) -> None:
-    await asyncio.Event().wait()
-
-
-async def drop_answer(call: Call) -> None:
-    await call.forward()
-
-
-def answer(**fields: object) -> Rule:
-    async def rule(_: Call) -> Json:
-        return dict(fields)
-
-    return rule
-
-
 class Driver:
     """README.md describes the orders and the events."""
 
-    async def start(self, command: list[str], env: dict[str, str]) -> "Driver":
-        pipe = asyncio.subprocess.PIPE
-        self.process = await asyncio.create_subprocess_exec(
-            *command, env=CLEAN | env, stdin=pipe, stdout=pipe
-        )
+    def __init__(self, log_file: Path) -> None:
+        self.log_file = log_file
         self.answers: dict[str, asyncio.Queue[Json]] = {}
         self.losses: dict[str, Json] = {}
+
+    async def start(self, command: list[str], env: dict[str, str]) -> None:
+        pipe = asyncio.subprocess.PIPE
+        with self.log_file.open("w") as log:
+            self.process = await asyncio.create_subprocess_exec(
+                *command, env=CLEAN | env, stdin=pipe, stdout=pipe, stderr=log
+            )
         self.listener = asyncio.create_task(self._listen())
-        await self.ask("clock", id="start")
-        return self
+
+    def log(self) -> str:
+        return self.log_file.read_text(errors="replace")
+
+    def threads(self) -> int:
+        return len(os.listdir(f"/proc/{self.process.pid}/task"))
 
     async def _listen(self) -> None:
         assert self.process.stdout
@@ -236,6 +152,9 @@ class Driver:
         self.answers.setdefault(id, asyncio.Queue())
         self.process.stdin.write(json.dumps({"op": op, "id": id, **more}).encode() + b"\n")
 
+    def has_answered(self, id: str = "a") -> bool:
+        return not self.answers[id].empty()
+
     async def hear(self, id: str = "a", **expected: object) -> Json:
         event = await asyncio.wait_for(self.answers[id].get(), 2 * PATIENCE)
         assert event | expected == event, f"expected {expected}, and got {event}"
@@ -244,11 +163,35 @@ class Driver:
     async def ask(self, op: str, id: str = "a", **more: object) -> Json:
         """Expects the order to succeed."""
         self.tell(op, id, **more)
-        events = {"acquire": "acquired", "release": "released", "once": "ran", "cycles": "cycled"}
+        events = {
+            "acquire": "acquired",
+            "release": "released",
+            "once": "ran",
+            "cycles": "cycled",
+            "close": "closed",
+        }
         return await self.hear(id, event=events.get(op, op))
 
     async def state(self, id: str = "a", **more: object) -> str:
         return str((await self.ask("state", id, **more))["state"])
+
+    async def valid_until(self) -> tuple[float, float]:
+        """The earliest and the latest time at which the validity of lock `a` may end."""
+        asked = time.monotonic()
+        event = await self.ask("state")
+        assert event["state"] != "lost", f"it is lost: {self.losses.get('a')}"
+        remaining = event["remaining_ms"] / 1000
+        return asked + remaining - CLOCK_STEP, event["at"] + remaining + CLOCK_STEP
+
+    async def until_renewed(self) -> None:
+        """Waits until the client has accepted a renewal of lock `a`. Fails if it is lost first."""
+        _, old_end = await self.valid_until()
+
+        async def is_longer() -> bool:
+            end, _ = await self.valid_until()
+            return end > old_end
+
+        await until("it is renewed", is_longer, pause=0.2)
 
     async def stop(self) -> None:
         with contextlib.suppress(ProcessLookupError):

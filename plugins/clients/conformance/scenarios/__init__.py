@@ -1,0 +1,27 @@
+"""What every client must do. The proxy's log and the service judge, not the client's word alone.
+
+A scenario sleeps only where the passing of a TTL is what it tests.
+"""
+
+from importlib import import_module
+
+# Those that take longest come first, so that the others run beside them.
+SUBJECTS = [
+    "waiting",
+    "failover",
+    "footprint",
+    "validity",
+    "connections",
+    "dns",
+    "answers",
+    "deadlocks",
+    "cancellation",
+    "lifetime",
+    "security",
+    "logs",
+]
+
+
+def load() -> None:
+    for subject in SUBJECTS:
+        import_module(f"{__name__}.{subject}")

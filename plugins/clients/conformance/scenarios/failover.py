@@ -1,0 +1,74 @@
+"""Locks and waits outlive the failure of a node."""
+
+import asyncio
+import contextlib
+import os
+import signal
+from pathlib import Path
+
+from scene import (
+    HOUR_MS,
+    Scene,
+    alone,
+    scenario,
+)
+from stage import until
+
+
+@scenario
+async def lock_and_place_outlive_a_frozen_node_and_a_killed_leader(s: Scene) -> None:
+    nodes = await s.cluster()
+    proxies = [await s.proxy(node) for node in nodes]
+    client = await s.driver(*proxies)
+
+    async def asks_the_leader() -> bool:
+        await client.ask("acquire", "probe", **s.ask())
+        await client.ask("release", "probe")
+        return bool(proxies[2].seen("release"))
+
+    await until("it prefers the leader", asks_the_leader)
+    await client.ask("acquire", "held", resource=f"{s.resource}/held", ttl_ms=10_000)
+    for harm in (signal.SIGSTOP, signal.SIGKILL):
+        leader = (await s.node.call("/v1/cluster"))["leader"]
+        victim = next(node for node in nodes if node.flags[1] == leader)
+        s.node = next(node for node in nodes if node is not victim)
+        first = await s.rival()
+        client.tell("acquire", harm.name, **s.ask(ttl_ms=10_000, wait_ms=HOUR_MS))
+        await s.until_in_line(1)
+        victim.process.send_signal(harm)
+        # Longer than an election and the claim window together, and than a third of the TTL.
+        await asyncio.sleep(7)
+        (waiter,) = (await s.lock())["queue"]
+        assert waiter["attached"], "it still waits at the node that is gone"
+        assert waiter["waiting_ms"] >= 6900, "it has a new place in line"
+        await s.free(first)
+        await client.hear(harm.name, event="acquired")
+        await client.ask("release", harm.name)
+        if harm == signal.SIGSTOP:
+            victim.process.send_signal(signal.SIGCONT)
+            await s.until_all_are_fit()
+    await client.ask("release", "held")
+
+
+@scenario
+@alone
+async def a_thousand_locks_outlive_a_failover(s: Scene) -> None:
+    nodes, ids = await s.cluster(), [str(n) for n in range(1000)]
+    client = await s.driver(*nodes)
+    for start in range(0, len(ids), 10):
+        asks = (
+            client.ask("acquire", id, resource=f"many/{id}", ttl_ms=10_000, many=True)
+            for id in ids[start : start + 10]
+        )
+        await asyncio.gather(*asks)
+    await nodes[2].kill()
+    most, process = [0, 0], Path(f"/proc/{client.process.pid}")
+    for _ in range(600 if s.is_full else 110):
+        await asyncio.sleep(0.1)
+        with contextlib.suppress(FileNotFoundError):
+            sockets = sum("socket:" in os.readlink(it) for it in (process / "fd").iterdir())
+            most = [max(most[0], client.threads()), max(most[1], sockets)]
+    assert not client.losses and "lost" not in [await client.state(id) for id in ids]
+    assert (await nodes[0].call("/v1/stats"))["grants"] == len(ids)
+    s.note = "at most {} threads and {} sockets".format(*most)
+    assert 0 < max(most) < 100, s.note

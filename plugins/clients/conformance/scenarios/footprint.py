@@ -1,0 +1,118 @@
+"""What a client costs its process."""
+
+import asyncio
+import contextlib
+import functools
+import time
+from pathlib import Path
+
+from proxy import (
+    Call,
+    swallow,
+)
+from scene import (
+    HOUR_MS,
+    ROOMY_TTL_MS,
+    Scene,
+    alone,
+    scenario,
+)
+from stage import Driver, until
+
+WAKE_UPS_MAX = 5
+# In seconds. Each window has a renewal of the default TTL in it.
+WINDOW = 3.5
+WINDOWS_MAX = 8
+WAITERS = 1000
+THREADS_MAX = 20
+# The other runtimes choose their number of threads by the number of cores.
+THREADS_ARE_LIMITED = {"java", "python"}
+
+
+@scenario
+@alone
+async def cycles(s: Scene) -> None:
+    client, rates = await s.driver(s.node), []
+    for workers, count in [(16, 50), (1, 500), (16, 100)]:
+        count, began = count * (10 if s.is_full else 1), time.monotonic()
+        await client.ask("cycles", **s.ask(workers=workers, cycles=count))
+        rates.append(workers * count / (time.monotonic() - began))
+    # The first run warms the runtime up.
+    s.note = f"{rates[1]:.0f} cycles a second with one worker, {rates[2]:.0f} with 16"
+
+
+def voluntary_switches(client: Driver) -> dict[str, int]:
+    """How often each thread has gone to sleep."""
+    counts = {}
+    for thread in Path(f"/proc/{client.process.pid}/task").iterdir():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            words = (thread / "status").read_text().split()
+            counts[thread.name] = int(words[words.index("voluntary_ctxt_switches:") + 1])
+    return counts
+
+
+async def wake_ups_a_second(client: Driver) -> float:
+    before = voluntary_switches(client)
+    began = time.monotonic()
+    await asyncio.sleep(WINDOW)
+    after = voluntary_switches(client)
+    wake_ups = sum(count - before.get(thread, 0) for thread, count in after.items())
+    return wake_ups / (time.monotonic() - began)
+
+
+async def settled_wake_ups(client: Driver, limit: float) -> float:
+    """A compiler or a collector disturbs some windows, while a client's timer shows in all."""
+    rates = []
+    for _ in range(WINDOWS_MAX):
+        rates.append(await wake_ups_a_second(client))
+        if rates[-1] <= limit:
+            break
+    return min(rates)
+
+
+@scenario
+async def a_held_lock_needs_few_wake_ups_and_no_lock_needs_none(s: Scene) -> None:
+    client = await s.driver(s.node)
+    # The first window has the end of the runtime's start in it.
+    idle = min([await wake_ups_a_second(client) for _ in range(2)])
+    await client.ask("acquire", **s.ask(ttl_ms=10_000))
+    holding = await settled_wake_ups(client, idle + WAKE_UPS_MAX)
+    s.note = f"{holding:.1f} wake-ups a second with a lock, {idle:.1f} before"
+    assert holding <= idle + WAKE_UPS_MAX
+
+    await client.ask("release")
+    # A runtime's own timers, such as the JVM's, fire less often while the machine is busy.
+    idle_with_noise = 1.2 * idle + 0.5
+    afterwards = await settled_wake_ups(client, idle_with_noise)
+    s.note += f", {afterwards:.1f} after"
+    assert afterwards <= idle_with_noise
+
+
+@scenario
+@alone
+async def a_thousand_waiters_need_few_threads_and_starve_no_renewal(s: Scene) -> None:
+    proxy, client = await s.begin()
+    idle = client.threads()
+    await client.ask("acquire", **s.ask(ttl_ms=ROOMY_TTL_MS))
+    waiting = set()
+    threads = []
+
+    # To a client, a wait is a request with no answer yet. A node would only add its own cost.
+    async def keep_waiting(call: Call) -> None:
+        waiting.add(call.body["resource"])
+        await swallow(call)
+
+    def have_arrived(count: int) -> bool:
+        threads.append(client.threads())
+        return len(waiting) == count
+
+    proxy.next("acquire", keep_waiting, 10 * WAITERS)
+    for count in range(1, WAITERS + 1):
+        name = f"{s.resource}/{count}"
+        client.tell("acquire", name, resource=name, ttl_ms=60_000, wait_ms=HOUR_MS, many=True)
+        if count % 100 == 0:
+            await until(f"{count} wait", functools.partial(have_arrived, count))
+    await client.until_renewed()
+    most = max(*threads, client.threads())
+    s.note = f"at most {most} threads, {idle} before"
+    assert s.language not in THREADS_ARE_LIMITED or most <= THREADS_MAX
