@@ -20,6 +20,15 @@
     <install.version>3.1.4</install.version>
   </properties>
 
+  <dependencies>
+    <dependency>
+      <groupId>org.junit.jupiter</groupId>
+      <artifactId>junit-jupiter</artifactId>
+      <version>5.14.2</version>
+      <scope>test</scope>
+    </dependency>
+  </dependencies>
+
   <build>
     <plugins>
       <plugin>
@@ -42,8 +51,15 @@
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
         <version>${surefire.version}</version>
-        <!-- The conformance runner is the test. -->
-        <configuration><skipTests>true</skipTests></configuration>
+        <configuration>
+          <failIfNoTests>true</failIfNoTests>
+          <!-- With two cores the common pool starts a thread for each task, which a test would see. -->
+          <argLine>-XX:ActiveProcessorCount=2 -XX:TieredStopAtLevel=1</argLine>
+          <redirectTestOutputToFile>true</redirectTestOutputToFile>
+          <properties>
+            <configurationParameters>junit.jupiter.execution.timeout.default = 2m</configurationParameters>
+          </properties>
+        </configuration>
       </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>

@@ -1,29 +1,30 @@
 package leasehold;
 
-import java.io.ByteArrayInputStream;
 import java.io.IOException;
-import java.nio.charset.StandardCharsets;
-import java.nio.file.Files;
+import java.net.InetAddress;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
-import java.security.KeyStore;
-import java.security.cert.CertificateFactory;
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.List;
+import java.util.Objects;
 import java.util.Optional;
 import javax.net.ssl.SSLContext;
-import javax.net.ssl.TrustManagerFactory;
 
-/** Takes locks with fencing tokens from a Leasehold service. Make one for a process. */
-public final class Client {
-  private final Keeper keeper;
-  private final String id;
-  private final long timeout;
+/**
+ * Takes locks with fencing tokens from a Leasehold service. Make one for a process. A test gets one
+ * from {@link FakeService}.
+ */
+public final class Client implements AutoCloseable {
+  static final long DEFAULT_TIMEOUT_MS = 15_000;
 
-  private Client(Transport transport, String id, long timeout) {
-    this.keeper = new Keeper(transport);
-    this.id = id;
-    this.timeout = timeout;
+  /** Fits into the 10 s that Docker leaves between SIGTERM and SIGKILL. */
+  private static final Duration CLOSE_LIMIT = Duration.ofSeconds(5);
+
+  private final Session session;
+
+  Client(Session session) {
+    this.session = session;
   }
 
   /** A client as the LEASEHOLD_* variables describe it. */
@@ -38,7 +39,26 @@ public final class Client {
 
   /** Begins the request for a lock. */
   public LockRequest lock(String resource) {
-    return new LockRequest(keeper, id, timeout, resource);
+    return new LockRequest(session, resource);
+  }
+
+  /** Like {@link #close(Duration)} with a limit of 5 s. */
+  @Override
+  public void close() {
+    close(CLOSE_LIMIT);
+  }
+
+  /**
+   * Shuts the client down. Waits and new acquires fail with {@link UnavailableException}, and every
+   * guard is lost. Each lock is renewed until its guard is closed, and is then freed. One that is
+   * still open at the limit ends with its TTL. An interrupt does not shorten the wait, and stays
+   * set.
+   *
+   * @return whether all was freed, apart from locks that {@code runIfFree} keeps for {@code
+   *     atLeast}
+   */
+  public boolean close(Duration limit) {
+    return session.close(Millis.of("limit", limit, 0));
   }
 
   /** The settings of a client. */
@@ -48,8 +68,10 @@ public final class Client {
     private Path credentialFile = variable("LEASEHOLD_CREDENTIAL_FILE").map(Path::of).orElse(null);
     private Path caFile = variable("LEASEHOLD_SERVER_CA").map(Path::of).orElse(null);
     private SSLContext tls;
+    private HttpProxy proxy;
+    private Addresses.Resolver resolver = InetAddress::getAllByName;
     private String id;
-    private long timeout = 15_000;
+    private long timeoutMs = DEFAULT_TIMEOUT_MS;
 
     private Builder() {}
 
@@ -78,7 +100,7 @@ public final class Client {
       return this;
     }
 
-    /** The authorities to trust, in PEM. */
+    /** The CA certificates to trust, in PEM. */
     public Builder caFile(Path file) {
       caFile = file;
       return this;
@@ -90,51 +112,65 @@ public final class Client {
       return this;
     }
 
+    /**
+     * A proxy as {@code http://[user:password@]host:port}. The JVM's proxy settings are ignored.
+     */
+    public Builder proxy(String url) {
+      proxy = HttpProxy.parse(Objects.requireNonNull(url, "url"));
+      return this;
+    }
+
     /** Limits a call with its retries, beyond its wait for the lock. 15 s by default. */
     public Builder timeout(Duration timeout) {
-      this.timeout = LockRequest.millis(timeout, 1);
+      timeoutMs = Millis.of("timeout", timeout, 1);
+      return this;
+    }
+
+    Builder resolver(Addresses.Resolver resolver) {
+      this.resolver = resolver;
       return this;
     }
 
     /** Reads the files. It does not call the service. */
     public Client build() {
-      var urls = Arrays.stream(servers.split(",")).map(String::strip).filter(url -> !url.isEmpty()).toList();
+      List<Endpoint> endpoints =
+          Arrays.stream(servers.split(","))
+              .map(String::strip)
+              .filter(url -> !url.isEmpty())
+              .map(Endpoint::ofServer)
+              .toList();
+      if (endpoints.isEmpty()) {
+        throw new IllegalArgumentException("no server is named");
+      }
+      String clientId = id != null ? id : HostName.find() + "/" + ProcessHandle.current().pid();
+      EventLoop loop = new EventLoop();
+      Workers workers = new Workers(loop);
       try {
-        SSLContext secure = tls != null || caFile == null ? tls : trusting(caFile);
-        Transport transport = new Transport(urls, new Credential(credential, credentialFile), secure);
-        return new Client(transport, id != null ? id : host() + "/" + ProcessHandle.current().pid(), timeout);
+        Network network = new Network(loop, workers, resolver, tlsFor(endpoints), proxy);
+        Service service =
+            new Transport(network, endpoints, new Credential(network, credential, credentialFile));
+        return new Client(new Session(loop, workers, service, clientId, timeoutMs));
       } catch (IOException error) {
         throw new IllegalArgumentException("a file cannot be read: " + error, error);
       } catch (GeneralSecurityException error) {
-        throw new IllegalArgumentException(caFile + ": " + error.getMessage(), error);
+        String source = Objects.toString(caFile, "the JVM's TLS settings");
+        throw new IllegalArgumentException(source + ": " + error.getMessage(), error);
       }
+    }
+
+    private SSLContext tlsFor(List<Endpoint> endpoints)
+        throws IOException, GeneralSecurityException {
+      if (tls != null) {
+        return tls;
+      }
+      if (caFile != null) {
+        return Tls.trusting(caFile);
+      }
+      return endpoints.stream().anyMatch(Endpoint::isTls) ? SSLContext.getDefault() : null;
     }
 
     private static Optional<String> variable(String name) {
       return Optional.ofNullable(System.getenv(name)).filter(value -> !value.isEmpty());
-    }
-
-    /** InetAddress would ask the DNS, which may take seconds. */
-    private static String host() {
-      try {
-        return Files.readString(Path.of("/proc/sys/kernel/hostname")).strip();
-      } catch (IOException elsewhere) {
-        return variable("COMPUTERNAME").or(() -> variable("HOSTNAME")).orElse("java");
-      }
-    }
-
-    private static SSLContext trusting(Path file) throws IOException, GeneralSecurityException {
-      byte[] pem = Files.readString(file).replace("\ufeff", "").getBytes(StandardCharsets.UTF_8);
-      KeyStore store = KeyStore.getInstance(KeyStore.getDefaultType());
-      store.load(null, null);
-      for (var one : CertificateFactory.getInstance("X.509").generateCertificates(new ByteArrayInputStream(pem))) {
-        store.setCertificateEntry("authority " + store.size(), one);
-      }
-      TrustManagerFactory trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
-      trust.init(store);
-      SSLContext context = SSLContext.getInstance("TLS");
-      context.init(null, trust.getTrustManagers(), null);
-      return context;
     }
   }
 }

@@ -3,37 +3,66 @@ package leasehold;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.concurrent.CompletableFuture;
+import java.util.regex.Pattern;
 
-/** A secret or a token, or a file that has one. */
+/** A secret or a token, or a file that has one. It is empty if the client has none. */
 final class Credential {
-  private final Path file;
-  private volatile String text;
-  private volatile long readAt = Moment.steadyMs();
+  /** A replaced file is in use this soon, without a read for each request. */
+  private static final long REREAD_MS = 5_000;
 
-  Credential(String text, Path file) throws IOException {
+  /** A file system that hangs delays a request by no more than this. */
+  private static final long READ_PATIENCE_MS = 500;
+
+  private static final Pattern ONE_WORD = Pattern.compile("[!-~]+");
+
+  private final Network network;
+  private final Path file;
+  private String text;
+  private long readAtMs = Moment.steadyMs();
+  private CompletableFuture<?> read = CompletableFuture.completedFuture(null);
+  private CompletableFuture<Void> readOrLate = CompletableFuture.completedFuture(null);
+
+  /** Either may be null. The text takes precedence. */
+  Credential(Network network, String text, Path file) throws IOException {
+    this.network = network;
     this.file = text == null ? file : null;
-    this.text = clean(this.file != null ? Files.readString(file) : text == null ? "" : text);
-    if (!this.text.matches(this.file == null ? "[!-~]*" : "[!-~]+")) {
-      Object source = this.file == null ? "the credential" : file;
-      throw new IllegalArgumentException(source + " is not one word of ASCII");
+    if (this.file != null) {
+      this.text = oneWord(Files.readString(file), file);
+    } else {
+      this.text = text == null || text.isBlank() ? "" : oneWord(text, "the credential");
     }
+  }
+
+  CompletableFuture<String> current() {
+    return Moment.steadyMs() - readAtMs > REREAD_MS ? reload() : readOrLate.thenApply(done -> text);
   }
 
   /** A file that cannot be read now leaves the last text in use. */
-  String get(boolean wasRefused) {
-    if (file != null && (wasRefused || Moment.steadyMs() - readAt > 5_000)) {
-      readAt = Moment.steadyMs();
-      try {
-        String read = Files.isRegularFile(file) ? clean(Files.readString(file)) : "";
-        text = read.matches("[!-~]+") ? read : text;
-      } catch (IOException unreadable) {
-        return text;
-      }
+  CompletableFuture<String> reload() {
+    readAtMs = Moment.steadyMs();
+    if (file != null && read.isDone()) {
+      CompletableFuture<Void> over = new CompletableFuture<>();
+      read = network.workers().offload(this::readFile).thenAccept(latest -> text = latest);
+      Futures.always(read, () -> over.complete(null));
+      network.loop().unlessDone(over, READ_PATIENCE_MS, () -> over.complete(null));
+      readOrLate = over;
     }
-    return text;
+    return readOrLate.thenApply(done -> text);
   }
 
-  private static String clean(String text) {
-    return text.replace("\ufeff", "").strip();
+  private String readFile() throws IOException {
+    if (!Files.isRegularFile(file)) {
+      throw new IOException(file + " cannot be read twice");
+    }
+    return oneWord(Files.readString(file), file);
+  }
+
+  private static String oneWord(String text, Object source) {
+    String word = text.replace("\ufeff", "").strip();
+    if (!ONE_WORD.matcher(word).matches()) {
+      throw new IllegalArgumentException(source + " is not one word of ASCII");
+    }
+    return word;
   }
 }

@@ -1,15 +1,32 @@
 package leasehold;
 
-import java.math.BigDecimal;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 
-/** A JSON value. A field that is absent or of another type reads as empty. */
+/**
+ * A JSON value, since the JDK has none. A field that is absent or of another type reads as empty,
+ * unless it is required.
+ */
 record Json(Object value) {
   static final Json EMPTY = new Json(null);
+
+  /** The largest integer that the service sends. Sums of such numbers do not overflow. */
+  private static final long COUNT_MAX = (1L << 53) - 1;
+
+  /** The text is not JSON, or lacks what is required. */
+  static final class Malformed extends IllegalArgumentException {
+    private static final long serialVersionUID = 1;
+  }
+
+  static void require(boolean holds) {
+    if (!holds) {
+      throw new Malformed();
+    }
+  }
 
   /** Returns {@link #EMPTY} for what is not JSON. */
   static Json parse(String text) {
@@ -24,6 +41,19 @@ record Json(Object value) {
 
   Json get(String name) {
     return value instanceof Map<?, ?> fields ? new Json(fields.get(name)) : EMPTY;
+  }
+
+  <T> T required(String name, Class<T> type) {
+    Object field = get(name).value;
+    require(type.isInstance(field));
+    return type.cast(field);
+  }
+
+  /** A required integer that is not negative. */
+  long count(String name) {
+    long count = required(name, Long.class);
+    require(count >= 0 && count <= COUNT_MAX);
+    return count;
   }
 
   boolean isObject() {
@@ -43,29 +73,40 @@ record Json(Object value) {
   }
 
   List<Json> list(String name) {
-    return get(name).value instanceof List<?> items ? items.stream().map(Json::new).toList() : List.of();
+    return get(name).value instanceof List<?> items
+        ? items.stream().map(Json::new).toList()
+        : List.of();
   }
 
   static String write(Object value) {
     if (value instanceof Map<?, ?> fields) {
-      var pairs = fields.entrySet().stream().map(it -> write(it.getKey()) + ":" + write(it.getValue()));
+      var pairs =
+          fields.entrySet().stream().map(it -> write(it.getKey()) + ":" + write(it.getValue()));
       return pairs.collect(Collectors.joining(",", "{", "}"));
-    } else if (value instanceof List<?> items) {
-      return items.stream().map(Json::write).collect(Collectors.joining(",", "[", "]"));
-    } else if (value instanceof String text) {
-      StringBuilder quoted = new StringBuilder("\"");
-      for (char it : text.toCharArray()) {
-        // An encoder would turn half a surrogate pair into "?", and so into another lock's name.
-        boolean isPlain = it >= ' ' && it != '"' && it != '\\' && !Character.isSurrogate(it);
-        quoted.append(isPlain ? String.valueOf(it) : String.format("\\u%04x", (int) it));
-      }
-      return quoted.append('"').toString();
     }
-    return String.valueOf(value);
+    if (value instanceof List<?> items) {
+      return items.stream().map(Json::write).collect(Collectors.joining(",", "[", "]"));
+    }
+    return value instanceof String text ? quote(text) : String.valueOf(value);
+  }
+
+  private static String quote(String text) {
+    StringBuilder quoted = new StringBuilder("\"");
+    for (char it : text.toCharArray()) {
+      // An encoder would turn half a surrogate pair into "?", and so into another lock's name.
+      boolean isPlain = it >= ' ' && it != '"' && it != '\\' && !Character.isSurrogate(it);
+      quoted.append(isPlain ? String.valueOf(it) : String.format("\\u%04x", (int) it));
+    }
+    return quoted.append('"').toString();
   }
 
   private static final class Parser {
+    /** Deeper than any answer, and far from the end of the stack. */
     private static final int DEPTH_MAX = 64;
+
+    /** Up to 18 digits always fit into a long. */
+    private static final Pattern INTEGER = Pattern.compile("-?\\d{1,18}");
+
     private final String text;
     private int at;
 
@@ -85,21 +126,32 @@ record Json(Object value) {
       require(depth < DEPTH_MAX);
       if (next() == '"') {
         return string();
-      } else if (take('{')) {
-        Map<String, Object> fields = new HashMap<>();
-        for (boolean more = !take('}'); more; more = goesOn('}')) {
-          String name = string();
-          require(take(':'));
-          fields.put(name, value(depth + 1));
-        }
-        return fields;
-      } else if (take('[')) {
-        List<Object> items = new ArrayList<>();
-        for (boolean more = !take(']'); more; more = goesOn(']')) {
-          items.add(value(depth + 1));
-        }
-        return items;
       }
+      if (take('{')) {
+        return object(depth);
+      }
+      return take('[') ? array(depth) : literal();
+    }
+
+    private Map<String, Object> object(int depth) {
+      Map<String, Object> fields = new HashMap<>();
+      for (boolean more = !take('}'); more; more = goesOn('}')) {
+        String name = string();
+        require(take(':'));
+        fields.put(name, value(depth + 1));
+      }
+      return fields;
+    }
+
+    private List<Object> array(int depth) {
+      List<Object> items = new ArrayList<>();
+      for (boolean more = !take(']'); more; more = goesOn(']')) {
+        items.add(value(depth + 1));
+      }
+      return items;
+    }
+
+    private Object literal() {
       int start = at;
       while (",]} \t\r\n\0".indexOf(text.charAt(at)) < 0) {
         at++;
@@ -108,7 +160,7 @@ record Json(Object value) {
         case "true" -> true;
         case "false" -> false;
         case "null" -> null;
-        default -> new BigDecimal(text.substring(start, at));
+        default -> number(text.substring(start, at));
       };
     }
 
@@ -140,10 +192,11 @@ record Json(Object value) {
       return isThere;
     }
 
-    private static void require(boolean holds) {
-      if (!holds) {
-        throw new IllegalArgumentException();
+    private static Object number(String text) {
+      if (INTEGER.matcher(text).matches()) {
+        return Long.valueOf(text);
       }
+      return Double.valueOf(text);
     }
   }
 }

@@ -1,95 +1,266 @@
 package leasehold;
 
+import java.util.ArrayList;
+import java.util.Collections;
 import java.util.Comparator;
 import java.util.HashSet;
 import java.util.List;
-import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
-import java.util.concurrent.locks.LockSupport;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.function.Consumer;
 
-/** Renews all locks of a client. Its loop never waits for the network, so a loss is reported on time. */
+/**
+ * Schedules the renewals and releases of a client's locks, and reports their losses. Its timer and
+ * its calls run on the event loop. Nothing that may block runs under its monitor.
+ */
 final class Keeper {
-  private static final long TICK_NANOS = 20_000_000;
-  private static final int BATCH_MAX = 256;
-  private static final int SENDERS_MAX = 4;
+  /** The timer does not run through a suspend, so the other clocks are read this often. */
+  private static final long SLEEP_MAX_MS = 1_000;
 
-  final Transport transport;
-  private final Set<Guard> guards = new HashSet<>();
-  private boolean isRunning;
-  private int senders;
+  /** Bounds the connections that renewals open to a slow service. */
+  private static final int BATCHES_MAX = 8;
 
-  Keeper(Transport transport) {
-    this.transport = transport;
+  private final EventLoop loop;
+  private final Service service;
+  private final Set<Hold> holds = new HashSet<>();
+  private boolean isClosing;
+
+  // Only the event loop uses these.
+  private final List<CompletableFuture<?>> batches = new ArrayList<>();
+  private EventLoop.Timer timer;
+
+  Keeper(EventLoop loop, Service service) {
+    this.loop = loop;
+    this.service = service;
   }
 
-  synchronized void keep(Guard guard) {
-    guards.add(guard);
-    if (!isRunning) {
-      Transport.THREADS.execute(this::run);
-      isRunning = true;
+  /** Begins to renew a grant, unless its validity has ended on the way. Only the loop calls it. */
+  synchronized Optional<Hold> keep(Service.Answer<Grant> granted, long maxHoldMs) {
+    if (isClosing) {
+      throw UnavailableException.closed();
     }
+    Moment now = service.now();
+    Renewal renewal = new Renewal(granted.value(), granted.sent(), now, maxHoldMs);
+    if (renewal.remainingMs(now) == 0) {
+      return Optional.empty();
+    }
+    Hold hold = new Hold(granted.value(), renewal);
+    holds.add(hold);
+    long sleepMs = sleepMs(renewal, now);
+    if (timer == null || Moment.steadyMs() + sleepMs < timer.dueMs()) {
+      replaceTimer(loop.schedule(sleepMs, this::tick));
+    }
+    return Optional.of(hold);
   }
 
-  synchronized void forget(Guard guard) {
-    guards.remove(guard);
+  synchronized long remainingMs(Hold hold) {
+    long remainingMs = hold.renewal.remainingMs(service.now());
+    if (remainingMs == 0) {
+      publish(List.of(hold));
+    }
+    return remainingMs;
   }
 
-  private void run() {
-    for (boolean goesOn = true; goesOn; LockSupport.parkNanos(TICK_NANOS)) {
-      try {
-        goesOn = look();
-      } catch (OutOfMemoryError noThread) {
-        // The next tick tries again.
-        continue;
+  synchronized Guard.State state(Hold hold) {
+    if (remainingMs(hold) == 0) {
+      return Guard.State.LOST;
+    }
+    return hold.renewal.isUncertain() ? Guard.State.UNCERTAIN : Guard.State.HELD;
+  }
+
+  synchronized Optional<Renewal.Loss> loss(Hold hold) {
+    return hold.renewal.loss();
+  }
+
+  synchronized void keepAtLeast(Hold hold, long atLeastMs) {
+    hold.renewal.keepAtLeast(atLeastMs);
+  }
+
+  /**
+   * Releases the grant now or after its at-least time. The future fails if it is left to its TTL.
+   */
+  synchronized CompletableFuture<Void> endWork(Hold hold) {
+    hold.renewal.endWork(service.now());
+    publish(List.of(hold));
+    if (hold.renewal.state() != Renewal.State.RELEASING) {
+      loop.execute(this::tick);
+      return CompletableFuture.completedFuture(null);
+    }
+    CompletableFuture<Void> released = new CompletableFuture<>();
+    Futures.within(released, () -> loop.execute(() -> release(hold, released)));
+    return released;
+  }
+
+  /** Tells all work to stop. The future says whether every grant was then freed. */
+  synchronized CompletableFuture<Boolean> stopAll() {
+    isClosing = true;
+    var freed = holds.stream().map(hold -> hold.freed).toList();
+    changeAll(Renewal::stopWork);
+    return Futures.all(freed).thenApply(done -> freed.stream().allMatch(CompletableFuture::join));
+  }
+
+  /** Leaves the remaining grants to their TTL. */
+  synchronized void abandonAll() {
+    changeAll(Renewal::abandon);
+    loop.execute(this::tick);
+  }
+
+  /** Learns of the end of a grant without a renewal, as only the fake can tell it. */
+  synchronized void onEnded(Grant grant, Operation.Failed how) {
+    Moment now = service.now();
+    List<Hold> ended = holds.stream().filter(hold -> hold.grant.equals(grant)).toList();
+    ended.forEach(hold -> hold.renewal.onOutcome(how, now, now, 0));
+    publish(ended);
+  }
+
+  private synchronized void tick() {
+    Moment now = service.now();
+    changeAll(renewal -> renewal.advance(now));
+    batches.removeIf(CompletableFuture::isDone);
+    while (batches.size() < BATCHES_MAX
+        && holds.stream().anyMatch(hold -> hold.renewal.untilOperationMs(now) <= 0)) {
+      sendBatch(now);
+    }
+    var sleepMs =
+        holds.stream()
+            .filter(hold -> hold.renewal.isScheduled())
+            .mapToLong(hold -> sleepMs(hold.renewal, now))
+            .min();
+    replaceTimer(sleepMs.isPresent() ? loop.schedule(sleepMs.getAsLong(), this::tick) : null);
+  }
+
+  private long sleepMs(Renewal renewal, Moment now) {
+    long sleepMs = Math.min(SLEEP_MAX_MS, renewal.untilChangeMs(now));
+    // While no batch can leave, the end of one brings the next tick.
+    return batches.size() < BATCHES_MAX
+        ? Math.min(sleepMs, renewal.untilOperationMs(now))
+        : sleepMs;
+  }
+
+  private void replaceTimer(EventLoop.Timer next) {
+    if (timer != null) {
+      timer.cancel();
+    }
+    timer = next;
+  }
+
+  private void sendBatch(Moment now) {
+    List<Hold> due =
+        holds.stream()
+            .filter(hold -> hold.renewal.canJoinBatch(now))
+            .sorted(Comparator.comparingLong(hold -> hold.renewal.validityLeftMs(now)))
+            .limit(Request.Batch.SIZE_MAX)
+            .toList();
+    List<Operation> operations = new ArrayList<>();
+    long patienceMs = Service.PATIENCE_MAX_MS;
+    for (Hold hold : due) {
+      operations.add(new Operation(hold.renewal.beginOperation(now), hold.grant));
+      // Three attempts fit into the two thirds of the TTL that are left.
+      patienceMs = Math.min(patienceMs, hold.grant.ttlMs() / 5);
+    }
+    var batch = service.attempt(new Request.Batch(operations), patienceMs);
+    batches.add(batch);
+    batch.whenComplete(
+        (answer, error) -> {
+          if (error == null) {
+            onOutcomes(due, answer.value(), answer.sent());
+          } else {
+            loop.log().debug("retrying a renewal: " + error.getMessage());
+            onOutcomes(due, Collections.nCopies(due.size(), Operation.Failed.ofBatch(error)), now);
+          }
+        });
+  }
+
+  private synchronized void onOutcomes(
+      List<Hold> batch, List<Operation.Outcome> outcomes, Moment asked) {
+    Moment now = service.now();
+    // One jitter for all keeps them together in the retry.
+    double jitter = ThreadLocalRandom.current().nextDouble();
+    List<String> warnings = new ArrayList<>();
+    for (int index = 0; index < batch.size(); index++) {
+      Hold hold = batch.get(index);
+      boolean wasFailing = hold.renewal.isFailing();
+      hold.renewal.onOutcome(outcomes.get(index), asked, now, jitter);
+      if (!wasFailing
+          && hold.renewal.isScheduled()
+          && outcomes.get(index) instanceof Operation.Failed failed) {
+        String what =
+            hold.renewal.isUncertain() ? " is uncertain: " : " was not renewed or released: ";
+        warnings.add(Json.write(hold.grant.resource()) + what + failed.message());
       }
     }
+    warnOnce(warnings);
+    publish(batch);
+    loop.execute(this::tick);
   }
 
-  private synchronized boolean look() {
-    Moment at = Moment.now();
-    guards.removeIf(guard -> guard.settle(at) == 0);
-    if (senders < SENDERS_MAX && guards.stream().anyMatch(guard -> guard.next(at, false) != null)) {
-      List<Guard> due =
-          guards.stream()
-              .filter(guard -> guard.next(at, true) != null)
-              .sorted(Comparator.comparingLong(guard -> guard.settle(at)))
-              .limit(BATCH_MAX)
-              .toList();
-      List<?> operations =
-          due.stream().map(it -> Map.of("op", it.next(at, true), "resource", it.resource(), "token", it.token())).toList();
-      Transport.THREADS.execute(() -> send(due, operations));
-      due.forEach(Guard::await);
-      senders++;
-    }
-    isRunning = !guards.isEmpty();
-    return isRunning;
+  private void release(Hold hold, CompletableFuture<Void> released) {
+    long limitMs = Math.min(hold.grant.ttlMs(), Service.PATIENCE_MAX_MS);
+    // A dead idle connection must leave time for a second attempt.
+    var call =
+        service.call(
+            () -> new Request.Release(hold.grant), Moment.steadyMs() + limitMs, limitMs / 2);
+    call.whenComplete(
+        (answer, error) -> {
+          if (onReleaseEnded(hold, error)) {
+            released.complete(null);
+          } else {
+            released.completeExceptionally(error);
+          }
+        });
   }
 
-  private void send(List<Guard> due, List<?> operations) {
-    long patience = due.stream().mapToLong(guard -> guard.ttl / 5).reduce(Transport.ATTEMPT_MAX, Math::min);
-    Transport.Answer answer = new Transport.Answer(Json.EMPTY, null);
-    Json failure = new Json(Map.of("detail", "the answer lacks results"));
-    try {
-      answer = transport.attempt("/v1/batch", Map.of("operations", operations), patience);
-    } catch (RuntimeException | InterruptedException | OutOfMemoryError error) {
-      // A refusal of the whole request says nothing about a grant.
-      long after = error instanceof LeaseholdException known ? known.retryAfter().toMillis() : 0;
-      failure = new Json(Map.of("detail", "" + error.getMessage(), "retry_after_ms", after));
+  /** Returns whether the grant is gone. */
+  private synchronized boolean onReleaseEnded(Hold hold, Throwable error) {
+    if (error == null) {
+      hold.renewal.onReleased();
+    } else {
+      Problem problem = error instanceof LeaseholdException known ? known.problem() : Problem.NONE;
+      hold.renewal.onReleaseFailed(problem, service.now());
     }
-    List<Json> results = answer.json().list("results");
-    synchronized (this) {
-      senders--;
-      for (int at = 0; at < due.size(); at++) {
-        if (results.size() != due.size()) {
-          due.get(at).fail(failure);
-        } else if (results.get(at).get("renewed").isObject()) {
-          due.get(at).confirm(results.get(at).get("renewed"), answer.sent());
-        } else if (results.get(at).get("problem").isObject()) {
-          due.get(at).fail(results.get(at).get("problem"));
-        } else {
-          guards.remove(due.get(at));
-        }
+    boolean isGone = hold.renewal.state() == Renewal.State.ENDED;
+    forget(hold, isGone);
+    if (holds.isEmpty()) {
+      replaceTimer(null);
+    }
+    return isGone;
+  }
+
+  private void changeAll(Consumer<Renewal> change) {
+    holds.forEach(hold -> change.accept(hold.renewal));
+    publish(List.copyOf(holds));
+  }
+
+  /** Acts on the new states: reports losses, and forgets the grants that need no more care. */
+  private void publish(List<Hold> changed) {
+    List<String> warnings = new ArrayList<>();
+    for (Hold hold : changed) {
+      Optional<Renewal.Loss> loss = hold.renewal.loss();
+      if (loss.isPresent() && !hold.freed.isDone() && hold.lost.complete(loss.get())) {
+        warnings.add(Json.write(hold.grant.resource()) + " is lost: " + loss.get().reason());
       }
+      Renewal.State state = hold.renewal.state();
+      if (state == Renewal.State.ABANDONED) {
+        forget(hold, false);
+      } else if (state == Renewal.State.ENDED || (state == Renewal.State.LINGERING && isClosing)) {
+        forget(hold, true);
+      }
+    }
+    warnOnce(warnings);
+  }
+
+  private void forget(Hold hold, boolean isFreed) {
+    holds.remove(hold);
+    hold.freed.complete(isFreed);
+  }
+
+  /** Writes one line for any number of locks, and not under the monitor. */
+  private void warnOnce(List<String> warnings) {
+    if (!warnings.isEmpty()) {
+      String others = warnings.size() == 1 ? "" : " (and " + (warnings.size() - 1) + " more)";
+      loop.execute(() -> loop.log().warn("the lock " + warnings.get(0) + others));
     }
   }
 }

@@ -1,15 +1,17 @@
 package leasehold;
 
 import java.time.Duration;
-import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
-import java.util.UUID;
-import java.util.concurrent.atomic.AtomicInteger;
-import java.util.function.Supplier;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
 
-/** The request for a lock. Each setter changes it, and returns it. */
+/**
+ * The request for a lock. Each setter changes it, and returns it. Taking the lock does not change
+ * it, so threads can share a finished request.
+ */
 public final class LockRequest {
   /** Work under a lock. */
   @FunctionalInterface
@@ -18,48 +20,42 @@ public final class LockRequest {
     void run(Guard guard) throws E;
   }
 
-  /** Proxies cut a request that is silent for 30 s or more. */
-  private static final long PART_MAX = 25_000;
-
-  /** Long enough to pass over a frozen server. */
-  private static final long CLEAN_UP = 2_500;
-
-  private static final Duration FOR_EVER = Duration.ofDays(36_500);
-
-  private final Keeper keeper;
-  private final long timeout;
-  private final Map<String, Object> fields = new HashMap<>();
-  private long wait;
-  private long maxHold = FOR_EVER.toMillis();
+  private final Session session;
+  private final String resource;
+  private Mode mode = Mode.EXCLUSIVE;
+  private long ttlMs = 10_000;
+  private long waitMs;
+  private long maxHoldMs = Millis.FOR_EVER;
   private boolean shedsEarly;
+  private Map<String, String> metadata = Map.of();
+  private List<Guard> holding = List.of();
 
-  LockRequest(Keeper keeper, String clientId, long timeout, String resource) {
-    this.keeper = keeper;
-    this.timeout = timeout;
-    fields.putAll(Map.of("resource", Objects.requireNonNull(resource, "resource"), "client_id", clientId, "ttl_ms", 10_000));
+  LockRequest(Session session, String resource) {
+    this.session = session;
+    this.resource = Objects.requireNonNull(resource, "resource");
   }
 
   /** Others get the lock this long after this process has died. 10 s by default. */
   public LockRequest ttl(Duration ttl) {
-    fields.put("ttl_ms", millis(ttl, 1));
+    ttlMs = Millis.of("ttl", ttl, 1);
     return this;
   }
 
   /** How long to stand in line. Not at all by default. */
   public LockRequest waitUpTo(Duration wait) {
-    this.wait = millis(wait, 0);
+    waitMs = Millis.of("waitUpTo", wait, 0);
     return this;
   }
 
   /** Admits other readers. A shared token fences nothing. */
   public LockRequest shared() {
-    fields.put("mode", "shared");
+    mode = Mode.SHARED;
     return this;
   }
 
-  /** The lock is lost after this time. */
+  /** The lock is lost after this time, and freed a second later even if the work hangs. */
   public LockRequest maxHold(Duration maxHold) {
-    this.maxHold = millis(maxHold, 1);
+    maxHoldMs = Millis.of("maxHold", maxHold, 1);
     return this;
   }
 
@@ -71,7 +67,21 @@ public final class LockRequest {
 
   /** Pairs that policies and the readers of the lock see. */
   public LockRequest metadata(Map<String, String> metadata) {
-    fields.put("metadata", Map.copyOf(metadata));
+    this.metadata = Map.copyOf(metadata);
+    return this;
+  }
+
+  /**
+   * Names the locks that the caller keeps while it waits, so that a deadlock fails at once with the
+   * code {@code would_deadlock}. A blocking call adds those of the enclosing {@link #run} and
+   * {@link #runIfFree} by itself.
+   */
+  public LockRequest holding(Guard... guards) {
+    if (guards.length > Acquisition.HOLDING_MAX) {
+      throw new IllegalArgumentException(
+          "holding: " + guards.length + " guards are more than " + Acquisition.HOLDING_MAX);
+    }
+    holding = List.of(guards);
     return this;
   }
 
@@ -80,128 +90,95 @@ public final class LockRequest {
    *
    * @throws NotAcquiredException if it is still held at the end of the wait
    * @throws DeniedException if a policy or the credential refuses it
-   * @throws UnavailableException if no server could serve
+   * @throws UnavailableException if no server could serve, or the client is closed
    */
   public Guard acquire() throws InterruptedException {
-    Map<String, Object> request = new HashMap<>(fields);
-    AtomicInteger attempts = new AtomicInteger();
-    try {
-      return ask(request, attempts);
-    } catch (LeaseholdException | InterruptedException error) {
-      // An attempt before a refused one may have been granted.
-      if (attempts.get() > 1 || error instanceof UnavailableException || error instanceof InterruptedException) {
-        leave(request);
-      }
-      throw error;
-    }
+    return acquire(ttlMs);
   }
 
-  /** Like {@link #acquire}, but empty if somebody else holds the lock. */
+  /**
+   * Like {@link #acquire()}, but no thread waits. Cancelling this future, or its {@code orTimeout},
+   * leaves neither a place in line nor a grant. Cancelling a stage derived from it has no effect on
+   * the wait. The stages run on a thread of the client that has no part in renewals.
+   */
+  public CompletableFuture<Guard> acquireAsync() {
+    // An enclosing task need not wait for this future, so its lock is not added.
+    return session.acquire(options(ttlMs, holding), session.workers().completions());
+  }
+
+  /** Like {@link #acquire()}, but empty if the lock is held. Any other refusal is thrown. */
   public Optional<Guard> tryAcquire() throws InterruptedException {
-    try {
-      return Optional.of(acquire());
-    } catch (NotAcquiredException refusal) {
-      if (refusal.code().equals("shed")) {
-        throw refusal;
-      }
-      return Optional.empty();
-    }
+    return tryAcquire(ttlMs);
+  }
+
+  /**
+   * Takes the lock as {@link #acquire()} does, runs the task on this thread, and closes the guard.
+   */
+  public <E extends Exception> void run(Task<E> task) throws E, InterruptedException {
+    Objects.requireNonNull(task, "task");
+    session.blocks().run(acquire(), task);
   }
 
   /**
    * Runs the task unless the lock is held, and returns whether it did. Nobody gets the lock until
-   * {@code atLeast} after its start, even if the task fails or this process dies: the TTL is raised to that.
+   * {@code atLeast} after its start, even if the task fails or this process dies: the TTL is raised
+   * to that.
    */
-  @SuppressWarnings("try")
-  public <E extends Exception> boolean runIfFree(Duration atLeast, Task<E> task) throws E, InterruptedException {
-    interface Closing extends AutoCloseable {
-      @Override
-      void close();
+  public <E extends Exception> boolean runIfFree(Duration atLeast, Task<E> task)
+      throws E, InterruptedException {
+    Objects.requireNonNull(task, "task");
+    long atLeastMs = Millis.of("atLeast", atLeast, 0);
+    // The validity is a little shorter than the TTL, by the service's margin for clock drift.
+    long marginMs = atLeastMs / 25;
+    Optional<Guard> guard = tryAcquire(Math.max(ttlMs, atLeastMs + marginMs));
+    if (guard.isEmpty()) {
+      return false;
     }
-
-    long kept = millis(atLeast, 0);
-    fields.put("ttl_ms", Math.max(new Json(fields).number("ttl_ms"), kept + kept / 25));
-    Optional<Guard> guard = tryAcquire();
-    if (guard.isPresent()) {
-      try (Closing closing = () -> guard.get().close(kept)) {
-        task.run(guard.get());
-      }
-    }
-    return guard.isPresent();
+    guard.get().keepAtLeast(atLeastMs);
+    session.blocks().run(guard.get(), task);
+    return true;
   }
 
-  private Guard ask(Map<String, Object> request, AtomicInteger attempts) throws InterruptedException {
-    long waitEnds = Moment.steadyMs() + wait;
-    long deadline = waitEnds + timeout;
-    Map<String, Object> part = new HashMap<>();
-    request.put("request_id", UUID.randomUUID().toString());
-    while (Moment.steadyMs() < deadline) {
-      try {
-        attempts.set(0);
-        Supplier<Map<String, ?>> body =
-            () -> {
-              attempts.incrementAndGet();
-              return fill(part, request, waitEnds);
-            };
-        var granted = keeper.transport.call("/v1/acquire-lock", body, deadline);
-        Guard guard = new Guard(keeper, granted, maxHold);
-        // If the validity has ended on the way, a repeat renews the grant.
-        if (!guard.remaining().isZero()) {
-          keeper.keep(guard);
-          return guard;
-        }
-      } catch (NotAcquiredException refusal) {
-        long after = refusal.retryAfter().toMillis();
-        // A policy may have shortened the wait.
-        boolean goesOn = new Json(part).is("keep_place") && refusal.problem().text("policy").isEmpty();
-        if (refusal.code().equals("grant_ended")) {
-          request.put("request_id", UUID.randomUUID().toString());
-        } else if (refusal.code().equals("shed") && !shedsEarly && after > 0 && Moment.steadyMs() + after < waitEnds) {
-          Thread.sleep(after + Transport.random(100));
-        } else if (!refusal.code().equals("wait_timeout") || !goesOn) {
-          throw refusal;
-        }
-      }
-    }
-    throw new UnavailableException("the grant came too late to be of use", Json.EMPTY);
-  }
-
-  /** The request with the next part of the wait. */
-  private Map<String, Object> fill(Map<String, Object> part, Map<String, Object> request, long waitEnds) {
-    long left = waitEnds - Moment.steadyMs();
-    part.putAll(request);
-    if (wait > 0) {
-      part.putAll(Map.of("wait_ms", Math.max(1, Math.min(left, PART_MAX)), "keep_place", left > PART_MAX));
-      if (shedsEarly && left <= PART_MAX) {
-        part.put("shed_early", true);
-      }
-    }
-    return part;
-  }
-
-  /** Leaves the queue. If the request is not there, a repeat finds its grant. */
-  private void leave(Map<String, Object> request) {
-    long deadline = Moment.steadyMs() + CLEAN_UP;
-    var ticket = Map.of("client_id", request.get("client_id"), "request_id", request.get("request_id"));
+  private Optional<Guard> tryAcquire(long ttlMs) throws InterruptedException {
     try {
-      if (!keeper.transport.call("/v1/cancel-wait", () -> ticket, deadline).json().is("cancelled")) {
-        Json grant = keeper.transport.call("/v1/acquire-lock", () -> request, deadline).json();
-        var held = Map.of("resource", grant.text("resource"), "token", grant.number("token"));
-        keeper.transport.call("/v1/release-lock", () -> held, deadline);
+      return Optional.of(acquire(ttlMs));
+    } catch (NotAcquiredException refusal) {
+      if (refusal.problem().meansNotFree()) {
+        return Optional.empty();
       }
-    } catch (LeaseholdException | IllegalArgumentException | InterruptedException error) {
-      // What is left ends with the claim window or the TTL.
-      if (error instanceof InterruptedException) {
-        Thread.currentThread().interrupt();
-      }
+      throw refusal;
     }
   }
 
-  static long millis(Duration time, long least) {
-    long millis = (time.compareTo(FOR_EVER) < 0 ? time : FOR_EVER).toMillis();
-    if (millis < least) {
-      throw new IllegalArgumentException(time + " is below " + least + " ms");
+  private Guard acquire(long ttlMs) throws InterruptedException {
+    if (Thread.interrupted()) {
+      throw new InterruptedException();
     }
-    return millis;
+    List<Guard> held =
+        Stream.concat(holding.stream(), session.blocks().enclosing().stream()).distinct().toList();
+    // No stage of the application hangs on this future, so the event loop may complete it.
+    return await(session.acquire(options(ttlMs, held), Runnable::run));
+  }
+
+  private Guard await(CompletableFuture<Guard> guard) throws InterruptedException {
+    // The call has a shorter limit of its own. This one holds even if the heap has run out.
+    long limitMs = waitMs + session.timeoutMs() + Service.PATIENCE_MAX_MS;
+    try {
+      if (!Futures.await(guard, limitMs)) {
+        guard.completeExceptionally(new UnavailableException("no server could serve in time"));
+      }
+    } catch (InterruptedException interrupt) {
+      if (guard.cancel(false)) {
+        throw interrupt;
+      }
+      // The outcome came first, so the interrupt is for the work.
+      Thread.currentThread().interrupt();
+    }
+    return Futures.join(guard);
+  }
+
+  private Acquisition.Options options(long ttlMs, List<Guard> held) {
+    var terms = new Request.Terms(resource, session.clientId(), mode, ttlMs, metadata);
+    return new Acquisition.Options(terms, waitMs, shedsEarly, maxHoldMs, held);
   }
 }

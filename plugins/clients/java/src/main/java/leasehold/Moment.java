@@ -1,5 +1,8 @@
 package leasehold;
 
+import static java.nio.charset.StandardCharsets.US_ASCII;
+
+import java.io.FileInputStream;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -10,6 +13,7 @@ record Moment(long steady, long boot, long wall) {
   private static final Path UPTIME = Path.of("/proc/uptime");
 
   private static final boolean HAS_UPTIME = Files.isReadable(UPTIME);
+
   /** The file has steps of 10 ms and is slow to read, so a reading serves for a moment. */
   private static volatile Moment last = new Moment(Long.MIN_VALUE, 0, 0);
 
@@ -20,8 +24,9 @@ record Moment(long steady, long boot, long wall) {
     if (known.steady == steady && known.wall == wall) {
       return known;
     }
-    last = known = new Moment(steady, HAS_UPTIME ? bootMs() : 0, wall);
-    return known;
+    Moment fresh = new Moment(steady, HAS_UPTIME ? bootMs() : 0, wall);
+    last = fresh;
+    return fresh;
   }
 
   static long steadyMs() {
@@ -36,8 +41,8 @@ record Moment(long steady, long boot, long wall) {
 
   private static long bootMs() {
     // A channel would fail on an interrupted thread.
-    try (var file = new java.io.FileInputStream(UPTIME.toFile())) {
-      String text = new String(file.readAllBytes(), java.nio.charset.StandardCharsets.US_ASCII);
+    try (var file = new FileInputStream(UPTIME.toFile())) {
+      String text = new String(file.readAllBytes(), US_ASCII);
       return Math.round(Double.parseDouble(text.substring(0, text.indexOf(' '))) * 1000);
     } catch (IOException | RuntimeException unreadable) {
       return 0;

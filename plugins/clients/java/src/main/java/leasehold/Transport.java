@@ -1,224 +1,175 @@
 package leasehold;
 
-import java.io.IOException;
-import java.net.URI;
-import java.net.http.HttpClient;
-import java.net.http.HttpRequest;
-import java.net.http.HttpResponse;
-import java.net.http.HttpResponse.BodyHandlers;
-import java.time.Duration;
 import java.util.HashSet;
+import java.util.LinkedHashSet;
 import java.util.List;
-import java.util.Map;
 import java.util.Set;
-import java.util.concurrent.CancellationException;
-import java.util.concurrent.ExecutionException;
-import java.util.concurrent.Executor;
-import java.util.concurrent.Executors;
-import java.util.concurrent.Future;
-import java.util.concurrent.FutureTask;
-import java.util.concurrent.ThreadLocalRandom;
-import java.util.concurrent.TimeUnit;
-import java.util.concurrent.TimeoutException;
-import java.util.function.Supplier;
-import javax.net.ssl.SSLContext;
+import java.util.concurrent.CompletableFuture;
 
-/** Calls to the servers, with failover and retries. Times are in milliseconds. */
-final class Transport {
-  static final long ATTEMPT_MAX = 5_000;
-  /** Idle threads end, and none keeps the process alive. */
-  static final Executor THREADS =
-      Executors.newCachedThreadPool(
-          work -> {
-            Thread thread = new Thread(work, "leasehold");
-            thread.setDaemon(true);
-            return thread;
-          });
+/** The real service: calls over HTTP, with failover and backoff. */
+final class Transport implements Service {
+  /**
+   * With several servers patience starts short, so that a frozen one leaves time for the others.
+   */
+  private static final long FIRST_PATIENCE_MS = 1_000;
 
-  /** A probe's pause and its time-out. Both fit into the 3 s that a place in line outlives its node. */
-  private static final long PROBE = 1_000;
-  /** How long the search for the leader passes over a server that has failed. */
-  private static final long AVOID = 30_000;
+  /** An attempt just before the deadline still gets a chance. */
+  private static final long PATIENCE_MIN_MS = 50;
 
-  private static final Set<String> OTHER_SERVER =
-      Set.of("no_leader", "outcome_unknown", "shutting_down", "not_ready", "storage_full");
-  /** A policy has failed on this very request. Repeats would get the caller held back. */
-  private static final Set<String> POLICY_FAILED =
-      Set.of("trap", "cpu", "memory", "stack", "bad_value", "held_back");
+  /** The backoff doubles with each round through the servers, up to about half a second. */
+  private static final long FIRST_BACKOFF_MS = 30;
 
-  record Answer(Json json, Moment sent) {}
+  private static final int DOUBLINGS_MAX = 4;
 
-  /** An attempt that is worth repeating. */
-  static final class Transient extends LeaseholdException {
-    private static final long serialVersionUID = 1;
+  /** More handshakes at once, as from a burst of waiters, would delay that of a renewal. */
+  private static final int DIALS_MAX = 32;
 
-    Transient(String message, Json problem) {
-      super(message, problem);
-    }
-  }
-
-  /** The transport's monitor guards its fields. */
-  private static final class Server {
-    final String url;
-    final Set<Future<?>> waits = new HashSet<>();
-    long failed = Moment.steadyMs() - AVOID;
-    boolean isProbed;
-
-    Server(String url) {
-      if (!url.matches("https?://[^@?#]+") || URI.create(url).getHost() == null) {
-        throw new IllegalArgumentException('"' + url.replaceAll("//.*@", "//...@") + "\" is not a URL like http://127.0.0.1:7070");
-      }
-      this.url = url.replaceAll("/+$", "");
-    }
-  }
-
-  private final List<Server> servers;
+  private final Network network;
+  private final EventLoop loop;
+  private final Servers servers;
   private final Credential credential;
-  private final HttpClient http;
-  private volatile Server current;
+  private final Set<Call<?>> queued = new LinkedHashSet<>();
+  private final Set<Call<?>> dialing = new HashSet<>();
 
-  Transport(List<String> urls, Credential credential, SSLContext tls) {
-    if (urls.isEmpty()) {
-      throw new IllegalArgumentException("no server is named");
-    }
-    this.servers = urls.stream().map(Server::new).toList();
-    this.current = servers.get(0);
+  Transport(Network network, List<Endpoint> endpoints, Credential credential) {
+    this.network = network;
     this.credential = credential;
-    HttpClient.Builder builder = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1);
-    builder.proxy(HttpClient.Builder.NO_PROXY).connectTimeout(Duration.ofMillis(2 * PROBE));
-    this.http = (tls == null ? builder : builder.sslContext(tls)).build();
+    loop = network.loop();
+    servers = new Servers(network, endpoints);
   }
 
-  /** Repeats a request that is safe to repeat. */
-  Answer call(String path, Supplier<Map<String, ?>> body, long deadline) throws InterruptedException {
-    int count = servers.size();
-    for (int failures = 1; ; failures++) {
-      // With several servers it starts short, so that a frozen one leaves time for the others.
-      int rounds = Math.min((failures - 1) / count, 4);
-      long patience = count == 1 ? ATTEMPT_MAX : Math.min(1_000L << rounds, ATTEMPT_MAX);
-      Server server = current;
-      try {
-        return attempt(path, body.get(), Math.min(patience, Math.max(deadline - Moment.steadyMs(), 50)));
-      } catch (Transient failure) {
-        boolean isUntried = current != server && failures % count != 0;
-        long pause = isUntried ? 0 : failure.retryAfter().toMillis() + random(30L << rounds);
-        if (Moment.steadyMs() + pause >= deadline) {
-          throw new UnavailableException("no server could serve: " + failure.getMessage(), failure.problem());
-        }
-        Thread.sleep(pause);
+  @Override
+  public <T> CompletableFuture<Answer<T>> call(Source<T> source, long deadlineMs, long patienceMs) {
+    return new Call<>(source, deadlineMs, patienceMs).start();
+  }
+
+  @Override
+  public <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long patienceMs) {
+    CompletableFuture<Answer<T>> result = new CompletableFuture<>();
+    Attempt<T> attempt =
+        new Attempt<>(network, servers.current(), credential, () -> request, patienceMs);
+    Futures.step(
+        result,
+        attempt.start(),
+        result::complete,
+        error ->
+            result.completeExceptionally(
+                error instanceof AttemptFailure failure ? failure.toUnavailable() : error));
+    return result;
+  }
+
+  @Override
+  public Moment now() {
+    return Moment.now();
+  }
+
+  @Override
+  public void close() {
+    servers.close();
+  }
+
+  private void admitNext() {
+    if (!queued.isEmpty() && dialing.size() < DIALS_MAX) {
+      Call<?> next = queued.iterator().next();
+      queued.remove(next);
+      dialing.add(next);
+      Futures.within(next.result, next::attempt);
+    }
+  }
+
+  /** The attempts for one request. */
+  private final class Call<T> {
+    private final Source<T> source;
+    private final long deadlineMs;
+    private final long patienceMaxMs;
+    private final CompletableFuture<Answer<T>> result = new CompletableFuture<>();
+    private final Set<Servers.Server> failedForGood = new HashSet<>();
+    private Runnable cancelStep = () -> {};
+    private AttemptFailure lastFailure;
+    private int failures;
+
+    Call(Source<T> source, long deadlineMs, long patienceMaxMs) {
+      this.source = source;
+      this.deadlineMs = deadlineMs;
+      this.patienceMaxMs = patienceMaxMs;
+    }
+
+    CompletableFuture<Answer<T>> start() {
+      // An attempt times out before this, so that its server gets the blame.
+      loop.unlessDone(result, Math.max(leftMs(), 0) + 2 * PATIENCE_MIN_MS, this::giveUp);
+      Futures.always(result, this::end);
+      enqueue();
+      return result;
+    }
+
+    private void enqueue() {
+      queued.add(this);
+      admitNext();
+    }
+
+    private void attempt() {
+      Servers.Server server = servers.current();
+      Attempt<T> attempt = new Attempt<>(network, server, credential, source, patienceMs());
+      attempt.sending().thenRun(this::endDial);
+      CompletableFuture<Answer<T>> answer = attempt.start();
+      cancelStep = () -> answer.cancel(false);
+      Futures.step(result, answer, result::complete, error -> onFailure(server, error));
+    }
+
+    private void onFailure(Servers.Server server, Throwable error) {
+      endDial();
+      if (!(error instanceof AttemptFailure failure)) {
+        result.completeExceptionally(error);
+        return;
+      }
+      if (failure.isLasting()) {
+        failedForGood.add(server);
+      } else {
+        failedForGood.remove(server);
+      }
+      long backoffMs = failure.retryAfterMs() + Millis.random(FIRST_BACKOFF_MS << doublings());
+      lastFailure = failure;
+      failures++;
+      boolean hasUntriedServer = servers.current() != server && failures % servers.count() != 0;
+      long pauseMs = hasUntriedServer ? 0 : backoffMs;
+      if (failedForGood.size() == servers.count() || pauseMs >= leftMs()) {
+        giveUp();
+        return;
+      }
+      loop.log().debug("retrying in " + pauseMs + " ms: " + failure.getMessage());
+      cancelStep = loop.schedule(pauseMs, this::enqueue)::cancel;
+    }
+
+    private void giveUp() {
+      result.completeExceptionally(
+          lastFailure == null
+              ? new UnavailableException("no server could serve in time")
+              : lastFailure.toUnavailable());
+    }
+
+    private void end() {
+      queued.remove(this);
+      cancelStep.run();
+      endDial();
+    }
+
+    private void endDial() {
+      if (dialing.remove(this) && !queued.isEmpty()) {
+        loop.execute(Transport.this::admitNext);
       }
     }
-  }
 
-  Answer attempt(String path, Map<String, ?> body, long patience) throws InterruptedException {
-    Server server = current;
-    String bearer = credential.get(false);
-    long wait = new Json(body).number("wait_ms");
-    HttpRequest.Builder request =
-        HttpRequest.newBuilder(URI.create(server.url + path))
-            .POST(HttpRequest.BodyPublishers.ofString(Json.write(body)))
-            .header("Content-Type", "application/json")
-            .header("User-Agent", "leasehold-java")
-            .header("Leasehold-Timeout-Ms", Long.toString(wait > 0 ? wait + 250 : patience));
-    if (!bearer.isEmpty()) {
-      request.header("Authorization", "Bearer " + bearer);
+    private long patienceMs() {
+      long wantedMs = servers.count() == 1 ? PATIENCE_MAX_MS : FIRST_PATIENCE_MS << doublings();
+      return Math.max(PATIENCE_MIN_MS, Math.min(Math.min(wantedMs, patienceMaxMs), leftMs()));
     }
-    // An earlier start of the validity is safe, and a later one is not.
-    Moment sent = Moment.now();
-    HttpResponse<String> response;
-    try {
-      response = exchange(request, wait + patience, wait > 0 ? server : null);
-    } catch (IOException | TimeoutException error) {
-      leave(server, true);
-      throw new Transient(server.url + ": " + error.getMessage(), Json.EMPTY);
-    }
-    int status = response.statusCode();
-    Json json = Json.parse(response.body());
-    if (!json.isObject() || (status != 200 && json.text("code").isEmpty())) {
-      leave(server, true);
-      String seconds = response.headers().firstValue("Retry-After").filter(it -> it.matches("\\d{1,9}")).orElse("0");
-      Json problem = new Json(Map.of("retry_after_ms", Long.parseLong(seconds) * 1000));
-      String detail = server.url + ": the answer, " + status + ", is not from Leasehold";
-      throw Set.of(429, 502, 503, 504).contains(status)
-          ? new Transient(detail, problem)
-          : new UnavailableException(detail, problem);
-    }
-    boolean hasFailed = OTHER_SERVER.contains(json.text("code"));
-    if (hasFailed || response.headers().firstValue("Leasehold-Leader").isPresent()) {
-      leave(server, hasFailed);
-    }
-    if (status == 200) {
-      return new Answer(json, sent);
-    }
-    boolean isNew = status == 401 && !credential.get(true).equals(bearer);
-    if (isNew || ((status == 408 || status == 503) && !POLICY_FAILED.contains(json.text("reason")))) {
-      throw new Transient(json.text("detail"), json);
-    }
-    throw LeaseholdException.refusal(status, json);
-  }
 
-  static long random(long bound) {
-    return ThreadLocalRandom.current().nextLong(bound + 1);
-  }
-
-  private HttpResponse<String> exchange(HttpRequest.Builder request, long timeout, Server probed)
-      throws IOException, InterruptedException, TimeoutException {
-    // sendAsync would answer on the common pool, which the application may have filled.
-    var response = new FutureTask<>(() -> http.send(request.build(), BodyHandlers.ofString()));
-    THREADS.execute(response);
-    try {
-      probe(probed, response, true);
-      return response.get(timeout, TimeUnit.MILLISECONDS);
-    } catch (ExecutionException error) {
-      throw new IOException(error.getCause());
-    } catch (CancellationException | TimeoutException silence) {
-      throw new TimeoutException("it does not answer");
-    } finally {
-      probe(probed, response, false);
-      // That closes the connection of a request that is not done.
-      response.cancel(true);
+    private int doublings() {
+      return Math.min(failures / servers.count(), DOUBLINGS_MAX);
     }
-  }
 
-  /** Goes on to the next server. One that has forwarded a request does not lead. */
-  private synchronized void leave(Server server, boolean hasFailed) {
-    long now = Moment.steadyMs();
-    server.failed = hasFailed ? now : server.failed;
-    if (current == server) {
-      Server best = null;
-      for (int step = 1; step <= servers.size(); step++) {
-        Server next = servers.get((servers.indexOf(server) + step) % servers.size());
-        best = best == null || Math.max(next.failed, now - AVOID) < best.failed ? next : best;
-      }
-      current = best;
-    }
-  }
-
-  /** A wait is silent, and so is a frozen server. One thread tells them apart for all. */
-  private synchronized void probe(Server server, Future<?> wait, boolean begins) {
-    if (server != null && !begins) {
-      server.waits.remove(wait);
-    } else if (server != null && server.waits.add(wait) && servers.size() > 1 && !server.isProbed) {
-      server.isProbed = true;
-      THREADS.execute(() -> probeWhileWaits(server));
-    }
-  }
-
-  private void probeWhileWaits(Server server) {
-    for (boolean goesOn = true; goesOn; ) {
-      boolean isSilent = false;
-      try {
-        Thread.sleep(PROBE);
-        exchange(HttpRequest.newBuilder(URI.create(server.url + "/livez")), PROBE, null);
-      } catch (TimeoutException | IOException | InterruptedException error) {
-        isSilent = error instanceof TimeoutException;
-      }
-      synchronized (this) {
-        if (isSilent) {
-          server.waits.forEach(wait -> wait.cancel(true));
-        }
-        server.isProbed = goesOn = !server.waits.isEmpty();
-      }
+    private long leftMs() {
+      return deadlineMs - Moment.steadyMs();
     }
   }
 }

@@ -1,0 +1,233 @@
+package leasehold;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.Optional;
+import java.util.UUID;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.function.Supplier;
+import java.util.stream.Stream;
+
+/** One call for a lock, on the event loop: the parts of its wait, and the clean-up if it fails. */
+final class Acquisition implements Service.Source<Grant> {
+  /** The service's limit. */
+  static final int HOLDING_MAX = 256;
+
+  /** Long enough to pass over a frozen server. */
+  static final long CLEAN_UP_MS = 2_500;
+
+  /** Proxies cut a request that is silent for 30 s or more. */
+  private static final long PART_MAX_MS = 25_000;
+
+  /** Keeps callers that were turned away together from returning together. */
+  private static final long JITTER_MS = 100;
+
+  /** A {@link LockRequest} as it was at the call. */
+  record Options(
+      Request.Terms terms, long waitMs, boolean shedsEarly, long maxHoldMs, List<Guard> holding) {}
+
+  private final Session session;
+  private final Options options;
+  private final Executor delivery;
+  private final long waitEndsMs;
+  private final long deadlineMs;
+
+  /** Only the loop completes it. The caller has a future of its own, which anybody may complete. */
+  private final CompletableFuture<Hold> outcome = new CompletableFuture<>();
+
+  private final CompletableFuture<Guard> result = new CompletableFuture<>();
+  private final CompletableFuture<Void> finished = new CompletableFuture<>();
+  private String requestId = UUID.randomUUID().toString();
+  private Request.Wait part = Request.Wait.NONE;
+  private Runnable cancelStep = () -> {};
+  private boolean wasEverSent;
+  private int sendsOfPart;
+
+  /** The caller's future is completed through {@code delivery}. */
+  Acquisition(Session session, Options options, Executor delivery) {
+    this.session = session;
+    this.options = options;
+    this.delivery = delivery;
+    waitEndsMs = Moment.steadyMs() + options.waitMs();
+    deadlineMs = waitEndsMs + session.timeoutMs();
+  }
+
+  CompletableFuture<Guard> result() {
+    return result;
+  }
+
+  /** Completes when the caller has the guard, or the clean-up is over. */
+  CompletableFuture<Void> finished() {
+    return finished;
+  }
+
+  void start() {
+    Futures.step(finished, outcome, this::deliver, this::fail);
+    Futures.always(result, () -> abort(CancellationException::new));
+    if (!result.isDone()) {
+      Futures.within(outcome, this::refuseReentry);
+      Futures.within(outcome, this::ask);
+    }
+  }
+
+  /** Ends the wait. Any thread may call it. */
+  void abort(Supplier<RuntimeException> why) {
+    if (!outcome.isDone()) {
+      session.loop().execute(() -> outcome.completeExceptionally(why.get()));
+    }
+  }
+
+  @Override
+  public Request<Grant> next() {
+    if (options.waitMs() > 0) {
+      long leftMs = Math.max(1, waitEndsMs - Moment.steadyMs());
+      boolean isLast = leftMs <= PART_MAX_MS;
+      part =
+          new Request.Wait(Math.min(leftMs, PART_MAX_MS), !isLast, isLast && options.shedsEarly());
+    }
+    return new Request.Acquire(
+        options.terms(), requestId, part, stillHeld().limit(HOLDING_MAX).toList());
+  }
+
+  @Override
+  public void onSending() {
+    wasEverSent = true;
+    sendsOfPart++;
+  }
+
+  private Stream<Grant> stillHeld() {
+    return options.holding().stream()
+        .filter(guard -> guard.state() != Guard.State.LOST)
+        .map(Guard::grant);
+  }
+
+  private void refuseReentry() {
+    Request.Terms terms = options.terms();
+    for (Grant held : stillHeld().toList()) {
+      if (held.resource().equals(terms.resource()) && held.mode().conflictsWith(terms.mode())) {
+        String message = "the caller already holds the lock %s, and locks are not reentrant";
+        String code = options.waitMs() > 0 ? Problem.WOULD_DEADLOCK : Problem.HELD;
+        throw new NotAcquiredException(
+            message.formatted(Json.write(held.resource())),
+            code,
+            List.of(held.clientId()),
+            Duration.ZERO);
+      }
+    }
+  }
+
+  private void ask() {
+    sendsOfPart = 0;
+    var call = session.service().call(this, deadlineMs, Service.PATIENCE_MAX_MS);
+    cancelStep = () -> call.cancel(false);
+    Futures.step(outcome, call, this::onGrant, this::onError);
+  }
+
+  private void askAgain(long pauseMs, String why) {
+    if (Moment.steadyMs() + pauseMs >= deadlineMs) {
+      throw new UnavailableException(why);
+    }
+    session
+        .loop()
+        .log()
+        .debug("asking for " + Json.write(options.terms().resource()) + " again: " + why);
+    cancelStep = session.loop().schedule(pauseMs, () -> Futures.within(outcome, this::ask))::cancel;
+  }
+
+  private void onGrant(Service.Answer<Grant> granted) {
+    Optional<Hold> hold = session.keeper().keep(granted, options.maxHoldMs());
+    if (hold.isPresent()) {
+      outcome.complete(hold.get());
+    } else {
+      // A repeat renews the grant.
+      askAgain(Millis.random(JITTER_MS), "the grant came too late to be of use");
+    }
+  }
+
+  private void onError(Throwable error) {
+    Problem problem =
+        error instanceof NotAcquiredException refusal ? refusal.problem() : Problem.NONE;
+    long waitLeftMs = waitEndsMs - Moment.steadyMs();
+    if (problem.code().equals(Problem.GRANT_ENDED)) {
+      requestId = UUID.randomUUID().toString();
+      askAgain(Millis.random(JITTER_MS), "the grant came too late to be of use");
+    } else if (isShedForNow(problem) && waitLeftMs > 0) {
+      askAgain(
+          Math.min(problem.retryAfterMs() + Millis.random(JITTER_MS), waitLeftMs),
+          problem.detail());
+    } else if (endsOnlyThePart(problem)) {
+      askAgain(0, "a part of the wait is over");
+    } else {
+      outcome.completeExceptionally(
+          error instanceof Service.FinalRefusal ? error.getCause() : error);
+    }
+  }
+
+  private boolean isShedForNow(Problem problem) {
+    return problem.code().equals(Problem.SHED)
+        && problem.retryAfterMs() > 0
+        && !options.shedsEarly();
+  }
+
+  /** A policy may have shortened the whole wait. */
+  private boolean endsOnlyThePart(Problem problem) {
+    return problem.code().equals(Problem.WAIT_TIMEOUT)
+        && part.keepsPlace()
+        && problem.policy().isEmpty();
+  }
+
+  private void deliver(Hold hold) {
+    Guard guard = new Guard(session, hold);
+    result.whenComplete(
+        (delivered, error) -> {
+          if (delivered == guard) {
+            finished.complete(null);
+          } else {
+            Futures.always(guard.closeAsync(), () -> finished.complete(null));
+          }
+        });
+    tellCaller(() -> result.complete(guard));
+  }
+
+  private void fail(Throwable error) {
+    cancelStep.run();
+    tellCaller(() -> result.completeExceptionally(error));
+    boolean isUnanswered =
+        error instanceof UnavailableException || error instanceof CancellationException;
+    // An attempt before a refused one may have been granted.
+    boolean mayHaveLeftSomething = isUnanswered ? wasEverSent : sendsOfPart > 1;
+    if (mayHaveLeftSomething) {
+      Futures.always(session.cleanUp(this::withdraw), () -> finished.complete(null));
+    } else {
+      finished.complete(null);
+    }
+  }
+
+  private void tellCaller(Runnable completion) {
+    Futures.within(result, () -> delivery.execute(completion));
+  }
+
+  /** Leaves the queue. If the request is not there, a repeat finds its grant. */
+  private CompletableFuture<Boolean> withdraw() {
+    long untilMs = Moment.steadyMs() + CLEAN_UP_MS;
+    var cancel = new Request.CancelWait(options.terms().clientId(), requestId);
+    return call(cancel, untilMs)
+        .thenCompose(
+            wasInLine ->
+                wasInLine ? CompletableFuture.completedFuture(true) : findAndRelease(untilMs));
+  }
+
+  private CompletableFuture<Boolean> findAndRelease(long untilMs) {
+    var repeat = new Request.Acquire(options.terms(), requestId, Request.Wait.NONE, List.of());
+    return call(repeat, untilMs).thenCompose(grant -> call(new Request.Release(grant), untilMs));
+  }
+
+  private <T> CompletableFuture<T> call(Request<T> request, long untilMs) {
+    return session
+        .service()
+        .call(() -> request, untilMs, CLEAN_UP_MS / 2)
+        .thenApply(Service.Answer::value);
+  }
+}

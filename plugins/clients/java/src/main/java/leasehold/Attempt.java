@@ -1,0 +1,158 @@
+package leasehold;
+
+import java.util.HashMap;
+import java.util.Map;
+import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+
+/** Asks one server, and accepts only Leasehold's answer to this very request. */
+final class Attempt<T> {
+  /** Lets the service end a wait with {@code wait_timeout}, before the request's own time-out. */
+  private static final long WAIT_MARGIN_MS = 250;
+
+  private final Network network;
+  private final Servers.Server server;
+  private final Credential credential;
+  private final Service.Source<T> source;
+  private final long patienceMs;
+  private final CompletableFuture<Void> sending = new CompletableFuture<>();
+  private final CompletableFuture<Service.Answer<T>> result = new CompletableFuture<>();
+  private String bearer;
+  private Request<T> request;
+  private String correlationId;
+  private Moment sent;
+  private Exchange exchange;
+
+  /** The patience is the time for the answer beyond the request's wait. */
+  Attempt(
+      Network network,
+      Servers.Server server,
+      Credential credential,
+      Service.Source<T> source,
+      long patienceMs) {
+    this.network = network;
+    this.server = server;
+    this.credential = credential;
+    this.source = source;
+    this.patienceMs = patienceMs;
+  }
+
+  /** Completes when the attempt has its connection. */
+  CompletableFuture<Void> sending() {
+    return sending;
+  }
+
+  /** Fails with an {@link AttemptFailure}, or with the service's refusal. It can be cancelled. */
+  CompletableFuture<Service.Answer<T>> start() {
+    Futures.step(result, credential.current(), this::send);
+    return result;
+  }
+
+  private void send(String bearer) {
+    this.bearer = bearer;
+    request = source.next();
+    correlationId = UUID.randomUUID().toString();
+    // An earlier start of the validity is safe, and a later one is not.
+    sent = Moment.now();
+    exchange = new Exchange(network, server.pool());
+    exchange.sending().thenRun(this::onSending);
+    String body = Json.write(request.body());
+    var response =
+        exchange.start("POST", request.path(), headers(), body, request.waitMs() + patienceMs);
+    if (request.waitMs() > 0) {
+      server.probeDuring(exchange, response);
+    }
+    Futures.always(result, () -> response.cancel(false));
+    Futures.step(result, response, this::onResponse, this::onNoResponse);
+  }
+
+  private Map<String, String> headers() {
+    long timeoutMs = request.waitMs() > 0 ? request.waitMs() + WAIT_MARGIN_MS : patienceMs;
+    Map<String, String> headers = new HashMap<>();
+    headers.put("Leasehold-Timeout-Ms", Long.toString(timeoutMs));
+    headers.put("Leasehold-Correlation-Id", correlationId);
+    if (!bearer.isEmpty()) {
+      headers.put("Authorization", "Bearer " + bearer);
+    }
+    return headers;
+  }
+
+  private void onSending() {
+    source.onSending();
+    sending.complete(null);
+  }
+
+  private void onNoResponse(Throwable error) {
+    if (exchange.wasStale(error)) {
+      network.loop().log().debug("retrying on a new connection after " + error);
+      server.pool().dropIdle();
+      send(bearer);
+    } else {
+      result.completeExceptionally(blameServer(error));
+    }
+  }
+
+  private void onResponse(Response response) {
+    try {
+      read(response);
+    } catch (Json.Malformed malformed) {
+      String message = "the answer, " + response.status() + ", is not from Leasehold";
+      throw blameServer(AttemptFailure.ofStatus(message, response));
+    } catch (AttemptFailure failure) {
+      throw blameServer(failure);
+    }
+  }
+
+  private void read(Response response) {
+    // A node of 0.3.0 sends no echo.
+    String echo = response.headers().getOrDefault("leasehold-correlation-id", correlationId);
+    if (!echo.equals(correlationId)) {
+      throw AttemptFailure.ofMismatch();
+    }
+    Json json = Json.parse(response.body());
+    boolean wasForwarded = !response.header("leasehold-leader").isEmpty();
+    if (response.status() == 200) {
+      T value = request.read(json);
+      request
+          .problemsIn(value)
+          .filter(Problem::needsOtherServer)
+          .findAny()
+          .ifPresentOrElse(
+              problem -> blameServer(retryable(problem)), () -> server.onAnswer(wasForwarded));
+      result.complete(new Service.Answer<>(value, sent));
+      return;
+    }
+    Problem problem = Problem.read(json);
+    if (problem.needsOtherServer()) {
+      throw retryable(problem);
+    }
+    server.onAnswer(wasForwarded);
+    onProblem(response.status(), problem);
+  }
+
+  private void onProblem(int status, Problem problem) {
+    if (status == 401) {
+      Futures.step(
+          result,
+          credential.reload(),
+          latest -> {
+            throw latest.equals(bearer) ? problem.toException(status) : retryable(problem);
+          });
+    } else if ((status == 408 || status == 503) && !problem.isPolicyFailure()) {
+      result.completeExceptionally(retryable(problem));
+    } else {
+      result.completeExceptionally(problem.toException(status));
+    }
+  }
+
+  private AttemptFailure blameServer(Throwable error) {
+    AttemptFailure failure = AttemptFailure.at(server.pool().server(), error);
+    exchange.distrustRoute();
+    server.onFailure(failure.getMessage());
+    return failure;
+  }
+
+  private static AttemptFailure retryable(Problem problem) {
+    return new AttemptFailure(AttemptFailure.Kind.TRANSIENT, problem.detail(), problem, null);
+  }
+}

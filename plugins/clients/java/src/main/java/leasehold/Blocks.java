@@ -1,0 +1,28 @@
+package leasehold;
+
+import java.util.List;
+import java.util.Objects;
+import java.util.stream.Stream;
+
+/**
+ * The locks whose tasks are on the stack of the current thread. A guard from {@code acquire} is not
+ * among them, because it may have been handed to another thread.
+ */
+final class Blocks {
+  private final ThreadLocal<List<Guard>> enclosing = new ThreadLocal<>();
+
+  List<Guard> enclosing() {
+    return Objects.requireNonNullElse(enclosing.get(), List.of());
+  }
+
+  /** Runs the task, and closes the guard. */
+  <E extends Exception> void run(Guard guard, LockRequest.Task<E> task) throws E {
+    List<Guard> outer = enclosing.get();
+    try (guard) {
+      enclosing.set(Stream.concat(Stream.of(guard), enclosing().stream()).toList());
+      task.run(guard);
+    } finally {
+      enclosing.set(outer);
+    }
+  }
+}

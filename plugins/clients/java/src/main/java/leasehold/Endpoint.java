@@ -1,0 +1,72 @@
+package leasehold;
+
+import java.net.URI;
+import java.net.URISyntaxException;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/**
+ * The URL of a server or a proxy. {@link URI} cannot parse it, because it finds no host in a name
+ * with an underscore, which Compose gives to containers.
+ *
+ * @param host has brackets if it is an IPv6 address
+ * @param authority the host, and the port if the URL has one
+ */
+record Endpoint(boolean isTls, String host, int port, String authority, String basePath) {
+  private static final String LABEL = "\\w([\\w-]{0,61}\\w)?";
+  private static final String NAME = LABEL + "(\\." + LABEL + ")*\\.?";
+  private static final String IPV6 = "\\[[\\p{XDigit}:.]+(%[\\w.]+)?]";
+  private static final String HOST = "(?<host>" + NAME + "|" + IPV6 + ")";
+  private static final String AUTHORITY = "(?<authority>" + HOST + "(:(?<port>\\d{1,5}))?)";
+  private static final Pattern URL =
+      Pattern.compile("(?<scheme>https?)://" + AUTHORITY + "(?<path>(/[^@?#]*)?)");
+  private static final Pattern IPV4 =
+      Pattern.compile("((25[0-5]|(2[0-4]|1?\\d)?\\d)(\\.(?!$)|$)){4}");
+  private static final int PORT_MAX = 65_535;
+
+  static Endpoint ofServer(String url) {
+    return parse(url).orElseThrow(() -> malformed(url, "http://127.0.0.1:7070"));
+  }
+
+  static Optional<Endpoint> parse(String url) {
+    Matcher parts = URL.matcher(url);
+    if (!parts.matches()) {
+      return Optional.empty();
+    }
+    boolean isTls = parts.group("scheme").equals("https");
+    int port =
+        Integer.parseInt(Objects.requireNonNullElse(parts.group("port"), isTls ? "443" : "80"));
+    if (port == 0 || port > PORT_MAX) {
+      return Optional.empty();
+    }
+    try {
+      String path = new URI(parts.group("path").replaceAll("/+$", "")).toASCIIString();
+      return Optional.of(
+          new Endpoint(isTls, parts.group("host"), port, parts.group("authority"), path));
+    } catch (URISyntaxException malformed) {
+      return Optional.empty();
+    }
+  }
+
+  static IllegalArgumentException malformed(String url, String example) {
+    String withoutPassword = url.replaceFirst("(?s)^(\\w+://)?.*@", "$1...@");
+    return new IllegalArgumentException(
+        Json.write(withoutPassword) + " is not a URL like " + example);
+  }
+
+  boolean isIpAddress() {
+    return host.startsWith("[") || IPV4.matcher(host).matches();
+  }
+
+  /** The host as a certificate spells it: without brackets, and without a final dot. */
+  String certifiedName() {
+    return host.replaceAll("^\\[|]$|\\.$", "");
+  }
+
+  @Override
+  public String toString() {
+    return (isTls ? "https://" : "http://") + authority + basePath;
+  }
+}

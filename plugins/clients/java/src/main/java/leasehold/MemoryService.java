@@ -1,0 +1,158 @@
+package leasehold;
+
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Collectors;
+
+/** The grants and queues behind a {@link FakeService}. Only its event loop uses them. */
+final class MemoryService implements Service {
+  private record Waiter(Request.Acquire request, CompletableFuture<Object> answer) {}
+
+  private final EventLoop loop;
+  private final Map<String, Grant> grantsByRequestId = new HashMap<>();
+  private final Map<String, RuntimeException> refusals = new HashMap<>();
+  private final List<Waiter> waiters = new ArrayList<>();
+  private long lastToken;
+
+  MemoryService(EventLoop loop) {
+    this.loop = loop;
+  }
+
+  @Override
+  @SuppressWarnings("unchecked") // Each branch of `serve` answers with the type of its request.
+  public <T> CompletableFuture<Answer<T>> call(Source<T> source, long deadlineMs, long patienceMs) {
+    CompletableFuture<Answer<T>> result = new CompletableFuture<>();
+    CompletableFuture<Object> answer = new CompletableFuture<>();
+    Futures.step(result, answer, value -> result.complete(new Answer<>((T) value, now())));
+    source.onSending();
+    Futures.within(answer, () -> serve(source.next(), answer, deadlineMs));
+    return result;
+  }
+
+  @Override
+  public <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long patienceMs) {
+    return call(() -> request, Moment.steadyMs() + patienceMs, patienceMs);
+  }
+
+  @Override
+  public Moment now() {
+    return new Moment(Moment.steadyMs(), 0, 0);
+  }
+
+  void refuse(String resource, RuntimeException error) {
+    refusals.put(resource, error);
+  }
+
+  void allow(String resource) {
+    refusals.remove(resource);
+  }
+
+  Set<String> held() {
+    return grantsByRequestId.values().stream()
+        .map(Grant::resource)
+        .collect(Collectors.toUnmodifiableSet());
+  }
+
+  List<Grant> holders(String resource) {
+    return grantsByRequestId.values().stream()
+        .filter(grant -> grant.resource().equals(resource))
+        .toList();
+  }
+
+  boolean release(Grant grant) {
+    boolean wasHeld = grantsByRequestId.values().remove(grant);
+    serveQueue(grant.resource());
+    return wasHeld;
+  }
+
+  private void serve(Request<?> request, CompletableFuture<Object> answer, long deadlineMs) {
+    if (request instanceof Request.Acquire acquire) {
+      acquire(new Waiter(acquire, answer), deadlineMs);
+    } else if (request instanceof Request.Release release) {
+      answer.complete(release(release.grant()));
+    } else if (request instanceof Request.CancelWait cancel) {
+      var waiter =
+          waiters.stream()
+              .filter(it -> it.request().requestId().equals(cancel.requestId()))
+              .findAny();
+      waiter.ifPresent(it -> turnAway(it, Problem.HELD));
+      answer.complete(waiter.isPresent());
+    } else {
+      answer.complete(((Request.Batch) request).operations().stream().map(this::apply).toList());
+    }
+  }
+
+  private Operation.Outcome apply(Operation operation) {
+    if (operation.kind() == Operation.Kind.RENEW) {
+      return new Operation.Renewed(Millis.FOR_EVER);
+    }
+    // The keeper that has sent the batch is in the middle of a tick, and takes no new grant now.
+    loop.execute(() -> release(operation.grant()));
+    return new Operation.Released();
+  }
+
+  private void acquire(Waiter waiter, long deadlineMs) {
+    Request.Acquire request = waiter.request();
+    String resource = request.terms().resource();
+    if (grantsByRequestId.containsKey(request.requestId())) {
+      waiter.answer().complete(grantsByRequestId.get(request.requestId()));
+      return;
+    }
+    if (refusals.containsKey(resource)) {
+      throw new FinalRefusal(refusals.get(resource));
+    }
+    waiters.add(waiter);
+    serveQueue(resource);
+    if (request.waitMs() > 0) {
+      // It waits for all parts at once, and so keeps its place.
+      long waitMs = deadlineMs - Client.DEFAULT_TIMEOUT_MS - Moment.steadyMs();
+      loop.unlessDone(waiter.answer(), waitMs, () -> turnAway(waiter, Problem.WAIT_TIMEOUT));
+    } else if (!waiter.answer().isDone()) {
+      turnAway(waiter, Problem.HELD);
+    }
+  }
+
+  private void turnAway(Waiter waiter, String code) {
+    String resource = waiter.request().terms().resource();
+    List<String> holders = holders(resource).stream().map(Grant::clientId).toList();
+    waiters.remove(waiter);
+    String message = resource + " is held by " + String.join(", ", holders);
+    waiter
+        .answer()
+        .completeExceptionally(new NotAcquiredException(message, code, holders, Duration.ZERO));
+    serveQueue(resource);
+  }
+
+  private void serveQueue(String resource) {
+    for (var next = nextToGrant(resource); next.isPresent(); next = nextToGrant(resource)) {
+      Waiter waiter = next.get();
+      Request.Terms terms = waiter.request().terms();
+      lastToken++;
+      Grant grant =
+          new Grant(
+              resource, terms.clientId(), terms.mode(), lastToken, terms.ttlMs(), Millis.FOR_EVER);
+      waiters.remove(waiter);
+      grantsByRequestId.put(waiter.request().requestId(), grant);
+      waiter.answer().complete(grant);
+    }
+  }
+
+  private Optional<Waiter> nextToGrant(String resource) {
+    return waiters.stream()
+        .filter(waiter -> waiter.request().terms().resource().equals(resource))
+        .findFirst()
+        .filter(first -> isFreeFor(first.request().terms()));
+  }
+
+  private boolean isFreeFor(Request.Terms terms) {
+    return holders(terms.resource()).stream()
+        .map(Grant::mode)
+        .noneMatch(terms.mode()::conflictsWith);
+  }
+}

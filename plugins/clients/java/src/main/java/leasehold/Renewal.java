@@ -1,0 +1,263 @@
+package leasehold;
+
+import java.util.Optional;
+
+/** The state machine of one grant. It has no clock, thread or socket: time is an argument. */
+final class Renewal {
+  /** The validity ends this much early, so that the report of a loss is not late. */
+  static final long LEAD_MS = 50;
+
+  /** The time that work gets to stop after the longest hold, before its grant is released. */
+  static final long GRACE_MS = 1_000;
+
+  /** Several retries fit into an election, whatever the TTL. */
+  private static final long BACKOFF_MAX_MS = 300;
+
+  enum State {
+    /** The work runs, and the grant is renewed. */
+    HELD,
+    /** The client is closing. The work was told to stop, and the grant is renewed until it has. */
+    STOPPING,
+    /** The longest hold is over. The grant is released soon, even if the work hangs. */
+    OVERDUE,
+    /** The work has ended, and the grant is kept until its at-least time. */
+    LINGERING,
+    /** The work has ended, and whoever ended it is releasing the grant. */
+    RELEASING,
+    /** The grant is left to its TTL. The service may still have it. */
+    ABANDONED,
+    /** The service has confirmed that the grant is gone. */
+    ENDED
+  }
+
+  /** Why the work can no longer rely on the lock. */
+  record Loss(String reason, Problem problem, Throwable cause) {}
+
+  private enum Traffic {
+    IDLE,
+    IN_FLIGHT,
+    /** The service renews this grant no more. */
+    REFUSED
+  }
+
+  private final long ttlMs;
+  private final long maxHoldMs;
+  private final Moment began;
+  private long atLeastMs;
+  private State state = State.HELD;
+  private Traffic traffic = Traffic.IDLE;
+  private boolean hasWorkEnded;
+  private Operation.Failed lastFailure;
+  private Loss loss;
+
+  // Both spans count from the sending of the last request that was confirmed.
+  private Moment sent;
+  private long validForMs;
+  private long nextAttemptAfterMs;
+
+  Renewal(Grant grant, Moment sent, Moment now, long maxHoldMs) {
+    this.sent = sent;
+    this.maxHoldMs = maxHoldMs;
+    began = now;
+    ttlMs = grant.ttlMs();
+    validForMs = grant.validForMs() - LEAD_MS;
+    nextAttemptAfterMs = regularRenewalMs();
+  }
+
+  State state() {
+    return state;
+  }
+
+  Optional<Loss> loss() {
+    return Optional.ofNullable(loss);
+  }
+
+  boolean isFailing() {
+    return lastFailure != null;
+  }
+
+  boolean isUncertain() {
+    return state == State.HELD && isFailing();
+  }
+
+  /** Whether time or a batch can still change the state. */
+  boolean isScheduled() {
+    return switch (state) {
+      case HELD, STOPPING, OVERDUE, LINGERING -> true;
+      case RELEASING, ABANDONED, ENDED -> false;
+    };
+  }
+
+  void keepAtLeast(long atLeastMs) {
+    this.atLeastMs = atLeastMs;
+  }
+
+  /** Lets time pass. A loss is final, whatever the clocks and the answers say later. */
+  void advance(Moment now) {
+    if (isRenewedForWork() && holdLeftMs(now) <= 0) {
+      lose(State.OVERDUE, new Loss("it was held for maxHold", Problem.NONE, null));
+    }
+    if (isScheduled() && validityLeftMs(now) <= 0) {
+      String why =
+          lastFailure == null
+              ? "none was answered, or the process was paused"
+              : lastFailure.message();
+      Throwable cause = lastFailure == null ? null : lastFailure.cause();
+      lose(
+          State.ABANDONED,
+          new Loss("no renewal was confirmed in time (" + why + ")", Problem.NONE, cause));
+    }
+  }
+
+  /** How long the work may rely on the lock. */
+  long remainingMs(Moment now) {
+    advance(now);
+    return state == State.HELD ? Math.min(validityLeftMs(now), holdLeftMs(now)) : 0;
+  }
+
+  long validityLeftMs(Moment now) {
+    return validForMs - now.since(sent);
+  }
+
+  /** The time until {@link #advance} changes the state. */
+  long untilChangeMs(Moment now) {
+    return isRenewedForWork()
+        ? Math.min(validityLeftMs(now), holdLeftMs(now))
+        : validityLeftMs(now);
+  }
+
+  /** The time until an operation is due. */
+  long untilOperationMs(Moment now) {
+    if (!isScheduled() || traffic != Traffic.IDLE) {
+      return Millis.FOR_EVER;
+    }
+    long untilAttemptMs = nextAttemptAfterMs - now.since(sent);
+    if (isRenewedForWork()) {
+      return untilAttemptMs;
+    }
+    long untilReleaseMs = untilReleaseMs(now);
+    if (validityLeftMs(now) <= untilReleaseMs) {
+      return untilAttemptMs;
+    }
+    return lastFailure == null ? untilReleaseMs : Math.max(untilReleaseMs, untilAttemptMs);
+  }
+
+  /** A renewal may go a little early, so that many locks come to share few batches. */
+  boolean canJoinBatch(Moment now) {
+    long earlyMs = isRenewedForWork() && lastFailure == null ? ttlMs / 10 : 0;
+    return untilOperationMs(now) <= earlyMs;
+  }
+
+  /** Nothing more is due until {@link #onOutcome}. */
+  Operation.Kind beginOperation(Moment now) {
+    traffic = Traffic.IN_FLIGHT;
+    return isRenewedForWork() || untilReleaseMs(now) > 0
+        ? Operation.Kind.RENEW
+        : Operation.Kind.RELEASE;
+  }
+
+  /** The jitter, from 0 to 1, spreads the retries of different clients. */
+  void onOutcome(Operation.Outcome outcome, Moment asked, Moment now, double jitter) {
+    advance(now);
+    if (!isScheduled()) {
+      return;
+    }
+    traffic = Traffic.IDLE;
+    if (outcome instanceof Operation.Renewed renewed) {
+      onRenewed(renewed.validForMs() - LEAD_MS, asked, now);
+    } else if (outcome instanceof Operation.Failed failed) {
+      onFailed(failed, now, jitter);
+    } else {
+      state = State.ENDED;
+    }
+  }
+
+  /** If this leads to {@link State#RELEASING}, the caller must release the grant. */
+  void endWork(Moment now) {
+    advance(now);
+    hasWorkEnded = true;
+    boolean mustStay = atLeastMs > Math.max(0, now.since(began));
+    if (mustStay && isScheduled()) {
+      state = State.LINGERING;
+    } else if (!mustStay && state != State.ENDED) {
+      state = State.RELEASING;
+    }
+  }
+
+  void onReleased() {
+    state = State.ENDED;
+  }
+
+  /** The refusal of a release may be the first news that the work ran without the lock. */
+  void onReleaseFailed(Problem problem, Moment now) {
+    state = problem.endsGrant() ? State.ENDED : State.ABANDONED;
+    // An expiry after the validity has come after the work too.
+    boolean cameAfterWork = problem.isExpiry() && validityLeftMs(now) <= 0;
+    if (problem.endsGrant() && !cameAfterWork && loss == null) {
+      loss = new Loss(problem.detail(), problem, null);
+    }
+  }
+
+  void stopWork() {
+    if (state == State.HELD) {
+      lose(State.STOPPING, new Loss("the client is closed", Problem.NONE, null));
+    }
+  }
+
+  void abandon() {
+    stopWork();
+    if (isScheduled()) {
+      state = State.ABANDONED;
+    }
+  }
+
+  private void onRenewed(long newValidForMs, Moment asked, Moment now) {
+    if (newValidForMs - now.since(asked) > validityLeftMs(now)) {
+      sent = asked;
+      validForMs = newValidForMs;
+      lastFailure = null;
+    }
+    // An answer that adds little must not start a tight loop of renewals.
+    nextAttemptAfterMs = Math.max(regularRenewalMs(), now.since(sent) + ttlMs / 10);
+  }
+
+  private void onFailed(Operation.Failed failed, Moment now, double jitter) {
+    lastFailure = failed;
+    Problem problem = failed.problem();
+    if (problem.endsGrant()) {
+      lose(State.ENDED, new Loss(failed.message(), problem, failed.cause()));
+    } else if (problem.isDraining()) {
+      traffic = Traffic.REFUSED;
+    } else {
+      long backoffMs = Math.round(Math.min(ttlMs / 20, BACKOFF_MAX_MS) * (1 + jitter) / 2);
+      // Longer advice would use up the validity.
+      long advisedMs = Math.min(problem.retryAfterMs(), ttlMs / 3);
+      nextAttemptAfterMs = now.since(sent) + backoffMs + advisedMs;
+    }
+  }
+
+  private void lose(State next, Loss why) {
+    state = next;
+    if (loss == null && !hasWorkEnded) {
+      loss = why;
+    }
+  }
+
+  private boolean isRenewedForWork() {
+    return state == State.HELD || state == State.STOPPING;
+  }
+
+  /** Two thirds of the TTL are left for retries. */
+  private long regularRenewalMs() {
+    return validForMs - ttlMs * 2 / 3;
+  }
+
+  private long holdLeftMs(Moment now) {
+    return maxHoldMs - now.since(began);
+  }
+
+  private long untilReleaseMs(Moment now) {
+    long ageMs = state == State.OVERDUE ? Math.max(atLeastMs, maxHoldMs + GRACE_MS) : atLeastMs;
+    return ageMs - now.since(began);
+  }
+}

@@ -1,0 +1,161 @@
+package leasehold;
+
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.stream.IntStream;
+import java.util.stream.Stream;
+
+/** A call of the HTTP API, and the check of its answer. */
+sealed interface Request<T> {
+  String path();
+
+  Map<String, Object> body();
+
+  /**
+   * Reads an answer with the status 200.
+   *
+   * @throws Json.Malformed if it lacks the fields of the route
+   * @throws AttemptFailure if it answers another request
+   */
+  T read(Json answer);
+
+  /** How long the service may keep silent on purpose. */
+  default long waitMs() {
+    return 0;
+  }
+
+  /** The problems of single operations within a successful answer. */
+  default Stream<Problem> problemsIn(T answer) {
+    return Stream.empty();
+  }
+
+  /** What every repeat of an acquire has in common. */
+  record Terms(
+      String resource, String clientId, Mode mode, long ttlMs, Map<String, String> metadata) {}
+
+  /** One part of a wait. */
+  record Wait(long ms, boolean keepsPlace, boolean shedsEarly) {
+    static final Wait NONE = new Wait(0, false, false);
+  }
+
+  record Acquire(Terms terms, String requestId, Wait part, List<Grant> holding)
+      implements Request<Grant> {
+    @Override
+    public String path() {
+      return "/v1/acquire-lock";
+    }
+
+    @Override
+    public long waitMs() {
+      return part.ms();
+    }
+
+    @Override
+    public Map<String, Object> body() {
+      Map<String, Object> body = new HashMap<>();
+      body.put("resource", terms.resource());
+      body.put("client_id", terms.clientId());
+      body.put("mode", terms.mode().wireName());
+      body.put("ttl_ms", terms.ttlMs());
+      body.put("request_id", requestId);
+      if (!terms.metadata().isEmpty()) {
+        body.put("metadata", terms.metadata());
+      }
+      if (part.ms() > 0) {
+        body.put("wait_ms", part.ms());
+        body.put("keep_place", part.keepsPlace());
+      }
+      if (part.shedsEarly()) {
+        body.put("shed_early", true);
+      }
+      if (!holding.isEmpty()) {
+        body.put("holding", holding.stream().map(Grant::reference).toList());
+      }
+      return body;
+    }
+
+    @Override
+    public Grant read(Json answer) {
+      String resource = answer.required("resource", String.class);
+      String clientId = answer.required("client_id", String.class);
+      String mode = answer.required("mode", String.class);
+      long token = answer.count("token");
+      long ttlMs = answer.count("ttl_ms");
+      long validForMs = answer.count("valid_for_ms");
+      if (!resource.equals(terms.resource())
+          || !clientId.equals(terms.clientId())
+          || !mode.equals(terms.mode().wireName())) {
+        throw AttemptFailure.ofMismatch();
+      }
+      return new Grant(resource, clientId, terms.mode(), token, ttlMs, validForMs);
+    }
+  }
+
+  /** Its answer says whether the request was still in line. */
+  record CancelWait(String clientId, String requestId) implements Request<Boolean> {
+    @Override
+    public String path() {
+      return "/v1/cancel-wait";
+    }
+
+    @Override
+    public Map<String, Object> body() {
+      return Map.of("client_id", clientId, "request_id", requestId);
+    }
+
+    @Override
+    public Boolean read(Json answer) {
+      return answer.required("cancelled", Boolean.class);
+    }
+  }
+
+  /** Its answer is false for a repeat. */
+  record Release(Grant grant) implements Request<Boolean> {
+    @Override
+    public String path() {
+      return "/v1/release-lock";
+    }
+
+    @Override
+    public Map<String, Object> body() {
+      return grant.reference();
+    }
+
+    @Override
+    public Boolean read(Json answer) {
+      return answer.required("released", Boolean.class);
+    }
+  }
+
+  record Batch(List<Operation> operations) implements Request<List<Operation.Outcome>> {
+    /** The service's limit. */
+    static final int SIZE_MAX = 256;
+
+    @Override
+    public String path() {
+      return "/v1/batch";
+    }
+
+    @Override
+    public Map<String, Object> body() {
+      return Map.of("operations", operations.stream().map(Operation::body).toList());
+    }
+
+    @Override
+    public List<Operation.Outcome> read(Json answer) {
+      List<Json> results = answer.list("results");
+      Json.require(results.size() == operations.size());
+      return IntStream.range(0, results.size())
+          .mapToObj(index -> operations.get(index).read(results.get(index)))
+          .toList();
+    }
+
+    @Override
+    public Stream<Problem> problemsIn(List<Operation.Outcome> answer) {
+      return answer.stream()
+          .filter(Operation.Failed.class::isInstance)
+          .map(failed -> ((Operation.Failed) failed).problem());
+    }
+  }
+}

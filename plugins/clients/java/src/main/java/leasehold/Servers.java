@@ -1,0 +1,120 @@
+package leasehold;
+
+import java.net.SocketTimeoutException;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.Comparator;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+
+/** Chooses the server to ask: the leader if it is known, and none that has just failed. */
+final class Servers {
+  /** How long the search for the leader passes over a server that has failed. */
+  private static final long AVOID_MS = 30_000;
+
+  /**
+   * A probe's pause and its time-out. Both fit into the 3 s that a place in line outlives its node.
+   */
+  private static final long PROBE_MS = 1_000;
+
+  /** A server, and what the client knows of its health. */
+  final class Server {
+    private final ConnectionPool pool;
+    private final Set<Exchange> waits = new LinkedHashSet<>();
+    private long failedAtMs = Moment.steadyMs() - AVOID_MS;
+    private boolean isFailing;
+    private boolean isProbed;
+
+    private Server(Endpoint endpoint) {
+      pool = new ConnectionPool(network, endpoint);
+    }
+
+    ConnectionPool pool() {
+      return pool;
+    }
+
+    void onFailure(String message) {
+      if (!isFailing) {
+        network.loop().log().warn("a server is failing: " + message);
+      }
+      isFailing = true;
+      failedAtMs = Moment.steadyMs();
+      moveOnFrom(this);
+    }
+
+    /** A server that has forwarded the request does not lead. */
+    void onAnswer(boolean wasForwarded) {
+      if (isFailing) {
+        network.loop().log().info(pool.server() + " is back");
+      }
+      isFailing = false;
+      if (wasForwarded) {
+        moveOnFrom(this);
+      }
+    }
+
+    /** A wait is silent, and so is a frozen server. One probe tells them apart for all waits. */
+    void probeDuring(Exchange wait, CompletableFuture<?> end) {
+      waits.add(wait);
+      Futures.always(end, () -> waits.remove(wait));
+      if (!isProbed && count() > 1) {
+        network.loop().schedule(PROBE_MS, this::probe);
+        isProbed = true;
+      }
+    }
+
+    private void probe() {
+      isProbed = !waits.isEmpty();
+      if (isProbed) {
+        new Exchange(network, pool)
+            .start("GET", "/livez", Map.of(), "", PROBE_MS)
+            .whenComplete((response, error) -> onProbed(error));
+      }
+    }
+
+    private void onProbed(Throwable error) {
+      network.loop().schedule(PROBE_MS, this::probe);
+      if (error instanceof SocketTimeoutException) {
+        List.copyOf(waits).forEach(Exchange::timeOut);
+      }
+    }
+  }
+
+  private final Network network;
+  private final List<Server> all;
+  private Server current;
+
+  Servers(Network network, List<Endpoint> endpoints) {
+    this.network = network;
+    all = endpoints.stream().map(Server::new).toList();
+    current = all.get(0);
+  }
+
+  Server current() {
+    return current;
+  }
+
+  int count() {
+    return all.size();
+  }
+
+  void close() {
+    all.forEach(server -> server.pool.close());
+  }
+
+  /** Takes the next server that has not failed lately, or else the one whose failure is oldest. */
+  private void moveOnFrom(Server server) {
+    if (current != server) {
+      return;
+    }
+    long longAgoMs = Moment.steadyMs() - AVOID_MS;
+    List<Server> inTurn = new ArrayList<>(all);
+    Collections.rotate(inTurn, -1 - all.indexOf(server));
+    current =
+        Collections.min(
+            inTurn, Comparator.comparingLong(next -> Math.max(next.failedAtMs, longAgoMs)));
+  }
+}

@@ -1,0 +1,44 @@
+package leasehold;
+
+import java.util.concurrent.CompletableFuture;
+
+/** The lock service, real or fake. It is called on the event loop, and answers there. */
+interface Service {
+  /** A healthy service answers much sooner, also during an election. */
+  long PATIENCE_MAX_MS = 5_000;
+
+  /** A checked answer, and a moment before its request left. */
+  record Answer<T>(T value, Moment sent) {}
+
+  /** Carries an error that goes to the caller as it is, even if its code would allow a retry. */
+  final class FinalRefusal extends RuntimeException {
+    private static final long serialVersionUID = 1;
+
+    FinalRefusal(RuntimeException error) {
+      super(error);
+    }
+  }
+
+  /** Makes the request for each attempt, because the rest of a wait shrinks. */
+  interface Source<T> {
+    Request<T> next();
+
+    /** From now on the request may take effect. */
+    default void onSending() {}
+  }
+
+  /**
+   * Repeats a request until it is answered, the steady clock is at the deadline, or it is
+   * cancelled. No attempt takes longer than the patience, beyond its wait.
+   */
+  <T> CompletableFuture<Answer<T>> call(Source<T> source, long deadlineMs, long patienceMs);
+
+  /** Makes one attempt, which waits for no other call. */
+  <T> CompletableFuture<Answer<T>> attempt(Request<T> request, long patienceMs);
+
+  /** Reads the clocks that this service's validities are counted on. Any thread may call it. */
+  Moment now();
+
+  /** Keeps no connection open from now on. Calls still work. */
+  default void close() {}
+}

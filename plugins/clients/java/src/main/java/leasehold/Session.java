@@ -1,0 +1,152 @@
+package leasehold;
+
+import java.util.HashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.Semaphore;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
+
+/** The inside of a {@link Client}: its parts, the calls that are under way, and its shutdown. */
+final class Session {
+  /** Each needs a connection. What goes beyond ends with the claim window or the TTL. */
+  private static final int CLEAN_UPS_MAX = 1_024;
+
+  private final EventLoop loop;
+  private final Workers workers;
+  private final Service service;
+  private final Keeper keeper;
+  private final String clientId;
+  private final long timeoutMs;
+  private final Blocks blocks = new Blocks();
+  private final Semaphore cleanUps = new Semaphore(CLEAN_UPS_MAX);
+  private final Thread exitHook = Workers.daemons("leasehold-exit").newThread(this::awaitCleanUps);
+
+  // The monitor guards these.
+  private final Set<Acquisition> acquisitions = new HashSet<>();
+  private CompletableFuture<Boolean> shutdown;
+
+  Session(EventLoop loop, Workers workers, Service service, String clientId, long timeoutMs) {
+    this.loop = loop;
+    this.workers = workers;
+    this.service = service;
+    this.clientId = clientId;
+    this.timeoutMs = timeoutMs;
+    keeper = new Keeper(loop, service);
+  }
+
+  EventLoop loop() {
+    return loop;
+  }
+
+  Workers workers() {
+    return workers;
+  }
+
+  Service service() {
+    return service;
+  }
+
+  Keeper keeper() {
+    return keeper;
+  }
+
+  Blocks blocks() {
+    return blocks;
+  }
+
+  String clientId() {
+    return clientId;
+  }
+
+  long timeoutMs() {
+    return timeoutMs;
+  }
+
+  CompletableFuture<Guard> acquire(Acquisition.Options options, Executor delivery) {
+    Acquisition acquisition = new Acquisition(this, options, delivery);
+    Futures.within(acquisition.result(), () -> start(acquisition));
+    return acquisition.result();
+  }
+
+  CompletableFuture<?> cleanUp(Supplier<CompletableFuture<?>> work) {
+    if (!cleanUps.tryAcquire()) {
+      loop.log().debug("a clean-up is skipped, because too many are under way");
+      return CompletableFuture.completedFuture(null);
+    }
+    return work.get()
+        .whenComplete(
+            (done, error) -> {
+              cleanUps.release();
+              if (error != null) {
+                loop.log().debug("a clean-up freed nothing: " + Futures.unwrap(error).getMessage());
+              }
+            });
+  }
+
+  boolean close(long limitMs) {
+    CompletableFuture<Boolean> freed = beginShutdown();
+    boolean isInTime = Futures.awaitUninterruptibly(freed, limitMs);
+    keeper.abandonAll();
+    loop.execute(service::close);
+    workers.retire();
+    return isInTime && freed.join();
+  }
+
+  private synchronized CompletableFuture<Boolean> beginShutdown() {
+    if (shutdown == null) {
+      List<Acquisition> pending = List.copyOf(acquisitions);
+      var cleanedUp = Futures.all(pending.stream().map(Acquisition::finished).toList());
+      pending.forEach(acquisition -> acquisition.abort(UnavailableException::closed));
+      shutdown =
+          keeper
+              .stopAll()
+              .thenCombine(cleanedUp, (freed, done) -> freed)
+              .exceptionally(error -> false);
+    }
+    return shutdown;
+  }
+
+  private synchronized void start(Acquisition acquisition) {
+    if (shutdown != null) {
+      throw UnavailableException.closed();
+    }
+    loop.execute(acquisition::start);
+    if (acquisitions.isEmpty()) {
+      changeExitHook(Runtime.getRuntime()::addShutdownHook);
+    }
+    acquisitions.add(acquisition);
+    Futures.always(acquisition.finished(), () -> forget(acquisition));
+  }
+
+  private synchronized void forget(Acquisition acquisition) {
+    acquisitions.remove(acquisition);
+    if (acquisitions.isEmpty()) {
+      changeExitHook(Runtime.getRuntime()::removeShutdownHook);
+    }
+  }
+
+  /** The hook is set only during calls, because it keeps the client from being collected. */
+  private void changeExitHook(Consumer<Thread> change) {
+    try {
+      change.accept(exitHook);
+    } catch (IllegalStateException | SecurityException ignored) {
+      // The JVM is already ending, or allows no hooks. Locks work without this one.
+    }
+  }
+
+  /** A program that ends right after a cancellation leaves neither a place in line nor a grant. */
+  private void awaitCleanUps() {
+    List<CompletableFuture<Void>> pending;
+    synchronized (this) {
+      pending =
+          acquisitions.stream()
+              .filter(acquisition -> acquisition.result().isDone())
+              .map(Acquisition::finished)
+              .toList();
+    }
+    Futures.awaitUninterruptibly(Futures.all(pending), Acquisition.CLEAN_UP_MS);
+  }
+}

@@ -1,0 +1,109 @@
+package leasehold;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.ByteArrayInputStream;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.security.GeneralSecurityException;
+import java.security.KeyStore;
+import java.security.cert.Certificate;
+import java.security.cert.CertificateException;
+import java.security.cert.CertificateFactory;
+import java.security.cert.CertificateParsingException;
+import java.security.cert.X509Certificate;
+import java.util.Collection;
+import java.util.List;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
+import javax.net.ssl.SNIHostName;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLEngine;
+import javax.net.ssl.SSLException;
+import javax.net.ssl.SSLParameters;
+import javax.net.ssl.SSLPeerUnverifiedException;
+import javax.net.ssl.SSLSession;
+import javax.net.ssl.TrustManagerFactory;
+
+/** Whom the client trusts: the CA, and the check of a server's name. */
+final class Tls {
+  /** The tag of a DNS name among a certificate's alternative names (RFC 5280). */
+  private static final Integer DNS_NAME = 2;
+
+  /** The JDK tells the alerts for a refused client certificate apart only in its message. */
+  private static final Pattern REFUSAL =
+      Pattern.compile("fatal alert: (\\w*certificate|unknown_ca)");
+
+  private Tls() {}
+
+  static SSLContext trusting(Path caFile) throws IOException, GeneralSecurityException {
+    byte[] pem = Files.readString(caFile).replace("\ufeff", "").getBytes(UTF_8);
+    KeyStore store = KeyStore.getInstance(KeyStore.getDefaultType());
+    store.load(null, null);
+    CertificateFactory parser = CertificateFactory.getInstance("X.509");
+    for (Certificate ca : parser.generateCertificates(new ByteArrayInputStream(pem))) {
+      store.setCertificateEntry("ca " + store.size(), ca);
+    }
+    if (store.size() == 0) {
+      throw new CertificateException("it has no certificate");
+    }
+    var trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+    trust.init(store);
+    SSLContext context = SSLContext.getInstance("TLS");
+    context.init(null, trust.getTrustManagers(), null);
+    return context;
+  }
+
+  /** After its handshake, the engine must pass {@link #verifyName} before it carries a request. */
+  static SSLEngine engine(SSLContext context, Endpoint server) {
+    String name = server.certifiedName();
+    SSLEngine engine = context.createSSLEngine(name, server.port());
+    engine.setUseClientMode(true);
+    if (isVerifiedByJdk(server)) {
+      SSLParameters parameters = engine.getSSLParameters();
+      parameters.setEndpointIdentificationAlgorithm("HTTPS");
+      if (!server.isIpAddress()) {
+        parameters.setServerNames(List.of(new SNIHostName(name)));
+      }
+      engine.setSSLParameters(parameters);
+    }
+    return engine;
+  }
+
+  /** A name that the JDK cannot verify must be in the certificate exactly, with no wildcard. */
+  static void verifyName(SSLSession session, Endpoint server) throws SSLException {
+    if (isVerifiedByJdk(server)) {
+      return;
+    }
+    var certificate = (X509Certificate) session.getPeerCertificates()[0];
+    if (dnsNames(certificate).noneMatch(server.certifiedName()::equalsIgnoreCase)) {
+      throw new SSLPeerUnverifiedException("the certificate is not for " + server.host());
+    }
+  }
+
+  static boolean isCertificateFailure(Throwable error) {
+    if (!(error instanceof SSLException)) {
+      return false;
+    }
+    return error instanceof SSLPeerUnverifiedException
+        || error.getCause() instanceof CertificateException
+        || REFUSAL.matcher(String.valueOf(error.getMessage())).find();
+  }
+
+  /** The JDK refuses a name with an underscore whatever the certificate says. */
+  private static boolean isVerifiedByJdk(Endpoint server) {
+    return !server.host().contains("_");
+  }
+
+  private static Stream<String> dnsNames(X509Certificate certificate) throws SSLException {
+    try {
+      return Stream.ofNullable(certificate.getSubjectAlternativeNames())
+          .flatMap(Collection::stream)
+          .filter(name -> DNS_NAME.equals(name.get(0)))
+          .map(name -> (String) name.get(1));
+    } catch (CertificateParsingException malformed) {
+      throw new SSLException(malformed);
+    }
+  }
+}

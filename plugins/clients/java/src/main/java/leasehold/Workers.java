@@ -1,0 +1,124 @@
+package leasehold;
+
+import java.util.List;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.SynchronousQueue;
+import java.util.concurrent.ThreadFactory;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
+
+/** The threads of a client for all that may block. They start on demand, and end when idle. */
+final class Workers {
+  /** Longer than the pause between two readings of a credential file, so one thread does them. */
+  private static final long IDLE_SECONDS = 30;
+
+  /** A queue that has not moved for this long is behind a task that blocks. */
+  private static final long STALL_MS = 250;
+
+  /** The bound of a pool in which every task blocks. */
+  private static final int THREADS_MAX = 256;
+
+  private final EventLoop loop;
+  private final GrowingPool completions = new GrowingPool("leasehold-future");
+  private final GrowingPool handshakes = new GrowingPool("leasehold-tls");
+  private final ThreadPoolExecutor immediate =
+      new ThreadPoolExecutor(
+          0,
+          Integer.MAX_VALUE,
+          IDLE_SECONDS,
+          TimeUnit.SECONDS,
+          new SynchronousQueue<>(),
+          daemons("leasehold-worker"));
+
+  Workers(EventLoop loop) {
+    this.loop = loop;
+  }
+
+  static ThreadFactory daemons(String name) {
+    return work -> {
+      // It outlives the caller that happens to start it, and must not inherit its thread locals.
+      Thread thread = new Thread(null, work, name, 0, false);
+      thread.setDaemon(true);
+      return thread;
+    };
+  }
+
+  /** Completes the application's futures, and so runs their stages. */
+  Executor completions() {
+    return completions;
+  }
+
+  /** Computes TLS handshakes, which may call the application's trust manager. */
+  Executor handshakes() {
+    return handshakes;
+  }
+
+  /** Runs what must not wait for another task, such as the report of a loss. */
+  Executor immediate() {
+    return immediate;
+  }
+
+  /** Makes a blocking call on a worker. The future completes on the event loop. */
+  <T> CompletableFuture<T> offload(Callable<T> call) {
+    CompletableFuture<T> result = new CompletableFuture<>();
+    immediate.execute(
+        () -> {
+          try {
+            T value = call.call();
+            loop.execute(() -> result.complete(value));
+          } catch (Exception | Error error) {
+            loop.execute(() -> result.completeExceptionally(error));
+          }
+        });
+    return result;
+  }
+
+  /** Ends idle threads from now on. The pools stay usable for a guard that is closed late. */
+  void retire() {
+    for (ThreadPoolExecutor pool : List.of(completions.pool, handshakes.pool, immediate)) {
+      pool.setKeepAliveTime(1, TimeUnit.MILLISECONDS);
+    }
+  }
+
+  /** One thread for any number of short tasks, and a further one whenever all are blocked. */
+  private final class GrowingPool implements Executor {
+    private final ThreadPoolExecutor pool;
+    private final AtomicBoolean isWatched = new AtomicBoolean();
+
+    GrowingPool(String name) {
+      pool =
+          new ThreadPoolExecutor(
+              1,
+              THREADS_MAX,
+              IDLE_SECONDS,
+              TimeUnit.SECONDS,
+              new LinkedBlockingQueue<>(),
+              daemons(name));
+      pool.allowCoreThreadTimeOut(true);
+    }
+
+    @Override
+    public void execute(Runnable task) {
+      pool.execute(task);
+      watch();
+    }
+
+    private void watch() {
+      Runnable first = pool.getQueue().peek();
+      if (first != null && isWatched.compareAndSet(false, true)) {
+        loop.execute(() -> loop.schedule(STALL_MS, () -> growIfStillFirst(first)));
+      }
+    }
+
+    private void growIfStillFirst(Runnable task) {
+      boolean isStalled = pool.getQueue().peek() == task;
+      pool.setCorePoolSize(isStalled ? Math.min(pool.getActiveCount() + 1, THREADS_MAX) : 1);
+      isWatched.set(false);
+      watch();
+    }
+  }
+}

@@ -1,0 +1,191 @@
+package leasehold;
+
+import static java.nio.charset.StandardCharsets.US_ASCII;
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.time.Duration.ofHours;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.net.InetAddress;
+import java.net.Socket;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.security.KeyStore;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Base64;
+import java.util.HexFormat;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.Semaphore;
+import javax.net.ssl.KeyManagerFactory;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLException;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
+
+class ConnectionsTest extends WithServer {
+  private static final String PASSWORD = "only-for-tests";
+
+  @TempDir static Path directory;
+  private static SSLContext serverTls;
+  private static Path caFile;
+
+  /** Keytool refuses an underscore in a name, so it gets the extension in DER. */
+  @BeforeAll
+  static void makeCertificate() throws Exception {
+    String names = dnsName("locks.test") + dnsName("app_locks_1") + dnsName("*.wild.test");
+    String options =
+        "-J-XX:TieredStopAtLevel=1 -genkeypair -keyalg EC -alias node -dname CN=common_name -keystore keys -storepass %s -ext 2.5.29.17=30%02x%s"
+            .formatted(PASSWORD, names.length() / 2, names);
+    List<String> command = new ArrayList<>(List.of(options.split(" ")));
+    command.add(0, Path.of(System.getProperty("java.home"), "bin", "keytool").toString());
+    assertEquals(0, new ProcessBuilder(command).directory(directory.toFile()).start().waitFor());
+
+    KeyStore store =
+        KeyStore.getInstance(directory.resolve("keys").toFile(), PASSWORD.toCharArray());
+    var keys = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
+    keys.init(store, PASSWORD.toCharArray());
+    serverTls = SSLContext.getInstance("TLS");
+    serverTls.init(keys.getKeyManagers(), null, null);
+    String encoded =
+        Base64.getMimeEncoder().encodeToString(store.getCertificate("node").getEncoded());
+    String pem = "# Zürich\n-----BEGIN CERTIFICATE-----\n%s\n-----END CERTIFICATE-----\n";
+    caFile = Files.writeString(directory.resolve("ca.pem"), pem.formatted(encoded));
+  }
+
+  @ParameterizedTest
+  @CsvSource({
+    "locks.test,TLSv1.3",
+    "locks.test.,TLSv1.2",
+    "a.wild.test,TLSv1.3",
+    "App_locks_1,TLSv1.3",
+    "app_locks_1,TLSv1.2"
+  })
+  void aCertifiedNameCarriesMessagesOfManyRecords(String host, String protocol) throws Exception {
+    server.useTls(serverTls, protocol);
+    String resource = "é".repeat(50_000);
+    try (Client secure = named("https", host).caFile(caFile).build()) {
+      var guard = secure.lock(resource).acquireAsync();
+      var acquire = server.next();
+      acquire.grant();
+      assertEquals(resource, guard.get().resource());
+      guard.get().closeAsync();
+      var release = server.next();
+      release.confirmRelease();
+      assertSame(acquire.socket(), release.socket());
+    }
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"other.test", "app_locks_2", "common_name", "a_b.wild.test", "127.0.0.1"})
+  void anotherNameGetsNoRequest(String host) {
+    assertCertificateIsRefused(named("https", host).caFile(caFile));
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"locks.test", "app_locks_1"})
+  void anUnknownCaGetsNoRequest(String host) {
+    assertCertificateIsRefused(named("https", host));
+  }
+
+  @Test
+  void aRenewalDoesNotWaitForDns() throws Exception {
+    Semaphore lookups = new Semaphore(1);
+    Addresses.Resolver answersOnce =
+        host -> {
+          lookups.acquireUninterruptibly();
+          return InetAddress.getAllByName("127.0.0.1");
+        };
+    Client named = named("http", "app_locks_1").resolver(answersOnce).build();
+    named.lock("a").acquireAsync();
+    var acquire = server.next();
+    acquire.grantAndExpectRenewal("Connection: close");
+
+    var renewal = server.next();
+    assertNotEquals(acquire.socket(), renewal.socket());
+    assertEquals("app_locks_1:" + server.port(), renewal.headers().get("Host"));
+    named.close(Duration.ZERO);
+    lookups.release();
+  }
+
+  @Test
+  void aFailureDropsAllIdleConnections() throws Exception {
+    var guards = List.of(client.lock("a").acquireAsync(), client.lock("b").acquireAsync());
+    var calls = List.of(server.next(), server.next());
+    for (var call : calls) {
+      call.grant();
+    }
+    Futures.all(guards).get();
+
+    client.lock("c").acquireAsync();
+    server.next().refuse(503, "no_leader");
+    Socket retry = server.next().socket();
+    assertTrue(calls.stream().noneMatch(call -> call.socket() == retry));
+  }
+
+  @Test
+  void aProxyThatRefusesATunnelSeesItsOwnPasswordAndNoCredential() throws Exception {
+    String proxy = "http://me:a%40+b@127.0.0.1:" + server.port();
+    try (Client proxied = named("https", "locks.test").proxy(proxy).credential("secret").build()) {
+      var guard = proxied.lock("a").waitUpTo(ofHours(1)).acquireAsync();
+      var connect = server.next();
+      connect.answer(407, Map.of());
+      assertEquals("CONNECT locks.test:" + server.port() + " HTTP/1.1", connect.line());
+      String login = Base64.getEncoder().encodeToString("me:a@+b".getBytes(UTF_8));
+      assertEquals("Basic " + login, connect.headers().get("Proxy-Authorization"));
+      assertNull(connect.headers().get("Authorization"));
+      assertTrue(failure(UnavailableException.class, guard).getMessage().endsWith("407"));
+    }
+  }
+
+  @Test
+  void aClosedClientLeavesNoThread() throws Exception {
+    Set<Thread> before = Thread.getAllStackTraces().keySet();
+    var closed = held(client).closeAsync();
+    server.next().confirmRelease();
+    closed.get();
+    List<Thread> started =
+        Thread.getAllStackTraces().keySet().stream()
+            .filter(thread -> thread.getName().startsWith("leasehold") && !before.contains(thread))
+            .toList();
+    assertFalse(started.isEmpty());
+    client.close();
+    for (Thread thread : started) {
+      // Without the close they would stay for 30 s or more.
+      thread.join(20_000);
+      assertFalse(thread.isAlive(), thread.getName());
+    }
+  }
+
+  private void assertCertificateIsRefused(Client.Builder builder) {
+    server.useTls(serverTls, "TLSv1.3");
+    try (Client secure = builder.build()) {
+      var error =
+          assertThrows(UnavailableException.class, secure.lock("a").waitUpTo(ofHours(1))::acquire);
+      assertInstanceOf(SSLException.class, error.getCause());
+      assertFalse(server.hasCall());
+    }
+  }
+
+  private Client.Builder named(String scheme, String host) {
+    return Client.builder()
+        .servers(scheme + "://" + host + ":" + server.port())
+        .resolver(name -> InetAddress.getAllByName("127.0.0.1"));
+  }
+
+  private static String dnsName(String name) {
+    return "82%02x%s".formatted(name.length(), HexFormat.of().formatHex(name.getBytes(US_ASCII)));
+  }
+}

@@ -1,0 +1,70 @@
+package leasehold;
+
+import static java.time.Duration.ofHours;
+import static java.time.Duration.ofSeconds;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.Set;
+import org.junit.jupiter.api.Test;
+
+class FakeServiceTest {
+  private final FakeService fake = new FakeService();
+  private final Client client = fake.client();
+
+  @Test
+  void waitersAreServedInOrderWithRisingTokens() throws Exception {
+    Guard reader = fake.client("reader").lock("a").shared().acquire();
+    assertEquals(
+        List.of("reader"),
+        assertThrows(NotAcquiredException.class, client.lock("a")::acquire).holders());
+    var writer = client.lock("a").waitUpTo(ofHours(1)).acquireAsync();
+    var lateReader = client.lock("a").shared().waitUpTo(ofHours(1)).acquireAsync();
+    reader.close();
+    assertEquals(2, writer.get().token());
+    assertFalse(lateReader.isDone());
+    writer.get().close();
+    assertEquals(3, lateReader.get().token());
+    lateReader.get().close();
+    assertEquals(Set.of(), fake.held());
+  }
+
+  @Test
+  void itRefusesUntilItAllows() throws Exception {
+    fake.refuse("a");
+    assertFalse(client.lock("a").runIfFree(Duration.ZERO, Guard::check));
+    fake.allow("a");
+    assertTrue(client.lock("a").runIfFree(Duration.ZERO, Guard::check));
+  }
+
+  @Test
+  void anyErrorComesAtOnceAndAsItIs() {
+    var errors =
+        List.of(
+            new UnavailableException("down"),
+            new DeniedException("no", "policy_denied", null),
+            new NotAcquiredException("busy", "shed", List.of(), ofSeconds(1)),
+            new NotAcquiredException("late", "wait_timeout", List.of(), Duration.ZERO));
+    for (LeaseholdException error : errors) {
+      fake.refuse("a", error);
+      assertSame(
+          error,
+          assertThrows(LeaseholdException.class, client.lock("a").waitUpTo(ofHours(1))::acquire));
+    }
+  }
+
+  @Test
+  void aLockIsLostWhenLoseReturns() throws Exception {
+    Guard guard = client.lock("a").acquire();
+    fake.lose("a");
+    assertEquals("grant_ended", assertThrows(LockLostException.class, guard::check).code());
+    assertThrows(LockLostException.class, guard::close);
+    guard.close();
+    assertThrows(IllegalStateException.class, () -> fake.lose("a"));
+  }
+}

@@ -1,0 +1,88 @@
+package leasehold;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.net.ProtocolException;
+import java.nio.ByteBuffer;
+import java.util.List;
+import java.util.Map;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
+
+/** A bar stands for the end of a line of HTTP. */
+class ParsersTest {
+  private final ResponseParser parser = new ResponseParser(false);
+
+  @ParameterizedTest
+  @CsvSource({
+    "HTTP/1.1 200 OK|Content-Length: 3||aé,true",
+    "HTTP/1.1 100 Continue||HTTP/1.1 200|content-length:3||aé,true",
+    "HTTP/1.1 200 OK|Transfer-Encoding: chunked||1;x=y|a|2|é|0|Trailer: 1||,true",
+    "HTTP/1.1 200 OK|Connection: Close|Content-Length: 3||aé,false",
+    "HTTP/1.0 200 OK|Content-Length: 3||aé,false",
+    "HTTP/1.1 200 OK|Content-Length: 3||aéHTTP/1.1 200 OK,false"
+  })
+  void aResponseMayComeByteByByte(String text, boolean keepsAlive) throws IOException {
+    feed(text);
+    assertTrue(parser.isDone());
+    assertEquals(200, parser.response().status());
+    assertEquals("aé", parser.response().body());
+    assertEquals(keepsAlive, parser.keepsAlive());
+  }
+
+  @ParameterizedTest
+  @CsvSource({"HTTP/1.1 200 OK||abc,true", "HTTP/1.1 200 OK|Content-Length: 4||abc,false"})
+  void aCloseEndsOnlyABodyWithoutALength(String text, boolean isDone) throws IOException {
+    feed(text);
+    parser.endOfStream();
+    assertEquals(isDone, parser.isDone());
+  }
+
+  @ParameterizedTest
+  @ValueSource(
+      strings = {
+        "SSH-2.0|",
+        "HTTP/1.1 200 OK|no colon|",
+        "HTTP/1.1 200 OK|Content-Length: -1||",
+        "HTTP/1.1 200 OK|Content-Length: 99999999999||",
+        "HTTP/1.1 200 OK|Content-Length: 1|Content-Length: 2||",
+        "HTTP/1.1 200 OK|Transfer-Encoding: chunked||1|ab|"
+      })
+  void malformedHttpIsRefused(String text) {
+    assertThrows(ProtocolException.class, () -> feed(text));
+  }
+
+  @Test
+  void anEndlessBodyIsRefused() throws IOException {
+    feed("HTTP/1.1 200 OK||");
+    assertThrows(
+        ProtocolException.class,
+        () -> parser.feed(ByteBuffer.allocate(ResponseParser.RESPONSE_BYTES_MAX)));
+  }
+
+  @Test
+  void jsonKeepsTextAndTokensExact() {
+    var value = Map.of("a\"\\\n🔒\ud800", List.of((1L << 53) - 1, true, -1.5, Map.of()));
+    assertEquals(value, Json.parse(new String(Json.write(value).getBytes(UTF_8), UTF_8)).value());
+    assertEquals(Json.EMPTY, Json.parse("[".repeat(100_000)));
+  }
+
+  @ParameterizedTest
+  @ValueSource(
+      strings = {"\"7\"", "7.5", "-1", "null", "1e999999999", "99999999999999999999", "7}"})
+  void aTokenIsAnInteger(String text) {
+    assertThrows(Json.Malformed.class, () -> Json.parse("{\"token\":" + text + "}").count("token"));
+  }
+
+  private void feed(String text) throws IOException {
+    for (byte next : text.replace("|", "\r\n").getBytes(UTF_8)) {
+      parser.feed(ByteBuffer.wrap(new byte[] {next}));
+    }
+  }
+}

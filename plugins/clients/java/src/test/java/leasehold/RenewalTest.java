@@ -1,0 +1,129 @@
+package leasehold;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.util.List;
+import java.util.Optional;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+
+class RenewalTest {
+  private static final long TTL_MS = 9_000;
+  private static final Operation.Outcome RENEWED = new Operation.Renewed(TTL_MS + Renewal.LEAD_MS);
+  private static final Operation.Outcome TIMED_OUT =
+      Operation.Failed.ofBatch(new IOException("silence"));
+
+  private Renewal renewal = withMaxHold(Millis.FOR_EVER);
+
+  @Test
+  void itRenewsAfterAThirdAndCountsFromTheSending() {
+    assertEquals(3_000, renewal.untilOperationMs(at(0)));
+    assertFalse(renewal.canJoinBatch(at(2_099)));
+    assertTrue(renewal.canJoinBatch(at(2_100)));
+    assertEquals(Operation.Kind.RENEW, renewal.beginOperation(at(3_000)));
+    assertFalse(renewal.canJoinBatch(at(4_000)));
+    renewal.onOutcome(RENEWED, at(3_000), at(5_000), 0);
+    assertEquals(7_000, renewal.remainingMs(at(5_000)));
+    assertEquals(1_000, renewal.untilOperationMs(at(5_000)));
+  }
+
+  @Test
+  void aFailureMakesItUncertainUntilARetrySucceeds() {
+    answer(TIMED_OUT, 3_000);
+    assertTrue(renewal.isUncertain());
+    assertEquals(150, renewal.untilOperationMs(at(3_000)));
+    answer(RENEWED, 3_150);
+    assertFalse(renewal.isUncertain());
+  }
+
+  @Test
+  void aLossKeepsItsCauseAndIsFinal() {
+    answer(TIMED_OUT, 3_000);
+    renewal.onOutcome(RENEWED, at(8_000), at(9_000), 0);
+    assertEquals(0, renewal.remainingMs(at(1)));
+    assertInstanceOf(IOException.class, renewal.loss().orElseThrow().cause());
+  }
+
+  @Test
+  void theClockThatIsFurthestAheadCounts() {
+    assertEquals(8_000, renewal.remainingMs(new Moment(1_000, 1, -60_000)));
+    assertEquals(7_000, renewal.remainingMs(new Moment(1_000, 2_001, 0)));
+    assertEquals(0, renewal.remainingMs(new Moment(1_000, 1, 60_000)));
+  }
+
+  @Test
+  void onlyAProblemOfItsOwnOperationEndsIt() {
+    answer(
+        Operation.Failed.ofBatch(new UnavailableException("no route", "not_found", null)), 3_000);
+    assertEquals(Renewal.State.HELD, renewal.state());
+    answer(new Operation.Failed("gone", Problem.of("not_found"), null), 4_000);
+    renewal.endWork(at(4_000));
+    assertEquals(Renewal.State.ENDED, renewal.state());
+  }
+
+  @Test
+  void longAdviceLeavesTimeForARetry() {
+    answer(new Operation.Failed("busy", Problem.of("shed", List.of(), 60_000), null), 3_000);
+    assertEquals(3_150, renewal.untilOperationMs(at(3_000)));
+  }
+
+  @ParameterizedTest
+  @CsvSource({"0,3000", "5000,5000"})
+  void afterTheLongestHoldItIsReleasedButNotBeforeAtLeast(long atLeastMs, long releaseAtMs) {
+    renewal = withMaxHold(2_000);
+    renewal.keepAtLeast(atLeastMs);
+    assertEquals(0, renewal.remainingMs(at(2_000)));
+    assertFalse(renewal.canJoinBatch(at(releaseAtMs - 1)));
+    assertEquals(0, renewal.untilOperationMs(at(releaseAtMs)));
+    assertEquals(Operation.Kind.RELEASE, renewal.beginOperation(at(releaseAtMs)));
+  }
+
+  @Test
+  void itLingersWithOnlyTheRenewalsThatAtLeastNeeds() {
+    renewal.keepAtLeast(11_000);
+    renewal.endWork(at(0));
+    assertEquals(3_000, renewal.untilOperationMs(at(0)));
+    answer(RENEWED, 3_000);
+    assertEquals(8_000, renewal.untilOperationMs(at(3_000)));
+    assertEquals(Optional.empty(), renewal.loss());
+  }
+
+  @Test
+  void whileItStopsItIsLostAndStillRenewed() {
+    renewal.stopWork();
+    answer(RENEWED, 3_000);
+    assertEquals(0, renewal.remainingMs(at(3_000)));
+    assertEquals(3_000, renewal.untilOperationMs(at(3_000)));
+    renewal.endWork(at(4_000));
+    assertEquals(Renewal.State.RELEASING, renewal.state());
+  }
+
+  @ParameterizedTest
+  @CsvSource({"8999,true", "9000,false"})
+  void anExpiryAtTheReleaseIsALossOnlyWithinTheValidity(long atMs, boolean isLoss) {
+    renewal.endWork(at(8_000));
+    renewal.onReleaseFailed(
+        new Problem("grant_ended", "", "", "expired", "", List.of(), 0), at(atMs));
+    assertEquals(isLoss, renewal.loss().isPresent());
+  }
+
+  private void answer(Operation.Outcome outcome, long atMs) {
+    assertEquals(Operation.Kind.RENEW, renewal.beginOperation(at(atMs)));
+    renewal.onOutcome(outcome, at(atMs), at(atMs), 0);
+  }
+
+  private static Renewal withMaxHold(long maxHoldMs) {
+    Grant grant = new Grant("a", "me", Mode.EXCLUSIVE, 1, TTL_MS, TTL_MS + Renewal.LEAD_MS);
+    return new Renewal(grant, at(0), at(0), maxHoldMs);
+  }
+
+  /** A boot clock of zero would mean that there is none. */
+  private static Moment at(long ms) {
+    return new Moment(ms, ms + 1, ms);
+  }
+}

@@ -1,0 +1,159 @@
+package leasehold;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotNull;
+
+import java.io.BufferedInputStream;
+import java.io.EOFException;
+import java.io.IOException;
+import java.io.InputStream;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLSocket;
+
+/** A server on loopback whose answers the test gives one by one. */
+final class ScriptedServer implements AutoCloseable {
+  /** A request that waits for its answer. */
+  record Call(Socket socket, String line, Map<String, String> headers, Json body) {
+    String path() {
+      return line.split(" ")[1];
+    }
+
+    void answer(int status, Map<String, ?> fields, String... more) throws IOException {
+      String text = Json.write(fields);
+      String extra = Stream.of(more).map(header -> header + "\r\n").collect(Collectors.joining());
+      String head =
+          "HTTP/1.1 %s X\r\n%sContent-Length: %s\r\n\r\n"
+              .formatted(status, extra, text.getBytes(UTF_8).length);
+      socket.getOutputStream().write((head + text).getBytes(UTF_8));
+    }
+
+    void grant() throws IOException {
+      grant(Map.of());
+    }
+
+    void grant(Map<String, ?> changes, String... more) throws IOException {
+      Map<String, Object> grant = new HashMap<>();
+      grant.put("resource", body.text("resource"));
+      grant.put("client_id", body.text("client_id"));
+      grant.put("mode", "exclusive");
+      grant.put("token", 7);
+      grant.put("ttl_ms", body.number("ttl_ms"));
+      // No pause of a slow machine ends this.
+      grant.put("valid_for_ms", 3_600_000);
+      grant.putAll(changes);
+      answer(200, grant, more);
+    }
+
+    /** Grants barely two thirds of the TTL, so that a renewal is due in a moment. */
+    void grantAndExpectRenewal(String... more) throws IOException {
+      grant(Map.of("ttl_ms", 3_000_000, "valid_for_ms", 2_000_300), more);
+    }
+
+    void refuse(int status, String code) throws IOException {
+      answer(status, Map.of("type", "urn:leasehold:problem:" + code, "code", code, "detail", code));
+    }
+
+    void confirmRelease() throws IOException {
+      assertEquals("/v1/release-lock", path());
+      answer(200, Map.of("released", true));
+    }
+  }
+
+  private final ServerSocket listener = new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"));
+  private final BlockingQueue<Call> calls = new LinkedBlockingQueue<>();
+  private final List<Socket> sockets = new CopyOnWriteArrayList<>();
+  private final ExecutorService threads = Executors.newCachedThreadPool();
+  private volatile SSLContext tls;
+  private volatile String protocol;
+
+  ScriptedServer() throws IOException {
+    threads.submit(this::accept);
+  }
+
+  void useTls(SSLContext tls, String protocol) {
+    this.protocol = protocol;
+    this.tls = tls;
+  }
+
+  int port() {
+    return listener.getLocalPort();
+  }
+
+  String url() {
+    return "http://127.0.0.1:" + port();
+  }
+
+  Call next() throws InterruptedException {
+    Call call = calls.poll(30, TimeUnit.SECONDS);
+    assertNotNull(call, "no request came");
+    return call;
+  }
+
+  boolean hasCall() {
+    return !calls.isEmpty();
+  }
+
+  @Override
+  public void close() throws IOException {
+    listener.close();
+    for (Socket socket : sockets) {
+      socket.close();
+    }
+    threads.shutdown();
+  }
+
+  private Void accept() throws IOException {
+    while (true) {
+      Socket socket = listener.accept();
+      sockets.add(socket);
+      threads.submit(() -> read(tls == null ? socket : secure(socket)));
+    }
+  }
+
+  private Socket secure(Socket plain) throws IOException {
+    var socket = (SSLSocket) tls.getSocketFactory().createSocket(plain, null, true);
+    socket.setEnabledProtocols(new String[] {protocol});
+    return socket;
+  }
+
+  /** Ends with an exception when either side closes the connection. */
+  private Void read(Socket socket) throws IOException {
+    InputStream input = new BufferedInputStream(socket.getInputStream());
+    while (true) {
+      String first = readLine(input);
+      Map<String, String> headers = new HashMap<>();
+      for (String line = readLine(input); !line.isEmpty(); line = readLine(input)) {
+        String[] pair = line.split(": ", 2);
+        headers.put(pair[0], pair[1]);
+      }
+      byte[] body = input.readNBytes(Integer.parseInt(headers.getOrDefault("Content-Length", "0")));
+      calls.add(new Call(socket, first, headers, Json.parse(new String(body, UTF_8))));
+    }
+  }
+
+  private static String readLine(InputStream input) throws IOException {
+    StringBuilder line = new StringBuilder();
+    for (int next = input.read(); next != '\n'; next = input.read()) {
+      if (next < 0) {
+        throw new EOFException();
+      }
+      line.append((char) next);
+    }
+    return line.toString().strip();
+  }
+}
