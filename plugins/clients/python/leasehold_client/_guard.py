@@ -109,9 +109,12 @@ class Guard:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        self._leave_block()
-        if self._release(keeps_at_least=True) and error is None:
-            self._raise_loss()
+        # The release comes first, so that an exception from a signal handler does not skip it.
+        try:
+            if self._release(keeps_at_least=True) and error is None:
+                self._raise_loss()
+        finally:
+            self._leave_block()
 
     async def __aenter__(self) -> "Guard":
         """A loss cancels the block, which then raises LockLost."""

@@ -47,8 +47,11 @@ class Lock:
             raise
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        if guard := self._end_use():
-            guard.__exit__(kind, error, trace)
+        try:
+            if self._guard:
+                self._guard.__exit__(kind, error, trace)
+        finally:
+            self._end_use()
 
     async def __aenter__(self) -> Guard:
         """A loss cancels the block, which then raises LockLost."""
@@ -61,8 +64,11 @@ class Lock:
             raise
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        if guard := self._end_use():
-            await guard.__aexit__(kind, error, trace)
+        try:
+            if self._guard:
+                await self._guard.__aexit__(kind, error, trace)
+        finally:
+            self._end_use()
 
     def __call__(self, function: F) -> F:
         """Makes each call of the function a block. `Client.current_guard` has its guard."""
@@ -94,8 +100,6 @@ class Lock:
                 "this request is in use, and locks are not reentrant: call lock() for each block"
             )
 
-    def _end_use(self) -> Guard | None:
-        guard = self._guard
+    def _end_use(self) -> None:
         self._guard = None
         self._in_use.release()
-        return guard

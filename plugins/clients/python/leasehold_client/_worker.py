@@ -87,7 +87,7 @@ class Worker:
         try:
             wait = next(steps, None)
         except BaseException:
-            # Whatever a callback or a log handler raises, the other locks need this thread.
+            # Whatever a callback raises, the other locks need this thread.
             log.exception("a background task has failed")
             return
         if wait is not None:

@@ -161,3 +161,16 @@ def test_sigterm_frees_the_locks_of_other_threads(server: Scripted) -> None:
         process.send_signal(SIGTERM)
         output(process)
     assert server.seen["release"]
+
+
+def test_a_broken_log_handler_stops_no_renewal(server: Scripted) -> None:
+    code = """
+        import logging
+        logging.basicConfig(handlers=[logging.Handler()], level=logging.DEBUG)
+        with client.lock("a", ttl=3600):
+            input()
+    """
+    server.script("acquire", due_soon)
+    server.script("renew", problem(503, "no_leader"))
+    with running(server, code):
+        server.wait_for("renew", 2)
