@@ -38,7 +38,7 @@ final class Acquisition implements Service.Source<Grant> {
   private final CompletableFuture<Hold> outcome = new CompletableFuture<>();
 
   private final CompletableFuture<Guard> result = new CompletableFuture<>();
-  private final CompletableFuture<Void> finished = new CompletableFuture<>();
+  private final CompletableFuture<Boolean> finished = new CompletableFuture<>();
   private String requestId = UUID.randomUUID().toString();
   private Request.Wait part = Request.Wait.NONE;
   private Runnable cancelStep = () -> {};
@@ -58,8 +58,10 @@ final class Acquisition implements Service.Source<Grant> {
     return result;
   }
 
-  /** Completes when the caller has the guard, or the clean-up is over. */
-  CompletableFuture<Void> finished() {
+  /**
+   * Completes when the caller has the guard, or the clean-up is over: with false if that failed.
+   */
+  CompletableFuture<Boolean> finished() {
     return finished;
   }
 
@@ -92,9 +94,14 @@ final class Acquisition implements Service.Source<Grant> {
   }
 
   @Override
-  public void onSending() {
+  public boolean beginSending() {
+    // The caller may have given up a moment ago, with the abort still on its way to the loop.
+    if (result.isDone()) {
+      return false;
+    }
     wasEverSent = true;
     sendsOfPart++;
+    return true;
   }
 
   private Stream<Grant> stillHeld() {
@@ -155,8 +162,7 @@ final class Acquisition implements Service.Source<Grant> {
       askAgain(Millis.random(JITTER_MS), "the grant came too late to be of use");
     } else if (isShedForNow(problem) && waitLeftMs > 0) {
       askAgain(
-          Math.min(problem.retryAfterMs() + Millis.random(JITTER_MS), waitLeftMs),
-          problem.detail());
+          Math.min(problem.shedPauseMs() + Millis.random(JITTER_MS), waitLeftMs), problem.detail());
     } else if (endsOnlyThePart(problem)) {
       askAgain(0, "a part of the wait is over");
     } else {
@@ -183,9 +189,10 @@ final class Acquisition implements Service.Source<Grant> {
     result.whenComplete(
         (delivered, error) -> {
           if (delivered == guard) {
-            finished.complete(null);
+            finished.complete(true);
           } else {
-            Futures.always(guard.closeAsync(), () -> finished.complete(null));
+            guard.closeAsync();
+            hold.freed.thenAccept(finished::complete);
           }
         });
     tellCaller(() -> result.complete(guard));
@@ -199,9 +206,9 @@ final class Acquisition implements Service.Source<Grant> {
     // An attempt before a refused one may have been granted.
     boolean mayHaveLeftSomething = isUnanswered ? wasEverSent : sendsOfPart > 1;
     if (mayHaveLeftSomething) {
-      Futures.always(session.cleanUp(this::withdraw), () -> finished.complete(null));
+      session.cleanUp(this::withdraw).thenAccept(finished::complete);
     } else {
-      finished.complete(null);
+      finished.complete(true);
     }
   }
 

@@ -62,7 +62,7 @@ final class Attempt<T> {
     if (request.waitMs() > 0) {
       server.probeDuring(exchange, response);
     }
-    Futures.always(result, () -> response.cancel(false));
+    Futures.always(result, exchange::cancel);
     Futures.step(result, response, this::onResponse, this::onNoResponse);
   }
 
@@ -78,8 +78,12 @@ final class Attempt<T> {
   }
 
   private void onSending() {
-    source.onSending();
-    sending.complete(null);
+    if (source.beginSending()) {
+      sending.complete(null);
+    } else {
+      result.cancel(false);
+      exchange.cancel();
+    }
   }
 
   private void onNoResponse(Throwable error) {

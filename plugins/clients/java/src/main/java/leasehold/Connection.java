@@ -153,7 +153,7 @@ final class Connection {
   }
 
   private boolean endsResponse(Throwable error) {
-    if (state != State.EXCHANGING || !(error instanceof EOFException)) {
+    if (state != State.EXCHANGING || !(error instanceof EOFException || parser.isDone())) {
       return false;
     }
     parser.endOfStream();

@@ -116,11 +116,19 @@ final class EventLoop implements Executor {
       try {
         turn();
       } catch (IOException | RuntimeException | Error fault) {
-        // All locks of the client depend on this thread, so it outlives any fault.
-        LockSupport.parkNanos(FAULT_PAUSE_NANOS);
-        log.fault(fault);
+        recoverFrom(fault);
       }
     } while (isCurrent());
+  }
+
+  /** All locks of the client depend on this thread, so it outlives any fault. */
+  private void recoverFrom(Throwable fault) {
+    try {
+      LockSupport.parkNanos(FAULT_PAUSE_NANOS);
+      log.fault(fault);
+    } catch (OutOfMemoryError ignored) {
+      // The heap is still full, and the next turn tries again.
+    }
   }
 
   private void turn() throws IOException {

@@ -48,7 +48,7 @@ final class Exchange {
     return sending;
   }
 
-  /** Sends the request. Cancelling the future closes the connection. */
+  /** Sends the request. Any failure closes the connection. */
   CompletableFuture<Response> start(
       String method, String path, Map<String, String> headers, String body, long limitMs) {
     Map<String, String> all = new HashMap<>(headers);
@@ -67,6 +67,10 @@ final class Exchange {
           }
         });
     return response;
+  }
+
+  void cancel() {
+    response.cancel(false);
   }
 
   void timeOut() {
@@ -148,6 +152,9 @@ final class Exchange {
 
   private void send() {
     sending.complete(null);
+    if (response.isCancelled()) {
+      return;
+    }
     Futures.step(
         response,
         connection.send(request, new ResponseParser(false)),

@@ -55,6 +55,12 @@ final class Futures {
     return CompletableFuture.allOf(futures.toArray(CompletableFuture<?>[]::new));
   }
 
+  static CompletableFuture<Boolean> allTrue(List<CompletableFuture<Boolean>> futures) {
+    return all(futures)
+        .handle(
+            (done, error) -> error == null && futures.stream().allMatch(CompletableFuture::join));
+  }
+
   static Throwable unwrap(Throwable error) {
     return error instanceof CompletionException ? error.getCause() : error;
   }

@@ -98,7 +98,7 @@ final class Keeper {
     isClosing = true;
     var freed = holds.stream().map(hold -> hold.freed).toList();
     changeAll(Renewal::stopWork);
-    return Futures.all(freed).thenApply(done -> freed.stream().allMatch(CompletableFuture::join));
+    return Futures.allTrue(freed);
   }
 
   /** Leaves the remaining grants to their TTL. */
@@ -161,6 +161,8 @@ final class Keeper {
       patienceMs = Math.min(patienceMs, hold.grant.ttlMs() / 5);
     }
     var batch = service.attempt(new Request.Batch(operations), patienceMs);
+    // The attempt has a shorter limit of its own. This one holds even if the heap has run out.
+    loop.unlessDone(batch, 2 * Service.PATIENCE_MAX_MS, () -> batch.cancel(false));
     batches.add(batch);
     batch.whenComplete(
         (answer, error) -> {

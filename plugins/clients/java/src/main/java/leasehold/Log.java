@@ -55,9 +55,14 @@ final class Log {
       // A server's text must not pass for a further line of the log.
       String line = message.replaceAll("\\p{Cc}", " ");
       Executor where = isOnLoop.get() ? writer : Runnable::run;
-      where.execute(() -> LOGGER.log(level, line, cause));
+      where.execute(() -> log(level, line, cause));
     } catch (RuntimeException | OutOfMemoryError ignored) {
       // A line that cannot be written must not cost a lock.
     }
+  }
+
+  /** The default format shows the calling method, which should not be a lambda. */
+  private static void log(Level level, String line, Throwable cause) {
+    LOGGER.log(level, line, cause);
   }
 }

@@ -30,7 +30,9 @@ final class MemoryService implements Service {
     CompletableFuture<Answer<T>> result = new CompletableFuture<>();
     CompletableFuture<Object> answer = new CompletableFuture<>();
     Futures.step(result, answer, value -> result.complete(new Answer<>((T) value, now())));
-    source.onSending();
+    if (!source.beginSending()) {
+      answer.cancel(false);
+    }
     Futures.within(answer, () -> serve(source.next(), answer, deadlineMs));
     return result;
   }

@@ -29,6 +29,9 @@ record Problem(
   private static final Set<String> POLICY_FAILURES =
       Set.of("trap", "cpu", "memory", "stack", "bad_value", "held_back");
 
+  /** The advice for a full queue is a prediction, and far too long once a slow holder has left. */
+  private static final long QUEUE_FULL_PAUSE_MAX_MS = 5_000;
+
   static Problem of(String code) {
     return of(code, List.of(), 0);
   }
@@ -51,6 +54,13 @@ record Problem(
         json.text("policy"),
         holders,
         retryAfterMs);
+  }
+
+  /** How long a waiter that was shed stays away. */
+  long shedPauseMs() {
+    return reason.equals("queue_full")
+        ? Math.min(retryAfterMs, QUEUE_FULL_PAUSE_MAX_MS)
+        : retryAfterMs;
   }
 
   boolean meansNotFree() {

@@ -128,7 +128,7 @@ final class Renewal {
 
   /** The time until an operation is due. */
   long untilOperationMs(Moment now) {
-    if (!isScheduled() || traffic != Traffic.IDLE) {
+    if (!isScheduled() || traffic == Traffic.REFUSED) {
       return Millis.FOR_EVER;
     }
     long untilAttemptMs = nextAttemptAfterMs - now.since(sent);
@@ -139,18 +139,22 @@ final class Renewal {
     if (validityLeftMs(now) <= untilReleaseMs) {
       return untilAttemptMs;
     }
-    return lastFailure == null ? untilReleaseMs : Math.max(untilReleaseMs, untilAttemptMs);
+    return hasNothingPending() ? untilReleaseMs : Math.max(untilReleaseMs, untilAttemptMs);
   }
 
   /** A renewal may go a little early, so that many locks come to share few batches. */
   boolean canJoinBatch(Moment now) {
-    long earlyMs = isRenewedForWork() && lastFailure == null ? ttlMs / 10 : 0;
+    long earlyMs = isRenewedForWork() && hasNothingPending() ? ttlMs / 10 : 0;
     return untilOperationMs(now) <= earlyMs;
   }
 
-  /** Nothing more is due until {@link #onOutcome}. */
+  /**
+   * An attempt ends within a quarter of the TTL. If a full heap has swallowed its outcome, the next
+   * one is due then.
+   */
   Operation.Kind beginOperation(Moment now) {
     traffic = Traffic.IN_FLIGHT;
+    nextAttemptAfterMs = now.since(sent) + Math.max(1, ttlMs / 4);
     return isRenewedForWork() || untilReleaseMs(now) > 0
         ? Operation.Kind.RENEW
         : Operation.Kind.RELEASE;
@@ -241,6 +245,10 @@ final class Renewal {
     if (loss == null && !hasWorkEnded) {
       loss = why;
     }
+  }
+
+  private boolean hasNothingPending() {
+    return traffic == Traffic.IDLE && lastFailure == null;
   }
 
   private boolean isRenewedForWork() {

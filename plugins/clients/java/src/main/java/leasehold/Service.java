@@ -23,8 +23,10 @@ interface Service {
   interface Source<T> {
     Request<T> next();
 
-    /** From now on the request may take effect. */
-    default void onSending() {}
+    /** Returns whether the request is still wanted. If so, it may take effect from now on. */
+    default boolean beginSending() {
+      return true;
+    }
   }
 
   /**

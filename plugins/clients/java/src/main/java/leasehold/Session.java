@@ -71,18 +71,23 @@ final class Session {
     return acquisition.result();
   }
 
-  CompletableFuture<?> cleanUp(Supplier<CompletableFuture<?>> work) {
+  /** The future says whether nothing is left in the service. */
+  CompletableFuture<Boolean> cleanUp(Supplier<CompletableFuture<?>> work) {
     if (!cleanUps.tryAcquire()) {
       loop.log().debug("a clean-up is skipped, because too many are under way");
-      return CompletableFuture.completedFuture(null);
+      return CompletableFuture.completedFuture(false);
     }
     return work.get()
-        .whenComplete(
+        .handle(
             (done, error) -> {
               cleanUps.release();
-              if (error != null) {
-                loop.log().debug("a clean-up freed nothing: " + Futures.unwrap(error).getMessage());
+              Throwable cause = Futures.unwrap(error);
+              // A repeat that is refused shows that there was no grant.
+              if (cause == null || cause instanceof NotAcquiredException) {
+                return true;
               }
+              loop.log().debug("a clean-up failed: " + cause.getMessage());
+              return false;
             });
   }
 
@@ -98,13 +103,9 @@ final class Session {
   private synchronized CompletableFuture<Boolean> beginShutdown() {
     if (shutdown == null) {
       List<Acquisition> pending = List.copyOf(acquisitions);
-      var cleanedUp = Futures.all(pending.stream().map(Acquisition::finished).toList());
+      var cleanedUp = Futures.allTrue(pending.stream().map(Acquisition::finished).toList());
       pending.forEach(acquisition -> acquisition.abort(UnavailableException::closed));
-      shutdown =
-          keeper
-              .stopAll()
-              .thenCombine(cleanedUp, (freed, done) -> freed)
-              .exceptionally(error -> false);
+      shutdown = Futures.allTrue(List.of(keeper.stopAll(), cleanedUp));
     }
     return shutdown;
   }
@@ -139,7 +140,7 @@ final class Session {
 
   /** A program that ends right after a cancellation leaves neither a place in line nor a grant. */
   private void awaitCleanUps() {
-    List<CompletableFuture<Void>> pending;
+    List<CompletableFuture<Boolean>> pending;
     synchronized (this) {
       pending =
           acquisitions.stream()

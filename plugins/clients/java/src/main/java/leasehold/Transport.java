@@ -22,14 +22,17 @@ final class Transport implements Service {
   private static final int DOUBLINGS_MAX = 4;
 
   /** More handshakes at once, as from a burst of waiters, would delay that of a renewal. */
-  private static final int DIALS_MAX = 32;
+  static final int DIALS_MAX = 32;
 
   private final Network network;
   private final EventLoop loop;
   private final Servers servers;
   private final Credential credential;
-  private final Set<Call<?>> queued = new LinkedHashSet<>();
-  private final Set<Call<?>> dialing = new HashSet<>();
+
+  // A burst of waiters or of their clean-ups must not hold up a release.
+  private final DialQueue waits = new DialQueue();
+  private final DialQueue releases = new DialQueue();
+  private final DialQueue others = new DialQueue();
 
   Transport(Network network, List<Endpoint> endpoints, Credential credential) {
     this.network = network;
@@ -68,12 +71,37 @@ final class Transport implements Service {
     servers.close();
   }
 
-  private void admitNext() {
-    if (!queued.isEmpty() && dialing.size() < DIALS_MAX) {
-      Call<?> next = queued.iterator().next();
-      queued.remove(next);
-      dialing.add(next);
-      Futures.within(next.result, next::attempt);
+  private DialQueue queueFor(Request<?> request) {
+    if (request instanceof Request.Release) {
+      return releases;
+    }
+    return request.waitMs() > 0 ? waits : others;
+  }
+
+  /** Limits the calls that are getting a connection at the same time. */
+  private final class DialQueue {
+    private final Set<Call<?>> queued = new LinkedHashSet<>();
+    private final Set<Call<?>> dialing = new HashSet<>();
+
+    void enter(Call<?> call) {
+      queued.add(call);
+      admitNext();
+    }
+
+    void leave(Call<?> call) {
+      queued.remove(call);
+      if (dialing.remove(call) && !queued.isEmpty()) {
+        loop.execute(this::admitNext);
+      }
+    }
+
+    private void admitNext() {
+      if (!queued.isEmpty() && dialing.size() < DIALS_MAX) {
+        Call<?> next = queued.iterator().next();
+        queued.remove(next);
+        dialing.add(next);
+        Futures.within(next.result, next::attempt);
+      }
     }
   }
 
@@ -82,6 +110,7 @@ final class Transport implements Service {
     private final Source<T> source;
     private final long deadlineMs;
     private final long patienceMaxMs;
+    private final DialQueue dials;
     private final CompletableFuture<Answer<T>> result = new CompletableFuture<>();
     private final Set<Servers.Server> failedForGood = new HashSet<>();
     private Runnable cancelStep = () -> {};
@@ -92,32 +121,28 @@ final class Transport implements Service {
       this.source = source;
       this.deadlineMs = deadlineMs;
       this.patienceMaxMs = patienceMaxMs;
+      dials = queueFor(source.next());
     }
 
     CompletableFuture<Answer<T>> start() {
       // An attempt times out before this, so that its server gets the blame.
       loop.unlessDone(result, Math.max(leftMs(), 0) + 2 * PATIENCE_MIN_MS, this::giveUp);
       Futures.always(result, this::end);
-      enqueue();
+      dials.enter(this);
       return result;
-    }
-
-    private void enqueue() {
-      queued.add(this);
-      admitNext();
     }
 
     private void attempt() {
       Servers.Server server = servers.current();
       Attempt<T> attempt = new Attempt<>(network, server, credential, source, patienceMs());
-      attempt.sending().thenRun(this::endDial);
+      attempt.sending().thenRun(() -> dials.leave(this));
       CompletableFuture<Answer<T>> answer = attempt.start();
       cancelStep = () -> answer.cancel(false);
       Futures.step(result, answer, result::complete, error -> onFailure(server, error));
     }
 
     private void onFailure(Servers.Server server, Throwable error) {
-      endDial();
+      dials.leave(this);
       if (!(error instanceof AttemptFailure failure)) {
         result.completeExceptionally(error);
         return;
@@ -137,7 +162,7 @@ final class Transport implements Service {
         return;
       }
       loop.log().debug("retrying in " + pauseMs + " ms: " + failure.getMessage());
-      cancelStep = loop.schedule(pauseMs, this::enqueue)::cancel;
+      cancelStep = loop.schedule(pauseMs, () -> dials.enter(this))::cancel;
     }
 
     private void giveUp() {
@@ -148,15 +173,8 @@ final class Transport implements Service {
     }
 
     private void end() {
-      queued.remove(this);
       cancelStep.run();
-      endDial();
-    }
-
-    private void endDial() {
-      if (dialing.remove(this) && !queued.isEmpty()) {
-        loop.execute(Transport.this::admitNext);
-      }
+      dials.leave(this);
     }
 
     private long patienceMs() {

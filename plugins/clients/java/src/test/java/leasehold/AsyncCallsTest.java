@@ -3,6 +3,7 @@ package leasehold;
 import static java.time.Duration.ofHours;
 import static java.time.Duration.ofMinutes;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
@@ -36,6 +37,15 @@ class AsyncCallsTest extends WithServer {
     server.next().grant();
     server.next().confirmRelease();
     assertTrue(client.close(ofMinutes(1)));
+  }
+
+  @Test
+  void closeSaysThatACleanUpHasFailed() throws Exception {
+    client.lock("a").waitUpTo(ofHours(1)).acquireAsync();
+    server.next();
+    var freed = onThread(() -> client.close(ofMinutes(1)));
+    server.next().refuse(500, "internal");
+    assertFalse(freed.get());
   }
 
   @Test

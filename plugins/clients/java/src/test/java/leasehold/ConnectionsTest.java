@@ -101,6 +101,26 @@ class ConnectionsTest extends WithServer {
   }
 
   @Test
+  void aReleaseDoesNotQueueBehindTheHandshakesOfWaiters() throws Exception {
+    server.useTls(serverTls, "TLSv1.3");
+    Client secure = named("https", "locks.test").caFile(caFile).build();
+    var first = secure.lock("a").acquireAsync();
+    server.next().grant(Map.of(), "Connection: close");
+    Guard guard = first.get();
+    LockRequest wait = secure.lock("a").waitUpTo(ofHours(1));
+    server.ignoreConnections(
+        Transport.DIALS_MAX,
+        () -> {
+          for (int n = 0; n < 100; n++) {
+            wait.acquireAsync();
+          }
+        });
+    guard.closeAsync();
+    server.next().confirmRelease();
+    secure.close(Duration.ZERO);
+  }
+
+  @Test
   void aRenewalDoesNotWaitForDns() throws Exception {
     Semaphore lookups = new Semaphore(1);
     Addresses.Resolver answersOnce =

@@ -80,6 +80,22 @@ class ParsersTest {
     assertThrows(Json.Malformed.class, () -> Json.parse("{\"token\":" + text + "}").count("token"));
   }
 
+  @ParameterizedTest
+  @CsvSource({"queue_full,700,700", "queue_full,60000,5000", "policy,60000,60000"})
+  void onlyTheAdviceForAFullQueueIsCapped(String reason, long advisedMs, long pauseMs) {
+    var fields =
+        Map.of(
+            "type",
+            "urn:leasehold:problem:shed",
+            "code",
+            "shed",
+            "reason",
+            reason,
+            "retry_after_ms",
+            advisedMs);
+    assertEquals(pauseMs, Problem.read(new Json(fields)).shedPauseMs());
+  }
+
   private void feed(String text) throws IOException {
     for (byte next : text.replace("|", "\r\n").getBytes(UTF_8)) {
       parser.feed(ByteBuffer.wrap(new byte[] {next}));

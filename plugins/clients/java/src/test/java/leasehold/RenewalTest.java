@@ -33,6 +33,12 @@ class RenewalTest {
   }
 
   @Test
+  void anAttemptWithoutAnOutcomeIsRepeated() {
+    renewal.beginOperation(at(3_000));
+    assertEquals(TTL_MS / 4, renewal.untilOperationMs(at(3_000)));
+  }
+
+  @Test
   void aFailureMakesItUncertainUntilARetrySucceeds() {
     answer(TIMED_OUT, 3_000);
     assertTrue(renewal.isUncertain());

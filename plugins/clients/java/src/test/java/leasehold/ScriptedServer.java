@@ -19,6 +19,7 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
@@ -78,6 +79,8 @@ final class ScriptedServer implements AutoCloseable {
   private final BlockingQueue<Call> calls = new LinkedBlockingQueue<>();
   private final List<Socket> sockets = new CopyOnWriteArrayList<>();
   private final ExecutorService threads = Executors.newCachedThreadPool();
+  private final Semaphore toIgnore = new Semaphore(0);
+  private final Semaphore ignored = new Semaphore(0);
   private volatile SSLContext tls;
   private volatile String protocol;
 
@@ -88,6 +91,13 @@ final class ScriptedServer implements AutoCloseable {
   void useTls(SSLContext tls, String protocol) {
     this.protocol = protocol;
     this.tls = tls;
+  }
+
+  /** Runs the action, and waits for so many new connections. They get no byte. */
+  void ignoreConnections(int count, Runnable action) throws InterruptedException {
+    toIgnore.release(count);
+    action.run();
+    ignored.acquire(count);
   }
 
   int port() {
@@ -121,7 +131,11 @@ final class ScriptedServer implements AutoCloseable {
     while (true) {
       Socket socket = listener.accept();
       sockets.add(socket);
-      threads.submit(() -> read(tls == null ? socket : secure(socket)));
+      if (toIgnore.tryAcquire()) {
+        ignored.release();
+      } else {
+        threads.submit(() -> read(tls == null ? socket : secure(socket)));
+      }
     }
   }
 
