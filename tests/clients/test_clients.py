@@ -206,6 +206,7 @@ class Packages(unittest.TestCase):
         script = re.search(r"(?s)```sh\n(.*?)```", (CLIENTS / "go/README.md").read_text())[1]
         there("sh", "-ec", script.replace("@main", "@HEAD"), **env)
         self.assert_it_writes(there("go", "run", ".", **env))
+        self.assertFalse((HOME / "gitconfig").exists(), "it has changed the global git settings")
 
 
 class Runner(unittest.TestCase):

@@ -1,243 +1,133 @@
 // Package leasehold takes locks with fencing tokens from a Leasehold service.
+//
+// Make one [Client] for a process, run work under a lock with [Client.Do], and call [Client.Close]
+// before the process ends. Package leaseholdtest has a fake for tests.
 package leasehold
 
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
-	"maps"
-	"math/rand/v2"
-	"net"
-	"net/http"
-	"net/url"
-	"os"
-	"slices"
-	"strings"
+	"log/slog"
 	"time"
-	"unicode/utf8"
 
-	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
 )
 
-const (
-	// Proxies cut a request that is silent for 30 s or more.
-	partMax = 25 * time.Second
-	// Long enough to pass over a frozen server.
-	cleanUp = 2500 * time.Millisecond
-)
-
-// Config describes a [Client]. What is left out comes from the LEASEHOLD_* variables.
-type Config struct {
-	Servers []string
-	// Others see it as the holder. HOST/PID by default.
-	ClientID   string
-	Credential string
-	// It is read again every few seconds.
-	CredentialFile string
-	CAFile         string
-	// For a client certificate.
-	TLS *tls.Config
-	// Limits a call with its retries, beyond its wait for the lock. 15 s by default.
-	Timeout time.Duration
-}
-
-// Options describe a request for a lock.
-type Options struct {
-	// Others get the lock this long after this process has died. 10 s by default.
-	TTL time.Duration
-	// How long to stand in line. The deadline of the context ends the wait too.
-	Wait   time.Duration
-	Shared bool
-	// The lock is lost after this time, unless it is 0.
-	MaxHold time.Duration
-	// Refuses a wait at once that the service expects to be in vain.
-	ShedEarly bool
-	Metadata  map[string]string
-}
-
-// Task is the work under a lock. Its context is that of [Guard.Context].
+// Task is the work under a lock. Its context ends as that of [Guard.Context] does.
+//
+// A request that the task makes with this context, on its own goroutine and to the same client, has
+// the guard added to [Options.Holding]. A request on another goroutine has not, because nothing
+// shows that the task waits for it.
 type Task func(ctx context.Context, guard *Guard) error
 
-// Client takes locks. Make one for a process.
+// Client takes locks. Make one for a process, with [New]. Any goroutine may use it.
 type Client struct {
-	keeper  *keeper
-	id      string
-	timeout time.Duration
+	id        string
+	timeout   time.Duration
+	log       func() *slog.Logger
+	service   api.Service
+	activity  *activity
+	scheduler *scheduler
+	// onGuard shows each new guard to the fake. It is nil in a real client.
+	onGuard func(*Guard)
 }
 
 // New reads the files of the configuration. It does not call the service.
 func New(config Config) (*Client, error) {
-	t := &transport{readAt: time.Now()}
-	listed := cmp.Or(strings.Join(config.Servers, ","), os.Getenv("LEASEHOLD_SERVER"), "http://127.0.0.1:7070")
-	for _, one := range strings.Fields(strings.ReplaceAll(listed, ",", " ")) {
-		parts, err := url.Parse(one)
-		if err != nil || (parts.Scheme != "http" && parts.Scheme != "https") || parts.Host == "" || strings.ContainsAny(one, "@?#") {
-			return nil, fmt.Errorf("%w: %q is not a URL like http://127.0.0.1:7070, without a password", ErrInvalid, one[strings.LastIndex(one, "@")+1:])
-		}
-		t.servers = append(t.servers, &server{url: strings.TrimRight(one, "/"), waits: map[*http.Request]context.CancelFunc{}})
+	service, err := config.transport()
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	if len(t.servers) == 0 {
-		return nil, fmt.Errorf("%w: %q names no server", ErrInvalid, listed)
+	return newClient(service, config), nil
+}
+
+func newClient(service api.Service, config Config) *Client {
+	activity := newActivity()
+	return &Client{
+		id:        config.clientID(),
+		timeout:   min(cmp.Or(config.Timeout, defaultTimeout), api.Forever),
+		log:       config.logger,
+		service:   service,
+		activity:  activity,
+		scheduler: newScheduler(service, activity, config.logger),
 	}
-	text, file := config.Credential, config.CredentialFile
-	if text == "" && file == "" {
-		text, file = os.Getenv("LEASEHOLD_CREDENTIAL"), os.Getenv("LEASEHOLD_CREDENTIAL_FILE")
-	}
-	if text == "" && file != "" {
-		data, err := os.ReadFile(file)
-		if err != nil {
-			return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
-		}
-		text, t.credentialFile = string(data), file
-	}
-	var ok bool
-	if t.credential, ok = cleanCredential(text); !ok && text+file != "" {
-		return nil, fmt.Errorf("%w: %s is not one word of ASCII", ErrInvalid, cmp.Or(t.credentialFile, "the credential"))
-	}
-	secure := cmp.Or(config.TLS.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
-	if file := cmp.Or(config.CAFile, os.Getenv("LEASEHOLD_SERVER_CA")); file != "" && secure.RootCAs == nil {
-		data, err := os.ReadFile(file)
-		secure.RootCAs = x509.NewCertPool()
-		if !secure.RootCAs.AppendCertsFromPEM([]byte(strings.TrimPrefix(string(data), "\ufeff"))) {
-			return nil, fmt.Errorf("%w: %s: %w", ErrInvalid, file, cmp.Or(err, errors.New("it has no certificate")))
-		}
-	}
-	t.http = &http.Transport{
-		DialContext:         (&net.Dialer{Timeout: 2 * probe}).DialContext,
-		TLSClientConfig:     secure,
-		TLSHandshakeTimeout: attemptMax,
-		MaxIdleConnsPerHost: 64,
-		IdleConnTimeout:     avoid,
-	}
-	host, _ := os.Hostname()
-	id := cmp.Or(config.ClientID, fmt.Sprintf("%s/%d", host, os.Getpid()))
-	return &Client{&keeper{transport: t, guards: map[*Guard]bool{}}, id, cmp.Or(config.Timeout, 15*time.Second)}, nil
+}
+
+// Acquire takes the lock, which the caller must release. The context ends only the wait.
+func (c *Client) Acquire(ctx context.Context, resource string, options Options) (*Guard, error) {
+	return c.acquire(ctx, resource, options, 0)
 }
 
 // Do runs the task under the lock. It returns [ErrNotAcquired], [ErrDenied] or [ErrUnavailable]
 // without running it. After a loss it returns [ErrLost], joined with the error of the task.
+// If the context has ended, a slow release is finished in the background.
 func (c *Client) Do(ctx context.Context, resource string, options Options, task Task) error {
 	guard, err := c.Acquire(ctx, resource, options)
 	if err != nil {
 		return err
 	}
-	return run(ctx, guard, task, 0)
+	return run(ctx, guard, task)
 }
 
-// RunIfFree runs the task unless the lock is held, and returns whether it did. Nobody gets the lock
-// until atLeast after its start, even if the task fails or this process dies: the TTL is raised to that.
-func (c *Client) RunIfFree(ctx context.Context, resource string, atLeast time.Duration, options Options, task Task) (bool, error) {
-	if lacksUnit(atLeast) {
-		return false, fmt.Errorf("%w: atLeast is %v", ErrInvalid, atLeast)
-	}
-	options.TTL = max(cmp.Or(options.TTL, 10*time.Second), atLeast+atLeast/25)
-	guard, err := c.Acquire(ctx, resource, options)
-	if refusal := (*Error)(nil); errors.Is(err, ErrNotAcquired) && errors.As(err, &refusal) && refusal.Code != "shed" {
+// RunIfFree runs the task unless the lock is held, and returns whether it did. Any other refusal
+// is an error. Nobody gets the lock until atLeast after its start, even if the task fails or this
+// process dies: the TTL is raised to that.
+func (c *Client) RunIfFree(
+	ctx context.Context, resource string, atLeast time.Duration, options Options, task Task,
+) (bool, error) {
+	guard, err := c.acquire(ctx, resource, options, atLeast)
+	if isNotFree(err) {
 		return false, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return false, err
 	}
-	return true, run(ctx, guard, task, atLeast)
+	return true, run(ctx, guard, task)
 }
 
-func run(ctx context.Context, guard *Guard, task Task, atLeast time.Duration) (err error) {
+// run releases the lock even if the task panics.
+func run(ctx context.Context, guard *Guard, task Task) (err error) {
 	defer func() {
-		if loss := guard.close(atLeast); loss != nil && !errors.Is(err, loss) {
+		pending, loss := guard.release(ctx)
+		if pending != nil {
+			awaitBriefly(pending)
+		}
+		if loss != nil && !errors.Is(err, loss) {
 			err = errors.Join(err, loss)
 		}
 	}()
-	return task(guard.Context(ctx), guard)
+	return task(guard.newContext(withScope(ctx, guard)), guard)
 }
 
-// Acquire takes the lock, which the caller must release. The context ends only the wait.
-func (c *Client) Acquire(ctx context.Context, resource string, options Options) (*Guard, error) {
-	if slices.ContainsFunc([]time.Duration{options.TTL, options.Wait, options.MaxHold, c.timeout}, lacksUnit) || !utf8.ValidString(resource) {
-		return nil, fmt.Errorf("%w: %q is not UTF-8, or the timeout or a time in %+v is below 1 ms", ErrInvalid, resource, options)
-	} else if err := ctx.Err(); err != nil {
-		return nil, err
+// Close shuts the client down. Waits and new requests fail with [ErrUnavailable], and every guard
+// is lost. Close then waits until the work under each lock has ended and released it, and until
+// cancelled calls have cleaned up. It renews the locks meanwhile.
+//
+// It waits until the context ends, or for [Config.Timeout] if that has no deadline. A lock whose
+// work goes on is not released, and ends with its TTL. The result is nil if all locks were freed,
+// apart from those that [Client.RunIfFree] keeps on purpose.
+func (c *Client) Close(ctx context.Context) error {
+	if c.service == nil {
+		return nil
 	}
-	request := body{"resource": resource, "client_id": c.id, "ttl_ms": cmp.Or(options.TTL, 10*time.Second).Milliseconds()}
-	if options.Shared {
-		request["mode"] = "shared"
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.timeout)
+		defer cancel()
 	}
-	if len(options.Metadata) > 0 {
-		request["metadata"] = options.Metadata
+	defer c.service.CloseIdleConnections()
+
+	c.activity.close()
+	c.scheduler.shutDown()
+	err := c.activity.wait(ctx)
+	if unfreed := c.scheduler.abandon(); len(unfreed) > 0 {
+		return fmt.Errorf("locks are left to their TTL (%d, such as %q): %w",
+			len(unfreed), unfreed[0].Resource(), cmp.Or(err, ErrUnavailable))
 	}
-	guard, failure := c.ask(ctx, request, options)
-	if failure == nil {
-		return guard, nil
-	} else if failure.kind == ErrUnavailable || failure.wasRepeated || ctx.Err() != nil {
-		c.leave(request)
+	if err != nil {
+		return fmt.Errorf("cancelled calls have not finished cleaning up: %w", err)
 	}
-	if ctx.Err() != nil {
-		return nil, ctx.Err()
-	}
-	return nil, failure
+	return nil
 }
-
-func (c *Client) ask(ctx context.Context, request body, options Options) (*Guard, *Error) {
-	waitEnds, isLast := time.Now().Add(min(options.Wait, never/2)), true
-	deadline := waitEnds.Add(c.timeout)
-	// The service's gate learns of the context's deadline, and drops what would come after it.
-	if end, ok := ctx.Deadline(); ok && end.Before(deadline) {
-		deadline, waitEnds = end, waitEnds.Add(min(0, end.Sub(waitEnds)))
-	}
-	part := func() body {
-		left, fields := time.Until(waitEnds), maps.Clone(request)
-		if isLast = left <= partMax; options.Wait > 0 {
-			fields["wait_ms"], fields["keep_place"] = max(1, min(left, partMax).Milliseconds()), !isLast
-			if options.ShedEarly && isLast {
-				fields["shed_early"] = true
-			}
-		}
-		return fields
-	}
-	for request["request_id"] = newID(); time.Now().Before(deadline); {
-		g := &Guard{keeper: c.keeper, maxHold: options.MaxHold}
-		sent, failure := c.keeper.transport.call(ctx, "/v1/acquire-lock", part, deadline, &g.grant)
-		switch {
-		case failure == nil:
-			g.ttl, g.began, g.sent, g.valid = ms(g.grant.TTLMs), clock.Now(), sent, ms(g.grant.ValidForMs)-lead
-			g.due = g.valid - g.ttl*2/3
-			g.ctx, g.cancel = context.WithCancelCause(context.Background())
-			// If the validity has ended on the way, a repeat renews the grant.
-			if g.Remaining() > 0 {
-				c.keeper.keep(g)
-				return g, nil
-			}
-		case failure.Code == "grant_ended":
-			request["request_id"] = newID()
-		case failure.Code == "shed" && !options.ShedEarly && failure.RetryAfterMs > 0 && failure.retryAfter() < time.Until(waitEnds):
-			if !sleep(ctx, failure.retryAfter()+rand.N(ms(100))) {
-				return nil, failure
-			}
-		case failure.Code != "wait_timeout" || isLast || failure.Policy != "": // A policy may have shortened the wait.
-			return nil, failure
-		}
-	}
-	return nil, &Error{kind: ErrUnavailable, Detail: "no grant came in time to be of use"}
-}
-
-// leave leaves the queue. If the request is not there, a repeat finds its grant.
-func (c *Client) leave(request body) {
-	deadline := time.Now().Add(cleanUp)
-	var answer struct {
-		grant
-		Cancelled bool
-	}
-	post := func(path string, fields body) bool {
-		_, failure := c.keeper.transport.call(context.Background(), path, func() body { return fields }, deadline, &answer)
-		return failure == nil
-	}
-	if post("/v1/cancel-wait", body{"client_id": c.id, "request_id": request["request_id"]}) && !answer.Cancelled && post("/v1/acquire-lock", request) {
-		post("/v1/release-lock", body{"resource": answer.Resource, "token": answer.Token})
-	}
-}
-
-func lacksUnit(span time.Duration) bool { return span != 0 && span < time.Millisecond }
-
-// newID has 128 bits of a generator that the runtime seeds from the system.
-func newID() string { return fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()) }

@@ -1,17 +1,23 @@
 package leasehold
 
 import (
+	"cmp"
 	"errors"
-	"time"
+	"fmt"
+	"net/http"
+
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
 )
 
 // The ways in which a lock fails. Test for them with [errors.Is].
 var (
-	// ErrNotAcquired means that the lock is held, the wait is over, or the service shed the request.
+	// ErrNotAcquired means that the lock is held, the wait is over or would deadlock, or the
+	// service shed the request.
 	ErrNotAcquired = errors.New("the lock was not acquired")
-	// ErrDenied means that a policy, a role or a missing credential refuses it. A retry does not help.
+	// ErrDenied means that a policy, a role or a missing credential refuses it. A retry does not
+	// help.
 	ErrDenied = errors.New("the lock is denied")
-	// ErrUnavailable means that no server could serve the call in time.
+	// ErrUnavailable means that no server could serve the call in time, or the client is closed.
 	ErrUnavailable = errors.New("the lock service is unavailable")
 	// ErrLost means that the lock may be somebody else's. Work under it may be half done.
 	ErrLost = errors.New("the lock is lost")
@@ -19,47 +25,117 @@ var (
 	ErrInvalid = errors.New("the request is invalid")
 )
 
-// Error has the service's answer, if there was one. Get it with [errors.As].
-type Error struct {
-	Code         string `json:"code"`
-	Detail       string `json:"detail"`
-	Reason       string `json:"reason"`
-	How          string `json:"how"`
-	Policy       string `json:"policy"`
-	RetryAfterMs int64  `json:"retry_after_ms"`
-	// The first holders of a lock that is held.
-	Holders []struct {
-		ClientID string `json:"client_id"`
-	} `json:"holders"`
-
-	kind error
-	// The attempt is worth repeating.
-	isTransient bool
-	// An earlier attempt may have taken effect.
-	wasRepeated bool
+// Holder is a client that holds a lock.
+type Holder = struct {
+	ClientID string `json:"client_id"`
 }
 
-func (e *Error) Error() string { return e.kind.Error() + ": " + e.Detail }
+// Error has the service's answer, if there was one. Get it with [errors.As].
+type Error struct {
+	// Code is stable, such as "held", "wait_timeout" or "would_deadlock".
+	Code string `json:"code"`
+	// Detail is for people.
+	Detail string `json:"detail"`
+	// Reason narrows some codes down.
+	Reason string `json:"reason"`
+	// How says how a grant has ended, such as "expired".
+	How string `json:"how"`
+	// Policy names the policy that has decided.
+	Policy string `json:"policy"`
+	// RetryAfterMs is the pause that the server advises.
+	RetryAfterMs int64 `json:"retry_after_ms"`
+	// Holders are the first holders of a lock that is held.
+	Holders []Holder `json:"holders"`
+	// Cause is the underlying failure, such as a network error, or nil. [errors.Is] and
+	// [errors.As] look into it.
+	Cause error `json:"-"`
 
-// Unwrap returns one of the errors above.
+	kind error
+}
+
+// NewError returns an error of a kind such as [ErrDenied]. Tests can use it to stand in for the
+// service.
+func NewError(kind error, code, detail string) *Error {
+	return &Error{kind: kind, Code: code, Detail: detail}
+}
+
+func (e *Error) Error() string {
+	detail := cmp.Or(e.Detail, e.Code, "unknown error")
+	if e.kind == nil {
+		return detail
+	}
+	return e.kind.Error() + ": " + detail
+}
+
+// Unwrap returns the kind of the error, such as [ErrLost].
 func (e *Error) Unwrap() error { return e.kind }
 
-func (e *Error) retryAfter() time.Duration { return ms(e.RetryAfterMs) }
+// Is reports whether the cause matches the target.
+func (e *Error) Is(target error) bool { return errors.Is(e.Cause, target) }
 
-func (e *Error) hasEnded() bool {
-	return e.Code == "grant_ended" || e.Code == "lease_ended" || e.Code == "not_holder" || e.Code == "not_found"
+// As finds the target in the cause.
+func (e *Error) As(target any) bool { return errors.As(e.Cause, target) }
+
+func invalidf(format string, args ...any) error {
+	return fmt.Errorf("%w: %w", ErrInvalid, fmt.Errorf(format, args...))
+}
+
+func closedError() error { return NewError(ErrUnavailable, "", "the client is closed") }
+
+// publicError translates the errors of [api.Service], and passes all others on.
+func publicError(err error) error {
+	switch err := err.(type) {
+	case *api.Problem:
+		return problemError(kindOf(err.Status), err, err.Detail)
+	case *api.NoAnswerError:
+		return &Error{
+			kind:         ErrUnavailable,
+			Detail:       err.Error(),
+			RetryAfterMs: err.RetryAfter.Milliseconds(),
+			Cause:        err.Cause,
+		}
+	}
+	return err
+}
+
+func lostError(resource string, cause error) error {
+	// A problem that is further down the chain has only failed a renewal, and not ended the grant.
+	if problem, ok := cause.(*api.Problem); ok {
+		return problemError(ErrLost, problem, fmt.Sprintf("%q: %s", resource, problem.Detail))
+	}
+	return &Error{kind: ErrLost, Detail: fmt.Sprintf("%q: %v", resource, cause), Cause: cause}
+}
+
+func problemError(kind error, problem *api.Problem, detail string) error {
+	return &Error{
+		kind:         kind,
+		Code:         problem.Code,
+		Detail:       detail,
+		Reason:       problem.Reason,
+		How:          problem.How,
+		Policy:       problem.Policy,
+		RetryAfterMs: int64(problem.RetryAfter),
+		Holders:      problem.Holders,
+	}
 }
 
 func kindOf(status int) error {
 	switch status {
-	case 401, 403:
+	case http.StatusUnauthorized, http.StatusForbidden:
 		return ErrDenied
-	case 409, 410, 429:
+	case http.StatusConflict, http.StatusGone, http.StatusTooManyRequests:
 		return ErrNotAcquired
-	case 400, 413, 422:
+	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity:
 		return ErrInvalid
 	}
 	return ErrUnavailable
 }
 
-func ms(count int64) time.Duration { return time.Duration(count) * time.Millisecond }
+// isNotFree reports whether an acquire has failed only because somebody holds the lock.
+func isNotFree(err error) bool {
+	var refusal *Error
+	if !errors.Is(err, ErrNotAcquired) || !errors.As(err, &refusal) {
+		return false
+	}
+	return refusal.Code == api.CodeHeld || refusal.Code == api.CodeWaitTimeout
+}

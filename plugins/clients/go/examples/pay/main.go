@@ -16,11 +16,15 @@ import (
 )
 
 func main() {
-	locks, err := leasehold.New(leasehold.Config{})
-	if err == nil {
-		err = locks.Do(context.Background(), "account/42", leasehold.Options{TTL: 3 * time.Second, Wait: time.Minute}, pay)
+	if len(os.Args) != 3 {
+		log.Fatal("usage: pay STORAGE_URL AMOUNT")
 	}
+	locks, err := leasehold.New(leasehold.Config{})
 	if err != nil {
+		log.Fatal(err)
+	}
+	options := leasehold.Options{TTL: 3 * time.Second, Wait: time.Minute}
+	if err := locks.Do(context.Background(), "account/42", options, pay); err != nil {
 		log.Fatal(err)
 	}
 }
@@ -40,14 +44,16 @@ func pay(ctx context.Context, guard *leasehold.Guard) error {
 		return err
 	}
 	// A loss ends the context. If the write is on its way already, the fence refuses it with 412.
-	if _, err = call(ctx, guard, "PUT", strconv.Itoa(balance+amount)); err == nil {
-		fmt.Printf("token %d: balance %d\n", guard.Token(), balance+amount)
+	if _, err := call(ctx, guard, "PUT", strconv.Itoa(balance+amount)); err != nil {
+		return err
 	}
-	return err
+	fmt.Printf("token %d: balance %d\n", guard.Token(), balance+amount)
+	return nil
 }
 
 func call(ctx context.Context, guard *leasehold.Guard, method, body string) (string, error) {
-	request, err := http.NewRequestWithContext(ctx, method, os.Args[1]+"/account/42", strings.NewReader(body))
+	url := os.Args[1] + "/account/42"
+	request, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return "", err
 	}

@@ -1,7 +1,10 @@
 // Package clock is the clock that validity is counted on.
 package clock
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // Instant is a reading of every clock.
 type Instant struct {
@@ -11,11 +14,22 @@ type Instant struct {
 }
 
 // Now reads the clocks.
-func Now() Instant { return Instant{boot(), time.Now()} }
+func Now() Instant { return Instant{Boot: boot(), time: time.Now()} }
 
 // Since is the most time that any clock has counted. A step of the wall clock may be the only
 // trace of a paused machine.
 func (at Instant) Since(earlier Instant) time.Duration {
 	wall := at.time.Round(0).Sub(earlier.time.Round(0))
 	return max(at.Boot-earlier.Boot, at.time.Sub(earlier.time), wall)
+}
+
+// Sleep pauses, and returns the context's error if that ends first.
+func Sleep(ctx context.Context, pause time.Duration) error {
+	timer := time.NewTimer(pause)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return ctx.Err()
 }

@@ -1,0 +1,6 @@
+version: "2"
+linters:
+  enable: [lll, revive]
+  settings:
+    lll:
+      line-length: 100

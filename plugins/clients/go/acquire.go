@@ -1,0 +1,252 @@
+package leasehold
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"time"
+	"unicode/utf8"
+
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/renewal"
+)
+
+const (
+	// A long wait is sent in parts, because proxies cut a request that is silent for 30 s or more.
+	maxWaitPart = 25 * time.Second
+	// It is long enough to pass over a frozen server.
+	cleanUpTimeout = 2500 * time.Millisecond
+	// It keeps callers that were shed together from coming back together.
+	shedJitter = 100 * time.Millisecond
+)
+
+// acquisition is one call for a lock, with all its requests.
+type acquisition struct {
+	client  *Client
+	options Options
+	atLeast time.Duration
+	// request has no wait. Each part adds its own.
+	request  api.Acquire
+	waitEnds time.Time
+	// deadline ends the retries.
+	deadline time.Time
+	// endsWithContext is set if the caller's deadline has shortened the wait.
+	endsWithContext bool
+	isLastPart      bool
+	// needsCleanUp is set once the service may have a grant or a place in line for the request.
+	needsCleanUp bool
+}
+
+func (c *Client) acquire(
+	ctx context.Context, resource string, options Options, atLeast time.Duration,
+) (*Guard, error) {
+	if err := cmp.Or(c.validate(resource, atLeast), options.validate(), ctx.Err()); err != nil {
+		return nil, err
+	}
+	holding, isReentry := c.holding(ctx, resource, options)
+	if isReentry && options.Wait > 0 {
+		return nil, NewError(ErrNotAcquired, api.CodeWouldDeadlock, reentryDetail(resource))
+	}
+	a := &acquisition{
+		client:  c,
+		options: options,
+		atLeast: atLeast,
+		request: api.Acquire{
+			Resource:  resource,
+			ClientID:  c.id,
+			RequestID: api.NewID(),
+			Mode:      options.mode(),
+			TTL:       api.ToMillis(options.ttl(atLeast)),
+			Holding:   holding,
+			// A clean-up reads it after the call has returned.
+			Metadata: maps.Clone(options.Metadata),
+		},
+	}
+	a.setDeadlines(ctx)
+	guard, err := a.run(ctx)
+	if problem, ok := api.AsProblem(err); ok && isReentry && problem.Code == api.CodeHeld {
+		return nil, problemError(ErrNotAcquired, problem, reentryDetail(resource))
+	}
+	return guard, publicError(err)
+}
+
+func (c *Client) validate(resource string, atLeast time.Duration) error {
+	if c.service == nil {
+		return invalidf("the client was not made by New")
+	}
+	if !utf8.ValidString(resource) {
+		return invalidf("the resource %q is not UTF-8", resource)
+	}
+	return cmp.Or(validateDuration("Timeout", c.timeout), validateDuration("atLeast", atLeast))
+}
+
+func reentryDetail(resource string) string {
+	return fmt.Sprintf("the caller already holds %q, and locks are not reentrant", resource)
+}
+
+func (a *acquisition) setDeadlines(ctx context.Context) {
+	a.waitEnds = time.Now().Add(min(a.options.Wait, api.Forever))
+	a.deadline = a.waitEnds.Add(a.client.timeout)
+	if deadline, ok := ctx.Deadline(); ok && deadline.Before(a.waitEnds) {
+		a.waitEnds = deadline
+		a.endsWithContext = true
+	}
+}
+
+// run gets the lock, or sees to it that the request leaves nothing in the service.
+func (a *acquisition) run(ctx context.Context) (*Guard, error) {
+	untilClosed, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if !a.client.activity.beginAcquisition(a, cancel) {
+		return nil, closedError()
+	}
+	defer a.client.activity.endAcquisition(a)
+
+	guard, err := a.obtain(untilClosed)
+	if err == nil {
+		return a.client.handOut(ctx, guard)
+	}
+	if a.needsCleanUp {
+		a.startCleanUp(ctx)
+	}
+	if untilClosed.Err() != nil {
+		return nil, cmp.Or(ctx.Err(), closedError())
+	}
+	return nil, err
+}
+
+// handOut starts the renewals of a new guard, or releases it if the client was closed meanwhile.
+func (c *Client) handOut(ctx context.Context, guard *Guard) (*Guard, error) {
+	if c.onGuard != nil {
+		c.onGuard(guard)
+	}
+	if !c.scheduler.add(guard) {
+		guard.releaseInBackground(ctx)
+		return nil, closedError()
+	}
+	return guard, nil
+}
+
+// obtain sends requests until one brings a usable grant or a final refusal.
+func (a *acquisition) obtain(ctx context.Context) (*Guard, error) {
+	for time.Now().Before(a.deadline) {
+		grant, delivery, err := a.client.service.Acquire(ctx, a.nextPart, a.deadline)
+		a.needsCleanUp = a.needsCleanUp || delivery.InDoubt
+		if err != nil {
+			if !a.prepareRetry(ctx, err) {
+				return nil, err
+			}
+			continue
+		}
+		terms := renewal.Terms{TTL: grant.TTL.Duration(), MaxHold: a.options.MaxHold, AtLeast: a.atLeast}
+		lease := renewal.New(clock.Now(), delivery.SentAt, grant.ValidFor.Duration(), terms)
+		if lease.Phase() == renewal.Active {
+			return &Guard{client: a.client, grant: grant, lease: lease}, nil
+		}
+		// The validity has ended on the way. A repeat renews the grant.
+		a.needsCleanUp = true
+	}
+	return nil, NewError(ErrUnavailable, "", "no grant came in time to be of use")
+}
+
+func (a *acquisition) nextPart() api.Acquire {
+	left := time.Until(a.waitEnds)
+	a.isLastPart = left <= maxWaitPart
+	part := a.request
+	if a.options.Wait > 0 {
+		part.Wait = max(api.ToMillis(min(left, maxWaitPart)), 1)
+		part.KeepPlace = !a.isLastPart
+		part.ShedEarly = a.options.ShedEarly && a.isLastPart
+	}
+	return part
+}
+
+// prepareRetry reports whether to ask again after a failure, and pauses as long as that needs.
+func (a *acquisition) prepareRetry(ctx context.Context, err error) bool {
+	problem, ok := api.AsProblem(err)
+	if !ok {
+		return false
+	}
+	switch problem.Code {
+	case api.CodeGrantEnded:
+		// An earlier attempt got a grant that has ended since, which uses the id up.
+		a.request.RequestID = api.NewID()
+		return true
+	case api.CodeShed:
+		return a.pauseAfterShed(ctx, problem.RetryAfter.Duration())
+	case api.CodeWaitTimeout:
+		return a.continuesWaiting(ctx, problem)
+	}
+	return false
+}
+
+// pauseAfterShed follows the service's advice, but leaves a last try at the end of the wait.
+func (a *acquisition) pauseAfterShed(ctx context.Context, advice time.Duration) bool {
+	left := time.Until(a.waitEnds)
+	if a.options.ShedEarly || advice == 0 || left <= 0 {
+		return false
+	}
+	pause := advice + rand.N(shedJitter)
+	if !a.endsWithContext {
+		pause = min(pause, left)
+	}
+	a.client.log().DebugContext(ctx, "leasehold: retrying a shed request",
+		"resource", a.request.Resource, "in", pause)
+	return clock.Sleep(ctx, pause) == nil
+}
+
+func (a *acquisition) continuesWaiting(ctx context.Context, timeout *api.Problem) bool {
+	// After any part but the last, the service keeps the place in line.
+	a.needsCleanUp = !a.isLastPart
+	if timeout.Policy != "" {
+		// A policy has shortened the wait.
+		return false
+	}
+	if a.isLastPart && a.endsWithContext {
+		// The service's timer has won by a hair. The caller gets the context's error either way.
+		<-ctx.Done()
+	}
+	return !a.isLastPart
+}
+
+func (a *acquisition) startCleanUp(ctx context.Context) {
+	warn := func(err error) {
+		a.client.log().Warn("leasehold: clean-up failed, so a grant may stay until its TTL ends",
+			"resource", a.request.Resource, "error", err)
+	}
+	done, ok := a.client.activity.goCleanUp(func() {
+		if err := a.cleanUp(context.WithoutCancel(ctx)); err != nil {
+			warn(err)
+		}
+	})
+	if !ok {
+		warn(errors.New("too many clean-ups are running"))
+		return
+	}
+	if errors.Is(ctx.Err(), context.Canceled) {
+		awaitBriefly(done)
+	}
+}
+
+// cleanUp leaves the queue. If the request is not there, a repeat finds its grant.
+func (a *acquisition) cleanUp(ctx context.Context) error {
+	service := a.client.service
+	deadline := time.Now().Add(cleanUpTimeout)
+	wait := api.CancelWait{ClientID: a.request.ClientID, RequestID: a.request.RequestID}
+	wasQueued, err := service.CancelWait(ctx, wait, deadline)
+	if err != nil || wasQueued {
+		return err
+	}
+	grant, _, err := service.Acquire(ctx, func() api.Acquire { return a.request }, deadline)
+	if problem, ok := api.AsProblem(err); ok && (problem.Code == api.CodeHeld || problem.EndsGrant()) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return service.Release(ctx, grant.GrantID, deadline)
+}

@@ -1,0 +1,80 @@
+package leasehold
+
+import (
+	"context"
+	"log/slog"
+	"math/rand/v2"
+
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/renewal"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/transport"
+)
+
+// An attempt may take a fifth of the TTL, so three fit between a renewal's start and the loss.
+const attemptsPerTTL = 5
+
+// sendBatch sends the jobs in one request, and applies the answer to their leases.
+func sendBatch(service api.Service, jobs []job) *batchOutcome {
+	batch := api.Batch{Operations: make([]api.Operation, len(jobs))}
+	timeout := transport.MaxAttempt
+	for i, job := range jobs {
+		batch.Operations[i] = api.Operation{Verb: job.step.Verb, GrantID: job.guard.grant.GrantID}
+		timeout = min(timeout, job.guard.grant.TTL.Duration()/attemptsPerTTL)
+	}
+	results, delivery, err := service.Batch(context.Background(), batch, timeout)
+
+	// With the same jitter, the retries stay in one batch.
+	jitter := rand.Float64()
+	var outcome batchOutcome
+	for i, job := range jobs {
+		job.guard.update(func(lease *renewal.Lease, now clock.Instant) {
+			wasFailing := lease.Failure() != nil
+			switch {
+			case err != nil:
+				// Even a refusal of the whole request says nothing about a grant.
+				lease.Failed(now, err, jitter)
+			case results[i].Problem != nil:
+				lease.Refused(now, results[i].Problem, jitter)
+			case job.step.Verb == api.Renew:
+				lease.Renewed(now, delivery.SentAt, results[i].ValidFor.Duration())
+			default:
+				lease.Released()
+			}
+			outcome.add(job, lease, wasFailing)
+		})
+	}
+	return &outcome
+}
+
+// batchOutcome is what a batch has to tell the log.
+type batchOutcome struct {
+	uncertain   tally
+	unreleased  tally
+	failedAgain tally
+	heldAgain   tally
+}
+
+func (o *batchOutcome) add(job job, lease *renewal.Lease, wasFailing bool) {
+	failure := lease.Failure()
+	switch {
+	case lease.Phase().IsOver():
+	case failure == nil:
+		if wasFailing && lease.Phase() == renewal.Active {
+			o.heldAgain.add(job.guard, nil)
+		}
+	case wasFailing:
+		o.failedAgain.add(job.guard, failure)
+	case job.step.Verb == api.Release:
+		o.unreleased.add(job.guard, failure)
+	default:
+		o.uncertain.add(job.guard, failure)
+	}
+}
+
+func (o *batchOutcome) log(logger *slog.Logger) {
+	o.uncertain.log(logger, slog.LevelWarn, messageUncertain)
+	o.unreleased.log(logger, slog.LevelWarn, messageReleaseFailed)
+	o.failedAgain.log(logger, slog.LevelDebug, "leasehold: retrying a batch")
+	o.heldAgain.log(logger, slog.LevelInfo, messageHeldAgain)
+}

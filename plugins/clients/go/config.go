@@ -1,0 +1,166 @@
+package leasehold
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/transport"
+)
+
+const (
+	defaultServer = "http://127.0.0.1:7070"
+	// It outlasts a failover with room to spare.
+	defaultTimeout = 15 * time.Second
+)
+
+// Config describes a [Client]. What is left out comes from the LEASEHOLD_* variables.
+type Config struct {
+	// Servers are the URLs of all nodes, or of one address in front of them.
+	Servers []string
+	// ClientID is what others see as the holder. It is HOST/PID by default.
+	ClientID string
+	// Credential is a secret or a JSON web token.
+	Credential string
+	// CredentialFile has the credential, and is read again every few seconds.
+	CredentialFile string
+	// CAFile has the CA certificates to trust in place of the machine's.
+	CAFile string
+	// TLS is for further settings, such as a client certificate.
+	TLS *tls.Config
+	// Timeout limits a call with its retries, beyond its wait for the lock. It is 15 s by default.
+	Timeout time.Duration
+	// Proxy is a URL like http://user:password@host:3128. HTTP_PROXY and its kin are ignored.
+	Proxy string
+	// Logger is [slog.Default] by default.
+	Logger *slog.Logger
+	// WrapTransport is called for each server with its RoundTripper, and returns the one to use.
+	// One that does not call base must see to TLS, the proxy and DNS itself, and should have the
+	// method CloseIdleConnections, which the client calls after a failure.
+	WrapTransport func(base http.RoundTripper) http.RoundTripper
+}
+
+// logger is asked for each line, so that a later slog.SetDefault takes effect.
+func (c Config) logger() *slog.Logger { return cmp.Or(c.Logger, slog.Default()) }
+
+func (c Config) clientID() string {
+	host, _ := os.Hostname() // The id is only a label, and the process id alone will do.
+	id := cmp.Or(c.ClientID, fmt.Sprintf("%s/%d", host, os.Getpid()))
+	// JSON would replace such bytes too, and the grant would then seem to be another client's.
+	return strings.ToValidUTF8(id, "\ufffd")
+}
+
+func (c Config) transport() (*transport.Transport, error) {
+	servers, err := c.servers()
+	if err != nil {
+		return nil, err
+	}
+	credential, err := c.credential()
+	if err != nil {
+		return nil, err
+	}
+	tlsConfig, err := c.tlsConfig()
+	if err != nil {
+		return nil, err
+	}
+	proxy, err := c.proxy()
+	if err != nil {
+		return nil, err
+	}
+	return transport.New(transport.Config{
+		Servers:    servers,
+		Credential: credential,
+		TLS:        tlsConfig,
+		Proxy:      proxy,
+		Wrap:       c.WrapTransport,
+		Log:        c.logger,
+	}), nil
+}
+
+func (c Config) servers() ([]*url.URL, error) {
+	list := cmp.Or(strings.Join(c.Servers, ","), os.Getenv("LEASEHOLD_SERVER"), defaultServer)
+	// This comes before the split, because a password may have a comma.
+	if strings.Contains(list, "@") {
+		return nil, fmt.Errorf("the server %q must be a URL without a password", redact(list))
+	}
+	var servers []*url.URL
+	for _, server := range strings.Fields(strings.ReplaceAll(list, ",", " ")) {
+		parsed, ok := parseBaseURL(server)
+		if !ok {
+			return nil, fmt.Errorf("%q is not a URL like %s", server, defaultServer)
+		}
+		servers = append(servers, parsed)
+	}
+	if len(servers) == 0 {
+		return nil, fmt.Errorf("%q names no server", list)
+	}
+	return servers, nil
+}
+
+// parseBaseURL leaves the parser's error out, because that would repeat a password.
+func parseBaseURL(text string) (*url.URL, bool) {
+	parsed, err := url.Parse(strings.TrimRight(text, "/"))
+	if err != nil || parsed.Host == "" || strings.ContainsAny(text, "?#") {
+		return nil, false
+	}
+	return parsed, parsed.Scheme == "http" || parsed.Scheme == "https"
+}
+
+// proxy returns nil if there is none.
+func (c Config) proxy() (*url.URL, error) {
+	if c.Proxy == "" {
+		return nil, nil
+	}
+	proxy, ok := parseBaseURL(c.Proxy)
+	if !ok || proxy.Scheme != "http" || proxy.Path != "" {
+		return nil, fmt.Errorf("the proxy %q is not a URL like http://host:3128", redact(c.Proxy))
+	}
+	return proxy, nil
+}
+
+// redact hides what may be a password in a URL that does not parse.
+func redact(text string) string {
+	if at := strings.LastIndex(text, "@"); at >= 0 {
+		return "..." + text[at:]
+	}
+	return text
+}
+
+func (c Config) credential() (*transport.Credential, error) {
+	if c.Credential == "" && c.CredentialFile == "" {
+		c.Credential = os.Getenv("LEASEHOLD_CREDENTIAL")
+		c.CredentialFile = os.Getenv("LEASEHOLD_CREDENTIAL_FILE")
+	}
+	switch {
+	case c.Credential != "":
+		return transport.FixedCredential(c.Credential)
+	case c.CredentialFile != "":
+		return transport.FileCredential(c.CredentialFile)
+	}
+	return &transport.Credential{}, nil
+}
+
+func (c Config) tlsConfig() (*tls.Config, error) {
+	config := cmp.Or(c.TLS.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
+	file := cmp.Or(c.CAFile, os.Getenv("LEASEHOLD_SERVER_CA"))
+	if file == "" || config.RootCAs != nil {
+		return config, nil
+	}
+	pem, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	config.RootCAs = x509.NewCertPool()
+	if !config.RootCAs.AppendCertsFromPEM(bytes.TrimPrefix(pem, []byte("\ufeff"))) {
+		return nil, fmt.Errorf("%s has no certificate", file)
+	}
+	return config, nil
+}

@@ -1,0 +1,78 @@
+package api
+
+import (
+	"errors"
+	"time"
+)
+
+// The codes that decide how an acquisition goes on.
+const (
+	CodeHeld          = "held"
+	CodeWaitTimeout   = "wait_timeout"
+	CodeWouldDeadlock = "would_deadlock"
+	CodeShed          = "shed"
+	CodeGrantEnded    = "grant_ended"
+)
+
+// Holder is a client that holds a lock.
+type Holder = struct {
+	ClientID string `json:"client_id"`
+}
+
+// Problem is a refusal by the service, in the shape of RFC 9457.
+type Problem struct {
+	Type       string   `json:"type"`
+	Status     int      `json:"status"`
+	Code       string   `json:"code"`
+	Detail     string   `json:"detail"`
+	Reason     string   `json:"reason"`
+	How        string   `json:"how"`
+	Policy     string   `json:"policy"`
+	RetryAfter Millis   `json:"retry_after_ms"`
+	Holders    []Holder `json:"holders"`
+}
+
+func (p *Problem) Error() string { return p.Code + ": " + p.Detail }
+
+// EndsGrant reports whether this answer to a renewal or release says that the grant is gone.
+func (p *Problem) EndsGrant() bool {
+	switch p.Code {
+	case CodeGrantEnded, "lease_ended", "not_holder", "not_found":
+		return true
+	}
+	return false
+}
+
+// AsProblem finds a refusal in the error's chain.
+func AsProblem(err error) (*Problem, bool) {
+	if err == nil {
+		return nil, false
+	}
+	var problem *Problem
+	ok := errors.As(err, &problem)
+	return problem, ok
+}
+
+// NoAnswerError means that a server has not given Leasehold's answer to a request.
+type NoAnswerError struct {
+	Server string
+	Cause  error
+	// RetryAfter is the pause that a gateway has asked for.
+	RetryAfter time.Duration
+}
+
+func (e *NoAnswerError) Error() string { return e.Server + ": " + e.Cause.Error() }
+
+func (e *NoAnswerError) Unwrap() error { return e.Cause }
+
+// RetryAfter returns the pause that a failure asks for, or zero.
+func RetryAfter(err error) time.Duration {
+	if problem, ok := AsProblem(err); ok {
+		return problem.RetryAfter.Duration()
+	}
+	var noAnswer *NoAnswerError
+	if errors.As(err, &noAnswer) {
+		return noAnswer.RetryAfter
+	}
+	return 0
+}

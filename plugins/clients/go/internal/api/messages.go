@@ -1,0 +1,81 @@
+package api
+
+// The service's limits on one request.
+const (
+	MaxOperations = 256
+	MaxHolding    = 256
+)
+
+// Mode says whether a grant admits other holders.
+type Mode string
+
+// The modes.
+const (
+	Exclusive Mode = "exclusive"
+	Shared    Mode = "shared"
+)
+
+// Excludes reports whether two grants of one lock with these modes cannot exist together.
+func (m Mode) Excludes(other Mode) bool { return m != Shared || other != Shared }
+
+// GrantID names a grant.
+type GrantID struct {
+	Resource string `json:"resource"`
+	Token    int64  `json:"token"`
+}
+
+// Acquire asks for a lock.
+type Acquire struct {
+	Resource  string            `json:"resource"`
+	ClientID  string            `json:"client_id"`
+	RequestID string            `json:"request_id"`
+	Mode      Mode              `json:"mode"`
+	TTL       Millis            `json:"ttl_ms"`
+	Wait      Millis            `json:"wait_ms,omitempty"`
+	KeepPlace bool              `json:"keep_place,omitempty"`
+	ShedEarly bool              `json:"shed_early,omitempty"`
+	Holding   []GrantID         `json:"holding,omitempty"`
+	Metadata  map[string]string `json:"metadata,omitempty"`
+}
+
+// Grant is the answer to an [Acquire].
+type Grant struct {
+	GrantID
+	Mode     Mode
+	TTL      Millis
+	ValidFor Millis
+}
+
+// CancelWait takes an [Acquire] out of its queue.
+type CancelWait struct {
+	ClientID  string `json:"client_id"`
+	RequestID string `json:"request_id"`
+}
+
+// Verb is what an [Operation] does.
+type Verb string
+
+// The verbs.
+const (
+	Renew   Verb = "renew"
+	Release Verb = "release"
+)
+
+// Batch renews and releases many grants with one request.
+type Batch struct {
+	Operations []Operation `json:"operations"`
+}
+
+// Operation is a part of a [Batch].
+type Operation struct {
+	Verb Verb `json:"op"`
+	GrantID
+}
+
+// Result is the outcome of an [Operation].
+type Result struct {
+	// Problem is nil if the operation was done.
+	Problem *Problem
+	// ValidFor is the validity that a renewal gives.
+	ValidFor Millis
+}

@@ -1,0 +1,57 @@
+// Package api describes the requests and answers of the service.
+package api
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"math/rand/v2"
+	"time"
+
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
+)
+
+// Service is what a client needs of Leasehold. The HTTP transport and the fake implement it.
+//
+// A call with a deadline is retried until then. It fails with a [*Problem] if the service refuses
+// it, and with a [*NoAnswerError] if the service has not answered.
+type Service interface {
+	// Acquire calls request for each attempt, because the time left to wait shrinks.
+	Acquire(ctx context.Context, request func() Acquire, deadline time.Time) (Grant, Delivery, error)
+	// CancelWait reports whether the request was in the queue.
+	CancelWait(ctx context.Context, request CancelWait, deadline time.Time) (bool, error)
+	Release(ctx context.Context, grant GrantID, deadline time.Time) error
+	// Batch makes one attempt, and returns a result for each operation.
+	Batch(ctx context.Context, batch Batch, timeout time.Duration) ([]Result, Delivery, error)
+	CloseIdleConnections()
+}
+
+// Delivery says how a request was sent. It is valid after an error too.
+type Delivery struct {
+	// SentAt is a time before the last attempt was sent. A validity counts from it.
+	SentAt clock.Instant
+	// InDoubt is set if an attempt may have taken effect without an answer that says so.
+	InDoubt bool
+}
+
+// Forever outlasts any process, and is short enough that a sum of two does not overflow.
+const Forever = 100 * 365 * 24 * time.Hour
+
+// Millis is a duration as the service spells it.
+type Millis int64
+
+// ToMillis rounds down.
+func ToMillis(span time.Duration) Millis { return Millis(span.Milliseconds()) }
+
+// Duration is between zero and [Forever], whatever an answer said.
+func (m Millis) Duration() time.Duration {
+	return time.Duration(min(max(m, 0), ToMillis(Forever))) * time.Millisecond
+}
+
+// NewID returns 128 bits of a generator that the runtime seeds from the system.
+func NewID() string {
+	var bits [16]byte
+	binary.BigEndian.PutUint64(bits[:8], rand.Uint64())
+	binary.BigEndian.PutUint64(bits[8:], rand.Uint64())
+	return hex.EncodeToString(bits[:])
+}

@@ -1,0 +1,245 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	leasehold "leasehold.invalid/leasehold.git/plugins/clients/go"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
+)
+
+type order struct {
+	Op        string     `json:"op"`
+	ID        string     `json:"id"`
+	Resource  string     `json:"resource"`
+	Shared    bool       `json:"shared"`
+	ShedEarly bool       `json:"shed_early"`
+	Hangs     bool       `json:"hangs"`
+	Holding   []string   `json:"holding"`
+	TTL       api.Millis `json:"ttl_ms"`
+	Wait      api.Millis `json:"wait_ms"`
+	MaxHold   api.Millis `json:"max_hold_ms"`
+	AtLeast   api.Millis `json:"at_least_ms"`
+	Spin      api.Millis `json:"spin_ms"`
+	Deadline  api.Millis `json:"deadline_ms"`
+	Timeout   api.Millis `json:"timeout_ms"`
+	Workers   int        `json:"workers"`
+	Cycles    int        `json:"cycles"`
+}
+
+type event map[string]any
+
+// lock is what an order to acquire has led to.
+type lock struct {
+	cancel     context.CancelFunc
+	guard      atomic.Pointer[leasehold.Guard]
+	isReleased atomic.Bool
+	// release remembers its result, for an order that comes after the work has stopped by itself.
+	release func() error
+}
+
+type driver struct {
+	client *leasehold.Client
+
+	mu     sync.Mutex
+	locks  map[string]*lock
+	events *json.Encoder
+}
+
+// start registers an order before the next is read, and carries it out in the background.
+func (d *driver) start(o order) {
+	ctx := context.Background()
+	switch o.Op {
+	case "cancel":
+		d.lock(o.ID).cancel()
+		return
+	case "acquire", "once", "cycles":
+		ctx = d.register(o.ID)
+	}
+	go func() {
+		answer, err := d.obey(ctx, o)
+		if err != nil {
+			answer = failure(err)
+		}
+		d.say(o.ID, answer)
+	}()
+}
+
+func (d *driver) register(id string) context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	l := &lock{cancel: cancel}
+	l.release = sync.OnceValue(func() error { return l.guard.Load().Release() })
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.locks[id] = l
+	return ctx
+}
+
+func (d *driver) lock(id string) *lock {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.locks[id]
+}
+
+func (d *driver) say(id string, e event) {
+	e["id"] = id
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.events.Encode(e); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func (d *driver) obey(ctx context.Context, o order) (event, error) {
+	switch o.Op {
+	case "acquire":
+		return d.acquire(ctx, o)
+	case "release":
+		return event{"event": "released"}, d.release(o)
+	case "state":
+		return d.state(o), nil
+	case "once":
+		ran, err := d.client.RunIfFree(ctx, o.Resource, o.AtLeast.Duration(), d.options(o), nothing)
+		return event{"event": "ran", "ran": ran}, err
+	case "clock":
+		return event{"event": "clock", "boot_ms": clock.Now().Boot.Milliseconds()}, nil
+	case "cycles":
+		return event{"event": "cycled"}, d.cycles(ctx, o)
+	case "close":
+		ctx, cancel := context.WithTimeout(ctx, o.Timeout.Duration())
+		defer cancel()
+		return event{"event": "closed", "freed": d.client.Close(ctx) == nil}, nil
+	}
+	return event{"event": "unsupported"}, nil
+}
+
+func (d *driver) options(o order) leasehold.Options {
+	options := leasehold.Options{
+		TTL:       o.TTL.Duration(),
+		Wait:      o.Wait.Duration(),
+		MaxHold:   o.MaxHold.Duration(),
+		Shared:    o.Shared,
+		ShedEarly: o.ShedEarly,
+	}
+	for _, id := range o.Holding {
+		options.Holding = append(options.Holding, d.lock(id).guard.Load())
+	}
+	return options
+}
+
+func (d *driver) acquire(ctx context.Context, o order) (event, error) {
+	if o.Deadline > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, o.Deadline.Duration())
+		defer cancel()
+	}
+	l := d.lock(o.ID)
+	guard, err := d.client.Acquire(ctx, o.Resource, d.options(o))
+	if err != nil {
+		return nil, err
+	}
+	l.guard.Store(guard)
+	held := guard.Context(context.Background())
+	context.AfterFunc(held, func() {
+		if l.isReleased.Load() {
+			return
+		}
+		d.say(o.ID, event{"event": "lost", "detail": context.Cause(held).Error()})
+		if !o.Hangs {
+			_ = l.release() // The order to release reports the result.
+		}
+	})
+	headers := map[string]string{}
+	for name, values := range guard.Header() {
+		headers[name] = values[0]
+	}
+	return event{"event": "acquired", "token": guard.Token(), "headers": headers}, nil
+}
+
+func (d *driver) release(o order) error {
+	l := d.lock(o.ID)
+	if l.isReleased.Swap(true) {
+		// It is for the client to ignore a second release.
+		return l.guard.Load().Release()
+	}
+	return l.release()
+}
+
+func (d *driver) state(o order) event {
+	guard := d.lock(o.ID).guard.Load()
+	for began := time.Now(); time.Since(began) < o.Spin.Duration(); {
+		continue
+	}
+	return event{
+		"event":        "state",
+		"state":        guard.State(),
+		"remaining_ms": guard.Remaining().Milliseconds(),
+	}
+}
+
+func (d *driver) cycles(ctx context.Context, o order) error {
+	work := func(worker int) error {
+		for range o.Cycles {
+			resource := fmt.Sprint(o.Resource, "/", worker)
+			if err := d.client.Do(ctx, resource, d.options(o), nothing); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	results := make(chan error)
+	for worker := range o.Workers {
+		go func() { results <- work(worker) }()
+	}
+	var err error
+	for range o.Workers {
+		err = errors.Join(err, <-results)
+	}
+	return err
+}
+
+func nothing(context.Context, *leasehold.Guard) error { return nil }
+
+func failure(err error) event {
+	code := ""
+	holders := []string{}
+	var answer *leasehold.Error
+	if errors.As(err, &answer) {
+		code = answer.Code
+		for _, holder := range answer.Holders {
+			holders = append(holders, holder.ClientID)
+		}
+	}
+	return event{
+		"event":   "failed",
+		"kind":    kindOf(err),
+		"code":    code,
+		"holders": holders,
+		"detail":  err.Error(),
+	}
+}
+
+func kindOf(err error) string {
+	switch {
+	case errors.Is(err, leasehold.ErrNotAcquired):
+		return "not_acquired"
+	case errors.Is(err, leasehold.ErrDenied):
+		return "denied"
+	case errors.Is(err, leasehold.ErrUnavailable):
+		return "unavailable"
+	case errors.Is(err, leasehold.ErrLost):
+		return "lost"
+	case errors.Is(err, leasehold.ErrInvalid):
+		return "invalid"
+	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		return "cancelled"
+	}
+	return "unknown"
+}

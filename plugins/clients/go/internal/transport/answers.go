@@ -1,0 +1,106 @@
+package transport
+
+import (
+	"encoding/json"
+	"net/http"
+	"strings"
+
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+)
+
+// In this file a field is a pointer where its absence must be told from its zero value.
+
+var errForeignOK = &foreignError{status: http.StatusOK}
+
+func decodeGrant(data []byte, request *api.Acquire) (api.Grant, error) {
+	var answer struct {
+		api.GrantID
+		ClientID string      `json:"client_id"`
+		Mode     api.Mode    `json:"mode"`
+		TTL      api.Millis  `json:"ttl_ms"`
+		ValidFor *api.Millis `json:"valid_for_ms"`
+	}
+	err := json.Unmarshal(data, &answer)
+	hasNames := answer.Resource != "" && answer.ClientID != "" && answer.Mode != ""
+	hasNumbers := answer.Token > 0 && answer.TTL > 0 && answer.ValidFor != nil
+	if err != nil || !hasNames || !hasNumbers {
+		return api.Grant{}, errForeignOK
+	}
+	if answer.Resource != request.Resource ||
+		answer.ClientID != request.ClientID ||
+		answer.Mode != request.Mode {
+		return api.Grant{}, errMismatch
+	}
+	return api.Grant{
+		GrantID:  answer.GrantID,
+		Mode:     answer.Mode,
+		TTL:      answer.TTL,
+		ValidFor: *answer.ValidFor,
+	}, nil
+}
+
+func decodeCancelled(data []byte) (bool, error) {
+	var answer struct {
+		Cancelled *bool `json:"cancelled"`
+	}
+	if err := json.Unmarshal(data, &answer); err != nil || answer.Cancelled == nil {
+		return false, errForeignOK
+	}
+	return *answer.Cancelled, nil
+}
+
+type releaseAnswer struct {
+	Released *bool `json:"released"`
+}
+
+type renewAnswer struct {
+	ValidFor *api.Millis `json:"valid_for_ms"`
+}
+
+func decodeReleased(data []byte) error {
+	var answer releaseAnswer
+	if err := json.Unmarshal(data, &answer); err != nil || answer.Released == nil {
+		return errForeignOK
+	}
+	return nil
+}
+
+func decodeResults(data []byte, operations []api.Operation) ([]api.Result, error) {
+	var answer struct {
+		Results []struct {
+			Renewal renewAnswer   `json:"renewed"`
+			Release releaseAnswer `json:"released"`
+			Problem *api.Problem  `json:"problem"`
+		} `json:"results"`
+	}
+	if err := json.Unmarshal(data, &answer); err != nil || len(answer.Results) != len(operations) {
+		return nil, errForeignOK
+	}
+	results := make([]api.Result, len(operations))
+	for i, result := range answer.Results {
+		switch verb := operations[i].Verb; {
+		case result.Problem != nil && isOwn(result.Problem):
+			results[i].Problem = result.Problem
+		case verb == api.Renew && result.Renewal.ValidFor != nil:
+			results[i].ValidFor = *result.Renewal.ValidFor
+		case verb == api.Release && result.Release.Released != nil:
+		default:
+			return nil, errForeignOK
+		}
+	}
+	return results, nil
+}
+
+// decodeFailure returns what an answer with another status than 200 stands for.
+func decodeFailure(data []byte, status int) error {
+	var problem api.Problem
+	if err := json.Unmarshal(data, &problem); err != nil || !isOwn(&problem) {
+		return &foreignError{status: status}
+	}
+	problem.Status = status
+	return &problem
+}
+
+func isOwn(problem *api.Problem) bool {
+	return strings.HasPrefix(problem.Type, "urn:leasehold:problem:") && problem.Code != ""
+}

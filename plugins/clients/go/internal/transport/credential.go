@@ -1,0 +1,86 @@
+package transport
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"time"
+)
+
+// A rotated secret is in use this soon, usually before the old one is revoked.
+const reloadInterval = 5 * time.Second
+
+// Credential is a secret that may follow a file. The zero value sends none.
+type Credential struct {
+	file string
+
+	mu     sync.Mutex
+	secret string
+	readAt time.Time
+}
+
+// FixedCredential returns a credential that never changes.
+func FixedCredential(text string) (*Credential, error) {
+	secret, err := parseSecret(text)
+	if err != nil {
+		return nil, err
+	}
+	return &Credential{secret: secret}, nil
+}
+
+// FileCredential reads the file now, and again while the credential is in use.
+func FileCredential(file string) (*Credential, error) {
+	secret, err := readSecret(file)
+	if err != nil {
+		return nil, err
+	}
+	return &Credential{file: file, secret: secret, readAt: time.Now()}, nil
+}
+
+// current never waits for the disk.
+func (c *Credential) current() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.file != "" && time.Since(c.readAt) > reloadInterval {
+		c.readAt = time.Now()
+		go c.reload()
+	}
+	return c.secret
+}
+
+// reload leaves the last secret in use if the file cannot be read now.
+func (c *Credential) reload() {
+	// A pipe can be read only once.
+	if info, err := os.Stat(c.file); err != nil || !info.Mode().IsRegular() {
+		return
+	}
+	secret, err := readSecret(c.file)
+	if err != nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.secret = secret
+}
+
+func readSecret(file string) (string, error) {
+	data, err := os.ReadFile(file)
+	if err != nil {
+		return "", err
+	}
+	secret, err := parseSecret(string(data))
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", file, err)
+	}
+	return secret, nil
+}
+
+func parseSecret(text string) (string, error) {
+	secret := strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
+	if secret == "" || strings.ContainsFunc(secret, func(r rune) bool { return r < '!' || r > '~' }) {
+		return "", errors.New("the credential is not one word of ASCII")
+	}
+	return secret, nil
+}

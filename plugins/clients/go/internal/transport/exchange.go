@@ -1,0 +1,175 @@
+package transport
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptrace"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/pool"
+)
+
+const (
+	correlationHeader = "Leasehold-Correlation-Id"
+	// The service gets this long to answer a wait that has run out.
+	waitMargin = 250 * time.Millisecond
+	// After a stall of the process, a time-out and its answer can be due together. The answer gets
+	// this long to be read.
+	readGrace = 20 * time.Millisecond
+)
+
+// trip is what an exchange shows about the way to the service.
+type trip struct {
+	// peer is nil if no connection was made.
+	peer net.Addr
+	// wasStale is set if a connection from the pool turned out to be closed.
+	wasStale bool
+	// wasForwarded is set if the server does not lead.
+	wasForwarded bool
+}
+
+// exchange sends the call once. It accepts only Leasehold's answer to this very request.
+func (s *server) exchange(
+	ctx context.Context, c *call, credential string, timeout time.Duration,
+) (trip, error) {
+	body, wait := c.body()
+	ctx, hangUp := context.WithCancelCause(ctx)
+	defer hangUp(nil)
+	timer := hangUpAfter(wait+timeout, hangUp)
+	defer timer.Stop()
+	if wait > 0 && s.prober != nil {
+		s.prober.add(c, hangUp)
+		defer s.prober.remove(c)
+	}
+
+	var connection connectionTrace
+	request, err := newRequest(connection.attach(ctx), s.url+c.path, body, credential)
+	if err != nil {
+		return trip{}, &api.NoAnswerError{Server: s.url, Cause: err}
+	}
+	announceTimeout(request, wait, timeout)
+	// An earlier start of the validity is safe, and a later one is not.
+	c.delivery.SentAt = clock.Now()
+	header, err := s.roundTrip(request, c.readAnswer)
+	result := trip{peer: connection.peer(), wasForwarded: header.Get("Leasehold-Leader") != ""}
+	if err == nil {
+		return result, nil
+	}
+	if problem, ok := api.AsProblem(err); ok {
+		c.delivery.InDoubt = c.delivery.InDoubt || problem.Status >= http.StatusInternalServerError
+		return result, problem
+	}
+	c.delivery.InDoubt = c.delivery.InDoubt || connection.mayHaveSent()
+	result.wasStale = header == nil && connection.wasReused() && ctx.Err() == nil
+	cause := cmp.Or(context.Cause(ctx), err)
+	return result, &api.NoAnswerError{Server: s.url, Cause: cause, RetryAfter: retryAfter(header)}
+}
+
+func hangUpAfter(timeout time.Duration, hangUp context.CancelCauseFunc) *time.Timer {
+	return time.AfterFunc(timeout, func() {
+		time.Sleep(readGrace)
+		hangUp(errTimeout)
+	})
+}
+
+func newRequest(ctx context.Context, url string, body any, secret string) (*http.Request, error) {
+	data, err := json.Marshal(body)
+	if err != nil {
+		return nil, fmt.Errorf("encoding the request: %w", err)
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(data))
+	if err != nil {
+		return nil, err
+	}
+	request.Header.Set("Content-Type", "application/json")
+	request.Header.Set("User-Agent", "leasehold-go")
+	request.Header.Set(correlationHeader, api.NewID())
+	if secret != "" {
+		request.Header.Set("Authorization", "Bearer "+secret)
+	}
+	return request, nil
+}
+
+// announceTimeout lets the service's gate drop a request whose answer would come too late.
+func announceTimeout(request *http.Request, wait, timeout time.Duration) {
+	if deadline, ok := request.Context().Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline))
+	}
+	if wait > 0 {
+		timeout = wait + waitMargin
+	}
+	millis := max(timeout, minAttempt).Milliseconds()
+	request.Header.Set("Leasehold-Timeout-Ms", strconv.FormatInt(millis, 10))
+}
+
+// roundTrip returns the header of the answer, if one came, and what read makes of the answer.
+// It follows no redirect, so the credential goes to the configured servers alone.
+func (s *server) roundTrip(
+	request *http.Request, read func(*http.Request, *http.Response, []byte) error,
+) (http.Header, error) {
+	response, err := s.roundTripper.RoundTrip(request)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = response.Body.Close() }()
+	data, err := io.ReadAll(io.LimitReader(response.Body, pool.MaxAnswerBytes))
+	if err != nil {
+		return response.Header, fmt.Errorf("reading the answer: %w", err)
+	}
+	err = read(request, response, data)
+	if isServerFailure(err) {
+		// This retires the connection before another request can take it.
+		s.pool.CloseIdleConnections()
+	}
+	return response.Header, err
+}
+
+func (c *call) readAnswer(request *http.Request, response *http.Response, data []byte) error {
+	// A node of release 0.3.0 echoes nothing.
+	echo := response.Header.Get(correlationHeader)
+	if echo != "" && echo != request.Header.Get(correlationHeader) {
+		return errMismatch
+	}
+	if response.StatusCode != http.StatusOK {
+		return decodeFailure(data, response.StatusCode)
+	}
+	return c.decode(data)
+}
+
+// connectionTrace observes which connection a request gets.
+type connectionTrace struct {
+	wasAsked atomic.Bool
+	got      atomic.Pointer[httptrace.GotConnInfo]
+}
+
+func (t *connectionTrace) attach(ctx context.Context) context.Context {
+	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GetConn: func(string) { t.wasAsked.Store(true) },
+		GotConn: func(info httptrace.GotConnInfo) { t.got.Store(&info) },
+	})
+}
+
+// mayHaveSent assumes the worst of an application's RoundTripper that reports nothing.
+func (t *connectionTrace) mayHaveSent() bool { return t.got.Load() != nil || !t.wasAsked.Load() }
+
+func (t *connectionTrace) wasReused() bool {
+	info := t.got.Load()
+	return info != nil && info.Reused
+}
+
+func (t *connectionTrace) peer() net.Addr {
+	if info := t.got.Load(); info != nil {
+		return info.Conn.RemoteAddr()
+	}
+	return nil
+}

@@ -1,0 +1,95 @@
+package transport
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/pool"
+)
+
+var (
+	errMismatch = errors.New("the answer belongs to another request")
+	// It is not context.DeadlineExceeded, which callers take for their own deadline.
+	errTimeout = errors.New("no answer came in time")
+)
+
+// foreignError is the answer of something else than Leasehold, such as a gateway. It leaves the
+// body out, which may repeat the credential.
+type foreignError struct {
+	status int
+}
+
+func (e *foreignError) Error() string {
+	return fmt.Sprintf("the answer, %d, is not from Leasehold", e.status)
+}
+
+// isLasting reports whether a failure points to a wrong configuration, which no retry mends.
+func isLasting(err error) bool {
+	var foreign *foreignError
+	if errors.As(err, &foreign) {
+		return isLastingStatus(foreign.status)
+	}
+	var tunnel *pool.TunnelError
+	if errors.As(err, &tunnel) {
+		return isLastingStatus(tunnel.Status)
+	}
+	var unverified *tls.CertificateVerificationError
+	return errors.As(err, &unverified) || isCertificateRefused(err)
+}
+
+func isLastingStatus(status int) bool {
+	return status < http.StatusInternalServerError &&
+		status != http.StatusRequestTimeout &&
+		status != http.StatusTooManyRequests
+}
+
+// isCertificateRefused goes by the text, because crypto/tls does not export a peer's alerts.
+func isCertificateRefused(err error) bool {
+	var alert *net.OpError
+	return errors.As(err, &alert) &&
+		alert.Op == "remote error" &&
+		strings.Contains(alert.Err.Error(), "certificate")
+}
+
+// isServerFailure reports whether another server or connection may do better.
+func isServerFailure(err error) bool {
+	problem, ok := api.AsProblem(err)
+	if !ok {
+		return err != nil
+	}
+	switch problem.Code {
+	case "no_leader", "outcome_unknown", "shutting_down", "not_ready", "storage_full":
+		return true
+	}
+	return false
+}
+
+// isTemporary reports whether the service may accept the same request a little later.
+func isTemporary(problem *api.Problem) bool {
+	switch problem.Reason {
+	case "trap", "cpu", "memory", "stack", "bad_value", "held_back":
+		// A policy has failed on this very request. Repeats would get the caller held back.
+		return false
+	}
+	return problem.Status == http.StatusRequestTimeout ||
+		problem.Status == http.StatusServiceUnavailable
+}
+
+// retryAfter reads the header of that name, which has seconds or a date.
+func retryAfter(header http.Header) time.Duration {
+	value := header.Get("Retry-After")
+	if seconds, err := strconv.ParseUint(value, 10, 31); err == nil {
+		return time.Duration(seconds) * time.Second
+	}
+	if date, err := http.ParseTime(value); err == nil {
+		return min(max(time.Until(date), 0), api.Forever)
+	}
+	return 0
+}

@@ -1,0 +1,83 @@
+package transport
+
+import (
+	"context"
+	"time"
+
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+)
+
+// call is a request with all its attempts.
+type call struct {
+	path string
+	// body returns the request of the next attempt, and how long the service may keep it waiting.
+	body func() (request any, wait time.Duration)
+	// decode checks and keeps an answer with the status 200.
+	decode   func(data []byte) error
+	delivery api.Delivery
+}
+
+func fixedBody(request any) func() (any, time.Duration) {
+	return func() (any, time.Duration) { return request, 0 }
+}
+
+// Acquire implements [api.Service].
+func (t *Transport) Acquire(
+	ctx context.Context, request func() api.Acquire, deadline time.Time,
+) (api.Grant, api.Delivery, error) {
+	var sent api.Acquire
+	var grant api.Grant
+	c := call{
+		path: "/v1/acquire-lock",
+		body: func() (any, time.Duration) {
+			sent = request()
+			return &sent, sent.Wait.Duration()
+		},
+		decode: func(data []byte) (err error) {
+			grant, err = decodeGrant(data, &sent)
+			return err
+		},
+	}
+	err := t.retry(ctx, &c, deadline)
+	return grant, c.delivery, err
+}
+
+// CancelWait implements [api.Service].
+func (t *Transport) CancelWait(
+	ctx context.Context, request api.CancelWait, deadline time.Time,
+) (bool, error) {
+	var wasQueued bool
+	c := call{
+		path: "/v1/cancel-wait",
+		body: fixedBody(request),
+		decode: func(data []byte) (err error) {
+			wasQueued, err = decodeCancelled(data)
+			return err
+		},
+	}
+	err := t.retry(ctx, &c, deadline)
+	return wasQueued, err
+}
+
+// Release implements [api.Service].
+func (t *Transport) Release(ctx context.Context, grant api.GrantID, deadline time.Time) error {
+	c := call{path: "/v1/release-lock", body: fixedBody(grant), decode: decodeReleased}
+	return t.retry(ctx, &c, deadline)
+}
+
+// Batch implements [api.Service].
+func (t *Transport) Batch(
+	ctx context.Context, batch api.Batch, timeout time.Duration,
+) ([]api.Result, api.Delivery, error) {
+	var results []api.Result
+	c := call{
+		path: "/v1/batch",
+		body: fixedBody(batch),
+		decode: func(data []byte) (err error) {
+			results, err = decodeResults(data, batch.Operations)
+			return err
+		},
+	}
+	err := t.attempt(ctx, t.preferred(), &c, t.credential.current(), timeout)
+	return results, c.delivery, err
+}

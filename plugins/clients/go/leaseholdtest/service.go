@@ -1,0 +1,79 @@
+package leaseholdtest
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
+)
+
+// With this validity, neither a breakpoint nor a test's clock loses a lock.
+var validity = api.ToMillis(api.Forever)
+
+// service implements [api.Service] apart from [Fake], to keep the methods out of its interface.
+type service struct {
+	fake *Fake
+}
+
+func (s service) Acquire(
+	ctx context.Context, request func() api.Acquire, _ time.Time,
+) (api.Grant, api.Delivery, error) {
+	c, err := s.fake.enqueue(request())
+	if err != nil {
+		return api.Grant{}, api.Delivery{}, err
+	}
+	c.await(ctx, request)
+	if err := s.fake.giveUp(c); err != nil {
+		return api.Grant{}, api.Delivery{}, cmp.Or(ctx.Err(), err)
+	}
+	grant := api.Grant{
+		GrantID:  api.GrantID{Resource: c.Resource, Token: c.token},
+		Mode:     c.Mode,
+		TTL:      c.TTL,
+		ValidFor: validity,
+	}
+	return grant, api.Delivery{SentAt: clock.Now()}, nil
+}
+
+// await returns at the grant, or when the context or the last part of the wait has ended.
+func (c *claim) await(ctx context.Context, nextPart func() api.Acquire) {
+	for part := c.Acquire; part.Wait > 0; part = nextPart() {
+		select {
+		case <-c.granted:
+			return
+		case <-ctx.Done():
+			return
+		case <-time.After(part.Wait.Duration()):
+		}
+		if !part.KeepPlace {
+			return
+		}
+	}
+}
+
+// CancelWait has nothing to do, because a wait leaves the queue as it returns.
+func (service) CancelWait(context.Context, api.CancelWait, time.Time) (bool, error) {
+	return true, nil
+}
+
+func (s service) Release(_ context.Context, grant api.GrantID, _ time.Time) error {
+	s.fake.release(grant.Token)
+	return nil
+}
+
+func (s service) Batch(
+	_ context.Context, batch api.Batch, _ time.Duration,
+) ([]api.Result, api.Delivery, error) {
+	results := make([]api.Result, len(batch.Operations))
+	for i, operation := range batch.Operations {
+		if operation.Verb == api.Release {
+			s.fake.release(operation.Token)
+		}
+		results[i].ValidFor = validity
+	}
+	return results, api.Delivery{SentAt: clock.Now()}, nil
+}
+
+func (service) CloseIdleConnections() {}

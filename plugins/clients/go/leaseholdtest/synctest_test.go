@@ -1,0 +1,36 @@
+//go:build go1.25
+
+// Package synctest needs the timers of Go 1.23, which is newer than what go.mod names.
+//go:debug asynctimerchan=0
+
+package leaseholdtest_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	leasehold "leasehold.invalid/leasehold.git/plugins/clients/go"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/expect"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/leaseholdtest"
+)
+
+func TestATestClockEndsWaitsAndMaxHoldButNoTTL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var fake leaseholdtest.Fake
+		client := fake.Client()
+		began := time.Now()
+		hanging, err := client.Acquire(ctx, "a", leasehold.Options{MaxHold: 2 * time.Hour})
+		expect.NoError(t, err)
+
+		_, err = client.Acquire(ctx, "a", leasehold.Options{Wait: time.Hour})
+		expect.Equal(t, expect.As[*leasehold.Error](t, err).Code, "wait_timeout")
+		expect.Equal(t, time.Since(began), time.Hour)
+		expect.NoError(t, hanging.Check())
+
+		_, err = client.Acquire(ctx, "a", leasehold.Options{Wait: 24 * time.Hour})
+		expect.NoError(t, err)
+		expect.Equal(t, time.Since(began), 2*time.Hour+time.Second)
+		expect.Is(t, hanging.Check(), leasehold.ErrLost)
+	})
+}

@@ -1,0 +1,67 @@
+package leasehold
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+)
+
+// Two thirds of it, the time for a renewal's retries, outlast a failover.
+const defaultTTL = 10 * time.Second
+
+// Options describe a request for a lock.
+type Options struct {
+	// TTL is how long after the death of this process others get the lock. It is 10 s by default.
+	TTL time.Duration
+	// Wait is how long to stand in line. The deadline of the context ends the wait too.
+	Wait time.Duration
+	// Shared admits other readers. Its token does not fence writes.
+	Shared bool
+	// MaxHold, unless it is 0, is the time after which the lock is lost. If the work has not
+	// released it one second later, the client does.
+	MaxHold time.Duration
+	// ShedEarly refuses a wait at once that the service expects to be in vain.
+	ShedEarly bool
+	// Metadata is shown to policies and to readers of the lock.
+	Metadata map[string]string
+	// Holding lists the locks that stay held until this request ends, so that a wait that would
+	// deadlock is refused at once. See [Task] for the locks that are added by themselves.
+	Holding []*Guard
+}
+
+func (o Options) validate() error {
+	if len(o.Holding) > api.MaxHolding {
+		return invalidf("Holding has %d guards, and the limit is %d", len(o.Holding), api.MaxHolding)
+	}
+	if i := slices.Index(o.Holding, nil); i >= 0 {
+		return invalidf("Holding[%d] is nil", i)
+	}
+	return cmp.Or(
+		validateDuration("TTL", o.TTL),
+		validateDuration("Wait", o.Wait),
+		validateDuration("MaxHold", o.MaxHold),
+	)
+}
+
+// validateDuration also catches a number without a unit, which Go takes for nanoseconds.
+func validateDuration(name string, span time.Duration) error {
+	if span != 0 && span < time.Millisecond {
+		return invalidf("%s is %v, and must be 0 or at least 1ms", name, span)
+	}
+	return nil
+}
+
+func (o Options) mode() api.Mode {
+	if o.Shared {
+		return api.Shared
+	}
+	return api.Exclusive
+}
+
+// ttl covers atLeast, and 4% more for the margin that the service takes off a validity.
+func (o Options) ttl(atLeast time.Duration) time.Duration {
+	atLeast = min(atLeast, api.Forever)
+	return max(cmp.Or(o.TTL, defaultTTL), atLeast+atLeast/25)
+}

@@ -1,0 +1,89 @@
+package leasehold
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/clock"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/renewal"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/transport"
+)
+
+// Release frees the lock, and returns [ErrLost] if it was lost first. A second call does nothing.
+// If the service cannot be reached within 5 s, that is logged, and the lock ends with its TTL.
+func (g *Guard) Release() error { return g.ReleaseContext(context.Background()) }
+
+// ReleaseContext is like [Guard.Release], but returns the context's error as soon as that ends.
+// The release is then finished in the background, and [Client.Close] waits for it.
+func (g *Guard) ReleaseContext(ctx context.Context) error {
+	pending, loss := g.release(ctx)
+	if pending != nil {
+		return cmp.Or(loss, ctx.Err())
+	}
+	return loss
+}
+
+// release ends the work under the lock. If the context leaves the release to the background,
+// pending is a channel that is closed at its end.
+func (g *Guard) release(ctx context.Context) (pending <-chan struct{}, loss error) {
+	if g.isReleased.Swap(true) {
+		return nil, nil
+	}
+	s := g.update((*renewal.Lease).EndWork)
+	if g.client == nil {
+		return nil, s.err
+	}
+	loss = s.loss()
+	g.logLoss(loss)
+	if s.lease.Phase() != renewal.Releasing {
+		g.client.scheduler.reschedule(g)
+		return nil, loss
+	}
+	if ctx.Err() != nil {
+		return g.releaseInBackground(ctx), loss
+	}
+	err := g.sendRelease(ctx)
+	if err != nil && !endsGrant(err) && ctx.Err() != nil {
+		return g.releaseInBackground(ctx), loss
+	}
+	return nil, cmp.Or(loss, g.recordRelease(err))
+}
+
+func (g *Guard) releaseInBackground(ctx context.Context) <-chan struct{} {
+	return g.client.activity.goTracked(func() {
+		err := g.sendRelease(context.WithoutCancel(ctx))
+		_ = g.recordRelease(err) // Only the log is left to hear of a loss.
+	})
+}
+
+func (g *Guard) sendRelease(ctx context.Context) error {
+	// After its TTL the grant ends anyway.
+	timeout := min(g.grant.TTL.Duration(), transport.MaxAttempt)
+	return g.client.service.Release(ctx, g.grant.GrantID, time.Now().Add(timeout))
+}
+
+// recordRelease applies and logs the outcome of a release. It returns a loss that the answer shows.
+func (g *Guard) recordRelease(err error) error {
+	defer g.client.scheduler.reschedule(g)
+	if err != nil && !endsGrant(err) {
+		g.client.log().Warn(messageReleaseFailed, "resource", g.Resource(), "error", err)
+		g.update(func(lease *renewal.Lease, _ clock.Instant) { lease.Abandon() })
+		return nil
+	}
+	s := g.update(func(lease *renewal.Lease, _ clock.Instant) { lease.Released() })
+	problem, hadEnded := api.AsProblem(err)
+	// An expiry after the validity has come after the work too.
+	if !hadEnded || (problem.How == "expired" && s.lease.Validity(s.now) == 0) {
+		return nil
+	}
+	loss := lostError(g.Resource(), problem)
+	g.logLoss(loss)
+	return loss
+}
+
+func endsGrant(err error) bool {
+	problem, ok := api.AsProblem(err)
+	return ok && problem.EndsGrant()
+}

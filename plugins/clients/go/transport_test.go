@@ -1,0 +1,97 @@
+package leasehold_test
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	leasehold "leasehold.invalid/leasehold.git/plugins/clients/go"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
+	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/expect"
+)
+
+func TestAnAnswerThatIsNotTheRequestsIsRetriedOnANewConnection(t *testing.T) {
+	const foreignToken = 99
+	for name, foreign := range map[string]http.HandlerFunc{
+		"resource":    grant("b", "me", api.Exclusive, 9000, foreignToken),
+		"client":      grant("a", "you", api.Exclusive, 9000, foreignToken),
+		"mode":        grant("a", "me", api.Shared, 9000, foreignToken),
+		"gateway 429": answer(429, `{"code":"held"}`),
+		"gateway 500": answer(500, "<h1>Oops</h1>"),
+		"no leader":   problem(503, "no_leader", 0),
+		"echo": func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Leasehold-Correlation-Id", "other")
+			grant("a", "me", api.Exclusive, 9000, foreignToken)(w, r)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			node, client := start(t)
+			node.next(acquirePath, foreign)
+			expect.Equal(t, acquire(t, client, "a", once).Token(), 2)
+			seen := node.seen(acquirePath)
+			expect.Equal(t, seen[0].RequestID, seen[1].RequestID)
+			expect.Equal(t, seen[0].peer == seen[1].peer, false)
+			expect.Equal(t, len(node.seen(releasePath)), 0)
+		})
+	}
+}
+
+func TestALastingForeignAnswerFailsOnceEveryServerHasGivenOne(t *testing.T) {
+	for _, status := range []int{200, 301, 409} {
+		t.Run(fmt.Sprint(status), func(t *testing.T) {
+			gateway := httptest.NewServer(answer(status, `{"code":"held"}`))
+			defer gateway.Close()
+			alone := connect(t, leasehold.Config{Servers: []string{gateway.URL}})
+			_, err := alone.RunIfFree(ctx, "a", 0, once, nothing)
+			expect.Is(t, err, leasehold.ErrUnavailable)
+			expect.Contains(t, err.Error(), "is not from Leasehold")
+
+			both := connect(t, leasehold.Config{Servers: []string{gateway.URL, startNode(t).URL}})
+			acquire(t, both, "a", once)
+		})
+	}
+}
+
+func TestAForeignAnswerToARenewalEndsNoLock(t *testing.T) {
+	t.Parallel()
+	node, client := start(t)
+	node.next(batchPath,
+		answer(410, `{"code":"grant_ended"}`),
+		answer(200, `{"results":[{}]}`),
+		answer(200, `{"results":[{"problem":{"code":"grant_ended"}}]}`),
+	)
+	guard := acquire(t, client, "a", renewing)
+	expect.Eventually(t, func() bool { return guard.Remaining() > time.Hour })
+}
+
+func TestABadCertificateEndsALongWaitWithItsCause(t *testing.T) {
+	server := httptest.NewUnstartedServer(http.NotFoundHandler())
+	server.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert}
+	server.StartTLS()
+	defer server.Close()
+	try := func(config *tls.Config) error {
+		client := connect(t, leasehold.Config{Servers: []string{server.URL}, TLS: config})
+		wait := func() error { return client.Do(ctx, "a", patient, nothing) }
+		err := expect.Receive(t, inBackground(wait))
+		expect.Is(t, err, leasehold.ErrUnavailable)
+		return err
+	}
+	roots := x509.NewCertPool()
+	unknown := expect.As[x509.UnknownAuthorityError](t, try(&tls.Config{RootCAs: roots}))
+	roots.AddCert(unknown.Cert)
+	expect.Contains(t, try(&tls.Config{RootCAs: roots}).Error(), "certificate")
+}
+
+func TestAShedRequestHasALastTryAtTheEndOfItsWait(t *testing.T) {
+	t.Parallel()
+	node, client := start(t)
+	shed := problem(429, "shed", time.Hour)
+	node.next(acquirePath, shed, shed)
+	_, err := client.Acquire(ctx, "a", leasehold.Options{Wait: 2 * time.Hour, ShedEarly: true})
+	expect.Equal(t, expect.As[*leasehold.Error](t, err).Code, "shed")
+	acquire(t, client, "a", leasehold.Options{Wait: 3 * time.Second})
+}
