@@ -2,6 +2,7 @@
 
 import json
 import logging
+import re
 from collections.abc import Callable
 
 import pytest
@@ -123,3 +124,12 @@ def test_each_framing_of_http_is_read(
     client.lock("a").acquire().release()
     (acquire,) = server.seen["acquire"]
     assert (acquire.port == server.seen["release"][0].port) == is_reused
+
+
+def test_the_echo_of_its_own_id_is_accepted(server: Scripted, client: Client) -> None:
+    name = "Leasehold-Correlation-Id"
+    server.script("acquire", lambda seen: altered(f"{name}: {seen.headers[name]}")(seen))
+    client.lock("a").acquire().release()
+    (acquire,) = server.seen["acquire"]
+    assert re.fullmatch("[A-Za-z0-9_-]{1,64}", acquire.headers[name])
+    assert acquire.headers[name] != server.seen["release"][0].headers[name]
