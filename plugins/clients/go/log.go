@@ -47,6 +47,12 @@ func (t *tally) log(logger *slog.Logger, level slog.Level, message string) {
 }
 
 func (g *Guard) logLoss(loss error) {
+	if loss == nil || g.isLossLogged.Load() {
+		return
+	}
+	// A pass logs all locks that were lost together in one line. It misses only a loss that the
+	// answer to the release has shown, or that of a guard which the scheduler has forgotten.
+	g.client.scheduler.pass()
 	var lost tally
 	lost.addLoss(g, loss)
 	lost.log(g.client.log(), slog.LevelWarn, messageLost)
