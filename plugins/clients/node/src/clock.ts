@@ -18,8 +18,19 @@ const wallNow = Date.now;
 /** Elsewhere the uptime may have steps of a second. */
 const bootNow = process.platform === "linux" ? () => uptime() * 1000 : () => 0;
 
+/** Reading the uptime opens a file. A reading serves for this long, a tenth of its own step. */
+const BOOT_REUSE_MS = 1;
+let lastReading: Instant | undefined;
+
 export function now(): Instant {
-  return { steady: steadyNow(), boot: bootNow(), wall: wallNow() };
+  const steady = steadyNow();
+  const wall = wallNow();
+  // A suspend moves the wall clock, and so forces a new reading.
+  if (lastReading?.wall === wall && steady - lastReading.steady < BOOT_REUSE_MS) {
+    return { steady, boot: lastReading.boot, wall };
+  }
+  lastReading = { steady, boot: bootNow(), wall };
+  return lastReading;
 }
 
 /** The clock that has run furthest counts, so none of them can lengthen a validity. */

@@ -51,7 +51,10 @@ export class MockNode {
   static async start(t: TestContext): Promise<MockNode> {
     const node = new MockNode();
     await once(node.server.listen(0, "127.0.0.1"), "listening");
-    t.after(() => node.server.close().closeAllConnections());
+    t.after(() => {
+      node.server.close();
+      node.server.closeAllConnections();
+    });
     return node;
   }
 
