@@ -1,7 +1,6 @@
 """The programs of releases in tests/golden build and run with today's packages and node."""
 
 import os
-import re
 import shutil
 import socket
 import sys
@@ -9,7 +8,8 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from rig import TOP, run, start, stop, until
+from local_node import local_node
+from rig import TOP, run
 
 BINARY = os.environ["BINARY"]
 BUILT = Path(os.environ["BUILT"])
@@ -32,15 +32,9 @@ class Release030(unittest.TestCase):
     def start_node(cls):
         """Starts a node that requires TLS and credentials, and returns its URL."""
         tls = cls.home / "tls"
-        log = cls.home / "log"
         run(BINARY, "generate", "certificates", tls)
-        flags = ["--data-dir", cls.home / "data", "--listen", "127.0.0.1:0", "--auth", "required"]
-        flags += ["--tls-cert", tls / "node.pem", "--tls-key", tls / "node.key"]
-        # The gate must not take a busy machine for a slow disk.
-        flags += ["--propose-delay-max-ms", "1h"]
-        cls.addClassCleanup(stop, start(log, BINARY, "serve", *flags))
-        announcement = re.compile(r"listening on (https://\S+)\s")
-        return until("the node listens", lambda: announcement.search(log.read_text()))[1]
+        flags = ["--tls-cert", tls / "node.pem", "--tls-key", tls / "node.key"]
+        return cls.enterClassContext(local_node(BINARY, cls.home, "--auth", "required", *flags))
 
     def setUp(self):
         self.project = Path(self.enterContext(tempfile.TemporaryDirectory()))

@@ -23,6 +23,7 @@ declare -A PACKAGES=(
     [Prometheus]=prometheus
     [Chromium]=chromium-headless-shell
     [Java]="default-jdk-headless maven libpostgresql-jdbc-java"
+    [uWSGI]="uwsgi-core uwsgi-plugin-python3"
     [packaging tools]="dpkg-dev lintian systemd adduser umoci skopeo"
     [etcd]=etcd-server
     [ZooKeeper]=zookeeper
@@ -76,7 +77,7 @@ can_mount_image() {
 # Prints what a tool is installed from, so that a change of it causes a new installation.
 recipe() {
     case "$1" in
-        "Python tools") cat tests/runner/requirements.txt ;;
+        "Python tools") cat tests/runner/requirements.txt plugins/clients/python/tests/requirements.txt ;;
         "npm packages") cat tests/package-lock.json ;;
         *) echo "${CONDA_PACKAGES[$1]}" ;;
     esac
@@ -103,6 +104,7 @@ probe() {
         Prometheus) on_path prometheus promtool ;;
         Chromium) [ -n "$(find_chromium)" ] ;;
         Java) on_path javac mvn && [ -f /usr/share/java/postgresql.jar ] ;;
+        uWSGI) on_path uwsgi && [ -f /usr/lib/uwsgi/plugins/python3_plugin.so ] ;;
         "packaging tools") on_path dpkg-shlibdeps lintian systemd-analyze adduser umoci skopeo ;;
         ZooKeeper) [ -f /usr/share/java/zookeeper.jar ] ;;
         "Rust linters") cargo fmt --version && cargo clippy --version ;;

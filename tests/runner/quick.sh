@@ -2,18 +2,22 @@
 
 QUICK_PARTS=(tests clients browser monitoring openapi packaging lints)
 
-CLIENT_NEEDS="Python tools, Node.js, Go, Java, openssl"
+CLIENT_NEEDS="Python tools, Node.js, Go, Java, openssl, uWSGI"
 BROWSER_NEEDS="Node.js, npm packages, Chromium, nginx, curl"
 MONITORING_NEEDS="Node.js, npm packages, Prometheus"
 PACKAGING_NEEDS="Python, packaging tools, strace, pgrep"
 
-client_suites() {
-    local options=()
-    suite client-builds "$CLIENT_NEEDS" tests/clients/run build
-    if ! can_run "the scenario the_clock_counts_a_suspend" "user namespaces"; then
-        options=(--skip the_clock_counts_a_suspend)
+# Takes options of the conformance runner.
+conformance() {
+    if ! can_run "the clients' scenarios of DNS and a suspend" "user namespaces, iproute2, mount"; then
+        set -- --no-namespaces "$@"
     fi
-    suite conformance "$CLIENT_NEEDS" tests/clients/run conformance "${options[@]}"
+    tests/clients/run conformance "$@"
+}
+
+client_suites() {
+    suite client-builds "$CLIENT_NEEDS" tests/clients/run build
+    suite conformance "$CLIENT_NEEDS" conformance
     suite client-packages "$CLIENT_NEEDS, PostgreSQL, CAP_SYS_ADMIN, user namespaces" tests/clients/run packages
 }
 
