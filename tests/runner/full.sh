@@ -5,7 +5,7 @@ FULL_PARTS=(long-tests long-node long-cluster long-fencing long-kills
     faults-killed faults-frozen faults-leader faults-network faults-other
     upgrade proof proof-controls chaos
     long-openapi long-browser long-clients kubernetes postgres
-    bite portable rustdoc advisories packages comparisons distance benchmarks overload endurance)
+    bite portable rustdoc advisories packages comparisons distance benchmarks client-speed overload endurance)
 
 # Release 0.3.0.
 LAST_RELEASE=f674709
@@ -47,6 +47,16 @@ experiment() {
 chaos() {
     LEASEHOLD_FAULT_SECONDS=${LEASEHOLD_FAULT_SECONDS:-600} LEASEHOLD_FAULT_SEEDS=${LEASEHOLD_FAULT_SEEDS:-3} \
         with_last_release experiment "test(faults::chaos::)"
+}
+
+conformance_on_released_node() {
+    conformance --binary "$LEASEHOLD_RELEASED_BIN"
+}
+
+# No client may be slower than in the last release. The threshold leaves a tenth for noise.
+client_speed() {
+    cargo build --profile dist --locked -q -p leasehold &&
+        python3 -B tests/clients/versus.py --binary target/dist/leasehold --release "$LAST_RELEASE" --at-least 0.9
 }
 
 # One after the other: together, the server would get the features that the clients ask for.
@@ -140,7 +150,11 @@ run_full_part() {
     case "$1" in
         long-openapi) LEASEHOLD_FULL=1 suite "$1" Python tests/openapi/run --seed "${LEASEHOLD_SEED:-$RANDOM}" ;;
         long-browser) LEASEHOLD_FULL=1 browser_suite ;;
-        long-clients) LEASEHOLD_FULL=1 client_suites ;;
+        long-clients)
+            LEASEHOLD_FULL=1 client_suites
+            suite released-node "$CLIENT_NEEDS" with_last_release conformance_on_released_node
+            ;;
+        client-speed) suite "$1" "Node.js, Go, Java" client_speed ;;
         kubernetes) suite "$1" "Python tools, $PACKAGING_NEEDS, CAP_SYS_ADMIN" tests/kubernetes/run ;;
         postgres) suite "$1" "Node.js, PostgreSQL" tests/fencing/postgres/versions ;;
         bite) suite "$1" "$RUST_TEST_NEEDS, example policies, CAP_SYS_ADMIN" tests/bite/run.py ;;
