@@ -94,7 +94,7 @@ class Scene:
             nodes.append(await self.own_node("--node-id", id, "--peers", peers, *listen))
         for node in nodes:
             await node.ready()
-        leader = (await nodes[0].call("/v1/cluster"))["leader"]
+        leader = await nodes[0].leader()
         nodes.append(nodes.pop(leader - 1))
         self.node = nodes[0]
         return nodes

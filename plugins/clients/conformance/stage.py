@@ -95,6 +95,14 @@ class Node:
         await self.command("health", "--wait", "1m")
         return self
 
+    async def leader(self) -> int:
+        """Waits for the end of an election, which a busy machine can cause at any time."""
+
+        async def known_leader() -> int | None:
+            return (await self.call("/v1/cluster")).get("leader")
+
+        return int(await until("there is a leader", known_leader))
+
     async def kill(self) -> None:
         with contextlib.suppress(ProcessLookupError):
             self.process.kill()

@@ -8,7 +8,6 @@ from importlib import import_module
 # Those that take longest come first, so that the others run beside them.
 SUBJECTS = [
     "waiting",
-    "failover",
     "footprint",
     "validity",
     "connections",
@@ -19,6 +18,8 @@ SUBJECTS = [
     "lifetime",
     "security",
     "logs",
+    # Its clusters hold needless elections while many drivers start.
+    "failover",
 ]
 
 

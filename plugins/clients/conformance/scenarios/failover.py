@@ -24,12 +24,13 @@ async def lock_and_place_outlive_a_frozen_node_and_a_killed_leader(s: Scene) -> 
     async def asks_the_leader() -> bool:
         await client.ask("acquire", "probe", **s.ask())
         await client.ask("release", "probe")
-        return bool(proxies[2].seen("release"))
+        leader = await s.node.leader()
+        return any(proxy.seen("release") for proxy in proxies if proxy.node.flags[1] == leader)
 
     await until("it prefers the leader", asks_the_leader)
     await client.ask("acquire", "held", resource=f"{s.resource}/held", ttl_ms=10_000)
     for harm in (signal.SIGSTOP, signal.SIGKILL):
-        leader = (await s.node.call("/v1/cluster"))["leader"]
+        leader = await s.node.leader()
         victim = next(node for node in nodes if node.flags[1] == leader)
         s.node = next(node for node in nodes if node is not victim)
         first = await s.rival()
@@ -38,7 +39,9 @@ async def lock_and_place_outlive_a_frozen_node_and_a_killed_leader(s: Scene) -> 
         victim.process.send_signal(harm)
         # Longer than an election and the claim window together, and than a third of the TTL.
         await asyncio.sleep(7)
-        (waiter,) = (await s.lock())["queue"]
+        lock = await s.lock()
+        assert lock.get("queue"), lock
+        (waiter,) = lock["queue"]
         assert waiter["attached"], "it still waits at the node that is gone"
         assert waiter["waiting_ms"] >= 6900, "it has a new place in line"
         await s.free(first)

@@ -20,9 +20,11 @@ from scene import (
 from stage import Driver, until
 
 WAKE_UPS_MAX = 5
+# Less than a timer that fires once a second shows in any window.
+WAKE_UPS_NOISE = 0.75
 # In seconds. Each window has a renewal of the default TTL in it.
 WINDOW = 3.5
-WINDOWS_MAX = 8
+WINDOWS_MAX = 12
 WAITERS = 1000
 THREADS_MAX = 20
 # The other runtimes choose their number of threads by the number of cores.
@@ -60,32 +62,29 @@ async def wake_ups_a_second(client: Driver) -> float:
     return wake_ups / (time.monotonic() - began)
 
 
-async def settled_wake_ups(client: Driver, limit: float) -> float:
-    """A compiler or a collector disturbs some windows, while a client's timer shows in all."""
-    rates = []
+async def settled_wake_ups(client: Driver, idler: Driver, excess: float) -> tuple[float, float]:
+    """Returns the rates of both, in the first window in which the client's excess is that small.
+
+    A compiler or a collector disturbs some windows, while a client's timer shows in all.
+    """
     for _ in range(WINDOWS_MAX):
-        rates.append(await wake_ups_a_second(client))
-        if rates[-1] <= limit:
-            break
-    return min(rates)
+        rate, idle = await asyncio.gather(wake_ups_a_second(client), wake_ups_a_second(idler))
+        if rate <= idle + excess:
+            return rate, idle
+    raise AssertionError(f"{rate:.1f} wake-ups a second, and an idle driver has {idle:.1f}")
 
 
 @scenario
 async def a_held_lock_needs_few_wake_ups_and_no_lock_needs_none(s: Scene) -> None:
+    # The rate of a runtime's own timers depends on the load, so it is measured at the same time.
+    idler = await s.driver(s.node)
     client = await s.driver(s.node)
-    # The first window has the end of the runtime's start in it.
-    idle = min([await wake_ups_a_second(client) for _ in range(2)])
     await client.ask("acquire", **s.ask(ttl_ms=10_000))
-    holding = await settled_wake_ups(client, idle + WAKE_UPS_MAX)
-    s.note = f"{holding:.1f} wake-ups a second with a lock, {idle:.1f} before"
-    assert holding <= idle + WAKE_UPS_MAX
-
+    holding, idle = await settled_wake_ups(client, idler, WAKE_UPS_MAX)
+    s.note = f"{holding:.1f} wake-ups a second with a lock (idle {idle:.1f})"
     await client.ask("release")
-    # A runtime's own timers, such as the JVM's, fire less often while the machine is busy.
-    idle_with_noise = 1.2 * idle + 0.5
-    afterwards = await settled_wake_ups(client, idle_with_noise)
-    s.note += f", {afterwards:.1f} after"
-    assert afterwards <= idle_with_noise
+    afterwards, idle = await settled_wake_ups(client, idler, WAKE_UPS_NOISE)
+    s.note += f", {afterwards:.1f} after it (idle {idle:.1f})"
 
 
 @scenario
