@@ -54,7 +54,7 @@ final class Attempt<T> {
     correlationId = UUID.randomUUID().toString();
     // An earlier start of the validity is safe, and a later one is not.
     sent = Moment.now();
-    exchange = new Exchange(network, server.pool());
+    exchange = new Exchange(network, server.pool(), Exchange.Urgency.of(request));
     exchange.sending().thenRun(this::onSending);
     String body = Json.write(request.body());
     var response =

@@ -11,6 +11,7 @@ import java.nio.ByteBuffer;
 import java.nio.channels.SelectionKey;
 import java.nio.channels.SocketChannel;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
 import javax.net.ssl.SSLException;
 
 /** A socket on the event loop. It does one step at a time, and any failure closes it. */
@@ -65,9 +66,9 @@ final class Connection {
     return connected;
   }
 
-  CompletableFuture<Void> startTls(Endpoint server) {
+  CompletableFuture<Void> startTls(Endpoint server, Executor handshakes) {
     try {
-      tls = new TlsChannel(network, server, socket, this::advance);
+      tls = new TlsChannel(network, server, socket, handshakes, this::advance);
     } catch (SSLException error) {
       close();
       return CompletableFuture.failedFuture(error);

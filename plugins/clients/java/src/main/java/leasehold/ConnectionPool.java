@@ -43,8 +43,8 @@ final class ConnectionPool {
   }
 
   /** Takes the connection that was used last, which is the most likely to be alive. */
-  Optional<Connection> take() {
-    while (!idle.isEmpty()) {
+  Optional<Connection> take(int spared) {
+    while (idle.size() > spared) {
       Idle newest = idle.removeLast();
       newest.expiry().cancel();
       if (newest.connection().isIdle()) {

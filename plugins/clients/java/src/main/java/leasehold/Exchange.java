@@ -28,6 +28,23 @@ final class Exchange {
   /** Limits DNS, TCP, the tunnel and TLS together, also where the answer may take much longer. */
   private static final long SET_UP_MS = 5_000;
 
+  /** Waits come in bursts, and must not delay a renewal. */
+  enum Urgency {
+    /** It leaves the last idle connection to others. */
+    WAIT,
+    NORMAL,
+    /** A renewal or a probe. Its TLS handshake does not queue behind others. */
+    URGENT;
+
+    static Urgency of(Request<?> request) {
+      if (request instanceof Request.Batch) {
+        return URGENT;
+      }
+      return request.waitMs() > 0 ? WAIT : NORMAL;
+    }
+  }
+
+  private final Urgency urgency;
   private final Network network;
   private final ConnectionPool pool;
   private final Endpoint server;
@@ -37,7 +54,8 @@ final class Exchange {
   private Connection connection;
   private boolean isReused;
 
-  Exchange(Network network, ConnectionPool pool) {
+  Exchange(Network network, ConnectionPool pool, Urgency urgency) {
+    this.urgency = urgency;
     this.network = network;
     this.pool = pool;
     server = pool.server();
@@ -59,7 +77,8 @@ final class Exchange {
     }
     request = encode(method + " " + target, server.authority(), all, body);
     network.loop().unlessDone(response, limitMs, this::timeOut);
-    Futures.within(response, () -> pool.take().ifPresentOrElse(this::reuse, this::dial));
+    int spared = urgency == Urgency.WAIT ? 1 : 0;
+    Futures.within(response, () -> pool.take(spared).ifPresentOrElse(this::reuse, this::dial));
     response.whenComplete(
         (answer, error) -> {
           if (error != null && connection != null) {
@@ -147,7 +166,9 @@ final class Exchange {
   }
 
   private void startTls() {
-    Futures.step(response, connection.startTls(server), done -> send());
+    Workers workers = network.workers();
+    var handshakes = urgency == Urgency.URGENT ? workers.immediate() : workers.handshakes();
+    Futures.step(response, connection.startTls(server, handshakes), done -> send());
   }
 
   private void send() {

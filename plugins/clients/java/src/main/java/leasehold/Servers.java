@@ -69,7 +69,7 @@ final class Servers {
     private void probe() {
       isProbed = !waits.isEmpty();
       if (isProbed) {
-        new Exchange(network, pool)
+        new Exchange(network, pool, Exchange.Urgency.URGENT)
             .start("GET", "/livez", Map.of(), "", PROBE_MS)
             .whenComplete((response, error) -> onProbed(error));
       }

@@ -6,6 +6,7 @@ import java.nio.ByteBuffer;
 import java.nio.channels.SelectionKey;
 import java.nio.channels.SocketChannel;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
 import javax.net.ssl.SSLEngine;
 import javax.net.ssl.SSLEngineResult;
 import javax.net.ssl.SSLEngineResult.HandshakeStatus;
@@ -21,6 +22,7 @@ final class TlsChannel {
   private final Network network;
   private final Endpoint server;
   private final SocketChannel socket;
+  private final Executor handshakes;
   private final Runnable resume;
   private final SSLEngine engine;
   private final ByteBuffer received;
@@ -29,8 +31,10 @@ final class TlsChannel {
   private boolean isVerified;
 
   /** {@code resume} runs when the handshake can go on without an event of the socket. */
-  TlsChannel(Network network, Endpoint server, SocketChannel socket, Runnable resume)
+  TlsChannel(
+      Network network, Endpoint server, SocketChannel socket, Executor handshakes, Runnable resume)
       throws SSLException {
+    this.handshakes = handshakes;
     this.network = network;
     this.server = server;
     this.socket = socket;
@@ -112,8 +116,7 @@ final class TlsChannel {
   /** The task locks the engine, so the loop leaves the engine alone until it is done. */
   private void compute() {
     isComputing = true;
-    var task =
-        CompletableFuture.runAsync(engine.getDelegatedTask(), network.workers().handshakes());
+    var task = CompletableFuture.runAsync(engine.getDelegatedTask(), handshakes);
     Futures.always(task, () -> network.loop().execute(this::onComputed));
   }
 

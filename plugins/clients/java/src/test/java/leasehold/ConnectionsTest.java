@@ -121,6 +121,16 @@ class ConnectionsTest extends WithServer {
   }
 
   @Test
+  void aWaitLeavesTheLastIdleConnectionToRenewals() throws Exception {
+    var guard = client.lock("a").acquireAsync();
+    var first = server.next();
+    first.grant();
+    guard.get();
+    client.lock("b").waitUpTo(ofHours(1)).acquireAsync();
+    assertNotEquals(first.socket(), server.next().socket());
+  }
+
+  @Test
   void aRenewalDoesNotWaitForDns() throws Exception {
     Semaphore lookups = new Semaphore(1);
     Addresses.Resolver answersOnce =
