@@ -62,10 +62,13 @@ def _frame_of_statement(frame: FrameType | None) -> FrameType | None:
 
 
 def _enters_for_its_caller(frame: FrameType) -> bool:
-    """That is an `__enter__`, an ExitStack, or the generator of a `@contextmanager`."""
+    """That is an `__enter__`, or the generator of a `@contextmanager`.
+
+    An ExitStack does not count, since its caller may hand it to another thread or task.
+    """
     if frame.f_code.co_flags & _GENERATOR:
         return frame.f_back is not None and frame.f_back.f_globals is vars(contextlib)
-    return frame.f_code.co_name in _ENTER_METHODS or frame.f_globals is vars(contextlib)
+    return frame.f_code.co_name in _ENTER_METHODS
 
 
 def current_task() -> "asyncio.Task[object] | None":

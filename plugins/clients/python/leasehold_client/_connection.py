@@ -6,6 +6,7 @@ import os
 import re
 import socket
 import ssl
+import threading
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
@@ -71,10 +72,23 @@ def encode_request(
     return "\r\n".join(lines).encode("ascii") + b"\r\n\r\n" + body
 
 
+def _parse_headers(lines: list[str]) -> dict[str, str]:
+    """Joins the different values of a repeated header, so that none hides another."""
+    values: dict[str, set[str]] = {}
+    for line in lines:
+        name, _, value = line.partition(":")
+        values.setdefault(name.lower(), set()).add(value.strip())
+    return {name: ", ".join(sorted(each)) for name, each in values.items()}
+
+
 class Connection:
     def __init__(self, address: Address) -> None:
         self.address = address
         self.is_reusable = True
+        #: Whether its answers come without a correlation id, as from a node of 0.3.0.
+        self.lacks_echo = False
+        # Once it is closed, the descriptor's number may be that of any socket of the application.
+        self._descriptor_mutex = threading.RLock()
         self._is_hung_up = False
         self._deadline = 0.0
         self._buffer = bytearray()
@@ -91,15 +105,27 @@ class Connection:
         """Whether any byte has come since the last request."""
         return self._answer_size > 0
 
+    def check_quiet(self) -> None:
+        """Whatever has come while it was idle would pass for the answer to the next request."""
+        self._answer_size = 0
+        try:
+            self._sock.recv(1)
+        except (BlockingIOError, ssl.SSLWantReadError):
+            return
+        except OSError as error:
+            raise network_error(error) from error
+        raise NetworkError("the idle connection was closed, or has data that nobody asked for")
+
     def close(self) -> None:
         self.is_reusable = False
-        self._sock.close()
+        with self._descriptor_mutex:
+            self._sock.close()
 
     def hang_up(self) -> None:
         """Makes the wait of another thread time out now."""
         self._is_hung_up = True
         self.is_reusable = False
-        with contextlib.suppress(OSError, ValueError):
+        with self._descriptor_mutex, contextlib.suppress(OSError, ValueError):
             # The `shutdown` of an SSLSocket would take the TLS state from under that thread.
             plain = socket.socket(fileno=self._sock.fileno())
             try:
@@ -181,10 +207,9 @@ class Connection:
             status_line = STATUS_LINE.match(first)
             if not status_line:
                 raise NetworkError("the answer is not HTTP")
-            headers = {"connection": "close"} if status_line[1] == "0" else {}
-            for line in lines:
-                name, _, value = line.partition(":")
-                headers[name.lower()] = value.strip()
+            headers = _parse_headers(lines)
+            if status_line[1] == "0":
+                headers.setdefault("connection", "close")
             status = int(status_line[2])
             # Interim answers, such as 103, come before the real one.
             if status >= 200:
@@ -215,7 +240,8 @@ class Connection:
             if not size:
                 break
             body += yield from self._read_exactly(size)
-            yield from self._read_until(b"\r\n")
+            if (yield from self._read_until(b"\r\n")):
+                raise NetworkError("the answer has a chunk that is longer than its size")
         # Trailers follow, up to an empty line.
         while (yield from self._read_until(b"\r\n")):
             pass

@@ -40,9 +40,8 @@ class Hold:
     renewal: Renewal
     #: It is set when the lock is lost or its work has ended.
     over: Flag = field(default_factory=Flag)
-    #: It is set when the work has ended, and its release, if any, has succeeded or failed.
+    #: It is set when the grant is over, or is left to its TTL after its work.
     finished: Flag = field(default_factory=Flag)
-    is_kept_for_at_least: bool = False
     is_loss_reported: bool = False
     callbacks: list[Callable[[LockLost], object]] = field(default_factory=list)
 
@@ -106,7 +105,6 @@ class Keeper:
             if hold.renewal.has_work_ended:
                 return False
             hold.renewal.end_work(at, keeps_at_least)
-            hold.is_kept_for_at_least = hold.renewal.state in (State.LINGERING, State.EXPIRING)
             if not hold.renewal.loss:
                 hold.callbacks.clear()
             self._plan(hold, at)
@@ -128,7 +126,6 @@ class Keeper:
                 with self._mutex:
                     hold.renewal.released()
                 self._report([hold])
-        hold.finished.set()
 
     def _release_failed(self, hold: Hold, error: LeaseholdError) -> None:
         with self._mutex:
@@ -157,16 +154,19 @@ class Keeper:
                 for hold in holds:
                     hold.renewal.stop_renewing()
             self._report(holds)
-        return all(hold.renewal.state is State.ENDED or hold.is_kept_for_at_least for hold in holds)
+        return all(hold.renewal.state is State.ENDED or hold.renewal.is_left for hold in holds)
 
     def _report(self, holds: Sequence[Hold]) -> None:
         """Follows each change of state. Listeners and log handlers run outside the mutex."""
         lost = []
+        finished = []
         callbacks = []
         with self._mutex:
             for hold in holds:
                 if hold.renewal.state in (State.EXPIRING, State.ENDED):
                     self._holds.discard(hold)
+                if hold.renewal.is_finished:
+                    finished.append(hold)
                 if loss := hold.renewal.loss:
                     callbacks += [partial(callback, loss) for callback in hold.callbacks]
                     hold.callbacks.clear()
@@ -176,6 +176,8 @@ class Keeper:
         for hold in holds:
             if hold.renewal.state is not State.HELD and not hold.over.is_set:
                 hold.over.set()
+        for hold in finished:
+            hold.finished.set()
         for callback in callbacks:
             self.process.run_in_thread(callback)
         if lost:

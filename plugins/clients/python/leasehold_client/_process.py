@@ -77,9 +77,12 @@ class CleanUps:
         self._running.add(ended)
         self._spawn(tracked())
 
-    def wait(self, deadline: float) -> Steps[None]:
-        for ended in self._running.copy():
+    def wait(self, deadline: float) -> Steps[bool]:
+        """Returns whether those that are running now have ended in time."""
+        running = self._running.copy()
+        for ended in running:
             yield Wait(deadline, (ended,))
+        return all(ended.is_set for ended in running)
 
 
 _by_pid: dict[int, Process] = {}

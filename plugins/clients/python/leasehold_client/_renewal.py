@@ -46,6 +46,9 @@ class Renewal:
         #: Why the last operation has failed.
         self.failure: LeaseholdError | None = None
         self.has_work_ended = False
+        #: Whether the grant is left to its TTL on purpose, to honour `at_least`.
+        self.is_left = False
+        self._is_shut_down = False
         self._grant = grant
         self._validity = grant.validity
         self._began = at
@@ -59,6 +62,11 @@ class Renewal:
     @property
     def is_scheduled(self) -> bool:
         return self.state in (State.HELD, State.STOPPING, State.LINGERING)
+
+    @property
+    def is_finished(self) -> bool:
+        """Whether no release can follow."""
+        return self.state is State.ENDED or (self.state is State.EXPIRING and self.has_work_ended)
 
     def remaining(self, at: Instant) -> float:
         """How long the work may rely on the lock."""
@@ -138,11 +146,11 @@ class Renewal:
             return
         if not keeps_at_least or at.boot >= self._keep_until:
             self.state = State.RELEASING
-        elif self.state in (State.HELD, State.LINGERING):
+        elif self.state in (State.HELD, State.LINGERING) and not self._is_shut_down:
             self.state = State.LINGERING
             self._release_at = self._keep_until
         else:
-            self.state = State.EXPIRING
+            self._leave()
 
     def released(self) -> None:
         self.state = State.ENDED
@@ -159,15 +167,20 @@ class Renewal:
 
     def shut_down(self, at: Instant) -> None:
         self.advance(at)
+        self._is_shut_down = True
         if self.state is State.HELD:
             self._lose("the client is shut down")
             self.state = State.STOPPING
-        elif self.has_work_ended:
-            self.stop_renewing()
+        elif self.state is State.LINGERING and self.has_work_ended and at.boot < self._keep_until:
+            self._leave()
 
     def stop_renewing(self) -> None:
         if self.state in (State.STOPPING, State.LINGERING):
             self.state = State.EXPIRING
+
+    def _leave(self) -> None:
+        self.is_left = True
+        self.state = State.EXPIRING
 
     def _lose(
         self, why: str, refusal: LeaseholdError | None = None, cause: Exception | None = None

@@ -81,9 +81,9 @@ class Runtime:
         is_freed = yield from self.keeper.shut_down(deadline)
         for acquisition in acquisitions:
             yield Wait(deadline, (acquisition.ended,))
-        yield from self.keeper.clean_ups.wait(deadline)
+        is_clean = yield from self.keeper.clean_ups.wait(deadline)
         self._service.close_idle()
-        return is_freed and not self.keeper.clean_ups.count
+        return is_freed and is_clean
 
 
 def _excludes(guard: Guard, options: LockOptions) -> bool:

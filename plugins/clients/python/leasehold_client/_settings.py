@@ -62,7 +62,9 @@ def parse_servers(servers: str | Sequence[str] | None) -> list[Url]:
     for text in filter(None, map(str.strip, listed.split(","))):
         url = _parse_url(text)
         if url is None or "@" in urlsplit(text).netloc:
-            raise ValueError(f"{_redacted(text)!r} is not a URL like http://127.0.0.1:7070")
+            # The split may have cut a password at a comma.
+            shown = _redacted(listed) if "@" in listed else text
+            raise ValueError(f"{shown!r} is not a URL like http://127.0.0.1:7070")
         urls.append(url)
     if not urls:
         raise ValueError(f"{servers!r} names no server")

@@ -171,6 +171,9 @@ class Transport:
     ) -> Steps[Exchange]:
         try:
             call.attach(connection)
+            # The check gives up the GIL, so it is left out where the echo does its job.
+            if connection.lacks_echo:
+                connection.check_quiet()
             if request.waits and len(self._servers) > 1:
                 server.watch(call)
             correlation_id = self._process.correlation_id()
@@ -191,6 +194,7 @@ class Transport:
         finally:
             server.unwatch(call)
             call.detach()
+        connection.lacks_echo = "leasehold-correlation-id" not in response.headers
         return Exchange(correlation_id, credential, sent, response)
 
     def _read(self, server: Server, request: Request[T], exchange: Exchange) -> T:

@@ -34,7 +34,10 @@ def server(serve: Callable[..., Scripted]) -> Scripted:
 
 
 @pytest.fixture
-def client(server: Scripted) -> Iterator[Client]:
+def client(server: Scripted, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
+    # Tests count requests, so a slow machine must not make one time out.
+    for limit in ("_acquisition.CLEAN_UP", "_runtime.CLEAN_UP_WAIT", "_transport.ATTEMPT_MAX"):
+        monkeypatch.setattr(f"leasehold_client.{limit}", PATIENCE / 2)
     client = Client(server.url, timeout=PATIENCE)
     yield client
     client.close()

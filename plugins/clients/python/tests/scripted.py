@@ -26,6 +26,7 @@ class Seen:
     headers: Message
     body: Json
     port: int
+    connection: socket.socket
     #: What a node would answer.
     answer: Json
 
@@ -58,6 +59,7 @@ def silence(_: Seen) -> None:
 
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
     server: "Scripted"
 
     def handle(self) -> None:
@@ -107,7 +109,8 @@ class Scripted(ThreadingHTTPServer):
             verb = body["operations"][0]["op"]
         with self._arrived:
             port = handler.client_address[1]
-            seen = Seen(handler.path, handler.headers, body, port, self._as_a_node(verb, body))
+            answer = self._as_a_node(verb, body)
+            seen = Seen(handler.path, handler.headers, body, port, handler.connection, answer)
             rule = self._rules[verb].pop(0) if self._rules[verb] else altered()
             self.seen[verb].append(seen)
             self._arrived.notify_all()

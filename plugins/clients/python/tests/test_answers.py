@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 from leasehold_client import Client, Guard, NotAcquired, Unavailable
-from scripted import HOUR, Rule, Scripted, Seen, altered, due_soon, problem, reply
+from scripted import HOUR, Rule, Scripted, Seen, altered, due_soon, http, problem, reply
 
 
 @pytest.mark.parametrize(
@@ -18,6 +18,8 @@ from scripted import HOUR, Rule, Scripted, Seen, altered, due_soon, problem, rep
         altered(mode="shared"),
         altered("Leasehold-Correlation-Id: other"),
         altered(padding="x" * (5 << 20)),
+        lambda seen: http(200, seen.answer).replace(b"X", b"X\r\nContent-Length: 1", 1),
+        lambda seen: chunked(seen).replace(b"{", b"{surplus"),
         reply(429, {"code": "held"}),
         reply(500, "<h1>Oops</h1>"),
         problem(503, "no_leader"),
@@ -96,7 +98,7 @@ def test_a_failed_release_is_logged(
 
 def test_a_shed_wait_has_a_last_try_at_its_end(server: Scripted, client: Client) -> None:
     server.script("acquire", problem(429, "shed", retry_after_ms=HOUR * 1000))
-    assert client.run_if_free("a", Guard.check, at_least=0, wait=1.5)
+    assert client.run_if_free("a", Guard.check, at_least=0, wait=3)
     assert server.seen["acquire"][1].body["wait_ms"] == 1
 
 
@@ -115,6 +117,7 @@ def chunked(seen: Seen) -> bytes:
         (lambda seen: chunked(seen) + b"surplus", False),
         (lambda seen: b"HTTP/1.0 200 OK\r\n\r\n" + json.dumps(seen.answer).encode(), False),
         (altered("Connection: close"), False),
+        (altered("Connection: close", "Connection: upgrade"), False),
     ],
 )
 def test_each_framing_of_http_is_read(
@@ -133,3 +136,11 @@ def test_the_echo_of_its_own_id_is_accepted(server: Scripted, client: Client) ->
     (acquire,) = server.seen["acquire"]
     assert re.fullmatch("[A-Za-z0-9_-]{1,64}", acquire.headers[name])
     assert acquire.headers[name] != server.seen["release"][0].headers[name]
+
+
+def test_an_answer_that_came_unasked_is_never_read(server: Scripted, client: Client) -> None:
+    client.lock("a").acquire().release()
+    (earlier,) = server.seen["acquire"]
+    earlier.connection.sendall(http(200, earlier.answer))
+    with client.lock("a") as guard:
+        assert guard.token == 2

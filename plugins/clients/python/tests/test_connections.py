@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from leasehold_client import Client, Guard, Unavailable
+from leasehold_client._connection import Address, Connection
 from scripted import HOUR, PATIENCE, Scripted, due_soon, problem
 
 
@@ -62,6 +63,7 @@ def test_a_proxy_gets_the_whole_url_and_its_login(server: Scripted, dead_port: i
         ({"proxy": "me:secret@proxy:3128"}, "proxy='...@proxy:3128'"),
         ({"proxy": "http://me:secret/x@proxy"}, "http://...@proxy"),
         ({"servers": "http://me:secret@node"}, "http://...@node"),
+        ({"servers": "http://me:secret,x@node"}, "http://...@node"),
         ({"servers": "http://node:port"}, "http://node:port"),
         ({"servers": " , "}, "names no server"),
         ({"credential": "secret\r\nHeader: x"}, "not one word"),
@@ -113,3 +115,21 @@ def test_it_works_without_poll_as_on_windows(
     server.script("renew", problem(503, "no_leader"))
     with client.lock("a", ttl=HOUR):
         server.wait_for("renew", 2)
+
+
+def test_a_descriptor_stays_open_while_another_thread_hangs_up(
+    dead_port: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    connection = Connection(Address(socket.AF_INET, ("127.0.0.1", dead_port)))
+    owner = threading.Thread(target=connection.close)
+
+    def shut_down_slowly(*_: object) -> None:
+        # The servers of earlier tests may still be closing their sockets.
+        if threading.current_thread() is threading.main_thread():
+            owner.start()
+            owner.join(0.1)
+            assert owner.is_alive()
+
+    monkeypatch.setattr(socket.socket, "shutdown", shut_down_slowly)
+    connection.hang_up()
+    owner.join()

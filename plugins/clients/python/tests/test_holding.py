@@ -51,9 +51,16 @@ def test_a_generator_encloses_its_caller_only_as_a_context_manager(client: Clien
             yield
 
     assert [may_wait(client) for _ in locked()] == [True]
-    with contextlib.ExitStack() as stack:
-        stack.enter_context(contextlib.contextmanager(locked)())
+    with contextlib.contextmanager(locked)():
         assert not may_wait(client)
+
+
+def test_a_thread_that_has_handed_its_exit_stack_on_is_innocent(client: Client) -> None:
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(client.lock("a"))
+        for_a_worker = stack.pop_all()
+    assert may_wait(client)
+    for_a_worker.close()
 
 
 def test_another_thread_or_client_is_innocent(server: Scripted, client: Client) -> None:

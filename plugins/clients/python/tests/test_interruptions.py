@@ -113,3 +113,15 @@ def test_a_shutdown_ends_the_wait_of_a_thread(server: Scripted, client: Client) 
         client.lock("a", wait=HOUR).acquire()
     stopper.join()
     assert server.seen["cancel-wait"]
+
+
+def test_a_shutdown_reports_a_lock_that_is_not_freed_after_at_least(
+    server: Scripted, client: Client
+) -> None:
+    server.script("release", *[lambda _: http(404, "")] * 1000)
+    with client.lock("a", ttl=HOUR, at_least=0.5):
+        pass
+    server.wait_for("release")
+    if "operations" not in server.seen["release"][0].body:
+        pytest.skip("the machine has stalled for all of at_least")
+    assert not client.shutdown(timeout=0)

@@ -101,3 +101,12 @@ def test_a_release_that_finds_an_early_expiry_is_a_loss(answered_at: float, is_l
     renewal.end_work(at(7), keeps_at_least=True)
     renewal.release_failed(EXPIRED, at(answered_at))
     assert bool(renewal.loss) == is_lost
+
+
+@pytest.mark.parametrize("max_hold", [1, math.inf])
+def test_work_that_ends_in_a_shutdown_leaves_its_lock_for_at_least(max_hold: float) -> None:
+    renewal = granted(max_hold=max_hold, at_least=7)
+    renewal.shut_down(at(2))
+    renewal.end_work(at(3), keeps_at_least=True)
+    assert renewal.is_left
+    assert renewal.is_finished
