@@ -90,10 +90,7 @@ func (c *Client) RunIfFree(
 // run releases the lock even if the task panics.
 func run(ctx context.Context, guard *Guard, task Task) (err error) {
 	defer func() {
-		pending, loss := guard.release(ctx)
-		if pending != nil {
-			awaitBriefly(pending)
-		}
+		loss := guard.endTask(ctx)
 		if loss != nil && !errors.Is(err, loss) {
 			err = errors.Join(err, loss)
 		}

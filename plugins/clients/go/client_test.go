@@ -36,20 +36,22 @@ func (f roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { retu
 
 func TestNothingIsCleanedUpIfNothingWasSent(t *testing.T) {
 	node := startNode(t)
+	caller, cancel := context.WithCancel(ctx)
+	defer cancel()
 	var requests atomic.Int32
 	count := func(base http.RoundTripper) http.RoundTripper {
 		return roundTripFunc(func(r *http.Request) (*http.Response, error) {
+			defer cancel()
 			requests.Add(1)
 			return base.RoundTrip(r)
 		})
 	}
 	// The node speaks no TLS, so no connection comes about.
 	servers := []string{strings.Replace(node.URL, "http", "https", 1)}
-	config := leasehold.Config{Servers: servers, Timeout: 300 * time.Millisecond, WrapTransport: count}
-	client := connect(t, config)
-	expect.Is(t, client.Do(ctx, "a", once, nothing), leasehold.ErrUnavailable)
-	expect.NoError(t, client.Close(ended()))
-	expect.Equal(t, requests.Load() > 0, true)
+	client := connect(t, leasehold.Config{Servers: servers, WrapTransport: count})
+	expect.Is(t, client.Do(caller, "a", once, nothing), context.Canceled)
+	expect.NoError(t, client.Close(ctx))
+	expect.Equal(t, requests.Load(), 1)
 }
 
 func TestTheCallersDeadlineEndsAWaitWithItsOwnError(t *testing.T) {
@@ -122,8 +124,14 @@ func TestAnOutageIsLoggedOnceAndSoIsAFailedRelease(t *testing.T) {
 	node, client, lines := startLogged(t)
 	node.next(batchPath, answer(502, ""), hangUp, hangUp)
 	guard := acquire(t, client, "a\nb", renewing)
-	for _, part := range []string{"is failing", `uncertain" resource="a\nb"`, "back", "held again"} {
-		expect.Contains(t, expect.Receive(t, lines), part)
+	parts := []string{"is failing", `uncertain" resource="a\nb"`, "back", "held again"}
+	// Each batch logs on a goroutine of its own, so the order is not certain.
+	var logged strings.Builder
+	for range parts {
+		logged.WriteString(expect.Receive(t, lines))
+	}
+	for _, part := range parts {
+		expect.Contains(t, logged.String(), part)
 	}
 	node.next(releasePath, problem(403, "forbidden", 0))
 	expect.NoError(t, guard.Release())

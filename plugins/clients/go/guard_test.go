@@ -61,3 +61,20 @@ func TestAPanicReleasesTheLock(t *testing.T) {
 		panic("in the task")
 	})
 }
+
+func TestATaskThatReleasesItsLockWaivesAtLeast(t *testing.T) {
+	node, client := start(t)
+	task := func(_ context.Context, guard *leasehold.Guard) error { return guard.Release() }
+	_, err := client.RunIfFree(ctx, "a", time.Hour, once, task)
+	expect.NoError(t, err)
+	expect.Equal(t, len(node.seen(releasePath)), 1)
+}
+
+func TestATaskMayReleaseWithItsOwnContext(t *testing.T) {
+	node, client := start(t)
+	task := func(ctx context.Context, guard *leasehold.Guard) error {
+		return guard.ReleaseContext(ctx)
+	}
+	expect.NoError(t, client.Do(ctx, "a", once, task))
+	expect.Equal(t, len(node.seen(releasePath)), 1)
+}

@@ -3,6 +3,7 @@ package leasehold
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"leasehold.invalid/leasehold.git/plugins/clients/go/internal/api"
@@ -13,25 +14,54 @@ import (
 
 // Release frees the lock, and returns [ErrLost] if it was lost first. A second call does nothing.
 // If the service cannot be reached within 5 s, that is logged, and the lock ends with its TTL.
+// In a task of [Client.RunIfFree], it frees the lock without waiting for atLeast.
 func (g *Guard) Release() error { return g.ReleaseContext(context.Background()) }
 
 // ReleaseContext is like [Guard.Release], but returns the context's error as soon as that ends.
 // The release is then finished in the background, and [Client.Close] waits for it.
+// The guard's own context ends with the release, so only its deadline counts.
 func (g *Guard) ReleaseContext(ctx context.Context) error {
-	pending, loss := g.release(ctx)
+	if g.isReleased.Swap(true) {
+		return nil
+	}
+	s := g.update(func(lease *renewal.Lease, now clock.Instant) {
+		lease.WaiveAtLeast()
+		lease.EndWork(now)
+	})
+	if errors.Is(context.Cause(ctx), s.err) {
+		var cancel context.CancelFunc
+		ctx, cancel = withDeadlineOnly(ctx)
+		defer cancel()
+	}
+	pending, loss := g.release(ctx, s)
 	if pending != nil {
 		return cmp.Or(loss, ctx.Err())
 	}
 	return loss
 }
 
-// release ends the work under the lock. If the context leaves the release to the background,
-// pending is a channel that is closed at its end.
-func (g *Guard) release(ctx context.Context) (pending <-chan struct{}, loss error) {
-	if g.isReleased.Swap(true) {
-		return nil, nil
+func withDeadlineOnly(ctx context.Context) (context.Context, context.CancelFunc) {
+	if deadline, ok := ctx.Deadline(); ok {
+		return context.WithDeadline(context.WithoutCancel(ctx), deadline)
 	}
-	s := g.update((*renewal.Lease).EndWork)
+	return context.WithCancel(context.WithoutCancel(ctx))
+}
+
+// endTask releases the lock or keeps it for atLeast, unless the task has released it.
+func (g *Guard) endTask(ctx context.Context) (loss error) {
+	if g.isReleased.Swap(true) {
+		return nil
+	}
+	pending, loss := g.release(ctx, g.update((*renewal.Lease).EndWork))
+	if pending != nil {
+		awaitBriefly(pending)
+	}
+	return loss
+}
+
+// release follows the end of the work. If the context leaves the release to the background,
+// pending is a channel that is closed at its end.
+func (g *Guard) release(ctx context.Context, s snapshot) (pending <-chan struct{}, loss error) {
 	if g.client == nil {
 		return nil, s.err
 	}

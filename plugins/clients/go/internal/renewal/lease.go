@@ -221,6 +221,9 @@ func (l *Lease) Refused(now clock.Instant, problem *api.Problem, jitter float64)
 	}
 }
 
+// WaiveAtLeast lets the grant be released as soon as its work ends.
+func (l *Lease) WaiveAtLeast() { l.terms.AtLeast = 0 }
+
 // EndWork notes that the work has ended. If the phase is then Releasing, the caller must send the
 // release. That includes an abandoned grant, which a failover may have prolonged.
 func (l *Lease) EndWork(now clock.Instant) {
