@@ -192,7 +192,9 @@ final class Acquisition implements Service.Source<Grant> {
             finished.complete(true);
           } else {
             guard.closeAsync();
-            hold.freed.thenAccept(finished::complete);
+            // The keeper completes this under its monitor, and the end of a call takes that of the
+            // session. A shutdown takes the two in the opposite order.
+            hold.freed.thenAcceptAsync(finished::complete, session.loop());
           }
         });
     tellCaller(() -> result.complete(guard));

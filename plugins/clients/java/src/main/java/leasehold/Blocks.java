@@ -9,6 +9,11 @@ import java.util.stream.Stream;
  * among them, because it may have been handed to another thread.
  */
 final class Blocks {
+  private interface Ending extends AutoCloseable {
+    @Override
+    void close();
+  }
+
   private final ThreadLocal<List<Guard>> enclosing = new ThreadLocal<>();
 
   List<Guard> enclosing() {
@@ -18,7 +23,8 @@ final class Blocks {
   /** Runs the task, and closes the guard. */
   <E extends Exception> void run(Guard guard, LockRequest.Task<E> task) throws E {
     List<Guard> outer = enclosing.get();
-    try (guard) {
+    Ending ending = guard::endTask;
+    try (ending) {
       enclosing.set(Stream.concat(Stream.of(guard), enclosing().stream()).toList());
       task.run(guard);
     } finally {

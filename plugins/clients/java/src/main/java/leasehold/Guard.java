@@ -107,9 +107,7 @@ public final class Guard implements AutoCloseable {
   @Override
   public void close() {
     if (markClosed()) {
-      CompletableFuture<Void> released = keeper.endWork(hold);
-      Futures.awaitUninterruptibly(released, CLOSE_MAX_MS);
-      finishClose(released);
+      awaitRelease(releaseNow());
     }
   }
 
@@ -118,7 +116,7 @@ public final class Guard implements AutoCloseable {
     if (!markClosed()) {
       return CompletableFuture.completedFuture(null);
     }
-    CompletableFuture<Void> released = keeper.endWork(hold);
+    CompletableFuture<Void> released = releaseNow();
     return released
         .exceptionally(error -> null)
         .thenRunAsync(() -> finishClose(released), session.workers().completions());
@@ -130,6 +128,24 @@ public final class Guard implements AutoCloseable {
 
   void keepAtLeast(long atLeastMs) {
     keeper.keepAtLeast(hold, atLeastMs);
+  }
+
+  /** Like {@link #close}, but the grant stays for its at-least time. */
+  void endTask() {
+    if (markClosed()) {
+      awaitRelease(keeper.endWork(hold));
+    }
+  }
+
+  /** A task that closes its own guard gives up the at-least time. */
+  private CompletableFuture<Void> releaseNow() {
+    keepAtLeast(0);
+    return keeper.endWork(hold);
+  }
+
+  private void awaitRelease(CompletableFuture<Void> released) {
+    Futures.awaitUninterruptibly(released, CLOSE_MAX_MS);
+    finishClose(released);
   }
 
   private boolean markClosed() {

@@ -2,6 +2,7 @@ package leasehold;
 
 import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 import java.util.regex.Pattern;
@@ -33,7 +34,7 @@ record Json(Object value) {
     try {
       Parser parser = new Parser(text + "\0");
       Object value = parser.value(0);
-      return parser.next() == 0 ? new Json(value) : EMPTY;
+      return parser.next() == 0 && parser.at == text.length() ? new Json(value) : EMPTY;
     } catch (IndexOutOfBoundsException | IllegalArgumentException malformed) {
       return EMPTY;
     }
@@ -171,7 +172,7 @@ record Json(Object value) {
         if (it != '\\') {
           read.append(it);
         } else if (text.charAt(at++) == 'u') {
-          read.append((char) Integer.parseInt(text, at, at + 4, 16));
+          read.append((char) HexFormat.fromHexDigits(text, at, at + 4));
           at += 4;
         } else {
           read.append("\"\\/\b\f\n\r\t".charAt("\"\\/bfnrt".indexOf(text.charAt(at - 1))));

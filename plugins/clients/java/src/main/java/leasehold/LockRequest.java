@@ -122,7 +122,7 @@ public final class LockRequest {
   /**
    * Runs the task unless the lock is held, and returns whether it did. Nobody gets the lock until
    * {@code atLeast} after its start, even if the task fails or this process dies: the TTL is raised
-   * to that.
+   * to that. A task that closes the guard itself frees the lock at once.
    */
   public <E extends Exception> boolean runIfFree(Duration atLeast, Task<E> task)
       throws E, InterruptedException {

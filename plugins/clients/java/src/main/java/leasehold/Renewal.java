@@ -49,6 +49,7 @@ final class Renewal {
   private boolean hasWorkEnded;
   private Operation.Failed lastFailure;
   private Loss loss;
+  private Moment overdueSince;
 
   // Both spans count from the sending of the last request that was confirmed.
   private Moment sent;
@@ -95,6 +96,7 @@ final class Renewal {
   /** Lets time pass. A loss is final, whatever the clocks and the answers say later. */
   void advance(Moment now) {
     if (isRenewedForWork() && holdLeftMs(now) <= 0) {
+      overdueSince = now;
       lose(State.OVERDUE, new Loss("it was held for maxHold", Problem.NONE, null));
     }
     if (isScheduled() && validityLeftMs(now) <= 0) {
@@ -235,7 +237,7 @@ final class Renewal {
     } else {
       long backoffMs = Math.round(Math.min(ttlMs / 20, BACKOFF_MAX_MS) * (1 + jitter) / 2);
       // Longer advice would use up the validity.
-      long advisedMs = Math.min(problem.retryAfterMs(), ttlMs / 3);
+      long advisedMs = Math.min(problem.retryAfterMs(), validityLeftMs(now) / 2);
       nextAttemptAfterMs = now.since(sent) + backoffMs + advisedMs;
     }
   }
@@ -265,7 +267,11 @@ final class Renewal {
   }
 
   private long untilReleaseMs(Moment now) {
-    long ageMs = state == State.OVERDUE ? Math.max(atLeastMs, maxHoldMs + GRACE_MS) : atLeastMs;
-    return ageMs - now.since(began);
+    long atLeastLeftMs = atLeastMs - now.since(began);
+    if (state != State.OVERDUE) {
+      return atLeastLeftMs;
+    }
+    // The work can stop only once it is told, and a step of the wall clock gives it no time.
+    return Math.max(atLeastLeftMs, overdueSince.steady() + GRACE_MS - now.steady());
   }
 }

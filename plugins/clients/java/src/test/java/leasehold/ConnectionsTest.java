@@ -28,6 +28,8 @@ import java.util.concurrent.Semaphore;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLException;
+import javax.net.ssl.SSLSocket;
+import javax.net.ssl.TrustManagerFactory;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
@@ -40,6 +42,7 @@ class ConnectionsTest extends WithServer {
 
   @TempDir static Path directory;
   private static SSLContext serverTls;
+  private static SSLContext clientTls;
   private static Path caFile;
 
   /** Keytool refuses an underscore in a name, so it gets the extension in DER. */
@@ -58,7 +61,11 @@ class ConnectionsTest extends WithServer {
     var keys = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
     keys.init(store, PASSWORD.toCharArray());
     serverTls = SSLContext.getInstance("TLS");
-    serverTls.init(keys.getKeyManagers(), null, null);
+    var trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+    trust.init(store);
+    serverTls.init(keys.getKeyManagers(), trust.getTrustManagers(), null);
+    clientTls = SSLContext.getInstance("TLS");
+    clientTls.init(keys.getKeyManagers(), trust.getTrustManagers(), null);
     String encoded =
         Base64.getMimeEncoder().encodeToString(store.getCertificate("node").getEncoded());
     String pem = "# Zürich\n-----BEGIN CERTIFICATE-----\n%s\n-----END CERTIFICATE-----\n";
@@ -98,6 +105,32 @@ class ConnectionsTest extends WithServer {
   @ValueSource(strings = {"locks.test", "app_locks_1"})
   void anUnknownCaGetsNoRequest(String host) {
     assertCertificateIsRefused(named("https", host));
+  }
+
+  @ParameterizedTest
+  @CsvSource({"locks.test,TLSv1.3", "locks.test,TLSv1.2", "app_locks_1,TLSv1.3"})
+  void aClientCertificateReachesTheServer(String host, String protocol) throws Exception {
+    server.useMutualTls(serverTls, protocol);
+    Client secure = named("https", host).sslContext(clientTls).build();
+    var guard = secure.lock("a").acquireAsync();
+    var acquire = server.next();
+    acquire.grant();
+    assertEquals(7, guard.get().token());
+    var session = ((SSLSocket) acquire.socket()).getSession();
+    assertEquals("CN=common_name", session.getPeerPrincipal().getName());
+    secure.close(Duration.ZERO);
+  }
+
+  @Test
+  void aMissingClientCertificateEndsTheWait() {
+    server.useMutualTls(serverTls, "TLSv1.3");
+    assertCertificateIsRefused(named("https", "locks.test").caFile(caFile));
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"other.test", "app_locks_2"})
+  void theNameIsAlsoVerifiedWithTheApplicationsContext(String host) {
+    assertCertificateIsRefused(named("https", host).sslContext(clientTls));
   }
 
   @Test

@@ -12,6 +12,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
@@ -150,6 +151,31 @@ class GuardTest {
     client.lock("a").runIfFree(ofHours(1), Guard::check);
     assertTrue(client.close(ofHours(1)));
     assertEquals(Set.of("a"), fake.held());
+  }
+
+  @Test
+  void onlyTheTaskItselfCanGiveUpAtLeast() throws Exception {
+    client.lock("a").runIfFree(ofHours(1), Guard::close);
+    client.lock("b").runIfFree(ofHours(1), guard -> guard.closeAsync().get());
+    CompletableFuture<Guard> escaped = new CompletableFuture<>();
+    client.lock("c").runIfFree(ofHours(1), escaped::complete);
+    escaped.get().close();
+    assertEquals(Set.of("c"), fake.held());
+  }
+
+  /** Otherwise it deadlocks with a shutdown, which holds the session and needs the keeper. */
+  @Test
+  void aCallThatMissedItsGrantEndsOutsideTheKeepersMonitor() throws Exception {
+    EventLoop loop = new EventLoop();
+    Session session = new Session(loop, new Workers(loop), new MemoryService(loop), "me", 60_000);
+    var terms = new Request.Terms("a", "me", Mode.EXCLUSIVE, 60_000, Map.of());
+    var options = new Acquisition.Options(terms, 0, false, Millis.FOR_EVER, List.of());
+    CompletableFuture<Runnable> delivery = new CompletableFuture<>();
+    Acquisition call = new Acquisition(session, options, delivery::complete);
+    delivery.thenRun(() -> call.result().cancel(false));
+    var heldMonitor = call.finished().thenApply(freed -> Thread.holdsLock(session.keeper()));
+    loop.execute(call::start);
+    assertFalse(heldMonitor.get());
   }
 
   @Test

@@ -67,6 +67,12 @@ class ParsersTest {
   }
 
   @Test
+  void malformedJsonIsEmpty() {
+    assertEquals(Json.EMPTY, Json.parse("{}\0rest"));
+    assertEquals(Json.EMPTY, Json.parse("\"\\u+041\""));
+  }
+
+  @Test
   void jsonKeepsTextAndTokensExact() {
     var value = Map.of("a\"\\\n🔒\ud800", List.of((1L << 53) - 1, true, -1.5, Map.of()));
     assertEquals(value, Json.parse(new String(Json.write(value).getBytes(UTF_8), UTF_8)).value());

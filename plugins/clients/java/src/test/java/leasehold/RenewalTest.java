@@ -76,6 +76,16 @@ class RenewalTest {
   void longAdviceLeavesTimeForARetry() {
     answer(new Operation.Failed("busy", Problem.of("shed", List.of(), 60_000), null), 3_000);
     assertEquals(3_150, renewal.untilOperationMs(at(3_000)));
+    answer(new Operation.Failed("busy", Problem.of("shed", List.of(), 60_000), null), 7_000);
+    assertEquals(1_150, renewal.untilOperationMs(at(7_000)));
+  }
+
+  @Test
+  void workThatIsToldLateOfTheLongestHoldStillGetsItsTimeToStop() {
+    renewal = withMaxHold(2_000);
+    renewal.advance(at(4_000));
+    assertEquals(1_000, renewal.untilOperationMs(at(4_000)));
+    assertEquals(900, renewal.untilOperationMs(new Moment(4_100, 4_101, 6_000)));
   }
 
   @ParameterizedTest

@@ -75,14 +75,19 @@ final class ScriptedServer implements AutoCloseable {
     }
   }
 
+  /** Ports stay taken, so that the late clean-up of one test cannot reach the server of another. */
+  private static final List<ServerSocket> RETIRED = new CopyOnWriteArrayList<>();
+
   private final ServerSocket listener = new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"));
   private final BlockingQueue<Call> calls = new LinkedBlockingQueue<>();
   private final List<Socket> sockets = new CopyOnWriteArrayList<>();
-  private final ExecutorService threads = Executors.newCachedThreadPool();
+  private final ExecutorService threads =
+      Executors.newCachedThreadPool(Workers.daemons("scripted-server"));
   private final Semaphore toIgnore = new Semaphore(0);
   private final Semaphore ignored = new Semaphore(0);
   private volatile SSLContext tls;
   private volatile String protocol;
+  private volatile boolean needsClientCertificate;
 
   ScriptedServer() throws IOException {
     threads.submit(this::accept);
@@ -91,6 +96,11 @@ final class ScriptedServer implements AutoCloseable {
   void useTls(SSLContext tls, String protocol) {
     this.protocol = protocol;
     this.tls = tls;
+  }
+
+  void useMutualTls(SSLContext tls, String protocol) {
+    needsClientCertificate = true;
+    useTls(tls, protocol);
   }
 
   /** Runs the action, and waits for so many new connections. They get no byte. */
@@ -120,7 +130,7 @@ final class ScriptedServer implements AutoCloseable {
 
   @Override
   public void close() throws IOException {
-    listener.close();
+    RETIRED.add(listener);
     for (Socket socket : sockets) {
       socket.close();
     }
@@ -142,6 +152,7 @@ final class ScriptedServer implements AutoCloseable {
   private Socket secure(Socket plain) throws IOException {
     var socket = (SSLSocket) tls.getSocketFactory().createSocket(plain, null, true);
     socket.setEnabledProtocols(new String[] {protocol});
+    socket.setNeedClientAuth(needsClientCertificate);
     return socket;
   }
 
