@@ -25,6 +25,7 @@ export class Hold {
   readonly #onLoss: (loss: LockLost) => void;
   readonly #abort = new AbortController();
   #isWorking = true;
+  #overdueSince: Instant | undefined;
   #loss: LockLost | undefined;
 
   constructor(grant: Grant, limits: Limits, at: Instant, onLoss: (loss: LockLost) => void) {
@@ -68,7 +69,7 @@ export class Hold {
     if (isInUse || this.renewal.remainingMs(at) <= atLeastLeftMs) {
       return { op: "renew", dueInMs: this.renewal.renewalDueInMs(at) };
     }
-    const graceLeftMs = this.#isWorking ? this.#maxHoldLeftMs(at) + MAX_HOLD_GRACE_MS : 0;
+    const graceLeftMs = this.#isWorking ? this.#graceLeftMs(at) : 0;
     const dueInMs = Math.max(graceLeftMs, atLeastLeftMs, this.renewal.releaseAllowedInMs(at));
     return { op: "release", dueInMs };
   }
@@ -77,6 +78,7 @@ export class Hold {
     this.renewal.advance(at);
     const { state, failure } = this.renewal;
     if (this.#maxHoldLeftMs(at) <= 0) {
+      this.#overdueSince ??= at;
       this.lose("it was held for maxHoldMs");
     } else if (state === "ended" && failure) {
       this.lose(detailOf(failure.problem), failure);
@@ -99,6 +101,11 @@ export class Hold {
 
   endWork(): void {
     this.#isWorking = false;
+  }
+
+  /** The work can stop only once it is told, and a step of the wall clock gives it no time. */
+  #graceLeftMs(at: Instant): number {
+    return (this.#overdueSince ?? at).steady + MAX_HOLD_GRACE_MS - at.steady;
   }
 
   #maxHoldLeftMs(at: Instant): number {

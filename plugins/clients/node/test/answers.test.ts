@@ -2,7 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Client } from "../src/index.js";
+import { shedPauseMs } from "../src/http/acquisition.js";
+import { Client, NotAcquired } from "../src/index.js";
 import { answer, type Call, HOUR, MockNode, problem } from "./mock-node.js";
 
 const JOB = { atLeastMs: 0, ttlMs: HOUR };
@@ -63,9 +64,19 @@ test("only held and wait_timeout mean that a lock is not free", async (t) => {
   await assert.rejects(runRefused("conflict"), { code: "conflict" });
 });
 
+test("only the advice for a full queue is capped", () => {
+  for (const [reason, retry_after_ms, pauseMs] of [
+    ["queue_full", 700, 700],
+    ["queue_full", HOUR, 5000],
+    ["policy", HOUR, HOUR],
+  ] as const) {
+    assert.equal(shedPauseMs(new NotAcquired("shed", { reason, retry_after_ms })), pauseMs);
+  }
+});
+
 test("a shed wait has a last try at its end", async (t) => {
   const node = await MockNode.start(t);
   node.next("acquire-lock", answer(429, problem("shed", { retry_after_ms: HOUR })));
-  await new Client({ servers: node.url }).request("r", { waitMs: 1500 }, () => {});
+  await new Client({ servers: node.url }).request("r", { waitMs: 4000 }, () => {});
   assert.equal(node.seen("acquire-lock").length, 2);
 });

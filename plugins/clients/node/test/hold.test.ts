@@ -80,6 +80,15 @@ test("hanging work is released a second after the longest hold, but not before a
   assert.deepEqual(job.nextStep(at(500)), { op: "release", dueInMs: 3500 });
 });
 
+test("work that is told late of the longest hold still gets its time to stop", () => {
+  const hold = newHold({ maxHoldMs: 500 });
+  hold.advance(at(3000));
+  assert.equal(hold.nextStep(at(3000)).dueInMs, 1000);
+  const afterStep = { ...at(3100), wall: 6000 };
+  hold.advance(afterStep);
+  assert.equal(hold.nextStep(afterStep).dueInMs, 900);
+});
+
 test("a finished job is renewed only until its validity covers at-least", () => {
   const job = newHold({ atLeastMs: 10_000 });
   job.endWork();

@@ -5,10 +5,13 @@ import dns, { type LookupAddress } from "node:dns";
 import { once } from "node:events";
 import { describe, test } from "node:test";
 import { Client, type Guard } from "../src/index.js";
-import { answer, MockNode, silence } from "./mock-node.js";
+import { answer, HOUR, MockNode, silence } from "./mock-node.js";
 
-/** It leaves a slow machine seconds for each renewal. */
-const LOCK = { ttlMs: 6000 };
+/** With two thirds of the TTL, a renewal is due at once, and a slow machine has 30 s for it. */
+function acquireDue(client: Client, node: MockNode): Promise<Guard> {
+  node.next("acquire-lock", (call) => call.reply(200, { ...call.usual, valid_for_ms: 30_000 }));
+  return client.acquire("r", { ttlMs: 45_000 });
+}
 
 async function assertOutlives(guard: Guard, event: Promise<unknown>): Promise<void> {
   await Promise.race([event, once(guard.signal, "abort")]);
@@ -20,9 +23,17 @@ describe("a lock", { concurrency: true }, () => {
     const node = await MockNode.start(t);
     const client = new Client({ servers: node.url });
     await Promise.all(Array.from({ length: 8 }, (_, n) => client.request(`${n}`, {}, () => {})));
-    const guard = await client.acquire("r", LOCK);
+    const guard = await acquireDue(client, node);
     node.silenceConnections();
     await assertOutlives(guard, node.until("batch"));
+  });
+
+  test("is released past a dead connection", async (t) => {
+    const node = await MockNode.start(t);
+    const guard = await new Client({ servers: node.url }).acquire("r", { ttlMs: HOUR });
+    node.silenceConnections();
+    await guard.release();
+    assert.equal(node.seen("release-lock").length, 1);
   });
 
   test("outlives foreign answers to its renewals", async (t) => {
@@ -34,7 +45,7 @@ describe("a lock", { concurrency: true }, () => {
       answer(200, { results: [{ problem: ended }] }),
       answer(200, { results: [] }),
     );
-    const guard = await new Client({ servers: node.url }).acquire("r", LOCK);
+    const guard = await acquireDue(new Client({ servers: node.url }), node);
     await assertOutlives(guard, node.until("batch", 4));
   });
 
@@ -48,7 +59,7 @@ describe("a lock", { concurrency: true }, () => {
       else if (isAnswering) setImmediate(found, null, [{ address: "127.0.0.1", family: 4 }]);
     });
     const client = new Client({ servers: `http://locks.test:${node.port}` });
-    const guard = await client.acquire("r", LOCK);
+    const guard = await acquireDue(client, node);
     isAnswering = false;
     node.server.closeAllConnections();
     await assertOutlives(guard, node.until("batch"));
@@ -57,7 +68,7 @@ describe("a lock", { concurrency: true }, () => {
   test("stays certain when a reused connection turns out closed", async (t) => {
     const node = await MockNode.start(t);
     node.next("batch", (call) => call.request.socket.destroy(), silence);
-    await using guard = await new Client({ servers: node.url }).acquire("r", LOCK);
+    await using guard = await acquireDue(new Client({ servers: node.url }), node);
     await node.until("batch", 2);
     assert.equal(guard.state, "held");
   });

@@ -14,7 +14,7 @@ import {
   cancelWaitRequest,
   releaseRequest,
 } from "./protocol.js";
-import type { Transport } from "./transport.js";
+import { type Transport, withRoomForRetry } from "./transport.js";
 
 /** A wait is sent in parts, because proxies cut a request that is silent for 30 s or more. */
 const PART_MAX_MS = 25_000;
@@ -22,6 +22,14 @@ const PART_MAX_MS = 25_000;
 const CLEAN_UP_MS = 2500;
 /** Callers that were shed together should not all return together. */
 const SHED_JITTER_MS = 100;
+/** The advice for a full queue is a prediction, and far too long once a slow holder has left. */
+const QUEUE_FULL_PAUSE_MAX_MS = 5000;
+
+/** How long a waiter that was shed stays away. */
+export function shedPauseMs({ problem, retryAfterMs }: NotAcquired): number {
+  if (problem.reason !== "queue_full") return retryAfterMs;
+  return Math.min(retryAfterMs, QUEUE_FULL_PAUSE_MAX_MS);
+}
 
 export class Acquisition {
   readonly #transport: Transport;
@@ -72,8 +80,8 @@ export class Acquisition {
 
   /** Leaves the queue. If the request is not there, a repeat finds its grant. */
   async cleanUp(): Promise<void> {
-    const deadline = steadyNow() + CLEAN_UP_MS;
-    const call = <T>(it: ApiRequest<T>) => this.#transport.call({ request: () => it, deadline });
+    const limits = withRoomForRetry(CLEAN_UP_MS);
+    const call = <T>(it: ApiRequest<T>) => this.#transport.call({ request: () => it, ...limits });
     const body = this.#bodyWithoutWait();
     if (await call(cancelWaitRequest(body))) return;
     try {
@@ -108,7 +116,7 @@ export class Acquisition {
     const waitLeftMs = this.#waitEnds - steadyNow();
     if (shedEarly || shed.retryAfterMs === 0 || waitLeftMs <= 0) throw shed;
     // The last try comes at the end of the wait, even if the advice is longer.
-    const pauseMs = Math.min(shed.retryAfterMs + Math.random() * SHED_JITTER_MS, waitLeftMs);
+    const pauseMs = Math.min(shedPauseMs(shed) + Math.random() * SHED_JITTER_MS, waitLeftMs);
     this.#log.debug(`retry in ${Math.round(pauseMs)} ms: ${quote(resource)} was shed`);
     await sleep(pauseMs, signal);
   }

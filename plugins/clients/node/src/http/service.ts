@@ -1,7 +1,7 @@
 // The real service, over HTTP.
 
 import { hostname } from "node:os";
-import { now, steadyNow } from "../clock.js";
+import { now } from "../clock.js";
 import { LeaseholdError, messageOf } from "../errors.js";
 import { type Logger, quote } from "../log.js";
 import { callTimeoutMs, type ClientOptions } from "../options.js";
@@ -10,7 +10,7 @@ import { Acquisition } from "./acquisition.js";
 import { batchRequest, releaseRequest } from "./protocol.js";
 import { Server } from "./server.js";
 import { readCredential, readProxy, readServers, readTls } from "./settings.js";
-import { ATTEMPT_MAX_MS, Transport } from "./transport.js";
+import { ATTEMPT_MAX_MS, Transport, withRoomForRetry } from "./transport.js";
 
 /** Each takes a connection. This is enough for a thousand waits that are cancelled together. */
 const CLEAN_UPS_MAX = 1024;
@@ -46,8 +46,8 @@ export class HttpService implements Service {
   }
 
   async release(grant: Grant): Promise<void> {
-    const deadline = steadyNow() + Math.min(grant.ttlMs, ATTEMPT_MAX_MS);
-    await this.#transport.call({ request: () => releaseRequest(grant), deadline });
+    const limits = withRoomForRetry(Math.min(grant.ttlMs, ATTEMPT_MAX_MS));
+    await this.#transport.call({ request: () => releaseRequest(grant), ...limits });
   }
 
   async batch(operations: readonly Operation[], timeoutMs: number): Promise<Outcome[]> {

@@ -47,6 +47,12 @@ export interface Call<T> extends Partial<Pick<HttpRequest, "signal" | "onSend" |
   readonly request: () => ApiRequest<T>;
   /** On the steady clock. */
   readonly deadline: number;
+  readonly attemptMaxMs?: number;
+}
+
+/** The limits of a short call, in which a dead idle connection must not use up all the time. */
+export function withRoomForRetry(ms: number): Pick<Call<unknown>, "deadline" | "attemptMaxMs"> {
+  return { deadline: steadyNow() + ms, attemptMaxMs: ms / 2 };
 }
 
 interface Attempt {
@@ -164,9 +170,9 @@ function toHttp<T>(
   correlationId: string,
 ): HttpRequest {
   const { path, waitMs = 0 } = request;
-  const { signal, onSend, isUrgent = false } = call;
+  const { signal, onSend, isUrgent = false, attemptMaxMs = ATTEMPT_MAX_MS } = call;
   const leftAfterWaitMs = Math.max(call.deadline - steadyNow() - waitMs, ATTEMPT_MIN_MS);
-  const timeoutMs = Math.min(attempt.timeoutMs, leftAfterWaitMs, ATTEMPT_MAX_MS);
+  const timeoutMs = Math.min(attempt.timeoutMs, leftAfterWaitMs, attemptMaxMs);
   const headers: HttpRequest["headers"] = {
     "Content-Type": "application/json",
     "User-Agent": "leasehold-node",
