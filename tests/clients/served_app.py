@@ -2,7 +2,6 @@
 
 import fcntl
 import os
-import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -15,10 +14,6 @@ client = Client()
 # This leaves the parent with an idle connection, which every worker inherits.
 with client.lock("migration"):
     pass
-if "uwsgi" in sys.modules:
-    # A fork without hooks can leave the child's GIL stuck if another thread wants it just then.
-    # The client's threads wake for the last time a second after a release, and give no sign of it.
-    time.sleep(2)
 
 
 def note(file: str, *words: object) -> None:

@@ -126,6 +126,20 @@ class Keeper:
                 with self._mutex:
                     hold.renewal.released()
                 self._report([hold])
+        if not self._holds and self.process.is_uwsgi_master:
+            yield from self._park_scheduler()
+
+    def _park_scheduler(self) -> Steps[None]:
+        """uWSGI forks without Python's hooks, and a worker hangs if a thread wanted the GIL then.
+
+        It polls, because a thread that signals still needs the GIL afterwards.
+        """
+        self._wake_scheduler()
+        deadline = boot() + SLEEP_MAX
+        while boot() < deadline:
+            yield Wait(boot() + YIELD_INTERVAL)
+            if self.process.renewals.is_idle:
+                return
 
     def _release_failed(self, hold: Hold, error: LeaseholdError) -> None:
         with self._mutex:

@@ -4,6 +4,7 @@ import atexit
 import itertools
 import os
 import random
+import sys
 import threading
 import uuid
 from collections.abc import Callable
@@ -31,6 +32,11 @@ class Process:
     @property
     def is_current(self) -> bool:
         return self is current_process()
+
+    @property
+    def is_uwsgi_master(self) -> bool:
+        worker_id = getattr(sys.modules.get("uwsgi"), "worker_id", None)
+        return worker_id is not None and worker_id() == 0
 
     def start(self) -> None:
         self.renewals.start()

@@ -35,6 +35,12 @@ class Worker:
         # The bell cannot end a poll. A byte through this pair of sockets can.
         self._pair: tuple[socket.socket, socket.socket] | None = None
         self._is_polling = False
+        self._is_parked = False
+
+    @property
+    def is_idle(self) -> bool:
+        """Its thread will not wake until it gets new steps."""
+        return self._is_parked and not self._bell.has_rung()
 
     def start(self) -> None:
         with self._mutex:
@@ -100,7 +106,9 @@ class Worker:
         deadline = min((wait.deadline for wait in self._waiting.values()), default=math.inf)
         on_sockets = [wait for wait in self._waiting.values() if wait.sock]
         if not on_sockets:
+            self._is_parked = not self._waiting and not self._bell.has_rung()
             self._bell.wait(deadline)
+            self._is_parked = False
             return set()
         assert self._pair is not None
         reader = self._pair[0]
