@@ -22,6 +22,8 @@ const (
 	cleanUpTimeout = 2500 * time.Millisecond
 	// It keeps callers that were shed together from coming back together.
 	shedJitter = 100 * time.Millisecond
+	// The advice for a full queue rests on the last holds, and one long hold makes it far too long.
+	shedPauseMax = 5 * time.Second
 )
 
 // acquisition is one call for a lock, with all its requests.
@@ -190,7 +192,7 @@ func (a *acquisition) pauseAfterShed(ctx context.Context, advice time.Duration) 
 	if a.options.ShedEarly || advice == 0 || left <= 0 {
 		return false
 	}
-	pause := advice + rand.N(shedJitter)
+	pause := min(advice, shedPauseMax) + rand.N(shedJitter)
 	if !a.endsWithContext {
 		pause = min(pause, left)
 	}

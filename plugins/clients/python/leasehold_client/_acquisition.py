@@ -19,6 +19,8 @@ CLEAN_UP = 2.5
 CLEAN_UPS_MAX = 2048
 # Spreads out callers that were turned away together.
 JITTER = 0.1
+# The advice for a full queue rests on the last holds, and one long hold makes it far too long.
+SHED_PAUSE_MAX = 5.0
 
 
 class Acquisition:
@@ -91,7 +93,8 @@ class Acquisition:
             return boot()
         can_wait = boot() < self._wait_ends and not request.options.shed_early
         if refusal.code == "shed" and refusal.retry_after and can_wait:
-            return min(boot() + refusal.retry_after + self._jitter(), self._wait_ends)
+            pause = min(refusal.retry_after, SHED_PAUSE_MAX) + self._jitter()
+            return min(boot() + pause, self._wait_ends)
         return None
 
     def _jitter(self) -> float:

@@ -90,6 +90,7 @@ type Lease struct {
 	request    requestState
 	validity   deadline
 	nextTry    deadline
+	grace      deadline
 	isShutDown bool
 	failure    error
 	loss       error
@@ -135,6 +136,8 @@ func (l *Lease) UntilChange(now clock.Instant) time.Duration {
 // Advance applies the passing of time.
 func (l *Lease) Advance(now clock.Instant) {
 	if l.untilMaxHold(now) <= 0 {
+		// It counts from now, since a stall may have used up the time before the work was told.
+		l.grace = deadline{now, stopGrace}
 		l.lose(Overdue, ErrMaxHold)
 	}
 	if !l.phase.isScheduled() || l.Validity(now) > 0 {
@@ -171,7 +174,7 @@ func (l *Lease) Next(now clock.Instant) (Step, bool) {
 	}
 	release := Step{Verb: api.Release, In: l.untilAtLeast(now)}
 	if l.phase == Overdue {
-		release.In = max(release.In, l.terms.MaxHold+stopGrace-now.Since(l.began))
+		release.In = max(release.In, l.grace.left(now))
 	}
 	if l.failure != nil {
 		release.In = max(release.In, l.nextTry.left(now))

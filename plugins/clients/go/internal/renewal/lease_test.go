@@ -105,6 +105,10 @@ func TestMaxHoldReleasesAfterAGraceButNotBeforeAtLeast(t *testing.T) {
 	expectNext(t, &lease, 2*second, api.Release, stopGrace)
 	expect.Is(t, lease.Loss(), ErrMaxHold)
 
+	stalled := granted(Terms{MaxHold: 2 * second})
+	expectNext(t, &stalled, 4*second, api.Release, stopGrace)
+	expectNext(t, &stalled, 5*second, api.Release, 0)
+
 	lease = granted(Terms{MaxHold: 2 * second, AtLeast: 7 * second})
 	expectNext(t, &lease, 2*second, api.Release, 5*second)
 }
