@@ -17,6 +17,7 @@ conformance() {
 
 client_suites() {
     suite client-builds "$CLIENT_NEEDS" tests/clients/run build
+    suite client-units "$CLIENT_NEEDS" tests/clients/run units
     suite conformance "$CLIENT_NEEDS" conformance
     suite client-packages "$CLIENT_NEEDS, PostgreSQL, CAP_SYS_ADMIN, user namespaces" tests/clients/run packages
 }
@@ -29,7 +30,7 @@ python_lints() {
     "$python_tools/bin/ruff" check -q &&
         "$python_tools/bin/ruff" format --check -q &&
         "$python_tools/bin/mypy" --strict --cache-dir target/mypy server/packaging tests/runner/conda_install.py \
-            plugins/clients/conformance plugins/clients/python/{leasehold_client,examples} \
+            plugins/clients/conformance plugins/clients/python/{leasehold_client,examples,*.py} \
             tests/golden/clients-0.3.0/main.py
 }
 
