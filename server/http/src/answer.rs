@@ -115,6 +115,10 @@ impl Answer {
         self.with(header::SET_COOKIE, cookie)
     }
 
+    pub(crate) fn correlated(self, id: Option<HeaderValue>) -> Self {
+        self.with(crate::request::head::CORRELATION_ID, id)
+    }
+
     /// Sets the `ETag`.
     pub(crate) fn tagged(self, version: u64) -> Self {
         self.with(header::ETAG, HeaderValue::try_from(format!("\"{version}\"")).ok())

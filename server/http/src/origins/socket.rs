@@ -7,7 +7,7 @@ use crate::connection::outgoing::Outgoing;
 use crate::connection::progress::Progress;
 use crate::door::{self, Arrival, Origin};
 use crate::metrics::{RouteMetrics, UNKNOWN_ROUTE};
-use crate::request::{Request, body, ignored, source};
+use crate::request::{Request, body, head, ignored, source};
 use crate::route::{Found, Serves};
 use crate::telemetry::Cause;
 use actix_http::Response;
@@ -132,6 +132,7 @@ impl Listener {
         if let Some(pause) = pause.flatten() {
             Box::pin(tokio::time::sleep(pause)).await;
         }
+        let answer = answer.correlated(head::correlation_id(head).cloned());
         let mut response = respond(answer, head.version, progress, charge);
         if problem == Some(leasehold_wire::Code::NoLeader) {
             // Behind one address for all nodes, only a new connection leads to another.

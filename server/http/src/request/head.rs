@@ -8,6 +8,7 @@ use actix_web::http::header::{HeaderName, HeaderValue};
 use leasehold_wire::Invalid;
 use std::borrow::Cow;
 
+pub(crate) const CORRELATION_ID: HeaderName = HeaderName::from_static("leasehold-correlation-id");
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 pub(crate) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 pub(crate) const TIMEOUT_MS: HeaderName = HeaderName::from_static("leasehold-timeout-ms");
@@ -44,6 +45,14 @@ pub(crate) fn query(head: &RequestHead) -> &str {
 
 pub(crate) fn trace_parent(head: &RequestHead) -> Option<TraceContext> {
     TraceContext::parse(head.headers.get(TRACE_PARENT)?.as_bytes())
+}
+
+/// Room for a UUID and a counter.
+pub(crate) const CORRELATION_ID_BYTES_MAX: usize = 64;
+
+/// The value that the answer repeats, so that a client can tell that it is the answer to its request.
+pub(crate) fn correlation_id(head: &RequestHead) -> Option<&HeaderValue> {
+    head.headers.get(CORRELATION_ID).filter(|id| id.len() <= CORRELATION_ID_BYTES_MAX)
 }
 
 pub(crate) fn check_size(head: &RequestHead, max: usize) -> Result<(), Fault> {

@@ -44,6 +44,12 @@ pub(crate) fn in_head(route: &Route, head: &RequestHead, settings: &Settings) ->
             "leasehold-timeout-ms" | "last-event-id" if repeated() => {
                 warnings.push(format!("the header {name} is repeated: only the first counts"));
             }
+            "leasehold-correlation-id" => {
+                if super::head::correlation_id(head).is_none() {
+                    let max = super::head::CORRELATION_ID_BYTES_MAX;
+                    warnings.push(format!("the header {name} is ignored: it has over {max} bytes"));
+                }
+            }
             _ => {
                 if let Some(warning) = in_header(route, name, &head.headers) {
                     warnings.push(warning);
@@ -74,7 +80,9 @@ fn in_header(route: &Route, header: &HeaderName, headers: &HeaderMap) -> Option<
         "last-event-id" => "only /v1/watch reads it",
         "range" => "the answer is always sent whole",
         "fencing-token" | "fencing-resource" => "send it to the storage or its fence proxy",
-        _ if name.starts_with("leasehold-") => "a node reads only Leasehold-Timeout-Ms",
+        _ if name.starts_with("leasehold-") => {
+            "a node reads only Leasehold-Timeout-Ms and Leasehold-Correlation-Id"
+        }
         _ => return None,
     };
     (!route.reads(name)).then(|| format!("the header {name:.64} is ignored: {why}"))

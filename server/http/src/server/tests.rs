@@ -186,6 +186,27 @@ const WAITING: &str = "leasehold_http_waiting";
 const HUNG_UP: &str = r#"leasehold_http_requests_total{outcome="hung_up",route="acquire-lock"}"#;
 
 #[tokio::test(flavor = "multi_thread")]
+async fn every_answer_repeats_the_correlation_id() {
+    let running = running().await;
+    let mut client = running.connect().await;
+    let with_id = |request: String, id: &str| {
+        request.replacen("Host:", &format!("Leasehold-Correlation-Id: {id}\r\nHost:"), 1)
+    };
+    for (request, status) in [(acquire("r", 0), 200), (acquire("r", 0), 409), (get("/v1/no"), 404)]
+    {
+        let answer = client.exchange(&with_id(request, &format!("a-{status}"))).await;
+        assert_eq!(answer.status, status);
+        assert!(
+            answer.head.contains(&format!("leasehold-correlation-id: a-{status}")),
+            "{answer:?}"
+        );
+        assert!(!answer.head.contains("leasehold-warning"), "{answer:?}");
+    }
+    let answer = client.exchange(&with_id(acquire("s", 0), &"x".repeat(65))).await;
+    assert!(answer.head.contains("over 64 bytes") && !answer.head.contains("xxx"), "{answer:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn heads_that_cannot_be_read_get_the_one_shape() {
     let running = running().await;
     let many: String = (0..200).map(|i| format!("x-{i}: 1\r\n")).collect();
